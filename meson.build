@@ -51,6 +51,8 @@ dep_cjson = dependency('libcjson', version: '>=1.7.15', include_type: 'system')
 dep_isal = dependency('libisal', version: '>=2.30', include_type: 'system')
 dep_xxhash = dependency('libxxhash', version: '>=0.8.1', include_type: 'system')
 dep_ssl = dependency('openssl', version: '>=3.0', include_type: 'system')
+dep_pcre2 = dependency('libpcre2-8', version: '>=10.36', include_type: 'system')
+dep_cjose = dependency('cjose', version: '>=0.6.1', include_type: 'system')
 dep_zlib = dependency('zlib', include_type: 'system')
 dep_zstd = dependency('libzstd', required: get_option('zstd'), include_type: 'system')
 dep_sqlite = dependency('sqlite3', version: '>=3.38', required: get_option('sqlite'), include_type: 'system')
@@ -62,6 +64,7 @@ dep_microhttpd = dependency('libmicrohttpd', version: '>=0.9.75', include_type: 
 # Headers only: transport/http_client.c loads the library on first use.
 dep_curl = [dependency('libcurl', version: '>=7.76', include_type: 'system').partial_dependency(compile_args: true),
   dependency('dl')]
+dep_rdkafka = dependency('rdkafka', version: '>=2.0.2', required: get_option('rdkafka'), include_type: 'system')
 
 dep_cmocka = dependency('cmocka', required: get_option('tests'), include_type: 'system')
 

@@ -11,7 +11,7 @@ COPY --from=build /src/build/deb/pyralog_*.deb /tmp/
 RUN groupadd --gid 10001 pyralog \
     && useradd --uid 10001 --gid pyralog --home-dir /var/lib/pyralog --shell /usr/sbin/nologin pyralog \
     && apt-get update \
-    && apt-get install -y --no-install-recommends /tmp/pyralog_*.deb \
+    && apt-get install -y --no-install-recommends ca-certificates librdkafka1 /tmp/pyralog_*.deb \
     && rm -rf /tmp/pyralog_*.deb /var/lib/apt/lists/*
 USER 10001:10001
 WORKDIR /var/lib/pyralog

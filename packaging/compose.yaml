@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Three nodes on one machine, with TLS and authentication: docker compose -f packaging/compose.yaml up --build
+# Kafka clients connect to 127.0.0.1:9092 on the host, and to node1:9092 in other containers.
 # The ports are published on the host's loopback interface only. See docs/guides/install.md.
 name: pyralog
 
@@ -34,8 +35,8 @@ services:
     command: [serve, --config=/cluster/node1/node.json]
     environment:
       PYRALOG_PROFILE: /cluster/node1/profile.json
-      PYRALOG_NETWORK_KAFKA_ADVERTISED_ADDRESS: 127.0.0.1:9092
-    ports: ["127.0.0.1:9092:9092", "127.0.0.1:9194:9194"]
+      PYRALOG_NETWORK_KAFKA_LISTENERS: '[{"name": "host", "address": "0.0.0.0:9094", "advertised_address": "127.0.0.1:9092"}]'
+    ports: ["127.0.0.1:9092:9094", "127.0.0.1:9194:9194"]
     volumes:
       - {type: volume, source: data1, target: /var/lib/pyralog}
       - {type: volume, source: cluster, target: /cluster/node1, read_only: true, volume: {subpath: node1}}
@@ -44,8 +45,8 @@ services:
     command: [serve, --config=/cluster/node2/node.json]
     environment:
       PYRALOG_PROFILE: /cluster/node2/profile.json
-      PYRALOG_NETWORK_KAFKA_ADVERTISED_ADDRESS: 127.0.0.1:9102
-    ports: ["127.0.0.1:9102:9092", "127.0.0.1:9204:9194"]
+      PYRALOG_NETWORK_KAFKA_LISTENERS: '[{"name": "host", "address": "0.0.0.0:9094", "advertised_address": "127.0.0.1:9102"}]'
+    ports: ["127.0.0.1:9102:9094", "127.0.0.1:9204:9194"]
     volumes:
       - {type: volume, source: data2, target: /var/lib/pyralog}
       - {type: volume, source: cluster, target: /cluster/node2, read_only: true, volume: {subpath: node2}}
@@ -54,8 +55,8 @@ services:
     command: [serve, --config=/cluster/node3/node.json]
     environment:
       PYRALOG_PROFILE: /cluster/node3/profile.json
-      PYRALOG_NETWORK_KAFKA_ADVERTISED_ADDRESS: 127.0.0.1:9112
-    ports: ["127.0.0.1:9112:9092", "127.0.0.1:9214:9194"]
+      PYRALOG_NETWORK_KAFKA_LISTENERS: '[{"name": "host", "address": "0.0.0.0:9094", "advertised_address": "127.0.0.1:9112"}]'
+    ports: ["127.0.0.1:9112:9094", "127.0.0.1:9214:9194"]
     volumes:
       - {type: volume, source: data3, target: /var/lib/pyralog}
       - {type: volume, source: cluster, target: /cluster/node3, read_only: true, volume: {subpath: node3}}

@@ -54,19 +54,40 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app.kubernetes.io/name: pyralog}
+      # All pods have the same template. This container picks the pod's secret, so that the node sees no other.
+      initContainers:
+        - name: secret
+          image: &image localhost/pyralog
+          command: [sh, -ec, "install -D -m 400 -t /cluster/node$(NODE) /secrets/node$(NODE)/*"]
+          env:
+            - &node
+              name: NODE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+          securityContext: &restricted
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: own, mountPath: /cluster}
+            - {name: node1, mountPath: /secrets/node1, readOnly: true}
+            - {name: node2, mountPath: /secrets/node2, readOnly: true}
+            - {name: node3, mountPath: /secrets/node3, readOnly: true}
       containers:
         - name: pyralog
-          image: localhost/pyralog
+          image: *image
           args: [serve, "--config=/cluster/node$(NODE)/node.json"]
           env:
-            - name: NODE
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            - *node
             - {name: PYRALOG_PROFILE, value: "/cluster/node$(NODE)/profile.json"}
+            # For clients outside Kubernetes; see kubernetes-outside.yaml. Use your own domain.
+            - name: PYRALOG_NETWORK_KAFKA_LISTENERS
+              value: '[{"name": "outside", "address": "0.0.0.0:9094", "advertised_address": "pyralog-$(NODE).shop.example:9094"}]'
             # The defaults follow the cores of the host, and not the resources of the pod.
             - {name: PYRALOG_STORAGE_SHARDS, value: "1"}
             - {name: PYRALOG_STORAGE_CACHE_CONFIG_MAX_SIZE, value: 256MiB}
           ports:
             - {name: kafka, containerPort: 9092}
+            - {name: outside, containerPort: 9094}
             - {name: native, containerPort: 9192}
             - {name: peer, containerPort: 9193}
             - {name: http, containerPort: 9194}
@@ -77,20 +98,16 @@ spec:
           resources:
             requests: {cpu: "1", memory: 2Gi}
             limits: {memory: 2Gi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          securityContext: *restricted
           volumeMounts:
             - {name: data, mountPath: /var/lib/pyralog}
-            - {name: node1, mountPath: /cluster/node1, readOnly: true}
-            - {name: node2, mountPath: /cluster/node2, readOnly: true}
-            - {name: node3, mountPath: /cluster/node3, readOnly: true}
+            - {name: own, mountPath: /cluster, readOnly: true}
       # A node refuses a key or a password that other users can read. The mode is 0440.
       volumes:
         - {name: node1, secret: {secretName: pyralog-1, defaultMode: 288}}
         - {name: node2, secret: {secretName: pyralog-2, defaultMode: 288}}
         - {name: node3, secret: {secretName: pyralog-3, defaultMode: 288}}
+        - {name: own, emptyDir: {medium: Memory}}
   volumeClaimTemplates:
     - metadata:
         name: data

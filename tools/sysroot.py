@@ -19,7 +19,7 @@ import tap
 
 PACKAGES = ["libc6-dev", "liburing-dev", "liblz4-dev", "libcjson-dev", "libisal-dev", "libxxhash-dev",
             "zlib1g-dev", "libzstd-dev", "libsnappy-dev", "libmicrohttpd-dev", "libssl-dev",
-            "libcurl4-openssl-dev", "libcmocka-dev"]
+            "libcurl4-openssl-dev", "libcmocka-dev", "libpcre2-dev", "libcjose-dev", "libjansson-dev"]
 FALLBACK = ("deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] "
             "http://deb.debian.org/debian bookworm main\n")
 

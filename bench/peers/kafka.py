@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The experiments behind rows K1 to K11, which compare Pyralog with Apache Kafka. bench/run calls measure().
+"""The experiments behind rows K1 to K12, which compare Pyralog with Apache Kafka. bench/run calls measure().
 
 An experiment runs once against one side, and returns its figures by name. The sides alternate. Both clusters stay up for
 all experiments that need warm servers, and one of them is idle at any time. "Synced Kafka" is the same Kafka cluster with
@@ -39,6 +39,7 @@ GROUPS, LEAD_IN_SECONDS = 2, 4
 PINNED = ("one batch", "20,000 records/s", "5,000 records/s", "one active partition")
 SECONDS, PIPELINE_SECONDS, BULK_SECONDS = 10, 15, 60
 TAIL_MB, COLD_MB = 100, 500
+QUEUE_RECORDS = 2_000_000
 PARTITIONS_PER_TOPIC = 1000
 IN_FLIGHT = 5  # The limit of an idempotent Kafka producer. Kafka consumers send one fetch at a time.
 SLOW_SECONDS_MAX = 1800
@@ -225,7 +226,7 @@ def for_existing(entries, options):
     if ours != theirs or ours == 2:
         raise harness.ClusterError(f"the clusters have {ours} and {theirs} nodes; they need the same number, either one or at least three")
     return [entry | ({"aim": "", "writes": None} if "writes" in entry else {}) for entry in entries
-            if entry.get("experiment", [""])[0] in ("produce", "pipeline", "consume") and "cold" not in entry["experiment"]
+            if entry.get("experiment", [""])[0] in ("produce", "pipeline", "queue", "consume") and "cold" not in entry["experiment"]
             and entry["figure"] not in ("server CPU", "memory") and (entry["nodes"], entry["apart_ms"]) == (min(ours, 3), 0)]
 
 
@@ -235,12 +236,12 @@ class Experiments:
     def __init__(self, entries, options, build, log):
         self.count, self.apart_ms, self.options, self.build, self.log = entries[0]["nodes"], entries[0]["apart_ms"], options, build, log
         self.directory, self.closing, self.warm, self.java = Path(options.dir).resolve(), contextlib.ExitStack(), {}, None
-        self.seconds = options.seconds or SECONDS
-        self.loads = sorted({entry["experiment"] for entry in entries if entry["experiment"][0] in ("produce", "pipeline")})
+        self.seconds, self.jvms = options.seconds or SECONDS, {}
+        self.loads = sorted({entry["experiment"] for entry in entries if entry["experiment"][0] in ("produce", "pipeline", "queue")})
 
     def close(self):
         self.closing.close()
-        self.warm, self.java = {}, None
+        self.warm, self.jvms, self.java = {}, {}, None
 
     def servers(self, side):
         """Return the warm cluster of @side. On first use, start it and run the loads against it in turn."""
@@ -293,21 +294,26 @@ class Experiments:
         with servers.topic(LOADS[case], {"flush.messages": "1"} if side == SYNCED else None) as topic, self.pinned(servers, case):
             return self.client(servers, topic, case, seconds or self.options.seconds or (self.options.bulk_seconds if "bulk" in case else SECONDS))
 
+    def use_java(self, source):
+        """Make the program @source the Java client. It keeps running, so that it stays warm."""
+        if source not in self.jvms:
+            words = apache_kafka.java(Path(__file__).with_name(source), jvm=["-Xms1g", "-Xmx1g", "-Dorg.slf4j.simpleLogger.log.org=error"])
+            self.jvms[source] = self.closing.enter_context(subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        self.java = self.jvms[source]
+
     def ask_java(self, *words):
-        """Send the command @words, if any, to Pipeline.java, and return its next response."""
+        """Send the command @words, if any, to the Java client, and return its next response."""
         if words and self.java.poll() is None:
             print(*words, file=self.java.stdin, flush=True)
         if not (line := self.java.stdout.readline()):
-            raise harness.ClusterError(f"Pipeline.java exited with status {self.java.wait()}")
+            raise harness.ClusterError(f"the Java client exited with status {self.java.wait()}")
         return json.loads(line)
 
     def pipeline(self, side, case, seconds=None, meanwhile=None):
         """Run a load of Pipeline.java for @seconds, or until the function @meanwhile returns, which gets the servers and the topic."""
         servers, (partition_count, rate, keys, configs) = self.servers(side), PIPELINES[case]
         seconds = seconds or self.options.seconds or PIPELINE_SECONDS
-        if not self.java:
-            words = apache_kafka.java(Path(__file__).with_name("Pipeline.java"), jvm=["-Xms1g", "-Xmx1g", "-Dorg.slf4j.simpleLogger.log.org=error"])
-            self.java = self.closing.enter_context(subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        self.use_java("Pipeline.java")
         with servers.topic(10 if side == FEW else partition_count, configs) as topic, self.pinned(servers, case), contextlib.ExitStack() as on_error:
             on_error.callback(self.java.kill)  # Otherwise its producer could create the deleted topic again.
             self.ask_java(servers.bootstrap, topic, rate, keys, 1 if case in TRANSACTIONAL else GROUPS, TRANSACTIONAL.get(case, 0))
@@ -327,6 +333,15 @@ class Experiments:
         return latency_figures(line) | {"rate": line | figure(line["records"] * 1e9 / line["ns"], "records/s"),
                                         "commits": line | figure(line["records"] / TRANSACTION_RECORDS * 1e9 / line["ns"], "commits/s"),
                                         "server CPU": figure(cpu_ns / line["records"], "ns/record")}
+
+    def queue(self, side, consumer_count, warm_up_seconds=0):
+        """Have a share group work off a backlog, and repeat that until @warm_up_seconds have passed."""
+        servers, end, line = self.servers(side), time.monotonic() + warm_up_seconds, None
+        self.use_java("ShareQueue.java")
+        while not line or time.monotonic() < end:
+            with servers.topic() as topic:
+                line = self.ask_java(servers.bootstrap, topic, consumer_count, QUEUE_RECORDS, warm_up_seconds or self.seconds)
+        return {"rate": line | figure(line["records"] * 1e9 / line["ns"], "records/s")}
 
     def rolling_restart(self, side):
         """Restart the nodes in turn under a light load. The first is left out, because it is Kafka's only controller."""
@@ -446,7 +461,7 @@ class Experiments:
 
 # In this order: the loads need warm servers, the next two restart servers, and the last two start clusters of their own.
 RESTARTING = ["rolling_restart", "failover", "start", "partitions"]
-ORDER = ["protocol", "produce", "pipeline", "consume", *RESTARTING]
+ORDER = ["protocol", "produce", "pipeline", "queue", "consume", *RESTARTING]
 
 
 def allowance(entry, options):

@@ -123,6 +123,14 @@ groups:
           summary: "Group {{ $labels.group }} is {{ $value | humanize }} records behind on topic {{ $labels.topic }}"
           description: "Run `pyralog group describe {{ $labels.group }}`. Start or add consumers before retention deletes unread records."
 
+      - alert: PyralogShareGroupBlocked
+        expr: sum by (job, instance) (pyralog_share_full_partitions) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A share group on {{ $labels.instance }} stays at its limit of records in flight"
+          description: "`pyralog why` names the group if one record holds it up. Otherwise raise share.partition.max.record.locks."
+
       - alert: PyralogLongTransaction
         expr: max by (job, instance) (pyralog_transaction_oldest_seconds) > 600
         for: 1m

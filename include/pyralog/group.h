@@ -31,7 +31,8 @@ struct pyr_client;
  *     }
  */
 
-/* The state of a group. */
+/* The state of a group. Except in a classic group, 1 means that the coordinator is assigning
+ * partitions, and 2 that the members are taking them over. */
 enum pyr_group_state {
     PYR_GROUP_EMPTY = 0,                /* No members. */
     PYR_GROUP_PREPARING_REBALANCE = 1,  /* Waiting for members to rejoin. */
@@ -39,11 +40,21 @@ enum pyr_group_state {
     PYR_GROUP_STABLE = 3,               /* Every member has its assignment. */
 };
 
+/* How a group divides its work. */
+enum pyr_group_type {
+    PYR_GROUP_CLASSIC = 0,  /* One of the members assigns the partitions. */
+    PYR_GROUP_CONSUMER = 1, /* The coordinator assigns them (KIP-848). */
+    /* A queue: the members share the partitions, which have no owner. A partition's offset is that
+     * of its first unfinished record, and its lag is the number of unfinished records. */
+    PYR_GROUP_SHARE = 2,
+};
+
 /* One entry in a list of groups. */
 struct pyr_group_entry {
     const char *name;
     enum pyr_group_state state;
     uint32_t member_count;
+    enum pyr_group_type type;
 };
 
 /* The groups of a cluster, sorted by name. */
@@ -78,9 +89,10 @@ struct pyr_group {
     size_t member_count;
     const struct pyr_group_partition *partitions; /* Sorted by topic and partition. */
     size_t partition_count;
+    enum pyr_group_type type;
 };
 
-/** List the consumer groups. Thread-safe. Blocks. The caller must free the result with
+/** List the groups of all types. Thread-safe. Blocks. The caller must free the result with
  * pyr_groups_free. PYR_ERR_IO: no node is reachable. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_groups_read(struct pyr_client *client,
                                                     struct pyr_groups **ret_groups,

@@ -101,6 +101,10 @@ static void put_partition(struct json *json, const struct snapshot_partition *pa
         json_put_int(json, "committed", leader->status.committed);
         json_put_uint(json, "bytes", leader->status.bytes);
     }
+    if (partition->topic->partition_count > 1 &&
+        partition->row->replica_count != partition->topic->settings.replication_factor) {
+        json_put_uint(json, "write_quorum", partition->row->replica_count / 2 + 1);
+    }
     json_begin_array(json, "replicas");
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         put_replica(json, &partition->replicas[index]);
@@ -219,9 +223,10 @@ void view_list_nodes(FILE *out, struct json *json, const struct view *view)
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         int64_t quarantined = (int64_t)node->counters.storage.quarantined;
+        const char *state = node->row->is_leaving ? "leaving" : "up";
         LISTING_ROW(&listing, {.number = node->row->node.value}, {.bytes = node->row->address},
                     {.text = node->status.http_address}, {.bytes = node->row->rack},
-                    {.number = node->is_up, .text = node->is_up ? "up" : "down"},
+                    {.number = node->is_up, .text = node->is_up ? state : "down"},
                     {.number = node->leads}, {.number = node->replicas},
                     {.number = quarantined > 0 ? quarantined : -1});
     }
@@ -276,31 +281,37 @@ void findings_put_json(FILE *out, const struct findings *findings, struct append
 
 /* -- Groups -- */
 
-static const char *group_state_name(enum pyr_group_state state)
+static const char *group_type_name(enum pyr_group_type type)
 {
-    static const char *const names[] = {[PYR_GROUP_EMPTY] = "empty",
-                                        [PYR_GROUP_PREPARING_REBALANCE] = "joining",
-                                        [PYR_GROUP_COMPLETING_REBALANCE] = "assigning",
-                                        [PYR_GROUP_STABLE] = "stable"};
-    return (size_t)state < COUNT_OF(names) ? names[state] : "?";
+    static const char *const names[] = {"classic", "consumer", "share"};
+    return (size_t)type < COUNT_OF(names) ? names[type] : "?";
+}
+
+static const char *group_state_name(enum pyr_group_type type, enum pyr_group_state state)
+{
+    static const char *const names[][2] = {
+        [PYR_GROUP_EMPTY] = {"empty", "empty"},
+        [PYR_GROUP_PREPARING_REBALANCE] = {"joining", "assigning"},
+        [PYR_GROUP_COMPLETING_REBALANCE] = {"assigning", "reconciling"},
+        [PYR_GROUP_STABLE] = {"stable", "stable"}};
+    return (size_t)state < COUNT_OF(names) ? names[state][type != PYR_GROUP_CLASSIC] : "?";
 }
 
 struct listing groups_begin(FILE *out, struct json *json)
 {
     static const struct listing_column columns[] = {
-        {"group", "GROUP", -40, CELL_TEXT},
-        {"state", "STATE", -12, CELL_TEXT},
-        {"lag", NULL, 0, CELL_OPTIONAL},
-        {"members", "MEMBERS", 8, CELL_NUMBER},
-        {0},
+        {"group", "GROUP", -40, CELL_TEXT}, {"state", "STATE", -12, CELL_TEXT},
+        {"lag", NULL, 0, CELL_OPTIONAL},    {"members", "MEMBERS", 8, CELL_NUMBER},
+        {"type", " TYPE", 0, CELL_TEXT},    {0},
     };
     return listing_begin(out, json, "groups", columns);
 }
 
 void group_put_entry(struct listing listing, const struct pyr_group_entry *group, int64_t lag)
 {
-    LISTING_ROW(&listing, {.text = group->name}, {.text = group_state_name(group->state)},
-                {.number = lag}, {.number = group->member_count});
+    LISTING_ROW(&listing, {.text = group->name},
+                {.text = group_state_name(group->type, group->state)}, {.number = lag},
+                {.number = group->member_count}, {.text = group_type_name(group->type)});
 }
 
 static void list_members(FILE *out, struct json *json, const struct pyr_group *group)
@@ -323,15 +334,16 @@ static void list_members(FILE *out, struct json *json, const struct pyr_group *g
 
 static void list_offsets(FILE *out, struct json *json, const struct pyr_group *group)
 {
-    static const struct listing_column columns[] = {
+    bool is_share = group->type == PYR_GROUP_SHARE;
+    const struct listing_column columns[] = {
         {"log", "PARTITION", -32, CELL_TEXT},
         {"topic", NULL, 0, CELL_TEXT},
         {"partition", NULL, 0, CELL_NUMBER},
-        {"offset", "COMMITTED", 13, CELL_OFFSET},
+        {"offset", is_share ? "START OFFSET" : "COMMITTED", 13, CELL_OFFSET},
         {"end", "END OFFSET", 13, CELL_OFFSET},
         {"lag", "LAG", 11, CELL_COUNT},
         {"member", NULL, 0, CELL_TEXT},
-        {NULL, "MEMBER", 7, CELL_COUNT},
+        {NULL, is_share ? NULL : "MEMBER", 7, CELL_COUNT},
         {0},
     };
     const struct listing listing = listing_begin(out, json, "partitions", columns);
@@ -352,15 +364,18 @@ void group_describe(FILE *out, bool is_json, const char *name, const struct pyr_
     if (is_json) {
         struct json json = json_start(out);
         json_put_text(&json, "group", name);
-        json_put_text(&json, "state", group_state_name(group->state));
+        json_put_text(&json, "state", group_state_name(group->type, group->state));
         json_put_int(&json, "generation", group->generation);
+        json_put_text(&json, "type", group_type_name(group->type));
+        json_put_text(&json, "assignor", group->protocol);
         list_members(out, &json, group);
         list_offsets(out, &json, group);
         json_finish(&json);
         return;
     }
-    (void)fprintf(out, "group %s: %s, members: %zu\n\n", PRINTABLE(name),
-                  group_state_name(group->state), group->member_count);
+    (void)fprintf(out, "group %s: %s, members: %zu, type: %s\n\n", PRINTABLE(name),
+                  group_state_name(group->type, group->state), group->member_count,
+                  group_type_name(group->type));
     if (group->member_count > 0) {
         list_members(out, NULL, group);
         (void)fputc('\n', out);

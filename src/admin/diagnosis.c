@@ -31,6 +31,12 @@ static const struct {
     {"disk_low", true},
     {"cache_full", true},
     {"disk_slow", true},
+    {"clients_throttled", true},
+    {"group_past_end", true},
+    {"group_topics_ignored", true},
+    {"share_group_blocked", true},
+    {"listener_missing", true},
+    {"listeners_disabled", true},
     {"link_slow", true},
     {"transaction_open", true},
     {"appends_stalled", false},
@@ -38,6 +44,7 @@ static const struct {
     {"no_appends", false},
     {"no_leader", false},
     {"peer_unreachable", false},
+    {"removal_blocked", false}, /* An internal topic shrinks by itself. */
     {"replica_lagging", false},
     {"replica_missing", false},
     {"replica_unconfirmed", false},
@@ -93,6 +100,20 @@ void diagnosis_close(struct client *client, struct diagnosis *diagnosis)
 
 /* -- Predicates -- */
 
+/* The only partition of a topic has the topic's rules, as does the metadata log, whose row may lack
+ * voters. */
+static struct quorum_rules rules_of(const struct snapshot_partition *partition)
+{
+    const struct wire_settings *settings = &partition->topic->settings;
+    const struct quorum_rules rules = {.voter_count = (int32_t)settings->replication_factor,
+                                       .write_quorum = (int32_t)settings->write_quorum,
+                                       .read_quorum = (int32_t)settings->read_quorum,
+                                       .unclean_election = settings->unclean_election};
+    return partition->topic->partition_count > 1
+               ? quorum_rules_for(rules, (int32_t)partition->row->replica_count)
+               : rules;
+}
+
 /* Return how many replicas must have a write with acks=all: the write quorum or, if that is more,
  * min.insync.replicas. */
 static uint32_t copies_needed(const struct snapshot_partition *partition)
@@ -108,7 +129,7 @@ static uint32_t copies_needed(const struct snapshot_partition *partition)
         }
     }
     least = MIN(least, partition->row->replica_count);
-    return least > topic->settings.write_quorum ? (uint32_t)least : topic->settings.write_quorum;
+    return (uint32_t)MAX(least, rules_of(partition).write_quorum);
 }
 
 bool node_is_seen_by_peers(const struct view *view, struct node_id node)
@@ -154,16 +175,11 @@ bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_rep
 
 uint32_t partition_election_quorum(const struct snapshot_partition *partition)
 {
-    const struct wire_settings *settings = &partition->topic->settings;
-    const struct quorum_rules rules = {.voter_count = (int32_t)settings->replication_factor,
-                                       .write_quorum = (int32_t)settings->write_quorum,
-                                       .read_quorum = (int32_t)settings->read_quorum,
-                                       .unclean_election = settings->unclean_election};
+    const struct quorum_rules rules = rules_of(partition);
     if (quorum_rules_check(&rules, NULL) != PYR_OK) {
-        return settings->replication_factor / 2 + 1;
+        return (uint32_t)rules.voter_count / 2 + 1;
     }
-    uint32_t votes = (uint32_t)quorum_election(&rules);
-    return MAX(votes, settings->write_quorum);
+    return (uint32_t)MAX(quorum_election(&rules), rules.write_quorum);
 }
 
 enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
@@ -490,8 +506,8 @@ static void report_under_quorum(const struct view *view,
     put_group(group, finding->what);
     finding_say(finding->what, " can be read, but reject%s appends.", group->count == 1 ? "s" : "");
     finding_say(finding->why, "%s %s, and only ",
-                wanted > partition->topic->settings.write_quorum ? "min.insync.replicas requires"
-                                                                 : "The write quorum is",
+                wanted > (uint32_t)rules_of(partition).write_quorum ? "min.insync.replicas requires"
+                                                                    : "The write quorum is",
                 plural(wanted, "replica").text);
     put_nodes(view, partition, true, finding->why);
     finding_say(finding->why, serving == 1 ? " is available." : " are available.");
@@ -569,7 +585,7 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
                 leader->node.value);
     finding_say(finding->why,
                 "The write quorum is %s; the followers are up but are not acknowledging.",
-                plural(partition->topic->settings.write_quorum, "replica").text);
+                plural((uint32_t)rules_of(partition).write_quorum, "replica").text);
     finding_say(finding->next,
                 "Fix any other problems reported here, and check the replicas' disks. To list "
                 "the replicas, run pyralog topic describe %.*s.",

@@ -470,6 +470,38 @@ static void report_replica_problems(const struct diagnosis *diagnosis,
 
 /* -- Problems that the nodes report -- */
 
+/* The warnings that a node lists among its problems, with their kind as the activity. */
+static const struct node_warning {
+    const char *kind;
+    const char *what;
+    const char *next;
+} node_warnings[] = {
+    {"clients_throttled", "delays clients that exceed a quota",
+     "If that is not intended, find the quota with pyralog user list, and raise it with pyralog "
+     "user quota."},
+    {"group_topics_ignored", "assigns no new topics or partitions to a group that is at a limit",
+     "Subscribe to fewer topics, or simplify the regular expression. See the limits in "
+     "docs/guides/groups.md."},
+    {"share_group_blocked", "delivers no more records of a partition to a share group",
+     "Look for a consumer that does not acknowledge. With pyralog group config, lower "
+     "share.record.lock.duration.ms or raise share.partition.max.record.locks."},
+    {"listener_missing", "lacks a Kafka listener that another node has",
+     "Use the same names in network.kafka_listeners on all nodes, and restart those that you "
+     "change."},
+    {"listeners_disabled", "lists no brokers on its named Kafka listeners",
+     "Upgrade all nodes, and then run pyralog cluster upgrade."},
+};
+
+static const struct node_warning *warning_of(const struct view_problem *problem)
+{
+    for (size_t index = 0; index < COUNT_OF(node_warnings); index++) {
+        if (strcmp(problem->status.activity, node_warnings[index].kind) == 0) {
+            return &node_warnings[index];
+        }
+    }
+    return NULL;
+}
+
 static bool problem_matters(const struct diagnosis *diagnosis,
                             const struct view_node *node,
                             const struct view_problem *problem)
@@ -477,7 +509,7 @@ static bool problem_matters(const struct diagnosis *diagnosis,
     const struct snapshot_partition *first = &diagnosis->now->partitions[diagnosis->first];
     const struct snapshot_partition *partition = problem->partition;
     if (!partition) {
-        return diagnosis->count > diagnosis->now->partition_count;
+        return warning_of(problem) || diagnosis->count > diagnosis->now->partition_count;
     }
     if (problem->status.is_request && partition->leader.value == 0) {
         return false; /* The finding no_leader says more. */
@@ -537,8 +569,45 @@ static void report_activity(const struct diagnosis *diagnosis,
             other_count += other->partition != problem->partition;
         }
     }
-    if (is_first) {
+    const struct node_warning *warning = warning_of(problem);
+    if (is_first && warning) {
+        struct finding *finding = finding_add(findings, warning->kind);
+        finding_say(finding->what, "Node %" PRId32 " %s.", node->row->node.value, warning->what);
+        finding_say(finding->why, "%s", problem->status.error);
+        finding_say(finding->next, "%s", warning->next);
+    } else if (is_first) {
         report_problem(node, problem, other_count, findings);
+    }
+}
+
+/* -- Removals -- */
+
+/* Report the first partition that cannot leave @node, because too few other nodes remain. */
+static void report_blocked_removal(const struct diagnosis *diagnosis,
+                                   const struct wire_node *node,
+                                   struct findings *findings)
+{
+    const struct view *view = diagnosis->now;
+    uint32_t staying = 0;
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        staying += !view->nodes[index].row->is_leaving;
+    }
+    for (uint32_t index = 0; node->is_leaving && index < diagnosis->count; index++) {
+        const struct snapshot_partition *one = &view->partitions[diagnosis->first + index];
+        if (one == view->meta || one->row->replica_count <= staying ||
+            !view_replica(one, node->node)) {
+            continue;
+        }
+        struct finding *finding = finding_add(findings, "removal_blocked");
+        finding_say(finding->what, "The removal of node %" PRId32 " is waiting for %s.",
+                    node->node.value, one->name);
+        finding_say(finding->why, "That partition has %s, but only %s would remain.",
+                    plural(one->row->replica_count, "replica").text, plural(staying, "node").text);
+        finding_say(finding->next,
+                    "Add a node, or run pyralog topic alter --replicas=%" PRIu32 " %.*s.",
+                    MIN(staying, one->topic->settings.replication_factor),
+                    (int)one->topic->name.count, (const char *)one->topic->name.data);
+        return;
     }
 }
 
@@ -552,6 +621,7 @@ void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings
         if (!node_matters(diagnosis, node->row->node)) {
             continue;
         }
+        report_blocked_removal(diagnosis, node->row, findings);
         if (!node->is_up) {
             report_node_down(view, node, findings);
             continue;

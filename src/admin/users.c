@@ -140,9 +140,11 @@ static void put_credentials(struct json *json, struct access_table user, bool wa
     json_end(json);
 }
 
+static const char *const quota_keys[QUOTA_TYPE_COUNT] = {"produce_bytes", "fetch_bytes",
+                                                         "requests"};
+
 static void put_user(struct json *json, struct access_table user)
 {
-    static const char *const keys[QUOTA_TYPE_COUNT] = {"produce_bytes", "fetch_bytes", "requests"};
     uint32_t acl_count = 0;
     json_begin_object(json, NULL);
     json_put_string(json, "name", user.entries->user);
@@ -151,8 +153,8 @@ static void put_user(struct json *json, struct access_table user)
     json_begin_object(json, "quotas");
     for (const struct wire_access *at = user.entries; at < user.entries + user.count; at++) {
         acl_count += at->kind == ACCESS_ACL;
-        if (at->kind == ACCESS_QUOTA) {
-            json_put_uint(json, keys[at->type], at->number);
+        if (at->kind == ACCESS_QUOTA && !access_is_client_quota(at)) {
+            json_put_uint(json, quota_keys[at->type], at->number);
         }
     }
     json_end(json);
@@ -165,8 +167,20 @@ void users_put_json(struct json *json, struct access_table table)
     json_begin_array(json, "users");
     for (uint32_t index = 0; index < table.count; index++) {
         struct access_table user = access_of_user(table, table.entries[index].user);
-        if (user.entries == &table.entries[index]) {
+        if (user.entries == &table.entries[index] && table.entries[index].user.count > 0) {
             put_user(json, user);
+        }
+    }
+    json_end(json);
+    json_begin_array(json, "client_quotas");
+    for (uint32_t index = 0; index < table.count; index++) {
+        const struct wire_access *quota = &table.entries[index];
+        if (access_is_client_quota(quota)) {
+            json_begin_object(json, NULL);
+            json_put_string(json, "user", quota->user);
+            json_put_string(json, "client_id", quota->name);
+            json_put_uint(json, quota_keys[quota->type], quota->number);
+            json_end(json);
         }
     }
     json_end(json);

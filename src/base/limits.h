@@ -139,6 +139,11 @@
 #define ADDRESS_BYTES_MAX      259
 #define CLUSTER_NAME_BYTES_MAX 63
 
+/* A node's named Kafka listeners: their number, and the total length of their names and advertised
+ * addresses, which share one metadata record. */
+#define LISTENERS_MAX       7
+#define LISTENERS_BYTES_MAX 900
+
 /* The reconnect delay grows exponentially from the minimum to the maximum, and ends early if the
  * peer connects to this node. TRANSPORT_DIAL_MS_MAX is the timeout of one connection attempt. */
 #define TRANSPORT_RETRY_MS_MIN_DEFAULT 20

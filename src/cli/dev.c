@@ -3,11 +3,13 @@
  * `pyralog dev`: runs a development cluster in one process.
  *
  * It prints the nodes' addresses and some example commands, and runs until Ctrl-C. Data persists
- * across restarts.
+ * across restarts, except with --temporary.
  */
 #include <errno.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -20,12 +22,16 @@
 
 enum { NODES_DEFAULT = 3 };
 
+#define DIR_DEFAULT "pyralog-dev"
+
 struct dev_options {
     const char *file;
     const char *dir;
     int64_t nodes;
     int64_t port;
     bool is_secure;
+    bool is_temporary;
+    char temporary_dir[PATH_BYTES_MAX];
     char secure_dir[PATH_BYTES_MAX];
     struct args_list assignments;
 };
@@ -77,6 +83,25 @@ static enum pyr_err write_secure(const struct dev_options *options,
     return setup_write(&setup, SETUP_CLIENTS, reterr);
 }
 
+/* Print the one line that a test waits for. */
+static void print_addresses(const struct dev_options *options,
+                            const struct dev_cluster *dev_cluster)
+{
+    struct json json = json_start(stdout);
+    json_put_text(&json, "kafka_address", dev_cluster_kafka_address(dev_cluster, 0));
+    json_put_text(&json, "client_address", dev_cluster_client_address(dev_cluster, 0));
+    json_put_text(&json, "http_address", dev_cluster_http_address(dev_cluster, 0));
+    json_put_text(&json, "directory", options->dir);
+    if (options->is_secure) {
+        char path[PATH_BYTES_MAX + sizeof "/profile.json"];
+        (void)snprintf(path, sizeof path, "%s/profile.json", options->secure_dir);
+        json_put_text(&json, "profile", path);
+        json_put_text(&json, "secure_directory", options->secure_dir);
+    }
+    json_finish(&json);
+    (void)fflush(stdout);
+}
+
 static void print_welcome(const struct dev_options *options, const struct dev_cluster *dev_cluster)
 {
     const char *first = dev_cluster_client_address(dev_cluster, 0);
@@ -118,11 +143,19 @@ static void print_welcome(const struct dev_options *options, const struct dev_cl
     (void)fflush(stdout);
 }
 
-/* Run @dev_cluster until a stop signal arrives. */
-static void dev_serve(struct dev *dev, struct dev_cluster *dev_cluster)
+/* Run @dev_cluster until a stop signal arrives. If @is_temporary, SIGHUP is one, except under
+ * nohup. */
+static void dev_serve(struct dev *dev, struct dev_cluster *dev_cluster, bool is_temporary)
 {
     struct force_exit second;
-    while (signals_wait(&dev->signals, -1) != SIGNALS_STOP) {
+    struct sigaction hangup;
+    bool stops_on_hangup =
+        is_temporary && sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler != SIG_IGN;
+    for (;;) {
+        enum signals_event event = signals_wait(&dev->signals, -1);
+        if (event == SIGNALS_STOP || (event == SIGNALS_RELOAD && stops_on_hangup)) {
+            break;
+        }
         if (atomic_load(&dev->has_failed)) {
             (void)fputs("pyralog: dev: a node failed; see its log for the cause\n", stderr);
             _exit(1); /* Skip the clean shutdown: a failed node must not write anything more. */
@@ -137,13 +170,35 @@ static void dev_serve(struct dev *dev, struct dev_cluster *dev_cluster)
     }
 }
 
-/* Unless --nodes is given, choose as many nodes as the configuration file needs. */
+/* Return how many nodes have run in @dir. A node whose data was deleted still has its log. */
+static int64_t count_existing_nodes(const char *dir)
+{
+    int64_t count = 0;
+    for (int64_t id = 1; id <= DEV_CLUSTER_NODES_MAX; id++) {
+        char path[2 * PATH_BYTES_MAX];
+        (void)snprintf(path, sizeof path, "%s/node%" PRId64, dir, id);
+        bool has_data = access(path, F_OK) == 0;
+        (void)snprintf(path, sizeof path, "%s/node%" PRId64 ".log", dir, id);
+        count = has_data || (count > 0 && access(path, F_OK) == 0) ? id : count;
+    }
+    return count;
+}
+
+/* Take the number of nodes from the directory, or else --nodes, or else the configuration file. */
 static enum pyr_err choose_node_count(const struct args_command *command,
                                       struct dev_options *options,
                                       struct pyr_error *reterr)
 {
+    int64_t existing = count_existing_nodes(options->dir);
+    if (existing > 0 && options->nodes > 0 && options->nodes != existing) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "'%s' was created with %s; omit --nodes, or give another --dir",
+                       options->dir, plural((uint64_t)existing, "node").text);
+    }
+    options->nodes = MAX(options->nodes, existing);
     if (options->nodes > 0 || !options->file) {
-        options->nodes = options->nodes > 0 ? options->nodes : NODES_DEFAULT;
+        int64_t standard = options->is_temporary ? 1 : NODES_DEFAULT;
+        options->nodes = options->nodes > 0 ? options->nodes : standard;
         return PYR_OK;
     }
     struct settings *settings = NULL;
@@ -157,7 +212,7 @@ static enum pyr_err choose_node_count(const struct args_command *command,
     return PYR_OK;
 }
 
-static enum pyr_err dev_run(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err run_cluster(struct cli_session *session, struct pyr_error *reterr)
 {
     struct dev_options *options = session->options;
     struct dev dev = {.has_failed = false};
@@ -171,7 +226,7 @@ static enum pyr_err dev_run(struct cli_session *session, struct pyr_error *reter
         .file = options->file,
         .secure_dir = options->is_secure ? options->secure_dir : NULL,
         .nodes = options->nodes,
-        .port = options->port,
+        .port = options->is_temporary && options->port == 0 ? -1 : options->port,
         .assignments = options->assignments.texts,
         .assignment_count = options->assignments.count,
         .ctx = &dev,
@@ -181,10 +236,33 @@ static enum pyr_err dev_run(struct cli_session *session, struct pyr_error *reter
         if (write_secure(options, dev_cluster, reterr) != PYR_OK) {
             _exit(args_fail(session->command, reterr));
         }
-        print_welcome(options, dev_cluster);
-        dev_serve(&dev, dev_cluster);
+        (options->is_temporary ? print_addresses : print_welcome)(options, dev_cluster);
+        dev_serve(&dev, dev_cluster, options->is_temporary);
     }
     signals_close(&dev.signals);
+    return err;
+}
+
+static enum pyr_err dev_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    struct dev_options *options = session->options;
+    const char *parent = getenv("TMPDIR");
+    if (!options->is_temporary) {
+        return run_cluster(session, reterr);
+    }
+    if (strcmp(options->dir, DIR_DEFAULT) != 0) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--temporary creates its own directory; set TMPDIR instead of --dir");
+    }
+    parent = parent && parent[0] ? parent : "/tmp";
+    (void)snprintf(options->temporary_dir, sizeof options->temporary_dir, "%s/pyralog-XXXXXX",
+                   parent);
+    if (!mkdtemp(options->temporary_dir)) {
+        return err_set_errno(reterr, errno, "cannot create a directory in '%s'", parent);
+    }
+    options->dir = options->temporary_dir;
+    enum pyr_err err = run_cluster(session, reterr);
+    dev_cluster_remove_dir(options->dir);
     return err;
 }
 
@@ -194,7 +272,7 @@ static const struct args_option dev_table[] = {
     {"config", "FILE", NULL,
      "configuration file for every node; its node ids, paths and addresses are ignored", ARGS_TEXT,
      FIELD(file)},
-    {"dir", "DIR", "pyralog-dev", "directory for the nodes' data and logs", ARGS_TEXT, FIELD(dir)},
+    {"dir", "DIR", DIR_DEFAULT, "directory for the nodes' data and logs", ARGS_TEXT, FIELD(dir)},
     {"nodes", "N", NULL,
      "number of nodes (default: 3, or as many as --config needs); fixed once the directory has "
      "been created",
@@ -206,6 +284,10 @@ static const struct args_option dev_table[] = {
      FIELD(is_secure)},
     {"set", "KEY=VALUE", NULL, "override a configuration key on every node; may be repeated",
      ARGS_LIST, FIELD(assignments)},
+    {"temporary", NULL, NULL,
+     "for tests: run one node on free ports, print its addresses as a line of JSON, and delete its "
+     "data at exit",
+     ARGS_FLAG, FIELD(is_temporary)},
 };
 
 const struct args_command dev_command = {
@@ -217,6 +299,7 @@ const struct args_command dev_command = {
     OPTIONS(dev_table, struct dev_options),
     .examples = LINES("pyralog dev",
                       "pyralog dev --dir=/tmp/one --nodes=1",
+                      "pyralog dev --temporary",
                       "pyralog dev --config=configs/durability.json"),
     .run = dev_run,
 };

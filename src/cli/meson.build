@@ -1,4 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
+migrate_sources = files('migrate/acls.c', 'migrate/copy.c', 'migrate/groups.c', 'migrate/migration.c', 'migrate/source.c',
+  'migrate/topics.c', 'migrate/verify.c')
 cli_lib = static_library('cli',
   'commands.c',
   'complete.c',
@@ -56,7 +58,12 @@ cli_lib = static_library('cli',
   'log/cursor.c',
   'log/stat.c',
   'log/verify.c',
-  dependencies: [cli_common_dep, sql_dep, dep_zlib], gnu_symbol_visibility: 'hidden')
+  'migrate/command.c',
+  dep_rdkafka.found() ? migrate_sources : [],
+  c_args: dep_rdkafka.found() ? [] : '-DWITHOUT_RDKAFKA',
+  # migrate/source.c loads librdkafka on first use.
+  dependencies: [cli_common_dep, sql_dep, dep_zlib, dep_rdkafka.partial_dependency(compile_args: true)],
+  gnu_symbol_visibility: 'hidden')
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_common_dep)
 
 # All three programs are linked here, so that one directory of the build holds them.

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/json.h"
+#include "config/listeners.h"
 #include "config/override.h"
 #include "config/value.h"
 
@@ -82,6 +83,19 @@ static void put_nodes_schema(struct json *json)
     json_put_text(json, NULL, "address");
 }
 
+static void put_listeners_schema(struct json *json)
+{
+    const struct config_table *fields = config_listener_table();
+    json_put_text(json, "type", "array");
+    json_put_int(json, "maxItems", LISTENERS_MAX);
+    json_begin_object(json, "items");
+    begin_properties(json);
+    for (size_t index = 0; index < fields->count; index++) {
+        begin_type(json, fields->keys[index].path, "string");
+        json_end(json);
+    }
+}
+
 /* Describe the values of @key in the open schema. The caller closes what this leaves open. */
 static void put_value_schema(const struct config_key *key, struct json *json)
 {
@@ -107,6 +121,9 @@ static void put_value_schema(const struct config_key *key, struct json *json)
         break;
     case CONFIG_TYPE_NODES:
         put_nodes_schema(json);
+        break;
+    case CONFIG_TYPE_LISTENERS:
+        put_listeners_schema(json);
         break;
     }
 }
@@ -176,6 +193,7 @@ static void put_default(const struct config_key *key, struct strbuf *text)
         json_put_string(&(struct json){.text = text}, NULL, bytes_of_text(key->default_text));
         break;
     case CONFIG_TYPE_NODES:
+    case CONFIG_TYPE_LISTENERS:
         strbuf_put(text, "[]");
         break;
     }

@@ -33,6 +33,7 @@ enum config_type {
     CONFIG_TYPE_CHOICE,       /* One of a list of words; uint32_t index. */
     CONFIG_TYPE_TEXT,         /* NUL-terminated char[CONFIG_TEXT_BYTES_MAX]. */
     CONFIG_TYPE_NODES,        /* Node list; struct config_nodes. */
+    CONFIG_TYPE_LISTENERS,    /* Listener list; struct config_listeners. */
 };
 
 /* Whether a setting applies per node, per shard or per topic. */
@@ -60,6 +61,24 @@ struct config_peer {
 struct config_nodes {
     size_t count;
     struct config_peer nodes[CONFIG_NODES_MAX];
+};
+
+/* A named Kafka listener (config/listeners.h). */
+struct config_listener {
+    char name[CONFIG_TEXT_BYTES_MAX];
+    char address[CONFIG_TEXT_BYTES_MAX];
+    char advertised_address[CONFIG_TEXT_BYTES_MAX];
+    char security_protocol[CONFIG_TEXT_BYTES_MAX];
+    char mechanisms[CONFIG_TEXT_BYTES_MAX];
+    char client_auth[CONFIG_TEXT_BYTES_MAX];
+    char cert_file[CONFIG_TEXT_BYTES_MAX];
+    char key_file[CONFIG_TEXT_BYTES_MAX];
+    char ca_file[CONFIG_TEXT_BYTES_MAX];
+};
+
+struct config_listeners {
+    size_t count;
+    struct config_listener listeners[LISTENERS_MAX];
 };
 
 /* Inclusive bounds on a number or a string's length. */
@@ -113,6 +132,7 @@ struct config_target {
 #define CONFIG_FIELD_CHOICE(field)       uint32_t field;
 #define CONFIG_FIELD_TEXT(field)         char field[CONFIG_TEXT_BYTES_MAX];
 #define CONFIG_FIELD_NODES(field)        struct config_nodes field;
+#define CONFIG_FIELD_LISTENERS(field)    struct config_listeners field;
 
 /* Allowed values and defaults, for use in keys.def. */
 #define CONFIG_FROM(least, most)        .range = {.min = (least), .max = (most)}

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 config_lib = static_library('config', files(
   'keys.c',
+  'listeners.c',
   'nodes.c',
   'override.c',
   'docgen.c',

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/parse.h"
+#include "config/listeners.h"
 #include "config/nodes.h"
 #include "config/value.h"
 
@@ -151,7 +152,8 @@ static bool set_value(const struct config_key *key,
         ASSERT(cJSON_IsString(item)); /* CFG-4 */
         return config_set_string(key, values, item->valuestring);
     case CONFIG_KIND_LIST:
-        return config_set_nodes(key, values, read_nodes, item);
+        return config_set_nodes(key, values, read_nodes, item) ||
+               config_set_listeners(key, values, item);
     case CONFIG_KIND_OBJECT:
     case CONFIG_KIND_NULL:
         break;

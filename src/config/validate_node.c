@@ -10,6 +10,7 @@
 #include "base/assert.h"
 #include "base/parse.h"
 #include "config/errors.h"
+#include "config/listeners.h"
 #include "config/nodes.h"
 #include "config/validate.h"
 
@@ -104,6 +105,14 @@ bool config_has_kafka(const struct config_node *node)
     return strcmp(node->kafka_address, "off") != 0;
 }
 
+bool config_is_host_port(const char *address, int64_t port_min)
+{
+    const char *colon = strrchr(address, ':');
+    const struct parse_range ports = {.min = port_min, .max = UINT16_MAX};
+    int64_t port = 0;
+    return colon && colon != address && parse_number(colon + 1, ports, &port, NULL) == PYR_OK;
+}
+
 /* The Kafka protocol describes a broker by a host and a port, so no other address will do. */
 static void check_kafka_advertised(const struct config_target *target,
                                    struct config_problems *problems)
@@ -111,11 +120,7 @@ static void check_kafka_advertised(const struct config_target *target,
     const struct config_node *node = &((const struct config *)target->values)->node;
     bool is_own = node->kafka_advertised_address[0] != '\0';
     const char *address = is_own ? node->kafka_advertised_address : node->kafka_address;
-    const char *colon = strrchr(address, ':');
-    const struct parse_range ports = {.min = is_own ? 1 : 0, .max = UINT16_MAX};
-    int64_t port = 0;
-    if (address[0] != '\0' &&
-        (!colon || colon == address || parse_number(colon + 1, ports, &port, NULL) != PYR_OK)) {
+    if (address[0] != '\0' && !config_is_host_port(address, is_own ? 1 : 0)) {
         config_report_invalid(target,
                               is_own ? "network.kafka_advertised_address" : "network.kafka_address",
                               "a host and a port, such as a.example:9092", problems);
@@ -139,6 +144,57 @@ static void check_tls(const struct config_target *target, struct config_problems
     }
 }
 
+static void check_named_listeners(const struct config_target *target,
+                                  struct config_problems *problems)
+{
+    const struct config_node *node = &((const struct config *)target->values)->node;
+    for (size_t index = 0; index < node->kafka_listeners.count; index++) {
+        const char *problem = config_listener_problem(node, index);
+        if (problem) {
+            char buffer[CONFIG_PROBLEM_BYTES_MAX];
+            struct strbuf message = strbuf_of(buffer, sizeof buffer);
+            config_put_origin(target, config_index("network.kafka_listeners"), &message);
+            strbuf_put(&message, ": network.kafka_listeners: listener '");
+            config_put_sanitized(&message,
+                                 bytes_of_text(node->kafka_listeners.listeners[index].name));
+            strbuf_format(&message, "': %s", problem);
+            config_problem_add(problems, &message);
+        }
+    }
+}
+
+static void check_oauth(const struct config_target *target, struct config_problems *problems)
+{
+    const struct config_node *node = &((const struct config *)target->values)->node;
+    const char *url = node->oauth_jwks_url;
+    const char *const keys[][2] = {{"auth.oauth.jwks_url", url},
+                                   {"auth.oauth.issuer", node->oauth_issuer},
+                                   {"auth.oauth.audience", node->oauth_audience}};
+    if (!url[0] && !node->oauth_issuer[0] && !node->oauth_audience[0]) {
+        return;
+    }
+    for (size_t index = 0; index < COUNT_OF(keys); index++) {
+        if (keys[index][1][0] == '\0') {
+            config_report_invalid(target, keys[index][0],
+                                  "a text, because another key of section auth.oauth is set",
+                                  problems);
+        }
+    }
+    if (!node->auth_enabled) {
+        config_report_invalid(target, "auth.enabled",
+                              "true, because a key of section auth.oauth is set", problems);
+    }
+    /* An attacker who can replace the keys in transit can log in as any user. */
+    bool is_allowed_http =
+        strncmp(url, "http://", 7) == 0 && (node->allow_insecure || config_is_local(url + 7));
+    if (strstr(url, "://") && strncmp(url, "https://", 8) != 0 && !is_allowed_http) {
+        config_report_invalid(target, "auth.oauth.jwks_url",
+                              "a path, or a URL that starts with https://; http:// needs a "
+                              "loopback address or network.allow_insecure",
+                              problems);
+    }
+}
+
 void config_validate_node(struct config_target *target, struct config_problems *problems)
 {
     struct config *config = target->values;
@@ -157,6 +213,8 @@ void config_validate_node(struct config_target *target, struct config_problems *
                               "false: only an embedded store supports this key", problems);
     }
     check_tls(target, problems);
+    check_oauth(target, problems);
+    check_named_listeners(target, problems);
     check_listener(target, "network.peer_address", config->node.peer_address, problems);
     check_listener(target, "network.client_address", config->node.client_address, problems);
     if (config_has_kafka(&config->node)) {

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/parse.h"
 #include "base/time_units.h"
+#include "config/listeners.h"
 #include "config/nodes.h"
 
 static const struct parse_range any_number = {.min = INT64_MIN + 1, .max = INT64_MAX};
@@ -82,6 +83,8 @@ void config_value_default(const struct config_key *key, void *values)
         is_set = config_set_flag(key, values, key->default_number != 0);
     } else if (key->type == CONFIG_TYPE_NODES) {
         ((struct config_nodes *)field_of(key, values))->count = 0;
+    } else if (key->type == CONFIG_TYPE_LISTENERS) {
+        ((struct config_listeners *)field_of(key, values))->count = 0;
     } else {
         is_set = config_set_string(key, values, key->default_text);
     }
@@ -122,6 +125,7 @@ bool config_set_string(const struct config_key *key, void *values, const char *t
         return set_text(key, values, text);
     case CONFIG_TYPE_NUMBER:
     case CONFIG_TYPE_FLAG:
+    case CONFIG_TYPE_LISTENERS:
     case CONFIG_TYPE_NODES:
         break;
     }
@@ -137,6 +141,9 @@ bool config_parse_value(const struct config_key *key, void *values, const char *
     }
     if (key->type == CONFIG_TYPE_NODES) {
         return config_parse_nodes(key, values, text);
+    }
+    if (key->type == CONFIG_TYPE_LISTENERS) {
+        return config_parse_listeners(key, values, text);
     }
     int64_t number = 0;
     if (is_numeric(key) && parse_number(text, any_number, &number, NULL) == PYR_OK) {
@@ -200,6 +207,9 @@ void config_put_json(const struct config_key *key,
         break;
     case CONFIG_TYPE_NODES:
         config_put_nodes(field, json, name);
+        break;
+    case CONFIG_TYPE_LISTENERS:
+        config_put_listeners(field, json, name);
         break;
     }
 }
@@ -266,6 +276,14 @@ void config_put_allowed(const struct config_key *key, struct strbuf *text)
                       "a list of up to %d nodes, such as [1, 2, 3] or [{\"id\": 1, \"address\": "
                       "\"host:9193\"}], numbered from 1 to %d",
                       CONFIG_NODES_MAX, EPOCH_NODES - 1);
+        break;
+    case CONFIG_TYPE_LISTENERS:
+        strbuf_format(text,
+                      "a JSON list of up to %d objects with these text fields:", LISTENERS_MAX);
+        for (size_t index = 0; index < config_listener_table()->count; index++) {
+            strbuf_format(text, "%s %s", index > 0 ? "," : "",
+                          config_listener_table()->keys[index].path);
+        }
         break;
     }
 }

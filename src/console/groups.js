@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The list of consumer groups, and each group's members, offsets and lag.
+// The list of groups, and each group's members, offsets, lag and settings.
 import { send } from "./api.js";
 import { badge, button, h, link, meter, patch, path, stat, toast } from "./dom.js";
 import { ask, confirmDeletion, field, input, select, showChosen } from "./form.js";
@@ -9,6 +9,7 @@ import { partitionInput } from "./records.js";
 import { column, numeric, Table } from "./table.js";
 
 const toneOf = (state) => ({ stable: "good", empty: "plain" })[state] ?? "warn";
+const TYPES = { classic: "Classic", consumer: "Consumer", share: "Share (queue)" };
 const known = (number) => (number >= 0 ? number : null);
 
 export const groups = (page, name) => (name ? showGroup(page, name) : list(page));
@@ -25,6 +26,7 @@ const lagColumn =
 function list(page) {
   const table = new Table([
     column("Group", (row) => row.group, (name) => link(name, "groups", name)),
+    column("Type", (row) => TYPES[row.type]),
     column("State", (row) => row.state, (state) => badge(label(state), toneOf(state))),
     numeric("Members", (row) => row.members),
     lagColumn,
@@ -44,17 +46,29 @@ function list(page) {
   });
 }
 
-function showGroup(page, name) {
-  const route = path("groups", name);
-  const offsets = new Table([
+/** The members of a share group read the same partitions, so a partition has no owner there. */
+function offsetsTable(isShare) {
+  return new Table([
     column("Topic", (row) => row.topic, (topic) => link(topic, "topics", topic)),
     numeric("Partition", (row) => row.partition),
-    numeric("Committed offset", (row) => known(row.offset)),
+    numeric(isShare ? "Start offset" : "Committed offset", (row) => known(row.offset)),
     numeric("End offset", (row) => known(row.end)),
     lagColumn,
-    column("Member", (row) => row.member, (id) => (id ? h("code", id) : "–")),
+    ...(isShare ? [] : [column("Member", (row) => row.member, (id) => (id ? h("code", id) : "–"))]),
   ], { title: "Offsets", filter: "Filter partitions",
     none: ["The group has committed no offsets"] });
+}
+
+function showGroup(page, name) {
+  const route = path("groups", name);
+  const tables = [offsetsTable(false), offsetsTable(true)];
+  let offsets = tables[0];
+  const settings = new Table([
+    column("Setting", (row) => row.name, (text) => h("code", text)),
+    column("Value", (row) => row.value),
+  ], { title: "Settings", none: ["All settings have their defaults"] });
+  const change = button("Change a setting", () => changeSetting(page, name));
+  change.hidden = settings.element.hidden = true;
   const members = new Table([
     column("Member", (row) => row.member, (id) => h("code", id)),
     column("Client", (row) => row.client),
@@ -70,20 +84,42 @@ function showGroup(page, name) {
   const actions = [
     button("Delete", () =>
       confirmDeletion("group", name, "Its committed offsets will be deleted.", remove), "danger"),
+    change,
     button("Reset offsets", () => resetOffsets(page, name, firstTopic), "primary"),
   ];
   page.show({ title: name, parent: ["Consumer groups", "groups"], actions }, stats, offsets.element,
-    members.element);
+    members.element, settings.element);
   page.poll(async () => {
     const group = await page.get(route);
     firstTopic = group.partitions[0]?.topic ?? "";
+    const wanted = tables[group.type === "share" ? 1 : 0];
+    if (wanted !== offsets) offsets.element.replaceWith(wanted.element);
+    offsets = wanted;
     patch(stats, stat("State", label(group.state), null, toneOf(group.state)),
+      stat("Type", TYPES[group.type], group.assignor && `Assignor: ${group.assignor}`),
       stat("Members", integer(group.members.length)),
       stat("Partitions", integer(group.partitions.length)),
       stat("Total lag", integer(total(group.partitions, (row) => (row.offset < 0 ? 0 : row.lag)))));
     offsets.update(withLagShares(group.partitions));
     members.update(group.members);
+    // No setting applies to a classic group, and seeing the settings takes another permission.
+    const list = group.type !== "classic" &&
+      await send("POST", "admin/group_config_list", { group: name }).catch(() => null);
+    change.hidden = settings.element.hidden = !list;
+    if (list) settings.update(list.rows);
   });
+}
+
+function changeSetting(page, group) {
+  async function submit({ setting, value }) {
+    await send("POST", "admin/group_config_alter", { group, "configs[0].name": setting,
+      "configs[0].value": value, "configs[0].action": value ? 0 : 1 });
+    toast(`Changed ${setting} of ${group}.`);
+    page.refresh();
+  }
+  ask({ title: `Change a setting of ${group}`, action: "Save", submit },
+    field("Setting", input("setting", { required: true }), "Such as share.delivery.count.limit."),
+    field("Value", input("value"), "Leave this empty for the default."));
 }
 
 function resetOffsets(page, name, firstTopic) {

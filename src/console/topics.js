@@ -129,7 +129,7 @@ function partitions(page, content, name) {
   });
   content.append(table.element);
   return (topic) => table.update(topic.partitions.map((partition) =>
-    ({ ...partition, quorum: quorumOf(partition, topic.write_quorum) })));
+    ({ ...partition, quorum: quorumOf(partition, partition.write_quorum ?? topic.write_quorum) })));
 }
 
 function settings(page, content) {

@@ -117,6 +117,21 @@ void coordinator_clear(struct coordinator *coordinator)
     coordinator->due_ns = UINT64_MAX;
 }
 
+bool coordinator_unload(struct coordinator *coordinator, struct bytes name)
+{
+    struct group *group = group_find(coordinator, name);
+    if (group && !group->is_saving && group->state == GROUP_STATE_EMPTY) {
+        group_destroy(group);
+        return true;
+    }
+    return !group;
+}
+
+struct group_shares *coordinator_shares(struct coordinator *coordinator)
+{
+    return &coordinator->shares;
+}
+
 void coordinator_destroy(struct coordinator *coordinator)
 {
     if (coordinator) {

@@ -55,6 +55,9 @@ enum group_state {
     GROUP_STATE_STABLE,
 };
 
+/* The protocol that a group uses. These values also appear on the wire and in `__offsets`. */
+enum group_kind { GROUP_KIND_CLASSIC, GROUP_KIND_CONSUMER, GROUP_KIND_SHARE };
+
 /* The result of a request. These values also appear in the native protocol. */
 enum group_result {
     GROUP_OK,
@@ -69,6 +72,13 @@ enum group_result {
     GROUP_NOT_EMPTY,
     GROUP_NOT_FOUND,
     GROUP_ID_RESERVED, /* The client must join again with its new member id. */
+    GROUP_FENCED_EPOCH,
+    GROUP_UNRELEASED_INSTANCE,
+    GROUP_UNKNOWN_ASSIGNOR,
+    GROUP_STALE_EPOCH,
+    GROUP_INVALID_REGEX,
+    GROUP_WRONG_KIND,
+    GROUP_UNSUPPORTED,
 };
 
 /* Identifies the sender of a request. */
@@ -130,6 +140,14 @@ void coordinator_limit_records(struct coordinator *coordinator, size_t bytes_max
 /** Drop all groups because another node now coordinates them. Pending requests are not
  * completed. */
 void coordinator_clear(struct coordinator *coordinator);
+
+/** Unload the group @name, and forget its reserved member ids. Returns false if it cannot be
+ * unloaded, because its stored record is not yet that of an empty group. */
+bool coordinator_unload(struct coordinator *coordinator, struct bytes name);
+
+/** Return the counters of memory (share.h). The caller may count other groups there until
+ * coordinator_clear. */
+struct group_shares *coordinator_shares(struct coordinator *coordinator);
 
 /* -- Member requests. Only @wait is retained. They return false if the call must be repeated later.
  * -- */
@@ -213,6 +231,7 @@ MUST_CHECK enum pyr_err coordinator_load(struct coordinator *coordinator,
 
 /* A summary of a group. */
 struct group_view {
+    enum group_kind kind;
     enum group_state state;
     int32_t generation;
     struct bytes type;

@@ -16,7 +16,8 @@
 #include "group/internal.h"
 
 enum {
-    VERSION = 2, /* Version 1 has no client hosts. */
+    VERSION = 2,       /* Version 1 has no client hosts. */
+    VERSION_SHORT = 3, /* The members have records of their own (member_record.h). */
     /* Size of the header: version, state, generation, member count and leader index. */
     HEAD_BYTES = GROUP_RECORD_HEAD_BYTES,
     AT_STATE = 1,
@@ -83,6 +84,27 @@ void group_record_put(const struct group *group, uint8_t *data)
     ASSERT(cursor == data + group_record_bytes(group));
 }
 
+struct bytes group_kind_name(enum group_kind kind)
+{
+    static const char *const names[] = {"classic", "consumer", "share"};
+
+    return bytes_of_text(names[kind]);
+}
+
+size_t group_record_put_short(const struct group_record_head *head, uint8_t *data)
+{
+    uint8_t *cursor = data + HEAD_BYTES;
+
+    data[0] = VERSION_SHORT;
+    data[AT_STATE] = head->state;
+    put_le32(data + AT_GENERATION, (uint32_t)head->generation);
+    put_le32(data + AT_MEMBERS, head->members);
+    put_le32(data + AT_LEADER, head->kind);
+    put_string(&cursor, group_kind_name(head->kind));
+    put_le32(cursor, (uint32_t)head->target_epoch);
+    return (size_t)(cursor - data) + sizeof(uint32_t);
+}
+
 /* -- Reading -- */
 
 /* Consume a length-prefixed string from @rest. Returns false if it is truncated or too long. */
@@ -104,11 +126,11 @@ enum pyr_err group_record_head(struct bytes record,
                                struct group_record_head *ret_head,
                                struct pyr_error *reterr)
 {
-    if (record.count > 0 && record.data[0] > VERSION) {
+    if (record.count > 0 && record.data[0] > VERSION_SHORT) {
         return err_set(
             reterr, PYR_ERR_VERSION,
             "group record has version %d, but this build supports only up to %d; upgrade this node",
-            record.data[0], VERSION);
+            record.data[0], VERSION_SHORT);
     }
     if (record.count < HEAD_BYTES || record.data[0] == 0) {
         return err_set(reterr, PYR_ERR_CORRUPT, "malformed group record of %zu bytes",
@@ -120,12 +142,18 @@ enum pyr_err group_record_head(struct bytes record,
                                      .members = get_le32(record.data + AT_MEMBERS),
                                      .leader = get_le32(record.data + AT_LEADER)};
     bool is_empty = head.state == GROUP_STATE_EMPTY;
-    bool has_state = is_empty || head.state == GROUP_STATE_COMPLETING_REBALANCE ||
-                     head.state == GROUP_STATE_STABLE;
     struct bytes rest = {record.data + HEAD_BYTES, record.count - HEAD_BYTES};
-    if (!get_string(&rest, GROUP_ID_BYTES_MAX, &head.type) || !has_state || head.generation < 0 ||
-        head.members > GROUP_MEMBERS_MAX || is_empty != (head.members == 0) ||
-        (!is_empty && head.leader >= head.members)) {
+    bool is_valid = get_string(&rest, GROUP_ID_BYTES_MAX, &head.type);
+    if (head.version == VERSION_SHORT) {
+        head.kind = head.leader == GROUP_KIND_SHARE ? GROUP_KIND_SHARE : GROUP_KIND_CONSUMER;
+        is_valid &= head.leader == head.kind && rest.count == sizeof(uint32_t);
+        head.target_epoch = is_valid ? (int32_t)get_le32(rest.data) : 0;
+    } else {
+        is_valid &= head.state != GROUP_STATE_PREPARING_REBALANCE &&
+                    (is_empty || head.leader < head.members);
+    }
+    if (!is_valid || head.state > GROUP_STATE_STABLE || head.generation < 0 ||
+        head.members > GROUP_MEMBERS_MAX || is_empty != (head.members == 0)) {
         return err_set(reterr, PYR_ERR_CORRUPT, "group record has an invalid header");
     }
     *ret_head = head;
@@ -223,6 +251,9 @@ enum pyr_err coordinator_load(struct coordinator *coordinator,
         return PYR_OK;
     }
     TRY(group_record_head(record, &head, reterr));
+    if (head.kind != GROUP_KIND_CLASSIC && head.members > 0) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "the group's members use another protocol");
+    }
     struct group *group = group_create(coordinator, name, owner, now_ns);
     if (!group) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while loading a group");
@@ -230,7 +261,9 @@ enum pyr_err coordinator_load(struct coordinator *coordinator,
     group->generation = MUTANT(generations_forgotten) ? 0 : head.generation; /* GRP-3 */
     group->state = (enum group_state)head.state;
     size_t at = (size_t)(head.type.data - record.data) + head.type.count;
-    enum pyr_err err = body_get(group, &head, bytes_after(record, at), now_ns);
+    enum pyr_err err = head.kind == GROUP_KIND_CLASSIC
+                           ? body_get(group, &head, bytes_after(record, at), now_ns)
+                           : PYR_OK;
     if (err != PYR_OK) {
         group_destroy(group);
         return err_set(reterr, err, "cannot load the record of group '%.*s'", (int)name.count,

@@ -9,9 +9,13 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "group/coordinator.h"
 
 /* Size of the fixed part of a group record's header, which precedes the protocol type. */
 #define GROUP_RECORD_HEAD_BYTES 14
+
+/* The size of the whole record of a group that is not classic, at most. */
+#define GROUP_RECORD_SHORT_BYTES_MAX 32
 
 struct group_record_head {
     uint8_t version;
@@ -20,9 +24,18 @@ struct group_record_head {
     uint32_t members;
     uint32_t leader;   /* The group leader's index among the members. */
     struct bytes type; /* The protocol type. Points into the record. */
+    enum group_kind kind;
+    int32_t target_epoch; /* Only if the group is not classic. */
 };
 
 /** Decode the header of @record. Fails with PYR_ERR_CORRUPT or PYR_ERR_VERSION. */
 MUST_CHECK enum pyr_err group_record_head(struct bytes record,
                                           struct group_record_head *ret_head,
                                           struct pyr_error *reterr);
+
+/** Encode the whole record of a group that is not classic into @data, and return its size. The
+ * version and the type follow from @head->kind. */
+size_t group_record_put_short(const struct group_record_head *head, uint8_t *data);
+
+/** Return Kafka's name for @kind. A NUL follows it. */
+struct bytes group_kind_name(enum group_kind kind);

@@ -6,6 +6,7 @@
  *
  *     rows      1, group, 0, topic id, partition   ->  version, offset, leader epoch, metadata
  *               2, group                           ->  membership record (group_record.c)
+ *               3, group, 0, member id             ->  one member (member_record.c)
  *     groups    group                              ->  struct group_summary
  *     idle      time of the last write, group      ->  -
  *
@@ -22,6 +23,7 @@
 #include "group/group_record.h"
 #include "group/pending.h"
 #include "group/share.h"
+#include "group/share_record.h"
 #include "kv/local_table.h"
 #include "kv/replay.h"
 #include "record/marker.h"
@@ -30,6 +32,8 @@
 enum {
     ROW_KIND = 1,
     MEMBERS_KIND = 2,
+    MEMBER_KIND = 3,
+    MEMBER_KEY_BYTES_MAX = 2 + GROUP_NAME_BYTES_MAX + GROUP_ID_BYTES_MAX,
     ROW_VERSION = 1,
     /* The key bytes after the group name: a NUL, the topic id and the partition. */
     ROW_TAIL_BYTES = 1 + TOPIC_ID_BYTES + 4,
@@ -160,13 +164,14 @@ static enum pyr_err check_row(const struct record_view *record, struct pyr_error
         return err_set(reterr, PYR_ERR_CORRUPT, "malformed offset record key of %zu bytes",
                        key->count);
     }
-    if (has_value && record->value.count > 0 && record->value.data[0] > ROW_VERSION) {
+    if (has_value && record->value.count > 0 && record->value.data[0] > SHARE_RECORD_VERSION) {
         return err_set(reterr, PYR_ERR_VERSION,
                        "offset record has version %d, but this build supports only up to %d; "
                        "upgrade this node",
-                       record->value.data[0], ROW_VERSION);
+                       record->value.data[0], SHARE_RECORD_VERSION);
     }
-    if (has_value && (record->value.count < ROW_VALUE_BYTES_MIN || record->value.data[0] == 0)) {
+    if (has_value && !share_record_read(record->value, &(struct share_record){0}) &&
+        (record->value.count < ROW_VALUE_BYTES_MIN || record->value.data[0] != ROW_VERSION)) {
         return err_set(reterr, PYR_ERR_CORRUPT, "malformed offset record of %zu bytes",
                        record->value.count);
     }
@@ -365,6 +370,30 @@ static enum pyr_err apply_marker(struct offsets *offsets,
     return PYR_OK;
 }
 
+/* The record of a single member is not in its group's summary. The coordinator limits these
+ * records, and deletes them in the batch that makes the group empty. */
+static enum pyr_err apply_member(struct offsets *offsets,
+                                 const struct record_view *record,
+                                 struct pyr_error *reterr)
+{
+    const struct kv_change change = {.key = record->key,
+                                     .value = record->value,
+                                     .is_deletion = record_is_null(record->value)};
+    size_t id_at = strnlen((const char *)record->key.data, record->key.count) + 1;
+    struct member_record member;
+
+    if (id_at >= record->key.count || record->key.count - id_at > GROUP_ID_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "malformed group member key of %zu bytes",
+                       record->key.count);
+    }
+    if (!change.is_deletion) {
+        TRY(member_record_get(record->value, &member, reterr));
+    } else if (!kv_local_table_get(&offsets->rows, record->key)) {
+        return PYR_OK;
+    }
+    return kv_local_table_apply(&offsets->rows, &change, record->offset, reterr);
+}
+
 /* Apply an offset record or a membership record from the batch with @header. */
 static enum pyr_err apply(struct offsets *offsets,
                           const struct batch_header *header,
@@ -376,6 +405,9 @@ static enum pyr_err apply(struct offsets *offsets,
     if (kind == MEMBERS_KIND) {
         TRY(check_members(record, reterr));
         return store(offsets, record, reterr);
+    }
+    if (kind == MEMBER_KIND) {
+        return apply_member(offsets, record, reterr);
     }
     if (kind != ROW_KIND) {
         return PYR_OK; /* Skip record kinds that a newer version added. */
@@ -458,8 +490,11 @@ static void read_row(const struct kv_entry *entry, struct wire_group_offset *ret
     memcpy(ret_row->topic.value, tail, TOPIC_ID_BYTES);
     ret_row->partition = (int32_t)get_be32(tail + TOPIC_ID_BYTES);
     ret_row->offset = (int64_t)get_le64(value.data + 1);
-    ret_row->epoch = (int32_t)get_le32(value.data + ROW_EPOCH_POSITION);
-    ret_row->metadata = bytes_after(value, ROW_VALUE_BYTES_MIN);
+    struct share_record share = {0};
+    bool is_share = share_record_read(value, &share);
+    ret_row->epoch = is_share ? 0 : (int32_t)get_le32(value.data + ROW_EPOCH_POSITION);
+    ret_row->metadata = bytes_after(value, is_share ? value.count : ROW_VALUE_BYTES_MIN);
+    ret_row->finished = share.finished;
 }
 
 bool offsets_find(const struct offsets *offsets, struct bytes group, struct wire_group_offset *row)
@@ -540,10 +575,10 @@ static enum pyr_err add_with_owner(struct builder *builder,
     return builder_add(builder, &record, reterr);
 }
 
-static enum pyr_err check_commit(const struct offsets *offsets,
-                                 const struct group_commit *commit,
-                                 size_t *ret_added_bytes,
-                                 struct pyr_error *reterr)
+enum pyr_err offsets_check_commit(const struct offsets *offsets,
+                                  const struct group_commit *commit,
+                                  size_t *ret_added_bytes,
+                                  struct pyr_error *reterr)
 {
     TRY(offsets_group_check(commit->group, reterr));
     uint32_t new_rows = 0;
@@ -594,7 +629,7 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
                             struct pyr_error *reterr)
 {
     size_t added_bytes = 0;
-    TRY(check_commit(offsets, commit, &added_bytes, reterr));
+    TRY(offsets_check_commit(offsets, commit, &added_bytes, reterr));
     struct builder builder;
     builder_init(&builder, memory);
     uint8_t value[ROW_VALUE_BYTES_MIN + OFFSETS_METADATA_BYTES_MAX];
@@ -750,14 +785,7 @@ enum pyr_err offsets_delete_group(const struct offsets *offsets,
 
 bool offsets_has_members(const struct offsets *offsets, struct bytes group)
 {
-    struct bytes record;
-    if (!offsets_members(offsets, group, &record)) {
-        return false;
-    }
-    struct group_record_head head = {0};
-    enum pyr_err err = group_record_head(record, &head, NULL);
-    ASSERT(err == PYR_OK); /* Decoding cannot fail: the record was validated when it was applied. */
-    return head.members > 0;
+    return offsets_group_head(offsets, group).members > 0;
 }
 
 enum pyr_err offsets_expire(const struct offsets *offsets,
@@ -776,13 +804,15 @@ enum pyr_err offsets_expire(const struct offsets *offsets,
     }
     struct bytes group = bytes_after(oldest.key, IDLE_TIME_BYTES);
     struct bytes members = {0};
-    if (!offsets_members(offsets, group, &members) || !offsets_has_members(offsets, group)) {
+    if (!offsets_members(offsets, group, &members) ||
+        (!offsets_has_members(offsets, group) &&
+         offsets_group_kind(offsets, group) != GROUP_KIND_SHARE)) {
         TRY(offsets_delete_group(offsets, group, now_ms, memory, ret_batch, reterr));
         ret_batch->group = group;
         return PYR_OK;
     }
-    /* The group has members but has not committed recently. Rewrite its membership record to
-     * postpone its expiry. */
+    /* The group has members, or is a share group, which never expires. Rewrite its membership
+     * record to postpone its expiry. */
     const struct group_commit rewrite = {.group = group,
                                          .now_ms = now_ms,
                                          .owner = offsets_owner(offsets, group)};
@@ -790,4 +820,106 @@ enum pyr_err offsets_expire(const struct offsets *offsets,
     ret_batch->expected_end = offsets->offset_end;
     ret_batch->group = group;
     return PYR_OK;
+}
+
+/* -- KIP-848 consumer groups and share groups -- */
+
+static struct bytes make_member_key(struct bytes group, struct bytes id, uint8_t *space)
+{
+    ASSERT(group.count <= GROUP_NAME_BYTES_MAX && id.count <= GROUP_ID_BYTES_MAX);
+    space[0] = MEMBER_KIND;
+    memcpy(space + 1, group.data, group.count);
+    space[1 + group.count] = 0;
+    if (id.count > 0) {
+        memcpy(space + 2 + group.count, id.data, id.count);
+    }
+    return (struct bytes){space, 2 + group.count + id.count};
+}
+
+struct group_record_head offsets_group_head(const struct offsets *offsets, struct bytes group)
+{
+    struct bytes record;
+    struct group_record_head head = {0};
+    if (offsets_members(offsets, group, &record)) {
+        enum pyr_err err = group_record_head(record, &head, NULL);
+        ASSERT(err == PYR_OK); /* The record was validated when it was applied. */
+    }
+    return head;
+}
+
+enum group_kind offsets_group_kind(const struct offsets *offsets, struct bytes group)
+{
+    return offsets_group_head(offsets, group).kind;
+}
+
+bool offsets_member_next(const struct offsets *offsets,
+                         struct bytes group,
+                         struct bytes *id,
+                         struct member_record *ret_record)
+{
+    uint8_t space[MEMBER_KEY_BYTES_MAX];
+    const struct bytes key = make_member_key(group, *id, space);
+    const struct bytes prefix = {key.data, key.count - id->count};
+    const struct kv_entry *entry = kv_local_table_after(&offsets->rows, key);
+    if (!entry || !kv_has_prefix(kv_entry_key(entry), prefix)) {
+        return false;
+    }
+    *id = bytes_after(kv_entry_key(entry), prefix.count);
+    return member_record_get(kv_entry_value(entry), ret_record, NULL) == PYR_OK;
+}
+
+bool offsets_row_value(const struct offsets *offsets,
+                       struct bytes group,
+                       const struct wire_group_offset *row,
+                       struct bytes *ret_value)
+{
+    struct row_key key = make_key(group, row);
+    const struct kv_entry *entry = kv_local_table_get(&offsets->rows, key_bytes(&key));
+    if (entry) {
+        *ret_value = kv_entry_value(entry);
+    }
+    return entry != NULL;
+}
+
+enum pyr_err offsets_add_row(struct builder *builder,
+                             const struct group_commit *commit,
+                             const struct wire_group_offset *row,
+                             struct bytes value,
+                             struct pyr_error *reterr)
+{
+    struct row_key key = make_key(commit->group, row);
+    const struct record record = {commit->now_ms, key_bytes(&key), .value = value};
+    return add_with_owner(builder, record, commit->owner, reterr);
+}
+
+enum pyr_err offsets_add_member(struct builder *builder,
+                                const struct group_commit *commit,
+                                struct bytes id,
+                                struct bytes value,
+                                struct pyr_error *reterr)
+{
+    uint8_t space[MEMBER_KEY_BYTES_MAX];
+    const struct record record = {commit->now_ms, make_member_key(commit->group, id, space),
+                                  .value = value};
+    return builder_add(builder, &record, reterr);
+}
+
+enum pyr_err offsets_add_head(struct builder *builder,
+                              const struct group_commit *commit,
+                              const struct group_record_head *head,
+                              struct pyr_error *reterr)
+{
+    uint8_t value[GROUP_RECORD_SHORT_BYTES_MAX];
+    struct row_key key = make_members_key(commit->group);
+    const struct record record = {commit->now_ms, key_bytes(&key),
+                                  .value = {value, group_record_put_short(head, value)}};
+    return add_with_owner(builder, record, commit->owner, reterr);
+}
+
+enum pyr_err offsets_add_share_head(struct builder *builder,
+                                    const struct group_commit *commit,
+                                    struct pyr_error *reterr)
+{
+    const struct group_record_head head = {.kind = GROUP_KIND_SHARE};
+    return offsets_add_head(builder, commit, &head, reterr);
 }

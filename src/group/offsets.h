@@ -31,12 +31,17 @@
  */
 #pragma once
 
+#include "group/group_record.h"
+#include "group/member_record.h"
 #include "kv/skiplist.h"
 #include "metadata/records.h"
+#include "record/builder.h"
 #include "wire/messages.h"
 
 /* The internal topic that stores offsets and group records. */
 #define OFFSETS_TOPIC "__offsets"
+/* The name under which Kafka clients see that topic; see protocol/kafka/consumer_offsets.h. */
+#define OFFSETS_KAFKA_TOPIC "__consumer_offsets"
 
 /* Upper bounds on the encoding overhead per batch and per record. */
 #define OFFSETS_BATCH_HEAD_BYTES ((size_t)256)
@@ -132,6 +137,12 @@ MUST_CHECK enum pyr_err offsets_commit(const struct offsets *offsets,
                                        struct offsets_batch *ret_batch,
                                        struct pyr_error *reterr);
 
+/** Make the checks of offsets_commit(), and find how much @commit would grow the state. */
+MUST_CHECK enum pyr_err offsets_check_commit(const struct offsets *offsets,
+                                             const struct group_commit *commit,
+                                             size_t *ret_added_bytes,
+                                             struct pyr_error *reterr);
+
 /** Build the batch that deletes the offsets of the partitions in @commit. It is empty if the group
  * has none of them. PYR_ERR_TOO_LARGE: @memory is too small. */
 MUST_CHECK enum pyr_err offsets_delete(const struct offsets *offsets,
@@ -141,9 +152,9 @@ MUST_CHECK enum pyr_err offsets_delete(const struct offsets *offsets,
                                        struct pyr_error *reterr);
 
 /** Build the batch that deletes the longest-idle group, if it has been idle for @idle_ms at
- * @now_ms. If that group still has members, the batch instead rewrites the group's membership
- * record, which restarts the idle time. @memory should hold OFFSETS_BATCH_BYTES_MAX bytes. The
- * leader calls this periodically. */
+ * @now_ms. If that group still has members or is a share group, the batch instead rewrites the
+ * group's membership record, which restarts the idle time. @memory should hold
+ * OFFSETS_BATCH_BYTES_MAX bytes. The leader calls this periodically. */
 MUST_CHECK enum pyr_err offsets_expire(const struct offsets *offsets,
                                        int64_t now_ms,
                                        int64_t idle_ms,
@@ -197,3 +208,51 @@ MUST_CHECK enum pyr_err offsets_store_members(const struct group_commit *commit,
                                               struct bytes_mut memory,
                                               struct offsets_batch *ret_batch,
                                               struct pyr_error *reterr);
+
+/* -- KIP-848 consumer groups and share groups -- */
+
+/** Return the head of the record of @group, or zeros if it has none. */
+struct group_record_head offsets_group_head(const struct offsets *offsets, struct bytes group);
+
+/** Return the stored kind of @group. A group without a record is classic. */
+enum group_kind offsets_group_kind(const struct offsets *offsets, struct bytes group);
+
+/** Advance @id to the next member of @group that has a record of its own. Start with an empty id.
+ * The results are valid until the next offsets_apply. */
+bool offsets_member_next(const struct offsets *offsets,
+                         struct bytes group,
+                         struct bytes *id,
+                         struct member_record *ret_record);
+
+/** Find the stored value of @group for the topic and partition in @row. It is valid until the next
+ * offsets_apply. */
+bool offsets_row_value(const struct offsets *offsets,
+                       struct bytes group,
+                       const struct wire_group_offset *row,
+                       struct bytes *ret_value);
+
+/** Add @value, or a tombstone if it is null, for the topic and partition in @row. Like the
+ * functions below, this fails with PYR_ERR_TOO_LARGE if @builder is full. */
+MUST_CHECK enum pyr_err offsets_add_row(struct builder *builder,
+                                        const struct group_commit *commit,
+                                        const struct wire_group_offset *row,
+                                        struct bytes value,
+                                        struct pyr_error *reterr);
+
+/** Add the record @value of the member @id, or a tombstone if it is null. */
+MUST_CHECK enum pyr_err offsets_add_member(struct builder *builder,
+                                           const struct group_commit *commit,
+                                           struct bytes id,
+                                           struct bytes value,
+                                           struct pyr_error *reterr);
+
+/** Add the record of a group that is not classic. */
+MUST_CHECK enum pyr_err offsets_add_head(struct builder *builder,
+                                         const struct group_commit *commit,
+                                         const struct group_record_head *head,
+                                         struct pyr_error *reterr);
+
+/** Add the record that creates an empty share group. */
+MUST_CHECK enum pyr_err offsets_add_share_head(struct builder *builder,
+                                               const struct group_commit *commit,
+                                               struct pyr_error *reterr);

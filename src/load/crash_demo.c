@@ -15,7 +15,6 @@
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -31,9 +30,7 @@
 #include "load/report.h"
 #include "load/run.h"
 #include "load/workers.h"
-
-/* The most directories that nftw() keeps open. */
-enum { DIRS_OPEN_MAX = 16 };
+#include "server/dev_cluster.h"
 
 struct demo {
     struct load_options options;
@@ -51,22 +48,6 @@ struct demo {
 };
 
 /* -- The temporary directory -- */
-
-static int entry_remove(const char *path, const struct stat *stat, int kind, struct FTW *place)
-{
-    (void)stat;
-    (void)kind;
-    (void)place;
-    return remove(path);
-}
-
-void load_remove_tree(const char *dir)
-{
-    if (dir[0] && nftw(dir, entry_remove, DIRS_OPEN_MAX, FTW_DEPTH | FTW_PHYS) != 0 &&
-        errno != ENOENT) {
-        (void)fprintf(stderr, "pyralog-load: could not remove '%s': %s\n", dir, strerror(errno));
-    }
-}
 
 static enum pyr_err dir_make(struct demo *demo, struct pyr_error *reterr)
 {
@@ -258,7 +239,7 @@ enum pyr_err load_demo(struct cli_session *session, struct pyr_error *reterr)
     acks_deinit(&demo.acks);
     free(demo.result);
     load_stats_destroy(demo.stats);
-    load_remove_tree(demo.dir);
+    dev_cluster_remove_dir(demo.dir);
     if (demo.signal) {
         watch_signal_die(demo.signal);
     }

@@ -21,6 +21,3 @@ MUST_CHECK enum pyr_err load_demo(struct cli_session *session, struct pyr_error 
 
 /** Search for a better node configuration, and write it to --output. */
 MUST_CHECK enum pyr_err load_tune(struct cli_session *session, struct pyr_error *reterr);
-
-/** Remove the temporary directory @dir if it exists. Print a message on failure. */
-void load_remove_tree(const char *dir);

@@ -144,7 +144,7 @@ static double measure(struct tune_search *search, const struct config *config, c
     }
     saved_result_free(&result);
     (void)snprintf(tuner->paths[0], sizeof tuner->paths[0], "%s/data", tuner->dir);
-    load_remove_tree(tuner->paths[0]);
+    dev_cluster_remove_dir(tuner->paths[0]);
     (void)fputs(shows_progress ? "\r\033[K" : "", stderr);
     return score;
 }
@@ -288,7 +288,7 @@ enum pyr_err load_tune(struct cli_session *session, struct pyr_error *reterr)
     if (err != PYR_OK) {
         (void)unlink(options->output);
     }
-    load_remove_tree(tuner->dir);
+    dev_cluster_remove_dir(tuner->dir);
     if (tuner->signal) {
         watch_signal_die(tuner->signal);
     }

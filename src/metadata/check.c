@@ -23,7 +23,7 @@ static enum pyr_err check_topic(const struct metadata_image *meta,
     int32_t count = 0;
     while (metadata_image_next_partition(meta, &partition)) {
         count++;
-        if (partition.replica_count != topic->rules.voter_count) {
+        if (partition.replica_count != topic->rules.voter_count && partition.reassignments == 0) {
             return err_set(
                 reterr, PYR_ERR_CORRUPT,
                 "topic '%s': partition %" PRId32 " has %" PRId32 " replicas, expected %" PRId32,

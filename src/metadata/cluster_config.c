@@ -227,6 +227,9 @@ static enum pyr_err apply_change(struct cluster_config *config,
         err_wrap(reterr, "invalid %s", topic_config_text(change->name).text);
         return PYR_ERR_INVALID;
     }
+    if (topic_key(key) == TOPIC_CONFIG_MAX_MESSAGE_BYTES) {
+        TRY(topic_config_check_batch_limit(config->numbers[key], reterr));
+    }
     return controller_result_add(result, &record, reterr);
 }
 

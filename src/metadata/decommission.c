@@ -28,12 +28,24 @@ static enum pyr_err check_replication_factors(const struct metadata_image *meta,
     struct cluster_topic topic = {0};
 
     while (metadata_image_next_topic(meta, &topic)) {
+        struct cluster_partition partition = {.topic = topic.id, .number = -1};
+        int32_t needed = topic.rules.voter_count;
         /* An internal topic shrinks with the cluster; see cluster_replicate_internal_topic(). */
-        if ((uint32_t)topic.rules.voter_count > count &&
-            !cluster_topic_is_internal(bytes_of_text(topic.name))) {
+        if ((uint32_t)needed > count && !cluster_topic_is_internal(bytes_of_text(topic.name))) {
             return err_set(reterr, PYR_ERR_CONDITION, "%s would remain, but topic '%s' needs %s",
                            plural(count, "node").text, topic.name,
-                           plural((uint64_t)topic.rules.voter_count, "replica").text);
+                           plural((uint64_t)needed, "replica").text);
+        }
+        bool is_too_wide = false;
+        while (!is_too_wide && metadata_image_next_partition(meta, &partition)) {
+            is_too_wide = partition.replica_count > MAX(needed, (int32_t)count);
+        }
+        if (is_too_wide) {
+            return err_set(reterr, PYR_ERR_CONDITION,
+                           "%s would remain, but partition '%s-%" PRId32 "' has %" PRId32
+                           " replicas; run 'pyralog topic alter --replicas=%" PRId32 " %s'",
+                           plural(count, "node").text, topic.name, partition.number,
+                           partition.replica_count, needed, topic.name);
         }
     }
     return count > 0 ? PYR_OK : err_set(reterr, PYR_ERR_CONDITION, "it is the last active node");
@@ -219,6 +231,31 @@ void cluster_drain_nodes(const struct controller_ctx *ctx,
 
 /* -- Changing the replication factor -- */
 
+enum pyr_err cluster_topic_check_replica_count(const struct cluster_topic *topic,
+                                               int32_t count,
+                                               struct pyr_error *reterr)
+{
+    const struct quorum_rules *rules = &topic->rules;
+    bool has_own_quorum = topic_config_override(topic, TOPIC_CONFIG_WRITE_QUORUM) ||
+                          rules->write_quorum > rules->voter_count / 2 + 1;
+
+    if (count < topic_config_quorum_min(topic)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "min.insync.replicas=%" PRId64 " cannot be met with %s; lower it, or "
+                       "assign more replicas",
+                       topic_config_number(topic, TOPIC_CONFIG_MIN_IN_SYNC),
+                       plural((uint64_t)count, "replica").text);
+    }
+    if (has_own_quorum && count != rules->voter_count) {
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "the write quorum %" PRId32 " applies only to partitions with %s, not %" PRId32
+            "; use 'pyralog topic alter' with --replicas and --write-quorum",
+            rules->write_quorum, plural((uint64_t)rules->voter_count, "replica").text, count);
+    }
+    return PYR_OK;
+}
+
 /* Return the index of the replica of @partition to remove first. */
 static int32_t choose_replica_to_remove(const struct controller_ctx *ctx,
                                         const struct cluster_partition *partition)
@@ -292,8 +329,10 @@ enum pyr_err cluster_topic_apply_replication_factor(const struct controller_ctx 
     struct metadata_record record = {.kind = METADATA_RECORD_PARTITION,
                                      .as.partition = {.topic = topic->id, .number = -1}};
 
-    while (metadata_image_next_partition(ctx->meta, &record.as.partition) &&
-           record.as.partition.replica_count != topic->rules.voter_count) {
+    while (metadata_image_next_partition(ctx->meta, &record.as.partition)) {
+        if (record.as.partition.replica_count == topic->rules.voter_count) {
+            continue;
+        }
         TRY(partition_resize(&drain, &record.as.partition, topic->rules.voter_count, reterr));
         TRY(controller_result_add(result, &record, reterr));
     }
@@ -305,28 +344,28 @@ enum pyr_err cluster_topic_replace_lost_replicas(const struct controller_ctx *ct
                                                  struct controller_result *result,
                                                  struct pyr_error *reterr)
 {
-    const struct quorum_rules *rules = &topic->rules;
     struct drain drain = {.ctx = ctx};
     struct metadata_record record = {.kind = METADATA_RECORD_PARTITION,
                                      .as.partition = {.topic = topic->id, .number = -1}};
     struct cluster_partition *partition = &record.as.partition;
 
     while (metadata_image_next_partition(ctx->meta, partition)) {
-        int32_t left = rules->voter_count -
+        const struct quorum_rules rules = quorum_rules_for(topic->rules, partition->replica_count);
+        int32_t left = rules.voter_count -
                        count_lost(ctx->meta, partition->replicas, partition->replica_count);
         if (cluster_partition_is_reassigning(partition)) { /* Outgoing replicas may still vote. */
             left -= count_lost(ctx->meta, partition->removed, partition->removed_count);
         }
-        if (left == rules->voter_count) {
+        if (left == rules.voter_count) {
             continue;
         }
-        if (left < rules->write_quorum || left < quorum_election(rules)) {
+        if (left < rules.write_quorum || left < quorum_election(&rules)) {
             return err_set(reterr, PYR_ERR_CONDITION,
                            "partition %" PRId32 " has no quorum without the nodes that were "
                            "removed from the cluster; use a backup instead",
                            partition->number);
         }
-        TRY(partition_resize(&drain, partition, rules->voter_count, reterr));
+        TRY(partition_resize(&drain, partition, rules.voter_count, reterr));
         TRY(controller_result_add(result, &record, reterr));
     }
     return PYR_OK;

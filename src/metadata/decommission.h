@@ -46,6 +46,12 @@ void cluster_drain_nodes(const struct controller_ctx *ctx,
                          const bool *is_lost,
                          struct controller_result *ret_result);
 
+/** Fail with PYR_ERR_INVALID if a partition of @topic with @count replicas would not honor the
+ * min.insync.replicas or the write quorum that was chosen for the topic. */
+MUST_CHECK enum pyr_err cluster_topic_check_replica_count(const struct cluster_topic *topic,
+                                                          int32_t count,
+                                                          struct pyr_error *reterr);
+
 /**
  * Add to @result the reassignments that bring the partitions of @topic to its replication factor.
  * New replicas are placed by the rules at the top of this file. Replicas on decommissioning nodes

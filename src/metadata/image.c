@@ -96,6 +96,9 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
     case METADATA_RECORD_REQUEST:
         meta->counts.requests += step;
         break;
+    case METADATA_RECORD_GROUP_CONFIG:
+        meta->counts.group_configs += step;
+        break;
     case METADATA_RECORD_ACCESS:
         meta->counts.access_entries += step;
         break;
@@ -106,6 +109,7 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
         meta->counts.feature_level = record->as.self.feature_level;
         break;
     case METADATA_RECORD_SETTING:
+    case METADATA_RECORD_LISTENERS:
     case METADATA_RECORD_UNKNOWN:
         break;
     }

@@ -101,6 +101,10 @@ bool metadata_image_peer(const struct metadata_image *meta,
                          struct node_id id,
                          struct cluster_peer *ret_peer);
 
+/** Return the named Kafka listeners of node @id. Their text is empty if it has none. */
+struct cluster_listeners metadata_image_listeners(const struct metadata_image *meta,
+                                                  struct node_id id);
+
 /** Find the latest block of producer ids that node @id was given. */
 bool metadata_image_producer_block(const struct metadata_image *meta,
                                    struct node_id id,
@@ -170,6 +174,13 @@ bool metadata_image_setting(const struct metadata_image *meta, struct cluster_se
  * The entry points into @meta, and is valid until the next record is applied. */
 bool metadata_image_next_access(const struct metadata_image *meta, struct wire_access *entry);
 
+/** Return the overrides of the valid @group, which may be empty. They point into @meta. */
+struct bytes metadata_image_group_overrides(const struct metadata_image *meta, struct bytes group);
+
+/** Like metadata_image_next_access, for the groups that have settings, sorted by name. */
+bool metadata_image_next_group_config(const struct metadata_image *meta,
+                                      struct cluster_group_config *config);
+
 /** Advance @topic to the next active topic in name order. Start with a zeroed struct, or set `name`
  * to start after that name. */
 bool metadata_image_next_topic(const struct metadata_image *meta, struct cluster_topic *topic);
@@ -231,6 +242,7 @@ struct cluster_counts {
     uint32_t partitions_moving;
     uint32_t requests;
     uint32_t access_entries;
+    uint32_t group_configs;
 };
 
 /** Return the number of items of each kind. */

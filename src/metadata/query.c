@@ -32,6 +32,25 @@ static bool find(const struct metadata_image *meta,
     return true;
 }
 
+/* Like find, for the record of the same kind that follows the key of @last. */
+static bool find_next(const struct metadata_image *meta,
+                      struct metadata_record last,
+                      void *ret_item,
+                      size_t bytes)
+{
+    last.is_tombstone = true;
+    struct metadata_encoded_record raw;
+    metadata_record_encode(&last, &raw);
+    const struct kv_entry *entry =
+        kv_local_table_after(&meta->records, (struct bytes){raw.key, raw.key_bytes});
+    if (!entry || kv_entry_key(entry).data[0] != last.kind) {
+        return false;
+    }
+    const struct metadata_record found = metadata_image_decode_entry(entry);
+    memcpy(ret_item, &found.as, bytes);
+    return true;
+}
+
 bool metadata_image_cluster(const struct metadata_image *meta, struct cluster_identity *ret_self)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_CLUSTER};
@@ -53,6 +72,14 @@ bool metadata_image_peer(const struct metadata_image *meta,
 {
     struct metadata_record record = {.kind = METADATA_RECORD_PEER, .as.peer.id = id};
     return find(meta, record, ret_peer, sizeof *ret_peer);
+}
+
+struct cluster_listeners metadata_image_listeners(const struct metadata_image *meta,
+                                                  struct node_id id)
+{
+    struct metadata_record record = {.kind = METADATA_RECORD_LISTENERS, .as.listeners.node = id};
+    (void)find(meta, record, &record.as.listeners, sizeof record.as.listeners);
+    return record.as.listeners;
 }
 
 bool metadata_image_producer_block(const struct metadata_image *meta,
@@ -199,18 +226,24 @@ bool metadata_image_has_access(const struct metadata_image *meta, const struct w
 
 bool metadata_image_next_access(const struct metadata_image *meta, struct wire_access *entry)
 {
-    struct metadata_record record = {.kind = METADATA_RECORD_ACCESS,
-                                     .is_tombstone = true,
-                                     .as.access = *entry};
-    struct metadata_encoded_record raw;
-    metadata_record_encode(&record, &raw);
-    const struct kv_entry *next =
-        kv_local_table_after(&meta->records, (struct bytes){raw.key, raw.key_bytes});
-    if (!next || kv_entry_key(next).data[0] != METADATA_RECORD_ACCESS) {
-        return false;
-    }
-    *entry = metadata_image_decode_entry(next).as.access;
-    return true;
+    struct metadata_record record = {.kind = METADATA_RECORD_ACCESS, .as.access = *entry};
+    return find_next(meta, record, entry, sizeof *entry);
+}
+
+struct bytes metadata_image_group_overrides(const struct metadata_image *meta, struct bytes group)
+{
+    struct metadata_record record = {.kind = METADATA_RECORD_GROUP_CONFIG,
+                                     .as.group_config = {.group = group}};
+    (void)find(meta, record, &record.as.group_config, sizeof record.as.group_config);
+    return record.as.group_config.overrides;
+}
+
+bool metadata_image_next_group_config(const struct metadata_image *meta,
+                                      struct cluster_group_config *config)
+{
+    struct metadata_record record = {.kind = METADATA_RECORD_GROUP_CONFIG,
+                                     .as.group_config = *config};
+    return find_next(meta, record, config, sizeof *config);
 }
 
 bool metadata_image_next_request(const struct metadata_image *meta, struct cluster_request *request)

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "base/strbuf.h"
+#include "metadata/decommission.h"
 
 /* Return the replica on @node among the @count @members, or NULL. */
 static const struct replica_id *member_at(const struct replica_id *members,
@@ -133,11 +134,10 @@ enum pyr_err cluster_partition_check_reassignment(const struct controller_ctx *c
                                                   const struct cluster_reassignment *move,
                                                   struct pyr_error *reterr)
 {
-    const struct quorum_rules *rules = &topic->rules;
-    int32_t election = quorum_election(rules);
-    int32_t least = MAX(election, rules->write_quorum);
+    const struct quorum_rules rules = quorum_rules_for(topic->rules, partition->replica_count);
+    int32_t election = quorum_election(&rules);
+    int32_t least = MAX(election, rules.write_quorum);
     int32_t alive = 0;
-    ASSERT(rules->voter_count == partition->replica_count);
 
     if (!ctx->is_unresponsive) {
         return PYR_OK;
@@ -170,6 +170,30 @@ static uint8_t encode_rate(uint64_t bytes_per_s)
     return bytes_per_s > 0 ? code : 0;
 }
 
+/* If the other partitions of result->topic have the new replica count of @resized, make that the
+ * replication factor, which partitions that are added later get. */
+__attribute__((noinline)) static enum pyr_err adopt_replica_count(
+    const struct controller_ctx *ctx,
+    const struct cluster_partition *resized,
+    struct controller_result *result,
+    struct pyr_error *reterr)
+{
+    struct cluster_topic *topic = &result->topic;
+    struct cluster_partition other = {.topic = topic->id, .number = -1};
+
+    while (metadata_image_next_partition(ctx->meta, &other)) {
+        if (other.number != resized->number && other.replica_count != resized->replica_count) {
+            return PYR_OK;
+        }
+    }
+    if (topic->initial_rules.voter_count == 0) {
+        topic->initial_rules = topic->rules;
+    }
+    topic_set_replication_factor(topic, resized->replica_count);
+    const struct metadata_record record = {.kind = METADATA_RECORD_TOPIC, .as.topic = *topic};
+    return controller_result_add(result, &record, reterr);
+}
+
 static enum pyr_err plan_reassignment(const struct controller_ctx *ctx,
                                       const struct cluster_topic *topic,
                                       struct cluster_partition *partition,
@@ -187,8 +211,15 @@ static enum pyr_err plan_reassignment(const struct controller_ctx *ctx,
                    memcmp(before.replicas, partition->replicas, sizeof before.replicas) == 0;
     const struct metadata_record record = {.kind = METADATA_RECORD_PARTITION,
                                            .as.partition = *partition};
-    TRY(cluster_write_record(ctx, is_same ? NULL : &record, ret_result, reterr));
+    controller_result_init(ret_result, ctx->meta, ctx->now_ms, ctx->memory);
     ret_result->topic = *topic;
+    if (partition->replica_count != topic->rules.voter_count) {
+        TRY(adopt_replica_count(ctx, partition, ret_result, reterr));
+    }
+    if (!is_same) {
+        TRY(controller_result_add(ret_result, &record, reterr));
+    }
+    controller_result_finish(ret_result);
     return PYR_OK;
 }
 
@@ -205,16 +236,46 @@ static bool is_already_assigned(const struct cluster_partition *partition,
     return is_already_assigned;
 }
 
-static enum pyr_err check_request(const struct cluster_topic *topic,
+static enum pyr_err check_resize(const struct metadata_image *meta,
+                                 const struct cluster_topic *topic,
+                                 int32_t count,
+                                 struct pyr_error *reterr)
+{
+    uint32_t count_max = MIN(cluster_active_node_count(meta), (uint32_t)REPLICATION_FACTOR_MAX);
+
+    if (metadata_image_counts(meta).feature_level < FEATURE_LEVEL_QUEUES) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the replica count of a single partition cannot be changed yet: upgrade all "
+                       "nodes, and then run 'pyralog cluster upgrade'");
+    }
+    if (cluster_topic_is_internal(bytes_of_text(topic->name))) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the replica count of an internal topic follows the size of the cluster");
+    }
+    if (count < 1 || (uint32_t)count > count_max) { /* DRN-1 */
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a partition in this cluster can have 1 to %" PRIu32
+                       " replicas, not %" PRId32,
+                       count_max, count);
+    }
+    return cluster_topic_check_replica_count(topic, count, reterr);
+}
+
+static enum pyr_err check_request(const struct metadata_image *meta,
+                                  const struct cluster_topic *topic,
                                   const struct cluster_partition *partition,
                                   const struct cluster_reassignment *move,
                                   uint32_t moves,
                                   struct pyr_error *reterr)
 {
-    if (move->node_count != topic->rules.voter_count) {
-        return err_set(reterr, PYR_ERR_INVALID, "the reassignment lists %s, but the topic has %s",
+    if (move->node_count != partition->replica_count && !move->may_resize) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the reassignment lists %s, but the partition has %s",
                        plural((uint64_t)move->node_count, "node").text,
-                       plural((uint64_t)topic->rules.voter_count, "replica").text);
+                       plural((uint64_t)partition->replica_count, "replica").text);
+    }
+    if (move->node_count != partition->replica_count) {
+        TRY(check_resize(meta, topic, move->node_count, reterr));
     }
     if (moves != partition->reassignments && !is_already_assigned(partition, move)) {
         return err_set(reterr, PYR_ERR_CONDITION, "the partition was reassigned concurrently");
@@ -242,7 +303,7 @@ enum pyr_err cluster_partition_reassign(const struct controller_ctx *ctx,
         topic.state != CLUSTER_TOPIC_ACTIVE) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "no such partition");
     }
-    enum pyr_err err = check_request(&topic, &partition, move, moves, reterr);
+    enum pyr_err err = check_request(ctx->meta, &topic, &partition, move, moves, reterr);
     if (err == PYR_OK) {
         err = plan_reassignment(ctx, &topic, &partition, move, ret_result, reterr);
     }

@@ -14,6 +14,9 @@
  * redirected or reverted; a removed replica that is added back before completion keeps its
  * identity.
  *
+ * A partition can have another replica count than its topic (quorum_rules_for). Once all partitions
+ * have the same count again, that becomes the topic's replication factor.
+ *
  * Assignment epochs: a node that has deleted its replica has forgotten its votes and its
  * acknowledged records. If it rejoined under the same identity, it could help elect a stale replica
  * that still has the old configuration. So a replica's identity combines the id of the node's data
@@ -38,6 +41,7 @@ struct cluster_reassignment {
     int32_t node_count;
     struct node_id nodes[REPLICATION_FACTOR_MAX]; /* The first node is the preferred leader. */
     uint64_t bytes_per_s; /* The rate at which each new replica may copy; 0 for no limit. */
+    bool may_resize;      /* The partition may get another number of replicas. */
 };
 
 /**

@@ -59,6 +59,14 @@ static void code_slice(struct codec *codec, struct bytes *slice)
     }
 }
 
+/* Code @slice, which ends the key or value. Return whether it has 1 to @count_max bytes. */
+static bool code_rest(struct codec *codec, struct bytes *slice, size_t count_max)
+{
+    slice->count = codec->out ? slice->count : codec->rest.count;
+    code_slice(codec, slice);
+    return require(codec, slice->count > 0 && slice->count <= count_max);
+}
+
 static void code_bytes(struct codec *codec, void *data, size_t count)
 {
     struct bytes slice = {data, count};
@@ -179,6 +187,13 @@ static void code_overrides(struct codec *codec, struct topic_overrides *override
     require(codec, at == bytes);
 }
 
+static void code_group_overrides(struct codec *codec, struct bytes *overrides)
+{
+    if (code_rest(codec, overrides, CLUSTER_VALUE_BYTES_MAX - 1)) {
+        require(codec, overrides->data[overrides->count - 1] == '\0');
+    }
+}
+
 static void code_topic(struct codec *codec, uint8_t version, struct cluster_topic *topic)
 {
     code_text(codec, topic->name, TOPIC_NAME_BYTES_MAX);
@@ -274,6 +289,9 @@ static void code_value(struct codec *codec, uint8_t version, struct metadata_rec
         CODE(codec, record->as.peer.version, 4);
         code_text(codec, record->as.peer.address, ADDRESS_BYTES_MAX);
         break;
+    case METADATA_RECORD_LISTENERS:
+        code_text(codec, record->as.listeners.text, LISTENERS_BYTES_MAX);
+        break;
     case METADATA_RECORD_TOPIC:
         code_topic(codec, version, &record->as.topic);
         break;
@@ -289,6 +307,9 @@ static void code_value(struct codec *codec, uint8_t version, struct metadata_rec
     case METADATA_RECORD_SETTING:
         record->as.setting.has_kafka_syntax = code_flag(codec, record->as.setting.has_kafka_syntax);
         code_text(codec, record->as.setting.value, CLUSTER_SETTING_BYTES_MAX);
+        break;
+    case METADATA_RECORD_GROUP_CONFIG:
+        code_group_overrides(codec, &record->as.group_config.overrides);
         break;
     case METADATA_RECORD_ACCESS:
         code_access(codec, &record->as.access);
@@ -401,6 +422,9 @@ static void code_key(struct codec *codec, struct metadata_record *record)
     case METADATA_RECORD_PRODUCER_BLOCK:
         code_node_key(codec, &record->as.block.node);
         break;
+    case METADATA_RECORD_LISTENERS:
+        code_node_key(codec, &record->as.listeners.node);
+        break;
     case METADATA_RECORD_TOPIC:
         code_bytes(codec, record->as.topic.id.value, TOPIC_ID_BYTES);
         break;
@@ -412,6 +436,9 @@ static void code_key(struct codec *codec, struct metadata_record *record)
         break;
     case METADATA_RECORD_SETTING:
         code_text(codec, record->as.setting.name, CLUSTER_SETTING_BYTES_MAX);
+        break;
+    case METADATA_RECORD_GROUP_CONFIG:
+        code_rest(codec, &record->as.group_config.group, GROUP_NAME_BYTES_MAX);
         break;
     case METADATA_RECORD_ACCESS:
         code_access_key(codec, &record->as.access);

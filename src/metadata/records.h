@@ -16,6 +16,8 @@
  *     7     user, and which entry          a credential, a quota or an ACL (security/access.h)
  *     9     node id (2)                    the peer address of a node that was added at run time
  *     10    the setting's name             a cluster setting (metadata/cluster_config.h)
+ *     11    the group's name               a group's settings (metadata/group_config.h)
+ *     12    node id (2)                    the node's named Kafka listeners
  *
  * Values start with a version and are little-endian; see docs/reference/formats/metadata.md. A
  * newer version than the reader knows is rejected rather than half understood. Unknown kinds are
@@ -73,13 +75,16 @@ enum metadata_record_kind {
     METADATA_RECORD_ACCESS = 7,
     METADATA_RECORD_PEER = 9,
     METADATA_RECORD_SETTING = 10,
+    METADATA_RECORD_GROUP_CONFIG = 11,
+    METADATA_RECORD_LISTENERS = 12,
 };
 
 /* The formats that the nodes of a cluster may write; see node/feature_level.h. */
 enum feature_level {
     FEATURE_LEVEL_BASE, /* Those of version 0.1.0. */
     FEATURE_LEVEL_TRANSACTIONS,
-    FEATURE_LEVEL_MAX = FEATURE_LEVEL_TRANSACTIONS
+    FEATURE_LEVEL_QUEUES,
+    FEATURE_LEVEL_MAX = FEATURE_LEVEL_QUEUES
 };
 
 /* The cluster's identity. */
@@ -101,6 +106,12 @@ struct cluster_node {
     /* The failure domain. If empty, the node is a rack of its own. */
     char rack[CLUSTER_NAME_BYTES_MAX + 1];
     bool is_decommissioning; /* The node is being decommissioned; see metadata/decommission.h. */
+};
+
+/* The named Kafka listeners of a node; see node/controller/listeners.c. */
+struct cluster_listeners {
+    struct node_id node;
+    char text[LISTENERS_BYTES_MAX + 1]; /* "name://host:port" for each, separated by commas. */
 };
 
 /* A node that was added to the running cluster; see node/controller/node_list.h. */
@@ -201,6 +212,12 @@ struct cluster_setting {
     bool has_kafka_syntax;
 };
 
+/* The settings that a group overrides, laid out like the data of struct topic_overrides. */
+struct cluster_group_config {
+    struct bytes group;
+    struct bytes overrides;
+};
+
 /* A decoded record. */
 struct metadata_record {
     enum metadata_record_kind kind;
@@ -210,12 +227,14 @@ struct metadata_record {
         struct cluster_identity self;
         struct cluster_node node;
         struct cluster_peer peer;
+        struct cluster_listeners listeners;
         struct cluster_topic topic;
         struct cluster_partition partition;
         struct cluster_request request;
         struct cluster_producer_block block;
         struct cluster_setting setting;
-        struct wire_access access; /* Its strings point into the encoded record. */
+        struct wire_access access;                /* Its strings point into the encoded record. */
+        struct cluster_group_config group_config; /* It points into the encoded record. */
     } as;
 };
 

@@ -124,9 +124,20 @@ struct topic_config_value topic_config_value(const struct cluster_topic *topic,
 
 int32_t topic_config_quorum_min(const struct cluster_topic *topic)
 {
+    return topic_config_in_sync_min(topic, topic->rules.voter_count);
+}
+
+int32_t topic_config_in_sync_min(const struct cluster_topic *topic, int32_t count)
+{
     bool is_set = topic_config_override(topic, TOPIC_CONFIG_MIN_IN_SYNC) != NULL;
     int64_t least = is_set ? topic_config_number(topic, TOPIC_CONFIG_MIN_IN_SYNC) : 1;
-    return least < topic->rules.voter_count ? (int32_t)least : topic->rules.voter_count;
+    return least < count ? (int32_t)least : count;
+}
+
+bool topic_is_migrating(const struct cluster_topic *topic)
+{
+    const char *source = topic_config_override(topic, TOPIC_CONFIG_MIGRATION_SOURCE);
+    return source && source[0];
 }
 
 struct pyr_compaction topic_config_compaction(const struct cluster_topic *topic)
@@ -354,6 +365,16 @@ static enum pyr_err derive_numbers(struct editor *editor, struct pyr_error *rete
     return PYR_OK;
 }
 
+enum pyr_err topic_config_check_batch_limit(int64_t bytes, struct pyr_error *reterr)
+{
+    if (bytes > BATCH_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "max.message.bytes cannot be %lld: a batch has at most %d bytes (16 MiB)",
+                       (long long)bytes, (int)BATCH_BYTES_MAX);
+    }
+    return PYR_OK;
+}
+
 /* Check the rules that the range of a single setting cannot express. */
 static enum pyr_err check_settings(const struct cluster_topic *topic,
                                    const struct cluster_topic *before,
@@ -375,6 +396,10 @@ static enum pyr_err check_settings(const struct cluster_topic *topic,
         return err_set(reterr, PYR_ERR_INVALID,
                        "the partitioner of a table cannot change, because its keys would no "
                        "longer be found; export it and import it into a new table");
+    }
+    int64_t batch_bytes = topic_config_number(topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES);
+    if (batch_bytes != topic_config_number(before, TOPIC_CONFIG_MAX_MESSAGE_BYTES)) {
+        TRY(topic_config_check_batch_limit(batch_bytes, reterr));
     }
     if (!compress_is_built_in(codec)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,

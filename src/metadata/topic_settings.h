@@ -49,6 +49,12 @@ int64_t topic_config_number(const struct cluster_topic *topic, enum topic_config
 /** Return min.insync.replicas of @topic, capped at its replication factor; 1 if it is unset. */
 int32_t topic_config_quorum_min(const struct cluster_topic *topic);
 
+/** Like topic_config_quorum_min, for a partition with @count replicas. */
+int32_t topic_config_in_sync_min(const struct cluster_topic *topic, int32_t count);
+
+/** Return whether @topic is a copy that only `pyralog migrate` may write. */
+bool topic_is_migrating(const struct cluster_topic *topic);
+
 /** Return the compaction settings of @topic. */
 struct pyr_compaction topic_config_compaction(const struct cluster_topic *topic);
 
@@ -65,3 +71,7 @@ struct topic_edit {
 MUST_CHECK enum pyr_err topic_settings_change(struct cluster_topic *topic,
                                               const struct topic_edit *edit,
                                               struct pyr_error *reterr);
+
+/** Refuse @bytes as a new value of max.message.bytes if no batch can be that large. The setting's
+ * range is wider, because earlier versions have stored such values. */
+MUST_CHECK enum pyr_err topic_config_check_batch_limit(int64_t bytes, struct pyr_error *reterr);

@@ -168,7 +168,27 @@ static enum pyr_err configure(const struct controller_ctx *ctx,
         topic_set_replication_factor(&defaults, topic->rules.voter_count);
     }
     edit.defaults = &defaults;
-    return blame(ctx, REQUEST_PART_CONFIG, topic_settings_change(topic, &edit, reterr));
+    TRY(blame(ctx, REQUEST_PART_CONFIG, topic_settings_change(topic, &edit, reterr)));
+    for (enum topic_config key = TOPIC_CONFIG_DEAD_LETTERS; key <= TOPIC_CONFIG_MIGRATION_SOURCE;
+         key++) {
+        const struct topic_config_info *info = topic_config_info(key);
+        const char *text = topic_config_override(topic, key);
+        if (!text || metadata_image_counts(ctx->meta).feature_level >= FEATURE_LEVEL_QUEUES) {
+            continue;
+        }
+        if (strcmp(text, info->standard) != 0) {
+            return blame(ctx, REQUEST_PART_CONFIG,
+                         err_set(reterr, PYR_ERR_INVALID,
+                                 "%s cannot be set yet; upgrade all nodes, and then run 'pyralog "
+                                 "cluster upgrade'",
+                                 info->name));
+        }
+        /* Tools write back the defaults that they read. Old nodes must not see the key. */
+        const struct wire_config_change reset = topic_config_pair(info->name, NULL);
+        const struct topic_edit undo = {.defaults = &defaults, .configs = {&reset, 1, false}};
+        TRY(topic_settings_change(topic, &undo, reterr));
+    }
+    return PYR_OK;
 }
 
 static enum pyr_err check_replication_factor(const struct controller_ctx *ctx,
@@ -383,22 +403,47 @@ static enum pyr_err alter_partitions(const struct controller_ctx *ctx,
     return check_partitions(ctx, topic, wanted - before, reterr);
 }
 
+/* Check that each partition has a replica count that suits the new settings of @topic. */
+__attribute__((noinline)) static enum pyr_err check_replica_counts(
+    const struct metadata_image *meta,
+    const struct cluster_topic *topic,
+    struct pyr_error *reterr)
+{
+    struct cluster_partition partition = {.topic = topic->id, .number = -1};
+
+    while (metadata_image_next_partition(meta, &partition)) {
+        TRY_WRAP(cluster_topic_check_replica_count(topic, partition.replica_count, reterr), reterr,
+                 "partition %" PRId32, partition.number);
+    }
+    return PYR_OK;
+}
+
 /* A topic's settings are changing from @before to result->topic. Add to @result the metadata
  * records for the partitions that this creates or whose replicas it changes. */
 static enum pyr_err alter_replicas(const struct controller_ctx *ctx,
-                                   const struct cluster_assignment *assignment,
+                                   const struct cluster_alter_request *alteration,
                                    const struct cluster_topic *before,
                                    struct controller_result *result,
                                    struct pyr_error *reterr)
 {
     const struct cluster_topic *topic = &result->topic;
     bool grows = topic->partition_count > before->partition_count;
+    const struct cluster_assignment *assignment = &alteration->assignment;
+    /* A native request that merely repeats the current factor also repeats the write quorum. */
+    bool names_factor = alteration->replication_factor != 0 &&
+                        (!alteration->fields || alteration->fields->write_quorum == 0);
 
     if (assignment->partition_count > 0 && !grows) {
+        TRY(blame(ctx, REQUEST_PART_ASSIGNMENT,
+                  cluster_topic_check_replica_count(before, topic->rules.voter_count, reterr)));
         return blame(ctx, REQUEST_PART_ASSIGNMENT,
                      cluster_partitions_reassign(ctx, topic, assignment, result, reterr));
     }
-    TRY(cluster_topic_apply_replication_factor(ctx, topic, result, reterr));
+    if (names_factor || topic->rules.voter_count != before->rules.voter_count) {
+        TRY(cluster_topic_apply_replication_factor(ctx, topic, result, reterr));
+    } else {
+        TRY(blame(ctx, REQUEST_PART_CONFIG, check_replica_counts(ctx->meta, topic, reterr)));
+    }
     if (grows) {
         TRY(add_partitions(ctx, topic, before->partition_count, assignment, result, reterr));
     }
@@ -438,7 +483,7 @@ static enum pyr_err alter_topic(const struct controller_ctx *ctx,
     TRY(blame(ctx, REQUEST_PART_PARTITIONS, alter_partitions(ctx, &topic, alteration, reterr)));
     TRY(add_topic(ctx, result, &topic, &alteration->selector.request, CLUSTER_ACTION_ALTER,
                   reterr));
-    return alter_replicas(ctx, &alteration->assignment, before, result, reterr);
+    return alter_replicas(ctx, alteration, before, result, reterr);
 }
 
 enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,

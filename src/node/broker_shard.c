@@ -226,6 +226,9 @@ static void on_manager_message(struct metadata_manager *manager, const struct wi
         manager_on_reassigned(manager, &message->as.reassignment_done.log,
                               message->as.reassignment_done.move);
         break;
+    case WIRE_LISTENERS:
+        listeners_on_message(manager, message);
+        break;
     case WIRE_PRODUCER_BLOCK:
         producer_ids_on_request(manager, message->sender.node, message->as.producer_block.nonce);
         break;

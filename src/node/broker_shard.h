@@ -134,6 +134,7 @@ struct broker_node {
     const char *cluster_name;
     const char *client_address;
     const char *kafka_address; /* "host:port"; empty if the node has no Kafka listener. */
+    const char *listeners;     /* As in struct cluster_listeners; NULL if the node has none. */
     const char *http_address;  /* "host:port", reported in the node's status; may be NULL. */
     const char *peer_address;  /* Where the node listens for peers; reported like http_address. */
     const char *rack;

@@ -14,6 +14,7 @@
 #include "node/leadership.h"
 #include "node/peer/heartbeat.h"
 #include "node/service/group_host.h"
+#include "node/service/share_host.h"
 #include "node/service/table_host.h"
 #include "node/service/txn_host.h"
 #include "partition/cleanup/cleanup.h"
@@ -160,6 +161,12 @@ static void collect_partition(const struct hosted_partition *hosted, struct stat
     if (hosted->table) {
         collect_table(hosted->table, row->replica.committed, &rows->summary);
     }
+    struct share_status share = {0};
+    while (share_host_next(hosted, &share)) {
+        rows->summary.share_locked += share.acquired;
+        rows->summary.dead_letters_pending += share.archiving;
+        rows->summary.share_full += share.is_window_full;
+    }
     rows->summary.leaders += row->replica.is_leader;
     rows->summary.failed += row->replica.role == REPORTED_STOPPED;
     rows->summary.under_replicated += row->in_sync < row->replicas;
@@ -185,7 +192,7 @@ static uint32_t collect_group(const struct groups *groups,
 {
     struct broker_shard *broker = groups->hosted->broker;
     const struct metadata_view *view = service_metadata(broker);
-    const struct group *group = coordinator_find(groups->coordinator, name);
+    const struct group_presence group = groups_presence(groups, name);
     const struct view_topic *previous = NULL;
     struct wire_group_offset offset = {.partition = -1};
     struct stats_group *row = NULL;
@@ -202,11 +209,13 @@ static uint32_t collect_group(const struct groups *groups,
             memcpy(row->name, name.data, name.count);
             row->name_bytes = (uint32_t)name.count;
             string_copy(topic->name, row->topic, sizeof row->topic);
-            row->members = group ? group_get_description(group).member_count : 0;
+            row->members = group.member_count;
+            row->type = group.kind;
         }
         previous = topic;
         /* The committed offset may be newer than the high watermark that the leader reported. */
         int64_t end = atomic_load_explicit(&partition->high_watermark, memory_order_relaxed);
+        end -= offset.finished;
         uint64_t lag = end > offset.offset ? (uint64_t)(end - offset.offset) : 0;
         rows->summary.group_lag += lag;
         if (row) {
@@ -349,7 +358,7 @@ void broker_count_op(struct broker_shard *broker, const struct op *op)
     /* Do not count canceled fetches that returned nothing. One Kafka request can start a fetch on
      * each of many partitions, and cancel all but one. A watch is not a request either. */
     if (!broker->counters ||
-        (op->kind == OP_FETCH && (op->is_canceled || fetch->is_watch) && fetch->bytes == 0)) {
+        (op_is_fetch(op) && (op->is_canceled || fetch->is_watch) && fetch->bytes == 0)) {
         return;
     }
     if (op_is_table_read(op)) {
@@ -363,12 +372,15 @@ void broker_count_op(struct broker_shard *broker, const struct op *op)
         count.records =
             has_offsets ? (uint64_t)(produce->offset_end.value - produce->offset.value) : 0;
         count.bytes = count.is_failed ? 0 : produce->batch.count;
-    } else if (op->kind == OP_FETCH) {
+    } else if (op_is_fetch(op)) {
         category = STATS_REQUEST_FETCH;
         count.bytes = fetch->bytes;
     } else if (op_rules_of(op)->is_read || op->kind == OP_PRODUCER_ID) {
         category = STATS_REQUEST_META;
     }
     count.latency_ns = broker->now_ns - op->since_ns;
+    if (category == STATS_REQUEST_FETCH) {
+        count.latency_ns -= MIN(count.latency_ns, op->timer.stage_ns[TRACE_WAIT]);
+    }
     stats_count(broker->counters, category, &count);
 }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/time_units.h"
+#include "node/service/share_host.h"
 #include "node/service/table_host.h"
 #include "stats/metrics.h"
 
@@ -22,7 +23,7 @@ static const struct log_id no_log;
 
 static bool is_problem(const struct failure_series *series)
 {
-    return series->last_ns - series->first_ns >= PROBLEM_NS;
+    return series->kind != FAILURE_WARNING && series->last_ns - series->first_ns >= PROBLEM_NS;
 }
 
 static bool is_of_requests(const struct failure_series *series)
@@ -215,6 +216,25 @@ void health_on_event(struct broker_shard *broker, const char *event, const char 
     }
 }
 
+/* Report the first share group of @hosted that cannot store its state or write a dead letter. */
+static void check_share_groups(const struct hosted_partition *hosted)
+{
+    static const char activity[] = "share groups";
+    struct share_status share = {0};
+    struct pyr_error error;
+
+    while (share_host_next(hosted, &share)) {
+        if (share.stall) {
+            (void)err_set(&error, PYR_ERR_FAILED, "share group '%.*s' %s",
+                          (int)MIN(share.group.count, 64), (const char *)share.group.data,
+                          share.stall);
+            record_failure(hosted->broker, &hosted->id, activity, FAILURE_EVENT, error.message);
+            return;
+        }
+    }
+    record_success(hosted->broker, &hosted->id, activity);
+}
+
 void health_step(struct broker_shard *broker)
 {
     struct health *health = &broker->health;
@@ -229,6 +249,11 @@ void health_step(struct broker_shard *broker)
         }
     }
     find_stalled_ops(broker);
+    for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        if (one->share_count > 0) {
+            check_share_groups(one);
+        }
+    }
     /* Without current metadata, the Kafka front end rejects requests before they are operations. */
     const struct metadata_view *view = service_metadata(broker);
     bool is_stale = broker->manager && view->controller.value != 0 && !view->is_current;
@@ -237,6 +262,15 @@ void health_step(struct broker_shard *broker)
 }
 
 /* -- Reporting -- */
+
+void health_warn(struct broker_shard *broker, const char *kind, const char *text, uint64_t until_ns)
+{
+    record_failure(broker, &no_log, kind, FAILURE_WARNING, text);
+    struct failure_series *series = series_find(&broker->health, &no_log, kind);
+    if (series) {
+        series->expiry_ns = until_ns + QUIET_NS;
+    }
+}
 
 uint32_t health_problem_count(const struct broker_shard *broker, bool of_requests)
 {
@@ -255,7 +289,7 @@ void health_put_json(struct broker_shard *broker, struct json *json)
     for (uint32_t index = 0; index < broker->health.count; index++) {
         const struct failure_series *series = &broker->health.series[index];
         const struct hosted_partition *hosted = hosted_find(broker, &series->log);
-        if (!is_problem(series) || has_ended(broker, series)) {
+        if ((!is_problem(series) && series->kind != FAILURE_WARNING) || has_ended(broker, series)) {
             continue;
         }
         struct reported_problem problem = {.is_request = is_of_requests(series),

@@ -25,6 +25,7 @@ enum failure_kind {
     FAILURE_REFUSAL, /* A request fails, although others may succeed, such as smaller writes. */
     FAILURE_EVENT,   /* Background work fails, and nothing will report its success. */
     FAILURE_JOB,     /* A background job fails. Its next attempt may be minutes away. */
+    FAILURE_WARNING, /* A setting hinders some clients. It is listed, but is not a problem. */
 };
 
 struct failure_series {
@@ -55,6 +56,13 @@ void health_on_job(void *ctx, const struct log_id *log, const char *job, const c
 
 /** Record that @event, a string constant, was logged with @text. */
 void health_on_event(struct broker_shard *broker, const char *event, const char *text);
+
+/** List the warning @kind, a string constant that `pyralog why` knows, with @text until a few
+ * seconds after @until_ns. */
+void health_warn(struct broker_shard *broker,
+                 const char *kind,
+                 const char *text,
+                 uint64_t until_ns);
 
 /** Once a second, look for stalled operations, and forget the failures that have stopped. */
 void health_step(struct broker_shard *broker);

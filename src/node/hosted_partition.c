@@ -12,8 +12,10 @@
 #include "node/service/coordinator_host.h"
 #include "node/service/fetch.h"
 #include "node/service/produce.h"
+#include "node/service/share_host.h"
 #include "node/service/table_host.h"
 #include "node/service/validator.h"
+#include "node/service/view_publisher.h"
 
 /* Return the hash bucket of @id. Ids are random except for the last four bytes, which hold the
  * partition number. */
@@ -310,8 +312,8 @@ static enum pyr_err open_start(struct broker_shard *broker,
     hosted->leader_ns = broker->now_ns;
     hosted->key = dir_shard_key(name);
     const char *dash = strrchr(name, '-'); /* The name is "<topic>-<partition>". */
-    hosted->is_internal = dash && cluster_topic_is_internal(
-                                      (struct bytes){(const uint8_t *)name, (size_t)(dash - name)});
+    const struct bytes topic = {(const uint8_t *)name, dash ? (size_t)(dash - name) : 0};
+    hosted->is_internal = dash && cluster_topic_is_internal(topic);
     hosted->preferred = config->voters[0].node;
     enum pyr_err err =
         shard_partition_open(broker->shard, name, options, &hosted->partition, reterr);
@@ -332,6 +334,7 @@ static enum pyr_err open_start(struct broker_shard *broker,
         hosted_cancel_open(hosted);
         return err;
     }
+    replica_set_epoch_floor(hosted->opening, view_epoch_floor(broker, topic, &hosted->id));
     *ret_hosted = hosted;
     return PYR_OK;
 }
@@ -399,7 +402,10 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     queue_fail_all(broker, &hosted->awaiting_space, STATUS_NOT_LEADER, error.message,
                    (struct node_id){0});
     produce_abandon(hosted);
+    share_host_close(hosted);
     fetch_drop(hosted, &error);
+    queue_fail_all(hosted->broker, &hosted->awaiting_end, STATUS_NOT_LEADER, error.message,
+                   (struct node_id){0});
     table_drop_waiting(hosted, &error);
     coordinator_host_drop(hosted->coordinator, STATUS_NOT_LEADER, error.message);
     replica_stop(hosted->replica);
@@ -501,6 +507,8 @@ bool hosted_poll(struct hosted_partition *hosted)
     rpc_retry_deferred(hosted);
     bool has_appends = produce_poll(hosted);
     bool has_fetches = fetch_poll(hosted);
+    has_fetches |= hosted->awaiting_end.first && list_offsets_poll(hosted);
+    has_fetches |= hosted->share_count > 0 && share_host_poll(hosted);
     bool is_coordinating = hosted->coordinator && coordinator_host_poll(hosted->coordinator);
     bool has_reads = hosted->table && table_poll(hosted);
     int32_t leader = hosted_leader(hosted).value;

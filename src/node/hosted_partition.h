@@ -20,6 +20,8 @@ struct produce_limits {
     uint32_t batch_bytes_max;
     int32_t in_sync_min; /* min.insync.replicas */
     bool sets_append_time;
+    bool is_migrating;     /* Only restored batches are accepted (MIG-2). */
+    bool has_migrated;     /* No restored batch is accepted. */
     bool is_compact_only;  /* The cleanup policy does not allow deleting the oldest records. */
     int64_t before_ms_max; /* How far a timestamp may lie in the past; INT64_MAX for no limit. */
     int64_t after_ms_max;
@@ -71,6 +73,9 @@ struct hosted_partition {
     uint64_t traced_sync_ns;         /* The end of the last fsync that their traces include. */
     /* Committed deletions of records, waiting for the log start offset to advance. */
     struct op_queue awaiting_trim;
+    int64_t
+        acknowledged_end; /* The raw end of the last batch that a producer was told is written. */
+    struct op_queue awaiting_end;         /* Offset lookups waiting for such batches to commit. */
     struct op_queue fetching;             /* Fetches waiting for records. */
     uint32_t pending_reads;               /* Reads, searches and validation jobs in progress. */
     struct coordinator_host *coordinator; /* NULL unless the topic has coordinators. */
@@ -78,6 +83,8 @@ struct hosted_partition {
     struct table_host *table;             /* NULL unless this is a partition of a served table. */
     struct time_minimums *time_minimums;  /* NULL until the first OFFSET_TIME_END. */
     struct txn_partition *txn_partition;  /* NULL until the replica leads a transaction. */
+    struct list shares;                   /* Share partitions; see service/share_host.h. */
+    uint32_t share_count;
 
     /* The epoch in which the replica led or followed (or EPOCH_NONE), and the version of its
      * configuration, when the heartbeats to all peers were last updated. */

@@ -46,6 +46,8 @@ struct peer {
     uint32_t pair_count;
     uint32_t shard_stride; /* The distance between the indexes of those shards. */
     bool is_silent;        /* The peer's heartbeat timeout has expired. */
+    bool has_sent_listeners;
+    char listeners[LISTENERS_BYTES_MAX + 1];
 };
 
 struct broker_shard {
@@ -78,6 +80,8 @@ struct broker_shard {
     struct service service;
     struct fetch_memory fetch_memory;
     size_t extraction_bytes; /* Batches that jobs hold for table reads; see table_values.c. */
+    size_t share_bytes;      /* The memory of share partitions; see service/share_host.h. */
+    uint32_t dead_letter_copy_count; /* Writes of dead letters that hold copies of records. */
     struct validator validator;
     struct cluster_clock clock;
     struct backlog backlog;
@@ -169,6 +173,9 @@ struct reported_peer broker_collect_link(const struct broker_shard *broker,
 
 /** Return the current state of the replica @hosted. */
 struct reported_replica hosted_collect_replica(const struct hosted_partition *hosted);
+
+/** Run OP_QUORUM. */
+void metadata_quorum_start(struct broker_shard *broker, struct op *op);
 
 /** Run OP_LOG_USAGE. */
 void log_usage_start(struct broker_shard *broker, struct op *op);

@@ -91,6 +91,13 @@ struct protocol {
     /** Store the size of the frame that starts with @prefix, including the prefix. An error means
      * that the client does not speak this protocol, or that the frame is too large. */
     enum pyr_err (*frame_bytes)(const uint8_t *prefix, size_t *ret_bytes, struct pyr_error *reterr);
+    /** Make space in *@head, the first FRAME_BYTES_MAX of a larger frame, by removing data that the
+     * protocol can refuse unread. The host must discard the next *@ret_skip_bytes of the frame, and
+     * append the rest; it calls again if that does not fit. An error ends the connection. May be
+     * NULL. */
+    enum pyr_err (*shorten)(struct bytes_mut *head,
+                            size_t *ret_skip_bytes,
+                            struct pyr_error *reterr);
     /* The bytes that both ends send on an idle connection; empty if the protocol has no keepalive.
      * The server's connection code sends and discards them, so `receive` never sees them. */
     struct bytes keepalive;

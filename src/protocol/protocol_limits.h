@@ -15,6 +15,9 @@
 
 /* The largest request, without its size field. Kafka's default is 100 MiB. */
 #define KAFKA_REQUEST_BYTES_MAX ((int32_t)FRAME_FIELDS_BYTES_MAX)
+/* A larger Produce request, up to this size, is read without the batches that do not fit, so that
+ * its client gets an error for each of them. */
+#define KAFKA_PRODUCE_BYTES_MAX (256 << 20)
 
 /* Kafka's default for connections.max.idle.ms. */
 #define KAFKA_IDLE_MS 600000

@@ -51,6 +51,15 @@ enum pyr_err quorum_rules_check(const struct quorum_rules *rules, struct pyr_err
     return check_quorum("read_quorum", rules->read_quorum, voters, reterr);
 }
 
+struct quorum_rules quorum_rules_for(struct quorum_rules rules, int32_t count)
+{
+    if (count != rules.voter_count) {
+        rules.voter_count = count;
+        rules.write_quorum = rules.read_quorum = count / 2 + 1;
+    }
+    return rules;
+}
+
 int32_t quorum_majority(const struct quorum_rules *rules)
 {
     assert_valid(rules);

@@ -73,6 +73,10 @@ struct quorum_rules {
 MUST_CHECK enum pyr_err quorum_rules_check(const struct quorum_rules *rules,
                                            struct pyr_error *reterr);
 
+/** Return the rules of a partition with @count replicas in a topic with @rules. If the counts
+ * differ, both quorums are majorities. */
+struct quorum_rules quorum_rules_for(struct quorum_rules rules, int32_t count);
+
 /** Return the size of a majority, N / 2 + 1. */
 int32_t quorum_majority(const struct quorum_rules *rules);
 

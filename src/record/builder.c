@@ -126,8 +126,16 @@ enum pyr_err builder_add(struct builder *builder,
                          const struct record *record,
                          struct pyr_error *reterr)
 {
-    ASSERT(builder->used <= builder->capacity);
     ASSERT(builder->last_offset_delta == builder->record_count - 1); /* No offset gaps. */
+    return builder_add_at(builder, record, builder->record_count, reterr);
+}
+
+enum pyr_err builder_add_at(struct builder *builder,
+                            const struct record *record,
+                            int32_t offset_delta,
+                            struct pyr_error *reterr)
+{
+    ASSERT(builder->used <= builder->capacity);
     /* Compaction, which rewrites existing batches, must call builder_add_encoded instead. */
     ASSERT(builder->original_offset_delta < 0);
 
@@ -135,7 +143,6 @@ enum pyr_err builder_add(struct builder *builder,
         builder->record_count > 0 ? builder->base_timestamp : record->timestamp;
     /* May wrap around; the decoder's addition wraps back. */
     int64_t timestamp_delta = (int64_t)((uint64_t)record->timestamp - (uint64_t)base_timestamp);
-    int32_t offset_delta = builder->last_offset_delta + 1;
 
     size_t body = 1 + varint_bytes(timestamp_delta) + varint_bytes(offset_delta) +
                   field_bytes(record->key) + field_bytes(record->value) +

@@ -89,6 +89,12 @@ MUST_CHECK enum pyr_err builder_add(struct builder *builder,
                                     const struct record *record,
                                     struct pyr_error *reterr);
 
+/** Like builder_add, but at @offset_delta, which must be above that of the previous record. */
+MUST_CHECK enum pyr_err builder_add_at(struct builder *builder,
+                                       const struct record *record,
+                                       int32_t offset_delta,
+                                       struct pyr_error *reterr);
+
 /**
  * Start rewriting the batch with the given @header, keeping its base timestamp, flags and offset
  * range.

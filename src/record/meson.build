@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 record_sources = files(
   'adaptive_compress.c',
+  'assignors.c',
   'batch.c',
   'builder.c',
   'codec_gzip.c',

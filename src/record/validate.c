@@ -222,6 +222,77 @@ static void visit_records(const struct batch_validation *validation, struct byte
     }
 }
 
+static enum pyr_err check_records(struct batch_validation *validation,
+                                  struct bytes records,
+                                  struct pyr_error *reterr)
+{
+    if (validation->is_restored) {
+        TRY(blame_producer(check_restored_records(validation, records, reterr), reterr));
+    } else {
+        TRY(blame_producer(
+            records_check_produced(&validation->header, records, validation->is_compacted, reterr),
+            reterr));
+    }
+    if (validation->table.count > 0) {
+        TRY(blame_producer(check_table_keys(validation, records, reterr), reterr));
+    }
+    if (validation->visit) {
+        visit_records(validation, records);
+    }
+    if (validation->has_time_limits) {
+        return check_timestamps(validation, records, reterr);
+    }
+    return PYR_OK;
+}
+
+const char *record_fault_text(enum record_fault fault)
+{
+    static const char *const texts[] = {
+        [RECORD_FAULT_NONE] = "",
+        [RECORD_FAULT_NO_KEY] = "the record has no key, but a compacted topic requires one",
+        [RECORD_FAULT_TABLE_KEY] = "the key is too long for a table, or the producer's partitioner "
+                                   "does not match the table's",
+        [RECORD_FAULT_TIMESTAMP] =
+            "the timestamp is outside the topic's message.timestamp.before.max.ms or "
+            "message.timestamp.after.max.ms"};
+    return texts[fault];
+}
+
+static enum record_fault fault_of(const struct batch_validation *validation,
+                                  const struct record_view *view)
+{
+    const struct table_partition *table = &validation->table;
+
+    if (validation->is_compacted && record_is_null(view->key)) {
+        return RECORD_FAULT_NO_KEY;
+    }
+    if (table->count > 0 && (view->key.count > KV_KEY_BYTES_MAX ||
+                             partitioner_table_partition(table->partitioner, view->key,
+                                                         table->count) != table->number)) {
+        return RECORD_FAULT_TABLE_KEY;
+    }
+    bool is_outside =
+        view->timestamp < validation->earliest_ms || view->timestamp > validation->latest_ms;
+    return validation->has_time_limits && view->timestamp != -1 && is_outside
+               ? RECORD_FAULT_TIMESTAMP
+               : RECORD_FAULT_NONE;
+}
+
+/* This is a second pass, so that valid batches do not pay for it. */
+static void reject_records(const struct batch_validation *validation, struct bytes records)
+{
+    struct record_iter walk;
+    struct record_view view;
+
+    record_iter_init(&walk, &validation->header, records);
+    for (uint32_t index = 0; record_iter_next(&walk, &view); index++) {
+        enum record_fault fault = fault_of(validation, &view);
+        if (fault != RECORD_FAULT_NONE && !validation->reject(validation->ctx, index, fault)) {
+            return;
+        }
+    }
+}
+
 enum pyr_err batch_validate_records(struct batch_validation *validation,
                                     uint8_t *scratch,
                                     struct pyr_error *reterr)
@@ -246,21 +317,9 @@ enum pyr_err batch_validate_records(struct batch_validation *validation,
                        "at most %zu; send smaller batches",
                        bytes, (size_t)BATCH_BYTES_MAX);
     }
-    if (validation->is_restored) {
-        TRY(blame_producer(check_restored_records(validation, records, reterr), reterr));
-    } else {
-        TRY(blame_producer(
-            records_check_produced(&validation->header, records, validation->is_compacted, reterr),
-            reterr));
+    enum pyr_err err = check_records(validation, records, reterr);
+    if (err != PYR_OK && validation->reject) {
+        reject_records(validation, records);
     }
-    if (validation->table.count > 0) {
-        TRY(blame_producer(check_table_keys(validation, records, reterr), reterr));
-    }
-    if (validation->visit) {
-        visit_records(validation, records);
-    }
-    if (validation->has_time_limits) {
-        return check_timestamps(validation, records, reterr);
-    }
-    return PYR_OK;
+    return err;
 }

@@ -30,6 +30,17 @@ struct table_partition {
     enum pyr_table_partitioner partitioner;
 };
 
+/* The rule of its topic that a well-formed record breaks. */
+enum record_fault {
+    RECORD_FAULT_NONE,
+    RECORD_FAULT_NO_KEY,
+    RECORD_FAULT_TABLE_KEY,
+    RECORD_FAULT_TIMESTAMP
+};
+
+/** Return the message for a record with @fault. */
+const char *record_fault_text(enum record_fault fault);
+
 /* A batch whose header is valid and whose records have yet to be validated. */
 struct batch_validation {
     struct batch_header header;
@@ -50,6 +61,8 @@ struct batch_validation {
     int64_t latest_ms;
     /* If the caller sets this, it is called for each valid record until it returns false. */
     bool (*visit)(void *ctx, const struct record_view *record);
+    /* Likewise for each record with a fault. @index is the record's position in the batch. */
+    bool (*reject)(void *ctx, uint32_t index, enum record_fault fault);
     void *ctx;
 };
 

@@ -120,7 +120,12 @@ bool candidate_resend_vote_requests(struct consensus *consensus, uint64_t now_ns
 {
     ASSERT(consensus->role != CONSENSUS_LEADER);
 
-    bool should_resend = consensus->role == CONSENSUS_CANDIDATE && !consensus->campaign.is_prevote;
+    /* After a forced reconfiguration, the votes may suffice although no response will come that has
+     * them counted. The candidate then starts over. */
+    bool should_resend = consensus->role == CONSENSUS_CANDIDATE &&
+                         !consensus->campaign.is_prevote &&
+                         quorum_decide_election(&consensus->set, consensus->campaign.responses) !=
+                             QUORUM_DECISION_YES;
     for (int32_t member = 0; should_resend && member < consensus->set.member_count; member++) {
         should_resend = consensus->campaign.responses[member] != QUORUM_RESPONSE_REFUSED;
     }

@@ -225,6 +225,13 @@ static void on_timeout_now(struct consensus *consensus,
     }
 }
 
+void consensus_set_epoch_floor(struct consensus *consensus, int32_t epoch)
+{
+    if (consensus->promised_epoch == EPOCH_NONE) {
+        consensus->epoch_seen = MAX(epoch, consensus->epoch_seen);
+    }
+}
+
 /* Return false if an epoch in @message is implausibly far ahead of the promised epoch. */
 static bool has_plausible_epochs(const struct consensus *consensus,
                                  const struct consensus_message *message)

@@ -376,7 +376,7 @@ struct consensus {
     bool is_removed; /* Signal: a configuration without this replica is committed. */
     int32_t promised_epoch;
     int32_t promised_epoch_durable;
-    int32_t epoch_seen; /* Highest promised epoch reported by any peer. */
+    int32_t epoch_seen; /* Highest promised epoch reported by any peer, or the floor. */
 
     /* The log start offset and the epoch of the batch before it. Everything below was committed and
      * has been deleted. */
@@ -433,6 +433,9 @@ struct consensus {
 /** Initialize @consensus as a follower with no known leader. The arrays that @start points to (in
  * `epochs`, `effects` and `progress`) are not copied, and must outlive the replica. */
 void consensus_init(struct consensus *consensus, const struct consensus_start *start);
+
+/** If this replica has promised no epoch yet, make it campaign only for epochs above @epoch. */
+void consensus_set_epoch_floor(struct consensus *consensus, int32_t epoch);
 
 /** Process @event. The output is in consensus->effects, until any replica that shares it steps. */
 void consensus_step(struct consensus *consensus, const struct consensus_event *event);

@@ -184,7 +184,10 @@ static const char *check_credential(const struct wire_access *entry)
 enum pyr_err access_check(const struct wire_access *entry, struct pyr_error *reterr)
 {
     const char *problem = NULL;
-    if (!is_name(entry->user)) {
+    bool has_client = access_is_client_quota(entry);
+    if (has_client && !is_name(entry->name)) {
+        problem = "the client id of a quota must be 1 to 255 bytes of printable text";
+    } else if (!is_name(entry->user) && !(has_client && entry->user.count == 0)) {
         problem = "a user name must be 1 to 255 bytes of printable text";
     } else if (entry->kind == ACCESS_ACL) {
         problem = check_acl(entry);
@@ -194,7 +197,7 @@ enum pyr_err access_check(const struct wire_access *entry, struct pyr_error *ret
     } else if (entry->kind == ACCESS_CREDENTIAL) {
         problem = check_credential(entry);
     } else if (entry->kind != ACCESS_QUOTA || entry->type >= QUOTA_TYPE_COUNT ||
-               entry->name.count > 0 || (entry->number == 0 && !entry->is_deletion)) {
+               (entry->number == 0 && !entry->is_deletion)) {
         problem = "expected a credential, an ACL, or a quota with a known type and a rate above 0";
     }
     return problem ? err_set(reterr, PYR_ERR_INVALID, "%s", problem) : PYR_OK;
@@ -218,7 +221,12 @@ void access_format(const struct wire_access *entry, struct strbuf *text)
             strbuf_format(text, " from %.*s", TEXT(entry->host));
         }
     } else if (entry->kind == ACCESS_QUOTA) {
-        strbuf_format(text, "%s quota of %.*s", quota_names[entry->type], TEXT(entry->user));
+        strbuf_format(text, "%s quota of ", quota_names[entry->type]);
+        strbuf_put_bytes(text, entry->user);
+        if (access_is_client_quota(entry)) {
+            strbuf_format(text, "%sclient id '%.*s'", entry->user.count > 0 ? " with " : "",
+                          TEXT(entry->name));
+        }
         if (!entry->is_deletion) {
             strbuf_format(text, ": %" PRIu64 " per second", entry->number);
         }

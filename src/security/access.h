@@ -6,6 +6,9 @@
  * credentials, their quotas and their ACLs. A user exists as long as an entry names it. The numbers
  * below are Kafka's where Kafka has one, and they are stored in the metadata log.
  *
+ * The `name` of a quota, if it has one, is a Kafka client id, or ACCESS_ANY for each id. Such
+ * a quota may have an empty `user`, and all users then share it.
+ *
  * Threads: pure functions.
  */
 #pragma once
@@ -72,6 +75,12 @@ struct acl_action {
     enum acl_resource resource;
     struct bytes name; /* Ignored for the cluster. If it is null: any resource of that type. */
 };
+
+/** Return whether @entry is a quota for a Kafka client id. */
+static inline bool access_is_client_quota(const struct wire_access *entry)
+{
+    return entry->kind == ACCESS_QUOTA && entry->name.count > 0;
+}
 
 /** Return the entries of @table that name @user. */
 struct access_table access_of_user(struct access_table table, struct bytes user);

@@ -157,6 +157,10 @@ static enum pyr_err load_files(const struct tls_context *context,
     }
     TRY(load_key(ssl, files->key, reterr));
     if (!options->cluster_name) {
+        struct tm end;
+        if (ASN1_TIME_to_tm(X509_get0_notAfter(SSL_CTX_get0_certificate(ssl)), &end) == 1) {
+            *ret_expiry_s = timegm(&end);
+        }
         return PYR_OK;
     }
     enum pyr_err err = verify_own(ssl, X509_PURPOSE_SSL_SERVER, ret_expiry_s, reterr);

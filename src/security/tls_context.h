@@ -50,7 +50,8 @@ bool tls_context_configure_client(struct tls_context *context,
                                   void *ssl_context);
 
 /** Return when the first certificate in the chain of the node's @context expires, in seconds since
- * 1970. The chain includes the certificate authority. */
+ * 1970. The chain includes the certificate authority. Without a cluster name, only the
+ * context's own certificate counts. */
 int64_t tls_context_expiry_s(const struct tls_context *context);
 
 /** Take another reference to @context, which may be NULL, and return it. */

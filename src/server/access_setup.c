@@ -70,13 +70,18 @@ enum pyr_err server_access_open(struct server_access *access,
     }
     control->is_enabled = config->auth_enabled;
     control->has_tls = config->tls_cert_file[0] != '\0';
-    pacer_init(&control->pacer, control->has_tls ? (uint32_t)config->host_handshake_rate : 0,
-               PACER_CLIENT_BURST_NS);
+    pacer_init(&control->pacer, (uint32_t)config->host_handshake_rate, PACER_CLIENT_BURST_NS);
     control->requires_cert = config->tls_require_client_cert;
     control->super_users = config->super_users;
     control->audit = config->auth_enabled || access->audit_file ? audit : NULL;
     control->audit_backlog = audit_backlog;
     control->ctx = access->audit_file ? access->audit_file : logger;
+    control->reauthenticate_ms = (uint32_t)config->reauthenticate_ms;
+    if (config->oauth_jwks_url[0]) {
+        TRY(oauth_open(io, config, logger, &access->oauth, reterr));
+        control->verify_token = oauth_verify;
+        control->issuer = access->oauth;
+    }
     if (config->admin_password_file[0]) {
         TRY(load_admin(control, config->admin_password_file, reterr));
     }

@@ -7,14 +7,16 @@
 #include "config/keys.h"
 #include "node/service/access_ops.h"
 #include "server/logger.h"
+#include "server/oauth.h"
 
 struct server_access {
     struct access_control control;
     struct logger *audit_file; /* NULL if the audit log is part of the server log, or off. */
+    struct oauth *oauth;       /* NULL without an OAuth issuer. */
 };
 
 /** Initialize the zeroed @access. Audit events go to @logger unless log.audit_file is set. The
- * caller must close access->audit_file, even after an error. */
+ * caller must close access->audit_file and access->oauth, even after an error. */
 MUST_CHECK enum pyr_err server_access_open(struct server_access *access,
                                            struct io *io,
                                            const struct config_node *config,

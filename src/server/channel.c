@@ -55,7 +55,7 @@ static uint32_t prefix_missing(const struct channel *channel)
 /* Return whether the current frame needs a buffer, or a larger one, before more can be read. */
 static bool needs_buffer(const struct channel *channel)
 {
-    return prefix_missing(channel) == 0 &&
+    return prefix_missing(channel) == 0 && channel->skip_bytes == 0 &&
            (!channel->frame || channel->frame_filled == channel->frame->count);
 }
 
@@ -435,8 +435,12 @@ static const struct protocol_host host = {
  * small ones, and is rejected otherwise. */
 static bool check_login(struct channel *channel, size_t bytes)
 {
-    if (is_logged_in(channel) ||
-        (bytes <= CHANNEL_LOGIN_FRAME_BYTES && ++channel->login_frames <= CHANNEL_LOGIN_FRAMES)) {
+    if (is_logged_in(channel)) {
+        return true;
+    }
+    bool has_oauth = channel->processor->server->options.node->access->verify_token != NULL;
+    size_t bytes_max = CHANNEL_LOGIN_FRAME_BYTES + (has_oauth ? JWT_BYTES_MAX : 0);
+    if (bytes <= bytes_max && ++channel->login_frames <= CHANNEL_LOGIN_FRAMES) {
         return true;
     }
     struct pyr_error error;
@@ -459,7 +463,7 @@ static void parse_prefix(struct channel *channel)
         return;
     }
     enum pyr_err err = protocol->frame_bytes(channel->prefix, &bytes, &error);
-    if (err == PYR_OK && bytes > FRAME_BYTES_MAX) {
+    if (err == PYR_OK && bytes > FRAME_BYTES_MAX && !protocol->shorten) {
         err = err_set(&error, PYR_ERR_TOO_LARGE,
                       "announced a frame of %zu bytes, which is too long (maximum %" PRIu32 ")",
                       bytes, FRAME_BYTES_MAX);
@@ -476,7 +480,8 @@ static void parse_prefix(struct channel *channel)
         return;
     }
     ASSERT(bytes >= channel->prefix_count);
-    channel->frame_bytes = (uint32_t)bytes;
+    channel->frame_bytes = (uint32_t)MIN(bytes, FRAME_BYTES_MAX);
+    channel->excess_bytes = (uint32_t)bytes - channel->frame_bytes;
     channel->needs_admission = channel->service && session_has_quotas(channel->service);
     channel->request = (struct progress){.bytes = 0};
 }
@@ -490,7 +495,8 @@ static bool grow_frame(struct channel *channel, size_t more)
         return false; /* CHN-2 */
     }
     if (channel->needs_admission &&
-        !channel->protocol->admit(channel->session, channel->prefix, channel->frame_bytes)) {
+        !channel->protocol->admit(channel->session, channel->prefix,
+                                  channel->frame_bytes + channel->excess_bytes)) {
         apply_quota(channel);
         return false;
     }
@@ -509,6 +515,27 @@ static bool grow_frame(struct channel *channel, size_t more)
     channel->frame = frame;
     channel->paused_ms = 0;
     return true;
+}
+
+/* Let the protocol make space in the full buffer of a frame that is still incomplete. */
+static void shorten_frame(struct channel *channel)
+{
+    struct bytes_mut head = {channel->frame->data, channel->frame_filled};
+    struct pyr_error error;
+    size_t skip_bytes = 0;
+    enum pyr_err err = channel->protocol->shorten(&head, &skip_bytes, &error);
+    if (err == PYR_OK && skip_bytes > channel->excess_bytes) {
+        err = err_set(&error, PYR_ERR_CORRUPT, "a batch extends past the end of the request");
+    }
+    if (err != PYR_OK) {
+        channel_reject(channel, &error);
+        return;
+    }
+    size_t bytes = head.count + channel->excess_bytes - skip_bytes;
+    channel->frame_filled = (uint32_t)head.count;
+    channel->frame->count = channel->frame_bytes = (uint32_t)MIN(bytes, FRAME_BYTES_MAX);
+    channel->excess_bytes = (uint32_t)bytes - channel->frame_bytes;
+    channel->skip_bytes = (uint32_t)skip_bytes;
 }
 
 static void deliver(struct channel *channel)
@@ -551,7 +578,15 @@ static struct bytes consume(struct channel *channel, struct bytes input)
 {
     bool may_continue = true;
     while (may_continue && channel->state == CHANNEL_OPEN) {
-        if (channel->frame && channel->frame_filled == channel->frame_bytes) {
+        bool is_full = channel->frame && channel->frame_filled == channel->frame_bytes;
+        if (channel->skip_bytes > 0) {
+            size_t count = MIN(input.count, channel->skip_bytes);
+            input = bytes_after(input, count);
+            channel->skip_bytes -= (uint32_t)count;
+            may_continue = channel->skip_bytes == 0;
+        } else if (is_full && channel->excess_bytes > 0) {
+            shorten_frame(channel);
+        } else if (is_full) {
             deliver(channel); /* CHN-1 */
         } else if (needs_buffer(channel)) {
             may_continue = grow_frame(channel, input.count);
@@ -583,6 +618,9 @@ static size_t read_ahead_bytes(const struct channel *channel)
 {
     if (channel->state != CHANNEL_OPEN) {
         return CHANNEL_READ_BYTES;
+    }
+    if (channel->skip_bytes > 0) {
+        return MIN(channel->skip_bytes, CHANNEL_READ_BYTES);
     }
     if (channel->processor->leftover_bytes >= CHANNEL_LEFTOVER_BYTES_MAX) {
         /* Read only the next frame's size prefix, so that no unprocessed bytes have to be kept if
@@ -629,9 +667,10 @@ static void on_tls_established(struct channel *channel)
     if (channel->state != CHANNEL_OPEN || !channel->service) {
         return;
     }
-    channel->service->is_node = tls_is_node(channel->stream.tls);
+    /* A named listener may trust another CA, which must not be able to name nodes. */
+    channel->service->is_node = !channel->rules && tls_is_node(channel->stream.tls);
+    session_set_certificate(channel->service, principal);
     if (principal) {
-        session_set_certificate(channel->service, principal);
         LOG(channel->processor->server->options.logger, LOGGER_DEBUG, "client_authenticated",
             LOGGER_STRING("address", channel->address), LOGGER_STRING("principal", principal));
     }
@@ -673,7 +712,8 @@ void channel_start_handshake(struct channel *channel)
 static size_t read_once(struct channel *channel)
 {
     uint8_t *ahead = channel->processor->read_buffer;
-    struct request_buffer *frame = channel->state == CHANNEL_OPEN ? channel->frame : NULL;
+    struct request_buffer *frame =
+        channel->state == CHANNEL_OPEN && channel->skip_bytes == 0 ? channel->frame : NULL;
     size_t missing = frame ? frame->count - channel->frame_filled : 0;
     struct iovec parts[] = {{frame ? frame->data + channel->frame_filled : NULL, missing},
                             {ahead, read_ahead_bytes(channel)}};
@@ -748,6 +788,10 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
         host_disconnect(channel, "the node is out of memory");
     } else if (channel->protocol->service_session) {
         channel->service = channel->protocol->service_session(channel->session);
+        channel->service->listener = channel->rules;
+        if (!channel->stream.tls) {
+            session_set_certificate(channel->service, NULL);
+        }
     }
 }
 

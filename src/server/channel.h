@@ -26,7 +26,7 @@
 
 #define CHANNEL_PREFIX_BYTES_MAX  PROTOCOL_HEAD_BYTES
 #define CHANNEL_ADDRESS_BYTES_MAX 56 /* An IPv6 address in brackets, and a port. */
-#define SOCKET_SERVER_LISTENERS   2
+#define SOCKET_SERVER_LISTENERS   (2 + LISTENERS_MAX)
 #define SOCKET_SERVER_HOSTS       1024 /* Buckets for counting connections by IP address. */
 
 enum channel_state {
@@ -57,6 +57,7 @@ struct channel {
     struct channel_stream stream; /* First, because epoll events point here. */
     struct processor *processor;
     const struct protocol *protocol;
+    const struct listener_rules *rules; /* Those of a named listener, or NULL. */
     struct protocol_session *session;
     struct session *service; /* The part of `session` that knows the user; may be NULL. */
     enum channel_state state;
@@ -69,6 +70,8 @@ struct channel {
     uint32_t prefix_count;
     uint32_t frame_bytes; /* Size of the latest frame whose length prefix has fully arrived. */
     uint32_t frame_filled;
+    uint32_t excess_bytes; /* How much more of the frame follows; see protocol.shorten. */
+    uint32_t skip_bytes;   /* Input to discard before `frame` continues. */
     struct request_buffer *frame;
     uint8_t *leftover; /* Bytes that had been read when reading paused, or NULL. */
     uint32_t leftover_count;
@@ -143,7 +146,7 @@ struct processor {
 
 struct client_listener {
     struct channel_stream stream; /* Only its descriptor and flags are used. */
-    const struct protocol *protocol;
+    struct listen_options options;
     char path[TRANSPORT_ADDRESS_BYTES_MAX]; /* The path of a Unix socket; otherwise empty. */
     /* True if accepting failed; it is retried at the next tick. */
     bool has_failed;

@@ -2,11 +2,13 @@
 #include "server/dev_cluster.h"
 
 #include <errno.h>
+#include <ftw.h>
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
@@ -14,6 +16,7 @@
 
 #include "base/assert.h"
 #include "base/prng.h"
+#include "config/validate.h"
 #include "io/system.h"
 #include "server/load_config.h"
 #include "server/server.h"
@@ -240,6 +243,15 @@ static enum pyr_err node_prepare(struct dev_cluster *dev_cluster,
     free(node_settings);
     TRY(err);
     const struct config_node *config = &node->settings->loaded.config.node;
+    for (size_t row = 0; row < config->kafka_listeners.count && index > 0; row++) {
+        const char *address = config->kafka_listeners.listeners[row].address;
+        if (config_is_host_port(address, 1)) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "network.kafka_listeners: the nodes cannot share %s; run one node, or "
+                           "use port 0 and see listener_started in their logs",
+                           address);
+        }
+    }
     const struct logger_options options = {.file = config->log_file,
                                            .level = (enum logger_level)config->log_level,
                                            .format = (enum logger_format)config->log_format,
@@ -386,4 +398,25 @@ const char *dev_cluster_http_address(const struct dev_cluster *dev_cluster, int6
 {
     ASSERT(index >= 0 && index < dev_cluster->options.nodes);
     return server_http_address(dev_cluster->nodes[index].server);
+}
+
+/* -- Temporary directories -- */
+
+/* The most directories that nftw() keeps open. */
+enum { DIRS_OPEN_MAX = 16 };
+
+static int entry_remove(const char *path, const struct stat *stat, int kind, struct FTW *place)
+{
+    (void)stat;
+    (void)kind;
+    (void)place;
+    return remove(path);
+}
+
+void dev_cluster_remove_dir(const char *dir)
+{
+    if (dir[0] && nftw(dir, entry_remove, DIRS_OPEN_MAX, FTW_DEPTH | FTW_PHYS) != 0 &&
+        errno != ENOENT) {
+        (void)fprintf(stderr, "pyralog: could not remove '%s': %s\n", dir, strerror(errno));
+    }
 }

@@ -65,3 +65,6 @@ const char *dev_cluster_kafka_address(const struct dev_cluster *dev_cluster, int
 
 /** Return the HTTP address of node @index. */
 const char *dev_cluster_http_address(const struct dev_cluster *dev_cluster, int64_t index);
+
+/** Remove the temporary directory @dir if it exists. Print a message on failure. */
+void dev_cluster_remove_dir(const char *dir);

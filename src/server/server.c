@@ -36,6 +36,7 @@
 #include "server/load_config.h"
 #include "server/map_guard.h"
 #include "server/memory_plan.h"
+#include "server/named_listeners.h"
 #include "server/pages.h"
 #include "server/profiler.h"
 #include "server/server_limits.h"
@@ -74,6 +75,7 @@ struct server {
     struct port client_port;
     struct port kafka_port;
     struct port http_port;
+    struct named_listeners listeners;
     char http_advertised[ADDRESS_BYTES_MAX + 1];
     char *http_hosts;
     struct network network;
@@ -159,10 +161,17 @@ static void get_info(void *ctx, struct stats_node *ret_info)
     ret_info->unready_reason = atomic_load(&server->is_stopping) ? "the node is stopping" : "";
     ret_info->profiling_hz = pyr_profile_hz(server->profiler.continuous);
     ret_info->clients = clients.connections;
+    ret_info->throttled_ns = server->access.control.throttled_ns;
+    ret_info->lacks_oauth_keys = oauth_lacks_keys(server->access.oauth);
     ret_info->bytes_received = counters.bytes_received + clients.bytes_received;
     ret_info->bytes_sent = counters.bytes_sent + clients.bytes_sent;
-    if (server->tls) {
-        int64_t left_s = tls_context_expiry_s(server->tls) - ret_info->time_ms / MS_PER_S;
+    int64_t expiry_s = server->tls ? tls_context_expiry_s(server->tls) : INT64_MAX;
+    for (size_t index = 0; index < server->listeners.count; index++) {
+        const struct tls_context *tls = server->listeners.all[index].tls;
+        expiry_s = tls ? MIN(expiry_s, tls_context_expiry_s(tls)) : expiry_s;
+    }
+    if (expiry_s < INT64_MAX) {
+        int64_t left_s = expiry_s - ret_info->time_ms / MS_PER_S;
         ret_info->has_tls = true;
         ret_info->tls_expiry_ns = (uint64_t)(left_s < 0 ? 0 : MIN(left_s, UINT32_MAX)) * NS_PER_S;
     }
@@ -336,6 +345,7 @@ static void node_fill(struct server *server)
         .kafka_address = config->kafka_advertised_address[0] && config_has_kafka(config)
                              ? config->kafka_advertised_address
                              : server->kafka_port.address,
+        .listeners = server->listeners.count > 0 ? server->listeners.advertised : NULL,
         .http_address = server->http_advertised,
         .peer_address = config->peer_address,
         .rack = config->rack,
@@ -414,6 +424,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
         TRY_WRAP(port_hold(config->kafka_address, &server->kafka_port, reterr), reterr,
                  "network.kafka_address");
     }
+    TRY(named_listeners_open(&server->listeners, config, reterr));
     node_fill(server);
     TRY(hold_http_port(server, reterr));
     server->workers =
@@ -436,9 +447,6 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
         .io = server->io,
         .logger = server->options.logger,
         .transport = server->network.transport,
-        .tls = server->tls,
-        .requires_cert = config->tls_require_client_cert,
-        .accepts_cert = config->auth_enabled,
         .pacer = &server->access.control.pacer,
         .node = &server->node,
         .network_bytes = (uint64_t)config->network_bytes_max,
@@ -458,7 +466,12 @@ static enum pyr_err start_listener(struct server *server,
                                    const char *key,
                                    struct pyr_error *reterr)
 {
-    enum pyr_err err = socket_server_listen(server->clients, protocol, port->address, reterr);
+    const struct config_node *config = &server->options.config->node;
+    const struct listen_options options = {.protocol = protocol,
+                                           .tls = server->tls,
+                                           .requires_cert = config->tls_require_client_cert,
+                                           .accepts_cert = config->auth_enabled};
+    enum pyr_err err = socket_server_listen(server->clients, &options, port->address, reterr);
     port_release(port);
     TRY_WRAP(err, reterr, "%s", key);
     return PYR_OK;
@@ -536,6 +549,12 @@ static void on_loop_iteration(void *ctx, uint32_t index)
         if (index == 0) {
             apply_settings(server, worker->broker);
         }
+    }
+    if (index == 0 && server->access.oauth) {
+        const char *error = "the node has no keys, so OAuth logins fail; check "
+                            "auth.oauth.jwks_url, and oauth_keys_failed in the log";
+        health_on_job(worker->broker, NULL, "loading the OAuth keys",
+                      oauth_lacks_keys(server->access.oauth) ? error : NULL);
     }
     if (index == 0 && server->http_refusal) {
         health_on_refusal(server->workers[0].broker, "HTTP",
@@ -700,6 +719,8 @@ static bool server_teardown(struct server *server)
         return false;
     }
     socket_server_destroy(server->clients);
+    named_listeners_close(&server->listeners);
+    oauth_close(server->access.oauth);
     tracer_close(server->tracer);
     pyr_profile_stop(server->profiler.continuous);
     transport_destroy(server->network.transport);
@@ -758,6 +779,7 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
         TRY(start_listener(server, &protocol_kafka, &server->kafka_port, "network.kafka_address",
                            reterr));
     }
+    TRY(named_listeners_start(&server->listeners, server->clients, server->options.logger, reterr));
     return start_http(server, reterr);
 }
 
@@ -813,21 +835,30 @@ bool server_stop(struct server *server)
     return is_stopped;
 }
 
-void server_reload(const struct server *server)
+static void reload_tls(const struct server *server, struct tls_context *tls, const char *cert_file)
 {
     struct pyr_error error;
-    if (server->access.audit_file) {
-        logger_reopen(server->access.audit_file);
-    }
-    if (server->tls && tls_context_reload(server->tls, &error) != PYR_OK) {
+    if (tls && tls_context_reload(tls, &error) != PYR_OK) {
         LOG(server->options.logger, LOGGER_ERROR, "tls_reload_failed",
             LOGGER_STRING("reason", error.message),
             LOGGER_STRING(
                 "action",
                 "the previous certificates stay in use; correct the files and send SIGHUP again"));
-    } else if (server->tls) {
+    } else if (tls) {
         LOG(server->options.logger, LOGGER_INFO, "tls_reloaded",
-            LOGGER_STRING("certificate", server->options.config->node.tls_cert_file));
+            LOGGER_STRING("certificate", cert_file));
+    }
+}
+
+void server_reload(const struct server *server)
+{
+    if (server->access.audit_file) {
+        logger_reopen(server->access.audit_file);
+    }
+    reload_tls(server, server->tls, server->options.config->node.tls_cert_file);
+    for (size_t index = 0; index < server->listeners.count; index++) {
+        const struct named_listener *listener = &server->listeners.all[index];
+        reload_tls(server, listener->tls, listener->security.cert_file);
     }
 }
 

@@ -52,6 +52,7 @@ static int accept_one(struct client_listener *listener, struct processor *proces
 {
     const struct socket_server_options *options = &processor->server->options;
     struct io *io = options->io;
+    const struct listen_options *own = &listener->options;
     struct socket_address remote = {.bytes = sizeof remote.storage};
     int fd = accept4(listener->stream.fd, (struct sockaddr *)&remote.storage, &remote.bytes,
                      SOCK_NONBLOCK | SOCK_CLOEXEC);
@@ -61,12 +62,12 @@ static int accept_one(struct client_listener *listener, struct processor *proces
     char address[CHANNEL_ADDRESS_BYTES_MAX];
     socket_address_text(&remote, address, sizeof address);
     struct pacer_verdict verdict = {.is_refused = false};
-    if (options->pacer) {
+    if (options->pacer && own->tls) {
         verdict = pacer_admit(options->pacer, address, io_now_mono_ns(io));
     }
     if (verdict.must_report) {
         LOG(options->logger, LOGGER_WARNING, "client_paced", LOGGER_STRING("address", address),
-            LOGGER_STRING("protocol", listener->protocol->name),
+            LOGGER_STRING("protocol", listener->options.protocol->name),
             LOGGER_STRING("reason", PACER_CLIENT_REASON));
     }
     if (verdict.is_refused) {
@@ -74,14 +75,14 @@ static int accept_one(struct client_listener *listener, struct processor *proces
         return 0;
     }
     struct channel *channel = io_alloc(io, sizeof *channel, alignof(struct channel));
-    const struct tls_session_options tls_options = {.requires_cert = options->requires_cert,
-                                                    .accepts_cert = options->accepts_cert,
+    const struct tls_session_options tls_options = {.requires_cert = own->requires_cert,
+                                                    .accepts_cert = own->accepts_cert,
                                                     .pacer = options->pacer,
                                                     .address = channel ? channel->address : NULL,
                                                     .read_cpu_ns = process_thread_cpu_ns,
                                                     .fd = fd};
-    struct tls_session *tls = channel && options->tls ? tls_open(options->tls, &tls_options) : NULL;
-    if (!channel || (options->tls && !tls)) {
+    struct tls_session *tls = channel && own->tls ? tls_open(own->tls, &tls_options) : NULL;
+    if (!channel || (own->tls && !tls)) {
         (void)close(fd);
         io_free(io, channel);
         return ENOMEM;
@@ -91,7 +92,8 @@ static int accept_one(struct client_listener *listener, struct processor *proces
                                               .fd = fd,
                                               .is_handshaking = tls != NULL};
     channel->processor = processor;
-    channel->protocol = listener->protocol;
+    channel->protocol = own->protocol;
+    channel->rules = own->rules;
     memcpy(channel->address, address, sizeof address);
     const char *colon = strrchr(channel->address, ':');
     struct bytes host = {(const uint8_t *)channel->address,
@@ -133,7 +135,7 @@ static void accept_some(struct processor *acceptor, struct client_listener *list
                                   "raise ulimit -n and limits.connections"
                                 : socket_error_text(error));
             LOG(server->options.logger, LOGGER_WARNING, "accept_failed",
-                LOGGER_STRING("protocol", listener->protocol->name),
+                LOGGER_STRING("protocol", listener->options.protocol->name),
                 LOGGER_STRING("reason", socket_error_text(error)));
         }
     }
@@ -491,7 +493,7 @@ enum pyr_err socket_server_create(const struct socket_server_options *options,
 }
 
 enum pyr_err socket_server_listen(struct socket_server *server,
-                                  const struct protocol *protocol,
+                                  const struct listen_options *options,
                                   const char *address,
                                   struct pyr_error *reterr)
 {
@@ -511,7 +513,7 @@ enum pyr_err socket_server_listen(struct socket_server *server,
     struct client_listener *listener = &server->listeners[server->listener_count];
     struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = &listener->stream};
     listener->stream = (struct channel_stream){.fd = fd, .is_listener = true};
-    listener->protocol = protocol;
+    listener->options = *options;
     (void)snprintf(listener->path, sizeof listener->path, "%.*s", (int)sizeof listener->path - 1,
                    path ? path : "");
     server->listener_count++;

@@ -33,16 +33,14 @@
 
 struct socket_server;
 struct processor;
+struct listener_rules;
 
 struct socket_server_options {
     struct io *io;
     struct logger *logger;
     struct transport *transport; /* Shares the memory limit with the clients. */
     const struct broker_node *node;
-    struct tls_context *tls; /* For all listeners; NULL: plaintext. */
-    bool requires_cert;
-    bool accepts_cert;
-    struct pacer *pacer; /* NULL: new connections are not paced. */
+    struct pacer *pacer; /* Paces new TLS connections; may be NULL. */
     uint64_t network_bytes;
     _Atomic uint32_t connections_max;
     _Atomic uint32_t host_connections_max; /* The limit per IP address; 0 means no limit. */
@@ -53,6 +51,14 @@ struct socket_server_options {
     bool (*lacks_fetch_memory)(const struct broker_shard *broker);
     /** Called when a limit of the whole node, not of one client, keeps a client from service. */
     void (*on_refusal)(struct broker_shard *broker, const char *activity, const char *error);
+};
+
+struct listen_options {
+    const struct protocol *protocol;
+    struct tls_context *tls; /* NULL: plaintext. */
+    bool requires_cert;
+    bool accepts_cert;
+    const struct listener_rules *rules; /* NULL unless the listener has a name. */
 };
 
 struct socket_server_counters {
@@ -67,9 +73,9 @@ MUST_CHECK enum pyr_err socket_server_create(const struct socket_server_options 
                                              struct socket_server **ret_server,
                                              struct pyr_error *reterr);
 
-/** Accept clients of @protocol at @address, which has one of the forms of transport/address.h. */
+/** Accept clients at @address, which has one of the forms of transport/address.h. */
 MUST_CHECK enum pyr_err socket_server_listen(struct socket_server *server,
-                                             const struct protocol *protocol,
+                                             const struct listen_options *options,
                                              const char *address,
                                              struct pyr_error *reterr);
 

@@ -47,7 +47,11 @@ static const struct metric node_table[] = {
      "Bytes received from clients and other nodes."},
     {"pyralog_network_sent_bytes_total", "bytes_sent", NODE(bytes_sent),
      "Bytes sent to clients and other nodes."},
-    {"pyralog_tls_enabled", NULL, NODE(has_tls), "1 if the node's listeners use TLS."},
+    {"pyralog_quota_throttled_seconds_total", NULL, NODE(throttled_ns),
+     "Pauses that quotas have imposed, summed over all connections."},
+    {"pyralog_oauth_keys_missing", NULL, NODE(lacks_oauth_keys),
+     "1 if auth.oauth.jwks_url is set, but the node has not loaded any keys."},
+    {"pyralog_tls_enabled", NULL, NODE(has_tls), "1 if a listener of the node uses TLS."},
     {"pyralog_tls_certificate_expiry_seconds", NULL, NODE(tls_expiry_ns),
      "Time until the node's certificate, or one of its issuers, expires. 0 without TLS."},
     {"pyralog_cpu_seconds_total", "cpu_ms", BOTH(process.cpu_ns),
@@ -178,10 +182,13 @@ static const struct metric topic_table[] = {
 #define ROW struct stats_group
 static const struct metric group_table[] = {
     {"pyralog_group_lag_records", "lag_records", NODE(lag),
-     "High watermark minus the group's committed offset, summed over the topic's partitions."},
+     "High watermark minus the group's committed offset, summed over the topic's partitions. "
+     "For a share group, its unfinished records."},
     {"pyralog_group_lag_max_records", "lag_max_records", NODE(lag_max),
      "Highest lag of the consumer group in any partition of the topic."},
     {"pyralog_group_members", "members", NODE(members), "Members of the consumer group."},
+    {"pyralog_group_type", "type", NODE(type),
+     "Type of the group: 0 for classic, 1 for consumer (KIP-848), 2 for share."},
     {0},
 };
 #undef ROW

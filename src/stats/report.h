@@ -30,7 +30,9 @@ struct stats_node {
     uint64_t clients;
     uint64_t bytes_received; /* Total over all connections. */
     uint64_t bytes_sent;
+    uint64_t throttled_ns;
     uint32_t profiling_hz;
+    bool lacks_oauth_keys;
     bool has_tls;
     uint64_t tls_expiry_ns; /* Time left until the certificate expires. */
     struct process_usage process;

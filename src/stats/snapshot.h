@@ -149,6 +149,7 @@ struct stats_group {
     char topic[TOPIC_NAME_BYTES_MAX + 1];
     uint32_t name_bytes;
     uint32_t members;
+    uint32_t type; /* An enum group_kind. */
     uint64_t lag;
     uint64_t lag_max;
 };

@@ -197,7 +197,10 @@ enum pyr_err http_call(struct http_call *call, struct pyr_error *reterr)
     if (call->tls) {
         char address[TRANSPORT_ADDRESS_BYTES_MAX];
         const char *start = call->url + strlen(prefix);
-        (void)snprintf(address, sizeof address, "%.*s", (int)strcspn(start, "/"), start);
+        size_t count = strcspn(start, "/");
+        bool has_port = memchr(start, ':', count) && start[count - 1] != ']';
+        (void)snprintf(address, sizeof address, "%.*s%s", (int)count, start,
+                       has_port ? "" : ":443");
         TRY(address_parse(address, &transfer.address, reterr));
     }
     (void)pthread_once(&curl_once, load_libcurl);

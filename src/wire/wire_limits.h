@@ -14,8 +14,13 @@
 #define WIRE_METADATA_BYTES_MAX 4096
 #define WIRE_STATUS_BYTES_MAX   (1 << 20)
 
-/* Maximum size of the frame inside a LEADER_CALL or its response. */
-#define WIRE_CALL_BYTES_MAX (1 << 20)
+/* Maximum size of the frame inside a LEADER_CALL, which can hold a batch of dead letters, and
+ * inside its response. */
+#define WIRE_CALL_REQUEST_BYTES_MAX (BATCH_BYTES_MAX + 4 * KIB)
+#define WIRE_CALL_BYTES_MAX         (1 << 20)
+
+/* Maximum size of the encoded state of a share partition. */
+#define WIRE_SHARE_RUNS_BYTES_MAX (128 << 10)
 
 /* Maximum array lengths in messages. Larger heartbeats and offset requests are split. */
 #define WIRE_NODES_MAX          (EPOCH_NODES - 1)
@@ -43,3 +48,6 @@
 
 ASSERT_STATIC(GROUP_BYTES_MAX <= WIRE_GROUP_BYTES_MAX && GROUP_ID_BYTES_MAX <= WIRE_NAME_BYTES_MAX,
               "the native protocol can describe every member that a Kafka client has added");
+
+/* The most groups that have settings of their own. One response lists them all. */
+#define WIRE_GROUP_CONFIGS_MAX 4096

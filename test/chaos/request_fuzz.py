@@ -126,7 +126,7 @@ class Generator:
         tables = [name for name in names if self.topics[name]["settings"]["table"] == TABLE_ON]
         self.topic = self.topics[rng.choice(tables if kind.name.startswith("TABLE") and tables and rng.random() < 0.9 else names)]
         self.partition = rng.choice(self.topic["partitions"])
-        if kind.name.startswith(("GROUP", "OFFSETS")) and rng.random() < 0.95:
+        if kind.name.startswith(("GROUP", "OFFSETS", "SHARE_STATE", "SHARE_RESET")) and rng.random() < 0.95:
             self.partition = self.topics["__offsets"]["partitions"][GROUP_PARTITIONS[self.group]]
         fields = self.body(kind.body, kind.name)
         if PARTITIONS_MAX < fields.get("partition_count", 0) <= TOPIC_PARTITIONS_MAX:
@@ -194,6 +194,8 @@ class Generator:
                            condition=[0] * 9 + [1, 2, 3], version=[-1, end - 1], version_end=[end], version_min=[0, end],
                            ttl_ms=[0, 0, 0, 1, 500], amount=[1, -2**62], producer=[producer], epoch=[epoch], resume_position=[0],
                            sequence=[self.sequences[self.partition["log"], producer]] * 5 + [0])
+        if kind == "SHARE_STATE":
+            choices.update(partition=[partition["log"] for partition in self.topic["partitions"]])
         if self.member:
             choices.update(member=[self.member["member"]], instance=[self.member["instance"]])
         elif kind == "OFFSETS_COMMIT":

@@ -11,6 +11,10 @@
  * and cli/backup/restore.c, and also cli/backup/access.c. cluster/test_init.py covers
  * cli/cluster/init.c, cli/cluster/setup.c and security/certificate.c.
  *
+ * cluster/test_migrate.py covers cli/migrate/acls.c, cli/migrate/command.c, cli/migrate/copy.c,
+ * cli/migrate/groups.c, cli/migrate/migration.c, cli/migrate/source.c, cli/migrate/topics.c and
+ * cli/migrate/verify.c.
+ *
  * cluster/test_transactions.py covers cli/data/txn.c, admin/transactions.c and
  * admin/diagnosis_transactions.c.
  *

@@ -7,7 +7,8 @@
  * server/dispatch.c, server/dev_cluster.c and node/collect_stats.c. cluster/test_tls.py starts
  * nodes with TLS, and covers security/tls_context.c, security/tls_session.c,
  * transport/tls_stream.c, transport/http_client.c and server/tls_relay.c. cluster/test_auth.py
- * covers server/access_setup.c.
+ * covers server/access_setup.c. cluster/test_listeners.py covers config/listeners.c,
+ * node/controller/listeners.c, security/jwt.c, server/named_listeners.c and server/oauth.c.
  */
 #include <arpa/inet.h>
 #include <poll.h>
@@ -381,4 +382,35 @@ TEST(dev, starts_concurrently_with_other_instances)
         (void)close(outs[index]);
     }
     free(text);
+}
+
+/* Run `pyralog dev` with two options until it prints @expected, send @signal_number unless
+ * that is 0, and return its exit status. */
+static int dev_until(const char *first, const char *second, const char *expected, int signal_number)
+{
+    char *text = calloc(1, LOG_BYTES);
+    int out = -1;
+    pid_t dev = program_start((const char *const[]){"pyralog", "dev", first, second, NULL}, &out);
+    (void)log_until(out, text, expected);
+    CHECK_INT(kill(dev, signal_number), 0);
+    int status = program_wait(dev);
+    (void)close(out);
+    free(text);
+    return status;
+}
+
+TEST(dev, keeps_the_node_count_of_its_directory)
+{
+    const char *fixed =
+        "--set=network.kafka_listeners=[{\"name\":\"a\",\"address\":\"127.0.0.1:9\"}]";
+    CHECK_INT(chdir(case_dir()), 0);
+    CHECK_INT(dev_until(fixed, NULL, "", 0), 2);
+    CHECK_INT(dev_until("--nodes=1", NULL, "1 node in this process", SIGINT), 0);
+    CHECK_INT(dev_until("--nodes=3", NULL, "", 0), 2);
+    CHECK_INT(dev_until(NULL, NULL, "1 node in this process", SIGINT), 0);
+}
+
+TEST(dev, temporary_names_its_profile_and_ends_at_a_hangup)
+{
+    CHECK_INT(dev_until("--temporary", "--secure", "/secure/profile.json", SIGHUP), 0);
 }

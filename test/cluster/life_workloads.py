@@ -13,6 +13,7 @@ import traceback
 import urllib.request
 
 import harness
+import kafka_raw
 import rdkafka
 
 
@@ -181,6 +182,136 @@ class Transactions(Workload):
             expect(sorted(map(int, text.split())), sorted(self.committed * 3), "the committed records")
         with rdkafka.Consumer(self.cluster.kafka_bootstrap, {"group.id": "ledger"}) as consumer:
             expect(*consumer.committed(("ledger", 0)).values(), self.committed[-1], "the committed offset")
+
+
+class RawClient(Workload):
+    """A client of the group and the topic @name, for APIs that Debian's librdkafka lacks. It retries what Kafka's clients retry."""
+    RETRIABLE = (3, 5, 6, 7, 14, 15, 16, 41, 100, 122, 133)
+
+    def check(self, result, field="error_code"):
+        if result[field] in self.RETRIABLE:
+            raise ConnectionError(result)
+        expect(result[field], 0, f"{field} in {str(result)[:500]}")
+        return result
+
+    def retry(self, attempt):
+        def guarded():
+            with contextlib.suppress(ConnectionError):
+                return attempt()
+        return harness.wait_for(f"a request of the group {self.name} succeeds", guarded)
+
+    def connect(self, number):
+        if number not in self.cluster.nodes:
+            raise ConnectionError("there is no leader")
+        return kafka_raw.Connection(self.cluster.nodes[number].kafka_address)
+
+    def ask_any(self, api, version=None, **fields):
+        with self.connect(random.choice(list(self.cluster.nodes))) as connection:
+            return connection.call(api, version, **fields)
+
+    def ask_coordinator(self, api, version=None, select=lambda response: response, **fields):
+        """Return the part of the response that @select picks, once its error code is 0."""
+        def attempt():
+            with self.connect(self.check(self.ask_any("find_coordinator", 3, key=self.name))["node_id"]) as connection:
+                return self.check(select(connection.call(api, version, group_id=self.name, **fields)))
+        return self.retry(attempt)
+
+
+class Rebalances(RawClient):
+    """A KIP-848 group with one lasting member. In each step, another one joins, takes half of the partitions, commits and leaves."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster, "visits", 2)
+        command(cluster, "topic create visits --partitions=4")
+        self.epochs, self.owned = collections.Counter(), collections.defaultdict(list)
+
+    def partitions(self, member):
+        return {number for topic in self.owned[member] for number in topic["partitions"]}
+
+    def heartbeat(self, member):
+        response = self.ask_coordinator("consumer_group_heartbeat", member_id=member, member_epoch=self.epochs[member], rebalance_timeout_ms=300000,
+                                        subscribed_topic_names=[], subscribed_topic_regex="visit.*", topic_partitions=self.owned[member])
+        self.epochs[member], self.owned[member] = response["member_epoch"], response["assignment"]["topic_partitions"]
+        return self.partitions(member)
+
+    def step(self):
+        guest = f"guest{self.steps}"
+
+        def is_balanced():
+            taken = self.heartbeat(guest)
+            expect(taken & self.partitions("host"), set(), "partitions with two holders")
+            expect(len(self.heartbeat("host")) >= 2, True, "whether the lasting member keeps its half")
+            return len(taken) == 2
+
+        harness.wait_for("the lasting member has all partitions", lambda: len(self.heartbeat("host")) == 4)
+        harness.wait_for("the group is balanced", is_balanced)
+        for member in "host", guest:
+            rows = [{"partition_index": number, "committed_offset": self.steps} for number in self.partitions(member)]
+            self.ask_coordinator("offset_commit", 9, lambda response: response["topics"][0]["partitions"][0], member_id=member,
+                                 generation_id_or_member_epoch=self.epochs[member], topics=[{"name": self.name, "partitions": rows}])
+        # If the request has to be repeated, the member may be unknown by then.
+        self.ask_coordinator("consumer_group_heartbeat", None, lambda response: {"error_code": 0} if response["error_code"] == 25 else response,
+                             member_id=guest, member_epoch=-1)
+
+    def verify(self):
+        with rdkafka.Consumer(self.cluster.kafka_bootstrap, {"group.id": self.name}) as consumer:
+            expect(set(consumer.committed(*((self.name, number) for number in range(4))).values()), {self.steps - 1}, "the offsets")
+
+
+class Queue(RawClient):
+    """A share group that rejects the first record of each step, which makes it a dead letter, and accepts the others."""
+    PARTITIONS, RECORDS_PER_STEP, ACCEPT, REJECT = 3, 20, 1, 3
+
+    def __init__(self, cluster):
+        super().__init__(cluster, "jobs", 1)
+        command(cluster, "topic create failed-jobs --partitions=1 --config=errors.deadletterqueue.group.enable=true")
+        command(cluster, "group config jobs --set=share.auto.offset.reset=earliest --set=errors.deadletterqueue.topic.name=failed-jobs "
+                         "--set=errors.deadletterqueue.copy.record.enable=true --set=share.delivery.count.limit=25")
+        command(cluster, f"topic create jobs --partitions={self.PARTITIONS}")  # A node that knows it also knows the settings.
+        self.producer = self.clients.enter_context(rdkafka.Producer(cluster.kafka_bootstrap, {"enable.idempotence": True}))
+        self.epoch, self.delivered, self.confirmed = 0, set(), set()
+
+    def work(self, number):
+        """Acquire and acknowledge records of the partition @number, in a new session."""
+        topic = self.check(self.ask_any("metadata", 12, topics=[{"name": self.name}])["topics"][0])
+        member = os.urandom(8).hex()
+        with self.connect(topic["partitions"][number]["leader_id"]) as connection:
+            def call(api, epoch, batches):
+                topics = [{"topic_id": topic["topic_id"], "partitions": [{"partition_index": number, "acknowledgement_batches": batches}]}]
+                response = connection.call(api, group_id=self.name, member_id=member, share_session_epoch=epoch, topics=topics,
+                                           max_wait_ms=200, max_bytes=1 << 20, max_records=500)
+                return [row for one in self.check(response)["responses"] for row in one["partitions"]]
+
+            offsets = [offset for row in call("share_fetch", 0, []) for run in self.check(row)["acquired_records"]
+                       for offset in range(run["first_offset"], run["last_offset"] + 1)]
+            records = {(number, offset) for offset in offsets}
+            expect(records & self.confirmed, set(), "records that were delivered after their acknowledgement")
+            self.delivered |= records
+            for row in call("share_acknowledge", -1, [{"first_offset": offset, "last_offset": offset, "acknowledge_types": [
+                    self.ACCEPT if offset % self.RECORDS_PER_STEP else self.REJECT]} for offset in offsets]):
+                if row["error_code"] != 121:  # The locks are gone if the leadership has moved away and back.
+                    self.check(row)
+                    self.confirmed |= records
+
+    def step(self):
+        rounds, number = divmod(self.steps, self.PARTITIONS)
+        self.epoch = self.ask_coordinator("share_group_heartbeat", member_id="worker", member_epoch=self.epoch,
+                                          subscribed_topic_names=[self.name])["member_epoch"]
+        for _ in range(self.RECORDS_PER_STEP):
+            self.producer.produce(self.name, b"%d" % self.steps, partition=number)
+        flush(self.producer)
+
+        def is_finished():
+            self.work(number)
+            group = self.ask_coordinator("describe_share_group_offsets", None, lambda response: response["groups"][0], groups=[
+                {"group_id": self.name, "topics": [{"topic_name": self.name, "partitions": [number]}]}])
+            return group["topics"][0]["partitions"][0]["start_offset"] == (rounds + 1) * self.RECORDS_PER_STEP
+        self.retry(is_finished)
+        expect(len(self.delivered), (self.steps + 1) * self.RECORDS_PER_STEP, "delivered records")
+
+    def verify(self):
+        copies = rdkafka.kcat(self.cluster.kafka_bootstrap, "-C", "-e", "-t", "failed-jobs").split()
+        expect(set(map(int, copies)), set(range(self.steps)), "the steps that have a dead letter")
 
 
 class Sql(Workload):

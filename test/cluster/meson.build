@@ -9,8 +9,8 @@ foreach name : ['catch_up', 'disk_replace', 'protocol']
   test(name, python, args: [python_runner, name, meson.project_build_root()], depends: programs,
     protocol: 'tap', suite: 'cluster', timeout: 300)
 endforeach
-foreach name : ['auth', 'backup', 'compaction', 'config_effects', 'connect', 'data_loss', 'diagnostics', 'disk_errors', 'failover', 'health', 'kafka', 'kafka_admin', 'kafka_groups', 'kv_cli', 'load', 'network',
-    'http_api', 'http_auth', 'init', 'membership', 'metrics', 'offsets', 'profiler', 'requests', 'soak', 'socket_calls', 'table_requests', 'tls', 'topic_settings', 'tracing', 'transactions', 'tuning', 'upgrade']
+foreach name : ['auth', 'backup', 'compaction', 'config_effects', 'connect', 'data_loss', 'diagnostics', 'disk_errors', 'failover', 'group_members', 'group_tools', 'health', 'kafka', 'kafka_admin', 'kafka_groups', 'kafka_limits', 'kv_cli', 'listeners', 'load', 'network',
+    'http_api', 'http_auth', 'init', 'membership', 'metrics', 'offsets', 'profiler', 'queues', 'requests', 'share_sessions', 'soak', 'socket_calls', 'table_requests', 'tls', 'topic_settings', 'tracing', 'transactions', 'tuning', 'upgrade']
   test(name, python, args: [python_runner, name, meson.project_build_root()], depends: programs,
     env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 endforeach
@@ -24,6 +24,10 @@ test('users_cli', python, args: [python_runner, 'users_cli', meson.project_build
   env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 test('doctor', python, args: [python_runner, 'doctor', meson.project_build_root()], depends: programs,
   env: in_memory, protocol: 'tap', suite: 'doctor', timeout: 300)
+if dep_rdkafka.found()
+  test('migrate', python, args: [python_runner, 'migrate', meson.project_build_root()], depends: programs,
+    env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
+endif
 if dep_sqlite.found()
   test('sql_http', python, args: [python_runner, 'sql_http', meson.project_build_root()], depends: programs,
     env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)

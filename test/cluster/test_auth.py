@@ -38,12 +38,12 @@ def keys_of(mechanism, password, salt, iterations):
     return client_key, hashlib.new(name, client_key).digest(), hmac.digest(salted, b"Server Key", name)
 
 
-def scram(exchange, user, mechanism="SCRAM-SHA-256"):
+def scram(exchange, user, mechanism="SCRAM-SHA-256", password=None):
     """Log in through @exchange, which sends a message and returns the reply."""
     first = f"n={user},r={os.urandom(8).hex()}"
     challenge = exchange("n,," + first)
     fields = dict(field.split("=", 1) for field in challenge.split(","))
-    client_key, stored_key, server_key = keys_of(mechanism, password_of(user), base64.b64decode(fields["s"]), int(fields["i"]))
+    client_key, stored_key, server_key = keys_of(mechanism, password or password_of(user), base64.b64decode(fields["s"]), int(fields["i"]))
     signed = f"{first},{challenge},c=biws,r={fields['r']}".encode()
     proof = bytes(a ^ b for a, b in zip(client_key, hmac.digest(stored_key, signed, HASHES[mechanism])))
     final = exchange(f"c=biws,r={fields['r']},p={base64.b64encode(proof).decode()}")

@@ -24,8 +24,11 @@ import certificates
 import clients
 import collector
 import harness
+import kafka_raw
+import oauth
 import preload
 import test_auth
+import test_listeners
 import wire
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -116,6 +119,32 @@ key("log.format", "json")(says('"node_started"'))
 key("log.file", "own.log")(has_files("own.log"))
 key("log.audit_file", "audit.log")(has_files("audit.log"))
 key("auth.admin_password_file", "missing.txt", beside={"auth.enabled": True})(says("missing.txt"))
+# test_listeners.py tests what these keys do.
+OAUTH = {"auth.enabled": True, "auth.oauth.issuer": "issuer", "auth.oauth.audience": "pyralog", "auth.oauth.jwks_url": "keys.json"}
+key("network.kafka_listeners", [{"name": "outside", "address": "127.0.0.1:0"}])(says("listener_started"))
+key("auth.oauth.jwks_url", "keys.json")(says("auth.oauth.issuer"))
+key("auth.oauth.issuer", "issuer")(says("auth.oauth.audience"))
+key("auth.oauth.audience", "pyralog")(says("auth.oauth.issuer"))
+key("auth.oauth.ca_file", "missing.pem", beside=OAUTH | {"auth.oauth.jwks_url": "https://127.0.0.1:1/"})(says("missing.pem"))
+OAUTH |= {"network.kafka_address": "off",
+          "network.kafka_listeners": lambda node: [{"name": "a", "address": node.kafka_address, "mechanisms": "OAUTHBEARER"}]}
+
+
+def token_lasts(ms_max, **claims):
+    def probe(cluster):
+        node = cluster.nodes[1]
+        signer = oauth.Key(node.directory, "key")
+        (node.directory / "keys.json").write_text(json.dumps({"keys": [signer.public]}))
+
+        def lasts():
+            with contextlib.suppress(OSError), test_listeners.Client(node.kafka) as client:
+                return client.bearer(signer.token(**claims)) <= ms_max
+        return cluster.launch() or lasts
+    return probe
+
+
+key("auth.oauth.user_claim", "email", beside=OAUTH)(token_lasts(3_600_000, sub=None, email="ann@example.com"))
+key("auth.reauthenticate_ms", 5000, beside=OAUTH)(token_lasts(5000))
 
 
 @key("auth.enabled", True)
@@ -302,6 +331,20 @@ def creates_topics(cluster):
 @key("kafka.default_partitions", 3)
 def creates_more_partitions(cluster):
     return cluster.start() or (lambda: "with 3 partitions" in kafka_metadata(cluster, "-t", "new"))
+
+
+def group_default(name):
+    def has_value(cluster):
+        with kafka_raw.Connection(cluster.kafka_bootstrap) as kafka:
+            response = kafka.call("describe_configs", resources=[{"resource_type": 32, "resource_name": "g", "configuration_keys": [name]}])
+        return [one["value"] for one in response["results"][0]["configs"]] == ["7000"]
+    return lambda cluster: cluster.start() or (lambda: has_value(cluster))
+
+
+for kind in "consumer", "share":
+    key(f"groups.{kind}_session_ms", 7000)(group_default(f"{kind}.session.timeout.ms"))
+    key(f"groups.{kind}_heartbeat_ms", 7000)(group_default(f"{kind}.heartbeat.interval.ms"))
+key("groups.share_lock_ms", 7000)(group_default("share.record.lock.duration.ms"))
 
 
 @key("network.backend", "socket")

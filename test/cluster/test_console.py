@@ -290,7 +290,7 @@ class Console(unittest.TestCase):
         name = "<img src=x>/a?b#c%"
         api(self.node, f"groups/{urllib.parse.quote(name, safe='')}/offsets", {"topic": "orders", "offset": 100})
         browser = self.open("groups")
-        self.wait_column(4, ["40"])
+        self.wait_column(5, ["40"])
         self.capture("groups")
         browser.click("td a", name)
         self.wait_column(5, ["20", "20"])
@@ -303,6 +303,26 @@ class Console(unittest.TestCase):
         browser.click("button", "Delete")
         self.submit(typed=name)
         browser.wait_text(".empty", "No consumer groups")
+
+    def test_share_group(self):
+        """a share group shows its type and start offsets, and its settings can be changed"""
+        self.assertEqual(self.cluster.type("group", "reset", "--share", "workers", "orders").returncode, 0)
+        self.addCleanup(self.cluster.type, "group", "delete", "workers")
+        api(self.node, "groups/workers/offsets", {"topic": "orders", "offset": 100})
+        browser = self.open("groups")
+        self.wait_column(2, ["Share (queue)"])
+        self.capture("share-groups")
+        browser.click("td a", "workers")
+        browser.wait_text("th", "Start offset")
+        browser.wait_text(".empty", "All settings")
+        browser.click("button", "Change a setting")
+        self.submit(setting="share.delivery.count.limit", value="7")
+        browser.wait_text("td", "share.delivery.count.limit")
+        self.capture("share-group")
+        browser.click("button", "Change a setting")
+        self.submit(setting="share.delivery.count.limit")
+        browser.wait_text(".empty", "All settings")
+        self.open("groups")  # The group's page would poll the deleted group.
 
     def test_transactions(self):
         """a transaction with a hostile id shows its partitions, and is aborted"""

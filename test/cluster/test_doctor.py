@@ -28,6 +28,8 @@ LIVE = {"node_unreachable", "too_many_shards", "fsync_slow", "fsync_per_write", 
 # The other findings need a certain host or a certain share of its CPU. Each is provoked by editing a real reading: a number is
 # the value in both readings, and a list has the values in two readings that are one second apart.
 EDITS = {
+    "oauth_keys_missing": {"pyralog_oauth_keys_missing": 1},
+    "clients_throttled": {"pyralog_quota_throttled_seconds_total": [0, 1]},
     "disk_space": {"pyralog_disk_free_bytes": GIB, "pyralog_disk_total_bytes": 20 * GIB},
     "io_wait": {"machine_iowait_seconds": [0, 3], FSYNC + "_count": [0, 2], FSYNC + "_sum": [0, 0.02]},
     "slow_recovery": {"recovery_seconds": 42},

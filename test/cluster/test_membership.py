@@ -61,6 +61,19 @@ class Membership(unittest.TestCase):
         self.pyralog("topic", "create", "orders")
         self.assertNotIn("node_down", cluster.type("why", "--json").stdout)
 
+    def test_blocked_removal(self):
+        """membership: why names a restored partition that blocks a removal, and its advice works"""
+        cluster = self.start(2)
+        self.pyralog("topic", "create", "--replicas=2", "--write-quorum=2", "--config=min.insync.replicas=2", "wide")
+        self.pyralog("topic", "delete", "wide")
+        self.pyralog("cluster", "remove", "2")
+        self.pyralog("topic", "restore", "wide")
+        harness.wait_for("the finding", lambda: "node 2 is waiting for wide-0" in cluster.type("why", "--json").stdout)
+        harness.wait_for("the node's state", lambda: " leaving " in cluster.type("cluster", "status").stdout)
+        warnings = cluster.type("topic", "alter", "--replicas=1", "wide").stderr
+        self.assertRegex(warnings, "min.insync.replicas from 2 to 1\n.*pyralog.write.quorum from 2 to 1\n")
+        self.pyralog("cluster", "remove", "2")
+
     def test_leaders(self):
         """membership: the new node leads its share when rebalance returns"""
         self.start(3)

@@ -210,7 +210,7 @@ class KafkaPort(Case):
         slow = [self.open_socket(node.kafka, struct.pack(">i", 20 * MIB)) for _ in range(200)]
         self.drip(slow, b"x", 0.2)
         silent = self.open_socket(node.kafka, b"")
-        malformed = (b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\x02\x00", struct.pack(">i", -1), struct.pack(">i", 50 * MIB),
+        malformed = (b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\x02\x00", struct.pack(">i", -1), struct.pack(">i", 256 * MIB + 1),
                      struct.pack(">ihhih", 10, 999, 0, 7, -1), struct.pack(">ihhih", 10, 18, 0, 7, 500))
         for first in malformed:
             connection = self.open_socket(node.kafka, first * 50)

@@ -139,7 +139,8 @@ class OrdinaryLife(unittest.TestCase):
         plain = self.start(workloads.Stream(cluster, "clicks", "--partitions=12 --segment-size=1MiB --retention-size=4MiB", 4 * MIB, {}))
         self.start(workloads.Stream(cluster, "orders", "--partitions=6 --segment-size=1MiB --retention=20s", MIB,
                                     {"enable.idempotence": True, "compression.type": "lz4"}))
-        for kind in (workloads.Compaction, workloads.Table, workloads.Transactions, workloads.TopicChurn, workloads.Settings, workloads.Backup):
+        for kind in (workloads.Compaction, workloads.Table, workloads.Transactions, workloads.Rebalances, workloads.Queue,
+                     workloads.TopicChurn, workloads.Settings, workloads.Backup):
             self.start(kind(cluster))
         sql = self.start(workloads.Sql(cluster))  # An HTTP client does not move to another node.
         monitor = self.start(workloads.Monitor(cluster))

@@ -11,7 +11,9 @@ import unittest
 from pathlib import Path
 
 import harness
+import kafka_raw
 import preload
+import test_auth
 
 ARCHIVE = harness.ROOT / "test" / "compat" / "node-0.1.0.tar.gz"
 SETTINGS = {"storage.shards": 2, "storage.wal.file_bytes": 1 << 20, "storage.wal.files_max": 4}
@@ -73,17 +75,27 @@ class Upgrade(unittest.TestCase):
         self.type("produce", "-p0", "orders", lines="new\n")
         self.assertEqual(self.type("consume", "-p0", "--from=300", "orders"), "new\n")
 
+    def join_share_group(self):
+        with kafka_raw.Connection(self.cluster.kafka_bootstrap) as kafka:
+            kafka.call("sasl_handshake", mechanism="SCRAM-SHA-256")
+            test_auth.scram(lambda message: kafka.call("sasl_authenticate", auth_bytes=message)["auth_bytes"].decode(), "admin",
+                            password=self.password.read_text().strip())
+            return kafka.call("share_group_heartbeat", group_id="queue", member_id="a", subscribed_topic_names=["orders"])["error_message"]
+
     def test_data_directory(self):
         """upgrade: a node recovers the data directory that version 0.1.0 left in a crash"""
         data = self.directory / "data"
         self.assertTrue(is_only_in_wal(data))
-        self.start(**{"node.data_dir": str(data)})
+        self.start(**{"node.data_dir": str(data), "network.kafka_listeners": [{"name": "a", "address": "127.0.0.1:0"}]})
         self.check_content()
         identity = data / "pyralog.node"  # Its fifth byte is the version, and 0.1.0 accepts only 1.
-        self.assertEqual(self.objects("cluster", "upgrade", "--dry-run"), [{"level": 0, "level_max": 1}])
+        self.assertEqual(self.objects("cluster", "upgrade", "--dry-run"), [{"level": 0, "level_max": 2}])
         self.assertEqual(identity.read_bytes()[4], 1)
-        self.assertIn("is at feature level 1", self.type("cluster", "upgrade"))
-        harness.wait_for("the level is on disk", lambda: identity.read_bytes()[4] == 2)
+        harness.wait_for("new groups are refused", lambda: "pyralog cluster upgrade" in str(self.join_share_group()))
+        why = ["why", "--json", "--user=admin", f"--password-file={self.password}"]
+        harness.wait_for("a warning about the listener", lambda: "listeners_disabled" in self.cluster.type(*why).stdout)
+        self.assertIn("is at feature level 2", self.type("cluster", "upgrade"))
+        harness.wait_for("the level is on disk", lambda: identity.read_bytes()[4] == 3)
         self.cluster.stop()
         subprocess.run([harness.program(), "log", "verify", data], check=True, stdout=subprocess.DEVNULL)
 

@@ -121,6 +121,9 @@ class Users(unittest.TestCase):
         self.ok("user quota ann --produce-bytes=1MiB --fetch-bytes=5 --requests=1000")
         self.ok("user quota ann --fetch-bytes=0")
         self.ok("user quota * --requests=100000")
+        self.ok("user quota ann --client-id=app --requests=1")
+        self.assertIn("\nrequests quota of ann with client id 'app': 1 per second\n", self.ok("user list"))
+        self.assertEqual(json.loads(self.ok("user list --json"))["client_quotas"], [{"user": "ann", "client_id": "app", "requests": 1}])
         self.ok("acl add ann --cluster --operation=describe")
         self.assertEqual(self.describe("ann"), {"name": "ann", "mechanisms": ["SCRAM-SHA-256", "SCRAM-SHA-512"], "tokens": ["ci"],
                                                 "quotas": {"produce_bytes": 1 << 20, "requests": 1000}, "acl_count": 1})

@@ -75,6 +75,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     ASSERT(!frame.data ||
            bytes_equal(recode(frame, is_response ? &answered : NULL, &region), frame));
 
+    struct bytes_mut head = {io_alloc(region.io, count + !count, 1), count};
+    size_t skip_bytes = 0;
+    ASSERT(head.data);
+    if (count > 0) {
+        memcpy(head.data, data, count);
+    }
+    ASSERT(kafka_shorten_produce(&head, &skip_bytes, NULL) != PYR_OK || head.count <= count);
+    io_free(region.io, head.data);
+
     region_clear(&region);
     io_destroy(region.io);
     return 0;

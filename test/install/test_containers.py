@@ -11,6 +11,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 
 import yaml
 from chroot import Chroot, Network, Server, package, run
@@ -37,8 +38,8 @@ def build_image(chroot):
     return image
 
 
-def pod_of(container, ordinal):
-    """Return the arguments and the environment of a pod, as the kubelet computes them."""
+def pod_of(container, ordinal, volumes):
+    """Return the arguments, the environment and the mounts of a pod, as the kubelet computes them."""
     fields = {"metadata.labels['apps.kubernetes.io/pod-index']": str(ordinal)}
     environment = {}
 
@@ -47,7 +48,8 @@ def pod_of(container, ordinal):
 
     for item in container["env"]:
         environment[item["name"]] = fields[item["valueFrom"]["fieldRef"]["fieldPath"]] if "valueFrom" in item else expand(item["value"])
-    return {"arguments": [expand(word) for word in container["args"]], "environment": environment}
+    mounts = {mount["mountPath"]: volumes[mount["name"]] for mount in container["volumeMounts"] if mount["name"] in volumes}
+    return {"arguments": [expand(word) for word in container.get("args") or container["command"]], "environment": environment, "mounts": mounts}
 
 
 def mount_secret(secrets, source, group):
@@ -106,8 +108,8 @@ class Containers(Case):
             probe = [*self.host.enter, "curl", "--noproxy", "*", "-kfsm5", f"{scheme}://{self.addresses[name]}:{port}{path}"]
             server.wait_for(name, lambda: subprocess.run(probe, capture_output=True, check=False).returncode == 0)
 
-    def check_cluster(self, containers, files, **probe):
-        """Form a cluster, replace each container in turn, and return the brokers that kcat sees with @files."""
+    def check_cluster(self, containers, **probe):
+        """Form a cluster, and replace each container in turn."""
         for name, container in containers.items():
             self.launch(name, **container)
         self.wait_ready(**probe)
@@ -120,9 +122,26 @@ class Containers(Case):
             self.wait_ready(**probe)
         self.assertIn("hello\n", self.execute(last, "pyralog consume orders"))
         self.assertIn("requires a login", self.execute(first, "! env -u PYRALOG_PROFILE pyralog topic list --tls-ca=/cluster/node1/ca.crt"))
-        listing = json.loads(run(*self.options[first]["network"].enter, "kcat", "-qLJ", "-m60", "-F", files / "kcat.conf", "-Xlog_level=0",
-                                 f"-Xssl.ca.location={files}/ca.crt", "-b", "127.0.0.1:9092").splitlines()[-1])
-        return sorted(broker["name"] for broker in listing["brokers"])
+
+    def check_kafka_client(self, network, hosts, files, brokers):
+        """Check that kcat, in @network and with the hosts file @hosts, is told of @brokers and reads from all of them."""
+        kcat = [*network.enter, "unshare", "--mount", "sh", "-ec", 'mount --bind "$0" /etc/hosts; exec timeout 120 kcat "$@"', hosts,
+                "-q", "-m60", "-F", files / "kcat.conf", "-Xlog_level=0", f"-Xssl.ca.location={files}/ca.crt",
+                "-Xssl.endpoint.identification.algorithm=https", "-b", brokers[0]]
+        next(iter(self.servers.values())).wait_for(brokers, lambda: brokers == sorted(
+            broker["name"] for broker in json.loads(run(*kcat, "-LJ").splitlines()[-1])["brokers"]))
+        self.assertIn("hello\n", run(*kcat, "-Cet", "orders"))
+
+    def publish(self, routes):
+        """Return a network that reaches the containers only through @routes, which is {address: (container, port)}."""
+        outside = Network(self.addCleanup)
+        for address, (name, port) in routes.items():
+            relay = subprocess.Popen([*outside.enter, sys.executable, ROOT / "test/install/relay.py", address, str(self.host.holder.pid),
+                                      f"{self.addresses[name]}:{port}"], stdout=subprocess.PIPE)
+            self.addCleanup(relay.communicate)
+            self.addCleanup(relay.kill)
+            self.assertTrue(relay.stdout.readline())
+        return outside
 
     def test_build_stage(self):
         """containers: the build stage runs only tools/package.sh, and gets every file that the repository has"""
@@ -140,7 +159,7 @@ class Containers(Case):
         self.servers["single"].stop()
 
     def test_compose(self):
-        """containers: the compose file forms a cluster that advertises its published ports"""
+        """containers: the compose file forms a cluster that serves both the host and other containers"""
         compose = yaml.safe_load((PACKAGING / "compose.yaml").read_text())
         services = compose["services"]
         for service in services.values():
@@ -160,20 +179,22 @@ class Containers(Case):
             self.assertEqual(keys, [self.volume("cluster") / name / "node.key"])
             self.assertNotIn("entrypoint", service)
             self.assertEqual(service["depends_on"], {"init": {"condition": "service_completed_successfully"}})
-        brokers = self.check_cluster({name: {"arguments": service["command"], "environment": service["environment"], "mounts": service["mounts"]}
-                                      for name, service in services.items()}, init["mounts"][self.image["VOLUME"]])
-        self.assertEqual(brokers, [port.removesuffix(":9092") for service in services.values()
-                                   for port in service["ports"] if port.endswith(":9092")])
+        self.check_cluster({name: {"arguments": service["command"], "environment": service["environment"], "mounts": service["mounts"]}
+                            for name, service in services.items()})
+        files = init["mounts"][self.image["VOLUME"]]
+        self.check_kafka_client(self.host, self.hosts, files, [f"{name}:9092" for name in services])
+        routes = {address: (name, port) for name, service in services.items() for address, port in [service["ports"][0].rsplit(":", 1)]}
+        self.check_kafka_client(self.publish(routes), "/etc/hosts", files, list(routes))
 
     def create_secrets(self):
         """Run the guide's commands for the secrets. Return the directory that they write, and {secret: its directory}."""
-        script = re.search(r"pyralog cluster init .*\.svc\n.*kubectl create secret.*", (ROOT / "docs/guides/install.md").read_text())[0]
+        script = re.search(r"pyralog cluster init .*\n.*\.svc\n.*kubectl create secret.*", (ROOT / "docs/guides/install.md").read_text())[0]
         home = self.volume("operator")
         output = self.chroot.shell(f'kubectl() {{ echo "$@"; }}; {script}', directory="/mnt", mounts={"/mnt": home})
         return home / "pyralog-cluster", {name: home / path for name, path in re.findall(r"secret generic (\S+) --from-file=(\S+)", output)}
 
     def test_kubernetes(self):
-        """containers: the StatefulSet forms a cluster, passes its probe, and survives new pod addresses"""
+        """containers: the StatefulSet forms a cluster, survives new pod addresses, and serves clients inside and outside"""
         objects = {item["kind"]: item for item in yaml.safe_load_all((PACKAGING / "kubernetes.yaml").read_text())}
         service, spec = objects["Service"], objects["StatefulSet"]["spec"]
         pod, labels = spec["template"]["spec"], spec["template"]["metadata"]["labels"]
@@ -187,15 +208,32 @@ class Containers(Case):
         paths = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
         self.assertEqual([paths.pop(claim["metadata"]["name"]) for claim in spec["volumeClaimTemplates"]], [self.image["VOLUME"]])
         files, secrets = self.create_secrets()
-        mounts = {paths.pop(volume["name"]): mount_secret(secrets, volume["secret"], pod["securityContext"]["fsGroup"])
-                  for volume in pod["volumes"]}
-        self.assertEqual(paths, {})
+        volumes = {volume["name"]: mount_secret(secrets, volume["secret"], pod["securityContext"]["fsGroup"])
+                   for volume in pod["volumes"] if "secret" in volume}
+        self.assertEqual(list(paths), [volume["name"] for volume in pod["volumes"] if "emptyDir" in volume])
         ports = {port["name"]: port["containerPort"] for port in container["ports"]}
-        self.assertEqual(ports, {port["name"]: port["port"] for port in service["spec"]["ports"]})
+        self.assertEqual(ports, {port["name"]: port["port"] for port in service["spec"]["ports"]} | {"outside": 9094})
         pods = {}
         for ordinal in range(spec["ordinals"]["start"], spec["ordinals"]["start"] + spec["replicas"]):
             name = f"{objects['StatefulSet']['metadata']['name']}-{ordinal}"
-            pods[f"{name}.{spec['serviceName']}.shop.svc"] = {**pod_of(container, ordinal), "mounts": mounts}
+            volumes |= {empty: self.volume(f"{empty}{ordinal}") for empty in paths}
+            init = pod_of(*pod["initContainers"], ordinal, volumes)
+            for target in init["mounts"]:
+                os.makedirs(f"{self.chroot.root}{target}", exist_ok=True)
+            for _ in range(2):  # The kubelet may repeat it.
+                run(*self.chroot.command(init["arguments"], user=self.image["USER"], mounts=init["mounts"]))
+            pods[f"{name}.{spec['serviceName']}.shop.svc"] = own = pod_of(container, ordinal, volumes)
+            self.assertEqual([path.read_text() for mount in own["mounts"].values() for path in mount.rglob("*.key")],
+                             [(files / f"node{ordinal}" / "node.key").read_text()])
         probe = container["readinessProbe"]["httpGet"]
-        brokers = self.check_cluster(pods, files, path=probe["path"], port=ports[probe["port"]], scheme=probe["scheme"].lower())
-        self.assertEqual(brokers, [f"{name}:{ports['kafka']}" for name in pods])
+        self.check_cluster(pods, path=probe["path"], port=ports[probe["port"]], scheme=probe["scheme"].lower())
+        self.check_kafka_client(self.host, self.hosts, files, [f"{name}:{ports['kafka']}" for name in pods])
+
+        *balancers, policy = (item["spec"] for item in yaml.safe_load_all((PACKAGING / "kubernetes-outside.yaml").read_text()))
+        self.assertEqual(policy, {"podSelector": {"matchLabels": labels}, "ingress": [{"ports": [{"port": ports["outside"]}]}]})
+        routes = {f"127.0.1.{number}:{port['port']}": (balancer["selector"]["statefulset.kubernetes.io/pod-name"] + ".pyralog.shop.svc",
+                                                       ports[port["targetPort"]])
+                  for number, balancer in enumerate(balancers, 1) for port in balancer["ports"]}
+        hosts = self.directory / "outside-hosts"
+        hosts.write_text("".join(f"127.0.1.{number} pyralog-{number}.shop.example\n" for number in (1, 2, 3)))
+        self.check_kafka_client(self.publish(routes), hosts, files, [f"pyralog-{number}.shop.example:9094" for number in (1, 2, 3)])

@@ -110,6 +110,9 @@ class Cluster:
                 "offsets.topic.num.partitions": 4,
                 "transaction.state.log.replication.factor": count,
                 "transaction.state.log.min.isr": 1,
+                "share.coordinator.state.topic.replication.factor": count,
+                "share.coordinator.state.topic.min.isr": min(count, 2),
+                "share.coordinator.state.topic.num.partitions": 4,
                 "group.initial.rebalance.delay.ms": 0,
                 **(settings or {})})
 

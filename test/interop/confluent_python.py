@@ -277,17 +277,18 @@ def failover(clients):
 
 
 def consumer_protocol(clients):
-    """with group.protocol=consumer, the first poll fails with a fatal error"""
-    consumer = ck.Consumer(clients.settings | {"group.id": "new-protocol", "group.protocol": "consumer"})
-    consumer.subscribe([clients.topic()])
-    try:
-        message = consumer.poll(SECONDS_MAX)
-        error = message.error() if message is not None else None
-    except ck.KafkaException as exception:
-        error = exception.args[0]
-    print(f"# {error}")
-    assert "ConsumerGroupHeartbeat fatal error: Broker: API version not supported" in str(error), error
-    consumer.close()
+    """with group.protocol=consumer, a new member takes only its own partitions away from the others"""
+    topic, consumers, revoked = clients.topic(12), [], []
+    for count in (1, 2, 3):
+        revoked.clear()
+        consumers.append(ck.Consumer(clients.settings | {"group.id": topic, "group.protocol": "consumer"}))
+        consumers[-1].subscribe([f"^{topic[:-1]}."], on_revoke=lambda _, lost: revoked.extend(one.partition for one in lost))
+        eventually("the group is balanced", lambda: [one.poll(0.05) or len(one.assignment()) for one in consumers] == [12 // count] * count)
+        expect(sorted(revoked), sorted(one.partition for one in consumers[-1].assignment() if count > 1))
+    group = result(clients.admin.describe_consumer_groups([topic]))
+    expect((group.type.name, group.partition_assignor, len(group.members)), ("CONSUMER", "uniform", 3))
+    for consumer in consumers:
+        consumer.close()
 
 
 def transactions(clients):

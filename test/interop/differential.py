@@ -15,19 +15,23 @@ from concurrent.futures import ThreadPoolExecutor
 
 import interop
 import apache_kafka
+import differential_members  # noqa: F401 (it registers its scripts)
 import differential_scripts
+import differential_share  # noqa: F401 (it registers its scripts)
 import harness
 import kafka_wire
 
 # The order of an array of structs has no meaning. Its items are matched by the first of these fields that they have.
 KEYS = ("Name", "Topic", "ResourceName", "GroupId", "Key", "MemberId", "Index", "Partition", "PartitionIndex", "PartitionId",
-        "ApiKey", "BatchIndex", "BaseOffset")
+        "ApiKey", "BatchIndex", "BaseOffset", "TopicId", "EntityType")
 TEXTS = ("ErrorMessage", "BatchIndexErrorMessage", "Documentation")
 # For these numbers, only the sign is compared: a negative value means "none".
 CHOSEN_BY_SERVER = ("NodeId", "BrokerId", "LeaderId", "ControllerId", "Port", "LeaderEpoch", "ProducerId", "PartitionSize",
-                    "TotalBytes", "UsableBytes", "CoordinatorEpoch")
+                    "TotalBytes", "UsableBytes", "CoordinatorEpoch", "ReplicaId", "LogEndOffset")
 NODE_LISTS = ("ReplicaNodes", "IsrNodes")
 COORDINATOR_ERRORS = (14, 15, 16)
+# Features that Pyralog lacks, and the APIs of Kafka's share coordinator, which only brokers send.
+OMITTED_APIS = "DelegationToken|Telemetry|StreamsGroup|RaftVoter|ShareGroupState"
 HOUR_MS = 3_600_000
 DIFFERENCES_SHOWN_MAX = 200
 FAILURE = ("script", "exception")
@@ -37,7 +41,7 @@ class Side:
     """Runs scripts against one cluster, and records the normalized responses in self.seen."""
 
     def __init__(self, bootstrap):
-        self.connections, self.asked, self.round = {}, set(), 0
+        self.connections, self.asked, self.round, self.names = {}, set(), 0, {}
         with contextlib.closing(kafka_wire.Connection(bootstrap.split(",")[0])) as first:
             self.nodes = {one["NodeId"]: f"{one['Host']}:{one['Port']}" for one in first.call("Metadata", 1)["Brokers"]}
             names = {schema["apiKey"]: name[:-7] for name, schema in kafka_wire.schemas().items() if schema["type"] == "request"}
@@ -111,12 +115,16 @@ class Side:
             return "some" if value >= 0 else value
         if name == "SessionId":
             return "some" if value else "none"
-        if name in ("TopicId", "ClusterId", "LogDir"):
+        if name == "TopicId" and value in self.names:
+            return self.names[value]
+        if name in ("TopicId", "ClusterId", "LogDir", "ReplicaDirectoryId"):
             return "some" if value and any(value) else "none"
         if name in NODE_LISTS:
             return f"{len(set(value) & set(self.nodes))}-of-{len(value)}"
         if isinstance(value, int) and abs(value - time.time() * 1000) < HOUR_MS:
             return "now"
+        if isinstance(value, list):
+            return [self.normalize(name, item) for item in value]
         if isinstance(value, str):
             return value.replace(self.prefix, "")[:60]
         return value.replace(self.prefix.encode(), b"").hex() if isinstance(value, bytes) else value
@@ -158,6 +166,8 @@ class Side:
         name = self.prefix + name
         created = self.call("CreateTopics", Topics=[differential_scripts.new_topic(name, -1, -1, configs, [replicas] * count)])
         assert created["Topics"][0]["ErrorCode"] == 0, created
+        differential_scripts.IDS[name] = created["Topics"][0]["TopicId"]
+        self.names[differential_scripts.IDS[name]] = name.removeprefix(self.prefix)
         self.settle(name, count)
         self.elect(name, count, replicas[0])
         self.node = replicas[0]
@@ -205,6 +215,10 @@ def intended_differences():
 
 def compare(kafka, pyralog, report):
     patterns, used = intended_differences(), set()
+    if not report.patterns:
+        report.result("every API has Kafka's versions", "\n".join(
+            f"{api}: {pyralog.versions.get(api)}, not {versions}" for api, versions in kafka.versions.items()
+            if pyralog.versions.get(api) != versions and not re.search(OMITTED_APIS, api)))
     kafka.versions = pyralog.versions
     for script in differential_scripts.SCRIPTS:
         name = script.__doc__.splitlines()[0]

@@ -11,6 +11,7 @@ import time
 from kafka_wire import batch
 
 SCRIPTS = []
+IDS = {}  # The ids of the topics that Side.topic() has created, by name.
 PAST_MS = (int(time.time()) - 86400) * 1000  # Within the default retention, and not normalized to "now".
 TOPIC, BROKER = 2, 4  # Resource types.
 SET, DELETE, APPEND, SUBTRACT = range(4)  # The operations of IncrementalAlterConfigs.
@@ -28,7 +29,8 @@ def script(*apis):
 def topics(name, *indexes, **fields):
     """Return a list of one topic with the partitions @indexes (default: 0), under each name that an API has for them."""
     partitions = [{"Index": index, "Partition": index, "PartitionIndex": index, **fields} for index in indexes or [0]]
-    return [{"Name": name, "Topic": name, "Partitions": partitions, "PartitionData": partitions, "PartitionIndexes": indexes or [0]}]
+    return [{"Name": name, "Topic": name, "Partitions": partitions, "PartitionData": partitions, "PartitionIndexes": indexes or [0],
+             "TopicId": IDS.get(name, b"?" * 16)}]
 
 
 def pairs(configs):
@@ -104,6 +106,21 @@ def users(c):
     c.ask("remove", "AlterClientQuotas", Entries=[{"Entity": entity, "Ops": [{"Key": "producer_byte_rate", "Value": 0, "Remove": True}]}])
 
 
+@script()
+def client_quotas(c):
+    """quotas of client ids"""
+    user, client = c.prefix + "ann", c.prefix + "app"
+    ops = [{"Key": key, "Value": 1e9} for key in ("producer_byte_rate", "consumer_byte_rate")]
+    for entity in {"client-id": client}, {"user": user, "client-id": client + "2"}, {"user": user + "2", "client-id": None}:
+        label = str(entity).replace(c.prefix, "")
+        components = [{"EntityType": kind, "MatchType": int(not name), "Match": name} for kind, name in entity.items()]
+        c.ask(label, "AlterClientQuotas", Entries=[{"Entity": [{"EntityType": kind, "EntityName": name} for kind, name in entity.items()], "Ops": ops}])
+        c.wait("the quota is known", lambda: [one for one in c.call("DescribeClientQuotas", Components=components)["Entries"] if one["Values"][1:]])
+        c.ask(label, "DescribeClientQuotas", Components=components, Strict=True)
+        for is_strict in (False, True):
+            c.ask(f"a part of {label}, strict {is_strict}", "DescribeClientQuotas", Components=components[:1], Strict=is_strict)
+
+
 @script("ApiVersions", "SaslHandshake", "SaslAuthenticate", "DescribeAcls")
 def connection(c):
     """version negotiation, SASL, ACLs and malformed requests"""
@@ -149,6 +166,47 @@ def metadata(c):
     c.ask("authorized operations", "DescribeCluster", IncludeClusterAuthorizedOperations=True)
     c.ask("controllers", "DescribeCluster", EndpointType=2)
     c.ask("unknown endpoint type", "DescribeCluster", EndpointType=9)
+
+
+@script()
+def partition_pages(c):
+    """describing partitions in pages"""
+    first, second = c.topic("a", 3), c.topic("b", 2)
+
+    def ask(label, *names, limit=2000, cursor=None):
+        c.ask(label, "DescribeTopicPartitions", Topics=[{"Name": name} for name in names or (second, first, first)],
+              ResponsePartitionLimit=limit, Cursor=cursor and dict(zip(("TopicName", "PartitionIndex"), cursor)))
+    for limit in (0, 2, 3, 4, 5):
+        ask(f"limit {limit}", limit=limit)
+    for label, cursor in {"first topic": (first, 2), "second topic": (second, 0), "other topic": ("other", 0), "negative": (first, -1)}.items():
+        ask(f"cursor: {label}", second, first, cursor=cursor)
+    ask("unknown topics", c.prefix + "unknown", "a b")
+    c.ask("all topics", "DescribeTopicPartitions", only("Topics", "Name", c.prefix))
+
+
+@script("DescribeQuorum", "UpdateFeatures", "ListConfigResources")
+def cluster(c):
+    """the quorum, features and resources of the cluster"""
+    def leader(response):
+        """The clusters have different voters."""
+        log = response["Topics"][0]["Partitions"][0]
+        own = [one for one in log["CurrentVoters"] if one["ReplicaId"] == log["LeaderId"]]
+        return log | {"HighWatermark": log["HighWatermark"] > 0, "CurrentVoters": [one | {"ReplicaDirectoryId": b""} for one in own],
+                      "Observers": len(log["CurrentVoters"] + log["Observers"])}
+    for node in c.nodes:
+        c.ask(f"node {node}", "DescribeQuorum", leader, node=node, Topics=[{"TopicName": "__cluster_metadata", "Partitions": [{}]}])
+    c.ask("another topic", "DescribeQuorum", Topics=[{"TopicName": "other", "Partitions": [{}]}])
+    c.ask("unknown broker", "UnregisterBroker", BrokerId=99)
+    c.ask("fenced brokers", "DescribeCluster", IncludeFencedBrokers=True)
+    for name, level in ("group.version", 1), ("group.version", 0), ("share.version", 9), ("no.such", 1):
+        c.ask(f"{name}={level}", "UpdateFeatures", FeatureUpdates=[{"Feature": name, "MaxVersionLevel": level}])
+    for name in "metadata", "transaction", "group", "share":
+        c.ask(name, "ApiVersions", lambda response: only("FinalizedFeatures", "Name", name)(response)["FinalizedFeatures"], version=4,
+              ClientSoftwareName="script", ClientSoftwareVersion="1.0")
+    c.topic("a")
+    for types in [], [TOPIC], [16], [TOPIC, 3]:
+        c.ask(f"types {types}", "ListConfigResources", only("ConfigResources", "ResourceName", c.prefix), ResourceTypes=types)
+    c.ask("brokers", "ListConfigResources", ResourceTypes=[BROKER])
 
 
 # -- Records --
@@ -213,7 +271,7 @@ def topic_settings(c):
     list_offsets(c, "after no max timestamp", topic, PAST_MS + 25)
     produce(c, "log append time set by the client", topic, batch(records(), Attributes=8))
     c.group("any")  # Kafka creates its offsets topic on first use.
-    produce(c, "internal topic", "__consumer_offsets", batch(records()))
+    produce(c, "internal topic", "__consumer_offsets", batch(records()), version=12)
 
 
 @script("InitProducerId")
@@ -293,7 +351,7 @@ def offsets(c):
     """listing offsets and deleting records"""
     topic = c.topic("a", 2)
     fill(c, topic, batch(records(10, 30, 20)), batch(records(40, 70, 50), Attributes=1), batch(records(60)))
-    for timestamp in (-1, -2, -3, -4, -5, -99, 0):
+    for timestamp in (-1, -2, -3, -4, -5, -6, -99, 0):
         list_offsets(c, f"timestamp {timestamp}", topic, timestamp, 0, 1)
     for offset_ms in (10, 15, 31, 50, 70, 71):
         list_offsets(c, f"at {offset_ms} ms", topic, PAST_MS + offset_ms)
@@ -361,6 +419,20 @@ def leaders(c):
         ask(f"client is in the {label} epoch", old, epoch)
     ask("unknown topic", 0, name=c.prefix + "unknown")
     ask("not the leader", old, node=2)
+
+
+@script()
+def replica_counts(c):
+    """changing the replica count of one partition"""
+    topic = c.topic("a", 2, replicas=[1, 2])
+    fill(c, topic, batch(records()))
+    c.ask("not allowed", "AlterPartitionReassignments", Topics=topics(topic, Replicas=[1]), AllowReplicationFactorChange=False)
+    for replicas in [1, 2, 3], [1]:
+        c.ask(f"to {replicas}", "AlterPartitionReassignments", Topics=topics(topic, Replicas=replicas))
+        c.wait("the move ends", lambda: c.partitions(topic)[0]["ReplicaNodes"] == replicas)
+        c.elect(topic, 2, 1)
+        c.ask(f"on {replicas}", "Metadata", Topics=[{"Name": topic}])
+        produce(c, f"on {replicas}", topic, batch(records()))
 
 
 # -- Topics and configurations --
@@ -488,6 +560,10 @@ def log_directories(c):
     c.ask("no topics", "DescribeLogDirs", Topics=[])
     c.ask("one partition and unknown ones", "DescribeLogDirs", Topics=[{"Topic": topic, "Partitions": [1, 7]}, {"Topic": "unknown", "Partitions": [0]}])
     c.ask("not a replica", "DescribeLogDirs", node=3, Topics=[{"Topic": topic, "Partitions": [0]}])
+    for node in (1, 3):
+        own = c.call("DescribeLogDirs", node=node, Topics=[{"Topic": topic, "Partitions": [0]}])["Results"][0]["LogDir"]
+        for label, path in ("same directory", own), ("unknown directory", "/nowhere"):
+            c.ask(f"{label} on node {node}", "AlterReplicaLogDirs", node=node, Dirs=[{"Path": path, "Topics": [{"Name": topic, "Partitions": [0, 7]}]}])
 
 
 # -- Groups --
@@ -689,6 +765,8 @@ def committed_offsets(c):
     group = c.group("")
     commit("empty group id", other)
     read("empty group id", topics(other))
+    c.ask("empty group id", "DescribeGroups", Groups=[""])
+    c.ask("empty group id", "DeleteGroups", GroupsNames=[""])
 
 
 # -- Transactions --
@@ -717,7 +795,8 @@ class Transactor:
         return self.c.ask(label, api, **fields, **{f"V3AndBelow{key}": value for key, value in fields.items()})
 
     def add(self, label, *indexes, **fields):
-        self.ask(label, "AddPartitionsToTxn", Topics=[{"Name": self.topic, "Partitions": indexes or [0]}], **fields)
+        fields["Topics"] = [{"Name": self.topic, "Partitions": indexes or [0]}]
+        self.ask(label, "AddPartitionsToTxn", Transactions=[self.fields | fields], **fields)
 
     def produce(self, label, version, **header):
         header = {"Attributes": 0x10, "BaseSequence": self.sequence} | self.fields | header
@@ -756,6 +835,10 @@ def transactions(c):
         t.ask(label, "EndTxn", **wrong)
     t.ask("not the coordinator", "EndTxn", node=t.node % 3 + 1)
     t.inspect("no transaction")
+    if c.version("AddPartitionsToTxn") >= 4:
+        t.add("verify only", VerifyOnly=True)
+    for pattern in (".*-pay(ment)?s", "payments", "(", ""):
+        t.ask(f"pattern {pattern}", "ListTransactions", ProducerIdFilters=[t.fields["ProducerId"]], TransactionalIdPattern=pattern)
     for label, commits in (("commit", True), ("abort", False)):
         t.produce(f"not added before the {label}", version)
         t.add(label)

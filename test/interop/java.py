@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Run Apache Kafka's command-line tools, Kafka Streams, Kafka Connect and MirrorMaker 2."""
 import collections
+import concurrent.futures
 import contextlib
 import json
 import re
@@ -14,6 +15,7 @@ import urllib.request
 import interop
 import apache_kafka
 import harness
+import oauth
 import rdkafka
 
 SOURCES = interop.HERE / "java"
@@ -25,6 +27,8 @@ TOOLS = {"configs": "kafka.admin.ConfigCommand"} | {name: f"org.apache.kafka.too
     "consumer-groups": "consumer.group.ConsumerGroupCommand", "consumer-perf-test": "ConsumerPerformance",
     "delete-records": "DeleteRecordsCommand", "get-offsets": "GetOffsetShell", "leader-election": "LeaderElectionCommand",
     "log-dirs": "LogDirsCommand", "producer-perf-test": "ProducerPerformance", "reassign-partitions": "reassign.ReassignPartitionsCommand",
+    "console-share-consumer": "consumer.ConsoleShareConsumer", "share-groups": "consumer.group.ShareGroupCommand",
+    "features": "FeatureCommand", "metadata-quorum": "MetadataQuorumCommand",
     "topics": "TopicCommand", "transactions": "TransactionsCommand",
     "verifiable-consumer": "VerifiableConsumer", "verifiable-producer": "VerifiableProducer"}.items()}
 
@@ -46,7 +50,7 @@ class Tools:
         self.process = self.process or subprocess.Popen(apache_kafka.java(SOURCES / "ToolRunner.java"), text=True,
                                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         tool, *words = command.split()
-        words.insert(at := 0 if tool == "transactions" else len(words), "--bootstrap-server")
+        words.insert(at := 0 if tool in ("transactions", "features", "metadata-quorum") else len(words), "--bootstrap-server")
         words.insert(at + 1, bootstrap or self.bootstrap)
         print(json.dumps([lines, TOOLS[tool], *words]), file=self.process.stdin, flush=True)
         if not select.select([self.process.stdout], [], [], SECONDS_MAX)[0]:
@@ -139,6 +143,26 @@ def tool_cluster(kafka):
     kafka.fails("acls --list", "SecurityDisabledException")
 
 
+def tool_quorum(kafka):
+    """kafka-metadata-quorum, kafka-features, fenced brokers, and quotas of client ids"""
+    count = len(kafka.bootstrap.split(","))
+    assert re.search(r"LeaderId:\s+[1-9]", kafka("metadata-quorum describe --status"))
+    assert len(re.findall("Leader|Follower|Observer", kafka("metadata-quorum describe --replication --human-readable"))) == count
+    assert re.search(r"metadata.version.*FinalizedVersionLevel: 4\.2", kafka("features describe"))
+    assert "was upgraded" in kafka("features upgrade --feature share.version=1")
+    assert kafka("cluster list-endpoints --include-fenced-brokers").count("unfenced") == count
+    kafka("topics --create --topic paged --partitions 5")
+    kafka.expect("topics --describe --topic paged --partition-size-limit-per-response 2", r"Partition: (\d)", "01234")
+
+    client = "configs --entity-type clients --entity-name slow"
+    kafka(f"{client} --alter --add-config producer_byte_rate=100000")
+    kafka.expect(f"{client} --describe", r"client-id 'slow' are producer_byte_rate=(\d+)", ["100000"])
+    output = kafka("producer-perf-test --topic paged --num-records 600 --record-size 1000 --throughput -1 --print-metrics "
+                   "--command-property client.id=slow")
+    assert float(re.search(r"produce-throttle-time-max.*: (\S+)", output)[1]) > 0, output
+    kafka(f"{client} --alter --delete-config producer_byte_rate")
+
+
 def tool_security(kafka):
     """kafka-configs adds a user, kafka-acls gives it access, and the Java clients log in with SCRAM over TLS"""
     def login(user, mechanism, password):
@@ -173,6 +197,34 @@ def tool_security(kafka):
         assert not as_user(ann, "topics --list").split()
         as_user(admin, "configs --user ann --alter --delete-config SCRAM-SHA-512")
         assert "SaslAuthenticationException" in as_user(ann, "topics --list")
+
+
+def tool_oauth(kafka):
+    """the Java clients get tokens from an OAuth issuer, and reauthenticate while they produce and consume"""
+    with oauth.Issuer([oauth.Key(kafka.directory, "key", 2048)]) as issuer, harness.Cluster(
+            1, issuer.settings | {"auth.reauthenticate_ms": 2000, "storage.shards": 2}, with_proxy=False, is_secure=True) as cluster:
+        package = "org.apache.kafka.common.security.oauthbearer"
+        login = kafka.file("oauth.properties", {
+            "security.protocol": "SASL_SSL", "ssl.truststore.type": "PEM", "ssl.truststore.location": cluster.security.native.ca,
+            "sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.token.endpoint.url": issuer.url,
+            "sasl.login.callback.handler.class": f"{package}.OAuthBearerLoginCallbackHandler",
+            "sasl.jaas.config": f'{package}.OAuthBearerLoginModule required clientId="ann" clientSecret="secret";'})
+        cluster.start()
+        cluster.security.add_users(cluster, "ann")
+        cluster.type("topic", "create", "orders", "-p", "4")
+
+        def measure(tool, *words):
+            return interop.run(*apache_kafka.java(TOOLS[tool], "--bootstrap-server", cluster.kafka_bootstrap, "--command-config", login,
+                                                  "--topic", "orders", "--num-records", "100", "--print-metrics", *words),
+                               env={"JAVA_TOOL_OPTIONS": f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={issuer.url}"})
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            consumer = pool.submit(measure, "consumer-perf-test", "--timeout", "120000")
+            eventually(lambda: "perf-consumer" in cluster.type("group", "list").stdout or consumer.done(), True)
+            outputs = [measure("producer-perf-test", "--throughput", "10", "--record-size", "10"), consumer.result()]
+        for output in outputs:
+            assert re.search(r"successful-reauthentication-total.*: [1-9]", output), summary("a client", output)
+            assert re.search(r"failed-reauthentication-total.*: 0", output), summary("a client", output)
+        assert re.search(r"records-consumed-total.*: 100", outputs[1]), summary("the consumer", outputs[1])
 
 
 def tool_topics(kafka):
@@ -256,6 +308,17 @@ def tool_groups(kafka):
     kafka.expect("consumer-groups --list", "^billing$", [])
 
 
+def tool_offsets_topic(kafka):
+    """Kafka's formatters decode __consumer_offsets"""
+    kafka.create("watched")
+    produce(kafka.bootstrap, "watched", range(7))
+    kafka("console-consumer --topic watched --group watched --from-beginning --max-messages 7")
+    read = "console-consumer --topic __consumer_offsets --from-beginning --timeout-ms 5000 --formatter org.apache.kafka.tools.consumer."
+    for formatter, pattern in (("Offsets", r'"group":"watched","topic":"watched","partition":0}.{0,40}"offset":7,'),
+                               ("GroupMetadata", r'"group":"watched"}.{0,100}"protocol":"range".{0,300}"clientId":"console-consumer"')):
+        eventually(lambda: bool(re.search(pattern, kafka.execute(f"{read}{formatter}MessageFormatter")[1])), True, seconds_max=60)
+
+
 def tool_verifiable(kafka):
     """the verifiable producer and consumer, and both performance tests"""
     kafka.create("verified", 5)
@@ -311,14 +374,41 @@ def tool_transactions(kafka):
         kafka("transactions forceTerminateTransaction --transactionalId stuck")
 
 
-def tool_unsupported(kafka):
-    """group.protocol=consumer fails at once"""
-    if not kafka.cluster:  # Apache Kafka supports it.
-        return
-    kafka.create("refused")
-    # A client that retried instead would end with a TimeoutException, or not at all.
-    kafka.fails("console-consumer --topic refused --command-property group.protocol=consumer",
-                "UnsupportedVersionException: The cluster does not support the new CONSUMER group protocol")
+def tool_consumer_protocol(kafka):
+    """a stopped classic group continues with group.protocol=consumer, and changes back"""
+    kafka.create("switched")
+    produce(kafka.bootstrap, "switched", range(9))
+    for start, protocol in ((0, "classic"), (3, "consumer"), (6, "classic")):
+        output = kafka(f"console-consumer --topic switched --group switch --from-beginning --max-messages 3 --command-property group.protocol={protocol}")
+        assert output.split() == [str(start + index) for index in range(3)], output
+        kafka.expect("consumer-groups --list --type", r"^switch +(\w+)", [protocol.title()])
+        kafka.expect("consumer-groups --describe --group switch", r"^switch +switched +0 +(\d)", [str(start + 3)])
+
+
+def tool_share(kafka):
+    """console-share-consumer accepts, releases and rejects; share-groups describes, resets and deletes"""
+    def consume(count, more=""):
+        return kafka(f"console-share-consumer --topic jobs --group workers --max-messages {count} --timeout-ms 60000 "
+                     f"--formatter-property print.delivery=true {more}").splitlines()
+
+    def expect_start_and_lag(*rows):
+        kafka.expect("share-groups --describe --group workers", r"^workers +jobs +0 +(\d+) +(\d+)", rows)
+    kafka.create("jobs")
+    produce(kafka.bootstrap, "jobs", range(3))
+    kafka("configs --group workers --alter --add-config share.auto.offset.reset=earliest")
+    kafka.expect("configs --group workers --describe", r"^  (\S+) sensitive", ["share.auto.offset.reset=earliest"])
+    assert consume(3, "--release") == [f"Delivery:1\t{number}" for number in range(3)]
+    assert [line.split("\t")[1] for line in consume(3)] == ["0", "1", "2"]
+    kafka.restart_a_node()
+    expect_start_and_lag(("3", "0"))
+    kafka.expect("share-groups --list --state", r"^workers +(\w+)", ["Empty"])
+    kafka("share-groups --reset-offsets --group workers --topic jobs --to-earliest --execute")
+    expect_start_and_lag(("0", "3"))
+    assert consume(3, "--reject") == [f"Delivery:1\t{number}" for number in range(3)]
+    expect_start_and_lag(("3", "0"))
+    kafka("share-groups --delete-offsets --group workers --topic jobs")
+    expect_start_and_lag()
+    assert "successful" in kafka("share-groups --delete --group workers")
 
 
 def streams(kafka):
@@ -451,8 +541,8 @@ def mirror_maker(kafka):
 
 def run(target, report):
     with contextlib.closing(Tools(target)) as kafka:
-        report.functions([tool_cluster, tool_security, tool_topics, tool_console, tool_groups, tool_verifiable, tool_reassign,
-                          tool_transactions, tool_unsupported, streams, streams_table, connect, mirror_maker], kafka)
+        report.functions([tool_cluster, tool_offsets_topic, tool_quorum, tool_security, tool_oauth, tool_topics, tool_console, tool_groups, tool_verifiable, tool_reassign,
+                          tool_share, tool_transactions, tool_consumer_protocol, streams, streams_table, connect, mirror_maker], kafka)
 
 
 if __name__ == "__main__":

@@ -74,13 +74,19 @@ class Codec:
             parent = next(one for one in self.schema["commonStructs"] if one["name"] == parent["type"].lstrip("[]"))
         return [field for field in parent["fields"] if includes(field["versions"], self.version) and ("tag" in field) == is_tagged]
 
+    def is_nullable_struct(self, field):
+        return not field["type"].startswith("[]") and includes(field.get("nullableVersions", ""), self.version)
+
     def encode(self, value, field=None, kind="struct"):
         field = field or self.schema
         if kind in NUMBERS:
             return struct.pack(">" + NUMBERS[kind], value)
         if kind not in ("string", "bytes", "records") and not kind.startswith("[]"):
-            return b"".join(self.encode(value.get(one["name"], default_of(one)), one, one["type"])
-                            for one in self.fields(field)) + b"\0" * self.is_flexible
+            if value is None:
+                return b"\xff"
+            flag = b"\1" * self.is_nullable_struct(field)
+            return flag + b"".join(self.encode(value.get(one["name"], default_of(one)), one, one["type"])
+                                   for one in self.fields(field)) + b"\0" * self.is_flexible
         value = value.encode() if isinstance(value, str) else value
         count = -1 if value is None else len(value)
         prefix = uvarint(count + 1) if self.is_flexible else struct.pack(">h" if kind == "string" else ">i", count)
@@ -91,6 +97,8 @@ class Codec:
         if kind in NUMBERS:
             return struct.unpack(">" + NUMBERS[kind], source.take(struct.calcsize(">" + NUMBERS[kind])))[0]
         if kind not in ("string", "bytes", "records") and not kind.startswith("[]"):
+            if self.is_nullable_struct(field) and source.take(1) == b"\xff":
+                return None
             value = {one["name"]: self.decode(source, one, one["type"]) for one in self.fields(field)}
             known = {one["tag"]: one for one in self.fields(field, is_tagged=True)}
             for tag, data in source.tags() if self.is_flexible else []:

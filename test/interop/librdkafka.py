@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Run librdkafka's own test suite, built from Debian's source package and linked with Debian's library.
+"""Run librdkafka's own test suite, in a current version whose source is part of Confluent's npm package.
 
 Every test that contacts a broker runs in a process of its own. A cluster given with --bootstrap
 must create topics on first use, with four partitions, and broker N must be in the rack RACKN.
@@ -10,59 +10,53 @@ import os
 import re
 import shlex
 import time
-import zlib
 
 import apache_kafka
 import interop
-import sysroot
 
-VERSION = "2.0.2-1"
-# What the tests need to know about Debian's library. This list replaces the slow configure script.
-FEATURES = ["WITH_ZLIB", "WITH_ZSTD", "WITH_SNAPPY", "WITH_SSL", "WITH_SOCKEM", "WITH_RAPIDJSON", "WITH_PLUGINS",
-            "WITH_SASL_OAUTHBEARER", "HAVE_STRNDUP", "HAVE_STRERROR_R", "HAVE_STRCASESTR"]
+PACKAGE_VERSION = "1.10.1"  # It has librdkafka 2.15.1.
 # These tests run each subtest separately, because they are long or because only some subtests are exceptions. The
 # pattern matches the functions that are subtests.
-SPLIT_BY_FUNCTION = {"0081_admin": r"do_test_(?!apis)\w+", "0113_cooperative_rebalance": r"[a-z]_\w+"}
+SPLIT_BY_FUNCTION = {"0081_admin": r"do_test_(?!apis)\w+", "0113_cooperative_rebalance": r"[a-z]_\w+",
+                     "0174_share_consumer_concurrency": r"do_test_\w+",
+                     "0142_reauthentication": r"do_test_(?!\w*oauthbearer)\w+"}
 # The same, with texts that select subtests by their titles.
 SPLIT_BY_TITLE = {
     "0055_producer_latency": ["standard", "linger.ms ", "no acks", "idempotence", "transactions"],
     "0061_consumer_lag": ["without transactions", "with transactions"],
     "0113_cooperative_rebalance/u_multiple_subscription_changes": [f"subscription_variation: {n}" for n in range(3)]}
-# The runner selects tests by number. These two have the same number, and differ by the titles of their subtests.
+# The runner selects tests by number. These have the same number, and differ by the titles of their subtests.
 TITLES = {"0045_subscribe_update_topic_remove": "do_test_topic_remove:",
-          "0045_subscribe_update_non_exist_and_partchange": "do_test_non_exist_and_partchange:"}
+          "0045_subscribe_update_non_exist_and_partchange": "do_test_non_exist_and_partchange:",
+          "0045_subscribe_update": "do_test_regex:", "0045_resubscribe_with_regex": "Resubscribe with Regex",
+          "0045_subscribe_many_updates": "rebalance callback"}
 # This test runs in the quick mode of the suite, because it measures only speed.
 QUICK = ("0038",)
 # The tests mostly wait for timers, so many can run at once. The longest start first.
 PARALLEL_COUNT = 16
 LONGEST = ("u_multiple", "0018", "0026", "0033", "0041", "0076", "0077", "0091", "0094", "0102", "0122")
 # These tests measure time, or expect two members to join within a moment. librdkafka_timing.py runs them.
-TIMING = ("0001", "0055", "0075", "l_unsubscribe")
+TIMING = ("0001", "0055", "0075", "0127", "DescribeConsumerGroups", "l_unsubscribe")
 # These tests need a cluster with logins. librdkafka_secure.py runs them.
-SECURE = ("Acls", "0135")
+SECURE = ("Acls", "authorized_ops", "Scram", "0135", "0142")
+# librdkafka_share.py runs these.
+SHARE = ("_share_consumer_",)
 SECONDS_MAX = 400
 SETTINGS = {"kafka.default_partitions": 4, "node.rack": lambda node: f"RACK{node.number}"}
 
 
-def download(directory):
-    """Unpack the source package as @directory/source. apt uses its own package lists, so the system is unchanged."""
-    apt = directory / "apt"
-    (apt / "lists" / "partial").mkdir(parents=True)
-    sysroot.write_sources(apt / "sources")
-    for path in (apt / "sources").iterdir():
-        path.write_text(re.sub(r"^(Types: *)?deb\b.*?(?= \[| \w+:|$)", r"\1deb-src", path.read_text(), flags=re.M))
-    options = [f"-o{name}={value}" for name, value in {
-        "APT::Sandbox::User": "", "Acquire::Retries": 3, "Dir::State::Lists": apt / "lists", "Dir::Cache": apt,
-        "Dir::Etc::SourceList": "/dev/null", "Dir::Etc::SourceParts": apt / "sources"}.items()]
-    interop.run("apt-get", *options, "update")
-    interop.run("apt-get", *options, "source", "--download-only", f"librdkafka={VERSION}", cwd=apt)
-    interop.run("dpkg-source", "--extract", apt / f"librdkafka_{VERSION}.dsc", directory / "source")
-
-
-def build(directory, numbers):
-    download(directory)
-    (directory / "source" / "config.h").write_text("".join(f"#define {name} 1\n" for name in FEATURES))
-    build_runner(directory / "source" / "tests", numbers, ["-lrdkafka++", "-lrdkafka"])
+def build(directory):
+    interop.run("npm", "pack", f"@confluentinc/kafka-javascript@{PACKAGE_VERSION}", cwd=directory)
+    interop.run("tar", "-xf", next(directory.glob("*.tgz")), "package/deps/librdkafka", cwd=directory)
+    source = (directory / "package" / "deps" / "librdkafka").rename(directory / "source")
+    interop.run("bash", "configure", "--disable-optimization", "--disable-debug-symbols", "--no-download",
+                *(f"--disable-{name}" for name in ("gssapi", "curl", "lz4-ext")), cwd=source)
+    for part, name in (("src", "librdkafka.a"), ("src-cpp", "librdkafka++.a")):
+        interop.run("make", f"-j{len(os.sched_getaffinity(0))}", "-C", part, name, cwd=source, seconds_max=3600)
+    for path in (source / "src").glob("*.o"):  # Otherwise make takes them for the runner's own objects.
+        path.unlink()
+    numbers = {name[:4] for name in list_tests(source, "")}
+    build_runner(source / "tests", numbers, ["../src-cpp/librdkafka++.a", "../src/librdkafka.a", "-lssl", "-lcrypto", "-lz", "-lzstd"])
 
 
 def build_runner(tests, numbers, libraries):
@@ -71,23 +65,21 @@ def build_runner(tests, numbers, libraries):
     twice.write_text(re.sub(r"do_test_consumer_txn_test\(true.*", "", twice.read_text()))
     sources = [*tests.glob("[08]*-*.c*"), *(tests / f"{name}.c" for name in ("test", "rusage", "sockem", "sockem_ctrl")),
                tests / "testcpp.cpp"]
-    if numbers:  # The runner refers to the other tests too, but does not call them.
-        suffixes = {".c"} | {path.suffix for path in sources if path.name[:4] in numbers}
-        sources = [path for path in sources if path.suffix in suffixes and (path.name[:4] in numbers or path.name[0].isalpha())]
-        names = set(re.findall(r"^_TEST_DECL\((\w+)\)", (tests / "test.c").read_text(), re.M))
-        (tests / "stubs.c").write_text("".join(f"__attribute__((weak)) int main_{name}() {{ return 1; }}\n" for name in names))
-        sources.append(tests / "stubs.c")
+    # The runner refers to the other tests too, but does not call them.
+    suffixes = {".c"} | {path.suffix for path in sources if path.name[:4] in numbers}
+    sources = [path for path in sources if path.suffix in suffixes and (path.name[:4] in numbers or path.name[0].isalpha())]
+    names = set(re.findall(r"^_TEST_DECL\((\w+)\)", (tests / "test.c").read_text(), re.M))
+    (tests / "stubs.c").write_text("".join(f"__attribute__((weak)) int main_{name}() {{ return 1; }}\n" for name in names))
+    sources.append(tests / "stubs.c")
     objects = [f"{path.stem}.o" for path in sources] + ["tinycthread.o", "tinycthread_extra.o", "rdlist.o"]
     interop.run("make", f"-j{len(os.sched_getaffinity(0))}", "--file=/dev/null", "VPATH=../src",
                 "CPPFLAGS=-w -I../src -I../src-cpp", *objects, cwd=tests, seconds_max=3600)
     interop.run("g++", "-rdynamic", "-o", "test-runner", *objects, *libraries, "-lm", cwd=tests)
 
 
-def install(numbers=()):
-    """Build the test runner, and return its source tree. With @numbers, the runner has only those tests, which
-    must not need Kafka's tools."""
-    suffix = f"-{zlib.crc32(' '.join(numbers).encode()):08x}" if numbers else ""
-    return interop.cached(f"librdkafka-{VERSION}{suffix}", lambda directory: build(directory, numbers)) / "source"
+def install():
+    """Build the library and the test runner, and return their source tree."""
+    return interop.cached(f"librdkafka-suite-{PACKAGE_VERSION}", build) / "source"
 
 
 def list_tests(source, scenario):
@@ -98,7 +90,7 @@ def list_tests(source, scenario):
     for entry in table.split("_TEST(")[1:]:
         name = entry.partition(",")[0]
         scenarios = re.search(r'\.scenario = "(.*)"', entry)
-        if re.search("TEST_F_LOCAL|TEST_F_MANUAL", entry) or scenario not in (scenarios[1] if scenarios else "default"):
+        if re.search("TEST_F_LOCAL|TEST_F_MANUAL|_mock,", entry) or scenario not in (scenarios[1] if scenarios else "default"):
             continue
         if name in SPLIT_BY_FUNCTION:
             text = next((source / "tests").glob(f"{name[:4]}-*.c*")).read_text()
@@ -131,7 +123,7 @@ def prepare(source, target):
         + "".join(f"{key}={value}\n" for key, value in target.login.items()))
 
 
-def run_test(source, target, scenario, name, title):
+def run_test(source, target, scenario, suite, name, title):
     """Run one test. Return a description of the problem, which is empty if it passed, and its duration."""
     test = name.partition("/")[0]
     words = ["-p1", "-L", "-s", scenario, *(["-Q"] if test[:4] in QUICK else [])]
@@ -141,7 +133,7 @@ def run_test(source, target, scenario, name, title):
     status, output = interop.execute("env", "-u", "CI", source / "tests" / "test-runner", *words, cwd=target.directory / "tests",
                                      env=env | ({"SUBTESTS": title} if title else {}), seconds_max=SECONDS_MAX)
     output, seconds = re.sub(r"\033\[\d+m", "", output), time.monotonic() - started
-    interop.save_log(f"librdkafka-{name}", output)
+    interop.save_log(f"{suite}-{name}", output)
     # The runner's threads can print into one line, so the text after the test's prefix may belong to another test.
     if skip := re.search(rf"^\[{test} *\/ *[\d.]+s\] (?!\[\d).*(SKIPPING TEST|: SKIP):.*", output, re.M):
         return skip[0], seconds
@@ -152,18 +144,19 @@ def run_test(source, target, scenario, name, title):
 
 
 def is_ordinary(name):
-    return not any(text in name for text in TIMING + SECURE)
+    return not any(text in name for text in TIMING + SECURE + SHARE)
 
 
-def run(target, report, scenario="default", selects=is_ordinary, parallel_count=PARALLEL_COUNT, numbers=(), source=None):
-    suite = "librdkafka-current" if source else "librdkafka"
-    source = source or install(numbers)
-    if not numbers:
+def run(target, report, scenario="default", selects=is_ordinary, parallel_count=PARALLEL_COUNT, source=None, suite="librdkafka"):
+    """Run the selected tests, except those that exceptions.txt lists for @suite. The tests of another @source than the
+    current version cannot use Kafka's tools."""
+    if not source:
+        source = install()
         write_kafka_topics(target)
     prepare(source, target)
     tests = {name: title for name, title in list_tests(source, scenario).items() if selects(name)}
     with concurrent.futures.ThreadPoolExecutor(parallel_count) as pool:
-        futures = {pool.submit(run_test, source, target, scenario, name, tests[name]): name
+        futures = {pool.submit(run_test, source, target, scenario, suite, name, tests[name]): name
                    for name in report.without_exceptions(suite, tests)}
         for future in concurrent.futures.as_completed(futures):
             report.result(futures[future], *future.result())

@@ -17,7 +17,7 @@ import apache_kafka
 import interop
 
 # One struct serves all requests that list partitions by topic, and Kafka has several names for each of its fields.
-SYNONYMS = {"topic": "name", "partitions": "partition_indexes", "results_by_topic": "topics",
+SYNONYMS = {"topic": "name", "topic_name": "name", "partitions": "partition_indexes", "results_by_topic": "topics",
             "results_by_partition": "partition_indexes", "partition_error_code": "error_code"}
 # Kafka 4 no longer describes these versions, which a node only rejects.
 REMOVED = {(name, version) for name in ("ProduceRequest", "ProduceResponse") for version in range(3)}
@@ -33,9 +33,10 @@ def their_fields(fields, version, common, depth=1):
     for field in fields:
         if not covers(field["versions"], version) or covers(field.get("taggedVersions", ""), version):
             continue
-        field = common.get(field["type"][2:], {}) | field
+        field = common.get(field["type"].removeprefix("[]"), {}) | field
         name = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", field["name"].replace("V3AndBelow", "")).lower()
-        kind = "[]struct" if "fields" in field else field["type"].replace("records", "bytes").replace("float64", "int64")
+        kind = field["type"].replace("records", "bytes").replace("float64", "int64").replace("uint16", "int16")
+        kind = re.sub(r"\w+", "struct", kind) if "fields" in field else kind
         default = str(field.get("default", 0)).lower()
         default = {"true": 1, "false": 0, "null": 0, "": 0}[default] if not re.search(r"\d", default) else int(default, 0)
         yield depth, name, kind, covers(field.get("nullableVersions", ""), version), default
@@ -52,9 +53,6 @@ def our_layouts(program):
 
 def normalized(fields, message, oldest):
     for depth, name, kind, is_nullable, default in fields:
-        # The codec has no nullable structs. The only one is always null, which is a single byte.
-        if message == "ConsumerGroupHeartbeatResponse" and (name == "assignment" or depth > 1):
-            continue
         # Some clients cannot parse null records, so a node never sends them.
         is_nullable = is_nullable and (message, name) != ("FetchResponse", "records")
         needs_default = message.endswith("Request") and kind.startswith(("int", "bool")) and (depth, name) not in oldest

@@ -75,8 +75,8 @@ LIBRARY_MODULES = {
     "xxhash.h": ["base"], "isa-l.h": ["base"], "isa-l/": ["base", "record"],
     "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record", "profile", "cli"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
-    "cjson/": ["admin", "protocol/http", "cli", "load", "config"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
-    "sqlite3ext.h": ["sql"], "curl/": ["transport"], "microhttpd.h": ["server"], "openssl/": ["security"],
+    "cjson/": ["admin", "protocol/http", "cli", "load", "config", "security"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
+    "sqlite3ext.h": ["sql"], "curl/": ["transport"], "librdkafka/": ["cli"], "microhttpd.h": ["server"], "openssl/": ["security"], "cjose/": ["security"],
 }
 
 

@@ -28,10 +28,12 @@ RETIRED = {
     "space or module": ["room", "rooms"],
 }
 REPLACEMENT = {word: better for better, words in RETIRED.items() for word in words}
+DEAD_LETTER = r"(?i)dead[-_ ]?letters?"  # Kafka's term, also in file names.
 # (path pattern, text in which the word has its ordinary meaning)
 EXCEPTIONS = [
     ("*", r"systemd(?:'s)? journal|file system(?:'s)? journal"),
     ("*", r"(?:ASCII|case|lowercase|uppercase) letters?|letters, (?:digits|\"$)|letter-spacing"),
+    ("*", DEAD_LETTER),
 ]
 SKIPPED = ("tools/tidy/rules_words.py", "LICENSE", "test/fuzz/corpus/*", "*.gz", "*__pycache__*")
 WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
@@ -50,7 +52,7 @@ def retired_words(tree):
         name = path.relative_to(tree.root).as_posix()
         if not path.is_file() or path.is_symlink() or any(fnmatch.fnmatch(name, skip) for skip in SKIPPED):
             continue
-        for word in retired_in(name):
+        for word in retired_in(re.sub(DEAD_LETTER, "", name)):
             yield Problem(name, 1, "R70", f"'{word}' in the file name: write {REPLACEMENT[word]}")
         text = path.read_text(errors="replace")
         for pattern, allowed in EXCEPTIONS:

@@ -12,6 +12,7 @@
 
 struct user_options {
     const char *new_password_file;
+    const char *client_id;
     int64_t quotas[QUOTA_TYPE_COUNT]; /* -1 if the option was not given. */
 };
 
@@ -92,19 +93,37 @@ static enum pyr_err password_run(struct cli_session *session, struct pyr_error *
     return PYR_OK;
 }
 
+/* A node without auth.enabled knows no client by name, not even this one. */
+static void warn_without_logins(struct cli_session *session)
+{
+    const struct wire_access_list list = {.only_caller = true};
+    struct pyr_error error;
+    if (client_access_list(session->client, list, &session->call, &error) == PYR_OK &&
+        session->call.response.as.access_response.user.count == 0) {
+        (void)fputs("pyralog: warning: a user's quota has no effect without auth.enabled; "
+                    "the user '*' limits each client address\n",
+                    stderr);
+    }
+}
+
 static enum pyr_err quota_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct user_options *options = session->options;
     struct wire_access entries[QUOTA_TYPE_COUNT];
     uint32_t count = 0;
+    const char *user = session->args.operands[0];
+    if (!user[0] && !options->client_id) {
+        return err_set(reterr, PYR_ERR_INVALID, "USER is empty; name a user, or add --client-id");
+    }
     for (uint32_t type = 0; type < QUOTA_TYPE_COUNT; type++) {
         if (options->quotas[type] >= 0) {
-            entries[count++] =
-                (struct wire_access){.is_deletion = options->quotas[type] == 0,
-                                     .user = bytes_of_text(session->args.operands[0]),
-                                     .kind = ACCESS_QUOTA,
-                                     .type = (uint8_t)type,
-                                     .number = (uint64_t)options->quotas[type]};
+            entries[count++] = (struct wire_access){
+                .is_deletion = options->quotas[type] == 0,
+                .user = bytes_of_text(user),
+                .kind = ACCESS_QUOTA,
+                .name = bytes_of_text(options->client_id ? options->client_id : ""),
+                .type = (uint8_t)type,
+                .number = (uint64_t)options->quotas[type]};
         }
     }
     if (count <= 0) {
@@ -113,7 +132,14 @@ static enum pyr_err quota_run(struct cli_session *session, struct pyr_error *ret
     }
     TRY(cli_connect(session, reterr));
     TRY(client_access_alter(session->client, entries, count, reterr));
-    print_done(session, "changed", "changed the quotas of", session->args.operands[0]);
+    if (user[0] && strcmp(user, ACCESS_ANY) != 0) {
+        warn_without_logins(session);
+    }
+    if (options->client_id && !session->is_json) {
+        (void)printf("changed the quotas of client id '%s'\n", options->client_id);
+        return PYR_OK;
+    }
+    print_done(session, "changed", "changed the quotas of", user);
     return PYR_OK;
 }
 
@@ -157,7 +183,7 @@ static void print_user(struct access_table user)
     unsigned acl_count = 0;
     for (const struct wire_access *at = user.entries; at < user.entries + user.count; at++) {
         acl_count += at->kind == ACCESS_ACL;
-        if (at->kind == ACCESS_QUOTA) {
+        if (at->kind == ACCESS_QUOTA && !access_is_client_quota(at)) {
             quotas[at->type] =
                 at->type == QUOTA_REQUESTS ? format_count(at->number) : format_bytes(at->number);
         } else if (at->kind == ACCESS_CREDENTIAL) {
@@ -184,8 +210,16 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
                  "REQUESTS/S", "CREDENTIALS");
     for (uint32_t index = 0; index < table.count; index++) {
         struct access_table user = access_of_user(table, table.entries[index].user);
-        if (user.entries == &table.entries[index]) {
+        if (user.entries == &table.entries[index] && table.entries[index].user.count > 0) {
             print_user(user);
+        }
+    }
+    for (uint32_t index = 0; index < table.count; index++) {
+        char data[1024];
+        struct strbuf text = strbuf_of(data, sizeof data);
+        if (access_is_client_quota(&table.entries[index])) {
+            access_format(&table.entries[index], &text);
+            (void)puts(data);
         }
     }
     return PYR_OK;
@@ -208,6 +242,9 @@ static const struct args_option password_table[] = {
 };
 
 static const struct args_option quota_table[] = {
+    {"client-id", "ID", NULL,
+     "limit only Kafka clients with this client.id; * limits each id separately", ARGS_TEXT,
+     FIELD(client_id)},
     {"produce-bytes", "SIZE", NULL, "bytes that the user may write per second", ARGS_BYTES,
      FIELD(quotas[QUOTA_PRODUCE_BYTES]), .range = {0, INT64_MAX}},
     {"fetch-bytes", "SIZE", NULL, "bytes that the user may read per second", ARGS_BYTES,
@@ -264,9 +301,12 @@ const struct args_command user_quota_command = {
     .summary = "set or remove a user's quotas",
     .usage = LINES("pyralog user quota [options] USER"),
     .about = LINES("Limits a user's rate on each node. The value 0 removes a quota. The quotas of",
-                   "the user * are the defaults for users who have none."),
+                   "the user * are the defaults for users who have none. With --client-id, the",
+                   "user '' sets one quota that all users share."),
     .examples = LINES("pyralog user quota --produce-bytes=10MiB alice",
-                      "pyralog user quota --requests=0 '*'"),
+                      "pyralog user quota --requests=0 '*'",
+                      "pyralog user quota --client-id=reports --fetch-bytes=1MiB ''"),
+    .allows_empty_operand = true,
     USER_COMMAND(quota_table, "USER", quota_run),
 };
 

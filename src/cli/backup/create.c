@@ -27,6 +27,7 @@ enum {
 struct creation {
     struct backup *backup;
     cJSON *group_offsets; /* Maps each topic to the rows for its field "groups". */
+    cJSON *share_offsets; /* The same for "share_groups". */
     cJSON *live;          /* Maps each topic of the cluster to its index in the metadata. */
     cJSON *previous;      /* The manifest of the last complete run, or NULL. */
     uint64_t save_due_ns;
@@ -283,6 +284,8 @@ static enum pyr_err copy_topic(struct creation *creation,
     }
     cJSON *groups = cJSON_DetachItemFromObjectCaseSensitive(creation->group_offsets, name);
     manifest_set(topic, "groups", groups ? groups : cJSON_CreateArray());
+    groups = cJSON_DetachItemFromObjectCaseSensitive(creation->share_offsets, name);
+    manifest_set(topic, "share_groups", groups ? groups : cJSON_CreateArray());
     manifest_set(topic, "settings", manifest_of_settings(&row->settings));
     manifest_set(topic, "configs", manifest_of_configs(row));
     manifest_set_number(topic, "time_ms", io_now_wall_ms(backup->session->io));
@@ -352,13 +355,43 @@ static enum pyr_err read_group_offsets(struct creation *creation, struct pyr_err
         struct pyr_group *group = NULL;
         err = pyr_group_read(client, groups->groups[index].name, &group, reterr);
         if (err == PYR_OK) {
-            add_group_offsets(creation->group_offsets, groups->groups[index].name, group);
+            add_group_offsets(group->type == PYR_GROUP_SHARE ? creation->share_offsets
+                                                             : creation->group_offsets,
+                              groups->groups[index].name, group);
         }
         pyr_group_free(group);
         err = err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
     }
     pyr_groups_free(groups);
     return err;
+}
+
+static enum pyr_err copy_group_configs(struct backup *backup, struct pyr_error *reterr)
+{
+    struct wire_message message = {.kind = WIRE_GROUP_CONFIG_LIST};
+    struct client_call call = {0};
+    const struct wire_group_config_response *list = &call.response.as.group_config_response;
+    enum pyr_err err = client_run(backup->session->client, NULL, &message, &call, reterr);
+    cJSON *groups = manifest_set(backup->manifest, "group_configs", cJSON_CreateObject());
+    cJSON *group = NULL;
+
+    for (uint32_t index = 0; err == PYR_OK && index < list->row_count; index++) {
+        const struct wire_group_setting *row = &list->rows[index];
+        char name[UINT8_MAX + 1];
+        char value[UINT8_MAX + 1];
+        if (index == 0 || !bytes_equal(row->group, row[-1].group)) {
+            (void)snprintf(name, sizeof name, "%.*s", (int)row->group.count,
+                           (const char *)row->group.data);
+            group = manifest_set(groups, name, cJSON_CreateObject());
+        }
+        (void)snprintf(name, sizeof name, "%.*s", (int)row->name.count,
+                       (const char *)row->name.data);
+        (void)snprintf(value, sizeof value, "%.*s", (int)row->value.count,
+                       (const char *)row->value.data);
+        manifest_set(group, name, cJSON_CreateString(value));
+    }
+    client_call_release(backup->session->client, &call);
+    return err == PYR_ERR_UNSUPPORTED ? PYR_OK : err; /* Older nodes have no group settings. */
 }
 
 /* Start the manifest of a new backup, in a directory that has no other files. */
@@ -478,6 +511,7 @@ static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *re
     TRY(list_topics(backup, cluster, creation->live, reterr));
     TRY(manifest_open(backup, cluster->cluster, &creation->previous, reterr));
     TRY(read_group_offsets(creation, reterr));
+    TRY(copy_group_configs(backup, reterr));
     for (const cJSON *topic = creation->live->child; topic; topic = topic->next) {
         if (backup_is_selected(backup, topic->string)) {
             TRY(update_topic(creation, topic->string, &cluster->topics[topic->valueint], reterr));
@@ -509,11 +543,13 @@ enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
     }
     struct creation creation = {.backup = backup,
                                 .group_offsets = cJSON_CreateObject(),
+                                .share_offsets = cJSON_CreateObject(),
                                 .live = cJSON_CreateObject()};
-    ASSERT(creation.group_offsets && creation.live);
+    ASSERT(creation.group_offsets && creation.share_offsets && creation.live);
     enum pyr_err err = copy_cluster(&creation, reterr);
     free(creation.pending.data);
     cJSON_Delete(creation.group_offsets);
+    cJSON_Delete(creation.share_offsets);
     cJSON_Delete(creation.previous);
     cJSON_Delete(creation.live);
     io_close(io, lock);

@@ -121,8 +121,10 @@ cJSON *manifest_of_configs(const struct wire_topic *topic)
         const struct wire_config_change *row = &topic->configs[index];
         enum topic_config key = topic_config_find(row->name);
         /* A restore may change the replication factor, so it takes the quorums from `settings`. It
-         * also cannot set a retention limit that the cleanup policy disables. */
+         * also cannot set a retention limit that the cleanup policy disables, and a restored topic
+         * is no longer part of a migration. */
         if (key == TOPIC_CONFIG_WRITE_QUORUM || key == TOPIC_CONFIG_READ_QUORUM ||
+            key == TOPIC_CONFIG_MIGRATION_SOURCE ||
             ((key == TOPIC_CONFIG_RETENTION_MS || key == TOPIC_CONFIG_RETENTION_BYTES) &&
              !topic_setting_of(topic, key).has_effect)) {
             continue;

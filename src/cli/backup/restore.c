@@ -79,6 +79,25 @@ static enum pyr_err compare_batch(struct writer *writer,
     return err == PYR_ERR_OUT_OF_RANGE ? PYR_OK : err;
 }
 
+struct client_request backup_append_request(struct client *client,
+                                            struct client_partition *partition,
+                                            struct client_stream *stream,
+                                            struct bytes batch)
+{
+    return (struct client_request){
+        .call = {.target = CLIENT_LEADER,
+                 .partition = partition,
+                 .stream = stream,
+                 .is_idempotent = true},
+        .message = {.kind = WIRE_PRODUCE,
+                    .payload = batch,
+                    .as.produce = {.log = client_partition_log(client, partition),
+                                   .acks = WIRE_ACKS_RESTORE,
+                                   .timeout_ms = client_request_timeout_ms(client),
+                                   .token = -1,
+                                   .expected_end = batch_header_of(batch).base_offset}}};
+}
+
 /* Send the window from batch *@first on, and advance *@first past the batches that succeed. */
 static enum pyr_err window_send(struct writer *writer, uint32_t *first, struct pyr_error *reterr)
 {
@@ -88,19 +107,8 @@ static enum pyr_err window_send(struct writer *writer, uint32_t *first, struct p
     enum pyr_err err = PYR_OK;
 
     for (uint32_t index = 0; index < count; index++) {
-        struct bytes batch = writer->batches[*first + index];
-        writer->requests[index] = (struct client_request){
-            .call = {.target = CLIENT_LEADER,
-                     .partition = writer->partition,
-                     .stream = &stream,
-                     .is_idempotent = true},
-            .message = {.kind = WIRE_PRODUCE,
-                        .payload = batch,
-                        .as.produce = {.log = client_partition_log(client, writer->partition),
-                                       .acks = WIRE_ACKS_RESTORE,
-                                       .timeout_ms = client_request_timeout_ms(client),
-                                       .token = -1,
-                                       .expected_end = batch_header_of(batch).base_offset}}};
+        writer->requests[index] = backup_append_request(client, writer->partition, &stream,
+                                                        writer->batches[*first + index]);
     }
     client_call_sync_all(client, writer->requests, count);
     for (uint32_t index = 0; index < count; index++) {
@@ -276,14 +284,18 @@ static enum pyr_err restore_partition(struct writer *writer,
 
 /* Commit the group offsets of @topic, limited to the restored range. One request covers the
  * consecutive partitions of a group. */
-static void restore_groups(struct backup *backup, const cJSON *topic, struct client_topic *open)
+static void restore_groups(struct backup *backup,
+                           const cJSON *topic,
+                           struct client_topic *open,
+                           bool is_share)
 {
     const cJSON *partitions = manifest_get(topic, "partitions");
     int64_t *offsets = calloc((size_t)cJSON_GetArraySize(partitions) + 1, sizeof *offsets);
-    struct client_group_offsets run = {.topic = open, .offsets = offsets};
+    struct client_group_offsets run = {.topic = open, .offsets = offsets, .is_share = is_share};
     ASSERT(offsets);
 
-    for (const cJSON *row = manifest_first(topic, "groups"); row; row = row->next) {
+    for (const cJSON *row = manifest_first(topic, is_share ? "share_groups" : "groups"); row;
+         row = row->next) {
         const char *group = manifest_text(row, "group");
         int number = (int)manifest_number(row, "partition");
         const cJSON *partition = cJSON_GetArrayItem(partitions, number);
@@ -300,7 +312,10 @@ static void restore_groups(struct backup *backup, const cJSON *topic, struct cli
             continue;
         }
         if (client_group_reset(backup->session->client, group, &run, &error) != PYR_OK) {
-            err_wrap(&error, "cannot restore the group offsets of topic '%s'", topic->string);
+            err_wrap(&error, "cannot restore the group offsets of topic '%s'%s", topic->string,
+                     error.code == PYR_ERR_CONDITION
+                         ? " (stop the group's consumers, and repeat with --resume)"
+                         : "");
             backup_warn(backup, &error, true);
         }
         run.count = 0;
@@ -347,6 +362,24 @@ static enum pyr_err create_plain(struct backup *backup,
     return client_topic_create(backup->session->client, &change, reterr);
 }
 
+/* Convert the settings from @item on into @changes, and return their number. */
+static uint32_t changes_of(const cJSON *item, struct wire_config_change changes[CONFIGS_MAX])
+{
+    const struct topic_config_info *limit = topic_config_info(TOPIC_CONFIG_MAX_MESSAGE_BYTES);
+    uint32_t count = 0;
+
+    for (; item && count < CONFIGS_MAX; item = item->next) {
+        if (item->string && cJSON_IsString(item)) {
+            /* Earlier versions accepted a limit that no batch can reach. */
+            bool is_too_high = strcmp(item->string, limit->name) == 0 &&
+                               strtoll(item->valuestring, NULL, 10) > BATCH_BYTES_MAX;
+            changes[count++] =
+                topic_config_pair(item->string, is_too_high ? limit->standard : item->valuestring);
+        }
+    }
+    return count;
+}
+
 static enum pyr_err apply_settings(struct client *client,
                                    struct client_topic *open,
                                    const cJSON *topic,
@@ -355,15 +388,7 @@ static enum pyr_err apply_settings(struct client *client,
 {
     const struct log_id log = client_partition_log(client, client_topic_partition(client, open, 0));
     struct wire_config_change configs[CONFIGS_MAX];
-    uint32_t count = 0;
-    for (const cJSON *item = manifest_first(topic, "configs"); item && count < CONFIGS_MAX;
-         item = item->next) {
-        if (item->string && cJSON_IsString(item)) {
-            configs[count++] =
-                (struct wire_config_change){.name = bytes_of_text(item->string),
-                                            .value = bytes_of_text(item->valuestring)};
-        }
-    }
+    uint32_t count = changes_of(manifest_first(topic, "configs"), configs);
     struct wire_message message = {
         .kind = WIRE_TOPIC_ALTER,
         .as.topic_alter = {.settings = *settings, .configs = configs, .config_count = count}};
@@ -392,7 +417,8 @@ static enum pyr_err fill_topic(struct writer *writer,
                  "partition %" PRIu32, number);
     }
     TRY(apply_settings(client, open, topic, settings, reterr));
-    restore_groups(writer->backup, topic, open);
+    restore_groups(writer->backup, topic, open, false);
+    restore_groups(writer->backup, topic, open, true);
     backup_report(writer->backup, "restored", topic);
     return PYR_OK;
 }
@@ -457,6 +483,25 @@ static enum pyr_err check_cluster(struct backup *backup,
     return PYR_OK;
 }
 
+/* Settings belong to a whole group, so a restore of selected topics leaves them alone. */
+static void restore_group_configs(struct backup *backup)
+{
+    for (const cJSON *group = manifest_first(backup->manifest, "group_configs");
+         group && group->string && backup->options.topics.count == 0; group = group->next) {
+        struct wire_config_change configs[CONFIGS_MAX];
+        struct wire_message message = {
+            .kind = WIRE_GROUP_CONFIG_ALTER,
+            .as.group_config_alter = {.group = bytes_of_text(group->string),
+                                      .configs = configs,
+                                      .config_count = changes_of(group->child, configs)}};
+        struct pyr_error error;
+        if (client_run(backup->session->client, NULL, &message, NULL, &error) != PYR_OK) {
+            err_wrap(&error, "cannot restore the settings of group '%s'", group->string);
+            backup_warn(backup, &error, true);
+        }
+    }
+}
+
 enum pyr_err backup_restore(struct backup *backup, struct pyr_error *reterr)
 {
     uint32_t node_count = 0;
@@ -472,6 +517,7 @@ enum pyr_err backup_restore(struct backup *backup, struct pyr_error *reterr)
             return reterr->code;
         }
     }
+    restore_group_configs(backup);
     /* Users, quotas and ACLs come last, because they can lock out the user who is restoring. */
     return backup_access_load(backup, true, true, reterr);
 }

@@ -21,7 +21,7 @@
 #define PACKAGE_DIR     "/etc/pyralog"
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_"
 
-enum { SAVED_OPTIONS = 5, SAVED_BYTES = 32768, NAME_BYTES_MAX = 64 };
+enum { SAVED_OPTIONS = 6, SAVED_BYTES = 32768, NAME_BYTES_MAX = 64 };
 
 struct init {
     struct setup setup;
@@ -57,6 +57,10 @@ static enum pyr_err check_hosts(const struct setup *setup, struct pyr_error *ret
     if (!is_name(setup->name, NAME_BYTES_MAX)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--name must have 1 to 64 letters, digits, '.', '-' or '_'");
+    }
+    if (setup->alt_name && !is_name(setup_path(setup->alt_name, 1).text, SETUP_TEXT_BYTES_MAX)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--alt-name must be a host name, such as node%%n.example");
     }
     for (size_t index = 0; index < setup->host_count; index++) {
         const char *host = setup->hosts[index];
@@ -176,6 +180,9 @@ static enum pyr_err save_arguments(const struct init *init, struct pyr_error *re
                                                  "\n--config-dir=%s\n--data-dir=%s\n",
                                                  setup->name, setup->port, setup->days,
                                                  setup->config_dir, setup->data_dir) > 0);
+    if (setup->alt_name && !init->is_update) {
+        is_saved = is_saved && dprintf(file, "--alt-name=%s\n", setup->alt_name) > 0;
+    }
     for (size_t index = init->old_count; index < setup->host_count; index++) {
         is_saved = is_saved && dprintf(file, "%s\n", setup->hosts[index]) > 0;
     }
@@ -268,6 +275,8 @@ static const struct args_option init_table[] = {
      "client port; the peer, HTTP and Kafka ports follow it, except that 9192 goes with Kafka port "
      "9092",
      ARGS_NUMBER, FIELD(setup.port), .range = {1024, 64000}},
+    {"alt-name", "NAME", NULL, "further host name in a node's certificate; %n is its id", ARGS_TEXT,
+     FIELD(setup.alt_name)},
     {"days", "N", "825", "days until the nodes' certificates expire", ARGS_NUMBER,
      FIELD(setup.days), .range = {1, 3650}},
 };

@@ -232,9 +232,12 @@ static void write_node_secrets(struct writer *writer, size_t index)
     bool is_ip = strchr(host, ':') || inet_pton(AF_INET, host, &ipv4) == 1;
 
     (void)snprintf(subject.text, sizeof subject.text, "pyralog-node-%zu", index + 1);
-    (void)snprintf(names.text, sizeof names.text,
-                   "%s:%s,DNS:localhost,IP:127.0.0.1,URI:pyralog://%s/node/%zu",
-                   is_ip ? "IP" : "DNS", host, setup->name, index + 1);
+    struct strbuf list = strbuf_of(names.text, sizeof names.text);
+    strbuf_format(&list, "%s:%s,DNS:localhost,IP:127.0.0.1,URI:pyralog://%s/node/%zu",
+                  is_ip ? "IP" : "DNS", host, setup->name, index + 1);
+    if (setup->alt_name) {
+        strbuf_format(&list, ",DNS:%s", setup_path(setup->alt_name, index + 1).text);
+    }
     write_certificate(writer, "node.crt", "node.key",
                       (struct certificate_request){.subject = subject.text,
                                                    .days = (int)setup->days,

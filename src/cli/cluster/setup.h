@@ -24,6 +24,7 @@ struct setup {
     const char *name;
     const char *const *hosts; /* The host names of nodes 1, 2 and so on. */
     size_t host_count;
+    const char *alt_name; /* A further DNS name of each node, in which %n is its id; may be NULL. */
     int64_t port; /* The client port of the first node on each machine, as in `pyralog dev`. */
     int64_t days; /* How long a node's certificate is valid. */
     /* Paths on a node's machine, in which %n is the node id. Needed only for SETUP_CONFIGS. */

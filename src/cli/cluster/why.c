@@ -8,8 +8,11 @@
 #include "admin/diagnosis.h"
 #include "admin/format.h"
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
+#include "cli/common/topic_print.h"
+#include "client/admin/groups.h"
 
 static void finding_print(const struct finding *finding)
 {
@@ -61,6 +64,19 @@ static void print_append_stats(const struct append_latency *stats)
                  format_duration(stats->p99_ns).text, format_duration(stats->disk_ns).text);
 }
 
+static void print_copies(const struct diagnosis *diagnosis)
+{
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < diagnosis->count; index++) {
+        count += topic_is_copy(diagnosis->now->partitions[diagnosis->first + index].topic);
+    }
+    if (count > 0) {
+        (void)printf(
+            "Read-only until pyralog migrate --cutover or --promote: %s; see pyralog topic list.\n",
+            plural(count, "partition").text);
+    }
+}
+
 static void why_text(const struct diagnosis *diagnosis,
                      const struct findings *findings,
                      const char *name)
@@ -76,6 +92,7 @@ static void why_text(const struct diagnosis *diagnosis,
     if (findings->problem_count == 0) {
         print_healthy(diagnosis, name);
     }
+    print_copies(diagnosis);
     print_append_stats(&stats);
     view_print_reassignments(stdout, diagnosis->now, diagnosis->first, diagnosis->count);
     view_print_quarantine(diagnosis->now, diagnosis->first, diagnosis->count);
@@ -100,6 +117,48 @@ static int report_not_formed(const struct pyr_error *error, bool is_json)
     return STATUS_PROBLEMS;
 }
 
+/* Report the first partition in which the group @name has an offset past the end. */
+static void check_group(const char *name, const struct pyr_group *group, struct findings *findings)
+{
+    for (size_t index = 0; index < group->partition_count; index++) {
+        const struct pyr_group_partition *row = &group->partitions[index];
+        if (row->offset_end >= 0 && row->offset > row->offset_end) {
+            struct finding *finding = finding_add(findings, "group_past_end");
+            finding_say(finding->what,
+                        "Group '%s' is at offset %" PRId64 " of %s-%" PRIu32
+                        ", which ends at offset %" PRId64 ".",
+                        format_printable(bytes_of_text(name)).text, row->offset, row->topic,
+                        row->partition, row->offset_end);
+            finding_say(finding->why, "Its consumers may hang or skip records. The topic may have "
+                                      "been recreated, or have lost records.");
+            finding_say(finding->next, "Stop the consumers, and run pyralog group reset.");
+            return;
+        }
+    }
+}
+
+/* The coordinators cannot do this check, because the end offsets that they know are not current. */
+static void check_groups(struct cli_session *session)
+{
+    uint64_t deadline_ns = io_now_mono_ns(session->io) + (3 * NS_PER_S);
+    struct pyr_groups *groups = NULL;
+    struct pyr_error error;
+
+    if (pyr_groups_read(session->api, &groups, &error) != PYR_OK) {
+        return;
+    }
+    for (size_t index = 0; index < groups->group_count && io_now_mono_ns(session->io) < deadline_ns;
+         index++) {
+        const char *name = groups->groups[index].name;
+        struct pyr_group *group = NULL;
+        if (pyr_group_read(session->api, name, &group, &error) == PYR_OK) {
+            check_group(name, group, session->diagnosis.findings);
+            pyr_group_free(group);
+        }
+    }
+    pyr_groups_free(groups);
+}
+
 static enum pyr_err why_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const char *name = session->args.operands[0];
@@ -113,6 +172,9 @@ static enum pyr_err why_run(struct cli_session *session, struct pyr_error *reter
     TRY(err);
     TRY(diagnosis_open(session->client, DIAGNOSIS_PAUSE_MS, diagnosis, reterr));
     TRY(diagnose(session->client, diagnosis, name, reterr));
+    if (!name && diagnosis->findings->problem_count == 0) { /* Otherwise its requests may hang. */
+        check_groups(session);
+    }
     if (session->is_json) {
         findings_put_json(stdout, diagnosis->findings, diagnosis_latency(diagnosis));
     } else {

@@ -305,7 +305,7 @@ static enum pyr_err add_operand(const struct args_command *command,
                               !operand_after(command, found->operand_count))) {
         return err_set(reterr, PYR_ERR_INVALID, "unexpected argument '%s'", word);
     }
-    if (word[0] == '\0') {
+    if (word[0] == '\0' && !command->allows_empty_operand) {
         return err_set(reterr, PYR_ERR_INVALID, "%s is empty",
                        strchr(command->operand, ' ') ? "an argument" : command->operand);
     }

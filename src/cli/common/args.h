@@ -94,6 +94,7 @@ struct args_command {
     const void *initial_values; /* The options struct before parsing; NULL for all zeros. */
     const char *operand; /* One word for each operand, such as "GROUP TOPIC"; NULL for none. */
     bool is_operand_optional;
+    bool allows_empty_operand;
     size_t operands_max;         /* Needed only if the command takes more than `operand` names. */
     const char *const *examples; /* NULL-terminated lines. */
     const char *const *statuses; /* Exit status descriptions; NULL for the standard ones. */

@@ -116,6 +116,10 @@ enum pyr_err cli_open_topic(struct cli_session *session, const char *name, struc
     client_topic_close(session->client, session->topic);
     session->topic = NULL;
     enum pyr_err err = client_topic_open(session->client, name, 0, &session->topic, reterr);
+    if (err == PYR_ERR_NOT_FOUND && strcmp(name, "__consumer_offsets") == 0) {
+        return err_set(reterr, err, "only Kafka clients see topic '%s'; use pyralog group describe",
+                       name);
+    }
     if (err == PYR_ERR_NOT_FOUND) {
         return err_set(reterr, err, "topic '%s' not found; see pyralog topic list", name);
     }

@@ -84,10 +84,28 @@ static void put_setting(const char *prefix, const struct wire_topic *topic, enum
                  setting.is_set ? "" : " (default)", setting.has_effect ? "" : " (no effect)");
 }
 
+bool topic_is_copy(const struct wire_topic *topic)
+{
+    const struct topic_setting source = topic_setting_of(topic, TOPIC_CONFIG_MIGRATION_SOURCE);
+    return source.value.text[0] != '\0';
+}
+
 void topic_put_all_settings(const struct wire_topic *topic)
 {
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         put_setting("", topic, key);
+    }
+}
+
+/* Print the partitions that a reassignment gave another replica count than @topic has. */
+static void put_resized(const struct wire_topic *topic)
+{
+    for (uint32_t index = 0; index < topic->partition_count; index++) {
+        uint32_t count = topic->partitions[index].replica_count;
+        if (count != topic->settings.replication_factor) {
+            (void)printf("\n  except        partition %" PRIu32 ": %s, write quorum %" PRIu32,
+                         index, plural(count, "replica").text, count / 2 + 1);
+        }
     }
 }
 
@@ -104,6 +122,7 @@ void topic_put_text(const struct wire_topic *topic)
         (void)printf("in memory, synced within %s",
                      format_duration(settings->sync_interval_ms * NS_PER_MS).text);
     }
+    put_resized(topic);
     (void)printf(
         "\n  segment size  %s\n",
         format_bytes(settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT)
@@ -121,7 +140,8 @@ void topic_put_text(const struct wire_topic *topic)
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         bool is_summarized = topic_field_name(key) && key != TOPIC_CONFIG_READ_QUORUM;
         const struct topic_setting setting = topic_setting_of(topic, key);
-        if (setting.is_set && !(is_summarized && setting.has_effect)) {
+        bool is_cut_over = key == TOPIC_CONFIG_MIGRATION_SOURCE && !topic_is_copy(topic);
+        if (setting.is_set && !is_cut_over && !(is_summarized && setting.has_effect)) {
             put_setting("  config        ", topic, key);
         }
     }

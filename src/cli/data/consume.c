@@ -183,6 +183,12 @@ static enum pyr_err start_partition(struct consume *consume,
                                client_topic_partition(session->client, session->topic, number),
                                client_position_for(session->end, true), 0, &limit, reterr));
     }
+    if (offset > limit && !needs_seek) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "the group has committed offset %" PRId64 ", but partition %" PRIu32
+                       " ends at offset %" PRId64 "; choose an offset with 'pyralog group reset'",
+                       offset, number, limit);
+    }
     if (offset > limit) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "--from: partition %" PRIu32 " ends at offset %" PRId64, number, limit);

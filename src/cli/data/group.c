@@ -1,17 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog group list`, `describe`, `reset` and `delete`, built on client/admin/groups.h.
+ * `pyralog group list`, `describe`, `config`, `reset` and `delete`, built on client/admin/groups.h.
  */
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "admin/describe.h"
 #include "base/json.h"
+#include "base/time_units.h"
 #include "cli/commands.h"
 #include "cli/data/consume.h"
 #include "client/admin/groups.h"
+#include "metadata/group_config.h"
+#include "wire/topic_fields.h"
 
 struct group_options {
     const char *to;
+    bool is_share;
+    struct args_list sets;
+    struct args_list unsets;
 };
 
 /* Return @err, with a hint in the message of a common error. */
@@ -20,7 +27,9 @@ static enum pyr_err with_hint(const struct cli_session *session,
                               struct pyr_error *reterr)
 {
     const char *name = session->args.operands[0];
-    if (err == PYR_ERR_CONDITION) {
+    const struct group_options *options =
+        session->command == &group_reset_command ? session->options : NULL;
+    if (err == PYR_ERR_CONDITION && !(options && options->is_share)) {
         return err_set(
             reterr, err,
             "group '%s' has active members; stop them first (see pyralog group describe %s)", name,
@@ -65,6 +74,119 @@ static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *
     return PYR_OK;
 }
 
+enum { NUMBER_BYTES = 24 };
+
+/* Parse @text, which is NAME=VALUE. A time with a unit is converted to milliseconds in @number. */
+static enum pyr_err parse_change(const char *text,
+                                 char number[NUMBER_BYTES],
+                                 struct wire_config_change *ret_change,
+                                 struct pyr_error *reterr)
+{
+    const char *equals = strchr(text, '=');
+    int64_t time_ns = 0;
+
+    if (!equals) {
+        return err_set(reterr, PYR_ERR_INVALID, "'%s' has no value; write %s=VALUE", text, text);
+    }
+    *ret_change = topic_config_pair(text, equals + 1);
+    ret_change->name.count = (size_t)(equals - text);
+    if (strstr(text, ".ms=") && parse_duration_ns(equals + 1, (struct parse_range){0, INT64_MAX},
+                                                  &time_ns, NULL) == PYR_OK) {
+        (void)snprintf(number, NUMBER_BYTES, "%" PRId64, time_ns / (int64_t)NS_PER_MS);
+        ret_change->value = bytes_of_text(number);
+    }
+    return PYR_OK;
+}
+
+/* Warn if the topic @name cannot take dead letters. */
+static void check_dead_letter_topic(struct cli_session *session, const char *name)
+{
+    struct pyr_error error;
+    enum pyr_err err = cli_get_metadata(session, name, &error);
+
+    if (err == PYR_ERR_NOT_FOUND ||
+        (err == PYR_OK &&
+         strcmp(topic_setting_of(session->metadata->topics, TOPIC_CONFIG_DEAD_LETTERS).value.text,
+                "true") != 0)) {
+        (void)fprintf(stderr,
+                      "pyralog: warning: dead letters will wait until topic '%s' %s "
+                      "errors.deadletterqueue.group.enable=true\n",
+                      name, err == PYR_OK ? "has" : "is created with");
+    }
+}
+
+static enum pyr_err config_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    static const struct listing_column columns[] = {
+        {"name", "SETTING", -44, CELL_TEXT},
+        {"value", "VALUE", 0, CELL_TEXT},
+        {0},
+    };
+    const struct group_options *options = session->options;
+    const struct bytes group = bytes_of_text(session->args.operands[0]);
+    struct wire_config_change changes[2 * COUNT_OF(options->sets.texts)];
+    static char numbers[COUNT_OF(options->sets.texts)][NUMBER_BYTES]; /* Too large for the stack. */
+    struct topic_config_value dead_letter_topic = {0};
+    uint32_t count = 0;
+
+    if (group.count == 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "the name of the group is empty");
+    }
+    for (; count < options->sets.count; count++) {
+        TRY(parse_change(options->sets.texts[count], numbers[count], &changes[count], reterr));
+    }
+    for (size_t index = 0; index < options->unsets.count; index++) {
+        changes[count++] = topic_config_pair(options->unsets.texts[index], NULL);
+    }
+    struct wire_message message = {
+        .kind = WIRE_GROUP_CONFIG_ALTER,
+        .as.group_config_alter = {.group = group, .configs = changes, .config_count = count}};
+    TRY(cli_connect(session, reterr));
+    if (count > 0) {
+        TRY(client_run(session->client, NULL, &message, NULL, reterr));
+    }
+    message =
+        (struct wire_message){.kind = WIRE_GROUP_CONFIG_LIST, .as.group_config_list.group = group};
+    TRY(client_run(session->client, NULL, &message, &session->call, reterr));
+    const struct wire_group_config_response *list =
+        &session->call.response.as.group_config_response;
+    if (list->row_count == 0 && !session->is_json) {
+        (void)printf(
+            "all settings have their defaults; see docs/reference/group-configuration.md\n");
+        return PYR_OK;
+    }
+    const struct listing listing = listing_begin(stdout, cli_json(session), "settings", columns);
+    for (uint32_t index = 0; index < list->row_count; index++) {
+        LISTING_ROW(&listing, {.bytes = list->rows[index].name},
+                    {.bytes = list->rows[index].value});
+        if (bytes_equal(list->rows[index].name, bytes_of_text(GROUP_CONFIG_DEAD_LETTER_TOPIC))) {
+            dead_letter_topic = topic_config_text(list->rows[index].value);
+        }
+    }
+    if (dead_letter_topic.text[0]) {
+        check_dead_letter_topic(session, dead_letter_topic.text);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err reset_offsets(struct cli_session *session,
+                                  const struct client_group_offsets *offsets,
+                                  struct pyr_error *reterr)
+{
+    const char *name = session->args.operands[0];
+    struct wire_message describe = {.kind = WIRE_GROUP_DESCRIBE,
+                                    .as.group_request.group = bytes_of_text(name)};
+
+    TRY(client_group_check(session->client, offsets, reterr));
+    bool is_new = client_run(session->client, NULL, &describe, NULL, reterr) == PYR_ERR_NOT_FOUND;
+    TRY(client_group_reset(session->client, name, offsets, reterr));
+    if (is_new && !offsets->is_share && !session->is_json) {
+        (void)printf("created consumer group '%s'; for a share group, delete it and add --share\n",
+                     name);
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err reset_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct group_options *options = session->options;
@@ -76,8 +198,9 @@ static enum pyr_err reset_run(struct cli_session *session, struct pyr_error *ret
         const struct client_group_offsets offsets = {.topic = session->topic,
                                                      .first = to.first,
                                                      .count = to.count,
-                                                     .offsets = to.offsets};
-        err = client_group_reset(session->client, session->args.operands[0], &offsets, reterr);
+                                                     .offsets = to.offsets,
+                                                     .is_share = options->is_share};
+        err = reset_offsets(session, &offsets, reterr);
     }
     for (uint32_t index = 0; index < to.count && err == PYR_OK; index++) {
         positions_print(session, &to, index, "offset", "reset to offset");
@@ -105,9 +228,10 @@ static const struct args_option group_table[] = {CONNECT_ROWS("print JSON")};
 
 const struct args_command group_list_command = {
     .words = "pyralog group list",
-    .summary = "list consumer groups",
+    .summary = "list consumer groups and share groups",
     .usage = LINES("pyralog group list"),
-    .about = LINES("Lists the consumer groups."),
+    .about =
+        LINES("Lists the groups. Their type is classic, consumer (KIP-848) or share (a queue)."),
     COMMON_OPTIONS(group_table),
     .examples = LINES("pyralog group list"),
     .run = list_run,
@@ -124,9 +248,31 @@ const struct args_command group_describe_command = {
     .run = describe_run,
 };
 
+static const struct args_option settings_table[] = {
+    {"set", "NAME=VALUE", NULL, "change a setting; may be repeated", ARGS_LIST, FIELD(sets)},
+    {"unset", "NAME", NULL, "return a setting to its default; may be repeated", ARGS_LIST,
+     FIELD(unsets)},
+    CONNECT_ROWS("print JSON"),
+};
+
+const struct args_command group_config_command = {
+    .words = "pyralog group config",
+    .summary = "show or change a group's settings",
+    .usage = LINES("pyralog group config [--set=NAME=VALUE]... [--unset=NAME]... GROUP"),
+    .about =
+        LINES("Makes all of the changes or none, and shows the settings that the group overrides.",
+              "The group need not exist. See docs/reference/group-configuration.md."),
+    OPTIONS(settings_table, struct group_options),
+    .operand = "GROUP",
+    .examples = LINES("pyralog group config --set=share.auto.offset.reset=earliest workers"),
+    .run = config_run,
+};
+
 static const struct args_option reset_table[] = {
     {"to", "POSITION", "start",
      "new position: start, end, an offset, an age such as 10m, or a time", ARGS_TEXT, FIELD(to)},
+    {"share", NULL, NULL, "if the group does not exist, create it as a share group", ARGS_FLAG,
+     FIELD(is_share)},
     CONNECT_ROWS("print a JSON object for each partition"),
 };
 
@@ -136,7 +282,8 @@ const struct args_command group_reset_command = {
     .usage = LINES("pyralog group reset [--to=POSITION] GROUP TOPIC[-PARTITION]"),
     .about =
         LINES("Resets a group's committed offsets for a topic or a partition. Stop its consumers",
-              "first: the reset is rejected while the group has members."),
+              "first: the reset is rejected while the group has members. A share group",
+              "delivers all records from the new position on again."),
     OPTIONS(reset_table, struct group_options),
     .operand = "GROUP TOPIC",
     .examples =

@@ -229,6 +229,32 @@ static enum pyr_err create_run(struct cli_session *session, struct pyr_error *re
     return print_result(session, &change, reterr);
 }
 
+/* Warn if the new replication factor in @change has weakened a setting of the topic @before. */
+static void warn_about_factor(const struct client_topic_change *change,
+                              const struct wire_topic *before)
+{
+    static const enum topic_config keys[] = {TOPIC_CONFIG_MIN_IN_SYNC, TOPIC_CONFIG_WRITE_QUORUM};
+    const struct wire_topic named = {.configs = change->configs,
+                                     .config_count = change->config_count};
+    uint32_t count = change->replication_factor;
+
+    if (count == 0 || count == before->settings.replication_factor) {
+        return;
+    }
+    for (size_t index = 0; index < sizeof keys / sizeof *keys; index++) {
+        enum topic_config key = keys[index];
+        const struct topic_setting old = topic_setting_of(before, key);
+        uint32_t limit = key == TOPIC_CONFIG_MIN_IN_SYNC ? count : count / 2 + 1;
+        int64_t number = 0;
+        if (old.is_set && !topic_setting_of(&named, key).is_set &&
+            topic_config_parse(key, old.value.text, &number, NULL) == PYR_OK && number > limit) {
+            (void)fprintf(stderr,
+                          "pyralog: warning: --replicas lowers the effective %s from %s to %u\n",
+                          topic_config_info(key)->name, old.value.text, limit);
+        }
+    }
+}
+
 static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct topic_options *options = session->options;
@@ -245,7 +271,21 @@ static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *ret
     if (options->is_compacted) {
         take_compact(&change, &session->metadata->topics->settings);
     }
+    bool is_copy = topic_is_copy(session->metadata->topics);
+    if (is_copy && change.partition_count > session->metadata->topics->partition_count) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "'%s' is a copy that `pyralog migrate` is writing; add the partitions to "
+                       "the source instead",
+                       change.name);
+    }
     TRY(client_topic_alter(session->client, &change, reterr));
+    if (is_copy && change.config_count > 0) {
+        (void)fprintf(stderr,
+                      "pyralog: warning: '%s' is a copy, so `pyralog migrate` restores the "
+                      "source's settings; change them there, or after the cutover\n",
+                      change.name);
+    }
+    warn_about_factor(&change, session->metadata->topics);
     return print_result(session, &change, reterr);
 }
 

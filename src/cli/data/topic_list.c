@@ -36,10 +36,10 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
             (void)printf("%-32s %10s %8s %12s  %s\n", only_tables ? "TABLE" : "TOPIC", "PARTITIONS",
                          "REPLICAS", "WRITE QUORUM", "SYNC");
         }
-        (void)printf("%-32.*s %10" PRIu32 " %8" PRIu32 " %12" PRIu32 "  %s\n",
+        (void)printf("%-32.*s %10" PRIu32 " %8" PRIu32 " %12" PRIu32 "  %s%s\n",
                      (int)topic->name.count, (const char *)topic->name.data, topic->partition_count,
                      topic->settings.replication_factor, topic->settings.write_quorum,
-                     topic_sync(topic));
+                     topic_sync(topic), topic_is_copy(topic) ? "  (read-only copy)" : "");
     }
     if (!json && listed == 0) {
         (void)printf(only_tables ? "no tables; create one with pyralog kv create\n"

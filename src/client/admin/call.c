@@ -38,7 +38,7 @@ static enum pyr_err send_request(struct client *client,
     return client_call_list(client, call, message, reterr);
 }
 
-/* Send @message to the coordinator of @group. Only a commit can create a group. */
+/* Send @message to the coordinator of @group. Only a commit or a reset can create a group. */
 static enum pyr_err send_to_coordinator(struct client *client,
                                         struct bytes group,
                                         struct wire_message *message,
@@ -50,8 +50,8 @@ static enum pyr_err send_to_coordinator(struct client *client,
     (void)snprintf(name, sizeof name, "%.*s", (int)group.count,
                    group.data ? (const char *)group.data : "");
 
-    enum pyr_err err = client_find_coordinator(client, name, message->kind == WIRE_OFFSETS_COMMIT,
-                                               0, &coordinator, reterr);
+    bool may_create = message->kind == WIRE_OFFSETS_COMMIT || message->kind == WIRE_SHARE_RESET;
+    enum pyr_err err = client_find_coordinator(client, name, may_create, 0, &coordinator, reterr);
     if (err == PYR_ERR_NOT_FOUND) {
         return err_set(reterr, err, "there is no group '%s'", name);
     }
@@ -92,7 +92,8 @@ static enum pyr_err check_version(struct client *client,
 {
     uint32_t since = wire_kind_row(op->request)->since;
 
-    if (op->target != WIRE_TO_CONTROLLER || since < WIRE_VERSION_CLUSTER_OPS) {
+    if ((op->target != WIRE_TO_CONTROLLER && op->request != WIRE_SHARE_RESET) ||
+        since < WIRE_VERSION_CLUSTER_OPS) {
         return PYR_OK;
     }
     TRY(client_probe_controller(client, "__offsets", reterr));

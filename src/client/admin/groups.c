@@ -81,7 +81,8 @@ static enum pyr_err copy_groups(const struct page *pages,
             const struct wire_group_row *row = &response->groups[index];
             *entries++ = (struct pyr_group_entry){.name = result_arena_string(&arena, row->group),
                                                   .state = (enum pyr_group_state)row->state,
-                                                  .member_count = row->members};
+                                                  .member_count = row->members,
+                                                  .type = (enum pyr_group_type)row->kind};
         }
     }
     ASSERT(arena.at == arena.end);
@@ -134,6 +135,36 @@ void pyr_groups_free(struct pyr_groups *groups)
 
 /* -- Reset -- */
 
+static bool is_share_group(struct client *client, struct bytes name)
+{
+    struct wire_message message = {.kind = WIRE_GROUP_DESCRIBE, .as.group_request.group = name};
+    struct client_call call = {0};
+    bool is_share = client_run(client, NULL, &message, &call, NULL) == PYR_OK &&
+                    call.response.as.group_describe_response.kind == PYR_GROUP_SHARE;
+
+    client_call_release(client, &call);
+    return is_share;
+}
+
+enum pyr_err client_group_check(struct client *client,
+                                const struct client_group_offsets *targets,
+                                struct pyr_error *reterr)
+{
+    for (uint32_t index = 0; index < targets->count; index++) {
+        uint32_t number = targets->first + index;
+        int64_t end = 0;
+        TRY(client_find_offset(client, client_topic_partition(client, targets->topic, number),
+                               client_position_for(CLIENT_POSITION_END, true), 0, &end, reterr));
+        if (targets->offsets[index] > end) {
+            return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                           "cannot reset to offset %" PRId64 ": %s-%" PRIu32
+                           " ends at offset %" PRId64,
+                           targets->offsets[index], client_topic_name(targets->topic), number, end);
+        }
+    }
+    return PYR_OK;
+}
+
 enum pyr_err client_group_reset(struct client *client,
                                 const char *name,
                                 const struct client_group_offsets *targets,
@@ -151,11 +182,17 @@ enum pyr_err client_group_reset(struct client *client,
         rows[index].offset = targets->offsets[index];
         memcpy(rows[index].topic.value, log.value, LOG_ID_TOPIC_BYTES);
     }
-    struct wire_message message = {.kind = WIRE_OFFSETS_COMMIT,
+    struct wire_message message = {.kind =
+                                       targets->is_share ? WIRE_SHARE_RESET : WIRE_OFFSETS_COMMIT,
                                    .as.offsets = {.group = bytes_of_text(name),
                                                   .offsets = rows,
                                                   .offset_count = targets->count}};
     enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
+    if (err == PYR_ERR_CONDITION && !targets->is_share &&
+        is_share_group(client, message.as.offsets.group)) {
+        message.kind = WIRE_SHARE_RESET;
+        err = client_run(client, NULL, &message, NULL, reterr);
+    }
     free(rows);
     return err;
 }
@@ -194,7 +231,10 @@ static enum pyr_err group_reset(struct pyr_client *client,
             goto done;
         }
     }
-    err = client_group_reset(core, group, &targets, reterr);
+    err = client_group_check(core, &targets, reterr);
+    if (err == PYR_OK) {
+        err = client_group_reset(core, group, &targets, reterr);
+    }
 done:
     free(offsets);
     client_topic_close(core, targets.topic);
@@ -254,7 +294,8 @@ enum pyr_err pyr_group_delete(struct pyr_client *client,
 struct row {
     const struct wire_topic *topic;
     uint32_t number;
-    int64_t offset;                         /* -1: not committed. */
+    int64_t offset;    /* -1: not committed. */
+    uint32_t finished; /* Records after `offset` that a share group has finished. */
     const struct wire_group_member *member; /* NULL: unassigned. */
 };
 
@@ -273,7 +314,7 @@ struct description {
 /* Return whether the group uses the consumer protocol. Other assignments are opaque. */
 static bool are_consumers(const struct wire_group_describe_response *group)
 {
-    return bytes_equal(group->type, bytes_of_text("consumer"));
+    return bytes_equal(group->type, bytes_of_text("consumer")) || group->kind == PYR_GROUP_SHARE;
 }
 
 /* Return an upper bound on the number of partitions in the group's description. */
@@ -344,7 +385,9 @@ static void rows_add_committed(struct description *description)
         const struct wire_group_offset *row = &description->offsets->offsets[index];
         topic = topic_by_id(description->cluster, &row->topic, topic);
         row_add(description, topic,
-                (struct row){.number = (uint32_t)row->partition, .offset = row->offset});
+                (struct row){.number = (uint32_t)row->partition,
+                             .offset = row->offset,
+                             .finished = row->finished});
     }
 }
 
@@ -381,6 +424,7 @@ static void rows_merge(struct description *description)
         struct row *last = count > 0 ? &description->rows[count - 1] : NULL;
         if (last && rows_compare(last, row) == 0) {
             last->offset = row->offset >= 0 ? row->offset : last->offset;
+            last->finished += row->finished;
             last->member = row->member ? row->member : last->member;
         } else {
             description->rows[count++] = *row;
@@ -442,9 +486,12 @@ static struct pyr_group *group_of(const struct description *description)
             .offset = row->offset,
             .offset_end = -1,
             .lag = -1,
-            .member = row->member ? &members[row->member - response->members] : NULL};
+            .member = row->member && response->kind != PYR_GROUP_SHARE
+                          ? &members[row->member - response->members]
+                          : NULL};
     }
     *group = (struct pyr_group){.state = (enum pyr_group_state)response->state,
+                                .type = (enum pyr_group_type)response->kind,
                                 .generation = response->generation,
                                 .protocol = result_arena_string(&arena, response->protocol),
                                 .members = members,
@@ -459,11 +506,35 @@ static struct pyr_group *group_of(const struct description *description)
 
 /* Scratch arrays for the end offset lookup, each with one entry per partition. */
 struct ends {
+    const struct row *rows;
     const char **names;
     struct client_topic **topics;
     struct client_partition **partitions;
     int64_t *offsets;
+    bool is_share;
 };
+
+/* A share group skips deleted records, but its stored state shows that only after a fetch. */
+static void skip_deleted(struct client *client,
+                         struct pyr_group_partition *rows,
+                         uint32_t count,
+                         const struct ends *ends)
+{
+    for (uint32_t index = 0; index < count && ends->is_share; index++) {
+        struct pyr_group_partition *row = &rows[index];
+        int64_t start = 0;
+        if (row->lag <= 0) {
+            continue;
+        }
+        if (client_find_offset(client, ends->partitions[index], CLIENT_POSITION_START, 0, &start,
+                               NULL) != PYR_OK) {
+            return;
+        }
+        start = MIN(start, row->offset_end);
+        row->offset = MAX(row->offset, start);
+        row->lag = MIN(row->lag, row->offset_end - start);
+    }
+}
 
 /* Set the end offset and lag of the @count @rows. Both stay -1 if a topic cannot be opened or has
  * fewer partitions now, for example because it was deleted. */
@@ -500,9 +571,10 @@ static enum pyr_err ends_find(struct client *client,
         struct pyr_group_partition *row = &rows[index];
         row->offset_end = ends->offsets[index];
         if (row->offset >= 0 && row->offset_end >= 0) {
-            row->lag = MAX(row->offset_end - row->offset, 0);
+            row->lag = MAX(row->offset_end - row->offset - ends->rows[index].finished, 0);
         }
     }
+    skip_deleted(client, rows, count, ends);
 done:
     for (uint32_t index = 0; index < topics; index++) {
         client_topic_close(client, ends->topics[index]);
@@ -528,10 +600,11 @@ static enum pyr_err description_build_result(struct client *client,
         }
         rows_merge(description);
         group = group_of(description);
-        free(description->rows);
     }
     uint32_t count = description->row_count;
-    const struct ends ends = {.names = calloc(count + 1, sizeof *ends.names),
+    const struct ends ends = {.rows = description->rows,
+                              .is_share = response->kind == PYR_GROUP_SHARE,
+                              .names = calloc(count + 1, sizeof *ends.names),
                               .topics = calloc(count + 1, sizeof(struct client_topic *)),
                               .partitions = calloc(count + 1, sizeof(struct client_partition *)),
                               .offsets = calloc(count + 1, sizeof *ends.offsets)};
@@ -541,6 +614,7 @@ static enum pyr_err description_build_result(struct client *client,
     } else {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group description");
     }
+    free(description->rows);
     free(ends.names);
     free(ends.topics);
     free(ends.partitions);

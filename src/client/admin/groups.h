@@ -18,11 +18,17 @@ struct client_group_offsets {
     uint32_t first;
     uint32_t count;
     const int64_t *offsets;
+    bool is_share; /* A group that does not exist becomes a share group. */
 };
 
 /** Atomically reset the committed offsets of group @name to @targets. Errors are those of
  * pyr_group_reset. */
 MUST_CHECK enum pyr_err client_group_reset(struct client *client,
                                            const char *name,
+                                           const struct client_group_offsets *targets,
+                                           struct pyr_error *reterr);
+
+/** Fail with PYR_ERR_OUT_OF_RANGE if one of @targets is past the end of its partition. Blocks. */
+MUST_CHECK enum pyr_err client_group_check(struct client *client,
                                            const struct client_group_offsets *targets,
                                            struct pyr_error *reterr);

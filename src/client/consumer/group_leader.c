@@ -4,9 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/consumer/assignors.h"
 #include "client/internal.h"
 #include "kv/entry.h"
+#include "record/assignors.h"
 #include "record/consumer_protocol.h"
 
 enum { TOPIC_WAIT_MS = 1000 };

@@ -151,7 +151,8 @@ enum pyr_err controller_reassign(struct metadata_manager *manager,
     uint32_t count = topic->args.assigned_count;
     struct cluster_reassignment move = {.log = op->log,
                                         .node_count = (int32_t)count,
-                                        .bytes_per_s = topic->bytes_per_s};
+                                        .bytes_per_s = topic->bytes_per_s,
+                                        .may_resize = topic->args.may_resize};
     if (count > REPLICATION_FACTOR_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "%u replicas given, but the maximum is %d", count,
                        REPLICATION_FACTOR_MAX);
@@ -187,7 +188,13 @@ enum pyr_err controller_change_config(struct metadata_manager *manager,
     const struct request_id request = request_of(args);
     const struct topic_config_changes changes = {args->configs, args->config_count,
                                                  args->replaces_configs};
-    enum pyr_err err = cluster_config_alter(ctx, &request, changes, &manager->change, reterr);
+    enum pyr_err err;
+    if (op->kind == OP_GROUP_CONFIG_ALTER) {
+        TRY(offsets_group_check(args->group, reterr));
+        err = group_config_alter(ctx, &request, args->group, changes, &manager->change, reterr);
+    } else {
+        err = cluster_config_alter(ctx, &request, changes, &manager->change, reterr);
+    }
     if (err == PYR_ERR_INVALID) {
         *ctx->ret_rejected = REQUEST_PART_CONFIG;
     }
@@ -250,7 +257,8 @@ static enum pyr_err register_node(struct metadata_manager *manager,
     (void)snprintf(node.kafka_address, sizeof node.kafka_address, "%s",
                    is_self ? self->kafka_address : peer->kafka_address);
     (void)snprintf(node.rack, sizeof node.rack, "%s", is_self ? self->rack : peer->rack);
-    return cluster_node_register(ctx, &node, &manager->change, NULL);
+    TRY(cluster_node_register(ctx, &node, &manager->change, NULL));
+    return manager->change.batch.count > 0 ? PYR_OK : listeners_register(manager, ctx, node.id);
 }
 
 /* Build a record for the first node whose registration changed. The batch is empty if none did. */
@@ -513,7 +521,11 @@ static bool run_periodic_task(struct metadata_manager *manager)
     reassignment_update_metadata_log(manager);
     bool has_task = evaluate_periodic_tasks(manager);
     manager->has_pending_change = has_task && append_change(manager, NULL) == PYR_OK;
-    manager->periodic_ns = broker->now_ns + (manager->has_pending_change ? 0 : PERIODIC_NS);
+    /* A single node gets here before it has applied its election, so its first append fails. */
+    bool is_starting =
+        has_task && broker->peer_count == 0 && manager_controller(manager).value == 0;
+    manager->periodic_ns =
+        broker->now_ns + (manager->has_pending_change || is_starting ? 0 : PERIODIC_NS);
     return manager->has_pending_change;
 }
 

@@ -2,6 +2,7 @@
 #include "node/controller/forwarder.h"
 
 #include "base/time_units.h"
+#include "metadata/group_config.h"
 #include "node/controller/metadata_manager.h"
 
 enum {
@@ -13,8 +14,9 @@ enum {
 #define SWEEP_NS (100 * NS_PER_MS)
 
 /* The operations that can be forwarded, indexed by the field `action` of an ADMIN message. */
-static const enum op_kind actions[] = {OP_TOPIC_CREATE, OP_TOPIC_ALTER,  OP_TOPIC_DELETE,
-                                       OP_REASSIGN,     OP_ACCESS_ALTER, OP_CONFIG_ALTER};
+static const enum op_kind actions[] = {OP_TOPIC_CREATE,      OP_TOPIC_ALTER,  OP_TOPIC_DELETE,
+                                       OP_REASSIGN,          OP_ACCESS_ALTER, OP_CONFIG_ALTER,
+                                       OP_GROUP_CONFIG_ALTER};
 
 #define ACTION_COUNT COUNT_OF(actions)
 
@@ -199,6 +201,11 @@ void forwarder_start(struct broker_shard *broker, struct op *op)
         controller->version < WIRE_VERSION_CLUSTER_OPS) {
         op_fail_as(broker, op, STATUS_UNSUPPORTED,
                    "the controller runs version 0.1.0, which has no cluster settings; upgrade it");
+        return;
+    }
+    if (op->kind == OP_GROUP_CONFIG_ALTER && controller &&
+        controller->version < WIRE_VERSION_QUEUES) {
+        op_fail_as(broker, op, STATUS_UNSUPPORTED, GROUP_CONFIG_DISABLED);
         return;
     }
     while (actions[topic->args.action] != op->kind) {

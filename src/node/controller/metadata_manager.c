@@ -122,8 +122,7 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
 
     int32_t count = has_moved ? partition->initial_count : partition->replica_count;
     if (count < config.rules.voter_count) { /* See metadata/partitions.h. */
-        config.rules.voter_count = count;
-        config.rules.write_quorum = config.rules.read_quorum = count / 2 + 1;
+        config.rules = quorum_rules_for(config.rules, count);
     }
     memcpy(config.voters, first, sizeof partition->replicas);
     for (int32_t index = 0; index < config.rules.voter_count; index++) {
@@ -147,6 +146,21 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     return is_first || others.rules.voter_count == 0 ? config : others;
 }
 
+/* A copy starts where its source starts, so `pyralog migrate` trims it, and retention does not. It
+ * is not served as a table either, because a table cannot take restored batches. */
+static void apply_migration(const struct cluster_topic *topic, struct shard_msg *msg)
+{
+    if (topic_is_migrating(topic)) {
+        msg->limits =
+            (struct produce_limits){.in_sync_min = msg->limits.in_sync_min, .is_migrating = true};
+        msg->options.retention_ms = msg->options.retention_bytes = 0;
+        msg->table.is_enabled = false;
+    } else {
+        msg->limits.has_migrated =
+            topic_config_override(topic, TOPIC_CONFIG_MIGRATION_SOURCE) != NULL;
+    }
+}
+
 /* Fill @msg with the log options and the target replica set. */
 static void fill_start_msg(const struct metadata_manager *manager,
                            const struct cluster_topic *topic,
@@ -154,8 +168,6 @@ static void fill_start_msg(const struct metadata_manager *manager,
                            const struct replica_id *self,
                            struct shard_msg *msg)
 {
-    ASSERT(partition->replica_count == topic->rules.voter_count);
-
     int64_t cleanup = topic_config_number(topic, TOPIC_CONFIG_CLEANUP);
     bool is_table = topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0;
     bool syncs_first = topic_config_number(topic, TOPIC_CONFIG_SYNC) == PARTITION_POLICY_ALWAYS;
@@ -183,7 +195,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .retention_bytes = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_RETENTION_BYTES)};
     msg->limits = (struct produce_limits){
         .batch_bytes_max = (uint32_t)topic_config_number(topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES),
-        .in_sync_min = topic_config_quorum_min(topic),
+        .in_sync_min = topic_config_in_sync_min(topic, partition->replica_count),
         .sets_append_time = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_TYPE) != 0,
         .is_compact_only = cleanup == PYR_CLEANUP_COMPACT,
         .before_ms_max = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_BEFORE_MS),
@@ -196,8 +208,10 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .bytes_max = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_TABLE_MEMORY)};
     string_copy(bytes_of_text(topic_config_value(topic, TOPIC_CONFIG_TABLE_INDEXES).text),
                 msg->table.indexes, sizeof msg->table.indexes);
+    apply_migration(topic, msg);
     msg->config = first_config(topic, partition, self);
-    msg->wanted = (struct quorum_config){.rules = topic->rules};
+    msg->wanted =
+        (struct quorum_config){.rules = quorum_rules_for(topic->rules, partition->replica_count)};
     memcpy(msg->wanted.voters, partition->replicas, sizeof partition->replicas);
     bool has_changed = partition->initial_count > 0 || topic->initial_rules.voter_count > 0;
     msg->has_target = has_changed && manager->is_current;
@@ -523,6 +537,7 @@ bool manager_step(struct metadata_manager *manager)
         return true; /* VIW-2 */
     }
     producer_ids_step(manager);
+    listeners_step(manager);
     has_more |= forwarder_step(manager->broker, end >= manager->known_end ? end : 0);
     controller_step(manager);
     return has_more || manager->has_pending_change || manager->admin_requests.first;

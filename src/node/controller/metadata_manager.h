@@ -83,6 +83,8 @@ struct metadata_manager {
     struct producer_ids producer_ids;
     struct forwarder forwarder;
     struct node_list node_list;
+    uint64_t listeners_ns; /* When this node next compares its listeners with the metadata. */
+    bool has_warned_of_listeners;
 
     /* Controller state. */
     struct op_queue admin_requests; /* Admin requests in arrival order. */
@@ -161,6 +163,19 @@ void producer_ids_step(struct metadata_manager *manager);
 /** On the controller, queue a request from @node for a block of producer ids. @nonce identifies the
  * request, so that the node can recognize the block that is granted for it. */
 void producer_ids_on_request(struct metadata_manager *manager, struct node_id node, uint64_t nonce);
+
+/* -- listeners.c -- */
+
+/** Tell the controller about this node's named Kafka listeners, if the metadata has others. */
+void listeners_step(struct metadata_manager *manager);
+
+/** Handle the LISTENERS @message of a peer. */
+void listeners_on_message(struct metadata_manager *manager, const struct wire_message *message);
+
+/** Build, in manager->change, the record for the listeners of node @id if they have changed. */
+MUST_CHECK enum pyr_err listeners_register(struct metadata_manager *manager,
+                                           const struct controller_ctx *ctx,
+                                           struct node_id id);
 
 /* -- controller.c -- */
 

@@ -237,6 +237,11 @@ static enum pyr_err build_change(struct metadata_manager *manager,
     if (address.count == 0 && metadata_image_node(ctx->meta, id, &record.as.node)) {
         TRY(controller_result_add(&manager->change, &record, reterr));
     }
+    record.kind = METADATA_RECORD_LISTENERS;
+    record.as.listeners = metadata_image_listeners(ctx->meta, id);
+    if (address.count == 0 && record.as.listeners.text[0]) {
+        TRY(controller_result_add(&manager->change, &record, reterr));
+    }
     controller_result_finish(&manager->change);
     return PYR_OK;
 }

@@ -9,7 +9,10 @@
 #define RETRY_NS  (40 * NS_PER_MS)  /* After a transient failure. */
 #define SWEEP_NS  (20 * NS_PER_MS)
 
-enum { STEP_CALLS_MAX = 1024 };
+enum {
+    STEP_CALLS_MAX = 1024,
+    RESEND_NS_PER_BYTE = 250, /* A large request gets more time to arrive. */
+};
 
 /* An entry of a hash table in struct leader_calls. */
 struct request_entry {
@@ -57,13 +60,13 @@ static enum wire_kind response_kind(const struct op *op)
     return (enum wire_kind)((int)request_kind(op) + 1);
 }
 
-/* Encode @message for node @to in broker->rows. Return no bytes if that is not possible. */
+/* Encode @message for node @to in @out. Return no bytes if that is not possible. */
 static struct bytes encode_nested(struct broker_shard *broker,
                                   struct node_id to,
-                                  struct wire_message *message)
+                                  struct wire_message *message,
+                                  struct bytes_mut out)
 {
     const struct peer *peer = broker_find_peer(broker, to);
-    struct bytes_mut out = {broker->rows, WIRE_CALL_BYTES_MAX};
 
     message->version = peer ? peer->version : WIRE_VERSION;
     bool fits = wire_encode(message, out, &out.count, NULL) == PYR_OK;
@@ -163,7 +166,8 @@ static void respond(struct broker_shard *broker, const struct request_entry *ent
         return;
     }
     if (response.kind != WIRE_ADMIN_RESPONSE) {
-        const struct bytes frame = encode_nested(broker, entry->peer, &response);
+        const struct bytes frame = encode_nested(
+            broker, entry->peer, &response, (struct bytes_mut){broker->rows, WIRE_CALL_BYTES_MAX});
         response = (struct wire_message){
             .kind = WIRE_LEADER_CALL_RESPONSE,
             .shard = entry->caller_shard,
@@ -269,7 +273,7 @@ static struct wire_message request_of(const struct message_op *op)
                                  .as = op->args};
 }
 
-static void send_call(struct broker_shard *broker, const struct call *call, uint32_t shard_key)
+static void send_call(struct broker_shard *broker, struct call *call, uint32_t shard_key)
 {
     const struct op *op = &call->base.op;
     struct node_id to = call->entry.peer;
@@ -288,12 +292,22 @@ static void send_call(struct broker_shard *broker, const struct call *call, uint
         serve(broker, to, &header, &request);
         return;
     }
+    struct bytes_mut out = {broker->rows, wire_head_bytes(&request)};
+    uint8_t *large = NULL;
+    if (out.count > WIRE_CALL_BYTES_MAX) {
+        out.data = large = io_alloc_raw(broker->io, out.count, 1);
+        call->resend_ns += out.count * RESEND_NS_PER_BYTE;
+    }
+    if (!out.data) {
+        return;
+    }
     if (request.kind != WIRE_ADMIN) {
-        header.frame = encode_nested(broker, to, &request);
+        header.frame = encode_nested(broker, to, &request, out);
         request.kind = WIRE_LEADER_CALL;
         request.as.leader_call = header;
     }
     broker_send(broker, to, BROKER_PRIORITY_DATA, &request);
+    io_free(broker->io, large);
 }
 
 /* End the waiting @call if its time is up, or else send it unless the leader got it recently. */
@@ -375,6 +389,46 @@ void leader_call_cancel(struct message_op *op)
     }
     op->op.origin->calls.call_count--;
     service_op_destroy(&op->op);
+}
+
+static void on_relayed(struct op *call)
+{
+    struct message_op *op = call->ctx;
+    struct wire_message response = response_of(call, call->status);
+
+    op_copy_message(&op->op, &response, true);
+    if (!op->op.results.has_failed) {
+        op->result = response.as;
+    }
+    op_set_message(
+        &op->op,
+        call->status == STATUS_TIMEOUT
+            ? "timed out waiting for the controller; check that a majority of the nodes is up"
+            : call->message);
+    op_complete(call->origin, &op->op, call->status);
+}
+
+void leader_call_relay(struct broker_shard *broker, struct message_op *op)
+{
+    const struct peer *controller = broker_find_peer(broker, service_metadata(broker)->controller);
+    if (controller && controller->version < WIRE_VERSION_QUEUES) {
+        op_fail_as(broker, &op->op, STATUS_UNSUPPORTED,
+                   "the controller runs an older version of pyralog; upgrade it first");
+        return;
+    }
+    /* Clients must not use up the calls that the node needs for itself. */
+    struct message_op *call = broker->calls.call_count < LEADER_CALLS_MAX / 2
+                                  ? leader_call_create(broker, op->op.kind, &op->op.log)
+                                  : NULL;
+    if (!call) {
+        op_complete(broker, &op->op, STATUS_BUSY);
+        return;
+    }
+    call->args = op->args;
+    call->op.timeout_ms = op->op.timeout_ms;
+    call->op.done = on_relayed;
+    call->op.ctx = op;
+    leader_call_start(call);
 }
 
 static void sweep(struct broker_shard *broker)

@@ -60,6 +60,10 @@ void leader_call_start(struct message_op *op);
 /** Free the call @op, whose `done` has not been called, and never call it. NULL does nothing. */
 void leader_call_cancel(struct message_op *op);
 
+/** Run a client's authorized @op on the controller, and complete it with the controller's result.
+ * The operation must be marked BY_PEERS, and address no log. */
+void leader_call_relay(struct broker_shard *broker, struct message_op *op);
+
 /** Prepare @broker for calls. */
 void leader_calls_open(struct broker_shard *broker);
 

@@ -13,6 +13,8 @@
  *   ACC-3  The user and the address of a session change only while no other operation of it is
  *          pending, so the shard that runs an operation may read them.
  *   ACC-4  Only a client with a node's certificate can name an address other than its own.
+ *   ACC-5  No request but a login starts on a connection whose login has expired, and
+ *          reauthentication never changes the user. A quota's pause adds a minute at most.
  *
  * Threads: the session's shard, unless noted.
  */
@@ -22,17 +24,27 @@
 
 #include "node/service/service.h"
 #include "security/credential.h"
+#include "security/jwt.h"
 #include "security/pacer.h"
 
 /* The user whose password is in auth.admin_password_file. */
 #define ACCESS_ADMIN "admin"
+/* The user of a client that has no certificate, on a listener without SASL. */
+#define ACCESS_ANONYMOUS "ANONYMOUS"
 
 enum { QUOTA_SLOTS = 4096, SESSION_MECHANISMS_MAX = 4 };
 
 /* How much of one quota one user has used on this node; see quota.c. */
 struct quota_slot {
-    _Atomic uint32_t key;
+    _Atomic uint64_t key;
     _Atomic uint64_t paid_ns;
+};
+
+/* The logins of a named Kafka listener. */
+struct listener_rules {
+    const char *name;
+    const char *const *mechanisms; /* Ends with NULL. Empty if the listener has no SASL. */
+    bool needs_sasl;               /* A certificate does not count as a login. */
 };
 
 /* A node's settings for access control, and its use of quotas. Zero it, then set the settings. */
@@ -52,9 +64,21 @@ struct access_control {
     /** Return how many lines about changes are waiting to be written. May be NULL. */
     uint32_t (*audit_backlog)(void *ctx);
     void *ctx;
+    uint32_t reauthenticate_ms; /* The longest life of a SASL login; 0 for no limit. */
+    /** Verify an OAuth @token for a login that began at @since_ns. Called in a job. NULL without
+     * an issuer. */
+    struct jwt_verdict (*verify_token)(void *issuer,
+                                       struct bytes token,
+                                       uint64_t since_ns,
+                                       char *ret_user);
+    void *issuer;
 
     struct quota_slot slots[QUOTA_SLOTS];
+    /* For client ids. A client can invent many, which must not crowd out the users. */
+    struct quota_slot client_slots[QUOTA_SLOTS];
     struct pacer pacer; /* For the native and Kafka ports. */
+    /* The sum of the pauses that quotas have imposed on connections. */
+    _Atomic uint64_t throttled_ns;
 };
 
 struct password_check {
@@ -69,23 +93,25 @@ struct login_op {
     /* As in struct message_op. Only the first round uses the mechanism and the caller. */
     union wire_any args;
     union wire_any result;
+    bool is_reauthentication;
 
     /* Private to the service. */
     struct io_job job;
     struct io_timer delay;
     struct bytes password;
     struct password_check check;
+    struct jwt_verdict verdict;
     bool is_refusal_final;
 };
 
 /* -- Logins -- */
 
-/** Return the SASL mechanisms that clients of @session's node may use, ending with NULL. The list
- * is empty if authentication is off. */
+/** Return the SASL mechanisms that the client of @session may use, ending with NULL. The list is
+ * empty if its listener has no SASL. */
 const char *const *session_mechanisms(const struct session *session);
 
 /** Log the new @session in as @subject, whom the client's certificate names. A SASL login may
- * replace that user later. */
+ * replace that user later. If @subject is NULL, a listener without SASL gives ACCESS_ANONYMOUS. */
 void session_set_certificate(struct session *session, const char *subject);
 
 /** Return whether authentication is off, or @session has logged in with a credential that still
@@ -128,6 +154,10 @@ MUST_CHECK enum pyr_err audit_admit_change(const struct access_control *access,
                                            struct pyr_error *reterr);
 
 /* -- Quotas -- */
+
+/** Apply the quotas of the Kafka client @id to @session from now on. A write is admitted before its
+ * header is read, so it counts for the id in the previous request. */
+void session_set_client_id(struct session *session, struct bytes id);
 
 /** Count @amount against the quota of @type of @session's user. If that exceeds the quota, advance
  * session->resume_ns. */

@@ -6,6 +6,7 @@
  */
 #include <inttypes.h>
 
+#include "metadata/group_config.h"
 #include "node/service/coordinator_host.h"
 #include "node/service/group_ops.h"
 #include "wire/text.h"
@@ -45,13 +46,23 @@ void session_refuse(const struct session *session)
 
 /* -- Actions -- */
 
+/* Return @action with the name by which the client of @session knows the resource. */
+static struct acl_action client_action(const struct session *session, struct acl_action action)
+{
+    if (session->is_kafka && action.resource == ACL_TOPIC) {
+        action.name = view_kafka_name(action.name);
+    }
+    return action;
+}
+
 bool session_may(const struct session *session,
                  struct broker_shard *broker,
                  struct acl_action action)
 {
     return session->is_trusted ||
-           (session->user && access_allows(service_metadata(broker)->access,
-                                           bytes_of_text(session->user), session->address, action));
+           (session->user &&
+            access_allows(service_metadata(broker)->access, bytes_of_text(session->user),
+                          session->address, client_action(session, action)));
 }
 
 bool session_sees_topic(const struct session *session,
@@ -95,6 +106,7 @@ enum status session_check(const struct session *session,
     }
     char data[PYR_ERROR_MESSAGE_MAX];
     struct strbuf needed = strbuf_of(data, sizeof data);
+    action = client_action(session, action);
     strbuf_format(&needed, "an ACL that allows '%s' on %s%s", acl_operation_names[action.operation],
                   action.resource == ACL_CLUSTER ? "the "
                   : action.name.data             ? ""
@@ -155,7 +167,11 @@ static struct bytes resource_name(const struct op *op)
     const struct topic_op *admin = (const struct topic_op *)op;
     struct bytes name = {0};
 
-    if (op_rules_of(op)->resource == ACL_GROUP) {
+    if (op->kind == OP_GROUP_CONFIG_ALTER) {
+        name = admin->args.group;
+    } else if (op->kind == OP_SHARE_SESSION) {
+        name = ((const struct share_session_op *)op)->group;
+    } else if (op_rules_of(op)->resource == ACL_GROUP) {
         name = ((const struct group_op *)op)->group;
     } else if (op_rules_of(op)->resource == ACL_TRANSACTIONAL_ID) {
         name = ((const struct message_op *)op)->args.txn.id;
@@ -191,7 +207,8 @@ static enum status check_offsets(const struct group_op *group, struct pyr_error 
 {
     const struct op *op = &group->op;
     const struct wire_offsets *args = &group->args.offsets;
-    enum acl_operation operation = op->kind == OP_OFFSETS_FETCH ? ACL_DESCRIBE : ACL_READ;
+    enum acl_operation operation =
+        op_rules_of(op)->operation == ACL_DESCRIBE ? ACL_DESCRIBE : ACL_READ;
     enum status status = STATUS_OK;
 
     for (uint32_t index = 0; index < args->offset_count && status == STATUS_OK; index++) {
@@ -216,6 +233,20 @@ static bool reads_table(const struct wire_table_write *write)
     return reads;
 }
 
+/* Return whether the native request @alter changes the replica count of a partition of @topic; see
+ * alter_replicas in metadata/topics.c. */
+static bool resizes(const struct topic_op *alter, const struct view_topic *topic)
+{
+    bool names_factor = !alter->fields || alter->fields->write_quorum == 0;
+    bool differs = alter->args.replication_factor != topic->topic.rules.voter_count;
+
+    for (int32_t index = 0; names_factor && index < topic->topic.partition_count; index++) {
+        differs |=
+            (int32_t)topic->partitions[index].replica_count != alter->args.replication_factor;
+    }
+    return differs;
+}
+
 static enum status check_alter(const struct topic_op *alter,
                                struct acl_action action,
                                struct pyr_error *reterr)
@@ -230,8 +261,7 @@ static enum status check_alter(const struct topic_op *alter,
     const struct cluster_topic *old = alter->is_direct && topic ? &topic->topic : NULL;
     bool adds_partitions = alter->args.partition_count != 0 &&
                            (!old || alter->args.partition_count != old->partition_count);
-    bool moves_replicas = alter->args.replication_factor != 0 &&
-                          (!old || alter->args.replication_factor != old->rules.voter_count);
+    bool moves_replicas = alter->args.replication_factor != 0 && (!old || resizes(alter, topic));
     enum status status = STATUS_OK;
 
     if (alter->is_direct || !(adds_partitions || moves_replicas)) {
@@ -243,6 +273,25 @@ static enum status check_alter(const struct topic_op *alter,
     }
     if (status == STATUS_OK && moves_replicas) {
         return op_check(op, ON_CLUSTER(ACL_ALTER), reterr);
+    }
+    return status;
+}
+
+/* Nodes write dead letters with their own authority, so the user who chooses the topic must be
+ * allowed to write to it. */
+static enum status check_group_config(const struct topic_op *alter,
+                                      struct acl_action action,
+                                      struct pyr_error *reterr)
+{
+    enum status status = session_check(alter->op.session, action, reterr);
+
+    for (uint32_t index = 0; index < alter->args.config_count && status == STATUS_OK; index++) {
+        const struct wire_config_change *change = &alter->args.configs[index];
+        if (change->action == TOPIC_CONFIG_ACTION_SET && change->value.count > 0 &&
+            bytes_equal(change->name, bytes_of_text(GROUP_CONFIG_DEAD_LETTER_TOPIC))) {
+            action = (struct acl_action){ACL_WRITE, ACL_TOPIC, change->value};
+            status = session_check(alter->op.session, action, reterr);
+        }
     }
     return status;
 }
@@ -259,6 +308,8 @@ static enum status check_arguments(const struct op *op,
     switch ((uint32_t)op->kind) {
     case OP_TOPIC_ALTER:
         return check_alter((const struct topic_op *)op, action, reterr);
+    case OP_GROUP_CONFIG_ALTER:
+        return check_group_config((const struct topic_op *)op, action, reterr);
     case OP_TOPIC_CREATE: /* A coordinator's first client creates its topic, with fixed settings. */
         if (coordinator_is_topic(action.name) ||
             session_may(session, op->origin, ON_CLUSTER(ACL_CREATE))) {
@@ -296,7 +347,8 @@ static enum status check_arguments(const struct op *op,
     if (status == STATUS_OK && second.operation != action.operation) {
         return op_check(op, second, reterr);
     }
-    bool has_offsets = op->kind >= OP_OFFSETS_COMMIT && op->kind <= OP_OFFSETS_DELETE;
+    bool has_offsets = (op->kind >= OP_OFFSETS_COMMIT && op->kind <= OP_OFFSETS_DELETE) ||
+                       (op->kind >= OP_SHARE_DESCRIBE && op->kind <= OP_SHARE_DELETE);
     if (status == STATUS_OK && has_offsets) {
         return check_offsets((const struct group_op *)op, reterr);
     }
@@ -431,6 +483,9 @@ static void put_subject(const struct op *op, struct strbuf *text)
     strbuf_put(text, " '");
     strbuf_put_bytes(text, name);
     strbuf_put(text, "'");
+    if (op->kind == OP_GROUP_CONFIG_ALTER) {
+        put_setting_changes(&((const struct topic_op *)op)->args, text);
+    }
     if (!admin && op_rules_of(op)->resource != ACL_GROUP &&
         op_rules_of(op)->resource != ACL_TRANSACTIONAL_ID) {
         (void)cluster_log_topic(&op->log, &partition);

@@ -6,6 +6,7 @@
 #include "node/internal.h"
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
+#include "node/service/share_host.h"
 #include "partition/replica/transactions.h"
 
 /* How long a fetch waits for a repair, and how often it retries in that time. */
@@ -60,7 +61,11 @@ static void fetch_complete(struct hosted_partition *hosted,
     if (status != STATUS_OK) {
         fetch->op.leader = hosted_leader(hosted);
     }
-    op_complete(hosted->broker, &fetch->op, status);
+    if (fetch->op.kind == OP_SHARE_FETCH) {
+        share_fetch_on_read(hosted, fetch, status);
+    } else {
+        op_complete(hosted->broker, &fetch->op, status);
+    }
 }
 
 /* Return whether the consumer's position has diverged from this log, which can happen after a

@@ -34,7 +34,12 @@ static enum pyr_err open_groups(struct coordinator_host *host, struct pyr_error 
     groups->waiting_ns = UINT64_MAX;
     host->hosted->groups = groups;
     TRY(offsets_create(broker->io, prng_next(&broker->prng), &groups->offsets, reterr));
-    return coordinator_create(broker->io, prng_next(&broker->prng), &groups->coordinator, reterr);
+    uint64_t seed = prng_next(&broker->prng);
+    TRY(coordinator_create(broker->io, seed, &groups->coordinator, reterr));
+    groups->memberships.io = broker->io;
+    groups->memberships.shares = coordinator_shares(groups->coordinator);
+    kv_map_init(&groups->memberships.names, broker->io, seed, OFFSETS_BYTES_MAX);
+    return PYR_OK;
 }
 
 static void close_groups(struct coordinator_host *host)
@@ -54,12 +59,15 @@ static void resign(struct coordinator_host *host, enum status status, const char
     struct groups *groups = (struct groups *)host;
     struct hosted_partition *hosted = groups->hosted;
 
+    memberships_clear(&groups->memberships);
     coordinator_clear(groups->coordinator);
     groups->save_count = 0;
     groups->unsaved = NULL;
     groups->pause_ns = 0;
     groups->growth_end = 0;
+    groups->shares = (struct share_store){0};
     groups->load_cursor_bytes = 0;
+    queue_fail_all(hosted->broker, &groups->saving, status, message, hosted_leader(hosted));
     queue_fail_all(hosted->broker, &groups->waiting, status, message, hosted_leader(hosted));
 }
 
@@ -73,19 +81,24 @@ static bool load_groups(struct coordinator_host *host)
     struct bytes name = {groups->load_cursor, groups->load_cursor_bytes};
 
     if (name.count == 0) {
+        groups->barrier_end = replica_status(host->hosted->replica).end;
         ASSERT(coordinator_group_count(groups->coordinator) == 0);
         size_t bytes_max = shard_batch_bytes_max(broker->shard);
         coordinator_limit_records(groups->coordinator,
                                   bytes_max - GROUP_NAME_BYTES_MAX - OFFSETS_BATCH_HEAD_BYTES);
+        groups->memberships.batch_bytes_max = MIN(bytes_max, (size_t)GROUP_BYTES_MAX);
         groups->expiry_ns = broker->now_ns + GROUP_EXPIRY_CHECK_NS;
     }
     for (uint32_t count = 1; offsets_group_next(groups->offsets, &name); count++) {
-        if (offsets_has_members(groups->offsets, name)) {
+        const struct group_record_head head = offsets_group_head(groups->offsets, name);
+        if (head.kind == GROUP_KIND_CLASSIC && head.members > 0) {
             group_load(groups, name, offsets_owner(groups->offsets, name));
+        } else if (head.members > 0 && !members_load(groups, name)) {
+            return false;
         }
+        memcpy(groups->load_cursor, name.data, name.count);
+        groups->load_cursor_bytes = name.count;
         if (count % GROUPS_PER_CHECK == 0 && backlog_slice_is_over(broker)) {
-            memcpy(groups->load_cursor, name.data, name.count);
-            groups->load_cursor_bytes = name.count;
             return false;
         }
     }
@@ -161,8 +174,10 @@ static void complete_saves(struct groups *groups)
 static bool group_is_joining(const struct groups *groups, struct bytes name)
 {
     const struct group *group = coordinator_find(groups->coordinator, name);
+    const struct membership *membership = membership_find(&groups->memberships, name);
 
-    return group && group_get_description(group).state == GROUP_STATE_PREPARING_REBALANCE;
+    return group ? group_get_description(group).state == GROUP_STATE_PREPARING_REBALANCE
+                 : membership && membership->is_dirty;
 }
 
 /* Handle the result @err of an append that expires an idle group. The append fails if the log has
@@ -211,6 +226,7 @@ static void expire_idle_group(struct groups *groups)
     bool is_idle = err == PYR_OK && batch.batch.count > 0 && !group_is_joining(groups, batch.group);
     if (is_idle) {
         err = hosted_append(groups->hosted, batch.batch, batch.expected_end, &response, NULL);
+        groups->barrier_end = err == PYR_OK ? response.proposal.offset_end : groups->barrier_end;
         on_expiry_result(groups, err);
     } else {
         groups->pause_ns = 0;
@@ -271,6 +287,7 @@ static void begin_step(struct coordinator_host *host)
     complete_saves(groups);
     poll_waiting(groups); /* Respond before later requests change the group. */
     groups->holds_commits = groups->pause_ns > host->hosted->broker->now_ns;
+    groups->holds_members = groups->holds_commits;
 }
 
 /* An offset commit never overtakes a waiting group deletion, because the deletion could starve. Nor
@@ -279,11 +296,14 @@ static void begin_step(struct coordinator_host *host)
 static bool process(struct coordinator_host *host, struct op *op)
 {
     struct groups *groups = (struct groups *)host;
-    bool is_commit = op->kind == OP_OFFSETS_COMMIT;
+    bool is_commit =
+        op->kind == OP_OFFSETS_COMMIT || op->kind == OP_SHARE_RESET || op->kind == OP_SHARE_DELETE;
+    bool is_held = groups->holds_commits && (is_commit || op->kind == OP_SHARE_STATE);
 
-    if (!(is_commit && groups->holds_commits) && group_process(groups, (struct group_op *)op)) {
+    if (!is_held && group_process(groups, (struct group_op *)op)) {
         return true;
     }
+    groups->holds_members |= op->kind == OP_GROUP_DELETE;
     groups->holds_commits |= is_commit || op->kind == OP_GROUP_DELETE;
     return false;
 }
@@ -298,14 +318,16 @@ static bool end_step(struct coordinator_host *host)
     if (groups->pause_ns <= broker->now_ns) {
         start_saves(groups);
     }
+    bool has_work = members_step(groups);
     expire_idle_group(groups);
+    share_state_step(groups);
     coordinator_host_wake_at(host, groups->waiting_ns);
     /* Set a timer for the next check for expired groups. While offset commits are paused, this
      * function is called on every event loop iteration anyway, so no timer is needed. */
     if (groups->pause_ns == 0) {
         coordinator_host_wake_at(host, groups->expiry_ns);
     }
-    return groups->save_count > 0 || groups->unsaved || groups->pause_ns != 0;
+    return has_work || groups->save_count > 0 || groups->unsaved || groups->pause_ns != 0;
 }
 
 static enum replica_commit_status commit_status(const struct coordinator_host *host,

@@ -7,6 +7,7 @@
 #pragma once
 
 #include "group/coordinator.h"
+#include "group/membership.h"
 #include "group/offsets.h"
 #include "node/service/partition_ops.h"
 #include "partition/replica/replica.h"
@@ -43,6 +44,10 @@ struct group_op {
 
     struct txn_write txn; /* The transaction of an OP_OFFSETS_COMMIT, if it has one. */
     bool requires_stable;
+    bool has_member_epoch; /* The client of a commit or fetch knows KIP-848. */
+    /* For OP_GROUP_DESCRIBE of a group that is not classic: return only each member's id and, as
+     * `metadata`, its record (member_record.h). */
+    bool wants_records;
 
     /* Set by OP_OFFSETS_COMMIT, even if the commit is rejected: true if the group already
      * existed. */
@@ -61,9 +66,20 @@ struct group_op {
     struct group_view view;
     const struct group_member_view *members;
     uint32_t member_count;
+    int32_t target_epoch;
 
     /* Private to the service. */
     const struct wire_group_offset *skipped; /* A commit's nonexistent partition, or NULL. */
     struct group_wait wait;
+    int64_t saved_end; /* See `saving` in struct groups. INT64_MAX until the append. */
     struct replica_response response; /* Tracks the append of this request's records. */
+};
+
+/* OP_MEMBER_HEARTBEAT. The caller sets `request.given`, `request.owned` and `base.member`. If that
+ * id is empty, the coordinator generates one. */
+struct member_heartbeat_op {
+    struct group_op base;
+    enum group_kind kind;
+    struct member_request request;
+    struct member_response response;
 };

@@ -28,6 +28,33 @@ void group_enqueue(struct hosted_partition *hosted, struct op *op)
     }
 }
 
+/* Return the group @name if it is loaded and not classic, unless only a refused join loaded it. */
+static struct membership *find_membership(const struct groups *groups, struct bytes name)
+{
+    struct membership *group = membership_find(&groups->memberships, name);
+
+    return group && (group->member_count > 0 || group->is_dirty || group->saved_end > 0) ? group
+                                                                                         : NULL;
+}
+
+struct group_presence groups_presence(const struct groups *groups, struct bytes name)
+{
+    const struct group *classic = coordinator_find(groups->coordinator, name);
+    const struct membership *group = find_membership(groups, name);
+
+    if (classic) {
+        const struct group_view view = group_get_description(classic);
+        return (struct group_presence){true, view.is_saving, GROUP_KIND_CLASSIC, view.member_count};
+    }
+    if (group) {
+        bool is_saving = group->is_dirty || group->saved_end > offsets_end(groups->offsets);
+        return (struct group_presence){true, is_saving, group->kind, group->member_count};
+    }
+    const struct group_record_head head = offsets_group_head(groups->offsets, name);
+    return (struct group_presence){offsets_has_group(groups->offsets, name), false, head.kind,
+                                   head.members};
+}
+
 /* -- Results -- */
 
 static enum status status_of_result(enum group_result result)
@@ -103,12 +130,24 @@ void group_respond(struct groups *groups, struct group_op *op)
                 is_canceled ? STATUS_CANCELED : status_of_result(op->wait.result));
 }
 
+/* Complete @op with the failure @result, and return true. @message is a constant or NULL. */
+static bool refuse(struct groups *groups,
+                   struct group_op *op,
+                   enum group_result result,
+                   const char *message)
+{
+    op->wait.result = result;
+    op->op.message = message;
+    group_respond(groups, op);
+    return true;
+}
+
 /* -- Offsets -- */
 
-/* Return a commit without offsets, for the group and the client of @op. */
-static struct group_commit commit_of(const struct groups *groups, const struct group_op *op)
+struct group_commit groups_commit_of(const struct groups *groups, const struct group_op *op)
 {
-    uint32_t owner = coordinator_owner_of(op->op.session);
+    uint32_t owner = op->op.kind == OP_SHARE_STATE ? offsets_owner(groups->offsets, op->group)
+                                                   : coordinator_owner_of(op->op.session);
 
     return (struct group_commit){.group = op->group,
                                  .now_ms = partition_now_ms(groups->hosted->partition),
@@ -155,6 +194,9 @@ static bool append_for(struct groups *groups,
     if (status == STATUS_OK && batch->added_bytes > 0) {
         groups->growth_bytes += batch->added_bytes;
         groups->growth_end = op->response.proposal.offset_end;
+    }
+    if (status == STATUS_OK && op->op.kind == OP_GROUP_DELETE) {
+        groups->barrier_end = op->response.proposal.offset_end;
     }
     if (status == STATUS_OK) {
         queue_push(&groups->host.committing, &op->op);
@@ -217,15 +259,14 @@ static bool drop_deleted_topics(struct groups *groups, struct bytes name)
     return stale.row_count > 0;
 }
 
-/* Append a batch that stores the @count consumer offsets in @rows for the group of @op, or that
- * deletes them if @op is a deletion. Return false if the caller must retry. */
-static bool write_offsets(struct groups *groups,
+bool groups_write_offsets(struct groups *groups,
                           struct group_op *op,
                           const struct wire_group_offset *rows,
-                          uint32_t count)
+                          uint32_t count,
+                          const struct share_record *share)
 {
     struct broker_shard *broker = groups->hosted->broker;
-    struct group_commit commit = commit_of(groups, op);
+    struct group_commit commit = groups_commit_of(groups, op);
     commit.rows = rows;
     commit.row_count = count;
     struct bytes_mut memory = {.count = batch_bytes(&commit)};
@@ -233,10 +274,13 @@ static bool write_offsets(struct groups *groups,
     struct pyr_error error;
     enum pyr_err err = PYR_OK;
 
+    memory.count += share ? share_record_extra_bytes(share, count) : 0;
     memory.data = io_alloc_raw(broker->io, memory.count, 1);
     if (!memory.data) {
         err = err_set(&error, PYR_ERR_NO_MEMORY, "out of memory writing offsets");
-    } else if (op->op.kind == OP_OFFSETS_DELETE) {
+    } else if (share) {
+        err = share_record_store(groups->offsets, &commit, share, memory, &batch, &error);
+    } else if (op->op.kind != OP_OFFSETS_COMMIT) {
         err = offsets_delete(groups->offsets, &commit, memory, &batch, &error);
     } else {
         err = offsets_commit(groups->offsets, &commit, memory, &batch, &error);
@@ -262,19 +306,23 @@ bool groups_delete_offsets(struct groups *groups, struct group_op *op)
     struct broker_shard *broker = groups->hosted->broker;
     const struct group *group = coordinator_find(groups->coordinator, op->group);
     bool has_members = group && group_get_description(group).member_count > 0;
+    const struct membership *membership = find_membership(groups, op->group);
 
+    if (groups_presence(groups, op->group).kind == GROUP_KIND_SHARE) {
+        return refuse(groups, op, GROUP_WRONG_KIND, NULL);
+    }
     if (has_members ? !group_has_consumers(group)
                     : !offsets_has_group(groups->offsets, op->group)) {
-        op->wait.result = has_members ? GROUP_NOT_EMPTY : GROUP_NOT_FOUND;
-        group_respond(groups, op);
-        return true;
+        return refuse(groups, op, has_members ? GROUP_NOT_EMPTY : GROUP_NOT_FOUND, NULL);
     }
     region_clear(&op->op.results); /* Free the results of an earlier attempt. */
     op->is_subscribed = region_alloc(&op->op.results, args->offset_count, sizeof(bool));
     struct wire_group_offset *rows =
         region_alloc(&op->op.results, args->offset_count, sizeof *rows);
     struct group_topic *topics = region_alloc(&op->op.results, args->offset_count, sizeof *topics);
-    if (!op->is_subscribed || !rows || !topics) {
+    struct bytes subscribed =
+        membership ? target_topics(membership, &op->op.results) : (struct bytes){0};
+    if (!op->is_subscribed || !rows || !topics || op->op.results.has_failed) {
         op_complete(broker, &op->op, STATUS_NO_MEMORY);
         return true;
     }
@@ -291,11 +339,13 @@ bool groups_delete_offsets(struct groups *groups, struct group_op *op)
     }
     uint32_t count = 0;
     for (uint32_t index = 0; index < args->offset_count; index++) {
+        op->is_subscribed[index] |=
+            member_set_find_topic(subscribed, &args->offsets[index].topic) != NULL;
         if (!op->is_subscribed[index]) {
             rows[count++] = args->offsets[index];
         }
     }
-    return write_offsets(groups, op, rows, count);
+    return groups_write_offsets(groups, op, rows, count, NULL);
 }
 
 static bool has_unknown_topic(const struct groups *groups, struct bytes name)
@@ -330,7 +380,7 @@ static bool next_visible_offset(const struct groups *groups,
     return false;
 }
 
-bool groups_fetch_offsets(struct groups *groups, struct group_op *op)
+void groups_find_offsets(struct groups *groups, struct group_op *op)
 {
     const struct wire_offsets *args = &op->args.offsets;
     bool is_listing = args->offset_count == 0 || args->page_count_max > 0;
@@ -364,29 +414,41 @@ bool groups_fetch_offsets(struct groups *groups, struct group_op *op)
     op->has_unknown_topic = has_unknown_topic(groups, op->group);
     op->result.offsets_response.offsets = rows;
     op->result.offsets_response.offset_count = rows ? count : 0;
+}
+
+bool groups_fetch_offsets(struct groups *groups, struct group_op *op)
+{
+    op->view.kind = groups_presence(groups, op->group).kind;
+    if (op->has_member_epoch && op->view.kind == GROUP_KIND_CONSUMER) {
+        const struct membership *group = find_membership(groups, op->group);
+        const struct membership_member *member =
+            group ? membership_member(group, op->member, (struct bytes){0}) : NULL;
+        if (!member || member->record.epoch != op->generation) {
+            return refuse(groups, op, member ? GROUP_STALE_EPOCH : GROUP_UNKNOWN_MEMBER, NULL);
+        }
+    }
+    groups_find_offsets(groups, op);
     op_complete(groups->hosted->broker, &op->op, STATUS_OK);
     return true;
 }
 
 /* -- Listing, describing and deleting -- */
 
-static struct wire_group_row summarize(const struct groups *groups, struct bytes name)
+/* Return a summary of the group @name from memory or, if it is not loaded, from its record. */
+static struct group_view summarize(const struct groups *groups, struct bytes name)
 {
     const struct group *group = coordinator_find(groups->coordinator, name);
-    struct bytes record;
-    struct group_record_head head = {0};
+    const struct membership *membership = find_membership(groups, name);
 
-    if (group) {
-        const struct group_view view = group_get_description(group);
-        return (struct wire_group_row){name, view.type, (uint8_t)view.state, view.member_count};
+    if (group || membership) {
+        return group ? group_get_description(group) : membership_view(membership);
     }
-    if (offsets_members(groups->offsets, name, &record) &&
-        group_record_head(record, &head, NULL) == PYR_OK) {
-        /* The group is not loaded in the coordinator, so use its stored record. Its member count is
-         * normally 0, because groups with members are always loaded unless memory ran out. */
-        return (struct wire_group_row){name, head.type, (uint8_t)head.state, head.members};
-    }
-    return (struct wire_group_row){.group = name};
+    const struct group_record_head head = offsets_group_head(groups->offsets, name);
+    return (struct group_view){.kind = head.kind,
+                               .state = head.state,
+                               .generation = head.generation,
+                               .type = head.type,
+                               .member_count = head.members};
 }
 
 /* Advance @name to the next group that the client of @op may describe. As in Kafka, a user who
@@ -420,9 +482,9 @@ bool groups_list(struct groups *groups, struct group_op *op)
     name = op->args.group_list.after;
     while (rows && page->group_count < count && next_visible_group(groups, &op->op, &name)) {
         struct wire_group_row *row = &rows[page->group_count++];
-        *row = summarize(groups, name);
-        row->group = region_copy(results, row->group);
-        row->type = region_copy(results, row->type);
+        const struct group_view view = summarize(groups, name);
+        *row = (struct wire_group_row){region_copy(results, name), region_copy(results, view.type),
+                                       (uint8_t)view.state, view.member_count, (uint8_t)view.kind};
     }
     page->groups = rows;
     page->has_more = page->group_count == WIRE_GROUPS_MAX;
@@ -433,17 +495,18 @@ bool groups_list(struct groups *groups, struct group_op *op)
 bool groups_describe(struct groups *groups, struct group_op *op)
 {
     const struct group *group = coordinator_find(groups->coordinator, op->group);
-    struct group_record_head head = {0};
-    struct bytes record;
+    const struct membership *membership = find_membership(groups, op->group);
 
     if (group) {
         copy_view(op, group);
         copy_members(op, group);
-    } else if (offsets_members(groups->offsets, op->group, &record) &&
-               group_record_head(record, &head, NULL) == PYR_OK) {
-        op->view.generation = head.generation;
-        op->view.type = region_copy(&op->op.results, head.type);
-    } else if (!offsets_has_group(groups->offsets, op->group)) {
+    } else if (membership) {
+        members_describe(groups, membership, op);
+    } else if (offsets_has_group(groups->offsets, op->group)) {
+        op->view = summarize(groups, op->group);
+        op->view.type = region_copy(&op->op.results, op->view.type);
+        op->target_epoch = op->view.generation;
+    } else {
         op->wait.result = GROUP_NOT_FOUND;
     }
     group_respond(groups, op);
@@ -454,17 +517,14 @@ bool groups_delete(struct groups *groups, struct group_op *op)
 {
     struct hosted_partition *hosted = groups->hosted;
     struct io *io = hosted->broker->io;
-    const struct group *group = coordinator_find(groups->coordinator, op->group);
-    const struct group_view view = group ? group_get_description(group) : (struct group_view){0};
+    const struct group_presence group = groups_presence(groups, op->group);
 
-    if (view.is_saving && view.member_count == 0) {
+    if (group.is_saving && group.member_count == 0) {
         /* Retry later: the last member just left, and the group's record is being written. */
         return false;
     }
-    if (view.member_count > 0) {
-        op->wait.result = GROUP_NOT_EMPTY;
-        group_respond(groups, op);
-        return true;
+    if (group.member_count > 0) {
+        return refuse(groups, op, GROUP_NOT_EMPTY, NULL);
     }
     struct pyr_error error;
     struct offsets_batch batch = {0};
@@ -515,8 +575,7 @@ static struct group_caller caller_of(const struct groups *groups, const struct g
                                  .now_ns = groups->hosted->broker->now_ns};
 }
 
-/* Return at most @bytes_max bytes of @text, without splitting a UTF-8 character. */
-static struct bytes shorten(struct bytes text, size_t bytes_max)
+struct bytes group_shorten(struct bytes text, size_t bytes_max)
 {
     enum { CONTINUATION_MASK = 0xc0, CONTINUATION = 0x80 };
 
@@ -528,13 +587,13 @@ static struct bytes shorten(struct bytes text, size_t bytes_max)
     return (struct bytes){text.data, count};
 }
 
-/* Give @op a member id in Kafka's form: the instance id or client id, and a random UUID. */
-static void generate_member_id(struct group_op *op, struct prng *prng)
+void group_generate_member_id(struct group_op *op, struct prng *prng)
 {
     enum { UUID_BYTES = 37 }; /* A dash and the 36 characters of a UUID. */
 
-    struct bytes name = shorten(op->instance.count > 0 ? op->instance : op->args.group_join.client,
-                                GROUP_ID_BYTES_MAX - UUID_BYTES);
+    struct bytes name =
+        group_shorten(op->instance.count > 0 ? op->instance : op->args.group_join.client,
+                      GROUP_ID_BYTES_MAX - UUID_BYTES);
     char id[GROUP_ID_BYTES_MAX + 1];
     char hex[UUID_BYTES];
     uint64_t high = prng_next(prng);
@@ -549,18 +608,32 @@ static void generate_member_id(struct group_op *op, struct prng *prng)
 static bool handle_join(struct groups *groups, struct group_op *op)
 {
     const struct wire_group_join *args = &op->args.group_join;
+    const struct group_presence group = groups_presence(groups, op->group);
 
-    if (args->is_new && op->member.count == 0) {
-        generate_member_id(op, &groups->hosted->broker->prng);
+    if (group.kind == GROUP_KIND_SHARE ||
+        (group.kind == GROUP_KIND_CONSUMER && group.member_count > 0)) {
+        op->wait.result = GROUP_NO_COMMON_PROTOCOL;
+        op->op.message = group.kind == GROUP_KIND_SHARE
+                             ? GROUP_ID_TAKEN
+                             : "the group's members use group.protocol=consumer; stop them all "
+                               "before a classic or native consumer joins";
+        return true;
     }
-    const struct group_commit commit = commit_of(groups, op);
+    if (membership_find(&groups->memberships, op->group) ||
+        offsets_end(groups->offsets) < groups->barrier_end) {
+        return false;
+    }
+    if (args->is_new && op->member.count == 0) {
+        group_generate_member_id(op, &groups->hosted->broker->prng);
+    }
+    const struct group_commit commit = groups_commit_of(groups, op);
     const struct group_join_request joining = {
         .owner = commit.owner,
         .caller = caller_of(groups, op),
         .is_new = args->is_new,
         .only_reserves_id = op->only_reserves_id,
-        .client = shorten(args->client, GROUP_ID_BYTES_MAX),
-        .host = shorten(session_host(op->op.session), GROUP_ID_BYTES_MAX),
+        .client = group_shorten(args->client, GROUP_ID_BYTES_MAX),
+        .host = group_shorten(session_host(op->op.session), GROUP_ID_BYTES_MAX),
         .session_ms = args->session_ms,
         .rebalance_ms = args->rebalance_ms,
         .type = args->type,
@@ -579,8 +652,12 @@ static bool handle_join(struct groups *groups, struct group_op *op)
 bool groups_serve_member(struct groups *groups, struct group_op *op)
 {
     const struct group_caller caller = caller_of(groups, op);
+    struct membership *membership = find_membership(groups, op->group);
     bool is_handled = false;
 
+    if (membership && op->op.kind == OP_GROUP_LEAVE) {
+        return members_evict(groups, membership, op);
+    }
     if (op->op.kind == OP_GROUP_JOIN) {
         is_handled = handle_join(groups, op);
     } else if (op->op.kind == OP_GROUP_SYNC) {
@@ -601,9 +678,9 @@ bool groups_serve_member(struct groups *groups, struct group_op *op)
     return is_handled;
 }
 
-/* Commit the offsets of @op whose partitions exist. The ACLs are checked again, because a topic may
- * have been unknown when the request was authorized. */
-static bool commit_existing(struct groups *groups, struct group_op *op)
+bool groups_commit_existing(struct groups *groups,
+                            struct group_op *op,
+                            const struct share_record *share)
 {
     const struct wire_offsets *args = &op->args.offsets;
     struct broker_shard *broker = groups->hosted->broker;
@@ -638,26 +715,49 @@ static bool commit_existing(struct groups *groups, struct group_op *op)
                    "the coordinator does not know a partition of the commit, but it has not caught "
                    "up with the controller; retry");
     } else {
-        is_handled = write_offsets(groups, op, rows, count);
+        is_handled = groups_write_offsets(groups, op, rows, count, share);
     }
     io_free(broker->io, rows);
     return is_handled;
 }
 
+/* Check a commit to the KIP-848 @group, which has members. */
+static enum group_result check_commit(const struct membership *group,
+                                      const struct group_caller *caller,
+                                      const struct group_op *op)
+{
+    if (caller->member.count == 0 && caller->instance.count == 0 && caller->generation <= 0) {
+        return caller->is_transactional ? GROUP_OK : GROUP_NOT_EMPTY;
+    }
+    enum group_result result = membership_check_commit(group, caller, op->args.offsets.offsets,
+                                                       op->args.offsets.offset_count);
+    return result == GROUP_UNKNOWN_MEMBER || op->has_member_epoch ? result : GROUP_UNSUPPORTED;
+}
+
 bool groups_commit_offsets(struct groups *groups, struct group_op *op)
 {
     const struct group_caller caller = caller_of(groups, op);
+    const struct group_presence group = groups_presence(groups, op->group);
+    const struct membership *membership = find_membership(groups, op->group);
 
-    if (!coordinator_validate_commit(groups->coordinator, &caller, &op->wait)) {
+    if (offsets_end(groups->offsets) < groups->barrier_end ||
+        (group.is_saving && group.member_count == 0)) {
         return false;
     }
-    op->group_exists = coordinator_find(groups->coordinator, op->group) ||
-                       offsets_has_group(groups->offsets, op->group);
+    if (group.kind == GROUP_KIND_SHARE) {
+        return refuse(groups, op, GROUP_WRONG_KIND, GROUP_ID_TAKEN);
+    }
+    if (membership && group.member_count > 0) {
+        op->wait.result = check_commit(membership, &caller, op);
+    } else if (!coordinator_validate_commit(groups->coordinator, &caller, &op->wait)) {
+        return false;
+    }
+    op->group_exists = group.exists;
     if (op->wait.result != GROUP_OK) {
         group_respond(groups, op);
         return true;
     }
-    return commit_existing(groups, op);
+    return groups_commit_existing(groups, op, NULL);
 }
 
 /* Check the name of the group of @op. Clients could neither find nor delete a group that was
@@ -665,7 +765,8 @@ bool groups_commit_offsets(struct groups *groups, struct group_op *op)
 static enum pyr_err check_group(const struct group_op *op, struct pyr_error *reterr)
 {
     TRY(offsets_group_check(op->group, reterr));
-    if (op->op.kind != OP_OFFSETS_COMMIT && op->op.kind != OP_GROUP_JOIN) {
+    if (op->op.kind != OP_OFFSETS_COMMIT && op->op.kind != OP_GROUP_JOIN &&
+        op->op.kind != OP_SHARE_RESET) {
         return PYR_OK;
     }
     int32_t wanted = offsets_partition(op->group, OFFSETS_PARTITIONS);
@@ -688,5 +789,5 @@ bool group_process(struct groups *groups, struct group_op *op)
         op_fail(groups->hosted->broker, &op->op, &error, (struct node_id){0});
         return true;
     }
-    return op_rules_of(&op->op)->process(groups, op);
+    return members_load(groups, op->group) && op_rules_of(&op->op)->process(groups, op);
 }

@@ -9,6 +9,9 @@
  * record, the maximum step to the next probe grows by this factor. */
 enum { GUESS_GROWTH = 16 };
 
+/* If the disk takes longer than this, a lookup is answered without the records that await it. */
+#define COMMIT_WAIT_NS UINT64_C(5000000000)
+
 struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch)
 {
     struct quorum_position end = epochs_end_of(replica_status(hosted->replica).epochs, epoch);
@@ -221,7 +224,7 @@ static void lookups_continue(struct io_job *job)
     }
 }
 
-void list_offsets_start(struct hosted_partition *hosted, struct op *op)
+static void lookup_start(struct hosted_partition *hosted, struct op *op)
 {
     struct broker_shard *broker = hosted->broker;
     struct time_lookups *lookups = &broker->lookups;
@@ -244,4 +247,35 @@ void list_offsets_start(struct hosted_partition *hosted, struct op *op)
             lookups_continue(&lookups->job);
         }
     }
+}
+
+static bool awaits_commit(const struct hosted_partition *hosted, const struct op *op)
+{
+    const struct replica_status status = replica_status(hosted->replica);
+
+    return status.committed < MIN(((const struct find_offset_op *)op)->awaited_end, status.end) &&
+           status.voters->member_count == 1 && replica_leads(hosted->replica, NULL) &&
+           hosted->broker->now_ns < op->since_ns + COMMIT_WAIT_NS;
+}
+
+void list_offsets_start(struct hosted_partition *hosted, struct op *op)
+{
+    struct find_offset_op *find = (struct find_offset_op *)op;
+
+    find->awaited_end = hosted->acknowledged_end;
+    if (find->query != OFFSET_START && find->query != OFFSET_EPOCH_END &&
+        awaits_commit(hosted, op)) {
+        queue_push(&hosted->awaiting_end, op);
+        hosted_wake(hosted);
+    } else {
+        lookup_start(hosted, op);
+    }
+}
+
+bool list_offsets_poll(struct hosted_partition *hosted)
+{
+    while (hosted->awaiting_end.first && !awaits_commit(hosted, hosted->awaiting_end.first)) {
+        lookup_start(hosted, queue_pop(&hosted->awaiting_end));
+    }
+    return hosted->awaiting_end.first != NULL;
 }

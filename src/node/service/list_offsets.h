@@ -5,6 +5,10 @@
  * Any replica reports its own start offset and high watermark. Only the leader looks up a timestamp
  * or the end of an epoch, because a follower may not have the records yet.
  *
+ * With acks=1, a batch is acknowledged before its fsync, and so before it commits. In Kafka, the
+ * end offset of a partition with one replica always includes such a batch, so a lookup waits for
+ * it.
+ *
  * The search for a timestamp reads and decompresses batches on the job pool, and can take far more
  * time and memory than the request's size suggests. A shard therefore runs one search at a time.
  *
@@ -31,6 +35,9 @@ struct time_lookups {
 
 /** Start OP_FIND_OFFSET. */
 void list_offsets_start(struct hosted_partition *hosted, struct op *op);
+
+/** Run the lookups whose records have committed. Return whether others still wait. */
+bool list_offsets_poll(struct hosted_partition *hosted);
 
 /** Return the newest epoch of the log that is not above @epoch, and the record offset at which it
  * ends. */

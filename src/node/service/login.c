@@ -7,23 +7,38 @@
 #include "base/endian.h"
 #include "base/time_units.h"
 #include "io/process.h"
+#include "node/health.h"
 #include "node/internal.h"
 #include "security/scram.h"
 
 #define FAILURE_DELAY_NS (500 * NS_PER_MS)
+#define KEY_POLL_NS      (100 * NS_PER_MS)
+#define KEY_WAIT_NS      (8 * NS_PER_S)
 
-enum { FAILURES_MAX = 16, PLAIN_WAITING_MAX = 1024, PLAIN_ONLY_COUNT = 2 };
+enum { FAILURES_MAX = 16, PLAIN_WAITING_MAX = 1024, KEY_WAITING_MAX = 8 };
 
-/* The first PLAIN_ONLY_COUNT mechanisms reveal the secret to an eavesdropper. */
-static const char *const mechanisms[] = {"TOKEN", "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", NULL};
+/* The mechanisms before SCRAM reveal the secret to an eavesdropper. */
+enum mechanism { OAUTHBEARER, TOKEN, PLAIN, SCRAM_256, SCRAM_512, MECHANISM_COUNT };
+
+static const char *const mechanisms[] = {"OAUTHBEARER",   "TOKEN",         "PLAIN",
+                                         "SCRAM-SHA-256", "SCRAM-SHA-512", NULL};
 
 const char *const *session_mechanisms(const struct session *session)
 {
     const struct access_control *access = session->broker->node->access;
     if (!access || !access->is_enabled) {
-        return &mechanisms[COUNT_OF(mechanisms) - 1];
+        return &mechanisms[MECHANISM_COUNT];
     }
-    return &mechanisms[access->has_tls ? 0 : PLAIN_ONLY_COUNT];
+    if (session->listener) {
+        return session->listener->mechanisms;
+    }
+    bool has_oauth = access->verify_token && session->can_reauthenticate;
+    return &mechanisms[!access->has_tls ? SCRAM_256 : has_oauth ? OAUTHBEARER : TOKEN];
+}
+
+static bool uses(const struct login_op *login, enum mechanism mechanism)
+{
+    return bytes_equal(login->args.login.mechanism, bytes_of_text(mechanisms[mechanism]));
 }
 
 struct bytes session_host(const struct session *session)
@@ -65,7 +80,13 @@ static bool set_user(struct session *session, const char *user, const char *meth
 
 void session_set_certificate(struct session *session, const char *subject)
 {
-    (void)set_user(session, subject, "certificate"); /* On failure, the client is not logged in. */
+    const struct listener_rules *listener = session->listener;
+    /* If set_user fails, the client is not logged in. */
+    if (subject && !(listener && listener->needs_sasl)) {
+        (void)set_user(session, subject, "certificate");
+    } else if (listener && !listener->mechanisms[0] && !session->is_trusted) {
+        (void)set_user(session, ACCESS_ANONYMOUS, listener->name);
+    }
 }
 
 static void end_exchange(struct session *session)
@@ -89,7 +110,8 @@ void session_deinit(struct session *session)
 {
     forget_user(session);
     io_free(session->broker->io, session->caller);
-    session->caller = NULL;
+    io_free(session->broker->io, session->client_id);
+    session->caller = session->client_id = NULL;
 }
 
 static bool has_key(const struct wire_access *entry, const uint8_t *key, size_t key_bytes)
@@ -138,7 +160,9 @@ static void on_delay_end(struct io_timer *timer)
         queue_remove(op);
     }
     op->origin->service.needs_step = true;
-    if (login->is_refusal_final) {
+    if (login->verdict.problem) {
+        op_fail_as(op->origin, op, STATUS_UNAUTHENTICATED, login->verdict.problem);
+    } else if (login->is_refusal_final) {
         op_fail_as(op->origin, op, STATUS_UNAUTHENTICATED,
                    "authentication failed: wrong user name, password or token");
     } else {
@@ -147,7 +171,7 @@ static void on_delay_end(struct io_timer *timer)
     }
 }
 
-/* The client learns only that the login has failed. The audit log gets the @reason. */
+/* The audit log gets the @reason. The client learns only what is wrong with an OAuth token. */
 static void fail(struct login_op *login, const char *reason)
 {
     struct session *session = login->op.session;
@@ -155,7 +179,7 @@ static void fail(struct login_op *login, const char *reason)
     struct strbuf line = strbuf_of(text, sizeof text);
     strbuf_put(&line, reason);
     /* An unknown user name may be a password that was typed into the wrong field. */
-    if (session->is_revocable || strcmp(session->exchange->user, ACCESS_ADMIN) == 0) {
+    if (session->has_found_credential || strcmp(session->exchange->user, ACCESS_ADMIN) == 0) {
         strbuf_format(&line, " for user '%s'", session->exchange->user);
     }
     session_audit(session, "login_failed", text);
@@ -178,10 +202,21 @@ static void finish(struct login_op *login, bool is_verified, const char *method)
         fail(login, "wrong user name, password or token");
         return;
     }
+    if (session->user && strcmp(session->user, exchange->user) != 0) { /* ACC-5 */
+        fail(login, "reauthentication cannot change the user");
+        return;
+    }
+    uint32_t limit_ms =
+        session->can_reauthenticate ? session->broker->node->access->reauthenticate_ms : 0;
+    uint32_t token_ms = login->verdict.lifetime_ms;
+    uint64_t life_ms = limit_ms && token_ms ? MIN(limit_ms, token_ms) : MAX(limit_ms, token_ms);
+    session->expires_ns = life_ms ? io_now_mono_ns(session->broker->io) + life_ms * NS_PER_MS : 0;
+    session->is_revocable = session->has_found_credential;
     memcpy(session->key_start, exchange->credential.stored_key, sizeof session->key_start);
     login->result.login_response.reply =
         region_copy(&login->op.results, bytes_of_text(exchange->reply));
-    login->result.login_response.is_complete = set_user(session, exchange->user, method);
+    login->result.login_response.is_complete =
+        session->user || set_user(session, exchange->user, method);
     session->login = LOGIN_DONE;
     end_exchange(session);
     op_complete(session->broker, &login->op,
@@ -219,11 +254,12 @@ static bool find_password(struct session *session, enum credential_type type)
     }
     exchange->credential =
         credential_for_unknown(type ? type : CREDENTIAL_SHA_256, shared_secret(view), user);
-    for (uint32_t index = 0; index < own.count && !session->is_revocable; index++) {
+    for (uint32_t index = 0; index < own.count && !session->has_found_credential; index++) {
         const struct wire_access *entry = &own.entries[index];
-        session->is_revocable = entry->kind == ACCESS_CREDENTIAL &&
-                                (type ? entry->type == type : entry->type < CREDENTIAL_TOKEN) &&
-                                credential_from_entry(entry, &exchange->credential);
+        session->has_found_credential =
+            entry->kind == ACCESS_CREDENTIAL &&
+            (type ? entry->type == type : entry->type < CREDENTIAL_TOKEN) &&
+            credential_from_entry(entry, &exchange->credential);
     }
     return view_is_ready(view);
 }
@@ -372,14 +408,108 @@ static void begin_token(struct login_op *login)
         return;
     }
     struct bytes key = credential_entry(&exchange->credential, (struct bytes){0}).stored_key;
-    for (uint32_t index = 0; index < view->access.count && !session->is_revocable; index++) {
+    for (uint32_t index = 0; index < view->access.count && !session->has_found_credential;
+         index++) {
         const struct wire_access *entry = &view->access.entries[index];
         if (entry->type == CREDENTIAL_TOKEN && has_key(entry, key.data, key.count)) {
-            session->is_revocable = true;
+            session->has_found_credential = true;
             string_copy(entry->user, exchange->user, sizeof exchange->user);
         }
     }
-    finish(login, session->is_revocable, "TOKEN");
+    finish(login, session->has_found_credential, "TOKEN");
+}
+
+static void token_run(struct io_job *job)
+{
+    struct login_op *login = job->ctx;
+    const struct session *session = login->op.session;
+    const struct access_control *access = session->broker->node->access;
+    login->verdict = access->verify_token(access->issuer, login->password, login->op.since_ns,
+                                          session->exchange->user);
+}
+
+static void on_key_poll(struct io_timer *timer)
+{
+    struct login_op *login = timer->ctx;
+    bucket_of(login->op.session)->key_wait_count--;
+    io_job_start(login->op.origin->loop, &login->job);
+}
+
+/* Return why a valid token cannot log in as @user, or NULL. @header starts the client's message. */
+static const char *check_token_user(const char *user, struct bytes header)
+{
+    const struct wire_access entry = {.kind = ACCESS_CREDENTIAL,
+                                      .type = CREDENTIAL_SHA_256,
+                                      .is_deletion = true,
+                                      .user = bytes_of_text(user)};
+    if (access_check(&entry, NULL) != PYR_OK || strcmp(user, ACCESS_ANY) == 0 ||
+        strcmp(user, ACCESS_ADMIN) == 0 || strcmp(user, ACCESS_ANONYMOUS) == 0) {
+        return "the token's user name is invalid or reserved";
+    }
+    char own[WIRE_USER_BYTES_MAX + sizeof "n,a=,"];
+    (void)snprintf(own, sizeof own, "n,a=%s,", user);
+    bool is_own =
+        bytes_equal(header, bytes_of_text("n,,")) || bytes_equal(header, bytes_of_text(own));
+    return is_own ? NULL : "the authorization id differs from the token's user";
+}
+
+/* Remove the next field, which ends with the byte 1, from the OAUTHBEARER message @rest. */
+static struct bytes next_field(struct bytes *rest)
+{
+    const uint8_t *end = rest->count > 0 ? memchr(rest->data, 1, rest->count) : NULL;
+    struct bytes field = {rest->data, end ? (size_t)(end - rest->data) : 0};
+    *rest = end ? bytes_after(*rest, field.count + 1) : (struct bytes){0};
+    return field;
+}
+
+static void token_done(struct io_job *job)
+{
+    struct login_op *login = job->ctx;
+    struct broker_shard *broker = login->op.origin;
+    struct login_bucket *bucket = bucket_of(login->op.session);
+    struct jwt_verdict *verdict = &login->verdict;
+    struct bytes message = login->args.login.message;
+    uint64_t now_ns = io_now_mono_ns(broker->io);
+
+    broker->service.needs_step = true;
+    if (!verdict->problem) {
+        verdict->problem =
+            check_token_user(login->op.session->exchange->user, next_field(&message));
+    }
+    if (!verdict->problem) {
+        finish(login, true, mechanisms[OAUTHBEARER]);
+    } else if (!verdict->lacks_key) {
+        fail(login, verdict->problem);
+    } else if (broker->is_stopping || now_ns > login->op.since_ns + KEY_WAIT_NS ||
+               bucket->key_wait_count >= KEY_WAITING_MAX) {
+        const char *reason = "this node lacks the key of an OAuth token; check that it can fetch "
+                             "auth.oauth.jwks_url";
+        if (now_ns > login->op.since_ns + KEY_WAIT_NS) {
+            health_on_refusal(broker, "login", reason);
+        }
+        refuse(login, STATUS_BUSY, reason);
+    } else {
+        bucket->key_wait_count++;
+        login->delay = (struct io_timer){.fire = on_key_poll, .ctx = login};
+        io_timer_start(broker->loop, &login->delay, now_ns + KEY_POLL_NS);
+    }
+}
+
+/* The message (RFC 7628) has a header, the token, and extensions, which are ignored. */
+static void begin_oauth(struct login_op *login)
+{
+    const struct bytes prefix = bytes_of_text("auth=Bearer ");
+    for (struct bytes rest = login->args.login.message; rest.count > 0;) {
+        struct bytes field = next_field(&rest);
+        if (field.count > prefix.count && memcmp(field.data, prefix.data, prefix.count) == 0) {
+            login->password = bytes_after(field, prefix.count);
+        }
+    }
+    login->op.session->exchange->credential.type = CREDENTIAL_TOKEN;
+    login->op.since_ns = io_now_mono_ns(login->op.origin->io); /* The cached time may be old. */
+    login->job =
+        (struct io_job){.run = token_run, .done = token_done, .ctx = login, .is_bulk = true};
+    io_job_start(login->op.origin->loop, &login->job);
 }
 
 static void begin(struct login_op *login)
@@ -397,17 +527,22 @@ static void begin(struct login_op *login)
                    : "this node does not use authentication; connect without a user or a token");
         return;
     }
-    forget_user(session); /* ACC-3 */
-    session->is_trusted = false;
+    if (session->login != LOGIN_DONE) {
+        forget_user(session); /* ACC-3 */
+        session->is_trusted = false;
+    }
+    session->has_found_credential = false;
     session->exchange = io_alloc(session->broker->io, sizeof(struct scram), alignof(struct scram));
     if (!session->exchange) {
         refuse(login, STATUS_BUSY, status_text(STATUS_NO_MEMORY));
-    } else if (mechanism == &mechanisms[0]) {
+    } else if (uses(login, OAUTHBEARER)) {
+        begin_oauth(login);
+    } else if (uses(login, TOKEN)) {
         begin_token(login);
-    } else if (mechanism == &mechanisms[1]) {
+    } else if (uses(login, PLAIN)) {
         begin_plain(login);
     } else {
-        begin_scram(login, mechanism == &mechanisms[2] ? CREDENTIAL_SHA_256 : CREDENTIAL_SHA_512);
+        begin_scram(login, uses(login, SCRAM_256) ? CREDENTIAL_SHA_256 : CREDENTIAL_SHA_512);
     }
 }
 
@@ -432,10 +567,12 @@ void login_start(struct broker_shard *broker, struct op *op)
     struct login_op *login = (struct login_op *)op;
     struct session *session = op->session;
     bool is_alone = session->ops.sentinel.next == session->ops.sentinel.previous;
-    bool is_token = session->login == LOGIN_NONE &&
-                    bytes_equal(login->args.login.mechanism, bytes_of_text(mechanisms[0]));
+    bool is_token =
+        session->login != LOGIN_CHALLENGED && (uses(login, TOKEN) || uses(login, OAUTHBEARER));
+    bool may_start = login->is_reauthentication ? session->login != LOGIN_FAILED
+                                                : is_alone && session->login < LOGIN_DONE;
 
-    if (!is_alone || session->login >= LOGIN_DONE) { /* ACC-3 */
+    if (!may_start) { /* ACC-3 */
         op_fail_as(broker, op, STATUS_INVALID_REQUEST,
                    "a connection can log in only once, and while it has no other request pending");
     } else if (login->args.login.caller.count > 0 && !session->is_node) {

@@ -8,6 +8,9 @@
  *
  * Hashing a PLAIN password takes a job of about 20 ms. The logins of an address take turns, and the
  * shard remembers recent results, so that many clients with the same password cost one job.
+ *
+ * An OAuth token is verified in a job too. If its key is unknown, the login waits on a timer while
+ * the server fetches the issuer's keys, so a slow issuer never occupies a job thread.
  */
 #pragma once
 
@@ -23,6 +26,7 @@ struct login_bucket {
     struct op_queue failed; /* Logins whose refusal is being delayed. */
     struct op_queue plain;  /* PLAIN logins. The password of the first is being hashed. */
     uint32_t plain_count;
+    uint32_t key_wait_count; /* OAUTHBEARER logins that are waiting for the issuer's keys. */
 };
 
 /** Run OP_LOGIN. */

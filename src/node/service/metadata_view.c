@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/checksum.h"
+#include "group/offsets.h"
 #include "kv/entry.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/leaders.h"
@@ -14,6 +16,9 @@
 /* view_partition.leader has the epoch in its low half, then this flag, then the in-sync mask. */
 #define LEADER_FLAG   (UINT64_C(1) << 32)
 #define IN_SYNC_SHIFT 33
+
+/* An empty replica must find the epochs of a recreated topic plausible (QUO-2). */
+#define EPOCH_FLOOR_MAX (EPOCH_ROUNDS_AHEAD_MAX / 8 * EPOCH_NODES)
 
 /* Precedes every allocation. */
 struct view_block {
@@ -110,7 +115,15 @@ static const struct view_topic *topic_find(const struct metadata_view *view,
 
 const struct view_topic *view_topic_by_name(const struct metadata_view *view, struct bytes name)
 {
-    return topic_find(view, false, name);
+    bool is_alias = bytes_equal(name, bytes_of_text(OFFSETS_KAFKA_TOPIC));
+
+    return topic_find(view, false, is_alias ? bytes_of_text(OFFSETS_TOPIC) : name);
+}
+
+struct bytes view_kafka_name(struct bytes name)
+{
+    return bytes_equal(name, bytes_of_text(OFFSETS_TOPIC)) ? bytes_of_text(OFFSETS_KAFKA_TOPIC)
+                                                           : name;
 }
 
 const struct view_topic *view_topic_by_id(const struct metadata_view *view,
@@ -135,6 +148,22 @@ struct view_leader view_leader(const struct view_partition *partition)
                                     word & LEADER_FLAG ? epoch_node(epoch) : (struct node_id){0},
                                 .epoch = epoch,
                                 .in_sync = (uint32_t)(word >> IN_SYNC_SHIFT)};
+}
+
+static int group_compare(const void *name, const void *config)
+{
+    return kv_compare(*(const struct bytes *)name,
+                      ((const struct cluster_group_config *)config)->group);
+}
+
+struct bytes view_group_overrides(const struct metadata_view *view, struct bytes group)
+{
+    const struct cluster_group_config *found = NULL;
+    if (view->group_config_count > 0) {
+        found = bsearch(&group, view->group_configs, view->group_config_count, sizeof *found,
+                        group_compare);
+    }
+    return found ? found->overrides : (struct bytes){0};
 }
 
 const struct cluster_node *view_node(const struct metadata_view *view, struct node_id id)
@@ -177,6 +206,41 @@ void view_set_leader(struct broker_shard *broker, const struct leader_report *re
     if (partition) {
         leader_store(bytes_unconst(partition), report);
     }
+}
+
+static _Atomic int32_t *floor_of(const struct broker_shard *broker, struct bytes name)
+{
+    return &broker->node->views->epoch_floors[checksum_crc32c(0, name) % VIEW_DELETED_SLOTS];
+}
+
+static int32_t floor_after(const struct broker_shard *broker, const struct view_topic *deleted)
+{
+    int32_t epoch = atomic_load(floor_of(broker, deleted->name));
+
+    for (int32_t number = 0; number < deleted->topic.partition_count; number++) {
+        const struct view_leader leader = view_leader(&deleted->partitions[number]);
+        epoch = MAX(leader.epoch, epoch);
+    }
+    /* Add a round, because this node may not have heard of the last election. */
+    return epoch < EPOCH_FLOOR_MAX ? epoch_of(epoch_round(epoch) + 1, broker->node->self.node)
+                                   : EPOCH_NONE;
+}
+
+static void remember_epochs(const struct broker_shard *broker, const struct view_topic *deleted)
+{
+    atomic_store(floor_of(broker, deleted->name), floor_after(broker, deleted));
+}
+
+int32_t view_epoch_floor(struct broker_shard *broker, struct bytes name, const struct log_id *log)
+{
+    const struct view_topic *topic = topic_find(service_metadata(broker), false, name);
+    const struct topic_id id = cluster_log_topic(log, &(int32_t){0});
+
+    /* A replica can open before the view without the deleted topic is published. */
+    if (topic && key_compare(topic, true, id_bytes(&id)) != 0) {
+        return floor_after(broker, topic);
+    }
+    return atomic_load(floor_of(broker, name));
 }
 
 /* -- Memory -- */
@@ -287,6 +351,7 @@ void view_publisher_deinit(struct view_publisher *publisher, struct io *io)
         draft_retire(&draft, newest->by_name);
         draft_retire(&draft, newest->view.nodes);
         draft_retire(&draft, newest->view.access.entries);
+        draft_retire(&draft, newest->view.group_configs);
         draft_retire(&draft, newest);
     }
     blocks_free(io, draft.retired);
@@ -399,6 +464,8 @@ static const struct view_topic *topic_update(struct draft *draft, const struct t
     }
     if (metadata_image_topic(draft->meta, id, &record) && record.state == CLUSTER_TOPIC_ACTIVE) {
         topic = topic_build(draft, &record, old);
+    } else if (old) {
+        remember_epochs(draft->broker, old);
     }
     if (old || topic) {
         index_replace(next, false, old, topic);
@@ -417,7 +484,7 @@ static int id_compare(const void *left, const void *right)
                        id_bytes(&(*other)->topic.id));
 }
 
-static void topics_rebuild(struct draft *draft)
+static void topics_rebuild(struct draft *draft, const struct view_version *old)
 {
     struct view_version *next = draft->next;
     struct cluster_topic record = {0};
@@ -430,6 +497,11 @@ static void topics_rebuild(struct draft *draft)
     }
     if (!draft->has_failed) {
         qsort(next->by_id, next->view.topic_count, sizeof(void *), id_compare);
+    }
+    for (uint32_t index = 0; !draft->has_failed && index < old->view.topic_count; index++) {
+        if (!view_topic_by_id(&next->view, &old->by_id[index]->topic.id)) {
+            remember_epochs(draft->broker, old->by_id[index]);
+        }
     }
 }
 
@@ -456,8 +528,35 @@ static void access_rebuild(struct draft *draft)
     }
 }
 
+static void group_configs_rebuild(struct draft *draft)
+{
+    struct metadata_view *view = &draft->next->view;
+    struct cluster_group_config one = {0};
+    size_t count = metadata_image_counts(draft->meta).group_configs;
+    size_t bytes = count * sizeof one;
+    while (metadata_image_next_group_config(draft->meta, &one)) {
+        bytes += one.group.count + one.overrides.count;
+    }
+    struct cluster_group_config *row = draft_alloc(draft, bytes);
+    if (!row) {
+        return;
+    }
+    uint8_t *memory = (uint8_t *)(row + count);
+    draft_retire(draft, view->group_configs);
+    view->group_configs = row;
+    view->group_config_count = (uint32_t)count;
+    for (one.group.count = 0; metadata_image_next_group_config(draft->meta, &one); row++) {
+        *row = one;
+        row->group.data = memcpy(memory, one.group.data, one.group.count);
+        memory += one.group.count;
+        row->overrides.data = memcpy(memory, one.overrides.data, one.overrides.count);
+        memory += one.overrides.count;
+    }
+}
+
 static void config_rebuild(struct draft *draft)
 {
+    group_configs_rebuild(draft);
     draft->next->view.config = cluster_config_load(draft->meta);
     draft->next->view.config_version++;
 }
@@ -473,7 +572,8 @@ static void records_update(struct draft *draft, const struct view_version *old)
     bool is_far_behind = old->changes_end < metadata_image_changes_first(draft->meta);
     size_t capacity = old->view.topic_count + (is_far_behind ? counts.topics : changes);
     struct cluster_node *nodes =
-        draft_alloc(draft, counts.nodes * (sizeof *nodes + sizeof(uint32_t)));
+        draft_alloc(draft, counts.nodes * (sizeof *nodes + sizeof(uint32_t) +
+                                           sizeof(struct cluster_listeners)));
     next->by_name = draft_alloc(draft, 2 * capacity * sizeof(void *));
     if (!nodes || !next->by_name) {
         return;
@@ -481,12 +581,15 @@ static void records_update(struct draft *draft, const struct view_version *old)
     draft_retire(draft, old->view.nodes);
     draft_retire(draft, old->by_name);
     uint32_t *replica_counts = (uint32_t *)(void *)(nodes + counts.nodes);
+    struct cluster_listeners *listeners = (void *)(replica_counts + counts.nodes);
+    next->view.listeners = listeners;
     next->view.nodes = nodes;
     next->view.replica_counts = replica_counts;
     next->view.node_count = 0;
     for (struct cluster_node node = {0}; metadata_image_next_node(draft->meta, &node);) {
         replica_counts[next->view.node_count] =
             metadata_image_node_load(draft->meta, node.id).hosted;
+        listeners[next->view.node_count] = metadata_image_listeners(draft->meta, node.id);
         nodes[next->view.node_count++] = node;
     }
     next->view.topics = next->by_name;
@@ -497,7 +600,7 @@ static void records_update(struct draft *draft, const struct view_version *old)
     }
     next->changes_end += changes;
     if (is_far_behind) {
-        topics_rebuild(draft);
+        topics_rebuild(draft, old);
         access_rebuild(draft);
         config_rebuild(draft);
         return;
@@ -515,6 +618,7 @@ static void records_update(struct draft *draft, const struct view_version *old)
         }
         has_access_changes |= change.kind == METADATA_RECORD_ACCESS;
         has_config_changes |= change.kind == METADATA_RECORD_SETTING;
+        has_config_changes |= change.kind == METADATA_RECORD_GROUP_CONFIG;
     }
     if (has_config_changes) {
         config_rebuild(draft);

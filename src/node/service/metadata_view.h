@@ -85,6 +85,7 @@ struct metadata_view {
     /* Indexed like `nodes`: how many replicas each node hosts, including those of deleted
      * topics. */
     const uint32_t *replica_counts;
+    const struct cluster_listeners *listeners; /* Indexed like `nodes`. */
     uint32_t node_count;
     const struct view_topic *const *topics; /* Sorted by name. */
     uint32_t topic_count;
@@ -92,6 +93,9 @@ struct metadata_view {
 
     struct access_table access; /* All credentials, quotas and ACLs. */
     bool has_quotas;
+
+    const struct cluster_group_config *group_configs; /* Sorted by group. */
+    uint32_t group_config_count;
 
     struct cluster_config config;
     uint32_t config_version; /* Changes whenever `config` may have changed. */
@@ -114,6 +118,9 @@ static inline bool view_is_ready(const struct metadata_view *view)
 /** Return the topic called @name, which is untrusted input, or NULL. */
 const struct view_topic *view_topic_by_name(const struct metadata_view *view, struct bytes name);
 
+/** Return the name under which Kafka clients see the topic @name. view_topic_by_name takes both. */
+struct bytes view_kafka_name(struct bytes name);
+
 /** Return the topic with @id, or NULL. */
 const struct view_topic *view_topic_by_id(const struct metadata_view *view,
                                           const struct topic_id *id);
@@ -132,6 +139,9 @@ const struct view_partition *view_partition_by_log(const struct metadata_view *v
 
 /** Return the leader and the in-sync replicas of @partition. */
 struct view_leader view_leader(const struct view_partition *partition);
+
+/** Return the settings that the untrusted @group overrides, which may be empty. */
+struct bytes view_group_overrides(const struct metadata_view *view, struct bytes group);
 
 /** Return node @id, or NULL. */
 const struct cluster_node *view_node(const struct metadata_view *view, struct node_id id);

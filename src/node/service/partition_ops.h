@@ -32,6 +32,16 @@ struct txn_write {
     int64_t dropped_number;
 };
 
+/* The first records of a refused batch that break a rule of its topic. */
+struct invalid_records {
+    uint32_t count;
+
+    struct {
+        uint32_t index : 30;
+        uint32_t fault : 2; /* An enum record_fault. */
+    } records[];
+};
+
 /* A request that appends to a partition's log: a produce (OP_PRODUCE), a raise of the log's fencing
  * token (OP_RAISE_TOKEN), or a move of its start offset (OP_DELETE_RECORDS). */
 struct produce_op {
@@ -45,7 +55,8 @@ struct produce_op {
     /* True to refuse the batch if the log cannot rule out that it is a duplicate or out of order,
      * because it has no record of the producer (partition/state/producers.h). */
     bool is_strict;
-    bool is_restored; /* The batch comes from a backup; see batch_validate_restored(). */
+    bool is_restored;    /* The batch comes from a backup; see batch_validate_restored(). */
+    bool is_dead_letter; /* Its headers do not count against max.message.bytes. */
     /* Normally 0. If the batch is refused with STATUS_UNKNOWN_PRODUCER, the leader returns its
      * commit offset here. The producer sends that offset back with its retry, to declare that the
      * log has no copy of the batch below it. */
@@ -62,7 +73,8 @@ struct produce_op {
     int64_t append_time_ms; /* -1 unless the topic replaces the records' timestamps. */
     uint32_t replicas_in_memory;
     uint32_t replicas_durable;
-    struct record_bounds bounds; /* The log's offsets at completion. */
+    struct record_bounds bounds;     /* The log's offsets at completion. */
+    struct invalid_records *invalid; /* NULL if there are none. */
 
     /* Private to the service. */
     struct batch_validation validation;
@@ -194,7 +206,15 @@ struct find_offset_op {
     /* The offset found. A timestamp query that matches no record returns the high watermark. An
      * epoch query returns -1 if the requested epoch is newer than the current one. */
     struct record_offset offset;
+
+    int64_t awaited_end; /* Private: the raw offset that must be committed first. */
 };
+
+/** Return whether @op is a struct fetch_op. */
+static inline bool op_is_fetch(const struct op *op)
+{
+    return op->kind == OP_FETCH || op->kind == OP_SHARE_FETCH;
+}
 
 /** Return whether @op watches a partition for a fetch session. No request waits for its end. */
 static inline bool op_is_watch(const struct op *op)

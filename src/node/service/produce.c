@@ -108,6 +108,8 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
     }
     if (status == STATUS_OK && op_has_records(&produce->op)) {
         fill_receipt(hosted, produce);
+        hosted->acknowledged_end =
+            MAX(produce->response.proposal.offset_end, hosted->acknowledged_end);
     }
     if (produce->op.kind == OP_TABLE_WRITE) {
         table_write_complete(hosted, (struct table_write_op *)produce, status);
@@ -424,6 +426,27 @@ static void append_queued(struct hosted_partition *hosted)
     }
 }
 
+/* Add a record to the result of the produce @ctx. This may run in the validator's job. The size of
+ * the batch limits the list, so that a small request cannot take much memory. */
+static bool add_invalid_record(void *ctx, uint32_t index, enum record_fault fault)
+{
+    enum { RECORDS_MAX = 1024, INDEX_MASK = (1 << 30) - 1 };
+
+    struct produce_op *produce = ctx;
+    size_t count_max = MIN(produce->batch.count / 2, (size_t)RECORDS_MAX);
+    struct invalid_records *list = produce->invalid;
+
+    if (!list) {
+        list = produce->invalid = region_alloc(
+            &produce->op.results, 1, sizeof *list + (count_max * sizeof list->records[0]));
+    }
+    if (list) {
+        list->records[list->count].index = index & INDEX_MASK;
+        list->records[list->count++].fault = fault & 3;
+    }
+    return list && list->count < count_max;
+}
+
 /* Check the header of the batch of @produce. */
 static enum status check_batch(const struct hosted_partition *hosted,
                                struct produce_op *produce,
@@ -432,6 +455,15 @@ static enum status check_batch(const struct hosted_partition *hosted,
     const struct produce_limits *limits = &hosted->limits;
     struct batch_validation *validation = &produce->validation;
 
+    if (produce->is_restored ? limits->has_migrated : limits->is_migrating) { /* MIG-2 */
+        (void)err_set(reterr, PYR_ERR_INVALID,
+                      produce->is_restored
+                          ? "'%s' has been cut over, and takes no more records from its source"
+                          : "'%s' is a copy that `pyralog migrate` is writing; produce to the "
+                            "source until the cutover",
+                      hosted->name);
+        return STATUS_TOPIC_MIGRATING;
+    }
     trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
     enum pyr_err err;
     if (produce->is_restored) {
@@ -440,7 +472,9 @@ static enum status check_batch(const struct hosted_partition *hosted,
     } else {
         err = batch_validate_header(produce->batch, validation, reterr);
     }
-    if (err == PYR_OK && !produce->is_restored && produce->batch.count > limits->batch_bytes_max) {
+    size_t bytes_max =
+        limits->batch_bytes_max + (produce->is_dead_letter ? DEAD_LETTER_HEADER_BYTES : 0);
+    if (err == PYR_OK && !produce->is_restored && produce->batch.count > bytes_max) {
         err = err_set(reterr, PYR_ERR_TOO_LARGE,
                       "the batch has %zu bytes, but the topic's max.message.bytes is %" PRIu32
                       "; send smaller batches or raise the limit",
@@ -455,8 +489,11 @@ static enum status check_batch(const struct hosted_partition *hosted,
             limits->after_ms_max < INT64_MAX - now_ms ? now_ms + limits->after_ms_max : INT64_MAX;
     }
     validation->visit = hosted->broker->tracing.options.traces_per_s ? tracing_find_parent : NULL;
+    validation->reject = add_invalid_record;
     validation->ctx = &produce->op;
-    validation->is_compacted = replica_status(hosted->replica).options->is_compacted;
+    /* The source of a copy may have records without a key, from before it was compacted. */
+    validation->is_compacted =
+        replica_status(hosted->replica).options->is_compacted && !limits->is_migrating;
     validation->table = limits->table;
     validator_add_compression(hosted, produce);
     if (err == PYR_OK && batch_is_transactional(&validation->header) &&

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Quotas, which apply to each user on each node, over all of the user's connections.
+ * Quotas, which apply to each user or Kafka client id on each node, over all of its connections.
  *
  * A quota's state is one number: the time at which everything used so far is paid for at the
  * allowed rate. A user may run BURST_NS ahead of that. A connection whose request goes beyond it is
@@ -16,6 +16,7 @@
 #include <inttypes.h>
 
 #include "base/checksum.h"
+#include "base/strbuf.h"
 #include "base/time_units.h"
 #include "node/internal.h"
 
@@ -26,10 +27,17 @@
 
 enum { PROBES_MAX = 8 };
 
+/* The quota that applies to a session. */
+struct quota {
+    uint64_t rate; /* 0 if there is none. */
+    uint64_t key;  /* The same for all sessions that share the quota. */
+    struct quota_slot *slots;
+};
+
 /* Bytes of a quota that a session has reserved. */
 struct quota_turn {
     uint64_t start_ns;
-    uint64_t rate;
+    struct quota quota;
     uint32_t bytes;         /* 0 if nothing is reserved. */
     uint32_t shard_key;     /* Identifies the partition of a read. */
     uint64_t kept_until_ns; /* 0 until the client has asked again after `start_ns`. */
@@ -40,15 +48,30 @@ static uint64_t excess_ns(uint64_t value_ns, uint64_t limit_ns)
     return value_ns > limit_ns ? value_ns - limit_ns : 0;
 }
 
-static uint64_t find_rate(struct access_table table, const char *user, enum quota_type type)
+/* Return the most specific quota of @type that @user has for the client id of @session, or NULL. */
+static const struct wire_access *find_entry(const struct session *session,
+                                            const char *user,
+                                            enum quota_type type)
 {
-    table = access_of_user(table, bytes_of_text(user));
+    const struct access_table table =
+        access_of_user(service_metadata(session->broker)->access, bytes_of_text(user));
+    const struct wire_access *found = NULL;
+
     for (uint32_t index = 0; index < table.count; index++) {
-        if (table.entries[index].kind == ACCESS_QUOTA && table.entries[index].type == type) {
-            return table.entries[index].number;
+        const struct wire_access *entry = &table.entries[index];
+        if (entry->kind != ACCESS_QUOTA || entry->type != type) {
+            continue;
+        }
+        /* An empty name sorts first, so that ACCESS_ANY replaces it. */
+        if (entry->name.count == 0 ||
+            (session->client_id && bytes_equal(entry->name, bytes_of_text(ACCESS_ANY)))) {
+            found = entry;
+        } else if (session->client_id &&
+                   bytes_equal(entry->name, bytes_of_text(session->client_id))) {
+            return entry;
         }
     }
-    return 0;
+    return found;
 }
 
 bool session_has_quotas(const struct session *session)
@@ -56,23 +79,50 @@ bool session_has_quotas(const struct session *session)
     return service_metadata(session->broker)->has_quotas;
 }
 
-/* Return the quota of @type that applies to @session, or 0 if there is none. */
-static uint64_t rate_of(const struct session *session, enum quota_type type)
+void session_set_client_id(struct session *session, struct bytes id)
 {
-    const struct access_control *access = session->broker->node->access;
-    const struct metadata_view *view = service_metadata(session->broker);
-    if (!view->has_quotas || !access || (access->is_enabled && !session->user)) {
-        return 0;
+    enum { BYTES = WIRE_USER_BYTES_MAX + 2 }; /* An id that was cut matches no entry. */
+
+    if (!session->client_id && session_has_quotas(session)) {
+        session->client_id = io_alloc(session->broker->io, BYTES, 1);
     }
-    uint64_t rate = session->user ? find_rate(view->access, session->user, type) : 0;
-    if (rate == 0 && !(access->is_enabled && session->is_trusted)) {
-        rate = find_rate(view->access, ACCESS_ANY, type);
+    if (session->client_id) {
+        string_copy(id, session->client_id, BYTES);
     }
-    return rate;
+}
+
+/* Return the quota of @type that applies to @session, by Kafka's order of precedence. */
+static struct quota quota_of(const struct session *session, enum quota_type type)
+{
+    struct access_control *access = session->broker->node->access;
+    if (!session_has_quotas(session) || !access || (access->is_enabled && !session->user)) {
+        return (struct quota){0};
+    }
+    bool has_defaults = !(access->is_enabled && session->is_trusted);
+    const struct wire_access *entry =
+        session->user ? find_entry(session, session->user, type) : NULL;
+    if (!entry && has_defaults) {
+        entry = find_entry(session, ACCESS_ANY, type);
+    }
+    entry = entry ? entry : find_entry(session, "", type);
+    if (!entry || (!has_defaults && entry->user.count == 0 &&
+                   bytes_equal(entry->name, bytes_of_text(ACCESS_ANY)))) {
+        return (struct quota){0};
+    }
+    /* The rate is part of the key, so that a changed quota starts without debt. */
+    struct bytes user = session->user ? bytes_of_text(session->user) : session_host(session);
+    const uint64_t parts[] = {type, entry->number};
+    uint32_t owner = checksum_crc32c(entry->user.count > 0 ? checksum_crc32c(0, user) : 0,
+                                     (struct bytes){(const uint8_t *)parts, sizeof parts});
+    /* A client chooses its id, so the id must not be able to produce the key of another user. */
+    const char *client = entry->name.count > 0 && session->client_id ? session->client_id : "";
+    return (struct quota){entry->number,
+                          (uint64_t)owner << 32 | checksum_crc32c(owner, bytes_of_text(client)),
+                          entry->name.count > 0 ? access->client_slots : access->slots};
 }
 
 /* Return the slot for @key. If all the slots within reach are in use, it shares one. */
-static struct quota_slot *find_slot(struct quota_slot *slots, uint32_t key, uint64_t now_ns)
+static struct quota_slot *find_slot(struct quota_slot *slots, uint64_t key, uint64_t now_ns)
 {
     struct quota_slot *unused = NULL;
 
@@ -91,22 +141,13 @@ static struct quota_slot *find_slot(struct quota_slot *slots, uint32_t key, uint
     return unused ? unused : &slots[key % QUOTA_SLOTS];
 }
 
-/* Add @amount, which is negative for a refund, to the usage of @session's user, or of its host if
- * it has no user. Return the time from which the earlier usage is within the quota. */
-static uint64_t add_usage(const struct session *session,
-                          enum quota_type type,
-                          uint64_t rate,
-                          int64_t amount)
+/* Add @amount, which is negative for a refund, to the usage of @quota. Return the time from which
+ * the earlier usage is within the quota. */
+static uint64_t add_usage(const struct session *session, struct quota quota, int64_t amount)
 {
-    /* The rate is part of the key, so that a changed quota starts without debt. */
-    struct bytes name = session->user ? bytes_of_text(session->user) : session_host(session);
-    const uint64_t quota[] = {type, rate};
-    uint32_t key = checksum_crc32c(checksum_crc32c(0, name),
-                                   (struct bytes){(const uint8_t *)quota, sizeof quota});
     uint64_t now_ns = io_now_mono_ns(session->broker->io);
-    _Atomic uint64_t *paid_ns =
-        &find_slot(session->broker->node->access->slots, key, now_ns)->paid_ns;
-    uint64_t cost_ns = (uint64_t)imaxabs(amount) * NS_PER_S / rate;
+    _Atomic uint64_t *paid_ns = &find_slot(quota.slots, quota.key, now_ns)->paid_ns;
+    uint64_t cost_ns = (uint64_t)imaxabs(amount) * NS_PER_S / quota.rate;
     uint64_t before_ns = *paid_ns;
     uint64_t debt_ns = 0;
     do {
@@ -117,21 +158,38 @@ static uint64_t add_usage(const struct session *session,
     return excess_ns(before_ns, BURST_NS);
 }
 
+static void report_pause(const struct session *session)
+{
+    char data[PYR_ERROR_MESSAGE_MAX];
+    struct strbuf text = strbuf_of(data, sizeof data);
+    strbuf_put(&text, session->user ? "The latest is user '" : "The latest has the address '");
+    strbuf_put_printable(&text,
+                         session->user ? bytes_of_text(session->user) : session_host(session));
+    if (session->client_id) {
+        strbuf_put(&text, "', with client id '");
+        strbuf_put_printable(&text, bytes_of_text(session->client_id));
+    }
+    strbuf_put(&text, "'.");
+    health_warn(session->broker, "clients_throttled", data, session->resume_ns);
+}
+
 static void pause_until(struct session *session, uint64_t resume_ns)
 {
     uint64_t now_ns = io_now_mono_ns(session->broker->io);
     resume_ns -= excess_ns(resume_ns, now_ns + PAUSE_NS_MAX);
     if (resume_ns > now_ns && resume_ns > session->resume_ns) {
+        session->broker->node->access->throttled_ns += resume_ns - MAX(session->resume_ns, now_ns);
         session->resume_ns = resume_ns;
+        report_pause(session);
     }
 }
 
 void session_charge(struct session *session, enum quota_type type, uint64_t amount)
 {
-    uint64_t rate = rate_of(session, type);
-    if (rate > 0) {
-        (void)add_usage(session, type, rate, (int64_t)amount);
-        pause_until(session, add_usage(session, type, rate, 0));
+    const struct quota quota = quota_of(session, type);
+    if (quota.rate > 0) {
+        (void)add_usage(session, quota, (int64_t)amount);
+        pause_until(session, add_usage(session, quota, 0));
     }
 }
 
@@ -154,8 +212,8 @@ bool session_take_turn(struct session *session,
                        uint32_t shard_key)
 {
     ASSERT(type < QUOTA_REQUESTS);
-    uint64_t rate = rate_of(session, type);
-    if (rate == 0) {
+    const struct quota quota = quota_of(session, type);
+    if (quota.rate == 0) {
         return true;
     }
     if (!session->turns) {
@@ -167,13 +225,13 @@ bool session_take_turn(struct session *session,
         return true;
     }
     struct quota_turn *turn = &session->turns[type];
-    if (turn->rate != rate) {
+    if (turn->quota.key != quota.key) {
         turn->bytes = 0;
     }
     /* A read that has grown far beyond its reservation must wait for the rest. */
     if (turn->bytes == 0 || (turn_poll(session, turn, shard_key) && bytes / 2 > turn->bytes)) {
-        *turn = (struct quota_turn){.start_ns = add_usage(session, type, rate, bytes - turn->bytes),
-                                    .rate = rate,
+        *turn = (struct quota_turn){.start_ns = add_usage(session, quota, bytes - turn->bytes),
+                                    .quota = quota,
                                     .bytes = bytes,
                                     .shard_key = shard_key};
     }
@@ -181,8 +239,8 @@ bool session_take_turn(struct session *session,
         pause_until(session, turn->start_ns);
         return false;
     }
-    (void)add_usage(session, type, rate, (int64_t)bytes - turn->bytes);
-    pause_until(session, add_usage(session, type, rate, 0));
+    (void)add_usage(session, quota, (int64_t)bytes - turn->bytes);
+    pause_until(session, add_usage(session, quota, 0));
     turn->bytes = 0;
     return true;
 }
@@ -192,7 +250,7 @@ void session_cancel_turns(struct session *session)
     for (enum quota_type type = 0; session->turns && type < QUOTA_REQUESTS; type++) {
         struct quota_turn *turn = &session->turns[type];
         if (turn->bytes > 0) {
-            (void)add_usage(session, type, turn->rate, -(int64_t)turn->bytes);
+            (void)add_usage(session, turn->quota, -(int64_t)turn->bytes);
         }
     }
     io_free(session->broker->io, session->turns);

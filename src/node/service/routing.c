@@ -6,7 +6,7 @@
 
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
-#include "node/service/group_ops.h"
+#include "node/service/share_ops.h"
 #include "node/service/tracing.h"
 #include "node/shard_msg.h"
 #include "record/compress.h"
@@ -256,7 +256,7 @@ void service_cancel(struct op *op)
 
 void service_release(struct op *op)
 {
-    struct fetch_result **result = op->kind == OP_FETCH   ? &((struct fetch_op *)op)->result
+    struct fetch_result **result = op_is_fetch(op)        ? &((struct fetch_op *)op)->result
                                    : op_is_table_read(op) ? &((struct table_read_op *)op)->charge
                                                           : NULL;
     ASSERT(!list_is_linked(&op->session_link));
@@ -353,7 +353,7 @@ static bool fits_quota(const struct op *op, size_t bytes)
 /* Withhold the results of the completed @op if its user may not have them now, or audit it. */
 static void account_for(struct op *op)
 {
-    if (op->kind == OP_FETCH) {
+    if (op->kind == OP_FETCH && !op->session->is_internal) {
         struct fetch_op *fetch = (struct fetch_op *)op;
         if (!is_still_allowed(op) || !fits_quota(op, fetch->bytes)) {
             fetch->piece_count = 0;
@@ -361,6 +361,14 @@ static void account_for(struct op *op)
             fetch->offset_next = fetch->offset;
             fetch->cleaned_to = fetch->cleaned_to_given;
         }
+    } else if (op->kind == OP_SHARE_FETCH) {
+        /* Records that were withheld for a quota would still count as delivered. */
+        struct share_fetch_op *share = (struct share_fetch_op *)op;
+        if (!is_still_allowed(op)) {
+            share->acquired_count = share->fetch.piece_count = 0;
+            share->fetch.bytes = 0;
+        }
+        session_charge(op->session, QUOTA_FETCH_BYTES, share->fetch.bytes);
     } else if (op_is_table_read(op)) {
         if (is_still_allowed(op) && !fits_quota(op, ((struct table_read_op *)op)->bytes)) {
             overrule(op, STATUS_BUSY, "the user is over its quota of fetched bytes; retry");
@@ -416,6 +424,7 @@ bool routing_open(struct broker_shard *broker)
     size_t bytes = broker->node->dir->shards * sizeof(struct mail_queue);
 
     list_init(&broker->service.running);
+    kv_map_init(&broker->service.share_sessions.map, broker->io, 0, SHARE_SESSION_BYTES_MAX);
     broker->service.outboxes = io_alloc(broker->io, bytes, alignof(struct mail_queue));
     return broker->service.outboxes != NULL;
 }
@@ -430,5 +439,6 @@ void routing_close(struct broker_shard *broker)
         io_free(broker->io, service->spare_ops);
         service->spare_ops = next;
     }
+    kv_map_clear(&service->share_sessions.map);
     io_free(broker->io, service->outboxes);
 }

@@ -13,6 +13,7 @@
 #pragma once
 
 #include "node/service/login.h"
+#include "node/service/share_sessions.h"
 
 struct mail_queue {
     struct op_mail *first;
@@ -35,6 +36,7 @@ struct service {
     struct op *spare_ops;
     uint32_t spare_count;
     struct fetch_session_cache fetch_sessions;
+    struct share_sessions share_sessions;
     struct login_bucket logins[LOGIN_HOSTS];
     struct password_check checks[LOGIN_CHECKS];
     uint32_t check_next; /* The entry of `checks` that is replaced next. */

@@ -16,6 +16,7 @@
 #include "node/service/group_host.h"
 #include "node/service/produce.h"
 #include "node/service/settings.h"
+#include "node/service/share_host.h"
 #include "node/service/slow_queries.h"
 #include "node/service/table_host.h"
 #include "node/service/tracing.h"
@@ -213,7 +214,9 @@ void op_dispatch(struct broker_shard *broker, struct op *op)
         op_fail_as(broker, op, STATUS_NOT_LEADER, "the node is stopping");
     } else if (hosted) {
         dispatch_to_partition(hosted, op);
-    } else if (rule->is_called_by_peers && is_deleted(broker, &op->log)) {
+    } else if (op->is_relayed) {
+        leader_call_relay(broker, (struct message_op *)op);
+    } else if (rule->start_on && rule->is_called_by_peers && is_deleted(broker, &op->log)) {
         op_complete(broker, op, STATUS_NOT_FOUND);
     } else if (rule->start_on) {
         /* Respond NOT_LEADER so that the client retries: the replica may be about to open, and only

@@ -33,6 +33,7 @@
 #include "wire/ops.h"
 
 struct broker_shard;
+struct listener_rules;
 struct op_queue;
 struct quota_turn;
 struct scram;
@@ -55,15 +56,22 @@ struct session {
     uint64_t resume_ns; /* The client is over a quota, and must not be read before this time. */
     /* The client is a node, which may log in on behalf of its HTTP clients. */
     bool is_node;
+    /* The front end enforces `expires_ns`, and lets the client repeat its login (ACC-5). */
+    bool can_reauthenticate;
+    uint64_t expires_ns;                   /* When the login ends; 0 for never. */
+    const struct listener_rules *listener; /* NULL unless the client uses a named listener. */
 
     /* Private to the service. */
     struct list ops;  /* The submitted operations that have not completed. */
     bool is_trusted;  /* The user is a superuser, or authentication is off. */
     bool is_internal; /* The operations come from other nodes, which have authorized them. */
+    bool is_kafka;    /* ACLs apply to the topic names that Kafka clients see. */
     /* The login lasts only while the metadata has a credential whose key starts with key_start. */
     bool is_revocable;
     uint8_t key_start[16];
-    char *caller; /* The address of the HTTP client for which a node has logged in, or NULL. */
+    bool has_found_credential; /* The login in progress uses a credential from the metadata. */
+    char *caller;    /* The address of the HTTP client for which a node has logged in, or NULL. */
+    char *client_id; /* See session_set_client_id. NULL for a native client. */
     struct quota_turn *turns; /* One for each byte quota, or NULL until one applies. */
 
     enum login_state { LOGIN_NONE, LOGIN_CHALLENGED, LOGIN_DONE, LOGIN_FAILED } login;
@@ -104,6 +112,7 @@ struct op {
     /* The leader epoch that the client expects. It is checked only if `has_leader_epoch` is set. */
     int32_t leader_epoch;
     bool has_leader_epoch;
+    bool is_relayed; /* Pass the operation on to the controller; see leader_call_relay. */
     /* The front end may set timer.start_ns to the time at which it began to decode the request. */
     struct trace_timer timer;
 

@@ -26,6 +26,13 @@ int64_t service_setting(struct broker_shard *broker, enum cluster_config_key key
     return cluster_config_or(&service_metadata(broker)->config, key, own);
 }
 
+struct group_config service_group_config(struct broker_shard *broker, struct bytes group)
+{
+    const struct metadata_view *view = service_metadata(broker);
+    return group_config_resolve(view_group_overrides(view, group), &view->config,
+                                &broker->node->config);
+}
+
 /* Return the part of the node's rate @key that one shard may use. */
 static uint64_t shard_share(struct broker_shard *broker, enum cluster_config_key key)
 {
@@ -44,15 +51,23 @@ void service_apply_settings(struct broker_shard *broker)
     tracing->sample_one_in = (uint32_t)service_setting(broker, CLUSTER_CONFIG_SAMPLE_ONE_IN);
 }
 
+/* Fail @op unless this node is the controller, which alone has every acknowledged change. */
+static bool check_controller(struct broker_shard *broker, struct op *op)
+{
+    if (service_controller_has_lease(broker)) {
+        return true;
+    }
+    op->leader = service_metadata(broker)->controller;
+    op_fail_as(broker, op, STATUS_NOT_LEADER, "this node is not the controller");
+    return false;
+}
+
 void settings_list_start(struct broker_shard *broker, struct op *op)
 {
     const struct metadata_view *view = service_metadata(broker);
     struct wire_config_response *result = &((struct message_op *)op)->result.config_response;
 
-    /* Only the controller is sure to have every change that has been acknowledged. */
-    if (!service_controller_has_lease(broker)) {
-        op->leader = view->controller;
-        op_fail_as(broker, op, STATUS_NOT_LEADER, "this node is not the controller");
+    if (!check_controller(broker, op)) {
         return;
     }
     struct wire_cluster_setting *rows =
@@ -72,4 +87,51 @@ void settings_list_start(struct broker_shard *broker, struct op *op)
             .is_topic_default = key >= CLUSTER_CONFIG_TOPIC};
     }
     op_complete(broker, op, STATUS_OK);
+}
+
+/* Store the overrides of @stored in @rows, and return their number. */
+static uint32_t list_overrides(struct op *op,
+                               const struct cluster_group_config *stored,
+                               struct wire_group_setting *rows)
+{
+    struct bytes group = region_copy(&op->results, stored->group);
+    uint32_t count = 0;
+
+    for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
+        const struct group_setting setting =
+            group_config_describe(&(struct group_config){0}, stored->overrides, key);
+        if (setting.is_set) {
+            struct bytes value = region_copy(&op->results, bytes_of_text(setting.value.text));
+            rows[count++] = (struct wire_group_setting){group, bytes_of_text(setting.name), value};
+        }
+    }
+    return count;
+}
+
+void group_settings_list_start(struct broker_shard *broker, struct op *op)
+{
+    const struct metadata_view *view = service_metadata(broker);
+    struct message_op *list = (struct message_op *)op;
+    struct wire_group_config_response *result = &list->result.group_config_response;
+    struct bytes wanted = list->args.group_config_list.group;
+    const struct cluster_group_config named = {wanted, view_group_overrides(view, wanted)};
+    const struct cluster_group_config *groups = wanted.count > 0 ? &named : view->group_configs;
+    size_t count = wanted.count > 0 ? 1 : view->group_config_count;
+    enum status status = STATUS_OK;
+
+    if (!check_controller(broker, op)) {
+        return;
+    }
+    struct wire_group_setting *rows =
+        region_alloc(&op->results, count * GROUP_CONFIG_COUNT, sizeof *rows);
+    result->rows = rows;
+    for (size_t index = 0; rows && index < count; index++) {
+        const struct acl_action action = {ACL_DESCRIBE_CONFIGS, ACL_GROUP, groups[index].group};
+        if (session_may(op->session, broker, action)) {
+            result->row_count += list_overrides(op, &groups[index], rows + result->row_count);
+        } else if (wanted.count > 0) {
+            status = STATUS_GROUP_DENIED;
+        }
+    }
+    op_complete(broker, op, status);
 }

@@ -6,11 +6,14 @@
  */
 #pragma once
 
-#include "metadata/cluster_config.h"
+#include "metadata/group_config.h"
 #include "node/service/service.h"
 
 /** Return the value of @key: the cluster's if it is set, and otherwise this node's own. */
 int64_t service_setting(struct broker_shard *broker, enum cluster_config_key key);
+
+/** Return the settings in effect for the untrusted @group, which need not exist. */
+struct group_config service_group_config(struct broker_shard *broker, struct bytes group);
 
 /** Return a nameless topic with the settings that a new topic would get. */
 struct cluster_topic service_default_topic(struct broker_shard *broker);
@@ -20,3 +23,6 @@ void service_apply_settings(struct broker_shard *broker);
 
 /** Run OP_CONFIG_LIST. */
 void settings_list_start(struct broker_shard *broker, struct op *op);
+
+/** Run OP_GROUP_CONFIG_LIST. */
+void group_settings_list_start(struct broker_shard *broker, struct op *op);

@@ -14,6 +14,7 @@
 
 #include "base/parse.h"
 #include "base/strbuf.h"
+#include "base/time_units.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 #include "stats/metrics.h"
@@ -198,5 +199,39 @@ void log_usage_start(struct broker_shard *broker, struct op *op)
             (struct log_usage){one->id, replica_storage(one->replica).segment_bytes +
                                             replica_storage(one->replica).unflushed_bytes};
     }
+    op_complete(broker, op, STATUS_OK);
+}
+
+void metadata_quorum_start(struct broker_shard *broker, struct op *op)
+{
+    struct wire_quorum_response *result = &((struct message_op *)op)->result.quorum_response;
+    const struct hosted_partition *log = broker->manager->log;
+
+    if (!log || !replica_leads(log->replica, &result->epoch)) {
+        op->leader = service_metadata(broker)->controller;
+        op_fail_as(broker, op, STATUS_NOT_LEADER, "this node is not the controller");
+        return;
+    }
+    const struct replica_status status = replica_status(log->replica);
+    struct wire_quorum_row *rows =
+        region_alloc(&op->results, (size_t)status.peer_count, sizeof *rows);
+    int64_t now_ms = io_now_wall_ms(broker->io);
+    for (int32_t index = 0; rows && index < status.peer_count; index++) {
+        const struct replica_peer member = replica_peer(log->replica, index);
+        const struct peer *peer = broker_find_peer(broker, member.id->node);
+        struct wire_quorum_row *row = &rows[result->row_count++];
+        *row = (struct wire_quorum_row){.node = member.id->node,
+                                        .is_voter = member.is_voter,
+                                        .end = member.is_self ? status.end : member.match,
+                                        .heard_ms = member.is_self ? now_ms : -1};
+        memcpy(row->storage.value, member.id->storage.value, STORAGE_ID_BYTES);
+        if (peer && peer->heard_ns > 0) {
+            row->heard_ms =
+                now_ms - (int64_t)(broker->now_ns - peer->heard_ns) / (int64_t)NS_PER_MS;
+        }
+    }
+    result->rows = rows;
+    result->node = broker->node->self.node;
+    result->committed = status.committed;
     op_complete(broker, op, STATUS_OK);
 }

@@ -513,9 +513,13 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
     struct broker_shard *broker = hosted->broker;
 
     if (!table || !table->settings.is_enabled) {
-        return err_set(reterr, PYR_ERR_BUSY,
-                       "log '%s' is not a table on this node; see 'pyralog topic alter --table'",
-                       hosted->name);
+        return err_set(
+            reterr, PYR_ERR_BUSY,
+            hosted->limits.is_migrating
+                ? "'%s' is a copy, which is served as a table only after 'pyralog migrate "
+                  "--cutover' or '--promote'"
+                : "log '%s' is not a table on this node; see 'pyralog topic alter --table'",
+            hosted->name);
     }
     if (hosted->is_closing) { /* Start no further segment reads. */
         return err_set(reterr, PYR_ERR_NOT_LEADER, "the replica is closed");

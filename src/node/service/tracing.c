@@ -218,7 +218,7 @@ static void report(struct broker_shard *broker, const struct op *op)
 
     tracing_set_partition(broker, &op->log, &trace);
     string_copy(bytes_of_text(op->session->address), trace.client, sizeof trace.client);
-    if (op->kind == OP_FETCH) {
+    if (op_is_fetch(op)) {
         trace.bytes = ((const struct fetch_op *)op)->bytes;
     } else if (op_is_table_read(op)) {
         const struct table_read_op *read = (const struct table_read_op *)op;

@@ -239,6 +239,11 @@ enum pyr_err replica_open_start(struct partition *partition,
     return PYR_OK;
 }
 
+void replica_set_epoch_floor(struct replica *replica, int32_t epoch)
+{
+    consensus_set_epoch_floor(&replica->consensus, epoch);
+}
+
 bool replica_open_poll(struct replica *replica)
 {
     return replica_state_build(replica);

@@ -155,6 +155,10 @@ MUST_CHECK enum pyr_err replica_open_start(struct partition *partition,
                                            struct replica **ret_replica,
                                            struct pyr_error *reterr);
 
+/** If @replica, which does not run yet, is new, make it campaign only for epochs above @epoch. The
+ * replicas of a log need not agree on @epoch, because a candidate may always skip epochs. */
+void replica_set_epoch_floor(struct replica *replica, int32_t epoch);
+
 /** Read the snapshot and the log of @replica. Call this until it returns true. */
 bool replica_open_poll(struct replica *replica);
 

@@ -3,6 +3,9 @@
  * The APIs that describe and change ACLs, SCRAM credentials and client quotas. The valid changes of
  * a request are made together, by one operation.
  */
+#include <stdlib.h>
+
+#include "kv/entry.h"
 #include "node/broker_shard.h"
 #include "protocol/kafka/admin.h"
 
@@ -97,7 +100,8 @@ static void changes_submit(struct kafka_call *call, struct changes *changes)
 /* This error makes MirrorMaker skip copying ACLs; it treats any other as a failure. */
 static bool has_acls(struct kafka_call *call, struct kafka_outcome outcome)
 {
-    return *session_mechanisms(call->session) ||
+    const struct access_control *access = broker_node_of(call->broker)->access;
+    return (access && access->is_enabled) ||
            kafka_reject(outcome, KAFKA_SECURITY_DISABLED,
                         "this node does not use authentication; see auth.enabled");
 }
@@ -400,11 +404,13 @@ void kafka_handle_alter_scram(struct kafka_call *call)
     kafka_await_metadata(call, alter_users);
 }
 
-/* -- Quotas. Only users have them, and Kafka's default user is ACCESS_ANY. -- */
+/* -- Quotas. Kafka's default user and default client id are ACCESS_ANY. -- */
 
 enum { MATCH_NAME, MATCH_DEFAULT, MATCH_ALL };
 
-#define USER_ENTITY "user"
+enum { ENTITY_USER, ENTITY_CLIENT, ENTITY_COUNT };
+
+static const char *const entity_types[ENTITY_COUNT] = {"user", "client-id"};
 
 /* Kafka has no rate of requests. It limits the time that they take instead. */
 static const char *const quota_keys[QUOTA_TYPE_COUNT] = {"producer_byte_rate", "consumer_byte_rate",
@@ -415,19 +421,58 @@ union quota_bits {
     double rate;
 };
 
+/* Return the position of @name among the @count @names, or @count. */
+static uint8_t index_of(struct bytes name, const char *const *names, uint8_t count)
+{
+    uint8_t index = 0;
+    while (index < count && !bytes_equal(name, bytes_of_text(names[index]))) {
+        index++;
+    }
+    return index;
+}
+
 static bool matches_quota(const struct kafka_describe_quotas_request *filter,
                           const struct wire_access *quota)
 {
+    const struct bytes names[ENTITY_COUNT + 1] = {quota->user, quota->name};
+    uint32_t part_count = quota->user.count > 0 && quota->name.count > 0 ? 2 : 1;
     bool is_match =
-        quota->kind == ACCESS_QUOTA && (filter->components_count > 0 || !filter->strict);
+        quota->kind == ACCESS_QUOTA && (filter->strict ? filter->components_count == part_count
+                                                       : filter->components_count <= part_count);
     for (uint32_t index = 0; index < filter->components_count && is_match; index++) {
         const struct kafka_quota_component *wanted = &filter->components[index];
-        struct bytes user =
+        struct bytes name = names[index_of(wanted->entity_type, entity_types, ENTITY_COUNT)];
+        struct bytes match =
             wanted->match_type == MATCH_DEFAULT ? bytes_of_text(ACCESS_ANY) : wanted->match;
-        is_match = bytes_equal(wanted->entity_type, bytes_of_text(USER_ENTITY)) &&
-                   (wanted->match_type == MATCH_ALL || bytes_equal(user, quota->user));
+        is_match = name.count > 0 && (wanted->match_type == MATCH_ALL || bytes_equal(match, name));
     }
     return is_match;
+}
+
+static int compare_entities(const void *left, const void *right)
+{
+    const struct wire_access *one = *(const struct wire_access *const *)left;
+    const struct wire_access *other = *(const struct wire_access *const *)right;
+    int order = kv_compare(one->user, other->user);
+    return order != 0 ? order : kv_compare(one->name, other->name);
+}
+
+static void describe_entity(struct kafka_call *call,
+                            const struct wire_access *quota,
+                            struct kafka_quota_entry *row)
+{
+    const struct bytes names[ENTITY_COUNT] = {quota->user, quota->name};
+
+    KAFKA_RESERVE(call, row, values, QUOTA_TYPE_COUNT);
+    KAFKA_RESERVE(call, row, entity, ENTITY_COUNT);
+    for (size_t type = 0; type < ENTITY_COUNT; type++) {
+        bool is_default = bytes_equal(names[type], bytes_of_text(ACCESS_ANY));
+        if (names[type].count > 0) {
+            row->entity[row->entity_count++] = (struct kafka_quota_entity){
+                bytes_of_text(entity_types[type]),
+                is_default ? (struct bytes){0} : kafka_copy(call, names[type])};
+        }
+    }
 }
 
 static void describe_quotas(struct kafka_call *call)
@@ -439,26 +484,23 @@ static void describe_quotas(struct kafka_call *call)
                    KAFKA_OUTCOME(response))) {
         return;
     }
-    struct kafka_quota_entry *rows = KAFKA_RESERVE(call, response, entries, all.count);
-    struct kafka_quota_value *values = NULL;
-    const struct bytes none = {0};
-    struct bytes user = none;
+    const struct wire_access **found = KAFKA_NEW(call, const struct wire_access *, all.count);
+    uint32_t count = 0;
     for (uint32_t index = 0; index < all.count; index++) {
-        const struct wire_access *quota = &all.entries[index];
-        if (!matches_quota(request, quota)) {
-            continue;
+        if (matches_quota(request, &all.entries[index])) {
+            found[count++] = &all.entries[index];
         }
-        if (!values || !bytes_equal(user, quota->user)) {
-            struct kafka_quota_entry *row = &rows[response->entries_count++];
-            bool is_default = bytes_equal(quota->user, bytes_of_text(ACCESS_ANY));
-            user = kafka_copy(call, quota->user);
-            *KAFKA_ROWS(call, row, entity, 1) =
-                (struct kafka_quota_entity){bytes_of_text(USER_ENTITY), is_default ? none : user};
-            values = KAFKA_RESERVE(call, row, values, QUOTA_TYPE_COUNT);
+    }
+    qsort(found, count, sizeof(const struct wire_access *), compare_entities);
+    struct kafka_quota_entry *row = KAFKA_RESERVE(call, response, entries, count);
+    for (uint32_t index = 0; index < count; index++) {
+        if (index == 0 || compare_entities(&found[index - 1], &found[index]) != 0) {
+            row = &response->entries[response->entries_count++];
+            describe_entity(call, found[index], row);
         }
-        const union quota_bits value = {.rate = (double)quota->number};
-        values[rows[response->entries_count - 1].values_count++] =
-            (struct kafka_quota_value){bytes_of_text(quota_keys[quota->type]), value.bits};
+        const union quota_bits value = {.rate = (double)found[index]->number};
+        row->values[row->values_count++] =
+            (struct kafka_quota_value){bytes_of_text(quota_keys[found[index]->type]), value.bits};
     }
 }
 
@@ -472,19 +514,22 @@ static void add_quotas(struct kafka_call *call,
                        struct changes *changes,
                        struct kafka_outcome outcome)
 {
-    bool is_valid = wanted->entity_count == 1 && wanted->ops_count <= QUOTA_TYPE_COUNT &&
-                    bytes_equal(wanted->entity[0].entity_type, bytes_of_text(USER_ENTITY));
+    struct bytes names[ENTITY_COUNT + 1] = {0};
+    bool is_valid = wanted->entity_count > 0 && wanted->ops_count <= QUOTA_TYPE_COUNT;
+    for (uint32_t index = 0; index < wanted->entity_count && is_valid; index++) {
+        struct bytes name = wanted->entity[index].entity_name;
+        uint8_t type = index_of(wanted->entity[index].entity_type, entity_types, ENTITY_COUNT);
+        is_valid = type < ENTITY_COUNT && !names[type].data && (!name.data || name.count > 0);
+        names[type] = name.data ? name : bytes_of_text(ACCESS_ANY);
+    }
     for (uint32_t index = 0; index < wanted->ops_count && is_valid; index++) {
         const struct kafka_quota_change *change = &wanted->ops[index];
         const union quota_bits value = {.bits = change->value};
-        struct bytes user = wanted->entity[0].entity_name;
         struct wire_access quota = {.kind = ACCESS_QUOTA,
                                     .is_deletion = change->remove,
-                                    .user = user.data ? user : bytes_of_text(ACCESS_ANY)};
-        while (quota.type < QUOTA_TYPE_COUNT &&
-               !bytes_equal(change->key, bytes_of_text(quota_keys[quota.type]))) {
-            quota.type++;
-        }
+                                    .user = names[ENTITY_USER],
+                                    .name = names[ENTITY_CLIENT],
+                                    .type = index_of(change->key, quota_keys, QUOTA_TYPE_COUNT)};
         is_valid = quota.type < QUOTA_TYPE_COUNT &&
                    (change->remove || (value.rate >= 1 && value.rate < (double)INT64_MAX));
         quota.number = is_valid && !change->remove ? (uint64_t)value.rate : 0;
@@ -492,8 +537,8 @@ static void add_quotas(struct kafka_call *call,
     }
     if (!is_valid) {
         kafka_reject(outcome, KAFKA_INVALID_REQUEST,
-                     "only users have quotas: producer_byte_rate, consumer_byte_rate and "
-                     "request_rate, each at least 1");
+                     "only users and client ids have quotas: producer_byte_rate, "
+                     "consumer_byte_rate and request_rate, each at least 1");
     }
 }
 

@@ -26,6 +26,7 @@ enum kafka_config_source {
     KAFKA_SOURCE_CLUSTER = 3,
     KAFKA_SOURCE_NODE = 4,
     KAFKA_SOURCE_BUILT_IN = 5,
+    KAFKA_SOURCE_GROUP = 8,
 };
 
 /** Set @outcome to the error @code and @message, and return false. @message is not copied, so it
@@ -74,3 +75,6 @@ bool kafka_assign(struct kafka_call *call,
 bool kafka_config_source(const struct cluster_topic *topic,
                          enum topic_config key,
                          int8_t *ret_source);
+
+/** List the supported and the enabled features in the ApiVersions response of @call. */
+void kafka_list_features(struct kafka_call *call);

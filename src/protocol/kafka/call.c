@@ -184,14 +184,15 @@ static uint64_t now_ns(const struct call_state *state)
 }
 
 /* Return whether @op may be submitted now, given the limit on concurrent operations per Kafka
- * request. Produce is exempt because its writes must be submitted in order (KAF-2). Fetch is exempt
- * because it must wait for all of its partitions at once. */
+ * request. Produce is exempt because its writes must be submitted in order (KAF-2). Fetch and
+ * ShareFetch are exempt because they must wait for all of their partitions at once. */
 static bool is_in_window(const struct call_state *state, const struct op *op)
 {
     bool is_large = wire_ops[op->kind].target == WIRE_TO_COORDINATOR ||
                     op->kind == OP_TXN_DESCRIBE || op->kind == OP_PRODUCER_LIST;
 
     return state->header.key == KAFKA_API_Produce || state->header.key == KAFKA_API_Fetch ||
+           state->header.key == KAFKA_API_ShareFetch ||
            state->pending_count < (is_large ? WINDOW_LARGE_OPS : WINDOW_OPS);
 }
 
@@ -298,8 +299,8 @@ static void poll_metadata(struct kafka_call *call)
         kafka_remaining_ms(call, KAFKA_METADATA_WAIT_MS) == 0) {
         state->later_step(call);
     } else {
-        kafka_sleep(call, view->is_current ? METADATA_POLL_MS : 10 * METADATA_POLL_MS,
-                    poll_metadata);
+        bool is_soon = view->is_current || broker_node_of(call->broker)->identity->node_count == 1;
+        kafka_sleep(call, is_soon ? METADATA_POLL_MS : 10 * METADATA_POLL_MS, poll_metadata);
     }
 }
 

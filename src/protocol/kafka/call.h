@@ -124,6 +124,9 @@ void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, 
  * knows no such partition, or the client may not learn that, return the error code. */
 int16_t kafka_route(struct kafka_call *call, struct op *op, struct bytes topic, int32_t index);
 
+/** Return a copy of the name of the topic with @id, or null if this node knows none. */
+struct bytes kafka_name_of_id(struct kafka_call *call, struct kafka_uuid id);
+
 /* A hash set of the partitions that a request has named so far. */
 struct kafka_partition_set {
     const struct view_partition **slots;
@@ -168,7 +171,10 @@ uint32_t kafka_remaining_ms(const struct kafka_call *call, int32_t timeout_ms);
  * the first reason is kept. */
 void kafka_disconnect(struct kafka_call *call, const char *reason);
 
-/** Split the Kafka address of @node into a copy of its host, and its port. */
+/** Return whether @node, which may be NULL, has the listener that the client of @call uses. */
+bool kafka_node_is_listed(struct kafka_call *call, const struct cluster_node *node);
+
+/** Split the address of that listener on @node into a copy of its host, and its port. */
 void kafka_node_address(struct kafka_call *call,
                         const struct cluster_node *node,
                         struct bytes *ret_host,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. The topic configurations are those of
+ * The APIs that list, describe and alter configurations. The topic configurations are those of
  * wire/topic_config.h. The broker defaults are the settings of metadata/cluster_config.h.
  */
 #include <inttypes.h>
@@ -16,6 +16,8 @@ enum {
     RESOURCE_TOPIC = 2,
     RESOURCE_BROKER = 4,
     RESOURCE_BROKER_LOGGER = 8,
+    RESOURCE_CLIENT_METRICS = 16,
+    RESOURCE_GROUP = 32,
     BROKER_CONFIGS_MAX = CLUSTER_CONFIG_COUNT + 24,
     ALTER_TIMEOUT_MS = 25000, /* AlterConfigs has no timeout field; Java clients wait 30 s. */
 };
@@ -40,7 +42,7 @@ static bool check_broker(struct kafka_call *call, struct bytes name, struct kafk
 static void reject_resource_type(struct kafka_outcome outcome)
 {
     kafka_reject(outcome, KAFKA_INVALID_REQUEST,
-                 "Pyralog has configurations only for topics and brokers");
+                 "Pyralog has configurations only for topics, brokers and groups");
 }
 
 /* -- DescribeConfigs -- */
@@ -173,6 +175,20 @@ static void describe_settings(const struct description *description, bool with_u
     }
 }
 
+static struct bytes advertised_listeners(struct kafka_call *call, const struct broker_node *node)
+{
+    struct bytes named = bytes_of_text(node->listeners ? node->listeners : "");
+    size_t bytes = sizeof "SASL_PLAINTEXT://," + strlen(node->kafka_address) + named.count;
+    struct strbuf text = strbuf_of(KAFKA_NEW(call, char, bytes), bytes);
+    if (node->kafka_address[0]) {
+        strbuf_format(&text, "%s%s://%s%s", node->access && node->access->is_enabled ? "SASL_" : "",
+                      node->access && node->access->has_tls ? "SSL" : "PLAINTEXT",
+                      node->kafka_address, named.count > 0 ? "," : "");
+    }
+    strbuf_put_bytes(&text, named);
+    return bytes_of_text(text.data);
+}
+
 static void describe_broker(const struct description *description)
 {
     struct kafka_call *call = description->call;
@@ -188,6 +204,7 @@ static void describe_broker(const struct description *description)
         {"default.replication.factor", defaults.rules.voter_count},
         {"socket.request.max.bytes", KAFKA_REQUEST_BYTES_MAX},
         {"connections.max.idle.ms", KAFKA_IDLE_MS},
+        {"connections.max.reauth.ms", node->access ? node->access->reauthenticate_ms : 0},
         {"group.min.session.timeout.ms", GROUP_SESSION_MS_MIN},
         {"group.max.session.timeout.ms", GROUP_SESSION_MS_MAX},
         {"group.max.size", GROUP_MEMBERS_MAX},
@@ -207,16 +224,47 @@ static void describe_broker(const struct description *description)
     add_config(description, "broker.rack",
                node->rack[0] ? bytes_of_text(node->rack) : (struct bytes){0},
                TOPIC_CONFIG_TYPE_STRING);
-    add_config(description, "advertised.listeners",
-               kafka_format(call, "%s%s://%s",
-                            node->access && node->access->is_enabled ? "SASL_" : "",
-                            node->access && node->access->has_tls ? "SSL" : "PLAINTEXT",
-                            node->kafka_address),
+    add_config(description, "advertised.listeners", advertised_listeners(call, node),
                TOPIC_CONFIG_TYPE_LIST);
     add_config(description, "log.dirs", bytes_of_text(node->dir->path), TOPIC_CONFIG_TYPE_LIST);
     /* Web consoles read this to decide which requests they can send. */
-    add_config(description, "inter.broker.protocol.version", bytes_of_text("3.9-IV0"),
+    add_config(description, "inter.broker.protocol.version", bytes_of_text("4.2-IV1"),
                TOPIC_CONFIG_TYPE_STRING);
+}
+
+static void describe_group(const struct description *description)
+{
+    struct kafka_call *call = description->call;
+    const struct metadata_view *view = service_metadata(call->broker);
+    struct kafka_outcome outcome = KAFKA_OUTCOME(description->result);
+    struct bytes name = description->resource->resource_name;
+    const struct group_config config = service_group_config(call->broker, name);
+
+    if (!kafka_check(call, (struct acl_action){ACL_DESCRIBE_CONFIGS, ACL_GROUP, name}, outcome)) {
+        return;
+    }
+    if (name.count == 0) {
+        kafka_reject(outcome, KAFKA_INVALID_REQUEST, "the name of the group must not be empty");
+        return;
+    }
+    if (!view_is_ready(view)) {
+        kafka_report_missing(call, outcome);
+        return;
+    }
+    KAFKA_RESERVE(call, description->result, configs, GROUP_CONFIG_COUNT);
+    for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
+        const struct group_setting setting =
+            group_config_describe(&config, view_group_overrides(view, name), key);
+        struct kafka_describe_configs_config *row =
+            add_config(description, setting.name, bytes_of_text(setting.value.text), setting.type);
+        if (row) {
+            row->read_only = false;
+            row->config_source = setting.is_set ? KAFKA_SOURCE_GROUP : KAFKA_SOURCE_BUILT_IN;
+        }
+        if (row && call->request.describe_configs.include_synonyms) {
+            add_synonyms(call, row, &(struct topic_config_info){.name = setting.name});
+        }
+    }
 }
 
 static void describe_resource(const struct description *description)
@@ -262,7 +310,12 @@ static void describe_resources(struct kafka_call *call)
     for (uint32_t index = 0; index < request->resources_count; index++) {
         results[index].resource_type = request->resources[index].resource_type;
         results[index].resource_name = request->resources[index].resource_name;
-        describe_resource(&(struct description){call, &request->resources[index], &results[index]});
+        const struct description description = {call, &request->resources[index], &results[index]};
+        if (results[index].resource_type == RESOURCE_GROUP) {
+            describe_group(&description);
+        } else {
+            describe_resource(&description);
+        }
     }
 }
 
@@ -274,6 +327,67 @@ static void describe_in_turn(struct kafka_call *call)
 void kafka_handle_describe_configs(struct kafka_call *call)
 {
     kafka_await_metadata(call, describe_in_turn);
+}
+
+/* -- ListConfigResources -- */
+
+static void list_resources(struct kafka_call *call)
+{
+    enum {
+        ALL_TYPES = RESOURCE_TOPIC | RESOURCE_BROKER | RESOURCE_BROKER_LOGGER |
+                    RESOURCE_CLIENT_METRICS | RESOURCE_GROUP
+    };
+
+    const struct kafka_list_config_resources_request *request =
+        &call->request.list_config_resources;
+    struct kafka_list_config_resources_response *response = &call->response.list_config_resources;
+    const struct metadata_view *view = service_metadata(call->broker);
+    /* Each type is one bit. Version 0 lists only client metrics, which Pyralog does not have. */
+    unsigned types = call->version > 0 && request->resource_types_count == 0 ? ALL_TYPES : 0;
+
+    response->error_code =
+        kafka_authorize(call, ACL_DESCRIBE_CONFIGS, ACL_CLUSTER, (struct bytes){0});
+    if (!view->is_current) {
+        response->error_code = KAFKA_REQUEST_TIMED_OUT;
+    }
+    for (uint32_t index = 0; index < request->resource_types_count; index++) {
+        uint8_t type = (uint8_t)request->resource_types[index];
+        if (response->error_code == KAFKA_NONE &&
+            (!(type & ALL_TYPES) || __builtin_popcount(type) != 1)) {
+            response->error_code = KAFKA_UNSUPPORTED_VERSION;
+        }
+        types |= type;
+    }
+    if (response->error_code != KAFKA_NONE) {
+        return;
+    }
+    struct kafka_config_resource *row =
+        KAFKA_RESERVE(call, response, config_resources,
+                      view->topic_count + view->node_count + view->group_config_count);
+    for (uint32_t index = 0; (types & RESOURCE_TOPIC) && index < view->topic_count; index++) {
+        *row++ = (struct kafka_config_resource){
+            kafka_copy(call, view_kafka_name(view->topics[index]->name)), RESOURCE_TOPIC};
+    }
+    for (uint32_t index = 0; (types & RESOURCE_BROKER) && index < view->node_count; index++) {
+        *row++ = (struct kafka_config_resource){
+            kafka_format(call, "%" PRId32, view->nodes[index].id.value), RESOURCE_BROKER};
+    }
+    for (uint32_t index = 0; (types & RESOURCE_GROUP) && index < view->group_config_count;
+         index++) {
+        *row++ = (struct kafka_config_resource){kafka_copy(call, view->group_configs[index].group),
+                                                RESOURCE_GROUP};
+    }
+    response->config_resources_count = (uint32_t)(row - response->config_resources);
+}
+
+static void list_in_turn(struct kafka_call *call)
+{
+    kafka_run_large(call, list_resources);
+}
+
+void kafka_handle_list_config_resources(struct kafka_call *call)
+{
+    kafka_await_metadata(call, list_in_turn);
 }
 
 /* -- AlterConfigs and IncrementalAlterConfigs -- */
@@ -335,6 +449,36 @@ static void on_altered(struct kafka_call *call, struct op *op, void *ctx)
     kafka_report(KAFKA_OUTCOME(result), (const struct topic_op *)op);
 }
 
+static void alter_resource(struct kafka_call *call,
+                           struct kafka_alter_configs_result *result,
+                           const struct topic_config_changes *changes,
+                           bool is_dry_run)
+{
+    struct kafka_outcome outcome = KAFKA_OUTCOME(result);
+    struct bytes name = result->resource_name;
+    struct topic_op *op = NULL;
+
+    if (result->resource_type == RESOURCE_GROUP) {
+        op = kafka_topic_op(call, OP_GROUP_CONFIG_ALTER, (struct bytes){0}, ALTER_TIMEOUT_MS);
+        op->args.group = name;
+    } else if (result->resource_type == RESOURCE_BROKER && name.count > 0) {
+        alter_broker(call, changes, outcome);
+    } else if (result->resource_type == RESOURCE_BROKER) {
+        op = kafka_topic_op(call, OP_CONFIG_ALTER, name, ALTER_TIMEOUT_MS);
+    } else if (result->resource_type != RESOURCE_TOPIC) {
+        reject_resource_type(outcome);
+    } else if (kafka_check_name(call, name, outcome)) {
+        op = kafka_topic_op(call, OP_TOPIC_ALTER, name, ALTER_TIMEOUT_MS);
+    }
+    if (op) {
+        op->args.configs = changes->items;
+        op->args.config_count = changes->count;
+        op->args.replaces_configs = changes->replaces_all;
+        op->args.is_dry_run = is_dry_run;
+        kafka_submit(call, &op->op, on_altered, result);
+    }
+}
+
 /* Apply changes[i] to the resource that results[i] names, for each of the @count resources. */
 static void alter_resources(struct kafka_call *call,
                             struct kafka_alter_configs_result *results,
@@ -353,24 +497,11 @@ static void alter_resources(struct kafka_call *call,
     for (uint32_t index = 0; index < count; index++) {
         struct kafka_alter_configs_result *result = &results[index];
         struct kafka_outcome outcome = KAFKA_OUTCOME(result);
-        bool is_broker = result->resource_type == RESOURCE_BROKER;
         if (counts[index] != 1) {
             kafka_reject(outcome, KAFKA_INVALID_REQUEST,
                          "the request names the resource more than once");
-        } else if (!check_changes(call, &changes[index], outcome)) {
-            continue;
-        } else if (is_broker && result->resource_name.count > 0) {
-            alter_broker(call, &changes[index], outcome);
-        } else if (!is_broker && result->resource_type != RESOURCE_TOPIC) {
-            reject_resource_type(outcome);
-        } else if (is_broker || kafka_check_name(call, result->resource_name, outcome)) {
-            struct topic_op *op = kafka_topic_op(call, is_broker ? OP_CONFIG_ALTER : OP_TOPIC_ALTER,
-                                                 result->resource_name, ALTER_TIMEOUT_MS);
-            op->args.configs = changes[index].items;
-            op->args.config_count = changes[index].count;
-            op->args.replaces_configs = changes[index].replaces_all;
-            op->args.is_dry_run = is_dry_run;
-            kafka_submit(call, &op->op, on_altered, result);
+        } else if (check_changes(call, &changes[index], outcome)) {
+            alter_resource(call, result, &changes[index], is_dry_run);
         }
     }
 }

@@ -2,6 +2,7 @@
 #include "base/endian.h"
 #include "protocol/kafka/codec.h"
 #include "protocol/protocol_limits.h"
+#include "record/batch.h"
 
 /* After the first error, every read returns zero or nothing, so callers check only at the end. */
 struct decoder {
@@ -138,7 +139,7 @@ static void take_array(struct decoder *decoder,
                        void *value)
 {
     int64_t length = field->is_single ? 1 : take_length(decoder, false, is_nullable);
-    if (length < 0) {
+    if (length < 0 || (field->is_single && is_nullable && take_number(decoder, 1) < 0)) {
         return;
     }
     /* Every element takes at least one byte, so the total count of all arrays, including nested
@@ -316,5 +317,109 @@ enum pyr_err kafka_decode_response(struct bytes frame,
                        "trailing data: the response takes only %zu of the %zu bytes in its frame",
                        decoder.at, frame.count);
     }
+    return PYR_OK;
+}
+
+/* -- Produce requests that are too large -- */
+
+/* Batches are kept until the request has the first size. It must end up below the second, so that
+ * each pass over the request makes space for much more of it. */
+enum { SHORTENED_KEPT_BYTES = 17 << 20, SHORTENED_BYTES_MAX = 18 << 20 };
+
+ASSERT_STATIC(BATCH_BYTES_MAX < SHORTENED_KEPT_BYTES, "the first valid batch is always kept");
+
+/* Rewrites a request in place, behind the decoder. */
+struct shortener {
+    struct decoder decoder;
+    uint8_t *data;
+    size_t read;    /* The input before this position has been kept or dropped. */
+    size_t written; /* The size of the output. */
+};
+
+/* Unlike take_length, accept a length that extends past the input. Null counts as 0. */
+static size_t take_open_length(struct decoder *decoder)
+{
+    int64_t length = decoder->is_flexible ? (int64_t)take_varint(decoder) - 1
+                                          : take_number(decoder, sizeof(int32_t));
+    if (++decoder->element_count > KAFKA_ELEMENTS_MAX) {
+        fail(decoder, PYR_ERR_TOO_LARGE, "has too many elements");
+    }
+    return decoder->err == PYR_OK && length > 0 ? (size_t)MIN(length, INT32_MAX) : 0;
+}
+
+static void keep_until(struct shortener *shortener, size_t end)
+{
+    memmove(shortener->data + shortener->written, shortener->data + shortener->read,
+            end - shortener->read);
+    shortener->written += end - shortener->read;
+    shortener->read = end;
+}
+
+static void shorten_partition(struct shortener *shortener)
+{
+    struct decoder *decoder = &shortener->decoder;
+    take(decoder, sizeof(int32_t)); /* The index. */
+    size_t length_at = decoder->at;
+    size_t bytes = take_open_length(decoder);
+    size_t end = decoder->at + bytes;
+    bool fits = bytes <= BATCH_BYTES_MAX &&
+                shortener->written + end - shortener->read <= SHORTENED_KEPT_BYTES;
+
+    if (!fits && bytes > BATCH_HEADER_BYTES &&
+        decoder->at + BATCH_HEADER_BYTES <= decoder->frame.count) {
+        keep_until(shortener, length_at);
+        if (decoder->is_flexible) {
+            shortener->data[shortener->written++] = BATCH_HEADER_BYTES + 1;
+        } else {
+            put_be32(shortener->data + shortener->written, BATCH_HEADER_BYTES);
+            shortener->written += sizeof(int32_t);
+        }
+        shortener->read = decoder->at;
+        keep_until(shortener, decoder->at + BATCH_HEADER_BYTES);
+        shortener->read = end;
+    }
+    take(decoder, bytes);
+    skip_tags(decoder);
+}
+
+enum pyr_err kafka_shorten_produce(struct bytes_mut *head,
+                                   size_t *ret_skip_bytes,
+                                   struct pyr_error *reterr)
+{
+    enum { VERSION_TRANSACTIONS = 3, VERSION_FLEXIBLE = 9, VERSION_TOPIC_IDS = 13 };
+
+    struct shortener shortener = {.decoder.frame = {head->data, head->count}, .data = head->data};
+    struct decoder *decoder = &shortener.decoder;
+    const struct kafka_header header = take_header(decoder);
+    bool is_produce = header.key == KAFKA_API_Produce && header.version >= VERSION_TRANSACTIONS;
+
+    decoder->is_flexible = header.version >= VERSION_FLEXIBLE;
+    skip_tags(decoder);
+    take_text(decoder, true, true);                   /* The transactional id. */
+    take(decoder, sizeof(int16_t) + sizeof(int32_t)); /* The acks and the timeout. */
+    /* The decoder fails where the input ends. */
+    for (size_t topics = take_open_length(decoder);
+         is_produce && topics > 0 && decoder->err == PYR_OK; topics--) {
+        if (header.version >= VERSION_TOPIC_IDS) {
+            take(decoder, sizeof(struct kafka_uuid));
+        } else {
+            take_text(decoder, true, false);
+        }
+        for (size_t left = take_open_length(decoder); left > 0 && decoder->err == PYR_OK; left--) {
+            shorten_partition(&shortener);
+        }
+        skip_tags(decoder);
+    }
+    if (shortener.read < head->count) {
+        keep_until(&shortener, head->count);
+    }
+    if (shortener.written > SHORTENED_BYTES_MAX) {
+        return err_set(
+            reterr, PYR_ERR_TOO_LARGE,
+            "the request has a size of %u bytes, but a Kafka request must have at most %d",
+            get_be32(head->data), KAFKA_REQUEST_BYTES_MAX);
+    }
+    *ret_skip_bytes = shortener.read - head->count;
+    head->count = shortener.written;
     return PYR_OK;
 }

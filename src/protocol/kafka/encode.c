@@ -128,6 +128,11 @@ static void put_array(struct encoder *encoder,
 {
     ASSERT(array.elements || array.count == 0);
 
+    if (field->is_single) {
+        ASSERT(array.count == 1 || (is_nullable && array.count == 0));
+        put_number(encoder, array.count == 1 ? 1 : -1, is_nullable ? 1 : 0);
+        return;
+    }
     put_length(encoder, is_nullable && !array.elements ? -1 : (int64_t)array.count, false);
     for (size_t index = 0; field->type != KAFKA_TYPE_ROW && index < array.count; index++) {
         put_value(encoder, field, false, (const uint8_t *)array.elements + index * field->bytes);

@@ -19,9 +19,11 @@
 
 #include "base/limits.h"
 #include "config/config_limits.h"
+#include "group/offsets.h"
 #include "node/broker_shard.h"
 #include "node/service/metadata_view.h"
 #include "node/service/partition_ops.h"
+#include "protocol/kafka/consumer_offsets.h"
 #include "protocol/kafka/fetch_session.h"
 #include "record/batch.h"
 
@@ -168,6 +170,30 @@ static void collect_aborted(struct kafka_call *call,
     }
 }
 
+/* Translate the records of __consumer_offsets in @row, of which @last is the newest read. */
+static void translate_records(struct kafka_call *call,
+                              const struct partition_read *last,
+                              struct kafka_fetch_response_partition *row)
+{
+    const struct metadata_view *view = service_metadata(call->broker);
+    const struct partition_read *first = last;
+
+    while (first->previous) {
+        first = first->previous;
+    }
+    /* With old metadata, a new topic would seem to be deleted. The client asks again. */
+    if (!view->is_current || view->applied_end < view->received_end) {
+        row->error_code = KAFKA_NOT_LEADER_OR_FOLLOWER;
+        row->records.piece_count = 0;
+        return;
+    }
+    consumer_offsets_translate(call, &row->records, first->fetch.offset.value,
+                               first->fetch.bytes_max);
+    if (row->records.piece_count == 0) {
+        row->records = empty_batch(call, last->fetch.offset_next.value);
+    }
+}
+
 static void fill_row(struct kafka_call *call,
                      const struct partition_read *read,
                      struct kafka_fetch_response_partition *row)
@@ -180,6 +206,9 @@ static void fill_row(struct kafka_call *call,
         collect_aborted(call, read, row);
     }
     collect_records(call, read, row);
+    if (read->fetch.isolation == ISOLATION_FILTERED && row->records.piece_count > 0) {
+        translate_records(call, read, row);
+    }
 }
 
 /* -- Waiting for min_bytes -- */
@@ -391,11 +420,11 @@ static void ensure_progress(struct kafka_call *call)
 
 /* -- Choosing a replica -- */
 
-static bool is_in_rack(const struct metadata_view *view, struct node_id id, struct bytes rack)
+static bool is_in_rack(struct kafka_call *call, struct node_id id, struct bytes rack)
 {
-    const struct cluster_node *node = view_node(view, id);
+    const struct cluster_node *node = view_node(service_metadata(call->broker), id);
 
-    return node && node->kafka_address[0] != '\0' && bytes_equal(bytes_of_text(node->rack), rack);
+    return node && kafka_node_is_listed(call, node) && bytes_equal(bytes_of_text(node->rack), rack);
 }
 
 /* Apply KIP-392 (fetch from follower) for a client that names its rack. A follower serves the
@@ -419,10 +448,10 @@ static void choose_replica(struct kafka_call *call,
         read->fetch.level = READ_LOCAL;
         return;
     }
-    for (uint32_t at = 0; at < partition->replica_count && !is_in_rack(view, self, rack); at++) {
+    for (uint32_t at = 0; at < partition->replica_count && !is_in_rack(call, self, rack); at++) {
         struct node_id replica = partition->replicas[at];
         if ((leader.in_sync >> at & 1) && view_node_is_alive(view, replica) &&
-            is_in_rack(view, replica, rack)) {
+            is_in_rack(call, replica, rack)) {
             /* This replica is in the client's rack, so redirect the client to it. The leader still
              * checks the fetch offset first; otherwise a client whose offset is out of range would
              * bounce between the replica and the leader. */
@@ -508,6 +537,10 @@ static void start_read(struct kafka_call *call,
     fetch->bytes_max = wanted->partition_max_bytes > 0 ? (uint32_t)wanted->partition_max_bytes : 0;
     fetch->budget = &shared->budget;
     fetch->cleaned_to = INT64_MAX;
+    if (bytes_equal(view_kafka_name(topic), bytes_of_text(OFFSETS_KAFKA_TOPIC))) {
+        fetch->isolation = ISOLATION_FILTERED; /* This also makes fill_row translate the records. */
+        fetch->bytes_max = MIN(fetch->bytes_max, CONSUMER_OFFSETS_FETCH_BYTES_MAX);
+    }
     if (request->rack_id.count > 0) {
         choose_replica(call, topic, wanted->partition, read);
     }

@@ -29,6 +29,7 @@ const struct view_partition *kafka_coordinator_partition(const struct metadata_v
 {
     const struct view_topic *known = view_topic_by_name(view, bytes_of_text(topic));
 
+    key = key.count > 0 ? key : bytes_of_text(KAFKA_EMPTY_GROUP);
     return known ? view_partition(known, partitioner_partition(key, known->topic.partition_count))
                  : NULL;
 }
@@ -58,6 +59,10 @@ struct group_op *kafka_group_op(struct kafka_call *call,
     const struct view_partition *partition =
         kafka_coordinator_partition(view, OFFSETS_TOPIC, group);
 
+    if (group.count == 0 && (kind == OP_OFFSETS_COMMIT || kind == OP_OFFSETS_FETCH ||
+                             kind == OP_GROUP_DESCRIBE || kind == OP_GROUP_DELETE)) {
+        group = bytes_of_text(KAFKA_EMPTY_GROUP);
+    }
     /* Every permission on a group implies this one. The service checks the operation's own. */
     *ret_error = kafka_authorize(call, ACL_DESCRIBE, ACL_GROUP, group);
     if (*ret_error != KAFKA_NONE) {
@@ -71,8 +76,9 @@ struct group_op *kafka_group_op(struct kafka_call *call,
      * topic id, so those of a topic that the node does not know yet would seem to be missing, and
      * consumers would start over. Other group operations need no topic ids and are allowed, so a
      * group keeps its members while there is no controller. */
-    bool names_topics =
-        kind == OP_OFFSETS_COMMIT || kind == OP_OFFSETS_FETCH || kind == OP_OFFSETS_DELETE;
+    bool names_topics = kind == OP_OFFSETS_COMMIT || kind == OP_OFFSETS_FETCH ||
+                        kind == OP_OFFSETS_DELETE || kind == OP_SHARE_DESCRIBE ||
+                        kind == OP_SHARE_RESET || kind == OP_SHARE_DELETE;
     if (!partition || !view_is_ready(view) || (names_topics && !view->is_current)) {
         *ret_error = KAFKA_NOT_COORDINATOR;
         return NULL;
@@ -113,7 +119,8 @@ static const char *topic_of(struct kafka_call *call)
 }
 
 /* Return the coordinator of @key in @topic if Kafka's clients can reach it, or else NULL. */
-static const struct cluster_node *coordinator_of(const struct metadata_view *view,
+static const struct cluster_node *coordinator_of(struct kafka_call *call,
+                                                 const struct metadata_view *view,
                                                  const char *topic,
                                                  struct bytes key)
 {
@@ -122,7 +129,8 @@ static const struct cluster_node *coordinator_of(const struct metadata_view *vie
     const struct cluster_node *node =
         partition ? view_node(view, view_leader(partition).node) : NULL;
 
-    return node && node->kafka_address[0] && view_node_is_alive(view, node->id) ? node : NULL;
+    return node && kafka_node_is_listed(call, node) && view_node_is_alive(view, node->id) ? node
+                                                                                          : NULL;
 }
 
 /* Return why the coordinator of @key in @topic is not available. */
@@ -141,9 +149,9 @@ static struct bytes explain_absence(struct kafka_call *call, const char *topic, 
                             has_failed ? creation->message : "it is being created");
     }
     const struct cluster_node *node = view_node(view, view_leader(partition).node);
-    if (node && !node->kafka_address[0]) {
-        return bytes_of_text(
-            "the coordinator has no Kafka listener; enable the listener on all nodes");
+    if (node && !kafka_node_is_listed(call, node)) {
+        return bytes_of_text("the coordinator has no Kafka listener for this client; enable the "
+                             "listener on all nodes");
     }
     return kafka_format(call, "the coordinator's partition of %s has no leader; retry", topic);
 }
@@ -155,7 +163,7 @@ static void fill_coordinator(struct kafka_call *call, struct kafka_find_coordina
     enum status denial = is_txn ? STATUS_TXN_DENIED : STATUS_GROUP_DENIED;
     const char *topic = topic_of(call);
     const struct cluster_node *node =
-        coordinator_of(service_metadata(call->broker), topic, result->key);
+        coordinator_of(call, service_metadata(call->broker), topic, result->key);
 
     if (is_txn && !topic) {
         /* With these codes, each client gives up at once and shows the message. */
@@ -196,7 +204,7 @@ static void find_coordinators(struct kafka_call *call)
         topic && kafka_remaining_ms(call, call->state ? CREATE_WAIT_MS : ELECTION_WAIT_MS) > 0;
 
     for (uint32_t index = 0; index < count && may_wait; index++) {
-        if (!coordinator_of(view, topic, keys[index])) {
+        if (!coordinator_of(call, view, topic, keys[index])) {
             kafka_sleep(call, POLL_MS, find_coordinators);
             return;
         }

@@ -9,6 +9,9 @@
 #include "node/service/metadata_view.h"
 #include "protocol/kafka/call.h"
 
+/* Kafka lets the empty group id have offsets, but no members. They are stored under this name. */
+#define KAFKA_EMPTY_GROUP "__empty_group_id"
+
 /** Return the topic `__offsets` in @view, or NULL if it has not been created. */
 const struct view_topic *kafka_offsets_topic(const struct metadata_view *view);
 
@@ -36,3 +39,6 @@ int16_t kafka_group_error(const struct op *op);
 
 /** A kafka_op_fn that stores the error code of the group operation @op in the int16_t at @ctx. */
 void kafka_store_group_error(struct kafka_call *call, struct op *op, void *ctx);
+
+/** Return Kafka's name for @state in a group of @kind. */
+struct bytes kafka_group_state_name(enum group_kind kind, enum group_state state);

@@ -4,13 +4,15 @@
  */
 #include "protocol/kafka/groups.h"
 
-static struct bytes state_name(enum group_state state)
+struct bytes kafka_group_state_name(enum group_kind kind, enum group_state state)
 {
     static const char *const names[] = {[GROUP_STATE_EMPTY] = "Empty",
                                         [GROUP_STATE_PREPARING_REBALANCE] = "PreparingRebalance",
                                         [GROUP_STATE_COMPLETING_REBALANCE] = "CompletingRebalance",
                                         [GROUP_STATE_STABLE] = "Stable"};
-    return bytes_of_text(names[state]);
+    static const char *const newer_names[] = {"Empty", "Assigning", "Reconciling", "Stable"};
+
+    return bytes_of_text(kind == GROUP_KIND_CLASSIC ? names[state] : newer_names[state]);
 }
 
 /* -- DescribeGroups -- */
@@ -37,10 +39,16 @@ static void on_described(struct kafka_call *call, struct op *op, void *ctx)
         describe_failed(call, result, kafka_group_error(op));
         return;
     }
+    if (describe->view.kind == GROUP_KIND_SHARE) {
+        describe_failed(call, result, KAFKA_GROUP_ID_NOT_FOUND);
+        service_release(op);
+        return;
+    }
     /* As in Kafka, report the group's assignment protocol and the members' metadata and assignments
-     * only while the group is Stable. */
-    bool is_stable = describe->view.state == GROUP_STATE_STABLE;
-    result->group_state = state_name(describe->view.state);
+     * only while the group is Stable. Unlike Kafka, show a KIP-848 group too, for older tools. */
+    bool is_stable =
+        describe->view.state == GROUP_STATE_STABLE || describe->view.kind != GROUP_KIND_CLASSIC;
+    result->group_state = kafka_group_state_name(GROUP_KIND_CLASSIC, describe->view.state);
     result->protocol_type = kafka_copy(call, describe->view.type);
     if (is_stable) {
         result->protocol_data = kafka_copy(call, describe->view.protocol);
@@ -173,17 +181,20 @@ static void list_pages(struct kafka_call *call)
 {
     const struct kafka_list_groups_request *request = &call->request.list_groups;
     struct kafka_list_groups_response *response = &call->response.list_groups;
-    const struct bytes type = bytes_of_text("classic");
-    bool is_wanted[GROUP_STATE_STABLE + 1];
+    bool is_wanted[GROUP_KIND_SHARE + 1][GROUP_STATE_STABLE + 1];
     size_t count_max = 0;
 
-    if (response->error_code != KAFKA_NONE ||
-        !passes_filter(request->types_filter, request->types_filter_count, type)) {
+    if (response->error_code != KAFKA_NONE) {
         return;
     }
-    for (uint32_t state = 0; state <= GROUP_STATE_STABLE; state++) {
-        is_wanted[state] = passes_filter(request->states_filter, request->states_filter_count,
-                                         state_name((enum group_state)state));
+    for (enum group_kind kind = 0; kind <= GROUP_KIND_SHARE; kind++) {
+        for (enum group_state state = 0; state <= GROUP_STATE_STABLE; state++) {
+            is_wanted[kind][state] =
+                passes_filter(request->types_filter, request->types_filter_count,
+                              group_kind_name(kind)) &&
+                passes_filter(request->states_filter, request->states_filter_count,
+                              kafka_group_state_name(kind, state));
+        }
     }
     for (const struct page *page = call->state; page; page = page->previous) {
         count_max += page->list.result.group_list_response.group_count;
@@ -193,9 +204,11 @@ static void list_pages(struct kafka_call *call)
         const struct wire_group_list_response *list = &page->list.result.group_list_response;
         for (uint32_t index = 0; index < list->group_count; index++) {
             const struct wire_group_row *group = &list->groups[index];
+            bool is_empty = bytes_equal(group->group, bytes_of_text(KAFKA_EMPTY_GROUP));
             response->groups[response->groups_count] = (struct kafka_list_groups_response_group){
-                group->group, group->type, state_name(group->state), type};
-            response->groups_count += is_wanted[group->state];
+                is_empty ? bytes_of_text("") : group->group, group->type,
+                kafka_group_state_name(group->kind, group->state), group_kind_name(group->kind)};
+            response->groups_count += is_wanted[group->kind][group->state];
         }
     }
 }

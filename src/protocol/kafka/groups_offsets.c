@@ -13,7 +13,7 @@
 /* How long OffsetFetch waits for the controller to confirm this node's metadata. */
 enum { CONFIRM_MS = 2000 };
 
-enum { VERSION_TXN_V2 = 5 };
+enum { VERSION_TXN_V2 = 5, VERSION_TOPIC_IDS = 10 };
 
 /* -- OffsetCommit, TxnOffsetCommit and OffsetDelete -- */
 
@@ -26,7 +26,8 @@ static int16_t row_init(struct kafka_call *call,
                         int32_t number)
 {
     const struct view_topic *topic = view_topic_by_name(service_metadata(call->broker), name);
-    int16_t refusal = kafka_authorize(call, ACL_READ, ACL_TOPIC, name);
+    int16_t refusal = (int16_t)(name.data ? kafka_authorize(call, ACL_READ, ACL_TOPIC, name)
+                                          : KAFKA_UNKNOWN_TOPIC_ID);
 
     if (refusal != KAFKA_NONE) {
         return refusal;
@@ -46,7 +47,10 @@ static void fail_commit(struct kafka_call *call, int16_t error, int16_t kept)
     for (uint32_t topic = 0; topic < response->topics_count; topic++) {
         struct kafka_partition_error *rows = response->topics[topic].partitions;
         for (uint32_t index = 0; index < response->topics[topic].partitions_count; index++) {
-            rows[index].error_code = (int16_t)(rows[index].error_code == kept ? kept : error);
+            int16_t own = rows[index].error_code;
+            bool is_kept = own == kept || (own == KAFKA_UNKNOWN_TOPIC_ID &&
+                                           kept == KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
+            rows[index].error_code = (int16_t)(is_kept ? own : error);
         }
     }
 }
@@ -58,6 +62,8 @@ static void on_committed(struct kafka_call *call, struct op *op, void *ctx)
 
     if (op->status == STATUS_GROUP_NOT_EMPTY) {
         error = KAFKA_UNKNOWN_MEMBER_ID;
+    } else if (op->status == STATUS_GROUP_STALE_EPOCH && commit->txn.id.count > 0) {
+        error = KAFKA_ILLEGAL_GENERATION;
     } else if (op->status == STATUS_GROUP_UNKNOWN_MEMBER && !commit->group_exists) {
         error = call->version >= 9 ? KAFKA_GROUP_ID_NOT_FOUND : KAFKA_ILLEGAL_GENERATION;
     }
@@ -79,10 +85,12 @@ static uint32_t add_commits(struct kafka_call *call,
         KAFKA_ROWS(call, result, partitions, wanted->partitions_count);
     uint32_t count = 0;
 
-    result->name = wanted->name;
+    result->name = call->version >= VERSION_TOPIC_IDS ? kafka_name_of_id(call, wanted->topic_id)
+                                                      : wanted->name;
+    result->topic_id = wanted->topic_id;
     for (uint32_t index = 0; index < wanted->partitions_count; index++) {
         const struct kafka_offset_commit_request_partition *given = &wanted->partitions[index];
-        int16_t error = row_init(call, &rows[count], wanted->name, given->partition_index);
+        int16_t error = row_init(call, &rows[count], result->name, given->partition_index);
         if (error == KAFKA_NONE && given->committed_metadata.count > OFFSETS_METADATA_BYTES_MAX) {
             error = KAFKA_OFFSET_METADATA_TOO_LARGE;
         }
@@ -129,6 +137,7 @@ static void commit_offsets(struct kafka_call *call,
     commit->member = request->member_id;
     commit->instance = request->group_instance_id;
     commit->generation = request->generation_id_or_member_epoch;
+    commit->has_member_epoch = txn || call->version >= 9;
     commit->args.offsets.offsets = rows;
     commit->args.offsets.offset_count = count;
     kafka_submit(call, &commit->op, on_committed, commit);
@@ -265,17 +274,20 @@ static void list_requested(struct kafka_call *call,
         KAFKA_ROWS(call, result, topics, wanted->topics_count);
 
     for (uint32_t at = 0; at < wanted->topics_count; at++) {
-        const struct kafka_topic_partitions *topic = &wanted->topics[at];
+        const struct kafka_offset_fetch_request_topic *topic = &wanted->topics[at];
         struct kafka_offset_fetch_response_partition *partitions =
             KAFKA_ROWS(call, &topics[at], partitions, topic->partition_indexes_count);
         int16_t error = result->error_code;
-        if (error == KAFKA_NONE) {
+        if (error == KAFKA_NONE && !topic->name.data) {
+            error = KAFKA_UNKNOWN_TOPIC_ID;
+        } else if (error == KAFKA_NONE) {
             error = kafka_authorize(call, ACL_DESCRIBE, ACL_TOPIC, topic->name);
         }
         if (error == KAFKA_NOT_LEADER_OR_FOLLOWER) { /* This node's ACLs may be out of date. */
             error = result->error_code = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
         }
         topics[at].name = topic->name;
+        topics[at].topic_id = topic->topic_id;
         for (uint32_t index = 0; index < topic->partition_indexes_count; index++) {
             partitions[index].partition_index = topic->partition_indexes[index];
             partitions[index].error_code = error;
@@ -305,7 +317,8 @@ static void list_all(struct kafka_call *call,
             continue;
         }
         struct kafka_offset_fetch_response_topic *listed = &result->topics[result->topics_count++];
-        listed->name = kafka_copy(call, topic->name);
+        listed->name = kafka_copy(call, view_kafka_name(topic->name));
+        memcpy(listed->topic_id.value, topic->topic.id.value, TOPIC_ID_BYTES);
         KAFKA_ROWS(call, listed, partitions, end - first);
         for (uint32_t index = first; index < end; index++) {
             listed->partitions[index - first].partition_index = rows[index].partition;
@@ -355,7 +368,10 @@ static bool resolve_topics(struct kafka_call *call, struct group_fetch *group)
     bool has_changed = false;
 
     for (uint32_t at = 0; at < group->wanted->topics_count; at++) {
-        const struct kafka_topic_partitions *named = &group->wanted->topics[at];
+        struct kafka_offset_fetch_request_topic *named = &group->wanted->topics[at];
+        if (call->version >= VERSION_TOPIC_IDS) {
+            named->name = kafka_name_of_id(call, named->topic_id);
+        }
         const struct view_topic *topic =
             kafka_may(call, ACL_DESCRIBE, ACL_TOPIC, named->name)
                 ? view_topic_by_name(service_metadata(call->broker), named->name)
@@ -392,6 +408,9 @@ static void on_offsets_fetched(struct kafka_call *call, struct op *op, void *ctx
     const struct group_op *fetch = op->status == STATUS_OK ? (const struct group_op *)op : NULL;
     struct group_fetch *group = ctx;
 
+    if (fetch && fetch->view.kind == GROUP_KIND_SHARE) {
+        fetch = NULL; /* Its rows are not committed offsets. */
+    }
     if (fetch && !group->is_confirmed &&
         (fetch->has_unknown_topic || resolve_topics(call, group))) {
         /* The group may have offsets in a new topic that this node does not know yet. Reporting no
@@ -416,13 +435,16 @@ static void submit_fetch(struct kafka_call *call, struct group_fetch *group)
     struct group_op *fetch =
         kafka_group_op(call, OP_OFFSETS_FETCH, group->wanted->group_id, &error);
 
+    (void)resolve_topics(call, group);
     if (!fetch) {
         /* A group with an invalid name is like any other group that does not exist. */
         group->result->error_code = (int16_t)(error == KAFKA_INVALID_GROUP_ID ? KAFKA_NONE : error);
         finish_fetch(call, group->result, NULL);
         return;
     }
-    (void)resolve_topics(call, group);
+    fetch->member = group->wanted->member_id;
+    fetch->generation = group->wanted->member_epoch;
+    fetch->has_member_epoch = fetch->member.count > 0;
     fetch->requires_stable = call->request.offset_fetch.require_stable;
     fetch->args.offsets.offsets = group->rows;
     fetch->args.offsets.offset_count = group->row_count;

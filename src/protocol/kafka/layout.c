@@ -8,8 +8,9 @@
 #define NULLABLE                .is_nullable = true
 #define NULLABLE_SINCE(version) .is_nullable = true, .nullable_since = (version)
 #define DEFAULT(value)          .default_value = (value)
+#define SINGLE                  .is_single = true
 #define TAGGED_ARRAY(number)    .is_tagged = true, .tag = (number)
-#define TAGGED_SINGLE(number)   TAGGED_ARRAY(number), .is_single = true
+#define TAGGED_SINGLE(number)   TAGGED_ARRAY(number), SINGLE
 
 /* Each table stands in a function of its own, where `self` can name the struct for offsetof. */
 #define STRUCT(name, ...)                                                                   \

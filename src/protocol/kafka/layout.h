@@ -10,7 +10,7 @@
 #include "protocol/kafka/messages.h"
 
 /* How deeply structs nest, counting the message itself. */
-#define KAFKA_DEPTH_MAX 4
+#define KAFKA_DEPTH_MAX 5
 
 enum kafka_type {
     KAFKA_TYPE_BOOL,
@@ -38,7 +38,7 @@ struct kafka_field {
     bool is_nullable;
     bool is_array;
     bool is_tagged;
-    bool is_single; /* A tagged array that is sent as one element, without a count. */
+    bool is_single; /* An array that is sent as one element, without a count. */
     uint8_t tag;
 };
 
@@ -86,7 +86,7 @@ struct kafka_walk {
 };
 
 /* The keys of all known APIs are below this. */
-#define KAFKA_API_KEY_END 69
+#define KAFKA_API_KEY_END 93
 
 /** Return the API with the untrusted @key, or NULL. */
 const struct kafka_api *kafka_api_of(int32_t key);

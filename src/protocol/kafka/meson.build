@@ -14,6 +14,8 @@ kafka_lib = static_library('kafka',
   'route.c',
   'sasl.c',
   'session.c',
+  'share_fetch.c',
+  'share_offsets.c',
   # Records.
   'fetch.c',
   'fetch_session.c',
@@ -21,11 +23,14 @@ kafka_lib = static_library('kafka',
   'produce.c',
 
   # The cluster.
+  'cluster.c',
   'metadata.c',
 
   # Consumer groups.
+  'consumer_offsets.c',
   'groups.c',
   'groups_admin.c',
+  'groups_heartbeat.c',
   'groups_members.c',
   'groups_offsets.c',
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Handles Kafka's Metadata request, including automatic topic creation, and DescribeCluster.
+ * Handles Kafka's Metadata request, including automatic topic creation,
+ * DescribeTopicPartitions and DescribeCluster.
  *
  * A client trusts the metadata from any node, and keeps asking the same node while their connection
  * lasts. A node may have stale metadata if it is starting or has lost contact with the controller.
@@ -11,13 +12,16 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "group/offsets.h"
 #include "kv/entry.h"
 #include "metadata/topics.h"
 #include "node/broker_shard.h"
 #include "node/service/admin_ops.h"
 #include "node/service/metadata_view.h"
 #include "node/service/settings.h"
-#include "protocol/kafka/call.h"
+#include "protocol/kafka/cluster_id.h"
+#include "protocol/kafka/groups.h"
+#include "protocol/kafka/session.h"
 #include "protocol/protocol_limits.h"
 
 enum {
@@ -26,6 +30,7 @@ enum {
     ENDPOINT_BROKER = 1,
     ENDPOINT_CONTROLLER = 2,
     POLL_MS = 5,
+    PAGE_PARTITIONS_MAX = 2000, /* For DescribeTopicPartitions, as in Kafka. */
 };
 
 /* A topic that the request names. */
@@ -38,6 +43,7 @@ struct wanted {
 
 struct lookup {
     bool is_all;
+    bool with_operations; /* Report what the client may do with each topic. */
     struct wanted *topics;
     uint32_t topic_count;
     uint32_t awaited; /* The new topics before this index have leaders. */
@@ -45,28 +51,43 @@ struct lookup {
 
 /* -- Nodes -- */
 
-/* Return the id of the cluster as Kafka writes it, in unpadded URL-safe Base64. */
 static struct bytes cluster_id_of(struct kafka_call *call, const struct metadata_view *view)
 {
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
-    enum { DIGIT_BITS = 6, DIGITS = (8 * CLUSTER_ID_BYTES + DIGIT_BITS - 1) / DIGIT_BITS };
-
-    uint8_t *text = KAFKA_NEW(call, uint8_t, DIGITS);
-    uint8_t id[CLUSTER_ID_BYTES + 1] = {0};
-
-    memcpy(id, view->cluster.value, CLUSTER_ID_BYTES);
-    for (uint32_t index = 0; index < DIGITS; index++) {
-        uint32_t bit = index * DIGIT_BITS;
-        uint32_t pair = (uint32_t)id[bit / 8] << 8 | id[(bit / 8) + 1];
-        text[index] = (uint8_t)digits[pair >> (16 - DIGIT_BITS - bit % 8) & 63];
-    }
-    return (struct bytes){text, DIGITS};
+    uint8_t *text = KAFKA_NEW(call, uint8_t, KAFKA_CLUSTER_ID_BYTES);
+    kafka_put_cluster_id(view->cluster.value, text);
+    return (struct bytes){text, KAFKA_CLUSTER_ID_BYTES};
 }
 
-static bool is_listed(const struct metadata_view *view, const struct cluster_node *node)
+/* Return the address of the client's listener on @node. It is empty if @node has none. */
+static struct bytes address_of(struct kafka_call *call, const struct cluster_node *node)
 {
-    return node && node->kafka_address[0] &&
+    if (!call->session->listener) {
+        return bytes_of_text(node->kafka_address);
+    }
+    const char *name = call->session->listener->name;
+    const struct metadata_view *view = service_metadata(call->broker);
+    const struct cluster_node *current =
+        view_node(view, node->id); /* @node may be of an older view. */
+    for (const char *at = current ? view->listeners[current - view->nodes].text : ""; *at;) {
+        struct bytes entry = {(const uint8_t *)at, strcspn(at, ",")};
+        if (strncmp(at, name, strlen(name)) == 0 && strncmp(at + strlen(name), "://", 3) == 0) {
+            return bytes_after(entry, strlen(name) + 3);
+        }
+        at += entry.count + (at[entry.count] == ',');
+    }
+    return bytes_of_text("");
+}
+
+bool kafka_node_is_listed(struct kafka_call *call, const struct cluster_node *node)
+{
+    return node && address_of(call, node).count > 0;
+}
+
+static bool is_listed(struct kafka_call *call,
+                      const struct metadata_view *view,
+                      const struct cluster_node *node)
+{
+    return kafka_node_is_listed(call, node) &&
            (!view->is_current || view_node_is_alive(view, node->id));
 }
 
@@ -100,7 +121,7 @@ struct kafka_current_leader *kafka_leader_hint(struct kafka_call *call,
     bool is_useful = code == KAFKA_FENCED_LEADER_EPOCH
                          ? leader.epoch > op->leader_epoch
                          : !is_self && leader.epoch >= op->leader_epoch;
-    if (!is_useful || !is_listed(view, node)) {
+    if (!is_useful || !is_listed(call, view, node)) {
         return NULL;
     }
     struct kafka_current_leader *hint = KAFKA_NEW(call, struct kafka_current_leader, 1);
@@ -131,13 +152,13 @@ static void brokers_fill(struct kafka_call *call,
     response->cluster_id = cluster_id_of(call, view);
     for (uint32_t index = 0; index < view->node_count; index++) {
         const struct cluster_node *node = &view->nodes[index];
-        if (is_listed(view, node)) {
+        if (is_listed(call, view, node)) {
             broker_fill(call, node, &rows[response->brokers_count++]);
         }
     }
     /* If no controller is listed, name this node. Every node forwards admin requests, and clients
      * send none without a controller. */
-    bool has_controller = is_listed(view, view_node(view, view->controller));
+    bool has_controller = is_listed(call, view, view_node(view, view->controller));
     response->controller_id =
         (has_controller ? view->controller : broker_node_of(call->broker)->self.node).value;
 }
@@ -147,10 +168,10 @@ void kafka_node_address(struct kafka_call *call,
                         struct bytes *ret_host,
                         int32_t *ret_port)
 {
-    const char *colon = strrchr(node->kafka_address, ':');
-    struct bytes host = {(const uint8_t *)node->kafka_address,
-                         colon ? (size_t)(colon - node->kafka_address) : 0};
+    struct bytes host = address_of(call, node);
+    const char *colon = memrchr(host.data, ':', host.count);
 
+    host.count = colon ? (size_t)(colon - (const char *)host.data) : 0;
     if (host.count > 2 && host.data[0] == '[') { /* An IPv6 address. */
         host = (struct bytes){host.data + 1, host.count - 2};
     }
@@ -203,12 +224,12 @@ static void partition_fill(struct kafka_call *call,
     row->isr_nodes = in_sync;
     row->offline_replicas = offline;
     row->leader_epoch = leader.epoch > 0 ? leader.epoch : -1;
-    if (is_listed(view, node)) {
+    if (is_listed(call, view, node)) {
         row->leader_id = leader.node.value;
         return;
     }
-    bool lacks_listener =
-        node && !node->kafka_address[0] && call->version >= FIRST_VERSION_WITH_LISTENER_ERROR;
+    bool lacks_listener = node && !kafka_node_is_listed(call, node) &&
+                          call->version >= FIRST_VERSION_WITH_LISTENER_ERROR;
     row->error_code = lacks_listener ? KAFKA_LISTENER_NOT_FOUND : KAFKA_LEADER_NOT_AVAILABLE;
 }
 
@@ -220,10 +241,10 @@ static void topic_fill(struct kafka_call *call,
     struct kafka_metadata_response_partition *partitions =
         KAFKA_ROWS(call, row, partitions, topic->topic.partition_count);
 
-    row->name = kafka_copy(call, topic->name);
+    row->name = kafka_copy(call, view_kafka_name(topic->name));
     memcpy(row->topic_id.value, topic->topic.id.value, TOPIC_ID_BYTES);
     row->is_internal = cluster_topic_is_internal(topic->name);
-    if (call->request.metadata.include_topic_authorized_operations) {
+    if (((const struct lookup *)call->state)->with_operations) {
         row->topic_authorized_operations =
             (int32_t)session_operations(call->session, ACL_TOPIC, topic->name);
     }
@@ -251,7 +272,7 @@ static int16_t missing_error(const struct metadata_view *view, const struct want
     if (wanted->error != KAFKA_NONE) {
         return wanted->error;
     }
-    /* Clients cannot create Kafka's internal topics, such as __consumer_offsets. But tools ask
+    /* Clients cannot create Kafka's internal topics, such as __share_group_state. But tools ask
      * whether they exist, so report a missing "__" topic as unknown, not as an invalid name. */
     bool is_reserved =
         wanted->name.data && wanted->name.count >= 2 && memcmp(wanted->name.data, "__", 2) == 0;
@@ -262,6 +283,26 @@ static int16_t missing_error(const struct metadata_view *view, const struct want
         return KAFKA_LEADER_NOT_AVAILABLE;
     }
     return wanted->name.data ? KAFKA_UNKNOWN_TOPIC_OR_PARTITION : KAFKA_UNKNOWN_TOPIC_ID;
+}
+
+static void wanted_fill(struct kafka_call *call,
+                        const struct metadata_view *view,
+                        const struct wanted *wanted,
+                        struct kafka_metadata_response_topic *row)
+{
+    const struct view_topic *topic =
+        wanted->name.data ? view_topic_by_name(view, wanted->name) : NULL;
+    int16_t refusal = KAFKA_NONE;
+    if (wanted->name.data) {
+        refusal = kafka_authorize(call, ACL_DESCRIBE, ACL_TOPIC, wanted->name);
+    }
+    if (topic && refusal == KAFKA_NONE && bytes_equal(wanted->name, view_kafka_name(topic->name))) {
+        topic_fill(call, view, topic, row);
+        return;
+    }
+    row->error_code = (int16_t)(refusal != KAFKA_NONE ? refusal : missing_error(view, wanted));
+    row->name = wanted->name;
+    row->topic_id = wanted->id;
 }
 
 static void respond(struct kafka_call *call)
@@ -287,20 +328,7 @@ static void respond(struct kafka_call *call)
         }
     }
     for (uint32_t index = 0; index < lookup->topic_count; index++) {
-        const struct wanted *wanted = &lookup->topics[index];
-        const struct view_topic *topic = view_topic_by_name(view, wanted->name);
-        int16_t refusal = KAFKA_NONE;
-        if (wanted->name.data) {
-            refusal = kafka_authorize(call, ACL_DESCRIBE, ACL_TOPIC, wanted->name);
-        }
-        if (topic && refusal == KAFKA_NONE) {
-            topic_fill(call, view, topic, &rows[index]);
-            continue;
-        }
-        rows[index].error_code =
-            (int16_t)(refusal != KAFKA_NONE ? refusal : missing_error(view, wanted));
-        rows[index].name = wanted->name;
-        rows[index].topic_id = wanted->id;
+        wanted_fill(call, view, &lookup->topics[index], &rows[index]);
     }
 }
 
@@ -374,6 +402,21 @@ static void create_missing(struct kafka_call *call, const struct metadata_view *
     }
 }
 
+/* A lag monitor may start before the first group, and must still find __consumer_offsets. */
+static void create_offsets_topic(struct kafka_call *call)
+{
+    const struct lookup *lookup = call->state;
+
+    for (uint32_t index = 0; index < lookup->topic_count; index++) {
+        struct wanted *wanted = &lookup->topics[index];
+        if (bytes_equal(wanted->name, bytes_of_text(OFFSETS_KAFKA_TOPIC)) &&
+            kafka_may(call, ACL_DESCRIBE, ACL_TOPIC, wanted->name)) {
+            wanted->is_new = kafka_create_internal_topic(call, OFFSETS_TOPIC) != NULL;
+            return;
+        }
+    }
+}
+
 /* -- Requests -- */
 
 static int wanted_compare(const void *left, const void *right)
@@ -382,6 +425,19 @@ static int wanted_compare(const void *left, const void *right)
     const struct wanted *other = right;
     int order = kv_compare(one->name, other->name);
     return order != 0 ? order : memcmp(&one->id, &other->id, sizeof one->id);
+}
+
+/* Sort the first @count topics of @lookup, and remove duplicates. */
+static void sort_topics(struct lookup *lookup, uint32_t count)
+{
+    struct wanted *topics = lookup->topics;
+
+    qsort(topics, count, sizeof *topics, wanted_compare);
+    for (uint32_t index = 0; index < count; index++) {
+        if (index == 0 || wanted_compare(&topics[lookup->topic_count - 1], &topics[index]) != 0) {
+            topics[lookup->topic_count++] = topics[index];
+        }
+    }
 }
 
 static bool has_id(const struct kafka_metadata_request_topic *topic)
@@ -398,6 +454,7 @@ static void resolve(struct kafka_call *call)
     struct lookup *lookup = call->state = KAFKA_NEW(call, struct lookup, 1);
     struct wanted *topics = lookup->topics = KAFKA_NEW(call, struct wanted, request->topics_count);
 
+    lookup->with_operations = request->include_topic_authorized_operations;
     lookup->is_all = !request->topics || (call->version == 0 && request->topics_count == 0);
     for (uint32_t index = 0; request->topics && index < request->topics_count; index++) {
         const struct kafka_metadata_request_topic *named = &request->topics[index];
@@ -405,7 +462,7 @@ static void resolve(struct kafka_call *call)
         memcpy(id.value, named->topic_id.value, TOPIC_ID_BYTES);
         const struct view_topic *topic = has_id(named) ? view_topic_by_id(view, &id) : NULL;
         if (topic && kafka_may(call, ACL_DESCRIBE, ACL_TOPIC, topic->name)) {
-            topics[index].name = kafka_copy(call, topic->name);
+            topics[index].name = kafka_copy(call, view_kafka_name(topic->name));
         } else if (has_id(named)) {
             topics[index].error = topic ? KAFKA_TOPIC_AUTHORIZATION_FAILED : KAFKA_NONE;
             topics[index].id = named->topic_id;
@@ -413,15 +470,13 @@ static void resolve(struct kafka_call *call)
             topics[index].name = named->name;
         }
     }
-    qsort(topics, request->topics_count, sizeof *topics, wanted_compare);
-    for (uint32_t index = 0; index < request->topics_count; index++) {
-        if (index == 0 || wanted_compare(&topics[lookup->topic_count - 1], &topics[index]) != 0) {
-            topics[lookup->topic_count++] = topics[index];
-        }
-    }
+    sort_topics(lookup, request->topics_count);
     if (request->allow_auto_topic_creation &&
         service_setting(call->broker, CLUSTER_CONFIG_AUTO_CREATE) && view->is_current) {
         create_missing(call, view);
+    }
+    if (view->is_current) {
+        create_offsets_topic(call);
     }
     kafka_then(call, await_leaders);
 }
@@ -449,6 +504,120 @@ void kafka_handle_metadata(struct kafka_call *call)
     }
 }
 
+/* -- DescribeTopicPartitions -- */
+
+/* Select the topics from @first on. Return false if the request has names, but not that one. */
+static bool select_page(struct kafka_call *call,
+                        const struct metadata_view *view,
+                        struct bytes first)
+{
+    const struct kafka_describe_topic_partitions_request *request =
+        &call->request.describe_topic_partitions;
+    struct lookup *lookup = call->state;
+    uint32_t count_max = lookup->is_all ? view->topic_count : request->topics_count;
+    bool has_first = lookup->is_all || !request->cursor;
+    uint32_t count = 0;
+
+    lookup->topics = KAFKA_NEW(call, struct wanted, count_max);
+    for (uint32_t index = 0; index < count_max; index++) {
+        struct bytes name = lookup->is_all ? view_kafka_name(view->topics[index]->name)
+                                           : request->topics[index].name;
+        has_first |= bytes_equal(name, first);
+        if (kv_compare(name, first) >= 0 &&
+            (!lookup->is_all || kafka_may(call, ACL_DESCRIBE, ACL_TOPIC, name))) {
+            lookup->topics[count++].name = kafka_copy(call, name);
+        }
+    }
+    sort_topics(lookup, count);
+    return has_first;
+}
+
+/* Make @row a copy of @topic with @count of its partitions, starting at @first. */
+static void page_fill(struct kafka_call *call,
+                      const struct kafka_metadata_response_topic *topic,
+                      uint32_t first,
+                      uint32_t count,
+                      struct kafka_paged_topic *row)
+{
+    *row = (struct kafka_paged_topic){
+        topic->error_code, topic->name, topic->topic_id, topic->is_internal,
+        .topic_authorized_operations = topic->topic_authorized_operations};
+    KAFKA_ROWS(call, row, partitions, count);
+    for (uint32_t index = 0; index < count; index++) {
+        const struct kafka_metadata_response_partition *one = &topic->partitions[first + index];
+        row->partitions[index] = (struct kafka_paged_partition){
+            .partition_index = one->partition_index,
+            .leader_id = one->leader_id,
+            .leader_epoch = one->leader_epoch,
+            .replica_nodes = one->replica_nodes,
+            .replica_nodes_count = one->replica_nodes_count,
+            .isr_nodes = one->isr_nodes,
+            .isr_nodes_count = one->isr_nodes_count,
+            .eligible_leader_replicas = one->replica_nodes, /* Empty: Java fails on null. */
+            .last_known_elr = one->replica_nodes,
+            .offline_replicas = one->offline_replicas,
+            .offline_replicas_count = one->offline_replicas_count};
+    }
+}
+
+static void describe_page(struct kafka_call *call)
+{
+    const struct kafka_describe_topic_partitions_request *request =
+        &call->request.describe_topic_partitions;
+    struct kafka_describe_topic_partitions_response *response =
+        &call->response.describe_topic_partitions;
+    const struct metadata_view *view = service_metadata(call->broker);
+    const struct kafka_partition_cursor start =
+        request->cursor ? *request->cursor : (struct kafka_partition_cursor){bytes_of_text(""), 0};
+    struct lookup *lookup = call->state = KAFKA_NEW(call, struct lookup, 1);
+    uint32_t left = (uint32_t)MAX(request->response_partition_limit, 1);
+
+    left = MIN(left, (uint32_t)PAGE_PARTITIONS_MAX);
+    lookup->is_all = request->topics_count == 0;
+    if (!may_respond(call, view, lookup->is_all)) {
+        return;
+    }
+    if (start.partition_index < 0 || !select_page(call, view, start.topic_name)) {
+        KAFKA_ROWS(call, response, topics, request->topics_count);
+        for (uint32_t index = 0; index < request->topics_count; index++) {
+            response->topics[index].error_code = KAFKA_INVALID_REQUEST;
+            response->topics[index].name = request->topics[index].name;
+        }
+        return;
+    }
+    KAFKA_RESERVE(call, response, topics, lookup->topic_count);
+    for (uint32_t index = 0; index < lookup->topic_count && !response->next_cursor; index++) {
+        struct kafka_metadata_response_topic topic = {0};
+        wanted_fill(call, view, &lookup->topics[index], &topic);
+        topic.topic_authorized_operations =
+            (int32_t)session_operations(call->session, ACL_TOPIC, topic.name);
+        uint32_t first = bytes_equal(topic.name, start.topic_name)
+                             ? MIN((uint32_t)start.partition_index, topic.partitions_count)
+                             : 0;
+        uint32_t count = MIN(topic.partitions_count - first, left);
+        if (left > 0) {
+            page_fill(call, &topic, first, count, &response->topics[response->topics_count++]);
+        }
+        if (left == 0 || first + count < topic.partitions_count) {
+            *KAFKA_ROWS(call, response, next_cursor, 1) =
+                (struct kafka_partition_cursor){topic.name, (int32_t)(first + count)};
+        }
+        left -= count;
+    }
+}
+
+static void describe_page_in_turn(struct kafka_call *call)
+{
+    kafka_run_large(call, describe_page);
+}
+
+void kafka_handle_describe_topic_partitions(struct kafka_call *call)
+{
+    kafka_await_metadata(call, describe_page_in_turn);
+}
+
+/* -- DescribeCluster -- */
+
 static void describe_cluster(struct kafka_call *call)
 {
     const struct metadata_view *view = service_metadata(call->broker);
@@ -461,12 +630,18 @@ static void describe_cluster(struct kafka_call *call)
     brokers_fill(call, view, &cluster);
     response->cluster_id = cluster.cluster_id;
     response->controller_id = cluster.controller_id;
-    struct kafka_describe_cluster_response_broker *rows =
-        KAFKA_ROWS(call, response, brokers, cluster.brokers_count);
-    for (uint32_t index = 0; index < cluster.brokers_count; index++) {
-        const struct kafka_metadata_response_broker *broker = &cluster.brokers[index];
-        rows[index] = (struct kafka_describe_cluster_response_broker){broker->node_id, broker->host,
-                                                                      broker->port, broker->rack};
+    KAFKA_RESERVE(call, response, brokers, view->node_count);
+    for (uint32_t index = 0; index < view->node_count; index++) {
+        const struct cluster_node *node = &view->nodes[index];
+        struct kafka_metadata_response_broker row = {0};
+        bool is_fenced = !is_listed(call, view, node);
+        if (kafka_node_is_listed(call, node) &&
+            (!is_fenced || call->request.describe_cluster.include_fenced_brokers)) {
+            broker_fill(call, node, &row);
+            response->brokers[response->brokers_count++] =
+                (struct kafka_describe_cluster_response_broker){row.node_id, row.host, row.port,
+                                                                row.rack, is_fenced};
+        }
     }
     if (call->request.describe_cluster.include_cluster_authorized_operations) {
         response->cluster_authorized_operations =

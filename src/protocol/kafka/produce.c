@@ -17,12 +17,19 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "config/config_limits.h"
+#include "metadata/records.h"
 #include "node/service/partition_ops.h"
 #include "protocol/kafka/session.h"
 #include "protocol/kafka/transactions.h"
 #include "record/batch.h"
 
-enum { VERSION_RECORD_BATCH = 3, VERSION_STORAGE_ERROR = 4, VERSION_ZSTD = 7, VERSION_TXN_V2 = 12 };
+enum {
+    VERSION_RECORD_BATCH = 3,
+    VERSION_STORAGE_ERROR = 4,
+    VERSION_ZSTD = 7,
+    VERSION_TXN_V2 = 12,
+    VERSION_TOPIC_IDS = 13
+};
 
 /* How long InitProducerId waits for a node that has just started to get its block of ids. */
 enum { PRODUCER_ID_WAIT_MS = 2000, PRODUCER_ID_RETRY_MS = 20 };
@@ -32,16 +39,49 @@ enum { PRODUCER_ID_WAIT_MS = 2000, PRODUCER_ID_RETRY_MS = 20 };
 
 struct partition_write {
     struct produce_op produce;
-    struct bytes topic;
-    /* A hash of the producer id and the partition; 0 if the producer is not idempotent. */
-    uint32_t writer;
+    const struct kafka_produce_response_topic *topic; /* Its name is null if its id is unknown. */
+    /* Hashes of the producer id and the partition, by the topic's name and by its id, since a
+     * client may switch between the two. Both are 0 if the producer is not idempotent. */
+    uint32_t writers[2];
 };
 
 /* -- First batches -- */
 
-static uint32_t *first_batch_slot(struct kafka_call *call, uint32_t writer)
+static bool has_first_batch(struct kafka_call *call, uint32_t writer)
 {
-    return &call_state_of(call)->session->first_batches[writer % KAFKA_FIRST_BATCHES_MAX];
+    const uint32_t *slots = call_state_of(call)->session->first_batches;
+    return slots && slots[writer % KAFKA_FIRST_BATCHES_MAX] == writer;
+}
+
+static void remember_first_batch(struct kafka_call *call, uint32_t writer)
+{
+    struct call_state *state = call_state_of(call);
+    struct kafka_session *session = state->session;
+
+    if (!session->first_batches) {
+        session->first_batches =
+            io_alloc(state->region.io, KAFKA_FIRST_BATCHES_MAX * sizeof writer, _Alignof(uint32_t));
+    }
+    if (!session->first_batches) {
+        longjmp(*state->on_no_memory, 1);
+    }
+    session->first_batches[writer % KAFKA_FIRST_BATCHES_MAX] = writer;
+}
+
+/* Empty slots are freed, because they would take half of an idle connection's planned memory. */
+static void forget_first_batch(struct kafka_call *call, uint32_t writer)
+{
+    static const uint32_t empty[KAFKA_FIRST_BATCHES_MAX] = {0};
+    struct kafka_session *session = call_state_of(call)->session;
+
+    if (!has_first_batch(call, writer)) {
+        return;
+    }
+    session->first_batches[writer % KAFKA_FIRST_BATCHES_MAX] = 0;
+    if (memcmp(session->first_batches, empty, sizeof empty) == 0) {
+        io_free(io_loop_io(session->loop), session->first_batches);
+        session->first_batches = NULL;
+    }
 }
 
 /* Keep a producer's later batches from overtaking its first one (sequence 0). If @write is a first
@@ -56,12 +96,18 @@ static void track_first_batch(struct kafka_call *call, struct partition_write *w
     }
     const int64_t key[] = {producer, index};
     uint32_t hash = checksum_crc32c(0, (struct bytes){(const uint8_t *)key, sizeof key});
-    write->writer = checksum_crc32c(hash, write->topic);
-    uint32_t *slot = first_batch_slot(call, write->writer);
+    const struct bytes name = write->topic->name;
+    const struct topic_id routed = cluster_log_topic(&write->produce.op.log, &index);
+    const struct bytes id = {name.data ? routed.value : write->topic->topic_id.value,
+                             TOPIC_ID_BYTES};
+    uint32_t *writers = write->writers;
+    writers[1] = checksum_crc32c(hash, id);
+    writers[0] = name.data ? checksum_crc32c(hash, name) : writers[1];
     if (get_be32(batch + BATCH_BASE_SEQUENCE_POSITION) == 0) {
-        *slot = write->writer;
+        remember_first_batch(call, writers[0]);
     } else {
-        write->produce.is_strict = *slot == write->writer;
+        write->produce.is_strict =
+            has_first_batch(call, writers[0]) || has_first_batch(call, writers[1]);
     }
 }
 
@@ -71,7 +117,8 @@ static bool is_retriable(int16_t code)
 {
     return code == KAFKA_NOT_LEADER_OR_FOLLOWER || code == KAFKA_UNKNOWN_TOPIC_OR_PARTITION ||
            code == KAFKA_REQUEST_TIMED_OUT || code == KAFKA_NOT_ENOUGH_REPLICAS ||
-           code == KAFKA_KAFKA_STORAGE_ERROR || code == KAFKA_CONCURRENT_TRANSACTIONS;
+           code == KAFKA_KAFKA_STORAGE_ERROR || code == KAFKA_CONCURRENT_TRANSACTIONS ||
+           code == KAFKA_UNKNOWN_TOPIC_ID;
 }
 
 static void fail_partition(struct kafka_call *call,
@@ -92,6 +139,13 @@ static void fail_partition(struct kafka_call *call,
             io_now_mono_ns(call_state_of(call)->region.io) + PIPELINE_NS;
     }
     row->error_message = message;
+    const struct invalid_records *invalid = write->produce.invalid;
+    KAFKA_ROWS(call, row, record_errors, invalid ? invalid->count : 0);
+    for (uint32_t at = 0; invalid && at < invalid->count; at++) {
+        row->record_errors[at] = (struct kafka_produce_record_error){
+            (int32_t)invalid->records[at].index,
+            bytes_of_text(record_fault_text(invalid->records[at].fault))};
+    }
     row->current_leader =
         kafka_leader_hint(call, op, row->error_code, &call->response.produce.node_endpoints,
                           &call->response.produce.node_endpoints_count);
@@ -99,10 +153,11 @@ static void fail_partition(struct kafka_call *call,
     if (call->has_no_response) {
         /* A producer with acks=0 gets no response, so only closing the connection makes it refresh
          * its metadata. */
+        struct bytes name = write->topic->name.data ? write->topic->name : bytes_of_text("?");
         struct bytes reason = kafka_format(
             call,
             "a produce with acks=0 to partition %d of topic '%.*s' failed with error %d: %.*s",
-            row->index, (int)write->topic.count, (const char *)write->topic.data, row->error_code,
+            row->index, (int)name.count, (const char *)name.data, row->error_code,
             (int)message.count, message.data ? (const char *)message.data : "");
         kafka_disconnect(call, (const char *)reason.data);
     }
@@ -149,8 +204,8 @@ static void on_produced(struct kafka_call *call, struct op *op, void *ctx)
     row->base_offset = write->produce.offset.value;
     row->log_append_time_ms = write->produce.append_time_ms;
     row->log_start_offset = write->produce.bounds.start.value;
-    if (*first_batch_slot(call, write->writer) == write->writer) {
-        *first_batch_slot(call, write->writer) = 0;
+    for (size_t at = 0; at < COUNT_OF(write->writers); at++) {
+        forget_first_batch(call, write->writers[at]);
     }
 }
 
@@ -193,8 +248,34 @@ static int16_t check_request(const struct kafka_call *call,
     return KAFKA_NONE;
 }
 
+/* Like check_request, for a batch that kafka_shorten_produce may have cut down to its header. */
+static int16_t check_shortened(struct kafka_call *call,
+                               struct bytes batch,
+                               const char **ret_message)
+{
+    const struct bytes frame = call_state_of(call)->frame.bytes;
+
+    if (batch.count > BATCH_HEADER_BYTES || get_be32(frame.data) < frame.count) {
+        return KAFKA_NONE;
+    }
+    size_t bytes = (size_t)get_be32(batch.data + BATCH_LENGTH_POSITION) + BATCH_LENGTH_POSITION +
+                   sizeof(int32_t);
+    if (bytes <= BATCH_BYTES_MAX) {
+        *ret_message =
+            "the batch did not fit into the node's buffer for one request; send it again";
+        return KAFKA_NOT_ENOUGH_REPLICAS; /* Retriable, and implies that nothing was written. */
+    }
+    *ret_message =
+        (const char *)kafka_format(
+            call,
+            "the batch has %zu bytes, but max.message.bytes is at most %d; send smaller batches",
+            bytes, (int)BATCH_BYTES_MAX)
+            .data;
+    return KAFKA_MESSAGE_TOO_LARGE;
+}
+
 static void produce_partition(struct kafka_call *call,
-                              struct bytes topic,
+                              const struct kafka_produce_response_topic *topic,
                               struct bytes batch,
                               struct kafka_produce_response_partition *row)
 {
@@ -208,11 +289,16 @@ static void produce_partition(struct kafka_call *call,
     produce->batch = batch;
     row->error_code = check_request(call, batch, &message);
     if (row->error_code == KAFKA_NONE) {
+        row->error_code =
+            (int16_t)(topic->name.data ? kafka_route(call, &produce->op, topic->name, row->index)
+                                       : KAFKA_UNKNOWN_TOPIC_ID);
         track_first_batch(call, write, row->index);
-        row->error_code = kafka_route(call, &produce->op, topic, row->index);
         message = row->error_code == KAFKA_TOPIC_AUTHORIZATION_FAILED
                       ? status_text(STATUS_TOPIC_DENIED)
                       : message;
+    }
+    if (row->error_code == KAFKA_NONE) {
+        row->error_code = check_shortened(call, batch, &message);
     }
     if (row->error_code != KAFKA_NONE) {
         fail_partition(call, write, row, bytes_of_text(message));
@@ -242,10 +328,13 @@ void kafka_handle_produce(struct kafka_call *call)
         const struct kafka_produce_request_topic *topic = &request->topic_data[t];
         struct kafka_produce_response_partition *rows =
             KAFKA_ROWS(call, &topics[t], partition_responses, topic->partition_data_count);
-        topics[t].name = topic->name;
+        topics[t].name = call->version >= VERSION_TOPIC_IDS
+                             ? kafka_name_of_id(call, topic->topic_id)
+                             : topic->name;
+        topics[t].topic_id = topic->topic_id;
         for (uint32_t p = 0; p < topic->partition_data_count; p++) {
             rows[p].index = topic->partition_data[p].index;
-            produce_partition(call, topic->name, topic->partition_data[p].records, &rows[p]);
+            produce_partition(call, &topics[t], topic->partition_data[p].records, &rows[p]);
         }
     }
 }

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The APIs about a partition's replicas: AlterPartitionReassignments, ListPartitionReassignments,
- * ElectLeaders and DescribeLogDirs.
+ * ElectLeaders, DescribeLogDirs and AlterReplicaLogDirs.
  */
 #include <stdlib.h>
 
-#include "node/broker_shard.h"
+#include "node/disk_space.h"
 #include "protocol/kafka/admin.h"
 
 enum {
@@ -38,7 +38,7 @@ static struct selection select_partitions(struct kafka_call *call,
         numbers[number] = number;
     }
     for (uint32_t index = 0; index < view->topic_count; index++) {
-        all[index].name = kafka_copy(call, view->topics[index]->name);
+        all[index].name = kafka_copy(call, view_kafka_name(view->topics[index]->name));
         all[index].partition_indexes = numbers;
         all[index].partition_indexes_count = (uint32_t)view->topics[index]->topic.partition_count;
     }
@@ -73,6 +73,7 @@ static bool try_resize(struct kafka_call *call,
 {
     uint32_t count = (uint32_t)topic->topic.partition_count;
     if (wanted->partitions_count != count ||
+        !call->request.alter_partition_reassignments.allow_replication_factor_change ||
         wanted->partitions[0].replicas_count == (uint32_t)topic->topic.rules.voter_count) {
         return false;
     }
@@ -100,8 +101,11 @@ static bool try_resize(struct kafka_call *call,
 /* Store in @ret_ids the replicas that @partition had before its reassignment, and return their
  * number. If the reassignment interrupted an earlier one, the list of replicas being removed starts
  * with those that the earlier one added. Skip those, to get the replica set from before both
- * reassignments. */
-static uint32_t previous_replicas(const struct view_partition *partition, int32_t *ret_ids)
+ * reassignments. The size of that set is not recorded, so keep at least the topic's
+ * replication @factor. */
+static uint32_t previous_replicas(const struct view_partition *partition,
+                                  uint32_t factor,
+                                  int32_t *ret_ids)
 {
     uint32_t count = 0;
 
@@ -110,9 +114,10 @@ static uint32_t previous_replicas(const struct view_partition *partition, int32_
             ret_ids[count++] = partition->replicas[index].value;
         }
     }
-    uint32_t added = partition->replica_count - count;
-    bool was_redirected = added > 0 && partition->removing_count > added;
-    for (uint32_t index = was_redirected ? partition->removing_count - added : 0;
+    uint32_t missing = MAX(factor, (uint32_t)partition->replica_count) - count;
+    bool was_redirected = partition->adding != 0 && partition->reassignments > 1 &&
+                          partition->removing_count > missing;
+    for (uint32_t index = was_redirected ? partition->removing_count - missing : 0;
          index < partition->removing_count; index++) {
         ret_ids[count++] = partition->replicas[partition->replica_count + index].value;
     }
@@ -120,6 +125,7 @@ static uint32_t previous_replicas(const struct view_partition *partition, int32_
 }
 
 static void reassign_partition(struct kafka_call *call,
+                               const struct view_topic *topic,
                                const struct view_partition *partition,
                                const struct kafka_reassignable_partition *wanted,
                                struct kafka_reassignable_partition_response *row)
@@ -127,20 +133,24 @@ static void reassign_partition(struct kafka_call *call,
     int32_t previous[VIEW_REPLICAS_MAX];
     const int32_t *ids = wanted->replicas ? wanted->replicas : previous;
     uint32_t count =
-        wanted->replicas ? wanted->replicas_count : previous_replicas(partition, previous);
+        wanted->replicas
+            ? wanted->replicas_count
+            : previous_replicas(partition, (uint32_t)topic->topic.rules.voter_count, previous);
     struct topic_op *op = kafka_topic_op(call, OP_REASSIGN, (struct bytes){0},
                                          call->request.alter_partition_reassignments.timeout_ms);
 
     op->op.log = partition->log;
     op->args.reassignments = partition->reassignments;
+    op->args.may_resize =
+        !wanted->replicas ||
+        call->request.alter_partition_reassignments.allow_replication_factor_change;
     kafka_assign_begin(call, op, 1);
     if (!wanted->replicas && !partition->is_reassigning) {
         kafka_reject(KAFKA_OUTCOME(row), KAFKA_NO_REASSIGNMENT_IN_PROGRESS,
                      "the partition is not being reassigned");
-    } else if (count > 0 && count != partition->replica_count) {
+    } else if (count > 0 && count != partition->replica_count && !op->args.may_resize) {
         kafka_reject(KAFKA_OUTCOME(row), KAFKA_INVALID_REPLICATION_FACTOR,
-                     "all partitions of a topic must have the same replication factor; to change "
-                     "it, reassign all partitions in one request");
+                     "the new replica count differs, and the request does not allow that");
     } else if (kafka_assign(call, op, 0, ids, count, KAFKA_OUTCOME(row))) {
         kafka_submit(call, &op->op, on_reassigned, row);
     }
@@ -163,7 +173,7 @@ static void reassign_topic(struct kafka_call *call,
         if (!partition) {
             kafka_report_missing(call, KAFKA_OUTCOME(&rows[at]));
         } else if (!is_resize) {
-            reassign_partition(call, partition, &wanted->partitions[at], &rows[at]);
+            reassign_partition(call, topic, partition, &wanted->partitions[at], &rows[at]);
         }
     }
 }
@@ -182,6 +192,8 @@ static void reassign_topics(struct kafka_call *call)
 
 void kafka_handle_alter_partition_reassignments(struct kafka_call *call)
 {
+    call->response.alter_partition_reassignments.allow_replication_factor_change =
+        call->request.alter_partition_reassignments.allow_replication_factor_change;
     if (kafka_check(call, (struct acl_action){ACL_ALTER, ACL_CLUSTER, {0}},
                     KAFKA_OUTCOME(&call->response.alter_partition_reassignments))) {
         kafka_await_metadata(call, reassign_topics);
@@ -446,7 +458,12 @@ static void describe_log_dir(struct kafka_call *call)
     const struct kafka_describe_log_dirs_request *request = &call->request.describe_log_dirs;
     struct selection wanted = select_partitions(call, request->topics, request->topics_count);
     struct kafka_describe_log_dirs_result *result = call->response.describe_log_dirs.results;
+    const struct disk_space *disk = broker_node_of(call->broker)->disk;
 
+    if (disk->total_bytes > 0) {
+        result->total_bytes = (int64_t)disk->total_bytes;
+        result->usable_bytes = MIN(disk_space_free_bytes(disk), result->total_bytes);
+    }
     KAFKA_RESERVE(call, result, topics, wanted.count);
     for (uint32_t index = 0; index < wanted.count; index++) {
         struct kafka_describe_log_dirs_topic *row = &result->topics[result->topics_count];
@@ -488,4 +505,63 @@ void kafka_handle_describe_log_dirs(struct kafka_call *call)
         kafka_submit(call, &ops[shard].op, on_usage, NULL);
     }
     kafka_then(call, describe_log_dir);
+}
+
+/* -- AlterReplicaLogDirs. A node has one data directory, so a valid request moves nothing. -- */
+
+static int16_t check_log_dir(struct kafka_call *call,
+                             struct bytes path,
+                             const struct view_partition *partition)
+{
+    const struct broker_node *self = broker_node_of(call->broker);
+
+    if (!bytes_equal(path, bytes_of_text(self->dir->path))) {
+        return KAFKA_LOG_DIR_NOT_FOUND;
+    }
+    for (int index = 0; partition && index < partition->replica_count + partition->removing_count;
+         index++) {
+        if (node_id_equal(partition->replicas[index], self->self.node)) {
+            return KAFKA_NONE;
+        }
+    }
+    return partition ? KAFKA_REPLICA_NOT_AVAILABLE : KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
+}
+
+static void alter_log_dir(struct kafka_call *call,
+                          const struct kafka_replica_log_dir *dir,
+                          int16_t refusal)
+{
+    struct kafka_alter_replica_log_dirs_response *response = &call->response.alter_replica_log_dirs;
+
+    for (uint32_t at = 0; at < dir->topics_count; at++) {
+        const struct kafka_topic_partitions *wanted = &dir->topics[at];
+        const struct view_topic *topic =
+            view_topic_by_name(service_metadata(call->broker), wanted->name);
+        struct kafka_topic_errors *result = &response->results[response->results_count++];
+        result->name = wanted->name;
+        KAFKA_ROWS(call, result, partitions, wanted->partition_indexes_count);
+        for (uint32_t index = 0; index < wanted->partition_indexes_count; index++) {
+            int32_t number = wanted->partition_indexes[index];
+            int code = refusal != KAFKA_NONE
+                           ? refusal
+                           : check_log_dir(call, dir->path, view_partition(topic, number));
+            result->partitions[index] = (struct kafka_partition_error){number, (int16_t)code};
+        }
+    }
+}
+
+void kafka_handle_alter_replica_log_dirs(struct kafka_call *call)
+{
+    const struct kafka_alter_replica_log_dirs_request *request =
+        &call->request.alter_replica_log_dirs;
+    int16_t refusal = kafka_authorize(call, ACL_ALTER, ACL_CLUSTER, (struct bytes){0});
+    size_t count = 0;
+
+    for (uint32_t index = 0; index < request->dirs_count; index++) {
+        count += request->dirs[index].topics_count;
+    }
+    KAFKA_RESERVE(call, &call->response.alter_replica_log_dirs, results, count);
+    for (uint32_t index = 0; index < request->dirs_count; index++) {
+        alter_log_dir(call, &request->dirs[index], refusal);
+    }
 }

@@ -41,6 +41,15 @@ int16_t kafka_route(struct kafka_call *call, struct op *op, struct bytes topic, 
     return KAFKA_NONE;
 }
 
+struct bytes kafka_name_of_id(struct kafka_call *call, struct kafka_uuid id)
+{
+    struct topic_id wanted;
+    memcpy(wanted.value, id.value, TOPIC_ID_BYTES);
+    const struct view_topic *topic = view_topic_by_id(service_metadata(call->broker), &wanted);
+
+    return topic ? kafka_copy(call, view_kafka_name(topic->name)) : (struct bytes){0};
+}
+
 struct kafka_partition_set kafka_partition_set_create(struct kafka_call *call, uint32_t count)
 {
     uint32_t slot_count = (2 * count) + 1;

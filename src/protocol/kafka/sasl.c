@@ -2,10 +2,11 @@
 /*
  * SaslHandshake, which chooses a mechanism, and SaslAuthenticate, which carries its messages.
  */
+#include "base/time_units.h"
 #include "protocol/kafka/session.h"
 
-#define NO_SASL                                                                      \
-    "this node does not use SASL; set security.protocol to PLAINTEXT or SSL in the " \
+#define NO_SASL                                                                          \
+    "this listener does not use SASL; set security.protocol to PLAINTEXT or SSL in the " \
     "client"
 
 void kafka_handle_sasl_handshake(struct kafka_call *call)
@@ -14,9 +15,17 @@ void kafka_handle_sasl_handshake(struct kafka_call *call)
     struct kafka_session *session = call_state_of(call)->session;
     const char *const *offered = session_mechanisms(call->session);
 
-    if (!*offered || session->mechanism) {
+    session->is_reauthenticating =
+        !session->is_reauthenticating && session->mechanism && call->session->login == LOGIN_DONE &&
+        call->version > 0 &&
+        bytes_equal(bytes_of_text(session->mechanism), call->request.sasl_handshake.mechanism);
+    if (!*offered || (session->mechanism && !session->is_reauthenticating)) {
         response->error_code = KAFKA_ILLEGAL_SASL_STATE;
-        kafka_disconnect(call, *offered ? "a connection can log in only once" : NO_SASL);
+        kafka_disconnect(
+            call,
+            *offered
+                ? "a connection can repeat only a completed SASL login, with the same mechanism"
+                : NO_SASL);
         return;
     }
     struct bytes *names = KAFKA_NEW(call, struct bytes, SESSION_MECHANISMS_MAX);
@@ -32,8 +41,8 @@ void kafka_handle_sasl_handshake(struct kafka_call *call)
     session->has_bare_sasl = session->mechanism && call->version == 0;
     if (!session->mechanism) {
         response->error_code = KAFKA_UNSUPPORTED_SASL_MECHANISM;
-        kafka_disconnect(call, "unsupported SASL mechanism: use SCRAM-SHA-256 or SCRAM-SHA-512, or "
-                               "PLAIN over TLS");
+        kafka_disconnect(call, "unsupported SASL mechanism: use one that this listener offers; by "
+                               "default, PLAIN and OAUTHBEARER need TLS");
     }
 }
 
@@ -53,7 +62,13 @@ static void on_login(struct kafka_call *call, struct op *op, void *ctx)
         response->error_message = kafka_message_of(op);
         kafka_disconnect(call, op->message);
     }
-    session->has_bare_sasl = session->has_bare_sasl && !login->result.login_response.is_complete;
+    if (login->result.login_response.is_complete) {
+        uint64_t expires_ns = call->session->expires_ns;
+        int64_t left_ms =
+            (int64_t)(expires_ns - io_now_mono_ns(io_loop_io(session->loop))) / (int64_t)NS_PER_MS;
+        response->session_lifetime_ms = expires_ns != 0 ? MAX(left_ms, 1) : 0;
+        session->has_bare_sasl = session->is_reauthenticating = false;
+    }
 }
 
 void kafka_handle_sasl_authenticate(struct kafka_call *call)
@@ -69,6 +84,7 @@ void kafka_handle_sasl_authenticate(struct kafka_call *call)
     }
     struct login_op *login = KAFKA_NEW(call, struct login_op, 1);
     login->op.kind = OP_LOGIN;
+    login->is_reauthentication = call_state_of(call)->session->is_reauthenticating;
     login->args.login.mechanism = bytes_of_text(mechanism);
     login->args.login.message = call->request.sasl_authenticate.auth_bytes;
     kafka_submit(call, &login->op, on_login, login);

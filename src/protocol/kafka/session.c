@@ -99,7 +99,9 @@ static void free_session_if_unused(struct kafka_session *session)
     void *connection = session->connection;
     struct io *io = io_loop_io(session->loop);
     io_timer_stop(session->loop, &session->resume);
+    share_closers_run(&session->share_closers);
     session_deinit(&session->service);
+    io_free(io, session->first_batches);
     io_free(io, session->reason);
     io_free(io, session);
     host->closed(connection);
@@ -146,11 +148,24 @@ static bool may_start(struct kafka_session *session, const struct call_state *st
                          previous->header.key == KAFKA_API_Produce && !previous->step);
 }
 
-static bool needs_login(const struct call_state *state)
+/* Return why the client must log in before the call @state, or NULL. */
+static const char *check_login(const struct call_state *state)
 {
+    const struct session *session = state->call.session;
     int16_t key = state->header.key;
-    return key != KAFKA_API_ApiVersions && key != KAFKA_API_SaslHandshake &&
-           key != KAFKA_API_SaslAuthenticate && !session_is_logged_in(state->call.session);
+    if (key == KAFKA_API_SaslHandshake || key == KAFKA_API_SaslAuthenticate) {
+        return NULL;
+    }
+    if (key != KAFKA_API_ApiVersions && !session_is_logged_in(session)) {
+        session_refuse(session);
+        return "this node requires a login; set sasl.mechanism, and a security.protocol with SASL, "
+               "in the client";
+    }
+    /* A handshake that was sent in time may wait behind requests that a quota has delayed. */
+    uint64_t grace_ns = session->resume_ns + NS_PER_S > session->expires_ns ? 60 * NS_PER_S : 0;
+    bool has_expired =
+        session->expires_ns != 0 && state->start_ns > session->expires_ns + grace_ns; /* ACC-5 */
+    return has_expired ? "the login has expired, and the client did not reauthenticate" : NULL;
 }
 
 static void start(struct call_state *state)
@@ -168,10 +183,9 @@ static void start(struct call_state *state)
         reject(state, "this node does not support that API; see docs/reference/kafka-apis.md");
         return;
     }
-    if (needs_login(state)) {
-        session_refuse(call->session);
-        reject(state, "this node requires a login; set sasl.mechanism, and a security.protocol "
-                      "with SASL, in the client");
+    const char *refusal = check_login(state);
+    if (refusal) {
+        reject(state, refusal);
         return;
     }
     struct pyr_error error;
@@ -370,6 +384,10 @@ static enum pyr_err frame_bytes(const uint8_t *prefix, size_t *ret_bytes, struct
     if (guess) {
         return err_set(reterr, PYR_ERR_CORRUPT, "%s", guess);
     }
+    if (bytes > KAFKA_REQUEST_BYTES_MAX && bytes <= KAFKA_PRODUCE_BYTES_MAX) {
+        *ret_bytes = KAFKA_PREFIX_BYTES + (size_t)bytes; /* See kafka_shorten_produce. */
+        return PYR_OK;
+    }
     return err_set(reterr, bytes > KAFKA_REQUEST_BYTES_MAX ? PYR_ERR_TOO_LARGE : PYR_ERR_CORRUPT,
                    "the request has a size of %d bytes, but a Kafka request must have %d to %d",
                    bytes, KAFKA_HEADER_BYTES_MIN, KAFKA_REQUEST_BYTES_MAX);
@@ -391,6 +409,8 @@ static struct protocol_session *session_open(struct broker_shard *broker,
                                       .connection = connection,
                                       .resume = {.fire = on_resume, .ctx = session}};
     session_init(&session->service, broker, address);
+    session->service.can_reauthenticate = true;
+    session->service.is_kafka = true;
     list_init(&session->calls);
     return (struct protocol_session *)session;
 }
@@ -426,6 +446,9 @@ static void session_receive(struct protocol_session *opaque, const struct broker
      * request's turn comes, after the responses to earlier requests. */
     if (kafka_decode_header(frame->bytes, &state->header, NULL) != PYR_OK) {
         state->header.key = (int16_t)get_be16(frame->bytes.data + KAFKA_PREFIX_BYTES);
+    }
+    if (!session->has_bare_sasl) {
+        session_set_client_id(&session->service, state->header.client_id);
     }
     session_charge(&session->service, QUOTA_REQUESTS, 1);
     state->session = session;
@@ -476,6 +499,7 @@ const struct protocol protocol_kafka = {
     .name = "kafka",
     .prefix_bytes = KAFKA_PREFIX_BYTES,
     .frame_bytes = frame_bytes,
+    .shorten = kafka_shorten_produce,
     .idle_ms = KAFKA_IDLE_MS,
     .open = session_open,
     .service_session = service_session,

@@ -14,6 +14,7 @@
 
 #include <setjmp.h>
 
+#include "node/service/share_sessions.h"
 #include "protocol/kafka/call.h"
 #include "protocol/kafka/codec.h"
 #include "protocol/protocol.h"
@@ -46,11 +47,13 @@ struct kafka_session {
 
     struct fetch_session *fetch_session; /* May be NULL. */
     uint32_t watch_count; /* The pending watches of this and of earlier fetch sessions. */
+    struct share_closers share_closers;
 
     const char *mechanism; /* Chosen by SaslHandshake, or NULL. */
     bool has_bare_sasl;    /* After SaslHandshake v0, SASL messages come without a Kafka header. */
+    bool is_reauthenticating; /* A further SaslHandshake has begun a new login (KIP-368). */
 
-    uint32_t first_batches[KAFKA_FIRST_BATCHES_MAX];
+    uint32_t *first_batches;        /* KAFKA_FIRST_BATCHES_MAX slots, or NULL if all are empty. */
     uint64_t expects_gaps_until_ns; /* Until then, a sequence gap is retriable; see produce.c. */
     char software[KAFKA_LOGGED_NAME_BYTES]; /* From ApiVersions; empty until then. */
     char *reason; /* Why the connection must close; NULL if there was no memory for the text. */

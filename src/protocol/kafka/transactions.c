@@ -6,7 +6,7 @@
 #include "protocol/kafka/groups.h"
 #include "protocol/kafka/session.h"
 
-enum { END_TXN_VERSION_V2 = 5 };
+enum { END_TXN_VERSION_V2 = 5, ADD_VERSION_BATCHED = 4 };
 
 /* -- Routing and errors -- */
 
@@ -57,7 +57,7 @@ int16_t kafka_txn_downgrade(struct kafka_call *call, int16_t code)
     } since[KAFKA_API_KEY_END] = {
         [KAFKA_API_Produce] = {KAFKA_NEVER, 11},
         [KAFKA_API_InitProducerId] = {4, 5},
-        [KAFKA_API_AddPartitionsToTxn] = {2, KAFKA_NEVER},
+        [KAFKA_API_AddPartitionsToTxn] = {2, 4},
         [KAFKA_API_AddOffsetsToTxn] = {2, 4},
         [KAFKA_API_EndTxn] = {2, 4},
         [KAFKA_API_TxnOffsetCommit] = {KAFKA_NEVER, 4},
@@ -116,14 +116,11 @@ void kafka_txn_init_producer(struct kafka_call *call)
 /* -- AddPartitionsToTxn and AddOffsetsToTxn -- */
 
 /* Report @error for each partition that has no error of its own. */
-static void fail_partitions(struct kafka_call *call, int16_t error)
+static void fail_partitions(const struct kafka_txn_addition_result *result, int16_t error)
 {
-    const struct kafka_add_partitions_to_txn_response *response =
-        &call->response.add_partitions_to_txn;
-
-    for (uint32_t at = 0; at < response->topics_count; at++) {
-        struct kafka_partition_error *rows = response->topics[at].partitions;
-        for (uint32_t index = 0; index < response->topics[at].partitions_count; index++) {
+    for (uint32_t at = 0; at < result->topic_results_count; at++) {
+        struct kafka_partition_error *rows = result->topic_results[at].partitions;
+        for (uint32_t index = 0; index < result->topic_results[at].partitions_count; index++) {
             int16_t own = rows[index].error_code;
             rows[index].error_code = (int16_t)(own != KAFKA_NONE ? own : error);
         }
@@ -132,8 +129,7 @@ static void fail_partitions(struct kafka_call *call, int16_t error)
 
 static void on_partitions_added(struct kafka_call *call, struct op *op, void *ctx)
 {
-    (void)ctx;
-    fail_partitions(call, kafka_txn_error(call, op));
+    fail_partitions(ctx, kafka_txn_error(call, op));
 }
 
 /* Put the logs of the partitions in @topic into @logs, and return how many there are. A partition
@@ -151,6 +147,8 @@ static uint32_t find_logs(struct kafka_call *call,
         refusal = KAFKA_TOPIC_AUTHORIZATION_FAILED;
     } else if (refusal == KAFKA_NOT_LEADER_OR_FOLLOWER) { /* This node's ACLs may be out of date. */
         refusal = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
+    } else if (refusal == KAFKA_NONE && known && topic_is_migrating(&known->topic)) {
+        refusal = KAFKA_POLICY_VIOLATION; /* The marker would take an offset (MIG-2). */
     }
     for (uint32_t index = 0; index < topic->partitions_count; index++) {
         struct kafka_partition_error *row = &topic->partitions[index];
@@ -166,12 +164,12 @@ static uint32_t find_logs(struct kafka_call *call,
     return count;
 }
 
-void kafka_handle_add_partitions_to_txn(struct kafka_call *call)
+static void add_partitions(struct kafka_call *call,
+                           const struct kafka_txn_addition *request,
+                           struct kafka_txn_addition_result *result)
 {
-    const struct kafka_add_partitions_to_txn_request *request =
-        &call->request.add_partitions_to_txn;
     struct kafka_topic_errors *topics =
-        KAFKA_ROWS(call, &call->response.add_partitions_to_txn, topics, request->topics_count);
+        KAFKA_ROWS(call, result, topic_results, request->topics_count);
     uint32_t count = 0;
 
     for (uint32_t at = 0; at < request->topics_count; at++) {
@@ -183,9 +181,10 @@ void kafka_handle_add_partitions_to_txn(struct kafka_call *call)
         }
     }
     int16_t error = KAFKA_NONE;
-    struct message_op *add = kafka_txn_op(call, OP_TXN_ADD, request->transactional_id, &error);
+    struct message_op *add = kafka_txn_op(call, request->verify_only ? OP_TXN_VERIFY : OP_TXN_ADD,
+                                          request->transactional_id, &error);
     if (!add) {
-        fail_partitions(call, error);
+        fail_partitions(result, error);
         return;
     }
     struct wire_txn *args = &add->args.txn;
@@ -194,13 +193,37 @@ void kafka_handle_add_partitions_to_txn(struct kafka_call *call)
         args->partition_count += find_logs(call, &topics[at], &logs[args->partition_count]);
     }
     if (args->partition_count < count) {
-        fail_partitions(call, KAFKA_OPERATION_NOT_ATTEMPTED);
+        fail_partitions(result, KAFKA_OPERATION_NOT_ATTEMPTED);
         return;
     }
     args->producer = request->producer_id;
     args->epoch = request->producer_epoch;
     args->partitions = logs;
-    kafka_submit(call, &add->op, on_partitions_added, NULL);
+    kafka_submit(call, &add->op, on_partitions_added, result);
+}
+
+void kafka_handle_add_partitions_to_txn(struct kafka_call *call)
+{
+    struct kafka_add_partitions_to_txn_request *request = &call->request.add_partitions_to_txn;
+    struct kafka_add_partitions_to_txn_response *response = &call->response.add_partitions_to_txn;
+
+    if (call->version >= ADD_VERSION_BATCHED) { /* Kafka reserves these versions for brokers. */
+        response->error_code =
+            kafka_authorize(call, ACL_CLUSTER_ACTION, ACL_CLUSTER, (struct bytes){0});
+    } else {
+        *KAFKA_ROWS(call, request, transactions, 1) = (struct kafka_txn_addition){
+            request->transactional_id, request->producer_id, request->producer_epoch,
+            .topics = request->topics, .topics_count = request->topics_count};
+    }
+    uint32_t count = response->error_code == KAFKA_NONE ? request->transactions_count : 0;
+    struct kafka_txn_addition_result *results =
+        KAFKA_ROWS(call, response, results_by_transaction, count);
+    for (uint32_t index = 0; index < count; index++) {
+        results[index].transactional_id = request->transactions[index].transactional_id;
+        add_partitions(call, &request->transactions[index], &results[index]);
+        response->topics = results[index].topic_results;
+        response->topics_count = results[index].topic_results_count;
+    }
 }
 
 static void on_offsets_added(struct kafka_call *call, struct op *op, void *ctx)

@@ -5,9 +5,12 @@
  */
 #include <stdlib.h>
 
+#include "group/group_limits.h"
+#include "group/topic_regex.h"
+#include "protocol/kafka/session.h"
 #include "protocol/kafka/transactions.h"
 
-enum { PARTITION_WAIT_MS = 10000 };
+enum { PARTITION_WAIT_MS = 10000, MATCH_PAUSE_MS = 2 };
 
 /* -- ListTransactions. Each node lists the ids that it coordinates, and clients ask all nodes. --
  */
@@ -15,6 +18,8 @@ enum { PARTITION_WAIT_MS = 10000 };
 struct listing {
     uint32_t states;   /* Bit i is set if the client wants enum txn_state i. */
     uint32_t capacity; /* Of the response's array. */
+    struct topic_regex *pattern;
+    uint32_t matched_count; /* The rows below this index match the pattern. */
 };
 
 static int compare_producers(const void *left, const void *right)
@@ -92,6 +97,33 @@ static uint32_t state_bit(struct bytes name)
     return is_unused ? 1U << TXN_STATE_COUNT : 0;
 }
 
+/* Remove the ids that do not match the pattern, with pauses for the shard's other work. */
+static void apply_pattern(struct kafka_call *call)
+{
+    struct kafka_list_transactions_response *response = &call->response.list_transactions;
+    struct kafka_listed_transaction *rows = response->transaction_states;
+    struct listing *listing = call->state;
+    struct io *io = call_state_of(call)->region.io;
+    uint64_t end_ns = io_now_mono_ns(io) + REGEX_SLICE_NS;
+
+    while (listing->matched_count < response->transaction_states_count) {
+        bool matches = false;
+        if (io_now_mono_ns(io) > end_ns) {
+            kafka_sleep(call, MATCH_PAUSE_MS, apply_pattern);
+            return;
+        }
+        if (topic_regex_match(listing->pattern, rows[listing->matched_count].transactional_id,
+                              &matches, NULL) != PYR_OK) {
+            response->error_code = KAFKA_INVALID_REGULAR_EXPRESSION;
+            response->transaction_states_count = 0;
+        } else if (matches) {
+            listing->matched_count++;
+        } else {
+            rows[listing->matched_count] = rows[--response->transaction_states_count];
+        }
+    }
+}
+
 void kafka_handle_list_transactions(struct kafka_call *call)
 {
     const struct kafka_list_transactions_request *request = &call->request.list_transactions;
@@ -105,8 +137,19 @@ void kafka_handle_list_transactions(struct kafka_call *call)
     }
     struct listing *listing = KAFKA_NEW(call, struct listing, 1);
     struct bytes *unknown = KAFKA_NEW(call, struct bytes, request->state_filters_count);
-    *listing = (struct listing){request->state_filters_count > 0 ? 0 : UINT32_MAX, 1};
+    *listing = (struct listing){request->state_filters_count > 0 ? 0 : UINT32_MAX, .capacity = 1};
     call->state = listing;
+    if (request->transactional_id_pattern.count > 0) {
+        enum pyr_err err =
+            topic_regex_compile(request->transactional_id_pattern, &call_state_of(call)->region,
+                                &listing->pattern, NULL);
+        if (err != PYR_OK) {
+            response->error_code = err == PYR_ERR_INVALID ? KAFKA_INVALID_REGULAR_EXPRESSION
+                                                          : KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
+            return;
+        }
+        kafka_then(call, apply_pattern);
+    }
     response->unknown_state_filters = unknown;
     KAFKA_RESERVE(call, response, transaction_states, listing->capacity);
     for (uint32_t index = 0; index < request->state_filters_count; index++) {
@@ -144,7 +187,7 @@ static void list_partitions(struct kafka_call *call,
             continue;
         }
         if (topic != previous) {
-            topics[result->topics_count].name = kafka_copy(call, topic->name);
+            topics[result->topics_count].name = kafka_copy(call, view_kafka_name(topic->name));
             topics[result->topics_count++].partition_indexes = number;
         }
         topics[result->topics_count - 1].partition_indexes_count++;

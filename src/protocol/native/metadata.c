@@ -97,7 +97,8 @@ static const struct view_topic *find_topic(const struct op *op,
 
     *row = (struct wire_topic){.name = name};
     row->error = is_hidden && view->is_current ? PYR_ERR_DENIED : PYR_ERR_NOT_FOUND;
-    return is_hidden ? NULL : view_topic_by_name(view, name);
+    const struct view_topic *topic = is_hidden ? NULL : view_topic_by_name(view, name);
+    return topic && bytes_equal(topic->name, name) ? topic : NULL; /* Only Kafka has an alias. */
 }
 
 /* An empty list in @args stands for all topics. */

@@ -142,6 +142,7 @@ static void success_out(const struct native_request *request, union wire_any *bo
     case OP_GROUP_DESCRIBE:
         body->group_describe_response =
             (struct wire_group_describe_response){.state = (uint8_t)group->view.state,
+                                                  .kind = (uint8_t)group->view.kind,
                                                   .generation = group->view.generation,
                                                   .type = group->view.type,
                                                   .protocol = group->view.protocol,

@@ -29,6 +29,7 @@ struct protocol_session {
     uint32_t large_count;
     struct list waiting;   /* Requests that wait because of LARGE_RESPONSES_MAX. */
     uint64_t announced_ns; /* The end of the last pause that the client was told of. */
+    uint8_t version;       /* The version that the handshake chose, or 0. */
     bool is_closed;
 };
 
@@ -221,6 +222,7 @@ static void respond_at_once(struct native_request *request, const struct wire_me
         body->node = node->self.node;
         body->version = wire_version_common(message->as.client_hello.version_min,
                                             message->as.client_hello.version_max);
+        request->session->version = (uint8_t)body->version;
         if (body->version == 0) {
             body->error = PYR_ERR_VERSION;
             body->message =
@@ -313,7 +315,10 @@ static void session_receive(struct protocol_session *session, const struct broke
         return;
     }
     request->kind = message.kind;
-    request->version = message.version;
+    /* Clients send the oldest version that has a request's fields, but these responses grew. */
+    bool has_grown = message.kind == WIRE_GROUP_LIST || message.kind == WIRE_GROUP_DESCRIBE ||
+                     message.kind == WIRE_OFFSETS_FETCH;
+    request->version = has_grown ? MAX(session->version, message.version) : message.version;
     request->correlation = message.correlation;
     session_charge(&session->session, QUOTA_REQUESTS, 1);
     if (message.kind == WIRE_CLIENT_HELLO || message.kind == WIRE_PING) {

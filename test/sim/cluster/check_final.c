@@ -122,9 +122,7 @@ static const char *replica_pending(const struct hosted_partition *hosted,
 
 /* Return whether @partition is still on a decommissioned node although enough other nodes remain. A
  * restored topic may need more replicas than that. */
-static bool is_on_leaving_node(struct fuzz *fuzz,
-                               const struct cluster_topic *topic,
-                               const struct cluster_partition *partition)
+static bool is_on_leaving_node(struct fuzz *fuzz, const struct cluster_partition *partition)
 {
     const struct metadata_image *meta = cluster_sim_broker(fuzz->cluster, 0, 0)->manager->meta;
     bool is_on_leaving_node = false;
@@ -134,7 +132,7 @@ static bool is_on_leaving_node(struct fuzz *fuzz,
         is_on_leaving_node |= node.is_decommissioning;
     }
     return is_on_leaving_node &&
-           (uint32_t)topic->rules.voter_count <= cluster_active_node_count(meta);
+           (uint32_t)partition->replica_count <= cluster_active_node_count(meta);
 }
 
 /* Return why @partition has not converged, or NULL. */
@@ -146,7 +144,7 @@ static const char *partition_pending(struct fuzz *fuzz,
     int32_t leader = 0;
     int32_t leader_count = 0;
     int64_t offset_end = -1;
-    const char *reason = is_on_leaving_node(fuzz, topic, partition)
+    const char *reason = is_on_leaving_node(fuzz, partition)
                              ? "a decommissioned node still hosts a partition"
                              : NULL;
     for (int32_t number = 0; number < fuzz->options->nodes && !reason; number++) {
@@ -189,6 +187,7 @@ static const char *leftovers_pending(struct fuzz *fuzz)
 const char *checker_why_not_converged(struct fuzz *fuzz, bool is_late)
 {
     const char *reason = txn_readers_pending(fuzz);
+    reason = reason ? reason : member_workload_pending(fuzz);
     for (int32_t number = 0; number < fuzz->options->nodes && !reason; number++) {
         reason = node_pending(fuzz, number);
     }
@@ -420,6 +419,7 @@ void checker_verify_all(struct fuzz *fuzz)
     if (!fuzz->result->is_violated) {
         checker_verify_table(fuzz);
         checker_verify_transactions(fuzz);
+        checker_verify_queues(fuzz);
     }
     for (uint32_t number = 0; number < fuzz->stream_count; number++) {
         bool is_first = true;

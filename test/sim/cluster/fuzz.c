@@ -148,6 +148,7 @@ void fuzz_options_add_transactions(struct fuzz_options *options)
     if (options->requests_max == 0) {
         options->txn_deletes_topic = is_chosen(&prng, 6);
         options->weights[FUZZ_FAULT_pause] = (uint32_t)prng_below(&prng, 30);
+        options->has_members = is_chosen(&prng, 8);
     }
     memset(options->versions, 0, sizeof options->versions); /* Older nodes have no transactions. */
 }
@@ -582,6 +583,7 @@ static void fuzz_tick(struct fuzz *fuzz)
     committer_step(fuzz);
     table_clients_step(fuzz);
     txn_workload_step(fuzz);
+    member_workload_step(fuzz);
     relaxed_ack_step(fuzz);
     quorum_loss_step(fuzz);
     cluster_sim_run(fuzz->cluster, TICK_NS);
@@ -649,6 +651,7 @@ static void fuzz_begin(struct fuzz *fuzz)
     mover_init(fuzz);
     table_clients_init(fuzz);
     txn_workload_init(fuzz);
+    member_workload_init(fuzz);
 }
 
 /* Inject faults until @end_ns, or until damage is due. */
@@ -775,6 +778,7 @@ void fuzz_run(const struct fuzz_options *options, struct fuzz_result *ret_result
     cluster_sim_destroy(fuzz->cluster);
     kafka_writers_deinit(fuzz);
     txn_workload_deinit(fuzz);
+    member_workload_deinit(fuzz);
     history_deinit(&fuzz->table.history);
     for (int32_t number = 0; number < options->nodes; number++) {
         sim_disk_destroy(fuzz->disks.backups[number]);

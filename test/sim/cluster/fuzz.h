@@ -115,6 +115,15 @@ enum fuzz_fault {
     X(txn_table_scans)                                                                          \
     X(txn_sequences_lost)   /* Batches rejected because their topic was created again. */       \
     X(txn_cut_by_retention) /* Log starts between two records of a transaction. */              \
+    X(member_revocations)                                                                       \
+    X(member_commits)                                                                           \
+    X(member_stale_commits)                                                                     \
+    X(member_expulsions)                                                                        \
+    X(share_finished)                                                                           \
+    X(share_renewals)                                                                           \
+    X(share_redeliveries)                                                                       \
+    X(share_locks_lost)                                                                         \
+    X(share_dead_letters)                                                                       \
     X(leader_transfers)                                                                         \
     X(reassignments)                                                                            \
     X(decommissions) /* Requested or canceled. */                                               \
@@ -146,12 +155,13 @@ struct fuzz_options {
     uint64_t think_ns;       /* Maximum delay from a response to the next request. */
     uint64_t write_think_ns; /* The same for produce, fetch and offset requests. */
     uint32_t value_bytes;
-    uint64_t segment_bytes;          /* Of topics; 0: large. */
-    uint64_t tombstone_ms;           /* Tombstone retention; 0: no topic is compacted. */
-    uint64_t fault_phase_ns;         /* Duration of the fault phase. */
-    uint64_t fault_ns;               /* Maximum interval between faults. */
-    uint64_t life_ns;                /* Maximum duration of a fault. */
-    uint64_t move_ns;                /* Interval between partition reassignments; 0: none. */
+    uint64_t segment_bytes;  /* Of topics; 0: large. */
+    uint64_t tombstone_ms;   /* Tombstone retention; 0: no topic is compacted. */
+    uint64_t fault_phase_ns; /* Duration of the fault phase. */
+    uint64_t fault_ns;       /* Maximum interval between faults. */
+    uint64_t life_ns;        /* Maximum duration of a fault. */
+    uint64_t move_ns;        /* Interval between partition reassignments; 0: none. */
+    bool resizes_partitions; /* Reassignments change the replica counts of single partitions. */
     uint64_t metadata_segment_bytes; /* This and the next: see struct broker_node. */
     uint32_t requests_max;
     uint64_t scrub_interval_ns;       /* 0: no scrub. */
@@ -178,6 +188,7 @@ struct fuzz_options {
     bool txn_deletes_topic;       /* That topic is sometimes deleted and created again. */
     bool txn_uses_up_epochs;
     bool txn_has_fetch_sessions;
+    bool has_members; /* A KIP-848 group and a share group read the transactions, if any. */
     uint32_t weights[FUZZ_FAULT_END];
 
     FILE *history; /* If not NULL, receives a line per event. Not owned. */

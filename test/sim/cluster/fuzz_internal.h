@@ -325,7 +325,8 @@ struct fuzz {
     struct fuzz_mover mover;
     struct fuzz_committer committer;
     struct fuzz_table table;
-    struct fuzz_txns *txns; /* NULL in a run without transactions. */
+    struct fuzz_txns *txns;     /* NULL in a run without transactions. */
+    struct fuzz_groups *groups; /* NULL in a run without KIP-848 and share groups. */
     uint32_t request_count;
     struct fuzz_request requests[REQUESTS_MADE_MAX];
     uint32_t stream_count;
@@ -474,6 +475,21 @@ const char *txn_readers_pending(const struct fuzz *fuzz);
 
 /** Check every replica that transactions have written to. */
 void checker_verify_transactions(struct fuzz *fuzz);
+
+/* -- workload_members.c -- */
+
+void member_workload_init(struct fuzz *fuzz);
+void member_workload_deinit(struct fuzz *fuzz);
+void member_workload_step(struct fuzz *fuzz);
+
+/** Return why the KIP-848 group or the share group has not settled, or NULL. */
+const char *member_workload_pending(const struct fuzz *fuzz);
+
+/* -- workload_share.c -- */
+
+/** Check that every committed record was accepted or has a dead letter. This needs the outcomes
+ * that checker_verify_transactions() finds. */
+void checker_verify_queues(struct fuzz *fuzz);
 
 /* -- check_records.c -- */
 

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The cluster simulator (complete nodes in one process) and its fuzzer.
-cluster_sim_lib = static_library('cluster_sim', 'check_views.c', 'cluster.c', 'connection.c', 'kafka_client.c', 'network.c', 'txn_client.c',
+cluster_sim_lib = static_library('cluster_sim', 'check_views.c', 'cluster.c', 'connection.c', 'kafka_client.c', 'member_client.c', 'network.c', 'txn_client.c',
   implicit_include_directories: false, dependencies: [kafka_dep, native_dep, sim_dep])
 cluster_sim_dep = declare_dependency(link_with: cluster_sim_lib, dependencies: [kafka_dep, native_dep, sim_dep])
 cluster_fuzz_lib = static_library('cluster_fuzz',
@@ -23,6 +23,8 @@ cluster_fuzz_lib = static_library('cluster_fuzz',
   'model_txn.c',
   'check_txn.c',
   'fault_txn.c',
+  'workload_members.c',
+  'workload_share.c',
   implicit_include_directories: false, dependencies: [cluster_sim_dep, history_dep])
 cluster_fuzz_dep = declare_dependency(link_with: cluster_fuzz_lib, dependencies: [cluster_sim_dep, history_dep])
 if dep_cmocka.found()
@@ -71,6 +73,9 @@ if dep_cmocka.found()
   test('kafka_metadata', executable('test_kafka_metadata', 'test_kafka_metadata.c',
     dependencies: [cluster_clients_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
+  test('kafka_cluster', executable('test_kafka_cluster', 'test_kafka_cluster.c',
+    dependencies: [cluster_clients_dep, cluster_fuzz_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
   test('kafka_records', executable('test_kafka_records', 'test_kafka_records.c',
     dependencies: [cluster_clients_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
@@ -81,6 +86,9 @@ if dep_cmocka.found()
     dependencies: [cluster_clients_dep, cluster_fuzz_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('transactions_sim', executable('test_transactions', 'test_transactions.c',
+    dependencies: [cluster_clients_dep, cluster_fuzz_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
+  test('group_invariants', executable('test_group_invariants', 'test_group_invariants.c',
     dependencies: [cluster_clients_dep, cluster_fuzz_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('cluster_fuzz', executable('test_cluster_fuzz', 'test_fuzz.c', dependencies: [cluster_fuzz_dep, case_dep]),

@@ -137,9 +137,11 @@ static int32_t check_partitions(const struct model *model, const struct cluster_
         for (int32_t replica = 0; replica < partition->replica_count; replica++) {
             nodes |= UINT32_C(1) << partition->replicas[replica].node.value;
         }
-        if (__builtin_popcount(nodes) != topic->rules.voter_count) {
+        int32_t wanted = model->fuzz->options->resizes_partitions ? partition->replica_count
+                                                                  : topic->rules.voter_count;
+        if (__builtin_popcount(nodes) != wanted) {
             fuzz_violate(model->fuzz, "'%s-%d' is not on %d nodes", topic->name, partition->number,
-                         topic->rules.voter_count);
+                         wanted);
         }
         count++;
     }

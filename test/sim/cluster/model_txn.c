@@ -103,11 +103,9 @@ static bool contains(const struct sim_txn_response *read, uint32_t number)
     return false;
 }
 
-/* Return whether @old is a tombstone, or a committed record may have replaced it. If
- * @only_by_tombstone, other records do not count. */
-static bool may_be_gone(const struct txn_model *model,
-                        const struct model_record *old,
-                        bool only_by_tombstone)
+bool txn_model_may_be_gone(const struct txn_model *model,
+                           const struct model_record *old,
+                           bool only_by_tombstone)
 {
     for (uint32_t end = model->record_count; end > 0; end--) {
         const struct model_record *other = &model->records[end - 1];
@@ -133,7 +131,7 @@ void txn_model_check_range(struct txn_model *model,
         const struct model_record *one = &model->records[number];
         bool is_skipped = one->log == log && one->record.offset >= first &&
                           one->record.offset < read->offset && !contains(read, number);
-        if (is_skipped && (log < SIM_TXN_COMPACTED || !may_be_gone(model, one, false))) {
+        if (is_skipped && (log < SIM_TXN_COMPACTED || !txn_model_may_be_gone(model, one, false))) {
             txn_model_decide(model, one->txn, MODEL_ABORTED, "a reader skipped one of its records");
         }
     }
@@ -159,7 +157,8 @@ void txn_model_check_keys(struct txn_model *model,
         int64_t end = ends[one->record.key];
         bool is_due = one->log == log && one->record.offset >= 0 &&
                       (one->record.offset < stable || is_seen[one->txn]);
-        if (is_due && (end > 0 ? end <= one->record.offset : !may_be_gone(model, one, true))) {
+        if (is_due &&
+            (end > 0 ? end <= one->record.offset : !txn_model_may_be_gone(model, one, true))) {
             txn_model_decide(model, one->txn, MODEL_ABORTED, "a key does not reflect its write");
         }
     }

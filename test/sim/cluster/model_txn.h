@@ -59,6 +59,12 @@ void txn_model_forget(struct txn_model *model, enum sim_txn_log log);
 /** Return whether a transaction has records on both sides of @offset in @log. */
 bool txn_model_spans(const struct txn_model *model, enum sim_txn_log log, int64_t offset);
 
+/** Return whether @old is a tombstone, or a committed record may have replaced it. If
+ * @only_by_tombstone, other records do not count. */
+bool txn_model_may_be_gone(const struct txn_model *model,
+                           const struct model_record *old,
+                           bool only_by_tombstone);
+
 /** Check that @read, which may come from a deleted topic, has only committed records. */
 void txn_model_check_committed(struct txn_model *model, const struct sim_txn_response *read);
 

@@ -347,7 +347,8 @@ static void adjust(void *ctx, const struct kafka_field *field, void *value)
     if (field->type <= KAFKA_TYPE_INT64) {
         bool is_unset = is_one_of(field->name,
                                   " producer_id producer_epoch num_partitions replication_factor ");
-        bool is_one = is_one_of(field->name, " acks endpoint_type count broker_ids ");
+        bool is_one = is_one_of(
+            field->name, " acks endpoint_type count broker_ids share_session_epoch max_records ");
         kafka_number_set(field, value,
                          is_unset                                    ? -1
                          : is_one                                    ? 1
@@ -355,7 +356,7 @@ static void adjust(void *ctx, const struct kafka_field *field, void *value)
                                                                      : 0);
     } else if (field->type == KAFKA_TYPE_UUID) {
         *(struct kafka_uuid *)value = (struct kafka_uuid){0};
-        if (*(int16_t *)ctx == KAFKA_API_Fetch) {
+        if (*(int16_t *)ctx <= KAFKA_API_Fetch) {
             memcpy(value, world.topic.value, TOPIC_ID_BYTES);
         }
     } else if (*(int16_t *)ctx == KAFKA_API_InitProducerId) {
@@ -378,9 +379,11 @@ static bool has_no_null_array(const struct kafka_api *api,
     kafka_walk_start(&walk, api->request, version, request);
     while (kafka_walk_next(&walk)) {
         is_full &= !walk.field || !walk.field->is_array || kafka_array_get(walk.value).count > 0;
-        is_full &= !walk.field || walk.field->type <= KAFKA_TYPE_UUID ||
-                   !is_one_of(walk.field->name, " records value ") ||
-                   ((const struct bytes *)walk.value)->data;
+        is_full &=
+            !walk.field || walk.field->type <= KAFKA_TYPE_UUID ||
+            !is_one_of(walk.field->name,
+                       " group_id member_id name protocol_name protocol_type records value ") ||
+            ((const struct bytes *)walk.value)->data;
     }
     return is_full;
 }
@@ -411,8 +414,7 @@ static void check_refused(struct kafka_peer *peer,
                           int16_t version)
 {
     /* These are open to every user. The listings show only what the user may see. */
-    static const char after_login[] =
-        " DescribeCluster ListGroups ListTransactions ConsumerGroupHeartbeat ";
+    static const char after_login[] = " DescribeCluster ListGroups ListTransactions ";
     kafka_connect_as(peer, 0, NULL);
     call_generated(peer, api, version);
     CHECK(peer->is_closed && !peer->has_response);
@@ -616,7 +618,7 @@ TEST(access, refuses_every_native_request)
         CHECK_INT(call(connect_as(0, NULL), request), PYR_ERR_UNAUTHENTICATED);
         bool is_listing = kind == WIRE_METADATA || kind == WIRE_NODE_STATUS ||
                           kind == WIRE_GROUP_LIST || kind == WIRE_QUERY_LOG ||
-                          kind == WIRE_TXN_LIST;
+                          kind == WIRE_TXN_LIST || kind == WIRE_GROUP_CONFIG_LIST;
         bool is_denied = call(connect_as(0, "ann"), request) == PYR_ERR_DENIED;
         CHECK_TEXT(is_denied == is_listing ? wire_kind_name(kind) : "", "");
     }

@@ -42,6 +42,7 @@ struct client {
     char member[NAME_BYTES];
     int32_t session_id;
     int32_t session_epoch;
+    int32_t share_epoch;
     int32_t generation;
     int64_t producer_id; /* For transactions, whose id is the name of the group. */
     int16_t producer_epoch;
@@ -136,9 +137,11 @@ static void adjust_text(struct client *client, const struct kafka_field *field, 
         *text = any_word(fuzzer, configs);
     } else if (field == protocol->fields || is_one_of(field->name, " protocol_name ")) {
         *text = any_word(fuzzer, "range range range sticky");
-    } else if (is_one_of(field->name, " name topic topic_names resource_name ")) {
+    } else if (is_one_of(field->name, " subscribed_topic_names topic_name "
+                                      "name topic topic_names resource_name ")) {
         *text = any_word(fuzzer, topics);
-    } else if (is_one_of(field->name, " group_id groups groups_names key coordinator_keys "
+    } else if (is_one_of(field->name, " group_ids "
+                                      "group_id groups groups_names key coordinator_keys "
                                       "transactional_id transactional_ids ")) {
         *text = bytes_of_text(client->group);
     } else if (is_one_of(field->name, " member_id ")) {
@@ -146,11 +149,13 @@ static void adjust_text(struct client *client, const struct kafka_field *field, 
             fuzzer->is_plausible ? client->member : fuzzer->clients[below(fuzzer, CLIENTS)].member);
     } else if (is_one_of(field->name, " protocol_type ")) {
         *text = bytes_of_text("consumer");
+    } else if (is_one_of(field->name, " subscribed_topic_regex ")) {
+        *text = any_word(fuzzer, "t.* t[01] x");
     } else if (is_one_of(field->name, " value ")) {
         *text = any_word(fuzzer, values);
     } else if (is_one_of(field->name, " records ")) {
         *text = any_batch(client);
-    } else if (is_one_of(field->name, " group_instance_id ")) {
+    } else if (is_one_of(field->name, " group_instance_id instance_id rack_id server_assignor ")) {
         *text = (struct bytes){0};
     }
 }
@@ -171,6 +176,7 @@ static int64_t adjust_number(struct client *client, const char *name, int64_t nu
         {" session_timeout_ms rebalance_timeout_ms transaction_timeout_ms ", 6000, WAIT_MS_MAX},
         {" timeout_ms max_wait_ms max_bytes partition_max_bytes min_bytes ", 0, 1000},
         {" validate_only election_type transaction_result ", 0, 0},
+        {" first_offset last_offset start_offset acknowledge_types max_records ", 0, 3},
         {" endpoint_type ", 1, 1},
         {" resource_type ", 2, 2},
         {" config_operation ", 0, 3},
@@ -224,6 +230,13 @@ static void learn(struct client *client, int16_t key, const union kafka_response
         client->session_epoch =
             response->fetch.session_id == client->session_id ? client->session_epoch + 1 : 1;
         client->session_id = response->fetch.session_id;
+    } else if (key == KAFKA_API_ShareFetch) {
+        client->share_epoch *= response->share_fetch.error_code == KAFKA_NONE;
+        client->next_key = KAFKA_API_ShareAcknowledge;
+    } else if (key == KAFKA_API_ShareAcknowledge) {
+        client->share_epoch *= response->share_acknowledge.error_code == KAFKA_NONE;
+    } else if (key == KAFKA_API_AlterShareGroupOffsets) {
+        client->next_key = KAFKA_API_DeleteShareGroupOffsets;
     } else if (key == KAFKA_API_SyncGroup) {
         client->next_key = below(client->fuzzer, 2) ? KAFKA_API_OffsetCommit : KAFKA_API_Heartbeat;
     } else if (key == KAFKA_API_FindCoordinator && response->find_coordinator.node_id > 0) {
@@ -323,6 +336,65 @@ static int16_t any_key(struct fuzzer *fuzzer, struct client *client)
     return key;
 }
 
+/* Most of these requests go to groups of their own, because a group has only one kind. */
+static void adjust_member(struct fuzzer *fuzzer, int16_t key, union kafka_request *request)
+{
+    static const struct bytes groups[] = {{(const uint8_t *)"c", 1}, {(const uint8_t *)"s", 1}};
+    int32_t epoch = below(fuzzer, 4) ? 0 : (int32_t)prng_between(&fuzzer->prng, -1, 3);
+
+    if (key == KAFKA_API_ConsumerGroupHeartbeat) {
+        request->consumer_group_heartbeat.group_id = any_word(fuzzer, "c c c c s g2");
+        request->consumer_group_heartbeat.member_id = any_word(fuzzer, "a b c");
+        request->consumer_group_heartbeat.member_epoch = epoch;
+        request->consumer_group_heartbeat.topic_partitions_count *= epoch != 0;
+    } else if (key == KAFKA_API_ShareGroupHeartbeat) {
+        request->share_group_heartbeat.group_id = groups[1];
+        request->share_group_heartbeat.member_id = any_word(fuzzer, "a b c");
+        request->share_group_heartbeat.member_epoch = epoch;
+    } else if (key == KAFKA_API_ConsumerGroupDescribe) {
+        request->consumer_group_describe.group_ids = &groups[0];
+        request->consumer_group_describe.group_ids_count = 1;
+    } else if (key == KAFKA_API_ShareGroupDescribe) {
+        request->share_group_describe.group_ids = &groups[1];
+        request->share_group_describe.group_ids_count = 1;
+    }
+}
+
+/* Continue the share session of @client, on a topic that exists. */
+static void adjust_share(struct client *client, int16_t key, union kafka_request *request)
+{
+    static const char members[CLIENTS + 1] = "abcdef";
+    const struct bytes member = {(const uint8_t *)members + (client - client->fuzzer->clients), 1};
+    struct kafka_share_request_topic *topics = NULL;
+    uint32_t count = 0;
+
+    if (key == KAFKA_API_ShareFetch) {
+        request->share_fetch.group_id = bytes_of_text("s");
+        request->share_fetch.member_id = member;
+        request->share_fetch.share_session_epoch = client->share_epoch++;
+        request->share_fetch.is_renew_ack = false;
+        topics = request->share_fetch.topics;
+        count = request->share_fetch.topics_count;
+    } else if (key == KAFKA_API_ShareAcknowledge) {
+        request->share_acknowledge.group_id = bytes_of_text("s");
+        request->share_acknowledge.member_id = member;
+        request->share_acknowledge.share_session_epoch = client->share_epoch++;
+        topics = request->share_acknowledge.topics;
+        count = request->share_acknowledge.topics_count;
+    } else if (key == KAFKA_API_AlterShareGroupOffsets) { /* These need a group without members. */
+        request->alter_share_group_offsets.group_id = bytes_of_text("idle");
+    } else if (key == KAFKA_API_DeleteShareGroupOffsets) {
+        request->delete_share_group_offsets.group_id = bytes_of_text("idle");
+    }
+    for (uint32_t at = 0; at < count; at++) {
+        bool has_acks = client->share_epoch > 1 && below(client->fuzzer, 2) == 0;
+        topics[at].topic_id = client->topic_id;
+        for (uint32_t index = 0; index < topics[at].partitions_count; index++) {
+            topics[at].partitions[index].acknowledgement_batches_count *= has_acks;
+        }
+    }
+}
+
 static void send_any(struct fuzzer *fuzzer, struct client *client)
 {
     fuzzer->is_plausible = below(fuzzer, client->next_key >= 0 ? 6 : 2) > 0;
@@ -347,6 +419,10 @@ static void send_any(struct fuzzer *fuzzer, struct client *client)
     }
     if (fuzzer->is_plausible && api->key == KAFKA_API_CreateTopics) {
         request.create_topics.topics[0].assignments_count = 0;
+    }
+    if (below(fuzzer, 4) > 0) {
+        adjust_member(fuzzer, api->key, &request);
+        adjust_share(client, api->key, &request);
     }
     kafka_client_send(&client->kafka, api->key, version, &request);
 }
@@ -490,10 +566,10 @@ TEST(kafka_fuzz, responds_to_every_request_in_order)
     bool have_all_succeeded = true;
     for (int16_t key = 0; key < KAFKA_API_KEY_END && last - first + 1 >= SEEDS; key++) {
         const char *name = kafka_handler_of(key) ? kafka_api_of(key)->name : NULL;
-        if (name &&
-            !is_one_of(name, " SaslHandshake SaslAuthenticate DescribeAcls CreateAcls DeleteAcls "
-                             "AlterUserScramCredentials AlterClientQuotas ConsumerGroupHeartbeat "
-                             "TxnOffsetCommit ")) {
+        if (name && !is_one_of(name, " AlterReplicaLogDirs UnregisterBroker SaslHandshake "
+                                     "SaslAuthenticate DescribeAcls CreateAcls DeleteAcls "
+                                     "AlterUserScramCredentials AlterClientQuotas "
+                                     "TxnOffsetCommit ")) {
             print_message("# %s succeeded %llu times\n", name, (unsigned long long)successes[key]);
             have_all_succeeded = have_all_succeeded && successes[key] > 0;
         }

@@ -4,7 +4,9 @@
  * and faults that real clients do not produce on demand.
  *
  * Covers protocol/kafka/groups.c, protocol/kafka/groups_members.c, protocol/kafka/groups_offsets.c
- * and protocol/kafka/groups_admin.c.
+ * and protocol/kafka/groups_admin.c. With test/cluster/test_group_members.py, it also covers
+ * protocol/kafka/groups_heartbeat.c and node/service/members.c.
+ * cluster/test_group_tools.py covers protocol/kafka/consumer_offsets.c.
  */
 #include "base/time_units.h"
 #include "lib/case.h"
@@ -189,7 +191,7 @@ static int16_t commit_offset(struct member *member, int64_t offset)
 static const struct kafka_offset_fetch_response *fetch(struct member *member, int16_t version)
 {
     static const int32_t first = 0;
-    struct kafka_topic_partitions topic = {ask_text(ASK_TOPIC), &first, 1};
+    struct kafka_offset_fetch_request_topic topic = {ask_text(ASK_TOPIC), {{0}}, &first, 1};
     return ASK(member, OffsetFetch, offset_fetch, version, .group_id = ask_text(GROUP),
                .topics = &topic, .topics_count = 1);
 }
@@ -346,7 +348,10 @@ TEST(kafka_groups, do_not_deny_an_offset_in_a_topic_that_the_coordinator_does_no
     readers_store(&readers, behind, &row, 1);
     CHECK(view_of(behind)->is_current && !view_topic_by_name(view_of(behind), ask_text("new")));
 
-    struct kafka_topic_partitions topic = {ask_text("new"), (const int32_t[]){0}, 1};
+    struct kafka_offset_fetch_request_topic topic = {ask_text("new"),
+                                                     {{0}},
+                                                     (const int32_t[]){0},
+                                                     1};
     SEND(member, OffsetFetch, offset_fetch, 7, .group_id = ask_text(GROUP), .topics = &topic,
          .topics_count = 1);
     cluster_sim_run(fixture.cluster, 50 * NS_PER_MS);
@@ -420,7 +425,7 @@ TEST(kafka_groups, are_listed_and_described)
     const struct bytes states[] = {ask_text("empty"), ask_text("STABLE")};
     join_alone(member);
     for (uint32_t index = 0; index < NAMES; index++) {
-        names[index] = ask_text(index > 0 ? GROUP : "");
+        names[index] = index > 0 ? ask_text(GROUP) : (struct bytes){(const uint8_t *)"", 1};
     }
 
     for (int16_t version = 5; version <= 6; version++) {
@@ -446,5 +451,49 @@ TEST(kafka_groups, are_listed_and_described)
                   ->coordinators[1]
                   .error_code,
               KAFKA_INVALID_REQUEST);
+    stop();
+}
+
+/* Join with the protocol of KIP-848, or send a heartbeat if @member has joined. */
+static void send_consumer_heartbeat(struct member *member)
+{
+    SEND(member, ConsumerGroupHeartbeat, consumer_group_heartbeat, 1, .group_id = ask_text(GROUP),
+         .member_id = ask_text("new"), .member_epoch = member->generation,
+         .subscribed_topic_regex = ask_text(".*"),
+         .topic_partitions = &(struct kafka_member_topic){.partitions_count = 0});
+}
+
+TEST(kafka_groups, keep_a_consumer_that_joins_while_its_group_is_deleted)
+{
+    struct member *members = start(0);
+    const struct bytes name = ask_text(GROUP);
+    CHECK_INT(commit_offset(members, 5), KAFKA_NONE);
+
+    SEND(&members[1], DeleteGroups, delete_groups, 2, .groups_names = &name,
+         .groups_names_count = 1);
+    send_consumer_heartbeat(members);
+    const struct kafka_consumer_group_heartbeat_response *joined =
+        &await(members)->consumer_group_heartbeat;
+    CHECK_INT(joined->error_code, KAFKA_NONE);
+    CHECK_INT(joined->assignment->topic_partitions_count, 2); /* With `__consumer_offsets`. */
+    CHECK_INT(ASK(members, ListGroups, list_groups, 5, .states_filter_count = 0)->groups_count, 1);
+    stop();
+}
+
+TEST(kafka_groups, expire_a_silent_consumer_after_all_nodes_have_restarted)
+{
+    struct member *member = start(0);
+    send_consumer_heartbeat(member);
+    member->generation = await(member)->consumer_group_heartbeat.member_epoch;
+    CHECK_INT(member->generation, 1);
+
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_crash(fixture.cluster, number);
+    }
+    cluster_sim_start_nodes(fixture.cluster, NODES);
+    cluster_sim_run(fixture.cluster, 120 * NS_PER_S);
+    find_coordinator(0);
+    send_consumer_heartbeat(member);
+    CHECK_INT(await(member)->consumer_group_heartbeat.error_code, KAFKA_UNKNOWN_MEMBER_ID);
     stop();
 }

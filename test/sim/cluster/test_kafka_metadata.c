@@ -150,7 +150,7 @@ TEST(kafka_metadata, creates_a_topic_on_any_node_and_waits_for_its_leader)
         CHECK_INT(answer.topics[0].partition_count, 4);
         CHECK(answer.topics[0].leader > 0);
     }
-    CHECK_INT(ask_for(cluster, 0, "__consumer_offsets", true).topics[0].error,
+    CHECK_INT(ask_for(cluster, 0, "__share_group_state", true).topics[0].error,
               KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
     cluster_sim_destroy(cluster);
 }

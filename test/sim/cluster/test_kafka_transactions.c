@@ -176,7 +176,7 @@ static int16_t produce_at(struct producer *producer, int16_t version, int64_t ti
         &builder, &(struct batch_identity){producer->id, producer->epoch, producer->sequence,
                                            .is_transactional = true});
     struct kafka_produce_request_partition row = {0, {batch.data, batch.count}};
-    struct kafka_produce_request_topic topic = {ask_text(ASK_TOPIC), {&row}, 1};
+    struct kafka_produce_request_topic topic = {ask_text(ASK_TOPIC), {{0}}, {&row}, 1};
     int16_t error = ASK(Produce, produce, version, .transactional_id = producer->name, .acks = -1,
                         .timeout_ms = 5000, .topic_data = &topic, .topic_data_count = 1)
                         ->responses->partition_responses->error_code;
@@ -217,7 +217,7 @@ static int16_t send_offset(struct producer producer,
 static void commit_offset(int64_t offset)
 {
     struct kafka_offset_commit_request_partition row = {.committed_offset = offset};
-    struct kafka_offset_commit_request_topic topic = {ask_text(ASK_TOPIC), {&row}, 1};
+    struct kafka_offset_commit_request_topic topic = {ask_text(ASK_TOPIC), {{0}}, {&row}, 1};
     CHECK_INT(ASK(OffsetCommit, offset_commit, 8, .group_id = ask_text(GROUP), .topics = &topic,
                   .topics_count = 1)
                   ->topics->partitions->error_code,
@@ -228,7 +228,11 @@ static void commit_offset(int64_t offset)
 static int64_t group_offset(bool requires_stable)
 {
     const struct kafka_offset_fetch_response_partition *row =
-        ASK(OffsetFetch, offset_fetch, 7, .group_id = ask_text(GROUP), .topics = partitions(1),
+        ASK(OffsetFetch, offset_fetch, 7, .group_id = ask_text(GROUP),
+            .topics = &(struct kafka_offset_fetch_request_topic){ask_text(ASK_TOPIC),
+                                                                 {{0}},
+                                                                 &(int32_t){0},
+                                                                 1},
             .topics_count = 1, .require_stable = requires_stable)
             ->topics->partitions;
     return row->error_code != KAFKA_NONE ? -row->error_code : row->committed_offset;
@@ -499,7 +503,7 @@ TEST(kafka_transactions, can_be_aborted_but_not_committed_by_an_operator)
 
     for (int commits = 1; commits >= 0; commits--) {
         struct kafka_txn_marker marker = {
-            producer.id, producer.epoch, commits, {partitions(1)}, 1, 0};
+            producer.id, producer.epoch, commits, {partitions(1)}, 1, 0, 0};
         int16_t error = ASK(WriteTxnMarkers, write_txn_markers, 1, {&marker}, 1)
                             ->markers->topics->partitions->error_code;
         const struct kafka_producer_state *state =

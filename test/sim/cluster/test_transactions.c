@@ -712,6 +712,7 @@ static uint64_t run_seed(uint64_t seed, uint64_t *counts)
     options.writers = 0;
     options.kafka_writers = 0;
     options.table_clients = 0;
+    options.has_members = false;
     options.is_long = false;
     if (seed == 0) {
         options.is_early = false;

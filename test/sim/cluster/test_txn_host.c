@@ -39,8 +39,8 @@ static void submit(struct world *world, struct message_op *op, enum op_kind kind
 
 static enum status wait_for(struct world *world, const struct message_op *op)
 {
-    for (int turn = 0; turn < 100000 && op->op.done; turn++) {
-        cluster_sim_run(world->cluster, NS_PER_MS / 10);
+    for (int turn = 0; turn < 400000 && op->op.done; turn++) {
+        cluster_sim_run(world->cluster, NS_PER_MS / 40); /* Less than a disk operation takes. */
     }
     CHECK(!op->op.done);
     return op->op.status;

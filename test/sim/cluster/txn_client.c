@@ -231,7 +231,11 @@ static void send_to_coordinator(struct txn_client *client, struct bytes name)
              .committed = request->is_commit);
         break;
     default:
-        SEND(client, OffsetFetch, offset_fetch, 7, .group_id = group, .topics = &topic,
+        SEND(client, OffsetFetch, offset_fetch, 7, .group_id = group,
+             .topics = &(struct kafka_offset_fetch_request_topic){topic.name,
+                                                                  {{0}},
+                                                                  topic.partition_indexes,
+                                                                  1},
              .topics_count = 1, .require_stable = true);
     }
 }

@@ -68,6 +68,8 @@ static void send_batch(struct kafka_writer *writer)
                                                      .timeout_ms = TIMEOUT_MS,
                                                      .topic_data = &topic,
                                                      .topic_data_count = 1}};
+    memcpy(topic.topic_id.value, cluster_log_topic(&writer->stream->log, &partition.index).value,
+           TOPIC_ID_BYTES);
     send_request(writer, KAFKA_API_Produce, 3, &request);
 }
 

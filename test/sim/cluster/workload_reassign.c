@@ -38,12 +38,14 @@ void mover_step(struct fuzz *fuzz)
                                                           .is_back = mover->is_back,
                                                           .timeout_ms = TIMEOUT_MS}};
     } else if (mover->has_found) {
-        request = (struct wire_message){.kind = WIRE_PARTITION_MOVE,
-                                        .as.partition_move = {.log = mover->log,
-                                                              .moves = mover->moves,
-                                                              .nodes = mover->nodes,
-                                                              .node_count = mover->node_count,
-                                                              .timeout_ms = TIMEOUT_MS}};
+        request = (struct wire_message){
+            .kind = WIRE_PARTITION_MOVE,
+            .as.partition_move = {.log = mover->log,
+                                  .moves = mover->moves,
+                                  .nodes = mover->nodes,
+                                  .node_count = mover->node_count,
+                                  .may_resize = fuzz->options->resizes_partitions,
+                                  .timeout_ms = TIMEOUT_MS}};
     }
     call_send(fuzz, &mover->call, &request);
 }
@@ -83,6 +85,9 @@ static bool move_draw(struct fuzz *fuzz, const struct wire_metadata_response *re
     mover->log = partition->log;
     mover->moves = partition->moves;
     mover->node_count = partition->replica_count;
+    if (fuzz->options->resizes_partitions) { /* The faults assume at least three replicas. */
+        mover->node_count = (uint32_t)prng_between(&mover->prng, 3, fuzz->options->nodes);
+    }
     for (uint32_t place = 0; place < mover->node_count; place++) {
         mover->nodes[place].node.value = nodes[place];
     }

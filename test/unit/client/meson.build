@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 fake_node_lib = static_library('fake_node', 'fake_node.c', dependencies: [client_dep, fixture_dep])
 test('client', executable('test_client',
-  'test_assignors.c', 'test_client.c', 'test_consumer_protocol.c', 'test_epoch_history.c',
+  'test_client.c', 'test_consumer_protocol.c', 'test_epoch_history.c',
   link_with: fake_node_lib, dependencies: [client_dep, partition_dep, case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'])
 test('client_program', executable('test_client_program',
   'test_api.c',

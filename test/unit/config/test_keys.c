@@ -45,6 +45,8 @@ static const struct expected_key expected_keys[] = {
     {"network.kafka_address", AT(node.kafka_address), "\"\"", "", "a:1", 3, NULL, NULL},
     {"network.kafka_advertised_address", AT(node.kafka_advertised_address), "\"\"", "", "a:1", 3,
      NULL, NULL},
+    {"network.kafka_listeners", AT(node.kafka_listeners), "[]", "", "[{},{},{},{},{},{},{}]", 7,
+     "[{\"name\": \"a\"}, {\"port\": \"1\"}]", "[{},{},{},{},{},{},{},{}]"},
     {"network.http_address", AT(node.http_address), "\"\"", "", "a:1", 3, NULL, NULL},
     {"network.http_allowed_hosts", AT(node.http_allowed_hosts), "\"\"", "", "a,b", 3, NULL, NULL},
     {"network.allow_insecure", AT(node.allow_insecure), FLAG("false", "true", 1)},
@@ -56,8 +58,26 @@ static const struct expected_key expected_keys[] = {
     {"auth.enabled", AT(node.auth_enabled), FLAG("false", "true", 1)},
     {"auth.super_users", AT(node.super_users), "\"admin\"", "", "a;b", 3, NULL, NULL},
     {"auth.admin_password_file", AT(node.admin_password_file), "\"\"", "", "a.txt", 5, NULL, NULL},
+    {"auth.reauthenticate_ms", AT(node.reauthenticate_ms), "\"0ms\"", "0", "2147483647", INT32_MAX,
+     "-1", "2147483648"},
+    {"auth.oauth.jwks_url", AT(node.oauth_jwks_url), "\"\"", "", "ab", 2, NULL, NULL},
+    {"auth.oauth.issuer", AT(node.oauth_issuer), "\"\"", "", "ab", 2, NULL, NULL},
+    {"auth.oauth.audience", AT(node.oauth_audience), "\"\"", "", "ab", 2, NULL, NULL},
+    {"auth.oauth.user_claim", AT(node.oauth_user_claim), "\"sub\"", "a", "ab", 2, "", NULL},
+    {"auth.oauth.ca_file", AT(node.oauth_ca_file), "\"/etc/ssl/certs/ca-certificates.crt\"", "a",
+     "ab", 2, "", NULL},
     {"kafka.auto_create_topics", AT(node.auto_create_topics), FLAG("true", "false", 0)},
     {"kafka.default_partitions", AT(node.topic_partitions), "1", "1", "10000", 10000, "0", "10001"},
+    {"groups.consumer_session_ms", AT(node.consumer_session_ms), "\"45s\"", "1000", "30m", 1800000,
+     "999", "1800001"},
+    {"groups.consumer_heartbeat_ms", AT(node.consumer_heartbeat_ms), "\"5s\"", "50", "30m", 1800000,
+     "49", "1800001"},
+    {"groups.share_session_ms", AT(node.share_session_ms), "\"45s\"", "1000", "30m", 1800000, "999",
+     "1800001"},
+    {"groups.share_heartbeat_ms", AT(node.share_heartbeat_ms), "\"5s\"", "50", "30m", 1800000, "49",
+     "1800001"},
+    {"groups.share_lock_ms", AT(node.share_lock_ms), "\"30s\"", "1000", "30m", 1800000, "999",
+     "1800001"},
     {"limits.network_bytes", AT(node.network_bytes_max), "\"256MiB\"", "96MiB", "1TiB",
      INT64_C(1) << 40, "100663295", "9223372036854775808"},
     {"limits.table_bytes", AT(node.table_bytes_max), "\"0B\"", "8MiB", "1024TiB", INT64_C(1) << 50,
@@ -167,6 +187,9 @@ static int64_t value_at(const struct config_key *key, size_t offset)
     }
     if (key->type == CONFIG_TYPE_TEXT) {
         return (int64_t)strlen(field);
+    }
+    if (key->type == CONFIG_TYPE_LISTENERS) {
+        return (int64_t)((const struct config_listeners *)(const void *)field)->count;
     }
     if (key->type == CONFIG_TYPE_NODES) {
         return (int64_t)((const struct config_nodes *)(const void *)field)->count;

@@ -3,6 +3,7 @@ test('metadata', executable('test_metadata', files(
   'metadata_case.c',
   'test_leader_balance.c',
   'test_records.c',
+  'test_group_config.c',
   'test_history.c',
   'test_image.c',
   'test_reassignment.c',

@@ -8,6 +8,7 @@
 
 #include "base/strbuf.h"
 #include "lib/case.h"
+#include "metadata/decommission.h"
 #include "metadata_case.h"
 #include "pyralog/client.h"
 #include "wire/topic_fields.h"
@@ -111,7 +112,9 @@ TEST(topic_config, accepts_the_values_that_it_reports)
     CHECK_INT(alter(&test, all), PYR_OK);
 
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
-        CHECK_TEXT(topic_config_override(&test.topic, key), values[key].text);
+        CHECK_TEXT(topic_config_value(&test.topic, key).text, values[key].text);
+        /* This cluster's feature level is too low to store the newer settings. */
+        CHECK_INT(topic_config_override(&test.topic, key) != NULL, key < TOPIC_CONFIG_DEAD_LETTERS);
     }
     CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_MS), 0);
     CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_SEGMENT_MS), 0);
@@ -336,6 +339,61 @@ TEST(topic_config, derives_the_write_quorum)
     CHECK_INT(change(&test, set("min.insync.replicas", "4")), PYR_OK);
     CHECK_INT(test.topic.rules.write_quorum, 3);
     CHECK(!topic_config_override(&test.topic, TOPIC_CONFIG_WRITE_QUORUM));
+    fixture_destroy(test.fixture);
+}
+
+/* Move partition 0 to the first @count nodes. */
+static enum pyr_err resize(struct config_case *test, int32_t count)
+{
+    const struct cluster_reassignment move = {.log = cluster_log_id(&test->topic.id, 0),
+                                              .nodes = {{1}, {2}, {3}, {4}, {5}},
+                                              .node_count = count,
+                                              .may_resize = true};
+    struct cluster_partition partition = {0};
+    struct controller_result result;
+    CHECK(metadata_image_partition_by_log(test->fixture->meta, &move.log, &partition));
+    TRY(cluster_partition_reassign(&test->ctx, &move, partition.reassignments, &result, NULL));
+    commit(test, &result);
+    return PYR_OK;
+}
+
+TEST(topic_config, holds_for_resized_partitions)
+{
+    static struct config_case test;
+    static struct controller_result result;
+    const struct cluster_identity self = {.id = {{1}},
+                                          .name = "test",
+                                          .feature_level = FEATURE_LEVEL_QUEUES};
+    struct wire_settings fields = {.replication_factor = 3, .write_quorum = 2};
+    const struct cluster_alter_request same = {.replication_factor = 3, .fields = &fields};
+    const struct cluster_alter_request shrink_all = {
+        .replication_factor = 1,
+        .assignment = {.nodes = (struct node_id[]){{1}, {2}},
+                       .partition_count = 2,
+                       .replica_count = 1}};
+    case_begin(&test);
+    CHECK_INT(cluster_bootstrap(&test.ctx, &self, &result, NULL), PYR_OK);
+    CHECK(fixture_commit(test.fixture, &result));
+    CHECK_INT(create(&test, (struct cluster_create_request){.partition_count = 2}), PYR_OK);
+
+    CHECK_INT(change(&test, set("min.insync.replicas", "2")), PYR_OK);
+    CHECK_INT(resize(&test, 1), PYR_ERR_INVALID);
+    CHECK_INT(alter(&test, shrink_all), PYR_ERR_INVALID);
+    CHECK(strstr(test.error.message, "min.insync.replicas=2 cannot be met with 1 replica"));
+    CHECK_INT(resize(&test, 2), PYR_OK);
+    CHECK_INT(change(&test, set("min.insync.replicas", "3")), PYR_ERR_INVALID);
+    CHECK_INT(resize(&test, 5), PYR_OK);
+    CHECK_INT(
+        cluster_node_decommission(&test.ctx, (struct node_id){5}, false, &result, &test.error),
+        PYR_ERR_CONDITION);
+    CHECK(strstr(test.error.message, "partition 'orders-0' has 5 replicas"));
+
+    CHECK_INT(alter(&test, same), PYR_OK); /* This only repeats the current settings. */
+    CHECK_INT(change(&test, set("pyralog.write.quorum", "3")), PYR_ERR_INVALID);
+    fields.write_quorum = 0;
+    CHECK_INT(alter(&test, same), PYR_OK);
+    CHECK_INT(change(&test, set("pyralog.write.quorum", "3")), PYR_OK);
+    CHECK_INT(resize(&test, 2), PYR_ERR_INVALID);
     fixture_destroy(test.fixture);
 }
 

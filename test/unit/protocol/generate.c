@@ -72,7 +72,7 @@ static void fill_array(const struct kafka_generator *generator,
     uint32_t count = is_extreme(generator)
                          ? (uint32_t)prng_below(generator->prng, 300)
                          : usual[prng_below(generator->prng, sizeof usual / sizeof usual[0])];
-    count = generator->is_simple ? 1 : count;
+    count = generator->is_simple || field->is_single ? 1 : count;
     bool has_rows = field->type == KAFKA_TYPE_ROW;
     uint8_t *elements = has_rows ? kafka_rows_create(generator->region, field->row, count)
                                  : region_alloc(generator->region, count, field->bytes);

@@ -16,7 +16,7 @@ static const char *const handlers[KAFKA_API_KEY_END] = {
 
 static void print_row(const struct kafka_api *api)
 {
-    if (strcmp(handlers[api->key], "NULL") == 0 || api->key == KAFKA_API_ConsumerGroupHeartbeat) {
+    if (strcmp(handlers[api->key], "NULL") == 0) {
         return;
     }
     printf("| %d | %s | %d", api->key, api->name, api->version_first);
@@ -42,8 +42,9 @@ static void print_layout(const struct kafka_api *api,
     while (kafka_walk_next(&walk)) {
         const struct kafka_field *field = walk.field;
         if (field) {
-            printf(" %u %s %s%s %d %d\n", walk.depth, field->name, field->is_array ? "[]" : "",
-                   types[field->type], kafka_is_nullable(field, version), field->default_value);
+            printf(" %u %s %s%s %d %d\n", walk.depth, field->name,
+                   field->is_array && !field->is_single ? "[]" : "", types[field->type],
+                   kafka_is_nullable(field, version), field->default_value);
         }
         if (field && field->type == KAFKA_TYPE_ROW) {
             kafka_array_set(walk.value,

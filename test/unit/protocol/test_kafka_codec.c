@@ -179,8 +179,8 @@ TEST(kafka_decode_request, names_the_malformed_field)
         {"0003 0001 00000001 ffff 00000001 ffff", "field 'name' must not be null"},
         {"0003 0009 00000001 ffff 00 8080808080 00", "field 'topics' has a varint of more than 5"},
         {"0003 0009 00000001 ffff 00 00 000000 ffffffff0f", "field 'tagged_fields' extends past"},
-        {"0003 000d 00000001 ffff", "this node supports only versions 0 to 12"},
-        {"0045 0000 00000001 ffff", "this node does not support that API"},
+        {"0003 000e 00000001 ffff", "this node supports only versions 0 to 13"},
+        {"0047 0000 00000001 ffff", "this node does not support that API"},
         {"ffff 0000 00000001 ffff", "this node does not support that API"},
     };
 

@@ -11,9 +11,9 @@
 #include "generate.h"
 #include "io/testing.h"
 #include "lib/case.h"
-#include "node/feature_level.h"
 #include "node/service/admin_ops.h"
 #include "node/service/metadata_view.h"
+#include "protocol/kafka/admin.h"
 #include "protocol/kafka/fetch_session.h"
 #include "protocol/protocol_limits.h"
 #include "sim/io/io.h"
@@ -54,16 +54,21 @@ struct io_loop *broker_loop(const struct broker_shard *broker)
     return world.loop;
 }
 
+const struct broker_node *broker_node_of(const struct broker_shard *broker)
+{
+    (void)broker;
+    return NULL;
+}
+
 uint32_t broker_index(const struct broker_shard *broker)
 {
     (void)broker;
     return 0;
 }
 
-bool service_has_feature(const struct broker_shard *broker, enum feature_level level)
+void kafka_list_features(struct kafka_call *call)
 {
-    (void)broker;
-    return level <= FEATURE_LEVEL_TRANSACTIONS;
+    (void)call;
 }
 
 /* The handlers of this test do not use the metadata. */
@@ -97,6 +102,12 @@ enum pyr_err status_error(enum status status)
 void session_refuse(const struct session *session)
 {
     CHECK(!session);
+}
+
+void session_set_client_id(struct session *session, struct bytes id)
+{
+    (void)session;
+    (void)id;
 }
 
 void session_charge(struct session *session, enum quota_type type, uint64_t amount)
@@ -191,6 +202,11 @@ static struct working_memory on_charge(void *connection, int64_t bytes)
         world.handler(call);                                                \
     }
 #include "protocol/kafka/apis.def"
+
+void share_closers_run(const struct share_closers *closers)
+{
+    (void)closers;
+}
 
 void fetch_session_close(struct kafka_session *connection)
 {
@@ -580,12 +596,12 @@ TEST(kafka_session, disconnects_after_an_unknown_api_or_version_or_a_malformed_r
         uint8_t value;
         const char *reason;
     } cases[] = {
-        {5, 69,
-         "API key 69 from client 'app' (unknown software): this node does not support that "
+        {5, 71,
+         "API key 71 from client 'app' (unknown software): this node does not support that "
          "API; see docs/reference/kafka-apis.md"},
-        {7, 13,
-         "Metadata v13 from client 'app' (unknown software): this node supports only "
-         "versions 0 to 12"},
+        {7, 14,
+         "Metadata v14 from client 'app' (unknown software): this node supports only "
+         "versions 0 to 13"},
         {20, 1,
          "Metadata v0 from client 'app' (unknown software): field 'topics' extends past the "
          "end of the frame (at byte 21 of 21)"},
@@ -649,7 +665,7 @@ TEST(kafka_frame_bytes, recognizes_clients_of_other_protocols)
 {
     static const char *const cases[][2] = {
         {"\x16\x03\x01\x02", "speaks TLS"},       {"GET ", "speaks HTTP"},
-        {"\x2c\x00\x00\x00", "native protocol"},  {"\x01\x80\x00\x01", "size of 25165825 bytes"},
+        {"\x2c\x00\x00\x00", "native protocol"},  {"\x10\x00\x00\x01", "size of 268435457 bytes"},
         {"\x00\x00\x00\x09", "size of 9 bytes"},  {"\x00\x00\x00\x00", "size of 0 bytes"},
         {"\xff\xff\xff\xff", "size of -1 bytes"},
     };
@@ -681,27 +697,11 @@ TEST(kafka_api_versions, lists_the_apis_or_tells_the_client_which_version_to_use
 
     CHECK_INT(all.error_code, KAFKA_NONE);
     CHECK(all.api_keys_count > 20);
-    CHECK_BYTES(all.api_keys, (&(struct kafka_api_version){0, 0, 12}), sizeof *all.api_keys);
+    CHECK_BYTES(all.api_keys, (&(struct kafka_api_version){0, 0, 13}), sizeof *all.api_keys);
     CHECK_INT(take_response(1, 1).api_versions.error_code, KAFKA_INVALID_REQUEST);
     CHECK_INT(one.error_code, KAFKA_UNSUPPORTED_VERSION);
     CHECK_INT(one.api_keys_count, 1);
     CHECK_BYTES(one.api_keys, (&(struct kafka_api_version){18, 0, 4}), sizeof *one.api_keys);
-    end();
-}
-
-TEST(kafka_api_versions, offers_the_refusal_of_kip_848_only_to_librdkafka)
-{
-    static const char *const names[] = {"librdkafka", "confluent-kafka-python", "kgo"};
-
-    begin(NULL);
-    for (int index = 0; index < 3; index++) {
-        deliver(api_versions(names[index]));
-        struct kafka_api_versions_response all = take_response(index, index).api_versions;
-        CHECK_INT(all.api_keys[all.api_keys_count - 1].api_key == KAFKA_API_ConsumerGroupHeartbeat,
-                  index < 2);
-    }
-    ask(KAFKA_API_ConsumerGroupHeartbeat);
-    CHECK_INT(take_response(3, 3).consumer_group_heartbeat.error_code, KAFKA_UNSUPPORTED_VERSION);
     end();
 }
 

@@ -57,6 +57,35 @@ TEST(force_reconfigure, elects_the_survivor_and_reports_missing_records)
         PYR_ERR_CONDITION); /* There is a leader. */
 }
 
+TEST(force_reconfigure, elects_a_candidate_that_awaits_the_lost_voters)
+{
+    static struct voter_case survivor;
+    int64_t missing = 0;
+    struct consensus_start start =
+        voter_case_prepare(&survivor, 0, epoch_of(2, (struct node_id){1}), END);
+    start.self.boot_id = 1;
+    start.progress_max = COUNT_OF(survivor.progress);
+    consensus_init(&survivor.consensus, &start);
+    advance_time(&survivor);
+    const struct consensus_envelope from = {.from = survivor.config.voters[1], .boot_id = 2};
+    const struct consensus_message grant = {.kind = CONSENSUS_PREVOTE_RESPONSE,
+                                            .epoch = survivor.consensus.campaign.epoch,
+                                            .as.vote_response.is_granted = true};
+    consensus_step(&survivor.consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
+                                                                  .now_ns = survivor.now_ns,
+                                                                  .from = &from,
+                                                                  .message = &grant});
+    advance_time(&survivor);
+    CHECK(survivor.consensus.campaign.has_sent_request);
+
+    CHECK_INT(
+        consensus_force_reconfigure(&survivor.consensus, &both, survivor.now_ns, &missing, NULL),
+        PYR_OK);
+    advance_time(&survivor);
+
+    CHECK_INT(survivor.consensus.role, CONSENSUS_LEADER);
+}
+
 /* An unnecessary exclusion would only reduce durability. */
 TEST(force_reconfigure, is_rejected_if_a_quorum_remains)
 {

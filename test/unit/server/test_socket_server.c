@@ -257,7 +257,10 @@ static void node_start(uint32_t shards, uint32_t connections_max)
     CHECK_INT(transport_create(&peers, &options->transport, NULL), PYR_OK);
     CHECK_INT(socket_server_create(options, &node.server, NULL), PYR_OK);
     CHECK_INT(port_hold("127.0.0.1:0", &node.port, NULL), PYR_OK);
-    CHECK_INT(socket_server_listen(node.server, &node.protocol, node.port.address, NULL), PYR_OK);
+    CHECK_INT(socket_server_listen(node.server,
+                                   &(struct listen_options){.protocol = &node.protocol},
+                                   node.port.address, NULL),
+              PYR_OK);
     port_release(&node.port);
     step();
 }
@@ -438,9 +441,13 @@ TEST(socket_server, listens_on_a_unix_socket)
     node_start(1, 10);
     (void)snprintf(name.sun_path, sizeof name.sun_path, "%s/s", case_dir());
     (void)snprintf(address, sizeof address, "ipc://%s", name.sun_path);
-    CHECK_INT(socket_server_listen(node.server, &node.protocol, node.port.address, NULL),
+    CHECK_INT(socket_server_listen(node.server,
+                                   &(struct listen_options){.protocol = &node.protocol},
+                                   node.port.address, NULL),
               PYR_ERR_EXISTS);
-    CHECK_INT(socket_server_listen(node.server, &node.protocol, address, NULL), PYR_OK);
+    CHECK_INT(socket_server_listen(
+                  node.server, &(struct listen_options){.protocol = &node.protocol}, address, NULL),
+              PYR_OK);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     CHECK_INT(connect(fd, (struct sockaddr *)&name, sizeof name), 0);
     check_echo(fd, 70000);

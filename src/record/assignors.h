@@ -47,6 +47,7 @@ struct assign {
      * previous assignment. */
     uint32_t *owners;
     uint32_t partition_count;
+    uint64_t steps; /* Output of the sticky assignor: a measure of the time that it took. */
 };
 
 /** Assign each subscriber a contiguous range of each topic. */
@@ -55,5 +56,6 @@ void assign_range(struct assign *assign);
 /** Assign partitions to subscribers in round-robin order, across all topics. */
 void assign_round_robin(struct assign *assign);
 
-/** Balance the assignment while moving as few partitions as possible. */
+/** Balance the assignment while moving as few partitions as possible. In a huge group whose members
+ * subscribe to different topics, the balancing may stop early to bound its time. */
 void assign_sticky(struct assign *assign);

@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "client/consumer/assignors.h"
+#include "record/assignors.h"
 
 #include "base/assert.h"
+#include "base/macros.h"
+
+/* After this many steps, which take some 20 ms, the sticky assignor stops balancing. */
+enum { STEPS_MAX = 1 << 24 };
 
 static void set_owner(struct assign *assign, uint32_t partition, uint32_t member)
 {
@@ -92,10 +96,17 @@ void assign_round_robin(struct assign *assign)
     }
 }
 
-/* Return the subscriber of @topic with the fewest partitions, or ASSIGN_UNOWNED. */
-static uint32_t least_loaded(const struct assign *assign, uint32_t topic)
+/* Return the first subscriber of @topic with the fewest partitions, or ASSIGN_UNOWNED. No
+ * subscriber has fewer than @load, and those before @first have more. */
+static uint32_t least_loaded(struct assign *assign, uint32_t topic, uint32_t first, uint32_t load)
 {
     uint32_t least = ASSIGN_UNOWNED;
+    for (uint32_t member = first; member < assign->member_count; member++) {
+        assign->steps++;
+        if (assign->members[member].load == load && assign->members[member].subscribes[topic]) {
+            return member;
+        }
+    }
     for (uint32_t member = 0; member < assign->member_count; member++) {
         const struct assign_member *one = &assign->members[member];
         if (one->subscribes[topic] &&
@@ -103,6 +114,7 @@ static uint32_t least_loaded(const struct assign *assign, uint32_t topic)
             least = member;
         }
     }
+    assign->steps += assign->member_count;
     return least;
 }
 
@@ -122,47 +134,55 @@ static void topic_keep_owners(struct assign *assign, uint32_t topic)
     }
 }
 
-/* Give each unowned partition of @topic to the topic's least loaded subscriber. If @should_move,
- * also move a partition whose owner has at least two partitions more than that subscriber. Return
- * whether any moved. */
-static bool topic_balance(struct assign *assign, uint32_t topic, bool should_move)
+/* Give each unowned partition of @topic to the topic's least loaded subscriber. Also move a
+ * partition whose owner has more than @kept partitions, and at least two more than that subscriber.
+ * Return whether any moved. */
+static bool topic_balance(struct assign *assign, uint32_t topic, uint32_t kept)
 {
     const struct assign_topic *one = &assign->topics[topic];
+    uint32_t least = least_loaded(assign, topic, assign->member_count, 0);
     bool has_moved = false;
     ASSERT(one->first + one->count <= assign->partition_count);
-    for (uint32_t index = one->first; index < one->first + one->count; index++) {
+    for (uint32_t index = one->first; least != ASSIGN_UNOWNED && index < one->first + one->count;
+         index++) {
         uint32_t owner = assign->owners[index];
-        uint32_t least = least_loaded(assign, topic);
-        if (least == ASSIGN_UNOWNED) {
-            return false;
-        }
-        bool is_free = owner == ASSIGN_UNOWNED;
-        if (is_free ||
-            (should_move && assign->members[owner].load > assign->members[least].load + 1)) {
+        uint32_t load = assign->members[least].load;
+        if (owner == ASSIGN_UNOWNED ||
+            (assign->members[owner].load > MAX(kept, load + 1) && assign->steps < STEPS_MAX)) {
             set_owner(assign, index, least);
+            least = least_loaded(assign, topic, least + 1, load);
             has_moved = true;
         }
+    }
+    assign->steps += one->count;
+    return has_moved;
+}
+
+static bool balance(struct assign *assign, uint32_t kept)
+{
+    bool has_moved = false;
+    for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
+        has_moved = topic_balance(assign, topic, kept) || has_moved;
     }
     return has_moved;
 }
 
 void assign_sticky(struct assign *assign)
 {
-    bool has_moved = true;
+    uint32_t even_load = assign->partition_count / MAX(assign->member_count, 1);
+    assign->steps = 0;
     for (uint32_t member = 0; member < assign->member_count; member++) {
         assign->members[member].load = 0;
     }
     for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
         topic_keep_owners(assign, topic);
     }
-    for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
-        (void)topic_balance(assign, topic, false);
-    }
-    /* Every move reduces the imbalance, so this converges; a few rounds are enough. */
-    for (uint32_t round = 0; has_moved && round < assign->member_count; round++) {
-        has_moved = false;
-        for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
-            has_moved = topic_balance(assign, topic, true) || has_moved;
-        }
+    (void)balance(assign, UINT32_MAX);
+    /* Take from the most loaded members first, so that none loses a partition and gains another. */
+    (void)balance(assign, even_load + 1);
+    (void)balance(assign, even_load);
+    /* Only different subscriptions need more rounds. Every move reduces the imbalance. */
+    for (bool has_moved = true; has_moved;) {
+        has_moved = balance(assign, 0);
     }
 }

@@ -1,0 +1,162 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "group/member_record.h"
+
+#include <stdlib.h>
+
+#include "base/macros.h"
+
+enum {
+    VERSION = 1,
+    AT_AWAY = 1,
+    AT_ASSIGNOR = 2,
+    AT_EPOCH = 3,
+    AT_PREVIOUS_EPOCH = 7,
+    AT_REBALANCE = 11,
+    AT_METADATA_END = 15,
+    HEAD_BYTES = 23,
+};
+
+size_t member_names_put(const struct bytes *names, size_t count, uint8_t *data)
+{
+    size_t at = 0;
+
+    for (size_t index = 0; index < count; index++) {
+        if (data) {
+            put_le32(data + at, (uint32_t)names[index].count);
+        }
+        at += sizeof(uint32_t);
+        if (data && names[index].count > 0) {
+            memcpy(data + at, names[index].data, names[index].count);
+        }
+        at += names[index].count;
+    }
+    return at;
+}
+
+bool member_name_next(struct bytes *names, struct bytes *ret_name)
+{
+    if (names->count < sizeof(uint32_t) ||
+        get_le32(names->data) > names->count - sizeof(uint32_t)) {
+        return false;
+    }
+    *ret_name = (struct bytes){names->data + sizeof(uint32_t), get_le32(names->data)};
+    *names = bytes_after(*names, sizeof(uint32_t) + ret_name->count);
+    return true;
+}
+
+size_t member_record_put(const struct member_record *record, uint8_t *data)
+{
+    const struct bytes texts[] = {record->instance, record->rack,    record->client, record->host,
+                                  record->regex,    record->names,   record->topics, record->target,
+                                  record->assigned, record->revoking};
+
+    if (data) {
+        data[0] = VERSION;
+        data[AT_AWAY] = record->is_away;
+        data[AT_ASSIGNOR] = (uint8_t)record->assignor;
+        put_le32(data + AT_EPOCH, (uint32_t)record->epoch);
+        put_le32(data + AT_PREVIOUS_EPOCH, (uint32_t)record->previous_epoch);
+        put_le32(data + AT_REBALANCE, (uint32_t)record->rebalance_ms);
+        put_le64(data + AT_METADATA_END, (uint64_t)record->metadata_end);
+    }
+    return HEAD_BYTES + member_names_put(texts, COUNT_OF(texts), data ? data + HEAD_BYTES : NULL);
+}
+
+static int compare_partitions(const void *left, const void *right)
+{
+    return memcmp(left, right, offsetof(struct member_partition, epoch));
+}
+
+static int compare_topics(const void *left, const void *right)
+{
+    return memcmp(left, right, sizeof(struct topic_id));
+}
+
+static bool take_set(struct bytes *rest,
+                     int (*compare)(const void *, const void *),
+                     struct bytes *set)
+{
+    bool is_valid =
+        member_name_next(rest, set) && set->count % sizeof(struct member_partition) == 0;
+
+    for (uint32_t index = 0; is_valid && index < member_set_count(*set); index++) {
+        const struct member_partition *partition = member_set_at(*set, index);
+        is_valid = get_be32(partition->number) < INT32_MAX &&
+                   (index == 0 || compare(partition - 1, partition) < 0);
+    }
+    return is_valid;
+}
+
+enum pyr_err member_record_get(struct bytes value,
+                               struct member_record *ret_record,
+                               struct pyr_error *reterr)
+{
+    if (value.count > 0 && value.data[0] > VERSION) {
+        return err_set(reterr, PYR_ERR_VERSION,
+                       "group member record has version %d, but this build supports only up to %d; "
+                       "upgrade this node",
+                       value.data[0], VERSION);
+    }
+    struct member_record record = {0};
+    bool is_valid = value.count >= HEAD_BYTES && value.data[0] == VERSION &&
+                    value.data[AT_ASSIGNOR] <= ASSIGNOR_RANGE;
+    struct bytes rest = is_valid ? bytes_after(value, HEAD_BYTES) : value;
+
+    is_valid = is_valid && member_name_next(&rest, &record.instance) &&
+               member_name_next(&rest, &record.rack) && member_name_next(&rest, &record.client) &&
+               member_name_next(&rest, &record.host) && member_name_next(&rest, &record.regex) &&
+               member_name_next(&rest, &record.names);
+    if (!is_valid || !take_set(&rest, compare_topics, &record.topics) ||
+        !take_set(&rest, compare_partitions, &record.target) ||
+        !take_set(&rest, compare_partitions, &record.assigned) ||
+        !take_set(&rest, compare_partitions, &record.revoking) || rest.count > 0) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "malformed group member record of %zu bytes",
+                       value.count);
+    }
+    record.is_away = value.data[AT_AWAY] != 0;
+    record.assignor = (enum member_assignor)value.data[AT_ASSIGNOR];
+    record.epoch = (int32_t)get_le32(value.data + AT_EPOCH);
+    record.previous_epoch = (int32_t)get_le32(value.data + AT_PREVIOUS_EPOCH);
+    record.rebalance_ms = (int32_t)get_le32(value.data + AT_REBALANCE);
+    record.metadata_end = (int64_t)get_le64(value.data + AT_METADATA_END);
+    *ret_record = record;
+    return PYR_OK;
+}
+
+/* -- Partition sets -- */
+
+struct member_partition member_partition_of(const struct topic_id *topic, uint32_t number)
+{
+    struct member_partition partition = {.topic = *topic};
+
+    put_be32(partition.number, number);
+    return partition;
+}
+
+struct bytes member_set_sort(struct member_partition *partitions, size_t count)
+{
+    size_t kept = 0;
+
+    qsort(partitions, count, sizeof *partitions, compare_partitions);
+    for (size_t index = 0; index < count; index++) {
+        if (kept == 0 || compare_partitions(&partitions[kept - 1], &partitions[index]) != 0) {
+            partitions[kept++] = partitions[index];
+        }
+    }
+    return member_set_of(partitions, kept);
+}
+
+const struct member_partition *member_set_find(struct bytes set,
+                                               const struct member_partition *partition)
+{
+    return set.count == 0 ? NULL
+                          : bsearch(partition, set.data, member_set_count(set), sizeof *partition,
+                                    compare_partitions);
+}
+
+const struct member_partition *member_set_find_topic(struct bytes set, const struct topic_id *topic)
+{
+    return set.count == 0 ? NULL
+                          : bsearch(topic, set.data, member_set_count(set),
+                                    sizeof(struct member_partition), compare_topics);
+}

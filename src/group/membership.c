@@ -1,0 +1,374 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "group/membership.h"
+
+#include "base/time_units.h"
+#include "group/group_record.h"
+#include "group/share.h"
+#include "io/grow.h"
+
+/* The value stored in `names` for each group. */
+struct name_entry {
+    struct membership *group;
+};
+
+/* -- Members -- */
+
+struct membership_member *membership_member(const struct membership *group,
+                                            struct bytes id,
+                                            struct bytes instance)
+{
+    LIST_FOREACH (node, &group->members) {
+        struct membership_member *member = container_of(node, struct membership_member, node);
+        if (instance.count > 0 ? bytes_equal(member->record.instance, instance)
+                               : bytes_equal(member->id, id)) {
+            return member;
+        }
+    }
+    return NULL;
+}
+
+size_t membership_member_bytes(const struct membership *group,
+                               struct bytes id,
+                               const struct member_record *record)
+{
+    /* This exceeds both the struct and the framing of the record, on every platform. */
+    enum { OVERHEAD_BYTES = 320 };
+
+    return OVERHEAD_BYTES + group->name.count + id.count + member_record_put(record, NULL);
+}
+
+void membership_mark_dirty(struct membership *group)
+{
+    group->is_dirty = true;
+    if (!list_is_linked(&group->active)) {
+        list_push_back(&group->all->active, &group->active);
+    }
+}
+
+bool membership_update(struct membership *group,
+                       struct membership_member *member,
+                       const struct member_record *record)
+{
+    size_t bytes = member_record_put(record, NULL);
+    uint8_t *data = io_alloc_raw(group->all->io, bytes, 1);
+    if (!data) {
+        return false;
+    }
+    const struct bytes value = {data, member_record_put(record, data)};
+    if (!bytes_equal(value, member->value)) {
+        member->is_dirty = true;
+        membership_mark_dirty(group);
+    }
+    group->bytes = group->bytes + bytes - member->value.count;
+    io_free(group->all->io, bytes_unconst(member->value.data));
+    member->value = value;
+    enum pyr_err err = member_record_get(value, &member->record, NULL);
+    ASSERT(err == PYR_OK);
+    return true;
+}
+
+struct membership_member *membership_add(struct membership *group,
+                                         struct bytes id,
+                                         const struct member_record *record)
+{
+    struct membership_member *member =
+        io_alloc(group->all->io, sizeof *member + id.count, _Alignof(struct membership_member));
+    if (!member || !membership_update(group, member, record)) {
+        io_free(group->all->io, member);
+        return NULL;
+    }
+    member->id = (struct bytes){memcpy(member + 1, id.data, id.count), id.count};
+    member->resolved_end = -1;
+    list_push_back(&group->members, &member->node);
+    group->member_count++;
+    group->bytes += membership_member_bytes(group, id, record) - member->value.count;
+    return member;
+}
+
+static void free_member(struct membership *group, struct list_node *node)
+{
+    struct membership_member *member = container_of(node, struct membership_member, node);
+
+    list_remove(node);
+    group->bytes -= membership_member_bytes(group, member->id, &member->record);
+    io_free(group->all->io, bytes_unconst(member->value.data));
+    io_free(group->all->io, member);
+}
+
+void membership_remove(struct membership *group, struct membership_member *member)
+{
+    group->member_count--;
+    group->awaited_ns = 0;
+    membership_mark_dirty(group);
+    if (member->is_stored) {
+        list_remove(&member->node);
+        list_push_back(&group->removed, &member->node);
+    } else {
+        free_member(group, &member->node);
+    }
+}
+
+void membership_raise_epoch(struct membership *group)
+{
+    group->epoch += group->epoch < INT32_MAX;
+    group->needs_target = true;
+    membership_mark_dirty(group);
+}
+
+/* -- Timers -- */
+
+static uint64_t deadline_ns(const struct membership_member *member)
+{
+    return MIN(member->session_ns,
+               member->record.revoking.count > 0 ? member->revoke_ns : UINT64_MAX);
+}
+
+void membership_schedule(struct membership *group, const struct membership_member *member)
+{
+    group->due_ns = MIN(group->due_ns, deadline_ns(member));
+    group->all->due_ns = MIN(group->all->due_ns, group->due_ns);
+}
+
+static void expire_members(struct membership *group, uint64_t now_ns)
+{
+    group->due_ns = UINT64_MAX;
+    LIST_FOREACH (node, &group->members) {
+        struct membership_member *member = container_of(node, struct membership_member, node);
+        if (deadline_ns(member) > now_ns) {
+            membership_schedule(group, member);
+        } else {
+            membership_remove(group, member);
+            membership_raise_epoch(group);
+        }
+    }
+}
+
+uint64_t memberships_expire(struct memberships *all, uint64_t now_ns)
+{
+    if (all->due_ns > now_ns) {
+        return all->due_ns;
+    }
+    all->due_ns = UINT64_MAX;
+    LIST_FOREACH (node, &all->groups) {
+        struct membership *group = container_of(node, struct membership, node);
+        if (group->due_ns <= now_ns) {
+            expire_members(group, now_ns);
+        }
+        all->due_ns = MIN(all->due_ns, group->due_ns);
+    }
+    all->due_ns = MAX(all->due_ns, now_ns + GROUP_POLL_NS);
+    return all->due_ns;
+}
+
+/* -- Groups -- */
+
+struct membership *membership_find(const struct memberships *all, struct bytes name)
+{
+    struct kv_view view;
+    struct name_entry entry = {0};
+
+    if (kv_map_get(&all->names, name, &view)) {
+        memcpy(&entry, view.value.data, sizeof entry);
+    }
+    return entry.group;
+}
+
+void membership_charge(struct membership *group, size_t bytes)
+{
+    group_shares_count(group->all->shares, group->owner, bytes, group->reserved_bytes);
+    group->reserved_bytes = bytes;
+}
+
+bool membership_grow_scan(struct membership *group, size_t bytes)
+{
+    size_t before = group->scan.count;
+    bool fits = bytes <= before ||
+                (group_shares_allow(group->all->shares, group->owner, bytes) &&
+                 IO_RESERVE(group->all->io, &group->scan.data, &group->scan.count, bytes));
+
+    group_shares_count(group->all->shares, group->owner, group->scan.count, before);
+    return fits;
+}
+
+static bool load_members(struct membership *group,
+                         const struct offsets *offsets,
+                         uint32_t session_ms,
+                         uint64_t now_ns)
+{
+    struct bytes id = {0};
+    struct member_record record;
+
+    while (offsets_member_next(offsets, group->name, &id, &record)) {
+        struct membership_member *member = membership_add(group, id, &record);
+        if (!member) {
+            return false;
+        }
+        member->session_ns = now_ns + (uint64_t)(session_ms * NS_PER_MS);
+        member->revoke_ns = now_ns + (uint64_t)(record.rebalance_ms * NS_PER_MS);
+        membership_schedule(group, member);
+    }
+    size_t bytes = group->bytes;
+    enum group_result result = target_measure(group, NULL, (struct bytes){0}, &bytes);
+    membership_charge(group, bytes);
+    membership_appended(group, 0);
+    return result != GROUP_PENDING;
+}
+
+struct membership *membership_load(struct memberships *all,
+                                   const struct offsets *offsets,
+                                   const struct group_commit *commit,
+                                   enum group_kind kind,
+                                   uint32_t session_ms,
+                                   uint64_t now_ns)
+{
+    const struct bytes name = commit->group;
+    const struct group_record_head head = offsets_group_head(offsets, name);
+    struct membership *group =
+        io_alloc(all->io, sizeof *group + name.count, _Alignof(struct membership));
+    const struct name_entry entry = {group};
+
+    if (!group ||
+        kv_map_put(&all->names, name, (struct bytes){(const uint8_t *)&entry, sizeof entry}, 0,
+                   NULL) != PYR_OK) {
+        io_free(all->io, group);
+        return NULL;
+    }
+    *group = (struct membership){.all = all,
+                                 .name = {memcpy(group + 1, name.data, name.count), name.count},
+                                 .kind = kind,
+                                 .owner = commit->owner,
+                                 .epoch = head.generation, /* GRP-3 */
+                                 .target_epoch = head.target_epoch,
+                                 .needs_target = head.target_epoch != head.generation,
+                                 /* The previous coordinator may have stored only a part. */
+                                 .is_target_partial = head.target_epoch != head.generation,
+                                 .is_target_late =
+                                     head.members > 0 && head.target_epoch != head.generation,
+                                 .bytes = OFFSETS_BATCH_HEAD_BYTES + name.count,
+                                 .due_ns = UINT64_MAX};
+    list_push_back(&all->groups, &group->node);
+    membership_mark_dirty(group);
+    if (!load_members(group, offsets, session_ms, now_ns)) {
+        membership_unload(group);
+        return NULL;
+    }
+    return group;
+}
+
+void membership_unload(struct membership *group)
+{
+    struct memberships *all = group->all;
+
+    LIST_FOREACH (node, &group->members) {
+        free_member(group, node);
+    }
+    LIST_FOREACH (node, &group->removed) {
+        free_member(group, node);
+    }
+    if (list_is_linked(&group->active)) {
+        list_remove(&group->active);
+    }
+    list_remove(&group->node);
+    (void)kv_map_delete(&all->names, group->name);
+    group_shares_count(all->shares, group->owner, 0, group->reserved_bytes + group->scan.count);
+    io_free(all->io, group->scan.data);
+    io_free(all->io, group);
+}
+
+void memberships_clear(struct memberships *all)
+{
+    LIST_FOREACH (node, &all->groups) {
+        membership_unload(container_of(node, struct membership, node));
+    }
+}
+
+static enum group_state state_of(const struct membership *group)
+{
+    if (group->member_count == 0 || group->kind == GROUP_KIND_SHARE) {
+        return group->member_count == 0 ? GROUP_STATE_EMPTY : GROUP_STATE_STABLE;
+    }
+    if (group->needs_target) {
+        return GROUP_STATE_ASSIGNING;
+    }
+    LIST_FOREACH (node, &group->members) {
+        const struct member_record *record =
+            &container_of(node, struct membership_member, node)->record;
+        if (record->epoch != group->target_epoch ||
+            record->assigned.count != record->target.count) {
+            return GROUP_STATE_RECONCILING;
+        }
+    }
+    return GROUP_STATE_STABLE;
+}
+
+struct group_view membership_view(const struct membership *group)
+{
+    const char *assignor = target_uses_range(group) ? "range" : "uniform";
+
+    return (struct group_view){
+        .kind = group->kind,
+        .state = state_of(group),
+        .generation = group->epoch,
+        .type = group_kind_name(group->kind),
+        .protocol = bytes_of_text(group->kind == GROUP_KIND_SHARE ? "simple" : assignor),
+        .member_count = group->member_count,
+        .owner = group->owner};
+}
+
+/* -- Saving -- */
+
+static enum pyr_err add_records(const struct membership *group,
+                                int64_t now_ms,
+                                struct builder *builder)
+{
+    const struct group_commit commit = {.group = group->name,
+                                        .now_ms = now_ms,
+                                        .owner = group->owner};
+    const struct group_record_head head = {.kind = group->kind,
+                                           .state = (uint8_t)state_of(group),
+                                           .generation = group->epoch,
+                                           .members = group->member_count,
+                                           .target_epoch = group->target_epoch};
+
+    /* The tombstones come first, because a removed member may have joined again. */
+    LIST_FOREACH (node, &group->removed) {
+        const struct membership_member *member = container_of(node, struct membership_member, node);
+        TRY(offsets_add_member(builder, &commit, member->id, (struct bytes){0}, NULL));
+    }
+    LIST_FOREACH (node, &group->members) {
+        const struct membership_member *member = container_of(node, struct membership_member, node);
+        if (member->is_dirty) {
+            TRY(offsets_add_member(builder, &commit, member->id, member->value, NULL));
+        }
+    }
+    return offsets_add_head(builder, &commit, &head, NULL);
+}
+
+struct bytes_mut membership_build_batch(const struct membership *group,
+                                        int64_t now_ms,
+                                        struct bytes_mut memory)
+{
+    struct builder builder;
+
+    builder_init(&builder, memory);
+    enum pyr_err err = add_records(group, now_ms, &builder);
+    ASSERT(err == PYR_OK);
+    return builder_seal(&builder, &BATCH_IDENTITY_NONE);
+}
+
+void membership_appended(struct membership *group, int64_t end)
+{
+    LIST_FOREACH (node, &group->removed) {
+        free_member(group, node);
+    }
+    LIST_FOREACH (node, &group->members) {
+        struct membership_member *member = container_of(node, struct membership_member, node);
+        member->is_dirty = false;
+        member->is_stored = true;
+    }
+    group->is_dirty = false;
+    group->saved_end = end;
+    if (group->member_count > 0) {
+        list_remove(&group->active);
+    }
+}

@@ -1,0 +1,274 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "metadata/group_config.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+
+/* The maximum length of a value, except the name of a topic. */
+enum { VALUE_BYTES_MAX = 48 };
+
+struct setting_row {
+    const char *name;
+    size_t at; /* The offset of the field in struct group_config. */
+    int64_t standard;
+    struct parse_range range;
+    const char *words[2]; /* The names of range.min and of the next number, or NULL. */
+    enum topic_config_type type;
+    enum cluster_config_key default_key; /* Replaces `standard`, unless it is 0. */
+};
+
+#define AT(field)           offsetof(struct group_config, field)
+#define NUMBER(least, most) .range = {least, most}, .type = TOPIC_CONFIG_TYPE_INT
+#define TIME(least, key)    NUMBER(least, GROUP_SESSION_MS_MAX), .default_key = CLUSTER_CONFIG_##key
+#define WORDS(...)          .words = {__VA_ARGS__}, .type = TOPIC_CONFIG_TYPE_STRING
+#define BOOLEAN             .words = {"false", "true"}, .type = TOPIC_CONFIG_TYPE_BOOLEAN
+
+/* The metadata log stores the positions, so add new rows at the end. */
+static const struct setting_row rows[GROUP_CONFIG_COUNT] = {
+    {"consumer.session.timeout.ms", AT(consumer_session_ms), 45000,
+     TIME(GROUP_SESSION_MS_MIN, CONSUMER_SESSION_MS)},
+    {"consumer.heartbeat.interval.ms", AT(consumer_heartbeat_ms), 5000,
+     TIME(50, CONSUMER_HEARTBEAT_MS)},
+    {"share.session.timeout.ms", AT(share_session_ms), 45000,
+     TIME(GROUP_SESSION_MS_MIN, SHARE_SESSION_MS)},
+    {"share.heartbeat.interval.ms", AT(share_heartbeat_ms), 5000, TIME(50, SHARE_HEARTBEAT_MS)},
+    {"share.record.lock.duration.ms", AT(lock_ms), 30000, TIME(1000, SHARE_LOCK_MS)},
+    {"share.delivery.count.limit", AT(delivery_limit), 5, NUMBER(1, 25)},
+    {"share.partition.max.record.locks", AT(locks_max), 2000, NUMBER(1, 10000)},
+    {"share.auto.offset.reset", AT(reset_ms), SHARE_RESET_LATEST, .range.min = SHARE_RESET_EARLIEST,
+     WORDS("earliest", "latest")},
+    {"share.isolation.level", AT(reads_committed), 0, WORDS("read_uncommitted", "read_committed")},
+    {"share.renew.acknowledge.enable", AT(may_renew), true, BOOLEAN},
+    {"errors.deadletterqueue.copy.record.enable", AT(copies_dead_letters), false, BOOLEAN},
+    {GROUP_CONFIG_DEAD_LETTER_TOPIC, AT(dead_letter_topic), .type = TOPIC_CONFIG_TYPE_STRING},
+};
+
+/* -- Values -- */
+
+/* Return the milliseconds in the ISO 8601 duration @text, such as P1DT2H3M4.5S, or -1. */
+static int64_t parse_iso_duration(const char *text)
+{
+    static const char units[] = "DTHMS";
+    static const double unit_ms[] = {86400000, 0, 3600000, 60000, 1000};
+    double total_ms = 0;
+    bool ends_with_part = false;
+
+    if (toupper((uint8_t)*text++) != 'P') {
+        return -1;
+    }
+    for (size_t unit = 0; unit < COUNT_OF(unit_ms) && *text; unit++) {
+        size_t digits = strspn(text, "0123456789.");
+        bool is_present = toupper((uint8_t)text[digits]) == units[unit];
+        bool is_separator = units[unit] == 'T';
+        char *end = NULL;
+        double count = strtod(text, &end);
+        if (is_present && end == text + digits && is_separator == (digits == 0)) {
+            total_ms += count * unit_ms[unit];
+            text += digits + 1;
+            ends_with_part = !is_separator;
+        } else if (is_separator) {
+            return -1;
+        }
+    }
+    return !*text && ends_with_part && total_ms < 1e15 ? (int64_t)total_ms : -1;
+}
+
+static int64_t *number_of(struct group_config *config, const struct setting_row *row)
+{
+    return (int64_t *)(void *)((char *)config + row->at);
+}
+
+/* Check @text as the value of @row, and store it in @config. */
+static enum pyr_err parse_into(struct group_config *config,
+                               const struct setting_row *row,
+                               const char *text,
+                               struct pyr_error *reterr)
+{
+    static const char prefix[] = "by_duration:";
+    bool is_reset = row->at == AT(reset_ms);
+
+    if (row->at == AT(dead_letter_topic)) {
+        TRY(text[0] ? cluster_topic_name_check(text, reterr) : PYR_OK);
+        memcpy(config->dead_letter_topic, text, strlen(text) + 1);
+        return PYR_OK;
+    }
+    if (!row->words[0]) {
+        return parse_number(text, row->range, number_of(config, row), reterr);
+    }
+    for (int index = 0; index < 2; index++) {
+        if (strcasecmp(text, row->words[index]) == 0) {
+            *number_of(config, row) = row->range.min + index;
+            return PYR_OK;
+        }
+    }
+    bool has_age = is_reset && strncmp(text, prefix, strlen(prefix)) == 0;
+    int64_t age_ms = has_age ? parse_iso_duration(text + strlen(prefix)) : -1;
+    if (age_ms < 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "'%s' is not %s or %s%s", text, row->words[0],
+                       row->words[1], is_reset ? ", or an age such as by_duration:PT1H" : "");
+    }
+    config->reset_ms = age_ms;
+    return PYR_OK;
+}
+
+/* Return the value of @key in @overrides, or NULL. */
+static const char *find_override(struct bytes overrides, uint32_t key)
+{
+    for (size_t at = 0; at + 1 < overrides.count;) {
+        const char *text = (const char *)overrides.data + at + 1;
+        if (overrides.data[at] == key) {
+            return text;
+        }
+        at += strlen(text) + 2;
+    }
+    return NULL;
+}
+
+struct group_config group_config_resolve(struct bytes overrides,
+                                         const struct cluster_config *cluster,
+                                         const struct cluster_config *node)
+{
+    struct group_config config = {0};
+
+    for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
+        const struct setting_row *row = &rows[key];
+        const char *text = find_override(overrides, key);
+        if (row->default_key != 0) {
+            int64_t own = cluster_config_or(node, row->default_key, row->standard);
+            *number_of(&config, row) = cluster_config_or(cluster, row->default_key, own);
+        } else if (row->standard != 0) {
+            *number_of(&config, row) = row->standard;
+        }
+        if (text) { /* A value that only a newer version understands is ignored. */
+            (void)parse_into(&config, row, text, NULL);
+        }
+    }
+    /* A timeout and its interval can come from different places, so no change can check both. */
+    config.consumer_heartbeat_ms =
+        MIN(config.consumer_heartbeat_ms, config.consumer_session_ms / 2);
+    config.share_heartbeat_ms = MIN(config.share_heartbeat_ms, config.share_session_ms / 2);
+    return config;
+}
+
+struct group_setting group_config_describe(const struct group_config *config,
+                                           struct bytes overrides,
+                                           uint32_t key)
+{
+    const struct setting_row *row = &rows[key];
+    const char *given = find_override(overrides, key);
+    struct group_setting setting = {.name = row->name, .type = row->type, .is_set = given != NULL};
+    struct strbuf text = strbuf_of(setting.value.text, sizeof setting.value.text);
+
+    if (given) {
+        strbuf_put(&text, given);
+    } else if (row->words[0]) {
+        strbuf_put(&text, row->words[row->standard - row->range.min]);
+    } else if (row->type == TOPIC_CONFIG_TYPE_INT) {
+        strbuf_format(&text, "%" PRId64, *number_of(bytes_unconst(config), row));
+    }
+    return setting;
+}
+
+/* -- Changes -- */
+
+/* Apply @change to @values, which has each key's override, or null. */
+static enum pyr_err apply_change(struct bytes values[GROUP_CONFIG_COUNT],
+                                 const struct wire_config_change *change,
+                                 struct pyr_error *reterr)
+{
+    uint32_t key = 0;
+    while (!bytes_equal(change->name, bytes_of_text(rows[key].name))) {
+        if (++key == GROUP_CONFIG_COUNT) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "'%.64s' is not a group setting; see "
+                           "docs/reference/group-configuration.md",
+                           topic_config_text(change->name).text);
+        }
+    }
+    const struct setting_row *row = &rows[key];
+    const struct topic_config_value value = topic_config_text(change->value);
+    size_t bytes_max = row->at == AT(dead_letter_topic) ? TOPIC_NAME_BYTES_MAX : VALUE_BYTES_MAX;
+
+    if (change->action == TOPIC_CONFIG_ACTION_DELETE) {
+        values[key] = (struct bytes){0};
+        return PYR_OK;
+    }
+    if (change->action != TOPIC_CONFIG_ACTION_SET) {
+        return err_set(reterr, PYR_ERR_INVALID, "%s can only be set or deleted", row->name);
+    }
+    if (strnlen(value.text, bytes_max) != change->value.count) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the value of %s is longer than %zu bytes, or contains a NUL", row->name,
+                       bytes_max);
+    }
+    values[key] = change->value;
+    TRY_WRAP(parse_into(&(struct group_config){0}, row, value.text, reterr), reterr, "invalid %s",
+             row->name);
+    return PYR_OK;
+}
+
+/* Add the record that gives @group the overrides @values to @result. */
+static enum pyr_err add_record(const struct metadata_image *meta,
+                               struct bytes group,
+                               const struct bytes values[GROUP_CONFIG_COUNT],
+                               struct controller_result *result,
+                               struct pyr_error *reterr)
+{
+    uint8_t data[GROUP_CONFIG_COUNT * (VALUE_BYTES_MAX + 2) + TOPIC_NAME_BYTES_MAX] = {0};
+    size_t count = 0;
+    ASSERT_STATIC(sizeof data < CLUSTER_VALUE_BYTES_MAX, "all overrides fit into one record");
+
+    for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
+        if (values[key].data) {
+            ASSERT(count + values[key].count + 2 <= sizeof data);
+            data[count] = (uint8_t)key;
+            memcpy(data + count + 1, values[key].data, values[key].count);
+            count += values[key].count + 2;
+        }
+    }
+    if (count > 0 && metadata_image_counts(meta).group_configs >= WIRE_GROUP_CONFIGS_MAX &&
+        metadata_image_group_overrides(meta, group).count == 0) {
+        return err_set(
+            reterr, PYR_ERR_TOO_LARGE,
+            "%d groups have settings, which is the maximum; unset those of unused groups",
+            WIRE_GROUP_CONFIGS_MAX);
+    }
+    const struct metadata_record record = {.kind = METADATA_RECORD_GROUP_CONFIG,
+                                           .is_tombstone = count == 0,
+                                           .as.group_config = {group, {data, count}}};
+    return controller_result_add(result, &record, reterr);
+}
+
+enum pyr_err group_config_alter(const struct controller_ctx *ctx,
+                                const struct request_id *id,
+                                struct bytes group,
+                                struct topic_config_changes changes,
+                                struct controller_result *ret_result,
+                                struct pyr_error *reterr)
+{
+    if (metadata_image_counts(ctx->meta).feature_level < FEATURE_LEVEL_QUEUES) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, GROUP_CONFIG_DISABLED);
+    }
+    TRY(cluster_begin_alteration(ctx, id, ret_result, reterr));
+    if (ret_result->is_retry) {
+        return PYR_OK;
+    }
+    struct bytes old = metadata_image_group_overrides(ctx->meta, group);
+    struct bytes values[GROUP_CONFIG_COUNT];
+
+    for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
+        const char *text = changes.replaces_all ? NULL : find_override(old, key);
+        values[key] = text ? bytes_of_text(text) : (struct bytes){0};
+    }
+    for (uint32_t index = 0; index < changes.count; index++) {
+        TRY(apply_change(values, &changes.items[index], reterr));
+    }
+    TRY(add_record(ctx->meta, group, values, ret_result, reterr));
+    TRY(cluster_expire_requests(ctx, ret_result, reterr));
+    controller_result_finish(ret_result);
+    return PYR_OK;
+}

@@ -1,0 +1,69 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Group settings: Kafka's configurations of consumer groups (KIP-848) and share groups.
+ *
+ * The metadata log stores the settings that a group overrides, because any node must answer for
+ * them and every partition leader reads them. They can be set before the group exists, and they
+ * remain when it is deleted.
+ *
+ * Threads: pure functions.
+ */
+#pragma once
+
+#include "metadata/cluster_config.h"
+
+enum { SHARE_RESET_LATEST = -1, SHARE_RESET_EARLIEST = -2 };
+
+/* The number of settings. A setting's key is its position in the table in group_config.c. */
+enum { GROUP_CONFIG_COUNT = 12 };
+
+#define GROUP_CONFIG_DEAD_LETTER_TOPIC "errors.deadletterqueue.topic.name"
+
+#define GROUP_CONFIG_DISABLED                                                               \
+    "group settings are not enabled yet: upgrade all nodes, and then run 'pyralog cluster " \
+    "upgrade'"
+
+/* The settings in effect for one group. */
+struct group_config {
+    int64_t consumer_session_ms;
+    int64_t consumer_heartbeat_ms;
+    int64_t share_session_ms;
+    int64_t share_heartbeat_ms;
+    int64_t lock_ms;
+    int64_t delivery_limit;
+    int64_t locks_max;
+    int64_t reset_ms; /* The age of the first record to deliver, or one of SHARE_RESET_*. */
+    int64_t reads_committed;
+    int64_t may_renew;
+    int64_t copies_dead_letters;
+    char dead_letter_topic[TOPIC_NAME_BYTES_MAX + 1]; /* Empty if there is none. */
+};
+
+/* One setting of one group, as the administrative APIs show it. */
+struct group_setting {
+    const char *name;
+    enum topic_config_type type;
+    bool is_set; /* The group overrides the default. */
+    struct topic_config_value value;
+};
+
+/** Return the settings of a group with @overrides. The defaults come from @cluster, then from
+ * @node, and then from Kafka. */
+struct group_config group_config_resolve(struct bytes overrides,
+                                         const struct cluster_config *cluster,
+                                         const struct cluster_config *node);
+
+/** Return the setting @key of the group whose @overrides resolve to @config. */
+struct group_setting group_config_describe(const struct group_config *config,
+                                           struct bytes overrides,
+                                           uint32_t key);
+
+/** Make all of the untrusted @changes to the valid @group, or none. A retry of the request
+ * @id changes nothing. Fails with PYR_ERR_INVALID, with PYR_ERR_TOO_LARGE if too many groups have
+ * settings, or with PYR_ERR_UNSUPPORTED below FEATURE_LEVEL_QUEUES. */
+MUST_CHECK enum pyr_err group_config_alter(const struct controller_ctx *ctx,
+                                           const struct request_id *id,
+                                           struct bytes group,
+                                           struct topic_config_changes changes,
+                                           struct controller_result *ret_result,
+                                           struct pyr_error *reterr);

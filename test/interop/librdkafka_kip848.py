@@ -1,0 +1,22 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Run those tests of librdkafka's suite that use consumer groups, with group.protocol=consumer (KIP-848)."""
+import os
+
+import interop
+import librdkafka
+
+TESTS = """0018 0019 0022 0026 0029 0030 0033 0040 0042 0045 0049 0050 0056 0060 0064 0069 0082 0083 0084 0089 0091 0093 0099 0102 0103
+           0113 0118 0122 0137 0140 Group""".split()
+# The suite runs these only with the classic protocol.
+CLASSIC_ONLY = ("DescribeConsumerGroups", "g_incremental_assign_call_eager", "o_java_interop")
+
+
+def run(target, report):
+    os.environ["TEST_CONSUMER_GROUP_PROTOCOL"] = "consumer"
+    librdkafka.run(target, report, selects=lambda name: any(text in name for text in TESTS) and not any(
+        text in name for text in librdkafka.SECURE + CLASSIC_ONLY), suite="librdkafka-848")
+
+
+if __name__ == "__main__":
+    interop.main(run, librdkafka.install, settings=librdkafka.SETTINGS)

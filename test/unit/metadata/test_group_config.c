@@ -1,0 +1,140 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests of group settings (metadata/group_config.c).
+ */
+#include <stdio.h>
+
+#include "lib/case.h"
+#include "metadata/group_config.h"
+#include "metadata_case.h"
+
+#define RESET "share.auto.offset.reset"
+#define LOCK  "share.record.lock.duration.ms"
+
+static const struct cluster_config unset;
+
+static struct fixture *cluster_at(enum feature_level level)
+{
+    struct fixture *cluster = fixture_create(1, 1, 0);
+    const struct controller_ctx ctx = fixture_controller_ctx(cluster);
+    const struct cluster_identity self = {.id = {{1}}, .name = "test", .feature_level = level};
+    struct controller_result result;
+
+    CHECK_INT(cluster_bootstrap(&ctx, &self, &result, NULL), PYR_OK);
+    CHECK(fixture_commit(cluster, &result));
+    return cluster;
+}
+
+/* Set @name, or unset it if @value is NULL. If @name is NULL, unset everything. */
+static enum pyr_err set(struct fixture *cluster,
+                        const char *group,
+                        const char *name,
+                        const char *value)
+{
+    const struct controller_ctx ctx = fixture_controller_ctx(cluster);
+    const struct wire_config_change change = topic_config_pair(name ? name : "", value);
+    const struct topic_config_changes changes = {&change, name != NULL, !name};
+    const struct request_id id = {0};
+    struct controller_result result;
+
+    TRY(group_config_alter(&ctx, &id, bytes_of_text(group), changes, &result, NULL));
+    CHECK(fixture_commit(cluster, &result));
+    return PYR_OK;
+}
+
+static struct group_config get(const struct fixture *cluster, const char *group)
+{
+    return group_config_resolve(metadata_image_group_overrides(cluster->meta, bytes_of_text(group)),
+                                &unset, &unset);
+}
+
+TEST(group_config, changes_affect_one_setting_of_one_group)
+{
+    struct fixture *cluster = cluster_at(FEATURE_LEVEL_QUEUES);
+
+    CHECK_INT(set(cluster, "g", LOCK, "2000"), PYR_OK);
+    CHECK_INT(set(cluster, "g", GROUP_CONFIG_DEAD_LETTER_TOPIC, "failed"), PYR_OK);
+    CHECK_INT(set(cluster, "g", "consumer.session.timeout.ms", "3000"), PYR_OK);
+    CHECK_INT(set(cluster, "g", LOCK, "999"), PYR_ERR_INVALID);
+    CHECK_INT(set(cluster, "g", GROUP_CONFIG_DEAD_LETTER_TOPIC, "__offsets"), PYR_ERR_INVALID);
+    CHECK_INT(set(cluster, "g", "unknown", "1"), PYR_ERR_INVALID);
+    fixture_compact(cluster);
+    CHECK_INT(get(cluster, "g").lock_ms, 2000);
+    CHECK_INT(get(cluster, "g").consumer_heartbeat_ms, 1500);
+    CHECK_INT(get(cluster, "g2").lock_ms, 30000);
+    CHECK_INT(set(cluster, "g", LOCK, NULL), PYR_OK);
+    CHECK_INT(get(cluster, "g").lock_ms, 30000);
+    CHECK_TEXT(get(cluster, "g").dead_letter_topic, "failed");
+    CHECK_INT(set(cluster, "g", NULL, NULL), PYR_OK);
+    CHECK_INT(metadata_image_counts(cluster->meta).group_configs, 0);
+    fixture_destroy(cluster);
+}
+
+TEST(group_config, every_default_is_a_valid_value)
+{
+    struct fixture *cluster = cluster_at(FEATURE_LEVEL_QUEUES);
+    const struct group_config before = get(cluster, "g");
+
+    for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
+        const struct group_setting setting = group_config_describe(&before, (struct bytes){0}, key);
+        CHECK_INT(set(cluster, "g", setting.name, setting.value.text), PYR_OK);
+    }
+    const struct group_config after = get(cluster, "g");
+    CHECK_BYTES(&after, &before, offsetof(struct group_config, dead_letter_topic) + 1);
+    fixture_destroy(cluster);
+}
+
+TEST(group_config, durations_follow_iso_8601)
+{
+    static const char *const invalid[] = {"",
+                                          "P",
+                                          "PT",
+                                          "P1H",
+                                          "P1M",
+                                          "PT1D",
+                                          "P1DT",
+                                          "PT-1S",
+                                          "PT1S1M",
+                                          "PTS",
+                                          "PT1.2.3S",
+                                          "1H",
+                                          "P99999999999999999999D"};
+    struct fixture *cluster = cluster_at(FEATURE_LEVEL_QUEUES);
+    char text[64];
+
+    CHECK_INT(set(cluster, "g", RESET, "by_duration:P1DT2H3M4.5S"), PYR_OK);
+    CHECK_INT(get(cluster, "g").reset_ms, 93784500);
+    CHECK_INT(set(cluster, "g", RESET, "by_duration:p2d"), PYR_OK);
+    CHECK_INT(get(cluster, "g").reset_ms, 172800000);
+    CHECK_INT(set(cluster, "g", RESET, "earliest"), PYR_OK);
+    CHECK(get(cluster, "g").reset_ms == SHARE_RESET_EARLIEST);
+    for (size_t index = 0; index < COUNT_OF(invalid); index++) {
+        (void)snprintf(text, sizeof text, "by_duration:%s", invalid[index]);
+        CHECK_INT(set(cluster, "g", RESET, text), PYR_ERR_INVALID);
+    }
+    fixture_destroy(cluster);
+}
+
+TEST(group_config, the_number_of_groups_is_limited)
+{
+    struct fixture *cluster = cluster_at(FEATURE_LEVEL_QUEUES);
+    char name[16];
+
+    for (int index = 0; index < WIRE_GROUP_CONFIGS_MAX; index++) {
+        (void)snprintf(name, sizeof name, "%d", index);
+        CHECK_INT(set(cluster, name, LOCK, "1000"), PYR_OK);
+    }
+    CHECK_INT(set(cluster, "g", LOCK, "1000"), PYR_ERR_TOO_LARGE);
+    CHECK_INT(set(cluster, "7", LOCK, "2000"), PYR_OK);
+    CHECK_INT(set(cluster, "7", LOCK, NULL), PYR_OK);
+    CHECK_INT(set(cluster, "g", LOCK, "1000"), PYR_OK);
+    fixture_destroy(cluster);
+}
+
+TEST(group_config, settings_need_the_feature_level)
+{
+    struct fixture *cluster = cluster_at(FEATURE_LEVEL_TRANSACTIONS);
+
+    CHECK_INT(set(cluster, "g", LOCK, "1000"), PYR_ERR_UNSUPPORTED);
+    fixture_destroy(cluster);
+}
