@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "metadata/group_config.h"
 
-#include <ctype.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -57,12 +56,12 @@ static int64_t parse_iso_duration(const char *text)
     double total_ms = 0;
     bool ends_with_part = false;
 
-    if (toupper((uint8_t)*text++) != 'P') {
+    if (strncasecmp(text++, "P", 1) != 0) {
         return -1;
     }
     for (size_t unit = 0; unit < COUNT_OF(unit_ms) && *text; unit++) {
         size_t digits = strspn(text, "0123456789.");
-        bool is_present = toupper((uint8_t)text[digits]) == units[unit];
+        bool is_present = strncasecmp(&text[digits], &units[unit], 1) == 0;
         bool is_separator = units[unit] == 'T';
         char *end = NULL;
         double count = strtod(text, &end);

@@ -68,6 +68,27 @@ static uint32_t row_flags(const struct log_state *state)
            (state->is_inline ? ROW_FLAG_INLINE : 0);
 }
 
+/* Write the fields that the row's flags announce, and return their end. */
+static uint8_t *put_optional_fields(uint8_t *cursor, const struct log_state *state)
+{
+    if (state->retaining_to > 0) {
+        put_le64(cursor, (uint64_t)state->retaining_to);
+        put_le64(cursor + 8, (uint64_t)state->retaining_since_ms);
+        cursor += ROW_RETAINING_BYTES;
+    }
+    if (has_marker_spans(state)) {
+        put_le64(cursor, (uint64_t)state->purged_marker_span);
+        put_le64(cursor + 8, (uint64_t)state->retaining_marker_span);
+        cursor += ROW_MARKERS_BYTES;
+    }
+    if (state->is_inline) {
+        put_le32(cursor, state->assignment_epoch);
+        put_le64(cursor + 4, (uint64_t)state->inline_committed);
+        cursor += ROW_INLINE_BYTES;
+    }
+    return cursor;
+}
+
 size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
 {
     size_t bytes = checkpoint_entry_bytes(state);
@@ -110,22 +131,7 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
     put_le64(cursor + 24, (uint64_t)state->previous_log_end.end);
     put_le64(cursor + 32, (uint64_t)state->record_start.value);
     put_le64(cursor + 40, (uint64_t)state->internal_count);
-    cursor += ROW_END_BYTES;
-    if (state->retaining_to > 0) {
-        put_le64(cursor, (uint64_t)state->retaining_to);
-        put_le64(cursor + 8, (uint64_t)state->retaining_since_ms);
-        cursor += ROW_RETAINING_BYTES;
-    }
-    if (has_marker_spans(state)) {
-        put_le64(cursor, (uint64_t)state->purged_marker_span);
-        put_le64(cursor + 8, (uint64_t)state->retaining_marker_span);
-        cursor += ROW_MARKERS_BYTES;
-    }
-    if (state->is_inline) {
-        put_le32(cursor, state->assignment_epoch);
-        put_le64(cursor + 4, (uint64_t)state->inline_committed);
-        cursor += ROW_INLINE_BYTES;
-    }
+    cursor = put_optional_fields(cursor + ROW_END_BYTES, state);
     if (state->peer_acks.count > 0) {
         memcpy(cursor, state->peer_acks.data, state->peer_acks.count);
     }

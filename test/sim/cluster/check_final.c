@@ -306,6 +306,7 @@ bool checker_read_log(struct fuzz *fuzz,
         bool is_answered =
             cluster_sim_request(fuzz->cluster, number, &request, 10 * NS_PER_S, &response);
         const struct wire_fetch_response *fetch = &response.as.fetch_response;
+        const char *outcome = is_answered ? err_name(fetch->error) : "no response";
         bool is_out_of_range = is_answered && fetch->error == PYR_ERR_OUT_OF_RANGE;
         if (is_out_of_range && offset < fetch->offset_start &&
             txn_faults_accept_start(fuzz, log, fetch->offset_start)) {
@@ -327,7 +328,7 @@ bool checker_read_log(struct fuzz *fuzz,
         if (!is_answered || fetch->error != PYR_OK ||
             (fetch->offset_next <= offset && offset < fetch->offset_committed)) {
             fuzz_violate(fuzz, "node %d: fetch from offset %lld failed: %s", number + 1,
-                         (long long)offset, is_answered ? err_name(fetch->error) : "no response");
+                         (long long)offset, outcome);
             free(batches.data);
             return false;
         }

@@ -481,7 +481,7 @@ TEST(kafka_transactions, are_listed_and_described)
     list = ASK(ListTransactions, list_transactions, 1, names, 2, .duration_filter = -1);
     CHECK(list->transaction_states_count == 1 && list->unknown_state_filters_count == 1);
     CHECK_INT(list->transaction_states->producer_id, producer.id);
-    list = ASK(ListTransactions, list_transactions, 1, NULL, 0, ids, 3, -1);
+    list = ASK(ListTransactions, list_transactions, 1, NULL, 0, ids, 3, -1, {0});
     CHECK_INT(list->transaction_states_count, 2);
     list = ASK(ListTransactions, list_transactions, 1, .duration_filter = 10);
     CHECK_INT(list->transaction_states_count, 1);
