@@ -281,7 +281,7 @@ static struct member_record reconcile(const struct membership *group,
         filter(record.assigned, record.target, false, space + member_set_count(kept));
     if (may_still_own(request, lost)) {
         record.revoking = MUTANT(member_revokes_all) ? record.assigned : lost;
-        record.assigned = MUTANT(member_revokes_all) ? (struct bytes){0} : kept;
+        record.assigned = !MUTANT(member_revokes_all) ? kept : (struct bytes){0};
         member->revoke_ns = request->now_ns + (uint64_t)(record.rebalance_ms * NS_PER_MS);
         return record;
     }

@@ -14,11 +14,14 @@
 #include "metadata/group_config.h"
 #include "wire/topic_fields.h"
 
+enum { NUMBER_BYTES = 24 };
+
 struct group_options {
     const char *to;
     bool is_share;
     struct args_list sets;
     struct args_list unsets;
+    char numbers[ARGS_LIST_MAX][NUMBER_BYTES]; /* The durations in `sets`, in milliseconds. */
 };
 
 /* Return @err, with a hint in the message of a common error. */
@@ -74,8 +77,6 @@ static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *
     return PYR_OK;
 }
 
-enum { NUMBER_BYTES = 24 };
-
 /* Parse @text, which is NAME=VALUE. A time with a unit is converted to milliseconds in @number. */
 static enum pyr_err parse_change(const char *text,
                                  char number[NUMBER_BYTES],
@@ -122,10 +123,9 @@ static enum pyr_err config_run(struct cli_session *session, struct pyr_error *re
         {"value", "VALUE", 0, CELL_TEXT},
         {0},
     };
-    const struct group_options *options = session->options;
+    struct group_options *options = session->options;
     const struct bytes group = bytes_of_text(session->args.operands[0]);
     struct wire_config_change changes[2 * COUNT_OF(options->sets.texts)];
-    static char numbers[COUNT_OF(options->sets.texts)][NUMBER_BYTES]; /* Too large for the stack. */
     struct topic_config_value dead_letter_topic = {0};
     uint32_t count = 0;
 
@@ -133,7 +133,8 @@ static enum pyr_err config_run(struct cli_session *session, struct pyr_error *re
         return err_set(reterr, PYR_ERR_INVALID, "the name of the group is empty");
     }
     for (; count < options->sets.count; count++) {
-        TRY(parse_change(options->sets.texts[count], numbers[count], &changes[count], reterr));
+        TRY(parse_change(options->sets.texts[count], options->numbers[count], &changes[count],
+                         reterr));
     }
     for (size_t index = 0; index < options->unsets.count; index++) {
         changes[count++] = topic_config_pair(options->unsets.texts[index], NULL);

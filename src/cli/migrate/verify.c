@@ -163,7 +163,7 @@ static enum pyr_err compare(struct migration *migration,
     if (err == PYR_ERR_OUT_OF_RANGE) {
         return err_set(reterr, err,
                        "%s-%" PRId32 ": the copy was trimmed further than the source; trim the "
-                                     "source as far, or delete the copy to start over",
+                       "source as far, or delete the copy to start over",
                        part->topic->name, part->number);
     }
     TRY(err);

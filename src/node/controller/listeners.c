@@ -59,7 +59,7 @@ static void warn_of_missing(struct broker_shard *broker)
             struct strbuf text = strbuf_of(data, sizeof data);
             strbuf_format(&text,
                           "Node %" PRId32 " has the listener '%.*s', whose clients cannot use the "
-                                          "partitions that node %" PRId32 " leads.",
+                          "partitions that node %" PRId32 " leads.",
                           view->nodes[index].id.value, (int)name.count, (const char *)name.data,
                           broker->node->self.node.value);
             health_warn(broker, "listener_missing", data, broker->now_ns);

@@ -68,6 +68,7 @@ static const struct wire_access *find_entry(const struct session *session,
             found = entry;
         } else if (session->client_id &&
                    bytes_equal(entry->name, bytes_of_text(session->client_id))) {
+            /* cppcheck-suppress returnDanglingLifetime ; the entries belong to the view. */
             return entry;
         }
     }

@@ -470,7 +470,7 @@ static void describe_entity(struct kafka_call *call,
         if (names[type].count > 0) {
             row->entity[row->entity_count++] = (struct kafka_quota_entity){
                 bytes_of_text(entity_types[type]),
-                is_default ? (struct bytes){0} : kafka_copy(call, names[type])};
+                !is_default ? kafka_copy(call, names[type]) : (struct bytes){0}};
         }
     }
 }
