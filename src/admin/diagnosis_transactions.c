@@ -117,7 +117,7 @@ static void report_transaction(struct client *client,
                         ? "A transaction coordinator does not respond. Run pyralog why " TXN_TOPIC
                           "."
                         : "Check again in two minutes. The transaction has just ended, or "
-                          "you may not describe its id, or no coordinator knows it. In "
+                          "you lack the Describe permission, or no coordinator knows it. In "
                           "the last case, the partition's leader aborts it.");
     }
     finding_say(finding->what, " has been open for %s.",

@@ -368,7 +368,7 @@ static const char *ack_fault(const struct share_ack *ack, int64_t previous, bool
         return "the ranges must be in ascending order, and must not overlap";
     }
     if (ack->type_count != 1 && ack->last - ack->first != (int64_t)ack->type_count - 1) {
-        return "a range needs one type, or one for each offset";
+        return "an offset range needs one acknowledge type, or one for each offset";
     }
     for (uint32_t index = 0; index < ack->type_count; index++) {
         if (ack->types[index] < 0 || ack->types[index] > (may_renew ? SHARE_RENEW : SHARE_REJECT)) {

@@ -103,7 +103,7 @@ struct share_change {
     bool has_failed;
 };
 
-/* The locking of records for one fetch. Set the arguments and zero the rest. */
+/* Acquires records for one fetch. The caller sets the arguments and zeroes the other fields. */
 struct share_acquisition {
     /* Arguments. */
     struct share_caller caller;

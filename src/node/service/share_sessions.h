@@ -22,7 +22,7 @@ enum { SHARE_EPOCH_OPEN = 0, SHARE_EPOCH_CLOSE = -1 };
 /* The sessions of one shard. */
 struct share_sessions {
     struct kv_map map;
-    uint64_t user_bytes[SHARE_SESSION_ACCOUNTS]; /* The map's memory, by a hash of the user. */
+    uint64_t user_bytes[SHARE_SESSION_ACCOUNTS]; /* Memory per user, indexed by name hash. */
 };
 
 /* A partition of a session. It need not exist. */
