@@ -4,7 +4,6 @@ import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.*;
 import java.util.concurrent.atomic.*;
-import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.serialization.*;
@@ -16,9 +15,9 @@ import org.apache.kafka.common.serialization.*;
  */
 public class ShareQueue {
     final AtomicLong confirmed = new AtomicLong(), failed = new AtomicLong();
-    final Set<Thread> joined = ConcurrentHashMap.newKeySet();
+    final AtomicInteger joined = new AtomicInteger();
     final CompletableFuture<Void> started = new CompletableFuture<>();
-    volatile boolean isPaused, isOver;
+    volatile boolean isOver;
 
     public static void main(String[] ignored) throws Exception {
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> {
@@ -40,10 +39,10 @@ public class ShareQueue {
         threads.forEach(Thread::start);
         var record = new ProducerRecord<byte[], byte[]>(topic, 0, null, new byte[100]);
         try (var producer = new KafkaProducer<>(Map.of("bootstrap.servers", bootstrap), new ByteArraySerializer(), new ByteArraySerializer())) {
-            while (joined.size() < consumers) { // Joining takes Kafka seconds, which must not count.
+            while (joined.get() < consumers) { // Joining takes Kafka seconds, which must not count.
                 producer.send(record).get();
+                Thread.sleep(20);
             }
-            isPaused = true;
             for (long count = 0; count < records; count++) {
                 producer.send(record);
             }
@@ -69,14 +68,14 @@ public class ShareQueue {
             consumer.setAcknowledgementCommitCallback(
                 (offsets, error) -> offsets.values().forEach(some -> (error == null ? confirmed : failed).addAndGet(some.size())));
             consumer.subscribe(List.of(topic));
+            while (consumer.poll(Duration.ofMillis(100)).isEmpty()) {
+                // Only a record proves that this consumer has its assignment.
+            }
+            consumer.commitSync(); // A lock that is held while the backlog is written could expire.
+            joined.incrementAndGet();
+            started.join(); // Leaves the next records to the other consumers.
             while (!isOver) {
-                if (!consumer.poll(Duration.ofMillis(100)).isEmpty() && !isPaused) {
-                    joined.add(Thread.currentThread());
-                    LockSupport.parkNanos(200_000_000); // Leaves the next records to the other consumers.
-                }
-                if (isPaused) {
-                    started.join();
-                }
+                consumer.poll(Duration.ofMillis(100));
             }
         }
     }
