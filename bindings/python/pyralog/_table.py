@@ -34,8 +34,8 @@ def _key_to_c(key: object, keep: list[object]) -> tuple[Any, int]:
 
 
 def _range_to_c(prefix: Data, first: Data, end: Data, keep: list[object], **fields: int) -> Any:
-    return ffi.new("struct pyr_kv_range *",
-                   {"prefix": to_c(prefix, keep), "first": to_c(first, keep), "end": to_c(end, keep), **fields})
+    bounds: dict[str, object] = {"prefix": to_c(prefix, keep), "first": to_c(first, keep), "end": to_c(end, keep)}
+    return ffi.new("struct pyr_kv_range *", bounds | fields)
 
 
 class Scan(Resource, Iterator[Entry]):
@@ -88,6 +88,9 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
             self._conflict = error
             raise
 
+    def _write(self, function: Callable[..., object], *arguments: object) -> None:
+        self._run(lambda txn: function(txn, *arguments))
+
     def entry(self, key: Data) -> Entry | None:
         """Return the value and version of `key`, or None. The transaction's own writes have the version -1."""
         keep: list[object] = []
@@ -111,7 +114,7 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
     def publish(self, event: Data) -> None:
         """Write `event` atomically with the commit. Table.watch returns it as a record whose key is None."""
         keep: list[object] = []
-        self._run(lambda txn: lib.pyr_kv_txn_event(txn, *to_c(event, keep)))
+        self._write(lib.pyr_kv_txn_event, *to_c(event, keep))
 
     def commit(self) -> Receipt:
         """Apply the writes atomically. The transaction ends whether or not this succeeds."""
@@ -146,13 +149,13 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
         if value is None:
             raise TypeError("a value must be bytes or str; use `del transaction[key]` to delete a key")
         keep: list[object] = []
-        self._run(lambda txn: lib.pyr_kv_txn_put(txn, *_key_to_c(key, keep), *to_c(value, keep)))
+        self._write(lib.pyr_kv_txn_put, *_key_to_c(key, keep), *to_c(value, keep))
 
     def __delitem__(self, key: Data) -> None:
         if self.entry(key) is None:
             raise KeyError(key)
         keep: list[object] = []
-        self._run(lambda txn: lib.pyr_kv_txn_delete(txn, *_key_to_c(key, keep)))
+        self._write(lib.pyr_kv_txn_delete, *_key_to_c(key, keep))
 
     def __iter__(self) -> Iterator[bytes]:
         return (entry.key for entry in self.scan(keys_only=True))
