@@ -78,6 +78,11 @@ struct pyr_group_partition {
     int64_t offset_end;                    /* End offset of the partition; -1: unknown. */
     int64_t lag;                           /* Records left to read; -1: unknown. */
     const struct pyr_group_member *member; /* Current owner; NULL: unassigned. */
+    const uint32_t *assignees; /* The members that read it, as rising indexes into `members`. */
+    size_t assignee_count;
+    /* These two are -1 if they are unknown, or if the group is not a share group. */
+    int64_t locked;       /* Records that members have acquired and not yet acknowledged. */
+    int64_t dead_letters; /* Records that wait to be written to the dead-letter topic. */
 };
 
 /* The description of a group. */

@@ -455,7 +455,10 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_estimate(struct pyr_kv_reader *reader
 
 /** Store in @ret_versions, which needs one element per partition, the version below which @reader
  * sees all changes from now on. If two calls give the same result, the table did not change between
- * them, except that keys may have expired. */
+ * them, except that keys may have expired.
+ *
+ * While a Kafka transaction is open in a partition, its result is an opaque number of at least 2^62
+ * that also says where the open transactions start. Watches and historical views accept it. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_versions(struct pyr_kv_reader *reader,
                                                     int64_t *ret_versions,
                                                     struct pyr_error *reterr);
@@ -521,7 +524,8 @@ struct pyr_kv_watch;
  * Watch for changes to the keys in @range (NULL for all keys), starting at @version, a log offset.
  * Pass PYR_READ_FIRST for everything in the log, or PYR_READ_END for future changes only. To read a
  * snapshot of the table and then follow all later changes, take the snapshot with pyr_kv_pin and
- * pass the version that it returns. For a served table, see pyr_kv_watch_resume.
+ * pass the version that it returns. The watch then also returns the writes of Kafka transactions
+ * that were open at the pin, when they commit.
  *
  * If the table has several partitions, changes are ordered within each, and a @version above 0
  * needs pyr_kv_watch_resume.
@@ -541,10 +545,8 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
                                                       struct pyr_error *reterr);
 
 /** Like pyr_kv_watch_open, with a separate version for each partition, as returned by
- * pyr_kv_watch_position. To follow a served table without missing a change, get each partition's
- * version_end from pyr_kv_partition_stat, scan the table, and then watch from those versions. A
- * watch from pyr_kv_versions or pyr_kv_pin misses the earlier writes of Kafka transactions that
- * were open then. Returns PYR_ERR_INVALID if @version_count is not the number of partitions. */
+ * pyr_kv_watch_position or pyr_kv_versions. Returns PYR_ERR_INVALID if @version_count is not the
+ * number of partitions. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_resume(struct pyr_kv *kv,
                                                         const struct pyr_kv_range *range,
                                                         const int64_t *versions,

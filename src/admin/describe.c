@@ -5,6 +5,7 @@
 
 #include "admin/format.h"
 #include "base/json.h"
+#include "base/strbuf.h"
 #include "record/partitioner.h"
 
 /* -- Topics -- */
@@ -334,6 +335,8 @@ static void list_members(FILE *out, struct json *json, const struct pyr_group *g
 
 static void list_offsets(FILE *out, struct json *json, const struct pyr_group *group)
 {
+    enum { SHOWN_MAX = 16 };
+
     bool is_share = group->type == PYR_GROUP_SHARE;
     const struct listing_column columns[] = {
         {"log", "PARTITION", -32, CELL_TEXT},
@@ -343,7 +346,9 @@ static void list_offsets(FILE *out, struct json *json, const struct pyr_group *g
         {"end", "END OFFSET", 13, CELL_OFFSET},
         {"lag", "LAG", 11, CELL_COUNT},
         {"member", NULL, 0, CELL_TEXT},
-        {NULL, is_share ? NULL : "MEMBER", 7, CELL_COUNT},
+        {"locked", is_share ? "LOCKED" : NULL, 7, CELL_OPTIONAL},
+        {"pending_dead_letters", is_share ? "PENDING DEAD LETTERS" : NULL, 21, CELL_OPTIONAL},
+        {NULL, is_share ? " MEMBERS" : "MEMBER", is_share ? 0 : 7, CELL_TEXT},
         {0},
     };
     const struct listing listing = listing_begin(out, json, "partitions", columns);
@@ -351,10 +356,17 @@ static void list_offsets(FILE *out, struct json *json, const struct pyr_group *g
         const struct pyr_group_partition *row = &group->partitions[index];
         char log[LOG_NAME_BYTES_MAX];
         (void)snprintf(log, sizeof log, "%s-%" PRIu32, row->topic, row->partition);
+        char members[(SHOWN_MAX + 1) * sizeof ",4294967295"];
+        struct strbuf text = strbuf_of(members, sizeof members);
+        for (size_t place = 0; place < MIN(row->assignee_count, SHOWN_MAX); place++) {
+            strbuf_format(&text, "%s%" PRIu32, place > 0 ? "," : "", row->assignees[place] + 1);
+        }
+        strbuf_format(&text, "%s", row->assignee_count > SHOWN_MAX ? ",..." : "");
         LISTING_ROW(&listing, {.text = log}, {.text = row->topic}, {.number = row->partition},
                     {.number = row->offset}, {.number = row->offset_end}, {.number = row->lag},
-                    {.text = row->member ? row->member->id : ""},
-                    {.number = row->member ? row->member - group->members + 1 : -1});
+                    {.text = row->member ? row->member->id : ""}, {.number = row->locked},
+                    {.number = row->dead_letters},
+                    {.text = row->assignee_count > 0 ? members : "-"});
     }
     listing_end(&listing);
 }

@@ -191,7 +191,9 @@ static void stream_send(struct client *client, struct client_stream *stream, uin
     LIST_FOREACH (node, &stream->calls) {
         struct client_call *call = container_of(node, struct client_call, stream_node);
         ASSERT(call->stream == stream);
-        bool is_due = call->state == CALL_SENT || call->due_ns <= now_ns;
+        /* Resending an expired call would report a timeout instead of the full disk. */
+        bool has_failed = call->error.code == PYR_ERR_DISK_FULL && call->deadline_ns <= now_ns;
+        bool is_due = call->state == CALL_SENT || (call->due_ns <= now_ns && !has_failed);
         if (!is_due || (call->state == CALL_WAITING && !call_send(client, call, now_ns))) {
             return;
         }

@@ -286,6 +286,7 @@ enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
                                                    .seed = io_random_seed(io),
                                                    .bytes_max = effective->memory_max_size,
                                                    .is_ordered = effective->is_ordered};
+    version = kv->served ? served_snapshot_decode(version).end : version;
     struct replay replay = {.partition = partition, .version = version, .is_gapless = true};
     struct pyr_kv *view = io_alloc(io, sizeof *view, _Alignof(struct pyr_kv));
     if (!view) {

@@ -123,7 +123,7 @@ bool metadata_image_topic_by_name(const struct metadata_image *meta,
                                   const char *name,
                                   struct cluster_topic *ret_topic);
 
-/** Find the most recently deleted topic called @name that can still be restored. */
+/** Find the most recently deleted topic called @name, which may have been purged. */
 bool metadata_image_deleted_topic(const struct metadata_image *meta,
                                   const char *name,
                                   struct cluster_topic *ret_topic);

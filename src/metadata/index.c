@@ -79,6 +79,8 @@ static struct index_key deleted_key(const struct cluster_topic *topic)
     ASSERT(topic->state != CLUSTER_TOPIC_ACTIVE);
     struct index_key key = index_key(INDEX_DELETED);
     index_key_add(&key, topic->name, strlen(topic->name) + 1);
+    /* Purging resets the time, but takes the oldest topic, so this is the order of deletion. */
+    index_key_add_number(&key, topic->state == CLUSTER_TOPIC_DELETED, 1);
     index_key_add_number(&key, (uint64_t)topic->since_ms, sizeof(uint64_t));
     index_key_add(&key, topic->id.value, TOPIC_ID_BYTES);
     return key;
@@ -148,10 +150,7 @@ static enum pyr_err put_topic(struct kv_map *index,
                           (struct bytes){topic->id.value, TOPIC_ID_BYTES}, 0, reterr);
     }
     TRY(put_row(index, inactive_key(topic), reterr));
-    if (topic->state == CLUSTER_TOPIC_DELETED) {
-        TRY(put_row(index, deleted_key(topic), reterr));
-    }
-    return PYR_OK;
+    return put_row(index, deleted_key(topic), reterr);
 }
 
 static enum pyr_err put_partition(struct kv_map *index,

@@ -9,7 +9,7 @@
  *
  *     prefix  rest of the key               value            purpose
  *     n       name                          topic id         active topics by name
- *     d       name, 0, time, topic id       -                deleted topics by name
+ *     d       name, 0, restorable, time, id -                deleted and purged topics by name
  *     w       state, time, topic id         -                deleted and purged topics by age
  *     h       node, topic id, partition     -                partitions hosted by a node
  *     g       count, nodes ascending        partition count  copysets
@@ -31,8 +31,8 @@ enum index_prefix {
     INDEX_REQUEST = 'r',
 };
 
-/* The longest key: a prefix, a name with its NUL, a time and an id. */
-#define INDEX_KEY_BYTES_MAX (1 + TOPIC_NAME_BYTES_MAX + 1 + 8 + TOPIC_ID_BYTES)
+/* The longest key: a prefix, a name with its NUL, a flag, a time and an id. */
+#define INDEX_KEY_BYTES_MAX (1 + TOPIC_NAME_BYTES_MAX + 1 + 1 + 8 + TOPIC_ID_BYTES)
 
 /* A key under construction. */
 struct index_key {

@@ -13,6 +13,7 @@
 #define RECORD_VERSION_KAFKA_ADDRESS   3 /* Also adds a field for a node's decommissioning. */
 #define RECORD_VERSION_REASSIGNMENT    3
 #define RECORD_VERSION_OVERRIDES       3
+#define RECORD_VERSION_ROUND_FLOOR     4 /* Needs FEATURE_LEVEL_QUEUES. */
 
 /* The bytes of a log id that precede the partition number. */
 #define LOG_ID_TOPIC_BYTES 12
@@ -173,7 +174,7 @@ static void code_rules(struct codec *codec, struct quorum_rules *rules)
 static void code_overrides(struct codec *codec, struct topic_overrides *overrides)
 {
     size_t bytes = code_number(codec, overrides->bytes, 4);
-    if (!require(codec, bytes > 0 && bytes <= sizeof overrides->data)) {
+    if (!require(codec, bytes <= sizeof overrides->data)) {
         return;
     }
     overrides->bytes = (uint16_t)bytes;
@@ -209,10 +210,14 @@ static void code_topic(struct codec *codec, uint8_t version, struct cluster_topi
     bool has_initial = version == RECORD_VERSION_INITIAL_CONFIG;
     if (version >= RECORD_VERSION_OVERRIDES) {
         code_overrides(codec, &topic->overrides);
+        require(codec, topic->overrides.bytes > 0 || version > RECORD_VERSION_OVERRIDES);
         has_initial = code_flag(codec, topic->initial_rules.voter_count > 0);
     }
     if (has_initial) {
         code_rules(codec, &topic->initial_rules);
+    }
+    if (version >= RECORD_VERSION_ROUND_FLOOR) {
+        CODE_RANGE(codec, topic->round_floor, 4, 1, TOPIC_ROUND_FLOOR_MAX);
     }
 }
 
@@ -334,6 +339,9 @@ static uint8_t version_of(const struct metadata_record *record)
     if (record->kind == METADATA_RECORD_NODE && record->as.node.is_decommissioning) {
         return RECORD_VERSION_DECOMMISSIONING;
     }
+    if (record->kind == METADATA_RECORD_TOPIC && record->as.topic.round_floor > 0) {
+        return RECORD_VERSION_ROUND_FLOOR;
+    }
     if (record->kind == METADATA_RECORD_TOPIC && record->as.topic.overrides.bytes > 0) {
         return RECORD_VERSION_OVERRIDES;
     }
@@ -348,7 +356,7 @@ static uint8_t newest_version(enum metadata_record_kind kind)
     static const uint8_t versions[] = {
         [METADATA_RECORD_CLUSTER] = RECORD_VERSION + FEATURE_LEVEL_MAX,
         [METADATA_RECORD_NODE] = RECORD_VERSION_KAFKA_ADDRESS,
-        [METADATA_RECORD_TOPIC] = RECORD_VERSION_OVERRIDES,
+        [METADATA_RECORD_TOPIC] = RECORD_VERSION_ROUND_FLOOR,
         [METADATA_RECORD_PARTITION] = RECORD_VERSION_REASSIGNMENT,
     };
     return kind < COUNT_OF(versions) ? versions[kind] : RECORD_VERSION;

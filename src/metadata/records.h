@@ -137,6 +137,9 @@ struct topic_overrides {
     char data[TOPIC_OVERRIDES_BYTES_MAX];
 };
 
+/* An empty replica must find the epochs of a recreated topic plausible (QUO-2). */
+enum { TOPIC_ROUND_FLOOR_MAX = EPOCH_ROUNDS_AHEAD_MAX / 8 };
+
 struct cluster_topic {
     struct topic_id id;
     char name[TOPIC_NAME_BYTES_MAX + 1];
@@ -151,6 +154,9 @@ struct cluster_topic {
     enum cluster_topic_state state;
     /* When the topic entered this state, by the time recorded in the metadata log. */
     int64_t since_ms;
+    /* New replicas campaign above this election round. Deletion raises it above the topic's leader
+     * epochs, and the next topic of the same name inherits it. */
+    int32_t round_floor;
     /* Increases with each change. Derived from the record's offset rather than stored. */
     uint64_t version;
 };

@@ -9,6 +9,7 @@
 #include "metadata/cluster_config.h"
 #include "metadata/decommission.h"
 #include "metadata/partitions.h"
+#include "quorum/epoch.h"
 
 static void init_result(const struct controller_ctx *ctx, struct controller_result *ret_result)
 {
@@ -268,18 +269,31 @@ static struct topic_id generate_topic_id(const struct controller_ctx *ctx)
     return id;
 }
 
+static bool names_setting(const struct topic_config_changes *configs, enum topic_config key)
+{
+    bool is_named = false;
+    for (uint32_t index = 0; index < configs->count; index++) {
+        is_named |= topic_config_find(configs->items[index].name) == key;
+    }
+    return is_named;
+}
+
 /* Return whether @creation, the request of a native client, sets a quorum. */
 static bool names_quorums(const struct cluster_create_request *creation)
 {
     const struct wire_settings *fields = creation->fields;
 
-    for (uint32_t index = 0; index < creation->configs.count; index++) {
-        enum topic_config key = topic_config_find(creation->configs.items[index].name);
-        if (key == TOPIC_CONFIG_WRITE_QUORUM || key == TOPIC_CONFIG_READ_QUORUM) {
-            return true;
-        }
-    }
-    return fields->write_quorum > 0 || fields->read_quorum > 0 || fields->unclean_election;
+    return names_setting(&creation->configs, TOPIC_CONFIG_WRITE_QUORUM) ||
+           names_setting(&creation->configs, TOPIC_CONFIG_READ_QUORUM) ||
+           fields->write_quorum > 0 || fields->read_quorum > 0 || fields->unclean_election;
+}
+
+/* Kafka's clients remember leader epochs by topic name, and hang or skip records if they fall. */
+__attribute__((noinline)) static int32_t inherited_floor(const struct metadata_image *meta,
+                                                         const char *name)
+{
+    struct cluster_topic deleted;
+    return metadata_image_deleted_topic(meta, name, &deleted) ? deleted.round_floor : 0;
 }
 
 /* Add the records of the topic that @creation describes to @result. */
@@ -311,6 +325,7 @@ static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
     TRY(configure(ctx, &topic, edit, reterr));
     raise_quorum_for_old_nodes(ctx, &topic);
     topic.id = generate_topic_id(ctx);
+    topic.round_floor = inherited_floor(ctx->meta, creation->name);
     topic.since_ms = result->time_ms;
     memcpy(topic.name, creation->name, strlen(creation->name) + 1);
     TRY(add_topic(ctx, result, &topic, &creation->request, CLUSTER_ACTION_CREATE, reterr));
@@ -398,6 +413,12 @@ static enum pyr_err alter_partitions(const struct controller_ctx *ctx,
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "the partition count of a table cannot change, because its keys would no "
                        "longer be found; export it and import it into a new table");
+    }
+    if (topic_is_migrating(topic) &&
+        !names_setting(&alteration->configs, TOPIC_CONFIG_MIGRATION_SOURCE)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "it is a copy that `pyralog migrate` is writing; add the partitions to the "
+                       "source instead");
     }
     topic->partition_count = wanted;
     return check_partitions(ctx, topic, wanted - before, reterr);
@@ -532,6 +553,23 @@ void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
     }
 }
 
+/* Return an election round above the leader epochs of @topic, or 0 if none can be stored. */
+static int32_t floor_after(const struct controller_ctx *ctx, const struct cluster_topic *topic)
+{
+    int32_t round = topic->round_floor + 1;
+
+    if (metadata_image_counts(ctx->meta).feature_level < FEATURE_LEVEL_QUEUES) {
+        return 0;
+    }
+    for (int32_t number = 0; ctx->leader_epoch && number < topic->partition_count; number++) {
+        const struct log_id log = cluster_log_id(&topic->id, number);
+        int32_t known = epoch_round(ctx->leader_epoch(ctx->leaders, &log));
+        round = MAX(known, round);
+    }
+    /* Add a round, because the controller may not have heard of the last election. */
+    return round < TOPIC_ROUND_FLOOR_MAX ? round + 1 : 0;
+}
+
 enum pyr_err cluster_topic_delete(const struct controller_ctx *ctx,
                                   const struct cluster_topic_selector *selector,
                                   struct controller_result *ret_result,
@@ -545,6 +583,7 @@ enum pyr_err cluster_topic_delete(const struct controller_ctx *ctx,
     struct cluster_topic topic = {0};
     TRY(find_topic(ctx, selector, CLUSTER_TOPIC_ACTIVE, &topic, reterr));
     topic.state = CLUSTER_TOPIC_DELETED;
+    topic.round_floor = floor_after(ctx, &topic);
     topic.since_ms = ret_result->time_ms;
     TRY(add_topic(ctx, ret_result, &topic, &selector->request, CLUSTER_ACTION_DELETE, reterr));
     controller_result_finish(ret_result);

@@ -55,6 +55,9 @@ struct controller_ctx {
     /* Nodes that are not responding. EPOCH_NODES elements, indexed by node id; may be NULL. */
     const bool *is_unresponsive;
     bool has_old_nodes; /* Some node runs version 0.1.0, or its version is unknown. */
+    /* Returns the last known leader epoch of @log, or EPOCH_NONE. May be NULL. */
+    int32_t (*leader_epoch)(const void *leaders, const struct log_id *log);
+    const void *leaders;
     /* Number of request results kept for retries; 0 means CLUSTER_REQUESTS_MAX. */
     uint32_t requests_max;
     struct bytes_mut memory; /* Buffer for the batch, of CLUSTER_DECISION_BYTES_MAX bytes. */
@@ -129,7 +132,8 @@ MUST_CHECK enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
 /**
  * Change a topic's settings, quorums or partition count.
  *
- * PYR_ERR_NOT_FOUND: no such active topic. PYR_ERR_INVALID: a value is invalid. PYR_ERR_CONDITION:
+ * PYR_ERR_NOT_FOUND: no such active topic. PYR_ERR_INVALID: a value is invalid, or the request adds
+ * partitions to a migration's copy without repeating pyralog.migration.source. PYR_ERR_CONDITION:
  * the topic's version has changed. PYR_ERR_UNSUPPORTED: the request reduces the partition count or
  * changes unclean_election.
  */

@@ -15,7 +15,6 @@
 #include "node/service/share_host.h"
 #include "node/service/table_host.h"
 #include "node/service/validator.h"
-#include "node/service/view_publisher.h"
 
 /* Return the hash bucket of @id. Ids are random except for the last four bytes, which hold the
  * partition number. */
@@ -334,7 +333,6 @@ static enum pyr_err open_start(struct broker_shard *broker,
         hosted_cancel_open(hosted);
         return err;
     }
-    replica_set_epoch_floor(hosted->opening, view_epoch_floor(broker, topic, &hosted->id));
     *ret_hosted = hosted;
     return PYR_OK;
 }

@@ -149,6 +149,9 @@ static enum pyr_err start_replica(struct broker_shard *broker,
         hosted = msg->opening;
         msg->opening = NULL;
     }
+    if (msg->round_floor > 0) {
+        replica_set_epoch_floor(hosted->replica, epoch_of(msg->round_floor, hosted->self.node));
+    }
     hosted->limits = msg->limits;
     replica_set_copy_rate(hosted->replica, msg->copy_bytes_per_s);
     hosted->is_closing = false;

@@ -15,6 +15,9 @@
 
 enum { VERSION = 1, HEAD_BYTES = 56, BOUNDARY_BYTES = 36, EPOCH_BYTES = 20, CRC_BYTES = 4 };
 
+/* In install.state, a trailer follows the manifest if the two purge offsets differ. */
+enum { TRAILER_BYTES = 8 + CRC_BYTES };
+
 static const uint8_t magic[4] = {'P', 'I', 'N', 'S'};
 
 /* -- The manifest -- */
@@ -189,7 +192,7 @@ bool segment_install_init(struct segment_install *install,
         .io = log->io,
         .dir = log->dir,
         .log = log->log,
-        .encoded = io_alloc(log->io, manifest->data.count, 1),
+        .encoded = io_alloc(log->io, manifest->data.count + TRAILER_BYTES, 1),
         .manifest = *manifest,
         .segments = io_alloc(log->io, manifest->segment_count * sizeof(struct segment *),
                              _Alignof(struct segment *))};
@@ -371,9 +374,14 @@ enum pyr_err segment_install_commit(struct segment_install *install)
     put_le64(install->encoded + 32, (uint64_t)manifest->purged_to);
     put_le64(install->encoded + 40, manifest->entry_number);
     checksum_put(install->encoded, manifest->data.count);
+    struct bytes state = manifest->data;
+    if (manifest->tombstones_purged_to < manifest->purged_to && !MUTANT(install_forgets_markers)) {
+        put_le64(install->encoded + state.count, (uint64_t)manifest->tombstones_purged_to);
+        checksum_put(install->encoded + state.count, TRAILER_BYTES);
+        state.count += TRAILER_BYTES;
+    }
     TRY(io_dir_sync(install->io, install->dir, NULL));
-    return segment_file_replace(install->io, install->dir, SEGMENT_INSTALL_FILE_NAME,
-                                manifest->data, NULL);
+    return segment_file_replace(install->io, install->dir, SEGMENT_INSTALL_FILE_NAME, state, NULL);
 }
 
 enum pyr_err segment_install_rename(struct io *io,
@@ -485,6 +493,13 @@ static enum pyr_err replace_segments(struct io *io,
                        "'%s/%s' is damaged; cannot finish installing segments from another replica",
                        dir, SEGMENT_INSTALL_FILE_NAME);
     }
+    /* If the trailer is damaged, it is safe to assume that more tombstones were purged. */
+    struct bytes trailer = bytes_after(state, ret_manifest->data.count);
+    bool has_trailer =
+        trailer.count == TRAILER_BYTES &&
+        get_le32(trailer.data + 8) == checksum_crc32c(0, (struct bytes){trailer.data, 8});
+    ret_manifest->tombstones_purged_to =
+        has_trailer ? (int64_t)get_le64(trailer.data) : ret_manifest->purged_to;
     TRY(segment_install_rename(io, dir, ret_manifest, reterr));
     TRY(old_segments_remove(io, dir, ret_manifest, reterr));
     return io_dir_sync(io, dir, reterr);

@@ -40,7 +40,7 @@ struct segment_manifest {
      * its log to them. */
     int64_t cleaned_to; /* The new segments are compacted below this offset. */
     int64_t purged_to;  /* They may lack tombstones and markers below this offset. */
-    /* They have all tombstones from this offset on. install.state does not store it. */
+    /* They have all tombstones from this offset on. */
     int64_t tombstones_purged_to;
     uint64_t entry_number; /* The log's last WAL entry before the commit. */
 };

@@ -9,6 +9,7 @@
 #include <math.h>
 
 #include "base/limits.h"
+#include "client/table/served.h"
 #include "sql/vtab.h"
 #include "wire/query_log.h"
 
@@ -305,7 +306,7 @@ static bool table_version(struct sql_vtab *vtab, uint64_t *ret_sum)
                     pyr_kv_versions(reader, versions, NULL) == PYR_OK;
     *ret_sum = 0;
     for (uint32_t partition = 0; is_known && partition < info.partitions; partition++) {
-        *ret_sum += (uint64_t)versions[partition];
+        *ret_sum += (uint64_t)served_snapshot_decode(versions[partition]).end;
     }
     pyr_kv_reader_close(reader);
     sqlite3_free(versions);

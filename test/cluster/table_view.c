@@ -4,12 +4,27 @@
  * client/table/held.c.
  *
  *     table_view ADDRESS TABLE VERSION
+ *
+ * Without VERSION, it prints the results of pyr_kv_pin and pyr_kv_versions for a table that has one
+ * partition.
  */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "pyralog.h"
+
+static void print_pin(struct pyr_kv *kv)
+{
+    struct pyr_kv_reader *reader = NULL;
+    int64_t version = 0;
+
+    if (pyr_kv_reader_open(kv, &reader, NULL) == PYR_OK &&
+        pyr_kv_versions(reader, &version, NULL) == PYR_OK) {
+        (void)printf("%" PRId64 " %" PRId64 "\n", pyr_kv_pin(reader), version);
+    }
+    pyr_kv_reader_close(reader);
+}
 
 int main(int argc, char **argv)
 {
@@ -23,9 +38,10 @@ int main(int argc, char **argv)
 
     pyr_kv_options_init(&options);
     options.is_ordered = true;
+    bool is_connected = argc >= 3 && pyr_client_open(argv[1], NULL, &client, &error) == PYR_OK &&
+                        pyr_kv_connect(client, argv[2], NULL, &kv, &error) == PYR_OK;
     bool is_open =
-        argc == 4 && pyr_client_open(argv[1], NULL, &client, &error) == PYR_OK &&
-        pyr_kv_connect(client, argv[2], NULL, &kv, &error) == PYR_OK &&
+        is_connected && argc == 4 &&
         pyr_kv_open_as_of(kv, strtoll(argv[3], NULL, 10), &options, &view, &error) == PYR_OK &&
         pyr_kv_reader_open(view, &reader, &error) == PYR_OK &&
         pyr_kv_scan(reader, NULL, &error) == PYR_OK;
@@ -33,7 +49,11 @@ int main(int argc, char **argv)
         (void)printf("%.*s@%" PRId64 " ", (int)entry.key_bytes, (const char *)entry.key,
                      entry.version);
     }
-    (void)puts(is_open ? "" : error.message);
+    if (is_connected && argc == 3) {
+        print_pin(kv);
+    } else {
+        (void)puts(is_open ? "" : error.message);
+    }
     pyr_kv_reader_close(reader);
     pyr_kv_close(view);
     pyr_kv_close(kv);

@@ -133,7 +133,6 @@ class Compaction(unittest.TestCase):
         self.cluster.launch(3)
         self.check_leader(3)
         self.assertIn("segments_installed", self.cluster.nodes[3].log.read_text())
-        harness.wait_for("the install ends", lambda: not (self.cluster.nodes[3].data / "states-0/install.state").exists(), SECONDS_MAX)
         self.cluster.stop(3)
         self.cluster.launch(3)
         self.check_leader(3)

@@ -21,10 +21,10 @@ SETTINGS = {f"groups.{name}_ms": LONG_MS for name in ("consumer_session", "share
 OFFSETS = "__consumer_offsets"
 
 
-def heartbeat(connection, kind, group, topic):
+def heartbeat(connection, kind, group, topic, member="one"):
     """Join @group, and return whether that has succeeded."""
     connection.call("find_coordinator", coordinator_keys=[group])
-    return connection.call(f"{kind}_group_heartbeat", group_id=group, member_id="one", member_epoch=0, rebalance_timeout_ms=LONG_MS,
+    return connection.call(f"{kind}_group_heartbeat", group_id=group, member_id=member, member_epoch=0, rebalance_timeout_ms=LONG_MS,
                            subscribed_topic_names=[topic], topic_partitions=[])["error_code"] == 0
 
 
@@ -121,7 +121,9 @@ class Tools(unittest.TestCase):
         """a share group's lag counts unfinished records, and a backup keeps its start and settings"""
         self.work({0: ACCEPT, 1: ACCEPT, 5: ACCEPT}, "--set=share.delivery.count.limit=7")
         harness.wait_for("the lag", lambda: self.described() == ("share", 1, [(2, 7, "")]))
-        self.assertRegex(self.cli("group", "describe", self.name), r"START OFFSET +END OFFSET +LAG\n")
+        harness.wait_for("7 locked records, and two members", lambda: all(heartbeat(self.kafka, "share", self.name, self.name, one) for one in ("one", "two"))
+                         and self.cli("group", "describe", self.name).split()[-6:] == ["2", "10", "7", "7", "0", "1,2"])
+        self.assertRegex(self.cli("group", "describe", self.name), r"START OFFSET +END OFFSET +LAG +LOCKED +PENDING DEAD LETTERS +MEMBERS\n")
         self.wait_metric("group_lag_records", 7, self.name)
         self.wait_metric("share_locked_records", 7)
         self.assertIn("has active members", self.cluster.type("group", "reset", self.name, self.name).stderr)
@@ -140,6 +142,7 @@ class Tools(unittest.TestCase):
         """why reports a dead letter that cannot be written, until it is, even if its source was deleted and restored"""
         self.work({0: REJECT}, "--set=errors.deadletterqueue.topic.name=failed")
         self.wait_metric("dead_letters_pending", 1)
+        harness.wait_for("the count", lambda: json.loads(self.cli("group", "describe", "--json", self.name))["partitions"][0].get("pending_dead_letters") == 1)
         harness.wait_for("the finding", lambda: f"share group '{self.name}' cannot" in " ".join(self.cluster.type("why").stdout.split()))
         self.cli("topic", "delete", self.name)
         self.wait_metric("dead_letters_pending", 0)
@@ -204,3 +207,17 @@ class Access(test_auth.Case):
         harness.wait_for("a refusal", lambda: fetch(kafka, 0, 0)["error_code"] == 29)
         self.add(test_auth.allow("ann", test_auth.READ, test_auth.TOPIC, OFFSETS))
         harness.wait_for("a fetch", lambda: fetch(kafka, 0, 0)["error_code"] == 0)
+
+    def test_share_stat(self):
+        """counting a share group's records in flight needs an ACL on the group too"""
+        self.start({"storage.shards": 1}, has_tls=False)
+        self.add(*test_auth.credentials("ann"), test_auth.allow("ann", test_auth.READ, test_auth.TOPIC, "jobs"),
+                 test_auth.allow("ann", test_auth.READ, test_auth.GROUP, "mine"), topic="jobs")
+
+        def locked(group):
+            try:
+                with self.log_in("ann") as ann:
+                    return ann.call("SHARE_STAT", log=ann.partition("jobs", 0)["log"], group=group)[0]["locked"]
+            except wire.WireError as error:
+                return error.code
+        harness.wait_for("one count and two refusals", lambda: [locked(group) for group in ("mine", "other", "")] == [0, *["PYR_ERR_DENIED"] * 2])

@@ -10,6 +10,7 @@ import unittest
 from ctypes import POINTER, byref, c_char_p, c_int32, c_size_t, c_void_p
 
 import harness
+import kafka_raw
 import rdkafka
 from rdkafka import Pointer, call
 
@@ -222,3 +223,32 @@ class KafkaAdmin(unittest.TestCase):
             return int(rdkafka.kcat(self.bootstrap, "-C", "-t", topic, "-c", 1, "-e", "-f", "%o", "-X", "fetch.wait.max.ms=10") or 1)
         harness.wait_for("old records are gone", lambda: min(map(first_offset, changes)) > 0)
         self.assertEqual(self.admin.watermarks("compacted", 0)[0], 0)
+
+
+class Recreation(unittest.TestCase):
+    def test_recreated_topic(self):
+        """metadata: the leader epochs of a recreated topic start above those of the deleted one, also after a restart"""
+        def epochs():
+            with kafka_raw.Connection(cluster.kafka_bootstrap) as connection:
+                found = [one["leader_epoch"] for one in connection.call("metadata", topics=[{"name": "reused"}])["topics"][0]["partitions"]]
+            return min(found, default=0) > 0 and found
+
+        def restart():
+            cluster.kill(1)
+            cluster.launch()
+            cluster.wait_ready()
+
+        cluster = self.enterContext(harness.Cluster(1, {"storage.shards": 2, "kafka.auto_create_topics": False}, with_proxy=False))
+        cluster.start()
+        cluster.type("topic", "create", "--partitions=2", "reused").check_returncode()
+        for _ in range(2):  # More elections than a deletion allows for without having heard of them.
+            harness.wait_for("leaders", epochs)
+            restart()
+        for restarts in False, True:
+            old = harness.wait_for("leaders", epochs)
+            cluster.type("topic", "delete", "reused").check_returncode()
+            harness.wait_for("the deletion", lambda: not epochs())
+            if restarts:
+                restart()
+            cluster.type("topic", "create", "reused").check_returncode()
+            self.assertGreater(min(harness.wait_for("leaders", epochs)), max(old))

@@ -5,6 +5,7 @@ The source needs TLS and a password, and the migration's user can only read.
 
 Covers cli/migrate.
 """
+import subprocess
 import unittest
 
 import harness
@@ -126,6 +127,11 @@ class Migrate(unittest.TestCase):
         for words, text in [("topic alter -p3 standby", "add the partitions to the source"), ("topic trim --before=end standby", "trim the source"),
                             ("topic alter --retention=1h standby", "restores the source's settings")]:
             self.assertIn(text, target.type(*words.split()).stderr)
+        with kafka_raw.Connection(target.kafka_bootstrap) as connection:
+            response = connection.call("delete_records", timeout_ms=60000, topics=[{"name": "standby", "partitions": [{"offset": -1}]}])
+            self.assertEqual(response["topics"][0]["partitions"][0]["error_code"], 44)
+            response = connection.call("create_partitions", timeout_ms=60000, topics=[{"name": "standby", "count": 3, "assignments": None}])
+            self.assertIn("add the partitions to the source", str(response))
         wait_for("the table is refused", lambda: "only after" in target.type("kv", "get", "--timeout=1s", "stock", "apples").stderr)
         self.assertRegex(run(target, "topic", "list"), "standby .*read-only copy")
         self.assertIn("--promote: 2 partitions", target.type("why", "standby").stdout)
@@ -137,6 +143,9 @@ class Migrate(unittest.TestCase):
         migration.finish()
         self.assertEqual(produce(target, "standby", sparse([0], 0), 0, RESTORE, 10), "PYR_ERR_INVALID")
         run(target, "produce", "standby", lines="late\n")
+        self.assertIn("has been cut over", target.type(*"admin delete_records log=standby-0 offset=6 is_migration=true".split()).stderr)
+        run(target, "topic", "trim", "--before=6", "standby-0")
+        run(target, "topic", "alter", "-p3", "standby")
         self.assertNotIn("migration", run(target, "topic", "describe", "standby"))
         self.assertEqual(run(target, "kv", "get", "stock", "apples").strip(), "7")
 
@@ -200,6 +209,27 @@ class Migrate(unittest.TestCase):
             self.assertEqual(produce(self.target, topic, sparse(deltas, 2), 0, RESTORE, 0), "PYR_OK")
             self.check_fails("the checksums differ", "-t", topic, "--cutover")
             self.assertEqual(produce(self.target, topic, sparse([0], 0)), "PYR_ERR_INVALID")
+
+    def test_full_disk(self):
+        """migrate: a full target is reported at once, still follows trims, and catches up when it has space"""
+        try:
+            self.target = self.enterContext(harness.Cluster(1, {"storage.shards": 1}, {1: 32 << 20}, with_proxy=False))
+        except (OSError, subprocess.CalledProcessError):
+            self.skipTest("a disk of its own needs root and a loop device")
+        self.target.start()
+        self.create("bulk", lines=numbered(5))
+        with self.start("-tbulk", "--timeout=10m") as migration:
+            self.await_copy("bulk", 0, 5)
+            self.target.disks[1].fill()
+            wait_for("a full disk", lambda: "has been full" in self.target.type("why").stdout)
+            run(self.source, "produce", "bulk", lines=numbered(5))
+            wait_for("the advice", lambda: "add disk space there, or trim the source" in migration.errors())
+            for start in 2, 7:
+                run(self.source, "topic", "trim", f"--before={start}", "bulk")
+                self.await_copy("bulk", min(start, 5), 5)
+            self.target.disks[1].free()
+            self.await_copy("bulk", 7, 10)
+        self.check_same("bulk")
 
     def test_compacted(self):
         """migrate: compacted topics match if the latest record of each key does"""

@@ -182,17 +182,6 @@ class Sessions(test_auth.Case):
             self.assertEqual(response["responses"][0]["error_code"], expected)
         self.assertEqual(self.offsets(self.admin), [])
 
-    def test_recreated_topic(self):
-        """metadata: the leader epochs of a recreated topic start above those of the deleted one"""
-        def epochs():
-            found = [one["leader_epoch"] for one in self.admin.call("metadata", topics=[{"name": self.name}])["topics"][0]["partitions"]]
-            return min(found, default=0) > 0 and found
-        for _ in range(2):
-            old = harness.wait_for("leaders", epochs)
-            self.admin.call("delete_topics", topics=[{"name": self.name}], timeout_ms=60000)
-            self.admin.call("create_topics", topics=[{"name": self.name, "num_partitions": 1, "replication_factor": 1}], timeout_ms=60000)
-            harness.wait_for("a higher epoch", lambda: min(epochs() or [0]) > max(old))
-
     def test_settings(self):
         """group settings: they take effect, and choosing a dead-letter topic needs the right to write to it"""
         self.add(*test_auth.credentials("ida"))

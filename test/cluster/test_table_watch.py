@@ -52,8 +52,8 @@ class TableWatch(unittest.TestCase):
     def expect(self, watch, changes):
         self.assertEqual([next(watch, None) for _ in changes.split()], changes.split())
 
-    def view(self, version):
-        words = [harness.program().parents[2] / "test/cluster/table_view", str(self.node.client), "stock", str(version)]
+    def view(self, *version):
+        words = [harness.program().parents[2] / "test/cluster/table_view", str(self.node.client), "stock", *map(str, version)]
         return subprocess.check_output(words, text=True, timeout=SECONDS_MAX).strip()
 
     def test_other_keys_pass(self):
@@ -79,6 +79,25 @@ class TableWatch(unittest.TestCase):
         self.expect(self.watch(1), "b@1>2 c@2>3 a@3>4 d@4>5 e@9>10 f@11>12")
         views[11] = "a@3 b@1 c@2 d@4 e@9"
         self.assertEqual({version: self.view(version) for version in views}, views)
+
+    def test_from_a_pin(self):
+        """table_watch: a watch from a pin returns the writes of the transactions that were open, and repeats nothing"""
+        slow, failed = self.begin("slow", "a", "b"), self.begin("failed", "c")
+        self.end("quick", self.begin("quick", "a", *"d" * 600).commit)  # This overwrites a@0.
+        self.put("e")
+        pin, version = self.view().split()
+        with self.node.get("/api/v1/tables/stock", SECONDS_MAX) as response:
+            self.assertEqual([json.load(response)["position"], version], [pin, pin])
+        early = self.watch(pin)
+        self.put("f")
+        self.expect(early, "f@606>0")
+        self.end("failed", failed.abort)
+        self.end("slow", slow.commit)
+        self.put("g")
+        self.expect(early, "b@1>609 g@609>610")
+        self.expect(self.watch(pin), "f@606>0 b@1>609 g@609>610")
+        self.assertEqual(self.view(pin), "a@3 d@603 e@605")
+        self.assertEqual(self.view(), "610 610")
 
     def test_memory_limit(self):
         """table_watch: a watch that cannot hold a transaction returns each change once, and then passes the next one"""
@@ -109,7 +128,9 @@ class TableWatch(unittest.TestCase):
             return any(b"k-last" in log for log in logs) and not any(b"pyr.txn" in log for log in logs)
 
         command(self.cluster, "topic alter stock --segment-size=32KiB --tombstone-retention=1ms")
-        kept, lost = self.begin("kept", "k-kept"), self.begin("lost", "k-lost")
+        kept = self.begin("kept", "k-kept")
+        pin = self.view().split()[0]
+        lost = self.begin("lost", "k-lost")
         self.put("k-first")
         words = self.cluster.command("kv", "watch", "--from=start", "--prefix=k-", "stock")
         watch = self.enterContext(subprocess.Popen(words, stdout=subprocess.PIPE, bufsize=0))
@@ -123,3 +144,4 @@ class TableWatch(unittest.TestCase):
         harness.wait_for("the markers are purged", is_purged, SECONDS_MAX)
         watch.send_signal(signal.SIGCONT)
         self.assertEqual(next_key() + next_key(), [b"k-kept", b"k-last"])
+        self.expect(self.watch(pin), "k-kept@0>1 k-first@2>3")

@@ -17,6 +17,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "harness"))
 import harness  # noqa: E402
 import rdkafka  # noqa: E402
+import wire  # noqa: E402
 
 SETTINGS = {"storage.shards": 2, "storage.wal.file_bytes": 4 << 20, "storage.wal.files_max": 4, "kafka.auto_create_topics": True}
 PARTITIONS = 3
@@ -52,6 +53,13 @@ class Scenario:
             count += 1
         return count
 
+    def has_producer_ids(self, number):
+        try:
+            with self.cluster.connect(number) as client:
+                return client.call("PRODUCER_ID", producer=-1)
+        except wire.WireError:
+            return None
+
     def replace(self, number, program):
         """Restart a node with @program. Node 2 is killed, so that it recovers the other version's WAL."""
         cluster = self.cluster
@@ -59,6 +67,7 @@ class Scenario:
         (cluster.kill if number == 2 else cluster.stop)(number)
         cluster.nodes[number].launch(program)
         cluster.wait_ready(number)
+        harness.wait_for("the controller grants producer ids", lambda: self.has_producer_ids(number))
         for node in cluster.nodes.values():  # The nodes forward the creation of these topics to the controller.
             with rdkafka.Producer(node.kafka_address) as producer:
                 producer.produce(f"auto-{self.step_count}-{node.number}", b"value")

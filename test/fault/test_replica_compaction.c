@@ -291,6 +291,30 @@ TEST(replica_compaction, install_survives_crashes)
     trio_deinit();
 }
 
+/* Otherwise the follower would tell lagging readers that they have missed tombstones. */
+TEST(replica_compaction, install_keeps_purged_markers_apart_after_a_crash)
+{
+    struct written keys;
+    int leader = begin(&keys);
+    int away = leave_follower_behind(&keys, leader);
+    struct test_replica *node = node_of(away);
+
+    trio_start(away);
+    for (int round = 0; !node->log->has_install_file; round++) {
+        assert_true(round < GROUP_TICKS_MAX);
+        for (int step = 1; step <= 2; step++) { /* Pretend that the peers purged only markers. */
+            node_of((away + step) % 3)->log->cleaned.tombstones_purged_to = 0;
+        }
+        tick();
+    }
+    trio_stop(away, true);
+    trio_start(away);
+
+    CHECK(node->log->has_install_file && node->log->cleaned.purged_to > 0);
+    CHECK_INT(node->log->cleaned.tombstones_purged_to, 0);
+    trio_deinit();
+}
+
 /* Return the number of internal entries before the first record that a reader of @log gets. */
 static int64_t first_internal_count(struct partition *log)
 {

@@ -272,12 +272,6 @@ static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *ret
         take_compact(&change, &session->metadata->topics->settings);
     }
     bool is_copy = topic_is_copy(session->metadata->topics);
-    if (is_copy && change.partition_count > session->metadata->topics->partition_count) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "'%s' is a copy that `pyralog migrate` is writing; add the partitions to "
-                       "the source instead",
-                       change.name);
-    }
     TRY(client_topic_alter(session->client, &change, reterr));
     if (is_copy && change.config_count > 0) {
         (void)fprintf(stderr,

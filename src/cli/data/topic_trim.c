@@ -9,7 +9,6 @@
 
 #include "base/parse.h"
 #include "cli/commands.h"
-#include "cli/common/topic_print.h"
 #include "cli/data/consume.h"
 
 struct trim_options {
@@ -23,14 +22,7 @@ static enum pyr_err trim(struct cli_session *session,
 {
     struct client *client = session->client;
     int64_t offset = 0;
-    uint32_t first = 0;
     TRY(positions_resolve(session, session->args.operands[0], "--before", before, starts, reterr));
-    TRY(view_scope(session->view, session->args.operands[0], &first, &starts->count, reterr));
-    if (topic_is_copy(session->view->partitions[first].topic)) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "'%s' is a copy that `pyralog migrate` is writing; trim the source instead",
-                       client_topic_name(session->topic));
-    }
     if (starts->count > 1 &&
         parse_number(before, (struct parse_range){0, INT64_MAX}, &offset, NULL) == PYR_OK) {
         return err_set(reterr, PYR_ERR_INVALID,

@@ -39,6 +39,19 @@ struct window *migrate_window_create(enum batch_codec codec)
     return window;
 }
 
+static enum pyr_err append_error(const struct copy_partition *part,
+                                 const struct pyr_error *error,
+                                 struct pyr_error *reterr)
+{
+    if (error->code == PYR_ERR_DISK_FULL) { /* The node's advice does not apply to a copy. */
+        return err_set(reterr, error->code,
+                       "in the target, %.*s; add disk space there, or trim the source",
+                       (int)strcspn(error->message, ";"), error->message);
+    }
+    return err_set(reterr, error->code, "cannot append to %s-%" PRId32 ": %s", part->topic->name,
+                   part->number, error->message);
+}
+
 static enum pyr_err window_send(struct migration *migration, struct pyr_error *reterr)
 {
     struct window *window = migration->window;
@@ -54,8 +67,7 @@ static enum pyr_err window_send(struct migration *migration, struct pyr_error *r
             migration->bytes += request->message.payload.count;
             migration->deadline_ns = client_deadline_ns(client, 0);
         } else if (err == PYR_OK) {
-            err = err_set(reterr, request->call.error.code, "cannot append to %s-%" PRId32 ": %s",
-                          part->topic->name, part->number, request->call.error.message);
+            err = append_error(part, &request->call.error, reterr);
         }
         client_call_release(client, &request->call);
         part->stream = (struct client_stream){0};
@@ -162,6 +174,21 @@ static enum pyr_err suspend(struct migration *migration,
     return migrate_tolerate(migration, error->code, error);
 }
 
+static enum pyr_err trim_copy(struct migration *migration,
+                              struct copy_partition *part,
+                              struct pyr_error *reterr)
+{
+    int64_t start = MIN(part->source_start, part->end);
+    struct wire_message trim = {.kind = WIRE_LOG_TRIM,
+                                .as.log_trim = {.offset = start, .is_migration = true}};
+    if (part->start < start) {
+        TRY(client_run(migration->session->client, &(struct client_route){.partition = part->log},
+                       &trim, NULL, reterr));
+        part->start = start;
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err add_item(struct migration *migration,
                              struct copy_partition *part,
                              const struct source_item *item,
@@ -169,8 +196,12 @@ static enum pyr_err add_item(struct migration *migration,
 {
     struct window *window = migration->window;
 
-    if (part->last_offset >= 0 && check_last(part, item, reterr) != PYR_OK) {
-        return suspend(migration, part, INT64_MAX, reterr);
+    if (part->last_offset >= 0) {
+        if (check_last(part, item, reterr) != PYR_OK) {
+            return suspend(migration, part, INT64_MAX, reterr);
+        }
+        /* On a full disk, reading stops again before the next refresh could trim the copy. */
+        TRY(migrate_tolerate(migration, trim_copy(migration, part, reterr), reterr));
     }
     if (item->is_end || item->offset - part->end >= COPY_BATCH_OFFSETS_MAX) {
         TRY(skip_to(migration, part, item->offset, reterr));
@@ -209,9 +240,15 @@ static enum pyr_err window_finish(struct migration *migration,
 {
     err = err == PYR_OK ? seal_batch(migration, reterr) : err;
     err = err == PYR_OK ? window_send(migration, reterr) : err;
-    if (err != PYR_OK) {
-        memset(migration->window, 0, offsetof(struct window, requests));
-        migrate_stop_all(migration);
+    if (err == PYR_OK) {
+        return PYR_OK;
+    }
+    memset(migration->window, 0, offsetof(struct window, requests));
+    COPY_FOREACH (part, migration) {
+        /* A partition that has delivered nothing yet keeps its turn to be checked and trimmed. */
+        if (err != PYR_ERR_DISK_FULL || part->last_offset < 0) {
+            migrate_stop(migration, part);
+        }
     }
     return err;
 }
@@ -335,18 +372,15 @@ static enum pyr_err resume_partition(struct migration *migration,
                          "%s-%" PRId32 ": the source deleted offsets %" PRId64 " to %" PRId64
                          " before they were copied",
                          part->topic->name, part->number, part->end, part->source_start - 1);
+            TRY(trim_copy(migration, part, reterr)); /* The gap needs disk space. */
         }
         TRY(window_finish(migration, skip_to(migration, part, part->source_start, reterr), reterr));
         TRY(migrate_find_last(migration, part, reterr));
         TRY(migrate_read(migration, part, part->last_offset >= 0 ? part->last_offset : part->end,
                          reterr));
     }
-    int64_t start = MIN(part->source_start, part->end);
-    if (part->start < start && (part->last_offset < 0 || part->verified == part->end)) {
-        TRY(client_trim(migration->session->client, part->log, start, reterr));
-        part->start = start;
-    }
-    return PYR_OK;
+    bool is_checked = part->last_offset < 0 || part->verified == part->end;
+    return is_checked ? trim_copy(migration, part, reterr) : PYR_OK;
 }
 
 enum pyr_err migrate_resume(struct migration *migration, struct pyr_error *reterr)

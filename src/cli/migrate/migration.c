@@ -18,8 +18,9 @@ enum {
     REFRESH_MS_MAX = 30000,
     REFRESH_FACTOR = 10, /* Within these limits, spend a tenth of the time on refreshing. */
     RETRY_MS = 500,
-    REPEAT_MS = 60000, /* The same reason for retrying is printed this often. */
-    QUIET_MS = 1000,   /* The cutover watches the source's ends for at least this long. */
+    RETRY_FULL_MS = 2000, /* Each attempt on a full disk fetches from the source again. */
+    REPEAT_MS = 60000,    /* The same reason for retrying is printed this often. */
+    QUIET_MS = 1000,      /* The cutover watches the source's ends for at least this long. */
     WARNINGS_BYTES_MAX = 16 << 20,
 };
 
@@ -251,12 +252,17 @@ static enum pyr_err retry(struct migration *migration,
             return err;
         }
         migration->is_refreshed = false;
-        if (now_ns(migration) >= repeat_ns || strcmp(printed.message, reterr->message) != 0) {
+        bool is_full = err == PYR_ERR_DISK_FULL; /* Its message varies with the free space. */
+        bool is_repeated =
+            is_full ? printed.code == err : strcmp(printed.message, reterr->message) == 0;
+        if (now_ns(migration) >= repeat_ns || !is_repeated) {
             print_notice("retrying: ", reterr->message);
             printed = *reterr;
             repeat_ns = client_deadline_ns(migration->session->client, REPEAT_MS);
         }
-        kernel_sleep_watching(-1, -1, client_deadline_ns(migration->session->client, RETRY_MS));
+        kernel_sleep_watching(
+            -1, -1,
+            client_deadline_ns(migration->session->client, is_full ? RETRY_FULL_MS : RETRY_MS));
     }
 }
 
@@ -285,6 +291,7 @@ enum pyr_err migrate_run(struct cli_session *session, struct pyr_error *reterr)
                                   .options = session->options,
                                   .source.timeout_ms = (int)session->timeout_ms};
     TRY(cli_connect(session, reterr));
+    client_fail_on_full_disk(session->client); /* retry() waits for space, and says so. */
     kv_map_init(&migration.by_name, session->io, 1, UINT64_MAX);
     kv_map_init(&migration.warnings, session->io, 1, WARNINGS_BYTES_MAX);
     migration.window = migrate_window_create((enum batch_codec)migration.options->codec);

@@ -11,7 +11,8 @@
  * Invariants:
  *   MIG-1  A copied record has its offset in the source, because every append is conditional on the
  *          log's end. This also holds for two migrations at once.
- *   MIG-2  Only restored batches take offsets in a copy, and none does after the cutover.
+ *   MIG-2  Only restored batches take offsets in a copy, and only a migration trims it. Neither
+ *          happens after the cutover.
  *   MIG-3  The cutover opens no copy before the checksums of all of them have matched the source's.
  *
  * Threads: the main thread only. Running out of memory ends the
@@ -162,8 +163,9 @@ void migrate_stop_all(struct migration *migration);
 /** Trim the copies like the source, and start reading the partitions that are not being read. */
 MUST_CHECK enum pyr_err migrate_resume(struct migration *migration, struct pyr_error *reterr);
 
-/** Wait briefly for records, and append those that have arrived. After an error, no partition is
- * being read. A record that cannot be copied stops only its partition, except in a cutover. */
+/** Wait briefly for records, and append those that have arrived. After an error, the caller must
+ * call migrate_resume. A record that cannot be copied stops only its partition, except in a
+ * cutover. */
 MUST_CHECK enum pyr_err migrate_copy(struct migration *migration, struct pyr_error *reterr);
 
 /* -- verify.c -- */

@@ -255,9 +255,14 @@ static enum pyr_err update_topic(struct migration *migration,
     uint64_t hash =
         plan_settings(migration, topic, resource, replicas == original_replicas, &change);
     change.partition_count = !row || count > row->partition_count ? count : 0;
+    if (change.partition_count > 0) {
+        /* A copy grows only if the request names its source. The version keeps that from undoing
+         * a concurrent cutover. */
+        client_topic_set(&change, TOPIC_CONFIG_MIGRATION_SOURCE, listing->cluster_id);
+        change.version = row ? row->version : 0;
+    }
     if (!row) {
         change.replication_factor = replicas;
-        client_topic_set(&change, TOPIC_CONFIG_MIGRATION_SOURCE, listing->cluster_id);
         enum pyr_err err = client_topic_create(migration->session->client, &change, reterr);
         /* Another run was faster, or the listing came from a node that lags. */
         TRY(err == PYR_ERR_EXISTS ? err_recode(reterr, PYR_ERR_BUSY) : err);

@@ -294,9 +294,10 @@ enum pyr_err pyr_group_delete(struct pyr_client *client,
 struct row {
     const struct wire_topic *topic;
     uint32_t number;
-    int64_t offset;    /* -1: not committed. */
-    uint32_t finished; /* Records after `offset` that a share group has finished. */
-    const struct wire_group_member *member; /* NULL: unassigned. */
+    int64_t offset;         /* -1: not committed. */
+    uint32_t finished;      /* Records after `offset` that a share group has finished. */
+    uint32_t member_number; /* From 1; 0: unassigned. */
+    uint32_t assignee_count;
 };
 
 /* The responses needed to describe a consumer group (members, committed offsets and cluster
@@ -307,6 +308,9 @@ struct description {
     const struct wire_metadata_response *cluster;
     struct row *rows;
     uint32_t row_count;
+    uint32_t *assignees; /* Those of all rows, in order. */
+    uint32_t assignee_count;
+    struct bytes name;
 };
 
 /* -- Rows -- */
@@ -391,27 +395,27 @@ static void rows_add_committed(struct description *description)
     }
 }
 
-static void rows_add_assigned(struct description *description,
-                              const struct wire_group_member *member)
+static void rows_add_assigned(struct description *description, uint32_t index)
 {
     const struct wire_topic *topic = NULL;
     struct subscription_walk walk;
     struct subscription_part part;
-    assignment_begin(&walk, member->assignment);
+    assignment_begin(&walk, description->group->members[index].assignment);
     while (subscription_part(&walk, &part)) {
         topic = topic_by_name(description->cluster, part.topic, topic);
         row_add(description, topic,
-                (struct row){.number = part.number, .offset = -1, .member = member});
+                (struct row){.number = part.number, .offset = -1, .member_number = index + 1});
     }
 }
 
-/* Order by topic name, then partition number. */
+/* Order by topic name, then partition number, then member. */
 static int rows_compare(const void *left, const void *right)
 {
     const struct row *one = left;
     const struct row *other = right;
     int order = kv_compare(one->topic->name, other->topic->name);
-    return order != 0 ? order : (one->number > other->number) - (one->number < other->number);
+    order = order != 0 ? order : (one->number > other->number) - (one->number < other->number);
+    return order != 0 ? order : (int)one->member_number - (int)other->member_number;
 }
 
 /* Sort the group's partition entries in @description, and merge entries for the same partition. */
@@ -422,12 +426,14 @@ static void rows_merge(struct description *description)
     for (uint32_t index = 0; index < description->row_count; index++) {
         const struct row *row = &description->rows[index];
         struct row *last = count > 0 ? &description->rows[count - 1] : NULL;
-        if (last && rows_compare(last, row) == 0) {
-            last->offset = row->offset >= 0 ? row->offset : last->offset;
-            last->finished += row->finished;
-            last->member = row->member ? row->member : last->member;
+        if (last && last->topic == row->topic && last->number == row->number) {
+            last->member_number = row->member_number; /* The committed offset sorts first. */
         } else {
             description->rows[count++] = *row;
+        }
+        if (row->member_number > 0) {
+            description->assignees[description->assignee_count++] = row->member_number - 1;
+            description->rows[count - 1].assignee_count++;
         }
     }
     description->row_count = count;
@@ -447,7 +453,7 @@ static size_t group_bytes(const struct description *description)
     }
     for (uint32_t index = 0; index < description->row_count; index++) {
         const struct row *row = &description->rows[index];
-        bytes += sizeof(struct pyr_group_partition);
+        bytes += sizeof(struct pyr_group_partition) + (row->assignee_count * sizeof(uint32_t));
         bytes += row->topic != topic ? row->topic->name.count + 1 : 0;
         topic = row->topic;
     }
@@ -469,6 +475,9 @@ static struct pyr_group *group_of(const struct description *description)
         result_arena_alloc(&arena, response->member_count, sizeof *members);
     struct pyr_group_partition *partitions =
         result_arena_alloc(&arena, description->row_count, sizeof *partitions);
+    uint32_t *assignees =
+        result_arena_alloc(&arena, description->assignee_count, sizeof *assignees);
+    memcpy(assignees, description->assignees, description->assignee_count * sizeof *assignees);
     for (uint32_t index = 0; index < response->member_count; index++) {
         const struct wire_group_member *member = &response->members[index];
         members[index] =
@@ -486,9 +495,14 @@ static struct pyr_group *group_of(const struct description *description)
             .offset = row->offset,
             .offset_end = -1,
             .lag = -1,
-            .member = row->member && response->kind != PYR_GROUP_SHARE
-                          ? &members[row->member - response->members]
+            .locked = -1,
+            .dead_letters = -1,
+            .assignees = assignees,
+            .assignee_count = row->assignee_count,
+            .member = row->member_number > 0 && response->kind != PYR_GROUP_SHARE
+                          ? &members[row->member_number - 1]
                           : NULL};
+        assignees += row->assignee_count;
     }
     *group = (struct pyr_group){.state = (enum pyr_group_state)response->state,
                                 .type = (enum pyr_group_type)response->kind,
@@ -512,25 +526,35 @@ struct ends {
     struct client_partition **partitions;
     int64_t *offsets;
     bool is_share;
+    struct bytes group;
 };
 
-/* A share group skips deleted records, but its stored state shows that only after a fetch. */
-static void skip_deleted(struct client *client,
-                         struct pyr_group_partition *rows,
-                         uint32_t count,
-                         const struct ends *ends)
+/* Ask the leaders for a share group's records in flight. Also skip deleted records, which the
+ * stored state does only after a fetch. */
+static void add_share_stats(struct client *client,
+                            struct pyr_group_partition *rows,
+                            uint32_t count,
+                            const struct ends *ends)
 {
     for (uint32_t index = 0; index < count && ends->is_share; index++) {
         struct pyr_group_partition *row = &rows[index];
-        int64_t start = 0;
         if (row->lag <= 0) {
+            row->locked = row->dead_letters = row->lag;
             continue;
         }
-        if (client_find_offset(client, ends->partitions[index], CLIENT_POSITION_START, 0, &start,
-                               NULL) != PYR_OK) {
+        const struct client_route route = {.partition = ends->partitions[index],
+                                           .timeout_ms = CLIENT_DESCRIBE_MS_MAX};
+        struct wire_message message = {.kind = WIRE_SHARE_STAT, .as.share_stat.group = ends->group};
+        struct client_call call = {0};
+        enum pyr_err err = client_run(client, &route, &message, &call, NULL);
+        const struct wire_share_stat_response stat = call.response.as.share_stat_response;
+        client_call_release(client, &call);
+        if (err != PYR_OK) {
             return;
         }
-        start = MIN(start, row->offset_end);
+        int64_t start = MIN(stat.log_start, row->offset_end);
+        row->locked = stat.locked;
+        row->dead_letters = stat.dead_letters;
         row->offset = MAX(row->offset, start);
         row->lag = MIN(row->lag, row->offset_end - start);
     }
@@ -574,7 +598,7 @@ static enum pyr_err ends_find(struct client *client,
             row->lag = MAX(row->offset_end - row->offset - ends->rows[index].finished, 0);
         }
     }
-    skip_deleted(client, rows, count, ends);
+    add_share_stats(client, rows, count, ends);
 done:
     for (uint32_t index = 0; index < topics; index++) {
         client_topic_close(client, ends->topics[index]);
@@ -592,17 +616,19 @@ static enum pyr_err description_build_result(struct client *client,
     const struct wire_group_describe_response *response = description->group;
     struct pyr_group *group = NULL;
     description->rows = calloc(rows_max(description) + 1, sizeof *description->rows);
-    if (description->rows) {
+    description->assignees = calloc(rows_max(description) + 1, sizeof *description->assignees);
+    if (description->rows && description->assignees) {
         rows_add_committed(description);
         for (uint32_t index = 0; index < response->member_count && are_consumers(response);
              index++) {
-            rows_add_assigned(description, &response->members[index]);
+            rows_add_assigned(description, index);
         }
         rows_merge(description);
         group = group_of(description);
     }
     uint32_t count = description->row_count;
     const struct ends ends = {.rows = description->rows,
+                              .group = description->name,
                               .is_share = response->kind == PYR_GROUP_SHARE,
                               .names = calloc(count + 1, sizeof *ends.names),
                               .topics = calloc(count + 1, sizeof(struct client_topic *)),
@@ -615,6 +641,7 @@ static enum pyr_err description_build_result(struct client *client,
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group description");
     }
     free(description->rows);
+    free(description->assignees);
     free(ends.names);
     free(ends.topics);
     free(ends.partitions);
@@ -637,7 +664,8 @@ static enum pyr_err group_read(struct pyr_client *client,
 {
     struct wire_message members = {.kind = WIRE_GROUP_DESCRIBE, .as.group_request.group = name};
     struct wire_message offsets = {.kind = WIRE_OFFSETS_FETCH, .as.offsets.group = name};
-    struct description description = {.group =
+    struct description description = {.name = name,
+                                      .group =
                                           &calls[CALL_MEMBERS].response.as.group_describe_response,
                                       .offsets = &calls[CALL_OFFSETS].response.as.offsets_response,
                                       .cluster = &calls[CALL_TOPICS].response.as.metadata_response};

@@ -127,6 +127,29 @@ void held_resolve(struct held_changes *held, const struct marker *marker)
     }
 }
 
+static void mark_key_seen(struct held_change *first)
+{
+    for (struct held_change *change = first; change; change = change->next_of_key) {
+        change->is_seen = change->producer_id < 0 && !change->is_aborted;
+        /* It overwrites the earlier changes of its key, but events overwrite nothing. */
+        for (; change->is_seen && change->record.key && first && first != change;
+             first = first->next_of_key) {
+            first->is_seen |= first->record.key != NULL;
+        }
+    }
+}
+
+void held_mark_seen(struct held_changes *held)
+{
+    /* Walk each key once, from its first change, which is the only one that is not blocked. */
+    LIST_FOREACH (node, &held->order) {
+        struct held_change *first = container_of(node, struct held_change, order_link);
+        if (!first->is_blocked) {
+            mark_key_seen(first);
+        }
+    }
+}
+
 void held_remove(struct held_change *change)
 {
     list_remove(&change->order_link);

@@ -18,6 +18,7 @@ struct held_change {
     size_t bytes;
     int64_t producer_id; /* -1 unless the change waits for a marker. */
     bool is_aborted;
+    bool is_seen;    /* The caller's snapshot has this change, or a later one of its key. */
     bool is_blocked; /* It waits for an earlier change of its key. */
     struct list_node order_link;
     /* In `ready` or, for the last waiting change of a key, in a bucket. */
@@ -46,6 +47,9 @@ size_t held_add(struct held_changes *held,
 
 /** Apply @marker, and make the changes ready that no longer wait. */
 void held_resolve(struct held_changes *held, const struct marker *marker);
+
+/** Set `is_seen` for a snapshot of the table that ends where @held does. No change may be ready. */
+void held_mark_seen(struct held_changes *held);
 
 /** Remove @change, which must be the oldest or a ready one. The caller frees it with io_free. */
 void held_remove(struct held_change *change);

@@ -39,7 +39,8 @@ struct cursor {
     uint32_t rows_max; /* Size of the scan's next page. */
     bool has_more;
     bool is_pinned;
-    int64_t version; /* The version of the last response or, with is_pinned, of the first one. */
+    int64_t version;   /* The version of the last response or, with is_pinned, of the first one. */
+    int64_t open_span; /* From the same response. */
 };
 
 struct served_reader {
@@ -174,6 +175,7 @@ static enum pyr_err requests_run(struct served_reader *reader,
         } else {
             struct cursor *cursor = &reader->cursors[partitions[index]];
             cursor->version = cursor->is_pinned ? cursor->version : response->version_end;
+            cursor->open_span = cursor->is_pinned ? cursor->open_span : response->open_span;
             cursor->is_pinned = reader->is_pinned;
             served_observe(reader->table, partitions[index], response->version_end);
         }
@@ -521,7 +523,9 @@ void served_scan_end(struct served_reader *reader)
     for (uint32_t index = 0; index < reader->table->partition_count; index++) {
         struct cursor *cursor = &reader->cursors[index];
         io_free(reader->io, cursor->page);
-        *cursor = (struct cursor){.is_pinned = cursor->is_pinned, .version = cursor->version};
+        *cursor = (struct cursor){.is_pinned = cursor->is_pinned,
+                                  .version = cursor->version,
+                                  .open_span = cursor->open_span};
     }
     reader->current = NULL;
 }
@@ -533,6 +537,39 @@ struct bytes served_scan_position(const struct served_reader *reader)
 }
 
 /* -- Versions, pins and statistics -- */
+
+/* An encoded snapshot has, from the lowest bit: its end, the open span as a mantissa and an
+ * exponent, and a flag. The span is rounded up, which only makes a watch read a little more. */
+enum { END_BITS = 48, MANTISSA_BITS = 9, EXPONENT_BITS = 5, FLAG_BIT = 62 };
+
+int64_t served_snapshot_encode(int64_t end, int64_t open_span)
+{
+    if (open_span <= 0 || open_span > end) {
+        return end;
+    }
+    uint64_t mantissa = (uint64_t)open_span;
+    uint64_t exponent = 0;
+    for (; mantissa >> MANTISSA_BITS; exponent++) {
+        mantissa = (mantissa + 1) / 2;
+    }
+    if ((uint64_t)end >> END_BITS || exponent >> EXPONENT_BITS) {
+        return end - open_span; /* A watch from here repeats changes, but misses none. */
+    }
+    uint64_t span = exponent << MANTISSA_BITS | mantissa;
+    return (int64_t)(UINT64_C(1) << FLAG_BIT | span << END_BITS | (uint64_t)end);
+}
+
+struct served_snapshot served_snapshot_decode(int64_t version)
+{
+    if (version < INT64_C(1) << FLAG_BIT) {
+        return (struct served_snapshot){version, version};
+    }
+    int64_t end = version % (INT64_C(1) << END_BITS);
+    uint64_t span = (uint64_t)version >> END_BITS;
+    uint64_t exponent = (span >> MANTISSA_BITS) % (1U << EXPONENT_BITS);
+    int64_t start = end - (int64_t)((span % (1U << MANTISSA_BITS)) << exponent);
+    return (struct served_snapshot){MAX(start, 0), end};
+}
 
 static struct wire_table_query *version_prepare(struct served_reader *reader,
                                                 uint32_t partition,
@@ -553,7 +590,8 @@ enum pyr_err served_versions(struct served_reader *reader,
     static const struct read_steps steps = {version_prepare, NULL};
     TRY(read_partitions(reader, &steps, NULL, reterr));
     for (uint32_t index = 0; ret_versions && index < reader->table->partition_count; index++) {
-        ret_versions[index] = reader->cursors[index].version;
+        const struct cursor *cursor = &reader->cursors[index];
+        ret_versions[index] = served_snapshot_encode(cursor->version, cursor->open_span);
     }
     return PYR_OK;
 }
@@ -575,7 +613,7 @@ int64_t served_pin(struct served_reader *reader)
         reader->pin_error = error;
         return 0; /* A watch from here misses nothing. */
     }
-    return served_pinned_version(reader, 0);
+    return served_snapshot_encode(reader->cursors[0].version, reader->cursors[0].open_span);
 }
 
 int64_t served_pinned_version(const struct served_reader *reader, uint32_t partition)

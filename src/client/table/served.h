@@ -153,6 +153,20 @@ struct bytes served_scan_position(const struct served_reader *reader);
 /** Drop the pins of @reader. If @is_pinned, its next read of each partition pins that partition. */
 void served_set_pinned(struct served_reader *reader, bool is_pinned);
 
+/* A state of a partition. It has the changes that committed below `end`. The Kafka transactions
+ * that were open at `end` start at or after `start`. */
+struct served_snapshot {
+    int64_t start;
+    int64_t end;
+};
+
+/** Return the version that stands for the state at @end, whose oldest open transaction starts
+ * @open_span offsets earlier. If @open_span is 0, that is @end itself. */
+int64_t served_snapshot_encode(int64_t end, int64_t open_span);
+
+/** Reverse served_snapshot_encode. For an ordinary @version, both fields equal @version. */
+struct served_snapshot served_snapshot_decode(int64_t version);
+
 /** See pyr_kv_pin. */
 int64_t served_pin(struct served_reader *reader);
 

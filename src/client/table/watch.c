@@ -9,6 +9,10 @@
  *
  * If the held changes exceed their limit, or compaction may have removed their marker, the watch
  * reads committed data again from its position, and skips the changes that it has returned.
+ *
+ * A watch from a snapshot with open transactions first replays the log, unfiltered, from their
+ * start to the snapshot's end. It returns nothing meanwhile, and ends up holding their writes. If
+ * the replay fails, the watch returns all changes from that start instead.
  */
 #include <inttypes.h>
 
@@ -23,6 +27,9 @@ struct watched_partition {
     int64_t read_end;     /* Each change below this offset is returned, aborted or held. */
     int64_t filtered_end; /* Read committed data at least up to this offset. */
     bool is_unfiltered;
+    bool is_replaying;
+    struct served_snapshot snapshot;
+    int32_t epoch; /* The result of uncompacted_epoch before the replay. */
 };
 
 struct served_watch {
@@ -35,6 +42,42 @@ struct served_watch {
     size_t held_bytes_left;
     struct watched_partition partitions[];
 };
+
+static struct client_reader *reader_of(const struct served_watch *watch, uint32_t partition)
+{
+    ASSERT(watch->consumer->sources[partition].number == partition);
+    return watch->consumer->sources[partition].reader;
+}
+
+/* Return the leader's epoch, or -1 if it may have compacted the records to replay. Compacted
+ * records do not show which transaction wrote them. */
+static int32_t uncompacted_epoch(const struct served_watch *watch, uint32_t partition)
+{
+    struct wire_table_stat_response stat = {0};
+    enum pyr_err err = served_stat(watch->table, partition, PYR_LEVEL_LEADER, &stat, NULL);
+    bool is_intact = stat.compacted_end <= watch->partitions[partition].snapshot.start;
+    return err == PYR_OK && is_intact ? stat.epoch : -1;
+}
+
+static enum pyr_err partition_start(struct served_watch *watch,
+                                    uint32_t partition,
+                                    struct pyr_error *reterr)
+{
+    struct watched_partition *state = &watch->partitions[partition];
+
+    state->snapshot = served_snapshot_decode(watch->positions[partition]);
+    int64_t start = state->snapshot.start;
+    watch->consumer->needs_tombstones = start != PYR_READ_FIRST;
+    TRY(pyr_consumer_assign(watch->consumer, client_topic_name(watch->table->topic),
+                            (int32_t)partition, start, reterr));
+    state->epoch = start < state->snapshot.end ? uncompacted_epoch(watch, partition) : -1;
+    if (state->epoch >= 0) {
+        state->is_replaying = state->is_unfiltered = true;
+        state->read_end = start;
+        client_reader_set_unfiltered(reader_of(watch, partition), true, start);
+    }
+    return PYR_OK;
+}
 
 enum pyr_err served_watch_open(struct served_table *table,
                                int64_t *positions,
@@ -60,9 +103,7 @@ enum pyr_err served_watch_open(struct served_table *table,
                                      CLIENT_POSITION_END, 0, &positions[index], reterr);
         }
         if (err == PYR_OK) {
-            watch->consumer->needs_tombstones = positions[index] != PYR_READ_FIRST;
-            err = pyr_consumer_assign(watch->consumer, client_topic_name(table->topic),
-                                      (int32_t)index, positions[index], reterr);
+            err = partition_start(watch, index, reterr);
         }
     }
     if (err != PYR_OK) {
@@ -94,12 +135,6 @@ void served_watch_close(struct served_watch *watch)
 
 /* -- Reading -- */
 
-static struct client_reader *reader_of(const struct served_watch *watch, uint32_t partition)
-{
-    ASSERT(watch->consumer->sources[partition].number == partition);
-    return watch->consumer->sources[partition].reader;
-}
-
 static struct held_change *oldest_held(const struct watched_partition *state)
 {
     return LIST_FRONT(&state->held.order, struct held_change, order_link);
@@ -121,7 +156,7 @@ static void change_take(struct served_watch *watch, struct held_change *change)
 }
 
 /* Drop the held changes below @offset, which a read of committed data has passed. Return the offset
- * of the last one, or -1. */
+ * of the last one, or -1 if there is none or the caller has seen it. */
 static int64_t drop_held(struct served_watch *watch,
                          struct watched_partition *state,
                          int64_t offset)
@@ -129,7 +164,7 @@ static int64_t drop_held(struct served_watch *watch,
     int64_t last = -1;
     for (struct held_change *change = oldest_held(state); change && change->record.offset < offset;
          change = oldest_held(state)) {
-        last = change->record.offset;
+        last = change->is_seen ? -1 : change->record.offset;
         change_take(watch, change);
     }
     return last;
@@ -140,7 +175,11 @@ static void fall_back(struct served_watch *watch, uint32_t partition)
 {
     struct watched_partition *state = &watch->partitions[partition];
 
-    state->is_unfiltered = false;
+    if (state->is_replaying) {
+        (void)drop_held(watch, state, INT64_MAX);
+        state->read_end = state->snapshot.start;
+    }
+    state->is_replaying = state->is_unfiltered = false;
     state->filtered_end = state->read_end + 1;
     client_reader_set_unfiltered(reader_of(watch, partition), false, position_of(state));
     watch->returned = watch->batch.record_count;
@@ -158,7 +197,7 @@ static bool record_accept(struct served_watch *watch, const struct pyr_record *r
     if (!state->is_unfiltered) {
         is_next = drop_held(watch, state, record->offset + 1) == record->offset ||
                   record->offset >= state->read_end;
-    } else if (record->offset > state->read_end && oldest_held(state)) {
+    } else if (record->offset > state->read_end && (oldest_held(state) || state->is_replaying)) {
         fall_back(watch, partition); /* A marker may have been in the gap. */
         return false;
     } else if (batch->is_marker) {
@@ -172,10 +211,32 @@ static bool record_accept(struct served_watch *watch, const struct pyr_record *r
         }
         watch->held_bytes_left -= bytes;
     } else {
-        is_next = true;
+        is_next = !state->is_replaying;
     }
     state->read_end = MAX(state->read_end, record->offset + 1);
     return is_next;
+}
+
+/* Keep a snapshot as the position until the watch has read beyond it, or has fallen back. */
+static void position_update(struct served_watch *watch, uint32_t partition)
+{
+    const struct watched_partition *state = &watch->partitions[partition];
+
+    if (!state->is_unfiltered || state->read_end > state->snapshot.end) {
+        watch->positions[partition] = position_of(state);
+    }
+}
+
+static void replay_finish(struct served_watch *watch, uint32_t partition)
+{
+    struct watched_partition *state = &watch->partitions[partition];
+
+    if (uncompacted_epoch(watch, partition) == state->epoch) {
+        held_mark_seen(&state->held);
+        state->is_replaying = false;
+    } else {
+        fall_back(watch, partition);
+    }
 }
 
 /* Return the next change that follows from the current batch, or NULL. */
@@ -188,14 +249,17 @@ static const struct pyr_record *batch_next_change(struct served_watch *watch)
         struct held_change *ready = LIST_FRONT(&state->held.ready, struct held_change, link);
         if (ready) {
             change_take(watch, ready);
-            next = ready->is_aborted ? NULL : &ready->record;
+            next =
+                ready->is_aborted || ready->is_seen || state->is_replaying ? NULL : &ready->record;
+        } else if (state->is_replaying && state->read_end >= state->snapshot.end) {
+            replay_finish(watch, watch->batch.partition);
         } else if (watch->returned < watch->batch.record_count) {
             const struct pyr_record *record = &watch->batch.records[watch->returned++];
             next = record_accept(watch, record) ? record : NULL;
         } else {
             break;
         }
-        watch->positions[watch->batch.partition] = position_of(state);
+        position_update(watch, watch->batch.partition);
     }
     return next;
 }

@@ -6,8 +6,8 @@
  * Each request or periodic task is evaluated against the metadata image. The resulting records are
  * appended only if the log has not grown meanwhile; otherwise the request is evaluated again. The
  * response and the next change wait until the records are committed and applied (DCN-1 in
- * metadata/result.h). Periodic tasks register the cluster and its nodes, allocate producer ids,
- * advance reassignments, replicate `__offsets` and purge deleted topics.
+ * metadata/result.h). Periodic tasks register the cluster and its nodes, advance reassignments,
+ * replicate `__offsets` and purge deleted topics.
  */
 #include <stdio.h>
 #include <string.h>
@@ -18,6 +18,7 @@
 #include "node/controller/metadata_manager.h"
 #include "node/feature_level.h"
 #include "node/peer/heartbeat.h"
+#include "node/peer/leaders.h"
 #include "node/reassignment.h"
 #include "node/service/settings.h"
 #include "node/service/txn_host.h"
@@ -47,6 +48,11 @@ static void update_lost_nodes(struct metadata_manager *manager)
     }
 }
 
+static int32_t leader_epoch(const void *broker, const struct log_id *log)
+{
+    return leaders_find(broker, log).epoch;
+}
+
 static struct controller_ctx make_context(struct metadata_manager *manager)
 {
     struct cluster_node node = {0};
@@ -64,6 +70,8 @@ static struct controller_ctx make_context(struct metadata_manager *manager)
         .now_ms = partition_now_ms(manager->log->partition),
         .is_unresponsive = manager->is_unreachable,
         .has_old_nodes = has_old_nodes,
+        .leader_epoch = leader_epoch,
+        .leaders = manager->broker,
         .requests_max = manager->broker->node->requests_max,
         .memory = {manager->memory, CLUSTER_DECISION_BYTES_MAX},
         .defaults = manager->broker->node->topic_defaults,
@@ -274,23 +282,6 @@ static void register_changed_node(struct metadata_manager *manager,
     }
 }
 
-/* Build the metadata record that grants one node's request for producer ids. If that record fails
- * to commit, the node asks again. */
-static enum pyr_err allocate_producer_ids(struct metadata_manager *manager,
-                                          const struct controller_ctx *ctx,
-                                          struct pyr_error *reterr)
-{
-    struct producer_ids *ids = &manager->producer_ids;
-    int64_t wall_ms = io_now_wall_ms(manager->broker->io);
-
-    while (manager->change.batch.count == 0 && ids->request_count > 0) {
-        const struct cluster_producer_block *wanted = &ids->requests[--ids->request_count];
-        TRY(cluster_allocate_producer_ids(ctx, wanted->node, wanted->nonce, wall_ms,
-                                          &manager->change, reterr));
-    }
-    return PYR_OK;
-}
-
 /* Purge a deleted topic when its grace period is over, or earlier if a node is short of space. */
 static enum pyr_err purge_topics(struct metadata_manager *manager,
                                  const struct controller_ctx *ctx,
@@ -315,7 +306,6 @@ static enum pyr_err evaluate_maintenance(struct metadata_manager *manager,
                                          const struct controller_ctx *ctx,
                                          struct pyr_error *reterr)
 {
-    TRY(allocate_producer_ids(manager, ctx, reterr));
     if (manager->change.batch.count == 0) {
         /* The reports can be cleared before the change commits, because leaders repeat them. */
         uint32_t count = manager->completed_move_count;

@@ -209,6 +209,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
     string_copy(bytes_of_text(topic_config_value(topic, TOPIC_CONFIG_TABLE_INDEXES).text),
                 msg->table.indexes, sizeof msg->table.indexes);
     apply_migration(topic, msg);
+    msg->round_floor = topic->round_floor;
     msg->config = first_config(topic, partition, self);
     msg->wanted =
         (struct quorum_config){.rules = quorum_rules_for(topic->rules, partition->replica_count)};

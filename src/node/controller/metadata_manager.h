@@ -31,9 +31,6 @@
 /* Maximum number of completed reassignments recorded in one batch. */
 #define COMPLETED_MOVES_MAX 64
 
-/* Requests for producer ids that the controller queues. Further nodes have to ask again. */
-#define PRODUCER_REQUESTS_MAX 64
-
 /* Members of the metadata log: its voters and its learners. */
 #define METADATA_MEMBERS_MAX (METADATA_VOTERS_MAX + QUORUM_LEARNERS_MAX)
 
@@ -50,12 +47,9 @@ enum manager_walk {
 struct producer_ids {
     int64_t next; /* The unused part of the current block. */
     int64_t end;
-    uint64_t block_count; /* Blocks received since startup. */
-    uint64_t retry_ns;    /* Earliest time to ask the controller again. */
-
-    /* On the controller: the number of nodes that are waiting for a block of producer ids. */
-    uint32_t request_count;
-    struct cluster_producer_block requests[PRODUCER_REQUESTS_MAX];
+    uint64_t block_count;         /* Blocks received since startup. */
+    uint64_t retry_ns;            /* Earliest time to ask the controller again. */
+    bool is_calling[EPOCH_NODES]; /* By node id: a call for that node's block is running. */
 };
 
 struct metadata_manager {
@@ -160,9 +154,15 @@ void producer_id_start(struct broker_shard *broker, struct op *op);
 /** If this node is running out of producer ids, ask for a new block or start using it. */
 void producer_ids_step(struct metadata_manager *manager);
 
-/** On the controller, queue a request from @node for a block of producer ids. @nonce identifies the
- * request, so that the node can recognize the block that is granted for it. */
-void producer_ids_on_request(struct metadata_manager *manager, struct node_id node, uint64_t nonce);
+/** Ask the controller for a block of producer ids for @node: this node, or an older peer that sent
+ * PRODUCER_BLOCK. That node recognizes its block by @nonce. */
+void producer_ids_request(struct metadata_manager *manager, struct node_id node, uint64_t nonce);
+
+/** Evaluate OP_ALLOCATE_IDS. */
+MUST_CHECK enum pyr_err producer_ids_allocate(struct metadata_manager *manager,
+                                              const struct controller_ctx *ctx,
+                                              struct op *op,
+                                              struct pyr_error *reterr);
 
 /* -- listeners.c -- */
 

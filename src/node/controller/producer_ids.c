@@ -11,23 +11,56 @@
  *   PID-1  no producer id is handed out twice, and each block of ids lies above all earlier blocks
  */
 #include "base/time_units.h"
+#include "metadata/nodes.h"
 #include "node/controller/metadata_manager.h"
+#include "node/service/metadata_view.h"
 
 /* How long a node waits for a block of producer ids before asking the controller again. */
 #define RETRY_NS (100 * NS_PER_MS)
 
-void producer_ids_on_request(struct metadata_manager *manager, struct node_id node, uint64_t nonce)
-{
-    struct producer_ids *ids = &manager->producer_ids;
-    uint32_t index = 0;
+enum { CALL_TIMEOUT_MS = 1000 };
 
-    while (index < ids->request_count && !node_id_equal(ids->requests[index].node, node)) {
-        index++;
+static bool is_valid_node(struct node_id node)
+{
+    return node.value >= 1 && node.value < EPOCH_NODES;
+}
+
+enum pyr_err producer_ids_allocate(struct metadata_manager *manager,
+                                   const struct controller_ctx *ctx,
+                                   struct op *op,
+                                   struct pyr_error *reterr)
+{
+    const struct wire_producer_block *args = &((struct message_op *)op)->args.producer_block;
+
+    if (!is_valid_node(args->node)) {
+        return err_set(reterr, PYR_ERR_INVALID, "node id %d is not between 1 and %d",
+                       args->node.value, EPOCH_NODES - 1);
     }
-    if (index < PRODUCER_REQUESTS_MAX && node.value >= 1 && node.value < EPOCH_NODES) {
-        ids->requests[index] = (struct cluster_producer_block){.node = node, .nonce = nonce};
-        ids->request_count = MAX(ids->request_count, index + 1);
-        manager->periodic_ns = 0;
+    return cluster_allocate_producer_ids(ctx, args->node, args->nonce,
+                                         io_now_wall_ms(manager->broker->io), &manager->change,
+                                         reterr);
+}
+
+static void on_call_done(struct op *call)
+{
+    *(bool *)call->ctx = false;
+}
+
+void producer_ids_request(struct metadata_manager *manager, struct node_id node, uint64_t nonce)
+{
+    bool *is_calling = manager->producer_ids.is_calling;
+    struct message_op *call =
+        is_valid_node(node) && !is_calling[node.value]
+            ? leader_call_create(manager->broker, OP_ALLOCATE_IDS, &(struct log_id){0})
+            : NULL;
+
+    if (call) {
+        is_calling[node.value] = true;
+        call->args.producer_block = (struct wire_producer_block){.nonce = nonce, .node = node};
+        call->op.timeout_ms = CALL_TIMEOUT_MS;
+        call->op.done = on_call_done;
+        call->op.ctx = &is_calling[node.value];
+        leader_call_start(call);
     }
 }
 
@@ -49,15 +82,17 @@ void producer_ids_step(struct metadata_manager *manager)
         ids->retry_ns = 0;
         return;
     }
-    struct node_id controller = hosted_leader(manager->log);
+    struct node_id controller = service_metadata(broker)->controller;
     if (controller.value == 0 || ids->retry_ns > broker->now_ns) {
         return;
     }
     ids->retry_ns = broker->now_ns + RETRY_NS;
-    if (node_id_equal(controller, self)) {
-        producer_ids_on_request(manager, self, nonce);
-    } else if (broker_find_peer(broker, controller)) {
-        struct wire_message message = {.kind = WIRE_PRODUCER_BLOCK, .as.producer_block = {nonce}};
+    const struct peer *peer = broker_find_peer(broker, controller);
+    if (!peer || peer->version >= WIRE_VERSION_QUEUES) {
+        producer_ids_request(manager, self, nonce);
+    } else { /* The controller runs version 0.1.0. */
+        struct wire_message message = {.kind = WIRE_PRODUCER_BLOCK,
+                                       .as.producer_block.nonce = nonce};
         broker_send(broker, controller, BROKER_PRIORITY_DATA, &message);
     }
 }

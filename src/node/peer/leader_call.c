@@ -323,8 +323,11 @@ static void advance_call(struct broker_shard *broker, struct call *call)
     const struct view_partition *partition =
         request_kind(op) == WIRE_ADMIN ? NULL : view_partition_by_log(view, &op->log);
     struct node_id leader = partition ? view_leader(partition).node : view->controller;
+    const struct peer *peer = broker_find_peer(broker, leader);
+    /* During an upgrade, the leadership can move to a node that does not know LEADER_CALL. */
     bool is_known =
-        node_id_equal(leader, broker->node->self.node) || broker_find_peer(broker, leader);
+        node_id_equal(leader, broker->node->self.node) ||
+        (peer && (request_kind(op) == WIRE_ADMIN || peer->version >= WIRE_VERSION_TRANSACTIONS));
     bool is_due = broker->now_ns >= call->resend_ns && !MUTANT(leader_call_sent_once);
 
     if (is_known && (is_due || !node_id_equal(leader, call->entry.peer))) {

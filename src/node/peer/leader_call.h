@@ -19,11 +19,8 @@
  * A node's metadata may lack a log that was just created. A call for an unknown log therefore goes
  * to the controller, and fails with STATUS_NOT_FOUND only if the controller lacks the log too.
  *
- * Two similar exchanges are not calls. ADDED_NODES goes to every peer, and must work without a
- * leader, because a node may need it to reach the controller at all (controller/node_list.h).
- * PRODUCER_BLOCK is the only way in which version 0.1.0 asks for and grants producer ids, so a
- * rolling upgrade needs both of its ends. It also has no response: the block arrives in the
- * metadata log.
+ * ADDED_NODES is not a call. It goes to every peer, and must work without a leader, because a node
+ * may need it to reach the controller at all (controller/node_list.h).
  *
  * Threads: the caller's shard.
  */

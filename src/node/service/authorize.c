@@ -336,6 +336,11 @@ static enum status check_arguments(const struct op *op,
     case OP_PRODUCE: /* A batch from a backup can skip offsets. */
         second.operation = ((const struct produce_op *)op)->is_restored ? ACL_ALTER : ACL_WRITE;
         break;
+    case OP_SHARE_STAT:
+        second.resource = ACL_GROUP;
+        second.name = ((const struct message_op *)op)->args.share_stat.group;
+        second.name = second.name.data ? second.name : bytes_of_text("");
+        break;
     case OP_TABLE_WRITE:
         second.operation =
             reads_table(&((const struct table_write_op *)op)->args) ? ACL_READ : ACL_WRITE;
@@ -344,7 +349,8 @@ static enum status check_arguments(const struct op *op,
         break;
     }
     enum status status = op_check(op, action, reterr);
-    if (status == STATUS_OK && second.operation != action.operation) {
+    if (status == STATUS_OK &&
+        (second.operation != action.operation || second.resource != action.resource)) {
         return op_check(op, second, reterr);
     }
     bool has_offsets = (op->kind >= OP_OFFSETS_COMMIT && op->kind <= OP_OFFSETS_DELETE) ||

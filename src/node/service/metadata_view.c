@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/checksum.h"
 #include "group/offsets.h"
 #include "kv/entry.h"
 #include "node/controller/metadata_manager.h"
@@ -16,9 +15,6 @@
 /* view_partition.leader has the epoch in its low half, then this flag, then the in-sync mask. */
 #define LEADER_FLAG   (UINT64_C(1) << 32)
 #define IN_SYNC_SHIFT 33
-
-/* An empty replica must find the epochs of a recreated topic plausible (QUO-2). */
-#define EPOCH_FLOOR_MAX (EPOCH_ROUNDS_AHEAD_MAX / 8 * EPOCH_NODES)
 
 /* Precedes every allocation. */
 struct view_block {
@@ -206,41 +202,6 @@ void view_set_leader(struct broker_shard *broker, const struct leader_report *re
     if (partition) {
         leader_store(bytes_unconst(partition), report);
     }
-}
-
-static _Atomic int32_t *floor_of(const struct broker_shard *broker, struct bytes name)
-{
-    return &broker->node->views->epoch_floors[checksum_crc32c(0, name) % VIEW_DELETED_SLOTS];
-}
-
-static int32_t floor_after(const struct broker_shard *broker, const struct view_topic *deleted)
-{
-    int32_t epoch = atomic_load(floor_of(broker, deleted->name));
-
-    for (int32_t number = 0; number < deleted->topic.partition_count; number++) {
-        const struct view_leader leader = view_leader(&deleted->partitions[number]);
-        epoch = MAX(leader.epoch, epoch);
-    }
-    /* Add a round, because this node may not have heard of the last election. */
-    return epoch < EPOCH_FLOOR_MAX ? epoch_of(epoch_round(epoch) + 1, broker->node->self.node)
-                                   : EPOCH_NONE;
-}
-
-static void remember_epochs(const struct broker_shard *broker, const struct view_topic *deleted)
-{
-    atomic_store(floor_of(broker, deleted->name), floor_after(broker, deleted));
-}
-
-int32_t view_epoch_floor(struct broker_shard *broker, struct bytes name, const struct log_id *log)
-{
-    const struct view_topic *topic = topic_find(service_metadata(broker), false, name);
-    const struct topic_id id = cluster_log_topic(log, &(int32_t){0});
-
-    /* A replica can open before the view without the deleted topic is published. */
-    if (topic && key_compare(topic, true, id_bytes(&id)) != 0) {
-        return floor_after(broker, topic);
-    }
-    return atomic_load(floor_of(broker, name));
 }
 
 /* -- Memory -- */
@@ -464,8 +425,6 @@ static const struct view_topic *topic_update(struct draft *draft, const struct t
     }
     if (metadata_image_topic(draft->meta, id, &record) && record.state == CLUSTER_TOPIC_ACTIVE) {
         topic = topic_build(draft, &record, old);
-    } else if (old) {
-        remember_epochs(draft->broker, old);
     }
     if (old || topic) {
         index_replace(next, false, old, topic);
@@ -484,7 +443,7 @@ static int id_compare(const void *left, const void *right)
                        id_bytes(&(*other)->topic.id));
 }
 
-static void topics_rebuild(struct draft *draft, const struct view_version *old)
+static void topics_rebuild(struct draft *draft)
 {
     struct view_version *next = draft->next;
     struct cluster_topic record = {0};
@@ -497,11 +456,6 @@ static void topics_rebuild(struct draft *draft, const struct view_version *old)
     }
     if (!draft->has_failed) {
         qsort(next->by_id, next->view.topic_count, sizeof(void *), id_compare);
-    }
-    for (uint32_t index = 0; !draft->has_failed && index < old->view.topic_count; index++) {
-        if (!view_topic_by_id(&next->view, &old->by_id[index]->topic.id)) {
-            remember_epochs(draft->broker, old->by_id[index]);
-        }
     }
 }
 
@@ -600,7 +554,7 @@ static void records_update(struct draft *draft, const struct view_version *old)
     }
     next->changes_end += changes;
     if (is_far_behind) {
-        topics_rebuild(draft, old);
+        topics_rebuild(draft);
         access_rebuild(draft);
         config_rebuild(draft);
         return;

@@ -63,6 +63,7 @@ struct produce_op {
     int64_t resume_position;
     /* For OP_DELETE_RECORDS: the new log start offset, or -1 for the high watermark. */
     struct record_offset delete_before;
+    bool is_migration; /* For OP_DELETE_RECORDS: `pyralog migrate` repeats its source's trim. */
     struct txn_write txn;
 
     /* Results. */

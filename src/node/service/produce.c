@@ -447,6 +447,27 @@ static bool add_invalid_record(void *ctx, uint32_t index, enum record_fault faul
     return list && list->count < count_max;
 }
 
+/* Only a migration appends to a copy or trims it, and only until the cutover (MIG-2). */
+static enum status check_migration(const struct hosted_partition *hosted,
+                                   const struct produce_op *produce,
+                                   struct pyr_error *reterr)
+{
+    bool is_copied = produce->is_restored || produce->is_migration;
+    if (is_copied && hosted->limits.has_migrated) {
+        (void)err_set(reterr, PYR_ERR_INVALID,
+                      "'%s' has been cut over, and no longer follows its source", hosted->name);
+        return STATUS_TOPIC_MIGRATING;
+    }
+    if (!is_copied && hosted->limits.is_migrating) {
+        (void)err_set(
+            reterr, PYR_ERR_INVALID,
+            "'%s' is a copy that `pyralog migrate` is writing; %s the source until the cutover",
+            hosted->name, produce->op.kind == OP_PRODUCE ? "produce to" : "trim");
+        return STATUS_TOPIC_MIGRATING;
+    }
+    return STATUS_OK;
+}
+
 /* Check the header of the batch of @produce. */
 static enum status check_batch(const struct hosted_partition *hosted,
                                struct produce_op *produce,
@@ -455,15 +476,6 @@ static enum status check_batch(const struct hosted_partition *hosted,
     const struct produce_limits *limits = &hosted->limits;
     struct batch_validation *validation = &produce->validation;
 
-    if (produce->is_restored ? limits->has_migrated : limits->is_migrating) { /* MIG-2 */
-        (void)err_set(reterr, PYR_ERR_INVALID,
-                      produce->is_restored
-                          ? "'%s' has been cut over, and takes no more records from its source"
-                          : "'%s' is a copy that `pyralog migrate` is writing; produce to the "
-                            "source until the cutover",
-                      hosted->name);
-        return STATUS_TOPIC_MIGRATING;
-    }
     trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
     enum pyr_err err;
     if (produce->is_restored) {
@@ -522,7 +534,10 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
     struct produce_op *produce = (struct produce_op *)op;
     struct pyr_error error;
     enum status status = STATUS_OK;
-    if (op->kind == OP_PRODUCE) {
+    if (op->kind == OP_PRODUCE || op->kind == OP_DELETE_RECORDS) {
+        status = check_migration(hosted, produce, &error);
+    }
+    if (status == STATUS_OK && op->kind == OP_PRODUCE) {
         status = check_batch(hosted, produce, &error);
     }
     if (status != STATUS_OK) {

@@ -514,6 +514,26 @@ void share_end_start(struct hosted_partition *hosted, struct op *op)
     op_complete(hosted->broker, op, STATUS_OK);
 }
 
+void share_stat_start(struct hosted_partition *hosted, struct op *op)
+{
+    struct message_op *call = (struct message_op *)op;
+    struct wire_share_stat_response *result = &call->result.share_stat_response;
+    struct pyr_error error;
+
+    if (check_leader(hosted, &error) != PYR_OK) {
+        op_fail(hosted->broker, op, &error, hosted_leader(hosted));
+        return;
+    }
+    result->log_start = partition_record_bounds(hosted->partition).start.value;
+    for (struct share_status status = {0}; share_host_next(hosted, &status);) {
+        if (bytes_equal(status.group, call->args.share_stat.group)) {
+            result->locked = status.acquired;
+            result->dead_letters = status.archiving;
+        }
+    }
+    op_complete(hosted->broker, op, STATUS_OK);
+}
+
 /* -- Polling -- */
 
 static void count_events(struct share_events *events, struct stats_counters *counters)

@@ -139,6 +139,9 @@ void share_ack_start(struct hosted_partition *hosted, struct op *op);
 /** Run OP_SHARE_END. */
 void share_end_start(struct hosted_partition *hosted, struct op *op);
 
+/** Run OP_SHARE_STAT. */
+void share_stat_start(struct hosted_partition *hosted, struct op *op);
+
 /* -- share_fetch.c -- */
 
 /** Start OP_SHARE_FETCH. */

@@ -165,6 +165,7 @@ static void read_stat(const struct table_host *table, struct table_read_op *read
     kv_table_stat(table->engine.table, &stat);
     read->result.stat =
         (struct wire_table_stat_response){.version_end = stable,
+                                          .open_span = table->published.version - stable,
                                           .compacted_end = MIN(compacted, stable),
                                           .epoch = hosted_leader_epoch(table->hosted),
                                           .keys = stat.keys,
@@ -274,6 +275,11 @@ static enum pyr_err read_execute(struct table_host *table,
     if (read->op.kind == OP_TABLE_READ) {
         if (read->args.read.events_done != 0) {
             TRY(release_events(table, read->args.read.events_done, reterr));
+        }
+        if (read->args.read.key_count == 0) {
+            read->result.entries.open_span =
+                table->published.version -
+                kv_pending_stable(&table->engine, table->published).version;
         }
         read_keys(table, read);
     } else if (read->op.kind == OP_TABLE_SCAN) {

@@ -21,8 +21,6 @@ struct leader_report;
 struct view_block;
 struct view_version;
 
-enum { VIEW_DELETED_SLOTS = 1024 };
-
 /* Tracks the versions of the cluster metadata that the shards of a node share. The owner must
  * zero-initialize it. The fields are private. */
 struct view_publisher {
@@ -32,8 +30,6 @@ struct view_publisher {
     /* For each shard: 1 plus the number of the oldest version of the cluster metadata that the
      * shard may still be reading, or 0 while the shard is not open. */
     _Atomic uint64_t in_use[DIR_SHARDS_MAX];
-    /* The results of view_epoch_floor, by hash of the name. A collision only skips some epochs. */
-    _Atomic int32_t epoch_floors[VIEW_DELETED_SLOTS];
 };
 
 /** Free all versions of the cluster metadata that @publisher holds. The server calls this after it
@@ -56,8 +52,3 @@ bool view_publish(struct broker_shard *broker, bool is_complete);
 /** Store the leader and in-sync replicas from @report in the cluster metadata that all shards read.
  * Does nothing if that metadata does not list the partition. */
 void view_set_leader(struct broker_shard *broker, const struct leader_report *report);
-
-/** Return an epoch above those of the topics called @name whose deletion this node has seen since
- * it started, or 0. Kafka's clients remember epochs by topic name, and hang or skip records unless
- * the epochs of the new topic's @log are higher. Any shard may call this. */
-int32_t view_epoch_floor(struct broker_shard *broker, struct bytes name, const struct log_id *log);

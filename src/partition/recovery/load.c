@@ -281,7 +281,7 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
     state->is_replicated = true;
     state->cleaned_to = manifest.cleaned_to;
     state->purged_to = manifest.purged_to;
-    state->purged_marker_span = 0; /* Unknown, so assume that tombstones were purged too. */
+    state->purged_marker_span = manifest.purged_to - manifest.tombstones_purged_to;
     return PYR_OK;
 }
 

@@ -153,9 +153,10 @@ static enum pyr_err get_table(struct http_request *request, struct pyr_error *re
     json_put_text(&json, "table", request->args[0]);
     json_put_raw(&json, "position", "\"");
     for (uint32_t partition = 0; partition < table->info.partitions && !err; partition++) {
-        struct pyr_kv_stat stat = {0};
-        err = pyr_kv_partition_stat(table->kv, partition, &stat, reterr);
-        (void)fprintf(request->out, "%s%" PRId64, partition > 0 ? "," : "", stat.version_end);
+        struct wire_table_stat_response stat = {0};
+        err = served_stat(table->kv->served, partition, table->kv->served->level, &stat, reterr);
+        (void)fprintf(request->out, "%s%" PRId64, partition > 0 ? "," : "",
+                      served_snapshot_encode(stat.version_end + stat.open_span, stat.open_span));
         sum.keys += stat.keys;
         sum.bytes += stat.bytes;
         sum.bytes_max += stat.bytes_max;

@@ -196,6 +196,7 @@ static enum pyr_err arguments_in(struct native_request *request,
         request->as.produce.token = message->as.raise_token.token;
         break;
     case OP_DELETE_RECORDS:
+        request->as.produce.is_migration = message->as.log_trim.is_migration;
         /* Only in Kafka's protocol does -1 stand for the high watermark. */
         request->as.produce.delete_before.value =
             message->as.log_trim.offset == -1 ? INT64_MIN : message->as.log_trim.offset;

@@ -123,6 +123,8 @@ enum fuzz_fault {
     X(share_renewals)                                                                           \
     X(share_redeliveries)                                                                       \
     X(share_locks_lost)                                                                         \
+    X(share_resets)                                                                             \
+    X(share_deletions)                                                                          \
     X(share_dead_letters)                                                                       \
     X(leader_transfers)                                                                         \
     X(reassignments)                                                                            \

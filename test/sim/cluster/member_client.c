@@ -288,6 +288,10 @@ static void send_for_offsets(struct member_client *client)
                                                         .partitions_count = 1};
         SEND(client, AlterShareGroupOffsets, alter_share_group_offsets, 0,
              .group_id = group_of(request->api), .topics = &topic, .topics_count = 1);
+    } else if (request->api == KAFKA_API_DeleteGroups) {
+        struct bytes group = group_of(request->api);
+        SEND(client, DeleteGroups, delete_groups, 2, .groups_names = &group,
+             .groups_names_count = 1);
     } else {
         struct kafka_share_offsets_request_group group = {.group_id = group_of(request->api)};
         SEND(client, DescribeShareGroupOffsets, describe_share_group_offsets, 1, .groups = &group,
@@ -474,7 +478,12 @@ static int16_t take_response(struct member_client *client,
     case KAFKA_API_DescribeShareGroupOffsets:
         return take_lags(&client->response, from->describe_share_group_offsets.groups);
     case KAFKA_API_AlterShareGroupOffsets:
-        return from->alter_share_group_offsets.error_code;
+        if (from->alter_share_group_offsets.error_code != KAFKA_NONE) {
+            return from->alter_share_group_offsets.error_code;
+        }
+        return from->alter_share_group_offsets.responses->partitions->error_code;
+    case KAFKA_API_DeleteGroups:
+        return from->delete_groups.results->error_code;
     case KAFKA_API_OffsetCommit:
         return from->offset_commit.topics->partitions->error_code;
     case KAFKA_API_IncrementalAlterConfigs:

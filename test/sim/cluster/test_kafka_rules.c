@@ -84,6 +84,27 @@ TEST(kafka_rules, producer_ids_rise_across_restarts)
     cluster_sim_destroy(fixture.cluster);
 }
 
+/* Nodes ask for their blocks with the same operation, in a leader call. */
+TEST(kafka_rules, allocates_producer_ids_once_for_each_request)
+{
+    struct cluster_sim *cluster = cluster_sim_bootstrap(1, 22);
+    struct wire_message request = {.kind = WIRE_ALLOCATE_IDS, .as.producer_block.nonce = 7};
+    struct wire_message response;
+    struct cluster_producer_block blocks[2];
+
+    CHECK(ask_producer_id(cluster, 0) >= 0);
+    CHECK(cluster_sim_request(cluster, 0, &request, NS_PER_S, &response));
+    CHECK_INT(response.as.outcome.error, PYR_ERR_INVALID);
+    request.as.producer_block.node.value = 2;
+    for (size_t index = 0; index < COUNT_OF(blocks); index++) {
+        CHECK(cluster_sim_request(cluster, 0, &request, NS_PER_S, &response));
+        CHECK(metadata_image_producer_block(cluster_sim_broker(cluster, 0, 0)->manager->meta,
+                                            request.as.producer_block.node, &blocks[index]));
+    }
+    CHECK_INT(blocks[1].first, blocks[0].first);
+    cluster_sim_destroy(cluster);
+}
+
 /* If a metadata log that lost its records repeated producer IDs, a new producer's batches would be
  * acknowledged as duplicates and never stored. */
 TEST(kafka_rules, issues_new_producer_ids_after_a_rollback)
@@ -257,7 +278,7 @@ TEST(kafka_rules, lookup_by_time_finds_the_exact_record)
     check_lookups(&fixture, offsets, 0);
 
     const struct wire_message trim = {.kind = WIRE_LOG_TRIM,
-                                      .as.log_trim = {fixture.log, offsets[TRIMMED], 5000}};
+                                      .as.log_trim = {fixture.log, offsets[TRIMMED], 5000, false}};
     CHECK_INT(ask(&fixture, fixture.leader, trim).as.log_response.error, PYR_OK);
     int64_t start = find(&fixture, fixture.leader, 0, 0).offset;
     int32_t first = 0;

@@ -25,6 +25,11 @@ static bool is_share(const struct fuzz_member *member)
     return member - member->groups->members >= FUZZ_CONSUMER_MEMBERS;
 }
 
+static bool must_leave(const struct fuzz_member *member)
+{
+    return is_share(member) && member->groups->stage == GROUPS_REWIND;
+}
+
 /* -- Requests of members -- */
 
 static void subscribe(struct fuzz_groups *groups, struct fuzz_member *member)
@@ -65,7 +70,10 @@ static void prepare_heartbeat(struct fuzz_groups *groups, struct fuzz_member *me
         state->owned = member->assigned;
         state->is_unchanged = false;
     }
-    if (groups_misbehave(groups, 150)) {
+    if (must_leave(member)) {
+        state->epoch = -1;
+        member->lease_ns = 0;
+    } else if (groups_misbehave(groups, 150)) {
         restart(groups, member);
     } else if (groups_misbehave(groups, 30)) {
         subscribe(groups, member);
@@ -79,7 +87,8 @@ static void member_step(struct fuzz_groups *groups, struct fuzz_member *member)
 {
     const struct sim_member_request *state = &member->state;
     member_client_poll(&member->client);
-    if (member->client.is_busy || member->next_ns > cluster_sim_now_ns(member->client.cluster)) {
+    if (member->client.is_busy || member->next_ns > cluster_sim_now_ns(member->client.cluster) ||
+        (must_leave(member) && state->epoch == 0)) {
         return;
     }
     member->is_former_sent = member->former.member == state->member &&
@@ -249,8 +258,13 @@ static void on_admin_done(void *ctx)
         share_workload_take_dead_letters(groups, response);
         groups->dlq_offset = response->offset;
         is_done &= response->delivery_count == 0;
+    } else if (groups->stage == GROUPS_REWIND &&
+               (is_done || response->error == KAFKA_GROUP_ID_NOT_FOUND)) {
+        is_done = true;
+        share_workload_rewind(groups);
     }
     groups->stage += is_done;
+    groups->stage += groups->stage == GROUPS_REWIND && groups->rewind.api == 0;
     groups->admin_ns = groups_within(groups, ADMIN_MS);
 }
 
@@ -278,9 +292,10 @@ static void admin_step(struct fuzz_groups *groups)
     if (groups->stage != GROUPS_AWAIT_CONFIG && groups->stage != GROUPS_DONE &&
         !groups->admin.is_busy && groups->admin_ns <= cluster_sim_now_ns(fuzz->cluster)) {
         groups->is_final = fuzz->is_draining && !txn_readers_pending(fuzz);
-        member_client_send(
-            &groups->admin,
-            &(struct sim_member_request){.api = apis[groups->stage], .offset = groups->dlq_offset});
+        const struct sim_member_request request = {.api = apis[groups->stage],
+                                                   .offset = groups->dlq_offset};
+        member_client_send(&groups->admin,
+                           groups->stage == GROUPS_REWIND ? &groups->rewind : &request);
     }
 }
 
@@ -308,6 +323,10 @@ void member_workload_init(struct fuzz *fuzz)
     fuzz->groups = groups;
     groups->fuzz = fuzz;
     groups->prng = prng_of(fuzz->options->seed, 201);
+    static const int16_t rewinds[] = {0, KAFKA_API_AlterShareGroupOffsets, 0,
+                                      KAFKA_API_DeleteGroups};
+    groups->rewind.api = rewinds[fuzz->options->seed % COUNT_OF(rewinds)];
+    groups->rewind.partition = groups_below(groups, SIM_DLQ);
     client_init(groups, &groups->admin, on_admin_done, groups);
     for (uint32_t index = 0; index < FUZZ_MEMBERS; index++) {
         struct fuzz_member *member = &groups->members[index];

@@ -47,13 +47,15 @@ struct fuzz_share_offset {
     bool may_be_accepted;
     int8_t outcome; /* The type that was confirmed while the lock held; otherwise SHARE_GAP. */
     bool has_dead_letter;
+    bool may_have_failed; /* A dead letter may date from before the rewind. */
 };
 
 enum fuzz_groups_stage {
     GROUPS_CREATE,
     GROUPS_CONFIGURE,
     GROUPS_AWAIT_CONFIG,
-    GROUPS_GROW, /* From here on, the members and consumers run. */
+    GROUPS_GROW,   /* From here on, the members and consumers run. */
+    GROUPS_REWIND, /* In some runs, the share group stops, and is reset or deleted. */
     GROUPS_AWAIT_NO_LAG,
     GROUPS_READ_DLQ,
     GROUPS_DONE,
@@ -68,6 +70,7 @@ struct fuzz_groups {
     uint64_t admin_ns;
     bool is_final; /* The admin's request was sent after the last transaction had ended. */
     int64_t dlq_offset;
+    struct sim_member_request rewind; /* Zero if this run has none. */
     struct fuzz_member members[FUZZ_MEMBERS];
     struct fuzz_share_consumer consumers[FUZZ_SHARE_CONSUMERS];
     struct fuzz_share_offset offsets[SIM_DLQ][MODEL_TXN_RECORDS_MAX];
@@ -95,6 +98,9 @@ void share_workload_step(struct fuzz_share_consumer *consumer);
 
 /** Check the response that @ctx, a struct fuzz_share_consumer, has received. */
 void share_workload_on_done(void *ctx);
+
+/** Expect all records that the confirmed `rewind` covers to be delivered again (SHR-6). */
+void share_workload_rewind(struct fuzz_groups *groups);
 
 /** Record the dead letters in @response. */
 void share_workload_take_dead_letters(struct fuzz_groups *groups,

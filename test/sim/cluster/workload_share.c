@@ -82,8 +82,12 @@ static void drop_session(struct fuzz_share_consumer *consumer)
 void share_workload_step(struct fuzz_share_consumer *consumer)
 {
     struct fuzz_groups *groups = consumer->groups;
+    if (groups->stage == GROUPS_REWIND) { /* This abandons a pending request. */
+        drop_session(consumer);
+    }
     member_client_poll(&consumer->client);
     if (consumer->client.is_busy || groups->stage == GROUPS_DONE ||
+        groups->stage == GROUPS_REWIND ||
         consumer->next_ns > cluster_sim_now_ns(groups->fuzz->cluster)) {
         return;
     }
@@ -272,6 +276,19 @@ void share_workload_on_done(void *ctx)
     }
 }
 
+void share_workload_rewind(struct fuzz_groups *groups)
+{
+    bool is_deleted = groups->rewind.api == KAFKA_API_DeleteGroups;
+    fuzz_count(groups->fuzz, is_deleted ? FUZZ_COUNT_share_deletions : FUZZ_COUNT_share_resets);
+    for (uint32_t log = 0; log < SIM_DLQ; log++) {
+        bool is_covered = is_deleted || log == groups->rewind.partition;
+        for (uint32_t offset = 0; is_covered && offset < MODEL_TXN_RECORDS_MAX; offset++) {
+            struct fuzz_share_offset *model = &groups->offsets[log][offset];
+            *model = (struct fuzz_share_offset){.may_have_failed = model->outcome != SHARE_ACCEPT};
+        }
+    }
+}
+
 /* -- The final check -- */
 
 void share_workload_take_dead_letters(struct fuzz_groups *groups,
@@ -285,7 +302,7 @@ void share_workload_take_dead_letters(struct fuzz_groups *groups,
             continue;
         }
         model->has_dead_letter = true;
-        if (model->outcome == SHARE_ACCEPT) {
+        if (model->outcome == SHARE_ACCEPT && !model->may_have_failed) {
             violate(groups->fuzz, dead->log, dead->record.offset,
                     "was accepted, but has a dead letter");
         } else if (dead->ack != SHARE_GAP) {

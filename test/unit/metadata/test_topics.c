@@ -303,6 +303,56 @@ TEST(cluster_topic_delete, retry_spares_a_recreated_topic)
     fixture_destroy(fixture);
 }
 
+static int32_t epoch_in_round(const void *round, const struct log_id *log)
+{
+    int32_t number = 0;
+    (void)cluster_log_topic(log, &number);
+    return number == 1 ? *(const int32_t *)round * EPOCH_NODES + 1 : 0;
+}
+
+TEST(cluster_topic_delete, passes_the_epochs_to_the_next_topic)
+{
+    static const struct {
+        enum feature_level level;
+        int32_t round;
+        int purges;
+        int32_t floor;
+    } steps[] = {
+        {FEATURE_LEVEL_TRANSACTIONS, 5, 0, 0},
+        {FEATURE_LEVEL_QUEUES, 5, 0, 6},
+        {FEATURE_LEVEL_QUEUES, 20, 1, 21}, /* An older topic is purged after this deletion. */
+        {FEATURE_LEVEL_QUEUES, 0, 3, 23},  /* No epoch is known, and all topics are purged. */
+        {FEATURE_LEVEL_QUEUES, TOPIC_ROUND_FLOOR_MAX, 0, 0},
+    };
+    static struct controller_result result;
+    struct fixture *fixture = fixture_create(1, 3, 0);
+    const struct cluster_topic_selector orders = {.name = "orders"};
+    struct metadata_record record = {.kind = METADATA_RECORD_CLUSTER,
+                                     .as.self = {.id = {{1}}, .name = "test"}};
+    struct cluster_topic topic;
+    CHECK_INT(fixture_create_topic(fixture, "orders", 3, 0, &topic), PYR_OK);
+
+    for (size_t index = 0; index < COUNT_OF(steps); index++) {
+        struct controller_ctx ctx = fixture_controller_ctx(fixture);
+        ctx.leader_epoch = epoch_in_round;
+        ctx.leaders = &steps[index].round;
+        record.as.self.feature_level = steps[index].level;
+        CHECK_INT(cluster_write_record(&ctx, &record, &result, NULL), PYR_OK);
+        CHECK(fixture_commit(fixture, &result));
+        CHECK_INT(cluster_topic_delete(&ctx, &orders, &result, NULL), PYR_OK);
+        CHECK(fixture_commit(fixture, &result));
+        ctx.now_ms = metadata_image_time_ms(fixture->meta);
+        for (int purge = 0; purge < steps[index].purges; purge++) {
+            CHECK_INT(cluster_purge_expired_topics(&ctx, 0, &result, NULL), PYR_OK);
+            CHECK(fixture_commit(fixture, &result));
+        }
+        CHECK_INT(fixture_create_topic(fixture, "orders", 3, 0, &topic), PYR_OK);
+        CHECK_INT(topic.round_floor, steps[index].floor);
+    }
+    CHECK_INT(metadata_image_counts(fixture->meta).topics_purged, 4);
+    fixture_destroy(fixture);
+}
+
 /* DCN-2: the most recently deleted topic of a name is restored, even if the clock has not
  * advanced. */
 TEST(cluster_topic_restore, picks_the_latest_with_a_stopped_clock)
