@@ -554,6 +554,14 @@ void coordinator_cancel_wait(struct coordinator *coordinator,
     group_member_touch(member, now_ns);
 }
 
+void coordinator_expire(struct coordinator *coordinator, struct bytes name, uint64_t now_ns)
+{
+    struct group *group = group_find(coordinator, name);
+    if (group && !group->is_saving && group->deadline_ns <= now_ns) {
+        group_expire_members(group, now_ns);
+    }
+}
+
 uint64_t coordinator_step(struct coordinator *coordinator, uint64_t now_ns)
 {
     if (coordinator->due_ns > now_ns) {

@@ -198,6 +198,10 @@ void coordinator_cancel_wait(struct coordinator *coordinator,
  * again, or UINT64_MAX if nothing is pending. */
 uint64_t coordinator_step(struct coordinator *coordinator, uint64_t now_ns);
 
+/** Handle the expired timeouts of the group @name, if it exists, without waiting for
+ * coordinator_step, which can be up to GROUP_POLL_NS late. */
+void coordinator_expire(struct coordinator *coordinator, struct bytes name, uint64_t now_ns);
+
 /* -- Records -- */
 
 /** Dequeue the next group whose membership must be written to `__offsets`, or return NULL. The

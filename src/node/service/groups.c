@@ -517,6 +517,9 @@ bool groups_delete(struct groups *groups, struct group_op *op)
 {
     struct hosted_partition *hosted = groups->hosted;
     struct io *io = hosted->broker->io;
+
+    /* Static members do not leave, so a client may wait for exactly their session timeout. */
+    coordinator_expire(groups->coordinator, op->group, hosted->broker->now_ns);
     const struct group_presence group = groups_presence(groups, op->group);
 
     if (group.is_saving && group.member_count == 0) {

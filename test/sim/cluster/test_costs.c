@@ -71,6 +71,7 @@ enum { SHAPE_COUNT = sizeof shapes / sizeof *shapes };
 struct run {
     struct cluster_sim *cluster;
     struct cluster_sim_connection *connections[CLUSTER_SIM_NODES_MAX]; /* Each to shard 0. */
+    int32_t partitions[REQUESTS / SERIES]; /* The partition of each series. */
     uint32_t success_count;
     uint32_t samples[COUNT_END][REQUESTS];
 };
@@ -111,6 +112,31 @@ static void on_frame(void *ctx, struct bytes frame)
                               : response.payload.count > VALUE_BYTES;
 }
 
+static const struct view_partition *find_partition(const struct run *run, int32_t number)
+{
+    const struct metadata_view *view = service_metadata(cluster_sim_broker(run->cluster, 0, 0));
+    const struct view_partition *partition =
+        view_partition(view_topic_by_name(view, ask_text(ASK_TOPIC)), number);
+    ASSERT(partition);
+    CHECK(view_leader(partition).node.value > 0);
+    return partition;
+}
+
+/* A request costs more if the leader has to hand it to another shard. If the nodes have different
+ * numbers of @shards, that depends on the random placement, so use only partitions that need it. */
+static void choose_partitions(struct run *run, const uint32_t *shards, bool is_mixed)
+{
+    int32_t count = 0;
+    for (int32_t number = 0; number < PARTITIONS && count < REQUESTS / SERIES; number++) {
+        const struct view_partition *partition = find_partition(run, number);
+        uint32_t shard = partition->shard_key % shards[view_leader(partition).node.value - 1];
+        if (!is_mixed || shard != 0) {
+            run->partitions[count++] = number;
+        }
+    }
+    CHECK_INT(count, REQUESTS / SERIES);
+}
+
 static void start_cluster(struct run *run, struct shape shape)
 {
     struct cluster_sim_options options = {.nodes = shape.nodes,
@@ -134,6 +160,7 @@ static void start_cluster(struct run *run, struct shape shape)
     }
     CHECK_INT(ask_topic_change(run->cluster, shape.nodes, &create), PYR_OK);
     cluster_sim_run(run->cluster, 6 * NS_PER_S);
+    choose_partitions(run, options.shards, shape.shards != shape.shards_max);
 }
 
 /* Run the simulation for @ns, and return the work done in that time. */
@@ -153,17 +180,14 @@ static struct cluster_sim_costs run_for(struct run *run, uint64_t ns)
                                       .allocations = after.allocations - before.allocations};
 }
 
-/* Send the produce or fetch @request to the leader of partition @number, and return its costs. */
+/* Send the produce or fetch @request for the partition of @series, and return its costs. */
 static struct cluster_sim_costs send_request(struct run *run,
-                                             int32_t number,
+                                             int32_t series,
                                              struct wire_message request)
 {
-    const struct metadata_view *view = service_metadata(cluster_sim_broker(run->cluster, 0, 0));
-    const struct view_partition *partition =
-        view_partition(view_topic_by_name(view, ask_text(ASK_TOPIC)), number);
-    ASSERT(partition);
+    int32_t number = run->partitions[series];
+    const struct view_partition *partition = find_partition(run, number);
     int32_t leader = view_leader(partition).node.value;
-    CHECK(leader > 0);
     *(request.kind == WIRE_PRODUCE ? &request.as.produce.log : &request.as.fetch.log) =
         partition->log;
     request.version = WIRE_VERSION;

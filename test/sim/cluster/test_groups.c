@@ -102,6 +102,48 @@ TEST(groups, are_described_and_deleted_when_empty)
     cluster_sim_destroy(cluster);
 }
 
+/* The last heartbeat moves the end of the session to just after a periodic timeout check. */
+TEST(groups, can_be_deleted_as_soon_as_the_last_session_ends)
+{
+    static struct readers readers;
+    struct cluster_sim *cluster = cluster_sim_bootstrap(3, 2);
+    struct wire_message response;
+    readers_begin(&readers, cluster, 3, "orders-app");
+    const struct bytes group = bytes_of_text(readers.group);
+    const struct bytes member = bytes_of_text("silent");
+    struct wire_group_protocol protocol = {.name = bytes_of_text("range")};
+    struct wire_message join = {.kind = WIRE_GROUP_JOIN,
+                                .as.group_join = {.log = readers.log,
+                                                  .group = group,
+                                                  .member = member,
+                                                  .is_new = true,
+                                                  .session_ms = 1000,
+                                                  .rebalance_ms = 5000,
+                                                  .wait_ms = 1000,
+                                                  .type = bytes_of_text("any"),
+                                                  .protocols = &protocol,
+                                                  .protocol_count = 1}};
+    struct wire_message heartbeat = {.kind = WIRE_GROUP_HEARTBEAT,
+                                     .as.group_request = {.log = readers.log,
+                                                          .group = group,
+                                                          .member = member,
+                                                          .generation = 1}};
+    CHECK(readers_ask(&readers, &join, &response));
+    cluster_sim_run(cluster, 995 * MS); /* A check at 1 s schedules the next for the new end. */
+    CHECK(readers_ask(&readers, &heartbeat, &response));
+    cluster_sim_run(cluster, 15 * MS);
+    CHECK(readers_ask(&readers, &heartbeat, &response));
+    CHECK_INT(response.as.group_response.verdict, WIRE_VERDICT_DONE);
+
+    cluster_sim_run(cluster, 980 * MS);
+    response = call(&readers, WIRE_GROUP_DELETE);
+    CHECK_INT(response.as.group_response.verdict, WIRE_VERDICT_HAS_MEMBERS);
+    cluster_sim_run(cluster, 20 * MS);
+    response = call(&readers, WIRE_GROUP_DELETE);
+    CHECK_INT(response.as.group_response.verdict, WIRE_VERDICT_DONE);
+    cluster_sim_destroy(cluster);
+}
+
 /* A foreign record would break every group in the log, and a fencing token would lock out the
  * coordinator. Clients may write neither. */
 TEST(groups, reject_client_writes_to_their_log)
