@@ -41,7 +41,7 @@ packages_fast=(clang-format)
 packages_deep=(clang clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
 packages_ci=(ca-certificates make patch dpkg-dev python3-venv)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server mmdebstrap)
-packages_interop=(rapidjson-dev openjdk-17-jdk-headless maven)
+packages_interop=(rapidjson-dev openjdk-17-jdk-headless maven zstd)
 packages_interop+=(debhelper lintian debootstrap systemd python3-yaml mypy)
 # Go and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
 command -v go >/dev/null || packages_interop+=(golang-go)

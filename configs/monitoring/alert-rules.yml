@@ -139,6 +139,14 @@ groups:
           summary: "A transaction has held consumers back for {{ $value | humanizeDuration }} on {{ $labels.instance }}"
           description: "`pyralog why` names the transaction and its client. Restart the client, or run `pyralog txn abort`."
 
+      - alert: PyralogUploadsDelayed
+        expr: sum by (job, instance) (pyralog_remote_backlog_bytes) and sum by (job, instance) (pyralog_remote_delayed_partitions) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Uploads from {{ $labels.instance }} are delayed, with a backlog of {{ $value | humanize1024 }}B"
+          description: "The backlog stays on disk. `pyralog why` shows the last error, and `pyralog doctor` tests the object store."
+
       - alert: PyralogDiskSpaceLow
         expr: pyralog_disk_free_bytes / pyralog_disk_total_bytes < 0.1
         for: 5m

@@ -102,6 +102,16 @@ static void put_partition(struct json *json, const struct snapshot_partition *pa
         json_put_int(json, "committed", leader->status.committed);
         json_put_uint(json, "bytes", leader->status.bytes);
     }
+    if (leader && leader->status.is_tiered) {
+        json_begin_object(json, "remote");
+        json_put_int(json, "local_start", leader->status.local_start);
+        json_put_int(json, "uploaded_end", leader->status.uploaded_end);
+        json_put_uint(json, "bytes", leader->status.remote_bytes);
+        json_put_uint(json, "backlog_bytes", leader->status.backlog_bytes);
+        json_put_uint(json, "backlog_ms", leader->status.backlog_ms);
+        json_put_bool(json, "is_delayed", leader->status.is_upload_delayed);
+        json_end(json);
+    }
     if (partition->topic->partition_count > 1 &&
         partition->row->replica_count != partition->topic->settings.replication_factor) {
         json_put_uint(json, "write_quorum", partition->row->replica_count / 2 + 1);

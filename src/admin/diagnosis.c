@@ -39,6 +39,7 @@ static const struct {
     {"listeners_disabled", true},
     {"link_slow", true},
     {"transaction_open", true},
+    {"upload_delayed", true},
     {"appends_stalled", false},
     {"disk_hangs", false},
     {"no_appends", false},
@@ -592,12 +593,54 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
                 (int)partition->topic->name.count, (const char *)partition->topic->name.data);
 }
 
+/* Report the tiered partitions that @node leads and does not upload in time. */
+static void report_uploads(const struct diagnosis *diagnosis,
+                           const struct view_node *node,
+                           struct findings *findings)
+{
+    struct group group = {.count = 0};
+    uint64_t bytes = 0;
+    uint64_t age_ms = 0;
+    uint64_t left_ms = node->counters.disk_time_left_ns / NS_PER_MS;
+    for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
+        const struct view_replica *leader = view_find_leader(&diagnosis->now->partitions[index]);
+        if (leader && leader->status.is_upload_delayed &&
+            node_id_equal(leader->node, node->row->node)) {
+            group_add(&group, leader->partition);
+            bytes += leader->status.backlog_bytes;
+            age_ms = MAX(age_ms, leader->status.backlog_ms);
+        }
+    }
+    if (group.count == 0) {
+        return;
+    }
+    struct finding *finding = finding_add(findings, "upload_delayed");
+    finding_say(finding->what, "Node %" PRId32 " is behind in uploading ", node->row->node.value);
+    put_group(&group, finding->what);
+    finding_say(finding->what, ": the backlog is %s, and up to %s old.", format_bytes(bytes).text,
+                format_span(age_ms).text);
+    finding_say(finding->why, "%s.",
+                node->status.upload_error[0]
+                    ? node->status.upload_error
+                    : "The object store is slow, a transaction is still open, or old records are "
+                      "being uploaded for the first time");
+    finding_say(finding->next, "Test the object store with pyralog doctor. Uploads are retried, "
+                               "and the backlog stays on disk until they succeed.");
+    if (left_ms > 0 && left_ms < UINT64_C(24) * 3600 * 1000) {
+        finding_say(finding->next, " At the current rate, the node's disk is full in %s.",
+                    format_span(left_ms).text);
+    }
+}
+
 static void collect_findings(const struct diagnosis *diagnosis, struct findings *findings)
 {
     const struct view *view = diagnosis->now;
     ASSERT(diagnosis->first + diagnosis->count <= view->partition_count + 1);
     *findings = (struct findings){.count = 0};
     diagnose_nodes(diagnosis, findings);
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        report_uploads(diagnosis, &view->nodes[index], findings);
+    }
     for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
         if (trouble_of(view, &view->partitions[index]) != TROUBLE_NONE &&
             partition_before(diagnosis, &view->partitions[index])) {

@@ -111,6 +111,10 @@ static enum pyr_err read_json(struct doctor_node *node, const char *path, FILE *
         if (cJSON_IsNumber(item) || cJSON_IsBool(item)) {
             (void)fprintf(reading, "%s %.17g\n", item->string,
                           cJSON_IsTrue(item) ? 1 : item->valuedouble);
+        } else if (cJSON_IsString(item) && strcmp(item->string, "storage.remote.url") == 0) {
+            (void)snprintf(node->store_url, sizeof node->store_url, "%s", item->valuestring);
+        } else if (cJSON_IsString(item) && strcmp(item->string, "store_error") == 0) {
+            (void)snprintf(node->store_error, sizeof node->store_error, "%s", item->valuestring);
         }
         node->id = strcmp(item->string, "node.node_id") == 0 ? item->valueint : node->id;
     }
@@ -127,6 +131,10 @@ static enum pyr_err read_pages(struct doctor_node *node, FILE *reading)
                       &node->error));
     (void)fputs(page.text, reading);
     free(page.text);
+    /* The check of the store follows the last reading, which it would otherwise distort. */
+    if (node->before && node->store_url[0] && read_json(node, "/debug/store", reading) != PYR_OK) {
+        memcpy(node->store_error, node->error.message, sizeof node->store_error);
+    }
     return PYR_OK;
 }
 
@@ -330,7 +338,8 @@ static void apply_rule(struct doctor *doctor,
 {
     struct outcome outcome = {.node = node};
     bool is_unreachable = node->error.code != PYR_OK;
-    if (is_unreachable != (rule == &rules[0]) || !rule_holds(rule, &outcome)) {
+    if (is_unreachable != (rule == &rules[0]) || (rule == &rules[1] && !node->store_error[0]) ||
+        !rule_holds(rule, &outcome)) {
         return;
     }
     struct finding *finding = &doctor->findings[doctor->finding_count++];
@@ -340,13 +349,30 @@ static void apply_rule(struct doctor *doctor,
         if (rule->texts[index]) {
             put_text(texts[index], rule->texts[index], rule, &outcome);
         } else {
-            finding_say(texts[index], "%s", node->error.message);
+            finding_say(texts[index], "%s",
+                        is_unreachable ? node->error.message : node->store_error);
+        }
+    }
+}
+
+static void compare_stores(struct doctor *doctor)
+{
+    const struct doctor_node *first = doctor->nodes;
+    while (first + 1 < doctor->nodes + doctor->count && !first->store_url[0]) {
+        first++;
+    }
+    for (struct doctor_node *node = doctor->nodes; node < doctor->nodes + doctor->count; node++) {
+        if (!node->store_error[0] && strcmp(node->store_url, first->store_url) != 0) {
+            struct strbuf text = strbuf_of(node->store_error, sizeof node->store_error);
+            strbuf_format(&text, "storage.remote.url is '%s', but node %" PRId32 " has '%s'.",
+                          node->store_url, first->id, first->store_url);
         }
     }
 }
 
 enum pyr_err doctor_examine(struct doctor *doctor, struct pyr_error *reterr)
 {
+    compare_stores(doctor);
     doctor->findings = calloc(COUNT_OF(rules) * doctor->count + 1, sizeof *doctor->findings);
     if (!doctor->findings) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the doctor's findings");

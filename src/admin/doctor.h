@@ -14,6 +14,7 @@
 
 #include "admin/diagnosis.h"
 #include "admin/http_auth.h"
+#include "config/config_limits.h"
 
 enum { DOCTOR_NODES_MAX = CONFIG_NODES_MAX, DOCTOR_SECONDS_MAX = 60, DOCTOR_TIMEOUT_MS = 10000 };
 
@@ -23,6 +24,8 @@ struct doctor_node {
     struct pyr_error error; /* Why the node cannot be read; PYR_OK if it can. */
     char *before;
     char *after;
+    char store_url[CONFIG_TEXT_BYTES_MAX];
+    char store_error[PYR_ERROR_MESSAGE_MAX]; /* Why the node cannot use its object store. */
 };
 
 /* Starts zeroed. The caller must call doctor_release. */

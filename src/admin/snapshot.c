@@ -88,7 +88,9 @@ static void merge_fields(const cJSON *json,
     for (const struct metric *field = fields; field->help; field++) {
         void *member = (char *)object + field->offset;
         const char *key = metric_wire_key(field, section);
-        if (!key) {
+        /* Of the texts of a node's shards, the first that is not empty counts as the highest. */
+        if (!key ||
+            (field->storage == METRIC_CHARS && field->merge == MERGE_MAX && *(char *)member)) {
             continue;
         }
         if (field->storage == METRIC_HISTOGRAM) {

@@ -11,7 +11,7 @@ static void put_values(struct json *json,
     json_begin_object(json, name);
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         const struct topic_setting setting = topic_setting_of(topic, key);
-        if (setting.is_set == is_set) {
+        if (setting.is_set == is_set && !topic_config_info(key)->is_internal) {
             json_put_text(json, topic_config_info(key)->name, setting.value.text);
         }
     }
@@ -66,7 +66,7 @@ static void put_schema(struct json *json, enum topic_config key)
 static void put_group(struct json *json, enum topic_config_group group)
 {
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
-        if (topic_config_info(key)->group == group) {
+        if (topic_config_info(key)->group == group && !topic_config_info(key)->is_internal) {
             put_schema(json, key);
         }
     }

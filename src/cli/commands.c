@@ -26,7 +26,7 @@ static const struct {
     {"txn", "inspect and abort Kafka transactions"},
     {"kv", "read and write tables by key"},
     {"cluster", "inspect and administer a cluster"},
-    {"backup", "back up topics to a directory, and restore them"},
+    {"backup", "back up topics to a directory or S3, and restore them"},
     {"user", "manage users, passwords, tokens and quotas"},
     {"acl", "manage what users may do"},
     {"config", "change settings, and check configuration files"},

@@ -3,7 +3,7 @@
 import { badge, button, card, facts, h, link, patch, path, stat, tabs, toast } from "./dom.js";
 import { send } from "./api.js";
 import { confirmDeletion, input } from "./form.js";
-import { bytes, integer, sum, total } from "./format.js";
+import { bytes, integer, max, milliseconds, sum, total } from "./format.js";
 import { go } from "./page.js";
 import { produce, records } from "./records.js";
 import { describeSettings, editSettings, loadSettings } from "./settings.js";
@@ -83,9 +83,21 @@ function showTopic(page, name, view) {
     patch(stats, stat("Health", health, null, tone),
       stat("Partitions", integer(topic.partition_count)),
       stat("Write quorum", `${topic.write_quorum} of ${topic.replication_factor}`),
-      stat("Records", integer(topic.records)), stat("Size", bytes(topic.bytes)));
+      stat("Records", integer(topic.records)), stat("Size", bytes(topic.bytes)),
+      ...remoteStats(topic.partitions.map((partition) => partition.remote)));
     update(topic);
   });
+}
+
+/** Sum up a tiered topic. The row of a partition without a leader is undefined. */
+function remoteStats(rows) {
+  if (!rows.some(Boolean)) return [];
+  const age = max(rows, (row) => row?.backlog_ms);
+  const isDelayed = rows.some((row) => row?.is_delayed);
+  return [stat("In object store", bytes(total(rows, (row) => row?.bytes))),
+    stat("Upload backlog", bytes(total(rows, (row) => row?.backlog_bytes)),
+      age > 0 ? `${isDelayed ? "Delayed" : "Waiting"} for ${milliseconds(age)}` : null,
+      isDelayed ? "warn" : "")];
 }
 
 /** Return the text and tone that describe whether `partition` can reach its write quorum. */

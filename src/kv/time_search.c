@@ -42,6 +42,20 @@ void time_search_begin(struct time_search *search,
     }
 }
 
+void time_search_want_from(struct time_search *search, struct record_offset start)
+{
+    search->record_start = start;
+}
+
+void time_search_want_batches(struct time_search *search,
+                              struct bytes batches,
+                              int64_t internal_count)
+{
+    search->batches = batches;
+    search->internal_count = internal_count;
+    search->offset = 0;
+}
+
 void time_search_want_end(struct time_search *search, struct time_minimums *minimums, int32_t epoch)
 {
     int64_t start = search->partition->offset_start;
@@ -98,6 +112,9 @@ bool time_search_next(struct time_search *search)
     if (search->is_found || search->error.code != PYR_OK) {
         return false;
     }
+    if (search->batches.data) {
+        return search->scans++ == 0;
+    }
     skip_to(search, partition->offset_start);
     bool is_covered = search->offset >= search->offset_goal;
     if (search->minimums && (is_covered || ++search->scans > END_SCANS_MAX)) {
@@ -109,7 +126,7 @@ bool time_search_next(struct time_search *search)
         search->offset = partition_record_bounds(partition).committed.value;
         return false;
     }
-    search->record_start = partition->record_start;
+    search->record_start = record_offset_max(search->record_start, partition->record_start);
     search->internal_count =
         search->offset - partition_record_offset(partition, search->offset).value;
     return partition_view_acquire(partition, search->offset, &cursor, &search->view,
@@ -192,7 +209,9 @@ static void scan_segment(struct time_search *search)
 
 void time_search_scan(struct time_search *search)
 {
-    if (search->view.kind == PARTITION_VIEW_CACHE) {
+    if (search->batches.data) {
+        scan_batches(search, search->batches, 0);
+    } else if (search->view.kind == PARTITION_VIEW_CACHE) {
         scan_batches(search, search->view.data, search->view.offset_next);
     } else {
         scan_segment(search);

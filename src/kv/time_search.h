@@ -56,6 +56,7 @@ struct time_search {
     int64_t offset_goal;
     uint32_t scans;
     struct partition_view view;
+    struct bytes batches; /* See time_search_want_batches(). */
 };
 
 /** Start a search of @partition for @timestamp_ms, on the shard's thread. */
@@ -63,6 +64,15 @@ void time_search_begin(struct time_search *search,
                        struct io *io,
                        struct partition *partition,
                        int64_t timestamp_ms);
+
+/** Make the new @search ignore the records before @start. */
+void time_search_want_from(struct time_search *search, struct record_offset start);
+
+/** Make the new @search scan only @batches, which follow @internal_count internal entries and need
+ * not be on this disk. They must stay valid until the search is over. */
+void time_search_want_batches(struct time_search *search,
+                              struct bytes batches,
+                              int64_t internal_count);
 
 /** Make the new @search find an offset from which all committed records are later than its
  * timestamp, at most one range after the lowest such offset. The result is INT64_MAX if the search

@@ -9,6 +9,7 @@
 #include "kv/replay.h"
 #include "metadata/image_internal.h"
 #include "metadata/index.h"
+#include "metadata/topic_settings.h"
 
 enum pyr_err metadata_image_create(struct io *io,
                                    uint64_t seed,
@@ -88,7 +89,8 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
     case METADATA_RECORD_TOPIC:
         meta->counts.topics += step;
         meta->counts.topics_active += record->as.topic.state == CLUSTER_TOPIC_ACTIVE ? step : 0;
-        meta->counts.topics_purged += record->as.topic.state == CLUSTER_TOPIC_PURGED ? step : 0;
+        meta->counts.topics_purged +=
+            topic_state(&record->as.topic) == CLUSTER_TOPIC_PURGED ? step : 0;
         break;
     case METADATA_RECORD_PARTITION:
         count_partition(meta, &record->as.partition, step);

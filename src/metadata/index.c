@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/endian.h"
+#include "metadata/topic_settings.h"
 
 struct index_key index_key(enum index_prefix prefix)
 {
@@ -90,7 +91,7 @@ static struct index_key inactive_key(const struct cluster_topic *topic)
 {
     ASSERT(topic->since_ms >= 0);
     struct index_key key = index_key(INDEX_INACTIVE);
-    index_key_add_number(&key, (uint64_t)topic->state, 1);
+    index_key_add_number(&key, (uint64_t)topic_state(topic), 1);
     index_key_add_number(&key, (uint64_t)topic->since_ms, sizeof(uint64_t));
     index_key_add(&key, topic->id.value, TOPIC_ID_BYTES);
     return key;

@@ -84,7 +84,8 @@ enum feature_level {
     FEATURE_LEVEL_BASE, /* Those of version 0.1.0. */
     FEATURE_LEVEL_TRANSACTIONS,
     FEATURE_LEVEL_QUEUES,
-    FEATURE_LEVEL_MAX = FEATURE_LEVEL_QUEUES
+    FEATURE_LEVEL_TIERING,
+    FEATURE_LEVEL_MAX = FEATURE_LEVEL_TIERING
 };
 
 /* The cluster's identity. */
@@ -125,6 +126,7 @@ enum cluster_topic_state {
     CLUSTER_TOPIC_ACTIVE = 1,
     CLUSTER_TOPIC_DELETED = 2, /* No longer served, but can be restored. */
     CLUSTER_TOPIC_PURGED = 3,  /* Its partition records are deleted, and its data may be removed. */
+    CLUSTER_TOPIC_PURGING = 4, /* Never stored; see topic_state(). */
 };
 
 /* How many settings a topic's record holds as numbers, apart from the quorums. */

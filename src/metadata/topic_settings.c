@@ -2,6 +2,7 @@
 #include "metadata/topic_settings.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include "base/assert.h"
 #include "record/compress.h"
@@ -140,6 +141,34 @@ bool topic_is_migrating(const struct cluster_topic *topic)
     return source && source[0];
 }
 
+enum cluster_topic_state topic_state(const struct cluster_topic *topic)
+{
+    bool was_tiered = topic_config_override(topic, TOPIC_CONFIG_TIER_PHASE) != NULL;
+    return topic->state == CLUSTER_TOPIC_PURGED && was_tiered ? CLUSTER_TOPIC_PURGING
+                                                              : topic->state;
+}
+
+struct topic_source topic_source(const struct cluster_topic *topic)
+{
+    static const struct topic_source none;
+    const char *text = topic_config_override(topic, TOPIC_CONFIG_TIER_SOURCE);
+    struct topic_source source = none;
+    int32_t *numbers[] = {&source.generation, &source.epoch, &source.partition_count};
+
+    if (!text || strspn(text, "0123456789abcdef") != (size_t)2 * LOG_ID_TOPIC_BYTES) {
+        return none;
+    }
+    for (size_t index = 0; index < LOG_ID_TOPIC_BYTES; index++, text += 2) {
+        source.id.value[index] = (uint8_t)strtoul((char[]){text[0], text[1], 0}, NULL, 16);
+    }
+    for (size_t index = 0; index < COUNT_OF(numbers) && *text == ':'; index++) {
+        char *end = NULL;
+        *numbers[index] = (int32_t)(strtoul(text + 1, &end, 10) & INT32_MAX);
+        text = end;
+    }
+    return *text || source.generation == 0 || topic_id_equal(&source.id, &none.id) ? none : source;
+}
+
 struct pyr_compaction topic_config_compaction(const struct cluster_topic *topic)
 {
     return (struct pyr_compaction){
@@ -201,6 +230,11 @@ static enum pyr_err apply_change(struct editor *editor,
     struct cluster_topic *topic = editor->topic;
     struct topic_config_value value = topic_config_value(topic, key);
 
+    bool attaches =
+        key == TOPIC_CONFIG_TIER_SOURCE && editor->edit->is_creation && change->value.count > 0;
+    if (topic_config_info(key)->is_internal && !attaches) {
+        return PYR_OK; /* Tools write back the values that they read. */
+    }
     editor->is_changed[key] = true;
     if (change->action == TOPIC_CONFIG_ACTION_DELETE) {
         const char *inherited = topic_config_override(editor->edit->defaults, key);
@@ -253,7 +287,8 @@ static enum pyr_err apply_configs(struct editor *editor, struct pyr_error *reter
     const struct topic_config_changes *configs = &editor->edit->configs;
 
     for (enum topic_config key = 0; configs->replaces_all && key < TOPIC_CONFIG_COUNT; key++) {
-        if (topic_config_override(editor->topic, key)) {
+        /* Leaving pyralog.migration.source out must not open a copy to producers. */
+        if (topic_config_override(editor->topic, key) && key != TOPIC_CONFIG_MIGRATION_SOURCE) {
             TRY(apply_text(editor, key, NULL, reterr));
         }
     }
@@ -365,6 +400,53 @@ static enum pyr_err derive_numbers(struct editor *editor, struct pyr_error *rete
     return PYR_OK;
 }
 
+/* Return whether the limit @local of @topic is above its limit @total. */
+static bool exceeds(const struct cluster_topic *topic,
+                    enum topic_config local,
+                    enum topic_config total)
+{
+    int64_t limit = topic_config_number(topic, total);
+    int64_t number = topic_config_number(topic, local);
+    return limit > 0 && (number == -1 || number > limit);
+}
+
+/* Turn tiered storage on or off. Version 0.1.0 stored remote.storage.enable without acting on it,
+ * so a stored value takes effect only when a request sets it again. */
+static enum pyr_err derive_tiering(struct editor *editor, struct pyr_error *reterr)
+{
+    const enum topic_config key = TOPIC_CONFIG_REMOTE_STORAGE;
+    struct cluster_topic *topic = editor->topic;
+    int64_t phase = topic_config_number(topic, TOPIC_CONFIG_TIER_PHASE);
+    bool is_repeated =
+        editor->edit->configs.replaces_all && topic_config_number(&editor->before, key) != 0;
+    bool was_on = phase % 2 == 1;
+    bool is_on = topic_config_number(topic, key) != 0 &&
+                 (was_on || (editor->is_changed[key] && !is_repeated));
+    const char *refusal = is_on && !was_on ? editor->edit->tiering_refusal : NULL;
+
+    if (is_on && topic_config_number(topic, TOPIC_CONFIG_CLEANUP) != PYR_CLEANUP_DELETE) {
+        refusal = "compacted topics and tables stay local; use cleanup.policy=delete";
+    } else if (is_on &&
+               (exceeds(topic, TOPIC_CONFIG_LOCAL_RETENTION_MS, TOPIC_CONFIG_RETENTION_MS) ||
+                exceeds(topic, TOPIC_CONFIG_LOCAL_RETENTION_BYTES, TOPIC_CONFIG_RETENTION_BYTES))) {
+        refusal = "local.retention.ms must not exceed retention.ms, and local.retention.bytes "
+                  "must not exceed retention.bytes";
+    } else if (was_on && !is_on && topic_config_number(topic, TOPIC_CONFIG_REMOTE_DELETE) == 0) {
+        refusal = "this deletes the uploaded records; also set remote.log.delete.on.disable=true, "
+                  "or only pause uploads with remote.log.copy.disable=true";
+    } else if (editor->is_changed[TOPIC_CONFIG_TIER_SOURCE] &&
+               (!is_on || topic_source(topic).partition_count != topic->partition_count)) {
+        refusal = "pyralog.remote.source is invalid; only 'pyralog cluster attach' should set it";
+    }
+    if (refusal) {
+        return err_set(reterr, PYR_ERR_INVALID, "with remote.storage.enable=%s, %s",
+                       is_on ? "true" : "false", refusal);
+    }
+    const struct topic_config_value next = topic_config_format(TOPIC_CONFIG_TIER_PHASE, phase + 1);
+    return is_on == was_on ? PYR_OK
+                           : put_override(topic, TOPIC_CONFIG_TIER_PHASE, next.text, reterr);
+}
+
 enum pyr_err topic_config_check_batch_limit(int64_t bytes, struct pyr_error *reterr)
 {
     if (bytes > BATCH_BYTES_MAX) {
@@ -427,5 +509,6 @@ enum pyr_err topic_settings_change(struct cluster_topic *topic,
         TRY(apply_text(&editor, TOPIC_CONFIG_CLEANUP, "compact", reterr));
     }
     TRY(derive_numbers(&editor, reterr));
+    TRY(derive_tiering(&editor, reterr));
     return check_settings(topic, &editor.before, reterr);
 }

@@ -55,6 +55,21 @@ int32_t topic_config_in_sync_min(const struct cluster_topic *topic, int32_t coun
 /** Return whether @topic is a copy that only `pyralog migrate` may write. */
 bool topic_is_migrating(const struct cluster_topic *topic);
 
+/** Return the state of @topic, or CLUSTER_TOPIC_PURGING if it is purged but may still have objects
+ * in the object store. The metadata image counts and indexes topics by this state. */
+enum cluster_topic_state topic_state(const struct cluster_topic *topic);
+
+/* The value of pyralog.remote.source: the id in hex and three numbers, separated by colons. */
+struct topic_source {
+    struct topic_id id;
+    int32_t generation; /* Of the claim under which the topic was attached (node/tier/owner.h). */
+    int32_t epoch;      /* The lost cluster's highest leader epoch. */
+    int32_t partition_count; /* Partitions that were added later start empty. */
+};
+
+/** Return where @topic was attached from, or all zeros. */
+struct topic_source topic_source(const struct cluster_topic *topic);
+
 /** Return the compaction settings of @topic. */
 struct pyr_compaction topic_config_compaction(const struct cluster_topic *topic);
 
@@ -64,6 +79,7 @@ struct topic_edit {
     const struct wire_settings *fields;   /* NULL unless the client is a native one. */
     struct topic_config_changes configs;  /* These take precedence over `fields`. */
     bool is_creation;
+    const char *tiering_refusal; /* Why tiered storage cannot be turned on, or NULL. */
 };
 
 /** Apply @edit to @topic and validate the result. Fails with PYR_ERR_INVALID, or with

@@ -169,6 +169,12 @@ static enum pyr_err configure(const struct controller_ctx *ctx,
         topic_set_replication_factor(&defaults, topic->rules.voter_count);
     }
     edit.defaults = &defaults;
+    if (metadata_image_counts(ctx->meta).feature_level < FEATURE_LEVEL_TIERING) {
+        edit.tiering_refusal = "all nodes must be upgraded; then run 'pyralog cluster upgrade'";
+    } else if (!ctx->has_store) {
+        edit.tiering_refusal = "the cluster needs an object store; set storage.remote.url on all "
+                               "nodes";
+    }
     TRY(blame(ctx, REQUEST_PART_CONFIG, topic_settings_change(topic, &edit, reterr)));
     for (enum topic_config key = TOPIC_CONFIG_DEAD_LETTERS; key <= TOPIC_CONFIG_MIGRATION_SOURCE;
          key++) {
@@ -324,8 +330,15 @@ static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
     TRY(check_new_topic(ctx, &topic, reterr));
     TRY(configure(ctx, &topic, edit, reterr));
     raise_quorum_for_old_nodes(ctx, &topic);
-    topic.id = generate_topic_id(ctx);
-    topic.round_floor = inherited_floor(ctx->meta, creation->name);
+    /* An attached topic keeps its id, which is part of its keys in the object store. */
+    const struct topic_source source = topic_source(&topic);
+    topic.id = source.generation > 0 ? source.id : generate_topic_id(ctx);
+    if (metadata_image_topic(ctx->meta, &topic.id, &result->topic)) {
+        return err_set(reterr, PYR_ERR_EXISTS,
+                       "it was attached before; if it was deleted, use 'pyralog topic restore'");
+    }
+    topic.round_floor = MIN(epoch_round(source.epoch), TOPIC_ROUND_FLOOR_MAX);
+    topic.round_floor = MAX(inherited_floor(ctx->meta, creation->name), topic.round_floor);
     topic.since_ms = result->time_ms;
     memcpy(topic.name, creation->name, strlen(creation->name) + 1);
     TRY(add_topic(ctx, result, &topic, &creation->request, CLUSTER_ACTION_CREATE, reterr));

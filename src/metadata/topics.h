@@ -60,6 +60,7 @@ struct controller_ctx {
     const void *leaders;
     /* Number of request results kept for retries; 0 means CLUSTER_REQUESTS_MAX. */
     uint32_t requests_max;
+    bool has_store;          /* This node has an object store. */
     struct bytes_mut memory; /* Buffer for the batch, of CLUSTER_DECISION_BYTES_MAX bytes. */
     /* The node's defaults for new topics. A topic also reverts to these defaults when one of its
      * configuration overrides is deleted. */

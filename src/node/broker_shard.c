@@ -487,6 +487,7 @@ void broker_close(struct broker_shard *broker)
     }
     broker_halt(broker);
     disk_space_close(broker);
+    tier_close(broker);
     routing_close(broker);
     manager_close(broker->manager);
     leaders_close(broker);

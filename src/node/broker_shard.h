@@ -36,6 +36,7 @@
 #include "metadata/cluster_config.h"
 #include "metadata/topic_settings.h"
 #include "node/identity.h"
+#include "node/tier/tier.h"
 #include "partition/lifecycle.h"
 #include "stats/snapshot.h"
 #include "trace/trace.h"
@@ -147,6 +148,7 @@ struct broker_node {
     struct cluster_config config; /* The node's own values; read them with service_setting(). */
     bool use_mmap;                /* Read the segments of all topics through memory mappings. */
     struct table_pool *tables;    /* The memory for served tables. */
+    struct tier_options tier;
 
     /* Metadata log limits. Zeros select those of node_limits.h; tests use small values to trigger
      * trimming early. */

@@ -6,6 +6,9 @@
 /* Return the highest level of a node whose highest protocol version is @version. */
 static enum feature_level level_of_version(uint32_t version)
 {
+    if (version >= WIRE_VERSION_TIERING) {
+        return FEATURE_LEVEL_TIERING;
+    }
     if (version >= WIRE_VERSION_QUEUES) {
         return FEATURE_LEVEL_QUEUES;
     }

@@ -404,6 +404,8 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     fetch_drop(hosted, &error);
     queue_fail_all(hosted->broker, &hosted->awaiting_end, STATUS_NOT_LEADER, error.message,
                    (struct node_id){0});
+    queue_fail_all(broker, &hosted->awaiting_store, STATUS_NOT_LEADER, error.message,
+                   (struct node_id){0});
     table_drop_waiting(hosted, &error);
     coordinator_host_drop(hosted->coordinator, STATUS_NOT_LEADER, error.message);
     replica_stop(hosted->replica);
@@ -412,6 +414,7 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     }
     coordinator_host_close(hosted->coordinator);
     table_close(hosted);
+    tier_forget(hosted);
     validator_release(hosted);
     reassignment_cancel(hosted);
     in_sync_close(hosted);
@@ -505,10 +508,13 @@ bool hosted_poll(struct hosted_partition *hosted)
     rpc_retry_deferred(hosted);
     bool has_appends = produce_poll(hosted);
     bool has_fetches = fetch_poll(hosted);
-    has_fetches |= hosted->awaiting_end.first && list_offsets_poll(hosted);
+    has_fetches |= list_offsets_poll(hosted);
     has_fetches |= hosted->share_count > 0 && share_host_poll(hosted);
     bool is_coordinating = hosted->coordinator && coordinator_host_poll(hosted->coordinator);
     bool has_reads = hosted->table && table_poll(hosted);
+    if (hosted->tier.phase > 0) {
+        tier_poll(hosted);
+    }
     int32_t leader = hosted_leader(hosted).value;
     if (leader != hosted->last_leader) {
         hosted->last_leader = leader;

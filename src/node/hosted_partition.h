@@ -10,6 +10,7 @@
 
 #include "node/peer/leaders.h"
 #include "node/service/op.h"
+#include "node/tier/tier.h"
 #include "partition/log/reader.h"
 #include "partition/replica/replica.h"
 #include "record/table_indexes.h"
@@ -76,6 +77,7 @@ struct hosted_partition {
     int64_t
         acknowledged_end; /* The raw end of the last batch that a producer was told is written. */
     struct op_queue awaiting_end;         /* Offset lookups waiting for such batches to commit. */
+    struct op_queue awaiting_store;       /* Offset lookups waiting for the object store. */
     struct op_queue fetching;             /* Fetches waiting for records. */
     uint32_t pending_reads;               /* Reads, searches and validation jobs in progress. */
     struct coordinator_host *coordinator; /* NULL unless the topic has coordinators. */
@@ -85,6 +87,9 @@ struct hosted_partition {
     struct txn_partition *txn_partition;  /* NULL until the replica leads a transaction. */
     struct list shares;                   /* Share partitions; see service/share_host.h. */
     uint32_t share_count;
+    struct tier_settings tier;
+    struct tier_leader *tier_leader;   /* NULL until the replica leads a tiered partition. */
+    struct tier_garbage *tier_garbage; /* See tier/collect.h. */
 
     /* The epoch in which the replica led or followed (or EPOCH_NONE), and the version of its
      * configuration, when the heartbeats to all peers were last updated. */

@@ -125,6 +125,13 @@ struct broker_shard {
     uint8_t *scratch; /* Holds the array fields of a decoded message (BROKER_SCRATCH_BYTES). */
     struct leader_calls calls;
     struct health health;
+
+    /* Tiered storage. Each part is allocated when it is first needed. */
+    struct tier_uploads *tier_uploads;
+    struct tier_cache *tier_cache;
+    struct tier_owner *tier_owner;
+    struct tier_collector *tier_collector;
+    uint64_t tier_log_ns; /* When a failed remote read may be logged again. */
 };
 
 /* -- broker_shard.c -- */

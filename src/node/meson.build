@@ -69,7 +69,15 @@ node_lib = static_library('node',
   'service/txn_host.c',
   'service/txn_partition.c',
   'service/validator.c',
-  include_directories: includes, dependencies: [partition_dep, peer_codec_dep, wire_dep, kv_dep, metadata_dep, group_dep, txn_dep, stats_dep, trace_dep],
+  'tier/cache.c',
+  'tier/read.c',
+  'tier/object_builder.c',
+  'tier/attach.c',
+  'tier/collect.c',
+  'tier/owner.c',
+  'tier/round.c',
+  'tier/tier.c',
+  include_directories: includes, dependencies: [partition_dep, peer_codec_dep, wire_dep, kv_dep, tier_dep, metadata_dep, group_dep, txn_dep, stats_dep, trace_dep],
   pic: true, gnu_symbol_visibility: 'hidden')
 node_dep = declare_dependency(link_with: node_lib, include_directories: includes,
-  dependencies: [partition_dep, peer_codec_dep, wire_dep, kv_dep, metadata_dep, group_dep, txn_dep, stats_dep, trace_dep])
+  dependencies: [partition_dep, peer_codec_dep, wire_dep, kv_dep, tier_dep, metadata_dep, group_dep, txn_dep, stats_dep, trace_dep])

@@ -153,6 +153,7 @@ static enum pyr_err start_replica(struct broker_shard *broker,
         replica_set_epoch_floor(hosted->replica, epoch_of(msg->round_floor, hosted->self.node));
     }
     hosted->limits = msg->limits;
+    tier_configure(hosted, &msg->tier);
     replica_set_copy_rate(hosted->replica, msg->copy_bytes_per_s);
     hosted->is_closing = false;
     TRY(table_configure(hosted, &msg->table, reterr));

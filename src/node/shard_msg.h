@@ -41,10 +41,11 @@ struct shard_msg {
     struct partition_options options;
     struct produce_limits limits;
     struct table_settings table;
+    struct tier_settings tier;
     struct quorum_config config; /* Initial configuration; the log may hold a newer one. */
     struct quorum_config wanted; /* Target replica set. */
     uint64_t copy_bytes_per_s;   /* See replica_set_copy_rate(). */
-    int32_t round_floor;         /* See struct cluster_topic. */
+    int32_t round_floor;         /* A new replica campaigns above this election round. */
     bool has_target;             /* `wanted` differs from the initial replica set in `config`. */
     /* The sender's cluster metadata is up to date, so the log may be created if it is missing. */
     bool is_current;

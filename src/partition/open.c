@@ -280,6 +280,9 @@ void partition_update_options(struct partition *partition, const struct partitio
     partition->options.segment_age_ms = options->segment_age_ms;
     partition->options.retention_ms = options->retention_ms;
     partition->options.retention_bytes = options->retention_bytes;
+    partition->options.is_tiered = options->is_tiered;
+    partition->options.local_retention_ms = options->local_retention_ms;
+    partition->options.local_retention_bytes = options->local_retention_bytes;
     segment_log_configure(partition->segments, retention_limit(options->segment_bytes),
                           retention_limit(options->segment_age_ms), partition->options.use_mmap);
     shard_check_soon(partition->shard);

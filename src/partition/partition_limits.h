@@ -173,6 +173,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define RETENTION_CHECK_NS     UINT64_C(1000000000)
 #define RETENTION_CHECK_MAX_NS UINT64_C(60000000000)
 
+/* A smaller active segment is not worth rolling just to delete it. */
+#define ROLL_BYTES_MIN (256 * KIB)
+
 /* A retention check costs 1 us per log, which would dominate the cost of idle logs. So for every
  * 256 logs in a shard, the interval between checks grows by RETENTION_CHECK_NS, at most
  * RETENTION_SKIPS_MAX times. */

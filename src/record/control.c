@@ -8,14 +8,11 @@ enum {
     CONTROL_VERSION = 0,
     KEY_BYTES = 4,
     VERSION_BYTES = 2,
-    VALUE_BYTES_MAX = 22,
 };
 
 /* Return the value size for @type, or 0 if the type is unknown or has no fixed size. */
 static size_t value_bytes(uint16_t type)
 {
-    ASSERT_STATIC(2 + 8 + 8 + 4 == VALUE_BYTES_MAX, "a gap must have the longest fixed-size value");
-
     switch (type) {
     case CONTROL_CLOCK:
     case CONTROL_TOKEN:
@@ -25,10 +22,34 @@ static size_t value_bytes(uint16_t type)
     case CONTROL_REJECTION:
         return 2 + 2 + 4;
     case CONTROL_GAP:
-        return VALUE_BYTES_MAX;
+        return 2 + 8 + 8 + 4;
+    case CONTROL_TIER:
+        return 2 + CONTROL_TIER_BYTES;
     default:
         return 0;
     }
+}
+
+void control_put_tier(uint8_t *to, const struct tier_mark *mark)
+{
+    put_be32(to, mark->phase);
+    put_be32(to + 4, mark->manifest.generation);
+    put_be32(to + 8, mark->manifest.epoch);
+    put_be32(to + 12, mark->manifest.serial);
+    put_be64(to + 16, (uint64_t)mark->start);
+    put_be64(to + 24, (uint64_t)mark->end);
+    put_be64(to + 32, (uint64_t)mark->timestamp_max);
+}
+
+bool control_get_tier(const uint8_t *from, struct tier_mark *ret_mark)
+{
+    *ret_mark = (struct tier_mark){
+        .phase = get_be32(from),
+        .manifest = {get_be32(from + 4), get_be32(from + 8), get_be32(from + 12)},
+        .start = (int64_t)get_be64(from + 16),
+        .end = (int64_t)get_be64(from + 24),
+        .timestamp_max = (int64_t)get_be64(from + 32)};
+    return ret_mark->phase > 0 && ret_mark->start >= 0 && ret_mark->end >= 0;
 }
 
 /* Encode the part of the value that follows the version. */
@@ -60,6 +81,9 @@ static void encode_value(const struct control *control, uint8_t *to)
         put_be64(to, (uint64_t)gap->offset_first);
         put_be64(to + 8, (uint64_t)gap->offset_end);
         put_be32(to + 16, (uint32_t)gap->epoch);
+        return;
+    case CONTROL_TIER:
+        control_put_tier(to, &control->as.tier);
         return;
     case CONTROL_CONFIG:
         memcpy(to, control->as.config.data, control->as.config.count);
@@ -133,6 +157,8 @@ static bool decode_value(const uint8_t *from,
                                     .offset_end = (int64_t)get_be64(from + 8),
                                     .epoch = (int32_t)get_be32(from + 16)};
         return gap->offset_first >= 0 && gap->offset_first < gap->offset_end && gap->epoch >= 0;
+    case CONTROL_TIER:
+        return control_get_tier(from, &control->as.tier);
     case CONTROL_CONFIG: /* Validated later, when the membership configuration is decoded. */
         return true;
     }

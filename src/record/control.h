@@ -19,6 +19,7 @@
  *                            once this commits
  *   105   configuration      voters, learners and quorum rules; see
  *                            partition/state/config_history.h
+ *   106   tier mark          the fields of struct tier_mark, in order (40)
  *
  * For forward compatibility, a control batch with an unknown type, version or length is ignored.
  * All functions are pure. See docs/reference/formats/control.md.
@@ -30,6 +31,7 @@
 
 #include "record/builder.h"
 #include "record/offset.h"
+#include "record/tier_mark.h"
 
 /* Control batch types. They are stored on disk, so the values must never change. */
 enum control_type {
@@ -39,6 +41,7 @@ enum control_type {
     CONTROL_GAP = 103,
     CONTROL_START = 104,
     CONTROL_CONFIG = 105,
+    CONTROL_TIER = 106,
 };
 
 /* Maximum size of a control batch, and the larger maximum for a configuration batch. */
@@ -46,6 +49,8 @@ enum { CONTROL_BATCH_BYTES_MAX = 128, CONTROL_CONFIG_BATCH_BYTES_MAX = 1024 };
 
 /* Maximum size of an encoded configuration. */
 enum { CONTROL_CONFIG_BYTES_MAX = 800 };
+
+enum { CONTROL_TIER_BYTES = 40 };
 
 /* Why an append was rejected: a stale fencing token, or a wrong expected end offset. Stored on
  * disk, so the values must never change. */
@@ -81,6 +86,7 @@ struct control {
         int64_t start; /* Not negative. */
         struct control_rejection rejection;
         struct control_gap gap;
+        struct tier_mark tier;
         /* The encoded membership configuration; points into the batch or the caller's memory. */
         struct bytes config;
     } as;
@@ -95,6 +101,12 @@ struct control {
 struct bytes_mut control_build(struct bytes_mut memory,
                                const struct control *control,
                                int64_t timestamp_ms);
+
+/** Encode @mark into the CONTROL_TIER_BYTES at @to. */
+void control_put_tier(uint8_t *to, const struct tier_mark *mark);
+
+/** Decode the CONTROL_TIER_BYTES at @from, and return whether they are valid. */
+bool control_get_tier(const uint8_t *from, struct tier_mark *ret_mark);
 
 /** Decode @batch into @ret_control, and return whether it is a control batch of a known type.
  * @header must come from @batch. The checksum is not verified, and as.config points into @batch. */

@@ -9,3 +9,4 @@ security_dep = declare_dependency(link_with: security_lib, include_directories: 
 jwt_deps = [base_dep, dep_ssl, dep_cjose, dep_cjson]
 jwt_dep = declare_dependency(dependencies: jwt_deps, link_with: static_library('jwt', 'jwt.c', dependencies: jwt_deps,
   implicit_include_directories: false, include_directories: includes, gnu_symbol_visibility: 'hidden'))
+sigv4_sources = files('sigv4.c')

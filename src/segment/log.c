@@ -322,6 +322,23 @@ uint64_t segment_log_bytes(const struct segment_log *log)
     return bytes;
 }
 
+struct log_suffix segment_log_suffix(const struct segment_log *log, struct record_offset offset)
+{
+    struct log_suffix suffix = {0};
+    for (size_t index = log->count; index-- > 0;) {
+        const struct segment_info *info = &log->rows[index]->info;
+        int64_t end = digest_entry_record_offset(&info->end);
+        if (end <= offset.value) {
+            break;
+        }
+        int64_t first = MIN(digest_entry_record_offset(&info->start), offset.value);
+        suffix.bytes +=
+            (uint64_t)((double)(end - offset.value) / (double)(end - first) * info->end.position);
+        suffix.clock_ms = info->end.clock_ms;
+    }
+    return suffix;
+}
+
 int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset)
 {
     ASSERT(offset >= 0);

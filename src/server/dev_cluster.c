@@ -39,6 +39,7 @@ enum port_use {
 ASSERT_STATIC(PORT_PEERS == PORT_CLIENTS + PORT_USE_PEERS, "default ports are consecutive");
 ASSERT_STATIC(PORT_HTTP == PORT_CLIENTS + PORT_USE_HTTP, "likewise");
 
+#define STORE_SETTING "storage.remote.url="
 #define OWN_BYTES_MAX (PATH_BYTES_MAX + 256)
 
 struct dev_cluster_node {
@@ -222,10 +223,18 @@ static enum pyr_err node_prepare(struct dev_cluster *dev_cluster,
                                  int64_t index,
                                  struct pyr_error *reterr)
 {
+    char store[OWN_BYTES_MAX];
+    (void)snprintf(store, sizeof store, STORE_SETTING "%s/bucket", dev_cluster->options.dir);
+    (void)mkdir(store + strlen(STORE_SETTING), S_IRWXU); /* Its first use reports a failure. */
     /* Use small limits, because the nodes share one machine. */
-    static const char *const small[] = {"storage.shards=1", "storage.cache_config.max_size=64MiB",
-                                        "storage.wal.files_max=8", "limits.network_bytes=96MiB",
-                                        NULL};
+    const char *const small[] = {"storage.shards=1",
+                                 "storage.cache_config.max_size=64MiB",
+                                 "storage.wal.files_max=8",
+                                 "limits.network_bytes=96MiB",
+                                 "storage.remote.memory_bytes=64MiB",
+                                 "storage.remote.upload_interval_ms=5s",
+                                 store,
+                                 NULL};
     struct dev_cluster_node *node = &dev_cluster->nodes[index];
     struct node_settings *node_settings = calloc(1, sizeof *node_settings);
     if (!node_settings) {

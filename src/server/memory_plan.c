@@ -72,6 +72,14 @@ struct memory_plan memory_plan(const struct config *config,
     pool_add(&plan, "http",
              (uint64_t)HTTP_CONNECTIONS_MAX * HTTP_CONNECTION_BYTES_MAX + HTTP_PAGES_BYTES_MAX +
                  CLIENT_MEMORY_BYTES_DEFAULT);
+    if (config->node.remote_url[0]) {
+        uint64_t given = (uint64_t)config->node.remote_memory_bytes;
+        uint64_t usual = MAX(each, 4) * 64 * MIB;
+        plan.remote_bytes = given > 0 ? given : MIN(usual, host->memory_bytes / 16);
+        /* A shard can always upload one object, even if that exceeds its share. */
+        uint64_t uploads = each * (uint64_t)config->node.remote_object_bytes;
+        pool_add(&plan, "remote", MAX(plan.remote_bytes, plan.remote_bytes / 2 + uploads));
+    }
     pool_add(&plan, "other", OTHER_BYTES);
     add_tables(&plan, (uint64_t)config->node.table_bytes_max, host->memory_bytes);
     return plan;

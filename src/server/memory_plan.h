@@ -28,6 +28,7 @@ struct memory_plan {
     struct memory_pool pools[MEMORY_POOLS_MAX];
     size_t count;
     uint64_t total;
+    uint64_t remote_bytes;     /* storage.remote.memory_bytes, or its default for this host. */
     uint64_t table_bytes;      /* limits.table_bytes, or its default for this host. */
     uint64_t table_pool_bytes; /* The part of `total` that is for tables. */
     uint64_t spare_bytes;      /* The host's memory that no pool other than the tables needs. */

@@ -13,6 +13,7 @@
 #include "server/host_facts.h"
 #include "server/memory_plan.h"
 #include "server/profiler.h"
+#include "store/store.h"
 
 /* Lock @pages, and complete @report with the node's current state. */
 static void pages_lock(struct pages *pages, struct stats_report *report)
@@ -190,6 +191,16 @@ static enum pyr_err get_host(struct http_request *request, struct pyr_error *ret
     return PYR_OK;
 }
 
+static enum pyr_err get_store(struct http_request *request, struct pyr_error *reterr)
+{
+    const struct pages *pages = request->ctx;
+    struct pyr_error error;
+    (void)reterr;
+    bool has_failed = pages->store && object_store_probe(pages->store, &error) != PYR_OK;
+    json_print_one(request->out, "store_error", has_failed ? error.message : NULL);
+    return PYR_OK;
+}
+
 const struct http_route pages_routes[] = {
     {"GET", "/", HTTP_TEXT, console_serve, HTTP_ROUTE_STATIC},
     {"GET", "/console/{file}", HTTP_TEXT, console_serve, HTTP_ROUTE_STATIC},
@@ -200,6 +211,7 @@ const struct http_route pages_routes[] = {
     {"GET", "/ready", HTTP_TEXT, get_ready, HTTP_ROUTE_PROBE},
     {"GET", "/debug/config", HTTP_JSON, get_config, HTTP_ROUTE_NORMAL},
     {"GET", "/debug/host", HTTP_JSON, get_host, HTTP_ROUTE_NORMAL},
+    {"GET", "/debug/store", HTTP_JSON, get_store, HTTP_ROUTE_LONG},
     {"GET", "/debug/pprof/", "text/html; charset=utf-8", profiler_get_index, HTTP_ROUTE_NORMAL},
     {"GET", "/debug/pprof/profile", HTTP_TEXT, profiler_get_cpu, HTTP_ROUTE_LONG},
     {"GET", "/debug/pprof/heap", HTTP_JSON, profiler_get_resources, HTTP_ROUTE_LONG},

@@ -20,6 +20,7 @@ struct pages {
     struct io *io;
     const struct config *config;
     struct stats *stats;
+    struct object_store *store; /* May be NULL. */
     struct host host;
     uint64_t recovery_ns; /* How long the node took to open its data directory and shards. */
     const char *data_dir;

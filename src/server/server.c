@@ -41,6 +41,7 @@
 #include "server/profiler.h"
 #include "server/server_limits.h"
 #include "server/tracer.h"
+#include "store/store.h"
 
 /* Time allowed for an opened shard to start running. */
 #define START_NS (60 * NS_PER_S)
@@ -63,6 +64,7 @@ struct server {
     struct heartbeat_outbox heartbeats;
     struct table_pool tables;
     struct disk_space disk;
+    struct tier_options tier;
     struct server_access access;
     struct seed_node *seeds; /* One element per configured node. */
     struct stats_peer peer_stats[CONFIG_NODES_MAX];
@@ -162,6 +164,8 @@ static void get_info(void *ctx, struct stats_node *ret_info)
     ret_info->profiling_hz = pyr_profile_hz(server->profiler.continuous);
     ret_info->clients = clients.connections;
     ret_info->throttled_ns = server->access.control.throttled_ns;
+    ret_info->store = server->node.tier.store;
+    ret_info->store_failures = ret_info->store ? ret_info->store->failures : 0;
     ret_info->lacks_oauth_keys = oauth_lacks_keys(server->access.oauth);
     ret_info->bytes_received = counters.bytes_received + clients.bytes_received;
     ret_info->bytes_sent = counters.bytes_sent + clients.bytes_sent;
@@ -296,6 +300,7 @@ static enum pyr_err start_plan(struct server *server, struct pyr_error *reterr)
         memory_plan(server->options.config, server->dir.shards, &server->options.host);
     server->tables.bytes_max = plan.table_bytes;
     server->tables.machine_bytes_max = plan.spare_bytes;
+    server->tier.shard_memory_bytes = plan.remote_bytes / server->dir.shards;
     char words[PYR_ERROR_MESSAGE_MAX];
     struct strbuf text = strbuf_of(words, sizeof words);
     memory_plan_put(&plan, &text);
@@ -355,6 +360,7 @@ static void node_fill(struct server *server)
         .prefers_seeds = config->prefer_configured_addresses,
         .use_mmap = config->use_mmap,
         .tables = &server->tables,
+        .tier = server->tier,
         .topic_defaults = settings_topic_defaults(server->options.config),
     };
     memcpy(server->node.self.storage.value, server->dir.storage_id, STORAGE_ID_BYTES);
@@ -627,6 +633,7 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
     server->pages = (struct pages){.io = server->io,
                                    .config = server->options.config,
                                    .stats = server->stats,
+                                   .store = server->tier.store,
                                    .host = server->options.host,
                                    .recovery_ns = io_now_mono_ns(server->io) - server->start_ns,
                                    .data_dir = config->data_dir,
@@ -720,6 +727,7 @@ static bool server_teardown(struct server *server)
     }
     socket_server_destroy(server->clients);
     named_listeners_close(&server->listeners);
+    object_store_close(server->tier.store);
     oauth_close(server->access.oauth);
     tracer_close(server->tracer);
     pyr_profile_stop(server->profiler.continuous);
@@ -752,6 +760,17 @@ static enum pyr_err start_tls(struct server *server, struct pyr_error *reterr)
     return PYR_OK;
 }
 
+static enum pyr_err start_store(struct server *server, struct pyr_error *reterr)
+{
+    const struct config_node *config = &server->options.config->node;
+    const struct object_store_options options = {config->remote_url, config->remote_endpoint,
+                                                 config->remote_region};
+    server->tier.object_bytes = (uint64_t)config->remote_object_bytes;
+    server->tier.interval_ns = (uint64_t)config->remote_upload_interval_ms * NS_PER_MS;
+    return options.url[0] ? object_store_open(server->io, &options, &server->tier.store, reterr)
+                          : PYR_OK;
+}
+
 static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
 {
     TRY(profile_sample_stacks(server->io, reterr));
@@ -765,6 +784,7 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
     }
     TRY(server_access_open(&server->access, server->io, &server->options.config->node,
                            server->options.logger, reterr));
+    TRY_WRAP(start_store(server, reterr), reterr, "storage.remote");
     TRY(start_dir(server, reterr));
     TRY(start_plan(server, reterr));
     log_guarantees(server);

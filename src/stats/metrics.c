@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/time_units.h"
+#include "io/object_store.h"
 
 const char *const reported_role_names[] = {"follower", "candidate", "leader", "stopped"};
 
@@ -51,6 +52,8 @@ static const struct metric node_table[] = {
      "Pauses that quotas have imposed, summed over all connections."},
     {"pyralog_oauth_keys_missing", NULL, NODE(lacks_oauth_keys),
      "1 if auth.oauth.jwks_url is set, but the node has not loaded any keys."},
+    {"pyralog_remote_failures_total", NULL, NODE(store_failures),
+     "Requests to the object store that failed."},
     {"pyralog_tls_enabled", NULL, NODE(has_tls), "1 if a listener of the node uses TLS."},
     {"pyralog_tls_certificate_expiry_seconds", NULL, NODE(tls_expiry_ns),
      "Time until the node's certificate, or one of its issuers, expires. 0 without TLS."},
@@ -266,6 +269,13 @@ static const struct metric io_table[] = {
     {0},
 };
 
+static const struct metric store_table[] = {
+    {"pyralog_remote_requests_total", NULL, NODE(count), "Requests to the object store."},
+    {"pyralog_remote_transferred_bytes_total", NULL, NODE(bytes),
+     "Bytes uploaded to or downloaded from the object store."},
+    {0},
+};
+
 static const struct metric memory_table[] = {
     {"pyralog_memory_bytes", NULL, BOTH(bytes), "Memory that the subsystem holds."},
     {"pyralog_memory_peak_bytes", NULL, BOTH(memory.peak_bytes),
@@ -450,6 +460,17 @@ static void each_io(struct metric_walk *walk)
     }
 }
 
+static void each_verb(struct metric_walk *walk)
+{
+    static const char *const names[OBJECT_VERB_COUNT] = {"get", "put", "delete", "list"};
+    const struct object_store *store = walk->report->node.store;
+    for (size_t verb = 0; verb < OBJECT_VERB_COUNT; verb++) {
+        const struct usage_row row = {.count = store ? store->requests[verb] : 0,
+                                      .bytes = store ? store->bytes[verb] : 0};
+        visit(walk, &row, names[verb], "", "");
+    }
+}
+
 static void each_subsystem(struct metric_walk *walk)
 {
     for (size_t subsystem = 0; subsystem < USAGE_SUBSYSTEM_COUNT; subsystem++) {
@@ -493,6 +514,7 @@ const struct metric_family metric_families[] = {
     {"Requests", {"kind"}, "requests", each_request, metric_request_table},
     {"Shards", {"shard"}, "shards", each_shard, metric_shard_table},
     {"File I/O", {"file", "op"}, NULL, each_io, io_table},
+    {"Object store", {"verb"}, NULL, each_verb, store_table},
     {"Memory", {"subsystem"}, NULL, each_subsystem, memory_table},
     {"Locks and queues", {"site"}, NULL, each_site, wait_table},
     {"Caches", {"cache"}, NULL, each_cache, cache_table},

@@ -36,6 +36,8 @@ struct stats_node {
     bool has_tls;
     uint64_t tls_expiry_ns; /* Time left until the certificate expires. */
     struct process_usage process;
+    const struct object_store *store; /* May be NULL. */
+    uint64_t store_failures;
     size_t peer_count;
     const struct stats_peer *peers;
 };

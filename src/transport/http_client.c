@@ -10,6 +10,7 @@
 #include <dlfcn.h>
 #include <pthread.h>
 
+#include "base/strbuf.h"
 #include "security/tls_context.h"
 #include "transport/address.h"
 
@@ -29,7 +30,7 @@
 #define DECLARE(name) __typeof__(curl_##name) *(name);
 #define RESOLVE(name) is_complete &= resolve(library, "curl_" #name, &curl.name);
 
-enum { POLL_MS = 100, STATUS_FINAL_MIN = 200 };
+enum { POLL_MS = 100, STATUS_FINAL_MIN = 200, RECEIVE_BYTES = 256 << 10 };
 
 struct libcurl {
     FUNCTIONS(DECLARE)
@@ -44,7 +45,10 @@ struct transfer {
     CURL *easy;
     CURLM *multi;
     struct address address; /* Set only for TLS. */
+    bool wants_body;
     size_t body_bytes;
+    size_t body_bytes_max;
+    struct strbuf error_body;
     char error[CURL_ERROR_SIZE];
 };
 
@@ -92,17 +96,28 @@ static size_t on_header(const char *line, size_t unit, size_t count, void *ctx)
     call->status = (unsigned)status;
     call->retry_after_s = (uint32_t)MAX(retry_after_s, 0);
     (void)snprintf(call->response_type, sizeof call->response_type, "%s", type ? type : "");
-    return call->out ? unit * count : 0;
+    return transfer->wants_body ? unit * count : 0;
 }
 
 static size_t on_body(const char *data, size_t unit, size_t count, void *ctx)
 {
     struct transfer *transfer = ctx;
-    transfer->body_bytes += unit * count;
-    if (!transfer->call->out || transfer->body_bytes > transfer->call->out_bytes_max) {
+    struct http_call *call = transfer->call;
+    size_t bytes = unit * count;
+    if (call->buffer.data && call->status / 100 != 2) {
+        strbuf_put_bytes(&transfer->error_body, (struct bytes){(const uint8_t *)data, bytes});
+        return bytes;
+    }
+    transfer->body_bytes += bytes;
+    if (!transfer->wants_body || transfer->body_bytes > transfer->body_bytes_max) {
         return 0;
     }
-    return fwrite(data, unit, count, transfer->call->out);
+    if (!call->buffer.data) {
+        return fwrite(data, unit, count, call->out);
+    }
+    memcpy(call->buffer.data + call->buffer_count, data, bytes);
+    call->buffer_count += bytes;
+    return bytes;
 }
 
 static bool set_options(struct transfer *transfer, struct curl_slist *headers)
@@ -118,7 +133,16 @@ static bool set_options(struct transfer *transfer, struct curl_slist *headers)
                        SET(SSL_CTX_DATA, transfer))) {
         return false;
     }
-    return SET(URL, call->url) && SET(PATH_AS_IS, 1L) && SET(PROXY, "") && SET(NOSIGNAL, 1L) &&
+    if (call->ca_file && call->ca_file[0] && !(SET(CAINFO, call->ca_file) && SET(CAPATH, NULL))) {
+        return false;
+    }
+    if (call->buffer.count > RECEIVE_BYTES) {
+        (void)SET(BUFFERSIZE, (long)RECEIVE_BYTES);
+    }
+    return SET(CUSTOMREQUEST, call->method) && SET(CONNECTTIMEOUT, (long)call->stall_s) &&
+           SET(LOW_SPEED_TIME, (long)call->stall_s) &&
+           SET(LOW_SPEED_LIMIT, (long)(call->stall_s > 0)) && SET(URL, call->url) &&
+           SET(PATH_AS_IS, 1L) && SET(PROXY, "") && SET(NOSIGNAL, 1L) &&
            SET(HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1) && SET(HTTPHEADER, headers) &&
            SET(TIMEOUT_MS, (long)MAX(call->timeout_ms, 1)) && SET(ERRORBUFFER, transfer->error) &&
            SET(HEADERFUNCTION, on_header) && SET(HEADERDATA, transfer) &&
@@ -134,9 +158,13 @@ static CURLcode perform(struct transfer *transfer)
     char type[128];
     char login[sizeof "Authorization: " + HTTP_AUTHORIZATION_BYTES];
     /* libcurl omits a header that has no value. */
-    struct curl_slist headers[] = {{type, &headers[1]},
-                                   {login, &headers[2]},
-                                   {bytes_unconst("Expect:"), NULL}};
+    struct curl_slist headers[3 + HTTP_CALL_HEADERS_MAX] = {{type, &headers[1]},
+                                                            {login, &headers[2]},
+                                                            {bytes_unconst("Expect:"), NULL}};
+    for (size_t index = 0; index < HTTP_CALL_HEADERS_MAX && call->headers[index]; index++) {
+        headers[2 + index].next = &headers[3 + index];
+        headers[3 + index].data = bytes_unconst(call->headers[index]);
+    }
     (void)snprintf(type, sizeof type, "Content-Type: %s",
                    call->content_type ? call->content_type : "");
     (void)snprintf(login, sizeof login, "Authorization: %s",
@@ -165,12 +193,12 @@ static enum pyr_err check_result(const struct transfer *transfer,
 {
     const struct http_call *call = transfer->call;
     long errnum = 0;
-    if (call->status != 0 && (result == CURLE_OK || !call->out)) {
+    if (call->status != 0 && (result == CURLE_OK || !transfer->wants_body)) {
         return PYR_OK;
     }
-    if (transfer->body_bytes > call->out_bytes_max) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: the response exceeds %zu bytes", call->url,
-                       call->out_bytes_max);
+    if (transfer->body_bytes > transfer->body_bytes_max) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "the response exceeds %zu bytes",
+                       transfer->body_bytes_max);
     }
     const char *reason = transfer->error[0] ? transfer->error : curl.easy_strerror(result);
     (void)curl.easy_getinfo(transfer->easy, CURLINFO_OS_ERRNO, &errnum);
@@ -183,13 +211,18 @@ static enum pyr_err check_result(const struct transfer *transfer,
                        : result == CURLE_ABORTED_BY_CALLBACK ? PYR_ERR_CLOSED
                        : result == CURLE_URL_MALFORMAT       ? PYR_ERR_INVALID
                                                              : PYR_ERR_IO;
-    return err_set(reterr, err, "%s: %s", call->url, reason);
+    return err_set(reterr, err, "%s", reason);
 }
 
 enum pyr_err http_call(struct http_call *call, struct pyr_error *reterr)
 {
-    struct transfer transfer = {.call = call};
-    const char *prefix = call->tls ? "https://" : "http://";
+    struct transfer transfer = {.call = call,
+                                .wants_body = call->out || call->buffer.data,
+                                .body_bytes_max =
+                                    call->out ? call->out_bytes_max : call->buffer.count,
+                                .error_body = strbuf_of(call->error_body, sizeof call->error_body)};
+    bool is_https = call->tls || (call->ca_file && strncmp(call->url, "https", 5) == 0);
+    const char *prefix = is_https ? "https://" : "http://";
     if (strncmp(call->url, prefix, strlen(prefix)) != 0) {
         return err_set(reterr, PYR_ERR_INVALID, "invalid URL '%s': expected %shost:port/path",
                        call->url, prefix);
@@ -210,10 +243,25 @@ enum pyr_err http_call(struct http_call *call, struct pyr_error *reterr)
                        call->url);
     }
     call->status = 0;
+    call->buffer_count = 0;
     transfer.easy = curl.easy_init();
-    transfer.multi = curl.multi_init();
+    transfer.multi = call->connection && *call->connection ? *call->connection : curl.multi_init();
     enum pyr_err err = check_result(&transfer, perform(&transfer), reterr);
     curl.easy_cleanup(transfer.easy); /* This also removes it from the multi handle. */
-    (void)curl.multi_cleanup(transfer.multi);
+    if (call->connection) {
+        *call->connection = transfer.multi;
+    } else {
+        http_disconnect(transfer.multi);
+    }
+    if (err != PYR_OK && !call->hides_url) {
+        err_wrap(reterr, "%s", call->url);
+    }
     return err;
+}
+
+void http_disconnect(void *connection)
+{
+    if (connection) {
+        (void)curl.multi_cleanup(connection);
+    }
 }

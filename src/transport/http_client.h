@@ -17,6 +17,8 @@ struct tls_context;
 /* Enough for the longest user name and password, and the address that a node puts before them. */
 enum { HTTP_AUTHORIZATION_BYTES = 1112 };
 
+enum { HTTP_CALL_HEADERS_MAX = 8 };
+
 struct http_call {
     struct tls_context *tls;   /* If set, @url must start with https. */
     const char *url;           /* "http://host:port/path?query" */
@@ -29,10 +31,21 @@ struct http_call {
     bool (*is_canceled)(void *ctx); /* Polled ten times a second; may be NULL. */
     void *ctx;
 
+    /* Optional. */
+    const char *method; /* Replaces GET or POST. */
+    const char *headers[HTTP_CALL_HEADERS_MAX];
+    const char *ca_file; /* Allows https without @tls. If empty, trust the system's authorities. */
+    struct bytes_mut buffer; /* Instead of @out: receives the body of a 2xx response. */
+    uint32_t stall_s;        /* Also time out after this long without progress. */
+    void **connection;       /* Keeps the connection for the next call. It starts as NULL. */
+    bool hides_url;          /* The error of a failed transfer does not quote the URL. */
+
     /* The response. */
     unsigned status;
     char response_type[96]; /* Content-Type; empty if absent. */
     uint32_t retry_after_s; /* Retry-After; 0 if it is absent. */
+    size_t buffer_count;
+    char error_body[512]; /* With @buffer: the start of the body, if the status is not 2xx. */
 };
 
 /**
@@ -43,6 +56,9 @@ struct http_call {
  * PYR_ERR_UNSUPPORTED: libcurl is not installed. Resolving a host name may exceed the timeout.
  */
 MUST_CHECK enum pyr_err http_call(struct http_call *call, struct pyr_error *reterr);
+
+/** Close the @connection that calls have kept, which may be NULL. */
+void http_disconnect(void *connection);
 
 /** Return the URL scheme for a call with @tls, which may be NULL. */
 static inline const char *http_scheme(const struct tls_context *tls)

@@ -81,6 +81,7 @@ struct topic_config_info {
     enum topic_config required_key;
     enum topic_config_zero zero;
     bool is_obsolete; /* Kafka's APIs report the setting only if it is set. */
+    bool is_internal; /* Users cannot alter the setting, and do not see it. */
 };
 
 /* A value as text. It is returned by value, so that its `text` can be a printf argument. */

@@ -39,6 +39,7 @@ import kafka_load  # noqa: E402
 import outages  # noqa: E402
 import reassigner  # noqa: E402
 import table_load  # noqa: E402
+import tiering  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 ROUND_SECONDS = 60
@@ -70,7 +71,7 @@ class Round:
         self.topic, self.partitions, self.topics = "orders", self.rng.randrange(1, 4), options.topics
         self.logs = [(topic, number) for topic in self.topics if topic not in (kafka_load.TOPIC, table_load.TOPIC)
                      for number in range(self.partitions if topic == self.topic else 1)]
-        self.places, self.forced_at, self.kafka, self.table = {}, 0, None, None
+        self.places, self.forced_at, self.kafka, self.table, self.store = {}, 0, None, None, None
         self.producers, self.consumers, self.cluster, self.notes, self.disks = [], [], None, None, None
         self.outages = outages.Watcher(self.progress, lambda: disk_faults.pyralog(self.cluster, "why")[0] == 0)
 
@@ -86,6 +87,9 @@ class Round:
         nodes = self.options.nodes or self.rng.choice((3, 3, 4, 5))
         settings = {"storage.segment_config.max_size": self.rng.choice((MIB // 16, MIB, 8 * MIB)),
                     "storage.wal.file_bytes": self.rng.choice((MIB, 16 * MIB)), **SCRUB, **self.options.settings}
+        if self.options.store:
+            self.store = tiering.Store(self.options.store, self.directory / "store")
+            settings = self.store.settings | settings
         small = {}
         if self.options.small_disks and self.seed % self.options.small_disks == 0:
             settings["storage.wal.file_bytes"] = MIB
@@ -101,6 +105,8 @@ class Round:
             self.load(self.topic, number, clients.Producer)
         self.producers.append(self.client(clients.Producer, "plain", self.topic, 0, has_id=False, window=3))
         self.consumers.append(self.client(clients.Consumer, "quorum", self.topic, 0, level="quorum"))
+        if self.store:
+            self.consumers.append(self.client(tiering.Historian, "history", self.topic, 0, level="local"))
         for topic, (kind, settings, limits) in LOSSY_TOPICS.items():
             if topic in self.topics:
                 clients.create_topic(self.cluster, topic, 1, settings)
@@ -113,6 +119,8 @@ class Round:
             self.kafka = kafka_load.Load(self.cluster, self.directory, self.seed)
         if table_load.TOPIC in self.topics:
             self.table = table_load.Load(self.cluster, self.directory, self.seed)
+        if self.store:
+            tiering.enable(self.cluster, self.topics)
 
     def load(self, topic, number, kind):
         """Add two producers of class @kind and two consumers for a partition."""
@@ -148,6 +156,8 @@ class Round:
             if node.process:
                 node.must_run()
         faults.heal(self.cluster)
+        if self.store:
+            self.store.heal()
         self.note("healed")
         if self.rng.random() < 0.7:
             self.recover()
@@ -222,6 +232,8 @@ class Round:
                 shutil.copy(self.table.history, self.options.table_histories / f"{self.seed}.txt")
         self.counts["acknowledged"] = sum(client.acknowledged for client in self.producers)
         for log in self.logs:
+            if self.store and log[0] == self.topic:
+                tiering.await_uploads(self.cluster.nodes[node].data / "{}-{}".format(*log) for node in self.holders(log))
             end = self.read_all(log, "leader", None, 0)
             for node in self.holders(log):
                 self.read_all(log, "local", node, end)
@@ -295,6 +307,8 @@ class Round:
                 self.kafka.close()
             if self.table:
                 self.table.close()
+            if self.store:
+                self.store.close()
             if self.cluster:
                 self.cluster.close()
         if not problem:
@@ -352,6 +366,7 @@ def options_of(arguments):
     parser.add_argument("--small-disks", type=int, metavar="N",
                         help="in every N-th round, give one node a disk that fills up or stalls (needs root)")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=JSON", help="set a configuration key on all nodes")
+    parser.add_argument("--store", choices=("directory", "s3"), help="use tiered storage, and inject faults into the store too")
     parser.add_argument("--secure", action="store_true", help="turn on TLS, authentication and ACLs")
     parser.add_argument("--resume", type=Path, help="save results in this file and resume from it")
     parser.add_argument("--directory", type=Path, default=harness.ROOT / "build" / "chaos")

@@ -226,13 +226,25 @@ def stay(chaos):
     return reassigner.leave(chaos.cluster, chaos.rng, is_back=True)
 
 
+def kill_store(chaos):
+    """Kill the object store."""
+    chaos.store.kill()
+    return ["store"]
+
+
+def pause_store(chaos):
+    """Make the object store stop responding."""
+    chaos.store.pause()
+    return ["store"]
+
+
 KILLS = (kill, kill_again)
 LINKS = (isolate, block_inbound, block_outbound, part, flap, slow)
 DISKS = (lose, damage, disjoint_corruption)  # Allowed only after earlier disk faults are repaired (DSK-1).
 MEMBERS = (move, resize, leave, stay)
 ALONE = (put_back, exchange)  # These also must not overlap with any other fault (DSK-3).
 WEIGHTS = {kill: 8, kill_again: 2, pause: 3, restart: 2, isolate: 2, block_inbound: 1, block_outbound: 1, part: 2, flap: 1, slow: 1,
-           full: 4, slow_disk: 4,
+           full: 4, slow_disk: 4, kill_store: 8, pause_store: 3,
            lose: 1, damage: 2, disjoint_corruption: 1, copy: 1, put_back: 1, exchange: 0.3, move: 3, resize: 1, leave: 1, stay: 1}
 
 
@@ -244,6 +256,7 @@ def possible(chaos):
              and (fault not in (full, slow_disk) or cluster.disks) and (fault is not put_back or chaos.disks.copies())
              and (fault not in (*DISKS, *ALONE, copy) or len(cluster.nodes) >= QUORUM_NODES)
              and (fault not in (*ALONE, copy) or not cluster.disks)  # Directories cannot be renamed across file systems.
+             and (fault not in (kill_store, pause_store) or (chaos.store and chaos.store.is_settled()))
              and (fault not in MEMBERS or len(cluster.nodes) > reassigner.SPREAD)}
     if any(fault in DISKS + ALONE for fault in found) and not chaos.disks.allows_fault():
         found = {fault: weight for fault, weight in found.items() if fault not in DISKS + ALONE}

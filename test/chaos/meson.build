@@ -8,3 +8,5 @@ program_table_client = executable('table_client', 'table_client.c', dependencies
 test('table_load', python, args: [python_runner, 'table_load', meson.project_build_root()],
   depends: [program_pyralog, program_table_client, program_check_history],
   env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
+test('tiering', python, args: [python_runner, 'tiering', meson.project_build_root()], depends: program_pyralog,
+  env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)

@@ -7,13 +7,13 @@
  * With cluster/test_doctor.py, covers admin/doctor.c, cli/cluster/doctor.c and
  * cli/cluster/bundle.c.
  *
- * cluster/test_backup.py covers cli/backup/backup.c, cli/backup/create.c, cli/backup/directory.c
- * and cli/backup/restore.c, and also cli/backup/access.c. cluster/test_init.py covers
+ * cluster/test_backup.py covers cli/backup/backup.c, cli/backup/create.c, cli/backup/directory.c,
+ * cli/backup/restore.c, cli/backup/runs.c and cli/backup/access.c. cluster/test_init.py covers
  * cli/cluster/init.c, cli/cluster/setup.c and security/certificate.c.
  *
  * cluster/test_migrate.py covers cli/migrate/acls.c, cli/migrate/command.c, cli/migrate/copy.c,
  * cli/migrate/groups.c, cli/migrate/migration.c, cli/migrate/source.c, cli/migrate/topics.c and
- * cli/migrate/verify.c.
+ * cli/migrate/verify.c. cluster/test_attach.py covers cli/cluster/attach.c.
  *
  * cluster/test_transactions.py covers cli/data/txn.c, admin/transactions.c and
  * admin/diagnosis_transactions.c.

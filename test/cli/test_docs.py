@@ -136,6 +136,10 @@ class Docs(unittest.TestCase):
         """docs: the commands of the backup guide print what it shows"""
         self.follow("docs/guides/backup.md")
 
+    def test_tiered_storage(self):
+        """docs: the commands of the guide to tiered storage print what it shows"""
+        self.follow("docs/guides/tiered-storage.md")
+
     def test_sql(self):
         """docs: the SQL guide matches the actual output"""
         if not harness.has_sqlite():

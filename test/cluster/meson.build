@@ -9,8 +9,8 @@ foreach name : ['catch_up', 'disk_replace', 'protocol']
   test(name, python, args: [python_runner, name, meson.project_build_root()], depends: programs,
     protocol: 'tap', suite: 'cluster', timeout: 300)
 endforeach
-foreach name : ['auth', 'backup', 'compaction', 'config_effects', 'connect', 'data_loss', 'diagnostics', 'disk_errors', 'failover', 'group_members', 'group_tools', 'health', 'kafka', 'kafka_admin', 'kafka_groups', 'kafka_limits', 'kv_cli', 'listeners', 'load', 'network',
-    'http_api', 'http_auth', 'init', 'membership', 'metrics', 'offsets', 'profiler', 'queues', 'requests', 'share_sessions', 'soak', 'socket_calls', 'table_requests', 'tls', 'topic_settings', 'tracing', 'transactions', 'tuning', 'upgrade']
+foreach name : ['attach', 'auth', 'backup', 'compaction', 'config_effects', 'connect', 'data_loss', 'diagnostics', 'disk_errors', 'failover', 'group_members', 'group_tools', 'health', 'kafka', 'kafka_admin', 'kafka_groups', 'kafka_limits', 'kv_cli', 'listeners', 'load', 'network',
+    'http_api', 'http_auth', 'init', 'membership', 'metrics', 'offsets', 'profiler', 'queues', 'requests', 'share_sessions', 'soak', 'socket_calls', 'table_requests', 'tier_reads', 'tls', 'topic_settings', 'tracing', 'transactions', 'tuning', 'upgrade']
   test(name, python, args: [python_runner, name, meson.project_build_root()], depends: programs,
     env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 endforeach
@@ -21,6 +21,8 @@ test('table_watch', python, args: [python_runner, 'table_watch', meson.project_b
 test('ordinary_life', python, args: [python_runner, 'ordinary_life', meson.project_build_root()], depends: programs,
   env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300, is_parallel: false)
 test('users_cli', python, args: [python_runner, 'users_cli', meson.project_build_root()], depends: [programs, sql_extension],
+  env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
+test('object_store', python, args: [python_runner, 'object_store', meson.project_build_root()], depends: [programs, store_tests],
   env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 test('doctor', python, args: [python_runner, 'doctor', meson.project_build_root()], depends: programs,
   env: in_memory, protocol: 'tap', suite: 'doctor', timeout: 300)

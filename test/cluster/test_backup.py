@@ -11,10 +11,13 @@ import shutil
 import struct
 import subprocess
 import tempfile
+import threading
 import unittest
+import unittest.mock
 from pathlib import Path
 
 import clients
+import fake_aws
 import harness
 import rdkafka
 import wire
@@ -108,8 +111,7 @@ class Backup(unittest.TestCase):
         return objects(self.target, "backup", "restore", "-t", topic, *options, self.directory)[0]["records"]
 
     def verify(self):
-        return subprocess.run([harness.program(), "backup", "verify", self.directory], capture_output=True, text=True,
-                              timeout=SECONDS_MAX, check=False)
+        return self.offline("verify")
 
     def check_fails(self, done, *texts):
         self.assertNotEqual(done.returncode, 0, done.stdout)
@@ -228,6 +230,11 @@ class Backup(unittest.TestCase):
             self.assertEqual(objects(target, noun, "list", *admin), objects(source, noun, "list", *admin))
         run(target, "consume", "orders", *alice)
 
+        run(source, "topic", "create", "hidden", *admin)
+        for user in (admin, alice):
+            run(source, "backup", "create", "--keep=1", self.directory, *user)
+        self.assertIn("hidden", self.verify().stdout)
+
     def test_point_in_time(self):
         """backup: --until ends a log and limits its group offsets, and --include-deleted undoes a trim"""
         clients.create_topic(self.source, "times", 1)
@@ -254,6 +261,7 @@ class Backup(unittest.TestCase):
         clients.create_topic(self.source, "fragile", 1)
         self.write("fragile", [b"value"])
         self.create("fragile")
+        shutil.rmtree(self.directory / "runs")  # It would replace a missing manifest.json.
         for path in (next((self.directory / "data").iterdir()), self.directory / "manifest.json"):
             intact = path.read_bytes()
             # The last byte of a batch's base offset is not covered by the batch's own checksum.
@@ -275,7 +283,7 @@ class Backup(unittest.TestCase):
             self.create("history", "--replace")
             self.assertEqual(len(list((self.directory / "data").iterdir())), 1)
 
-        clients.create_topic(self.source, "history", 1)
+        clients.create_topic(self.source, "history", 3)
         self.write("history", [b"kept"])
         data, saved = self.source.nodes[1].data, self.directory.parent / "saved"
         self.source.stop()
@@ -310,7 +318,7 @@ class Backup(unittest.TestCase):
         clients.create_topic(self.source, "short", 1)
         self.create("short")
         blocked = self.directory / "data" / f"{30:012}.batches"
-        blocked.mkdir()
+        blocked.mkdir(parents=True)
         self.check_fails(self.source.type("backup", "create", "-t", "long", "--file-size=1KiB", self.directory), blocked.name)
         self.assertEqual([line.split(":")[0] for line in self.verify().stdout.splitlines()], ["short"])
         blocked.rmdir()
@@ -343,6 +351,133 @@ class Backup(unittest.TestCase):
         run(self.source, "topic", "create", "long")
         self.write("long", [b"foreign"] * 2)
         self.check_fails(self.source.type(*restore), "did not write")
+
+    def offline(self, *words):
+        return subprocess.run([harness.program(), "backup", *words, self.directory], capture_output=True, text=True,
+                              timeout=SECONDS_MAX, check=False)
+
+    def runs(self):
+        return [row["run"] for row in json.loads(self.offline("list", "--json").stdout)["runs"]]
+
+    def use_s3(self, on_put):
+        """Back up to an imitation of S3, which calls @on_put with the path and its handler before each upload."""
+        class Handler(fake_aws.Handler):
+            def do_PUT(self):
+                on_put(self.path, self)
+                super().do_PUT()
+
+        aws = self.enterContext(fake_aws.Server())
+        aws.RequestHandlerClass, self.directory = Handler, "s3://bucket/p"
+        self.enterContext(unittest.mock.patch.dict(os.environ, fake_aws.environment(fake_aws.KEYS | {"AWS_ENDPOINT_URL": aws.endpoint}), clear=True))
+        return aws.objects
+
+    def test_keep(self):
+        """backup: --keep removes old runs and the records that only they had, and an earlier run is restored under another name"""
+        self.source = self.enterContext(harness.Cluster(1, with_proxy=False))
+        self.source.start()
+        for topic in ("dropped", "aging"):
+            clients.create_topic(self.source, topic, 1)
+            self.write(topic, [b"a", b"b"])
+        run(self.source, "group", "reset", "--to=1", "archive", "aging")
+        expected = records(self.source, "aging")
+        run(self.source, "backup", "create", "--keep=2", self.directory)
+        first = (self.directory / "manifest.json").read_bytes()
+        self.write("aging", [b"c", b"d"])
+        run(self.source, "topic", "trim", "--before=3", "aging")
+        run(self.source, "topic", "delete", "dropped")
+        run(self.source, "backup", "create", self.directory)
+        self.assertEqual((self.runs(), self.offline("verify", "--run=1").returncode), ([1, 2], 0))
+        self.restore("aging", "--run=1", "--as=aged")
+        self.assertEqual([row | {"topic": ""} for row in records(self.target, "aged")], [row | {"topic": ""} for row in expected])
+        self.assertEqual(self.group_offsets("archive"), [1])
+        self.check_fails(self.source.type("backup", "restore", "-t", "dropped", "--run=1", "--as=aging", self.directory), "already exists")
+        self.check_fails(self.source.type("backup", "restore", "--as=all", self.directory), "exactly one --topic")
+
+        for name in ("manifest.json", "manifest.partial"):  # A crash or a second command can leave these outdated.
+            (self.directory / name).write_bytes(first)
+        self.assertEqual(self.create("aging"), 0)
+        self.assertEqual((self.runs(), len(list((self.directory / "data").iterdir()))), ([2, 3], 1))
+        self.check_fails(self.offline("verify", "--run=1"), "no run 1")
+        self.restore("aging", "--include-deleted")
+        self.assertEqual(records(self.target, "aging"), records(self.source, "aging"))
+
+    def test_parallel(self):
+        """backup: partitions of several topics go to S3 at once, and lost responses do no harm"""
+        together, lost = threading.Barrier(3), []
+
+        def on_put(path, handler):
+            vars(handler).pop("send_response", None)
+            if "/data/" in path and int(Path(path).stem) < 3 and path not in lost:
+                together.wait(SECONDS_MAX)
+            if Path(path).stem == f"{1:012}" and path not in lost:
+                lost.append(path)
+                handler.send_response = lambda _: handler.send_response_only(500)
+
+        keys = self.use_s3(on_put)
+        for topic, count in (("wide", 2), ("narrow", 1)):
+            run(self.source, "topic", "create", f"--partitions={count}", topic)
+            for number in range(count):
+                run(self.source, "produce", f"-p{number}", topic, lines=f"{topic} {number}\n")
+        keys["p/owner/00000001"] = b""
+        self.check_fails(self.source.type("backup", "create", self.directory), "cannot hold a new backup")
+        keys.clear()
+        self.create("wide", "-t", "narrow", "--parallel=3")
+        self.assertEqual((together.broken, len(lost), sum("/data/" in key for key in keys)), (False, 2, 3))
+        run(self.target, "backup", "restore", self.directory)
+        for topic in ("wide", "narrow"):
+            self.assertCountEqual(records(self.target, topic), records(self.source, topic))
+
+    def test_overtaken(self):
+        """backup: a command that others overtake on S3 fails, and does not damage their backup"""
+        rivals = []
+
+        def on_put(path, _):
+            for _ in range(rivals.pop() if rivals and "/data/" in path else 0):
+                self.write("raced", [b"rival"])
+                self.create("raced")
+
+        self.use_s3(on_put)
+        clients.create_topic(self.source, "raced", 1)
+        for count, last in ((1, 1), (2, 3)):
+            rivals.append(count)
+            self.write("raced", [b"slow"])
+            self.check_fails(self.source.type("backup", "create", "-t", "raced", self.directory), "another command")
+            self.assertEqual((self.runs(), self.verify().returncode), ([last], 0))
+        self.assertEqual((self.create("raced"), self.restore("raced")), (0, 5))
+
+    def test_tiered(self):
+        """backup: a tiered topic is restored with or without a store, and its upload backlog is reported while the store is down"""
+        def remote():
+            return objects(self.source, "topic", "describe", "copy")[0]["partitions"][0].get("remote", {})
+
+        def metric(name):
+            with self.source.nodes[1].get("/metrics", SECONDS_MAX) as page:
+                return sum(float(line.split()[-1]) for line in page.read().decode().splitlines() if line.startswith("pyralog_remote_" + name))
+
+        def findings():
+            return [row for row in json.loads(self.source.type("why", "--json").stdout)["findings"] if row["kind"] == "upload_delayed"]
+
+        store = self.directory.with_name("store")
+        store.mkdir()
+        self.source = self.enterContext(harness.Cluster(1, {"storage.remote.url": str(store), "storage.remote.upload_interval_ms": 50}))
+        self.source.start()
+        run(self.source, "topic", "create", "--config=remote.storage.enable=true", "--local-retention=1h", "tiered")
+        self.write("tiered", [b"a", b"b"])
+        self.create("tiered")
+        done = self.target.type("backup", "restore", self.directory)
+        self.assertEqual((done.returncode, "without tiered storage" in done.stderr), (0, True), done.stderr)
+        run(self.source, "backup", "restore", "-t", "tiered", "--as=copy", self.directory)
+        harness.wait_for("the copy is uploaded", lambda: remote().get("uploaded_end") == 2, SECONDS_MAX)
+
+        away = store.rename(store.with_name("away"))
+        self.write("copy", [b"c"])
+        names = ("delayed_partitions", "backlog_bytes", "backlog_seconds", "bytes", "failures_total", 'requests_total{verb="put"}')
+        harness.wait_for("the backlog shows", lambda: remote()["is_delayed"] and all(map(metric, names)), SECONDS_MAX)
+        (finding,) = harness.wait_for("why reports it", findings, SECONDS_MAX)
+        self.assertTrue(finding["is_warning"] and "copy-0" in finding["what"] and "directory is missing" in finding["why"], finding)
+        self.assertIn("(delayed; see pyralog why)", run(self.source, "topic", "describe", "copy"))
+        away.rename(store)
+        harness.wait_for("the backlog clears", lambda: remote()["uploaded_end"] == 3 and not any(map(metric, names[:3])), SECONDS_MAX)
 
     def test_restored_batches(self):
         """backup: a node accepts gaps only in a well-formed restored batch at the expected offset"""

@@ -130,6 +130,26 @@ OAUTH |= {"network.kafka_address": "off",
           "network.kafka_listeners": lambda node: [{"name": "a", "address": node.kafka_address, "mechanisms": "OAUTHBEARER"}]}
 
 
+def uploads(cluster):
+    """Probe whether records are uploaded that arrive after the first manifest."""
+    bucket = cluster.nodes[1].directory / "bucket"
+    bucket.mkdir()
+    cluster.start()
+    typed(cluster, "topic", "create", "--config=remote.storage.enable=true", "t")
+    harness.wait_for("a manifest", lambda: list(bucket.glob("topics/*/*/m")))
+    append(cluster, 16)
+    return lambda: list(bucket.glob("topics/*/*/d"))
+
+
+# test_object_store.py tests the first three keys further.
+key("storage.remote.url", "ftp://host")(says("s3://BUCKET"))
+key("storage.remote.endpoint", "host", beside={"storage.remote.url": "s3://bucket"})(says("expected an endpoint"))
+key("storage.remote.region", "a/b", beside={"storage.remote.url": "s3://bucket"})(says("expected a region"))
+key("storage.remote.memory_bytes", "1000000GiB", beside={"storage.remote.url": "bucket"})(says("pyralog: serve: .*memory"))
+key("storage.remote.object_bytes", 4 * KIB, beside={"storage.remote.url": "bucket"})(uploads)
+key("storage.remote.upload_interval_ms", 10, beside={"storage.remote.url": "bucket"})(uploads)
+
+
 def token_lasts(ms_max, **claims):
     def probe(cluster):
         node = cluster.nodes[1]

@@ -83,6 +83,16 @@ class Console(unittest.TestCase):
             finally:
                 process.kill()
 
+    def test_tiered_topic(self):
+        """a tiered topic shows its upload backlog while the store is down"""
+        with harness.Cluster(1, {"storage.remote.url": str(self.cluster.directory / "missing")}, with_proxy=False) as cluster:
+            cluster.start()
+            cluster.type("topic", "create", "--config=remote.storage.enable=true", "events")
+            cluster.type("produce", "events", lines="waiting\n")
+            self.open("topics/events/partitions", cluster.nodes[1]).wait_text(".stat", "Delayed for")
+            self.capture("tiered-topic")
+            self.open("topics")
+
     def test_overview(self):
         """the overview draws the history from before it was opened, and then follows the load"""
         harness.wait_for("three samples", lambda: all(len(api(self.node, f"nodes/{id}/history")["samples"]) >= 3 for id in self.cluster.nodes))

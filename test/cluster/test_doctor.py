@@ -155,7 +155,7 @@ class Doctor(unittest.TestCase):
         """doctor: every rule is tested and documented, and names real configuration keys and options"""
         rules = (harness.ROOT / "src/admin/doctor_rules.def").read_text()
         kinds = set(re.findall(r"^RULE\((\w+)", rules, re.M))
-        self.assertEqual(kinds, LIVE | set(EDITS))
+        self.assertEqual(kinds, LIVE | set(EDITS) | {"object_store"})  # See test_object_store.py.
         guide = (harness.ROOT / "docs/guides/troubleshooting.md").read_text()
         self.assertEqual(kinds, set(re.findall(r"\| `(\w+)` \|", guide)))
         keys = (harness.ROOT / "src/config/keys.def").read_text()

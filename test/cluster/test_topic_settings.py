@@ -113,8 +113,11 @@ class TopicSettings(unittest.TestCase):
 
     def test_kafka(self):
         """topic settings: every row works with Kafka's APIs"""
+        def reset(topic, _):
+            self.kafka.alter(topic, {})
+            self.cli("topic", "alter", "--reset=pyralog.migration.source", topic)  # Only a request that names it resets it.
         self.walk("kafka", lambda topic, rows: self.kafka.create(topic, values_of(rows)),
-                  lambda topic, rows: self.kafka.alter(topic, {}), lambda topic, rows: self.kafka.alter(topic, values_of(rows)))
+                  reset, lambda topic, rows: self.kafka.alter(topic, values_of(rows)))
 
     def test_backup(self):
         """topic settings: every row survives a backup"""

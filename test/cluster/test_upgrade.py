@@ -89,13 +89,13 @@ class Upgrade(unittest.TestCase):
         self.start(**{"node.data_dir": str(data), "network.kafka_listeners": [{"name": "a", "address": "127.0.0.1:0"}]})
         self.check_content()
         identity = data / "pyralog.node"  # Its fifth byte is the version, and 0.1.0 accepts only 1.
-        self.assertEqual(self.objects("cluster", "upgrade", "--dry-run"), [{"level": 0, "level_max": 2}])
+        self.assertEqual(self.objects("cluster", "upgrade", "--dry-run"), [{"level": 0, "level_max": 3}])
         self.assertEqual(identity.read_bytes()[4], 1)
         harness.wait_for("new groups are refused", lambda: "pyralog cluster upgrade" in str(self.join_share_group()))
         why = ["why", "--json", "--user=admin", f"--password-file={self.password}"]
         harness.wait_for("a warning about the listener", lambda: "listeners_disabled" in self.cluster.type(*why).stdout)
-        self.assertIn("is at feature level 2", self.type("cluster", "upgrade"))
-        harness.wait_for("the level is on disk", lambda: identity.read_bytes()[4] == 3)
+        self.assertIn("is at feature level 3", self.type("cluster", "upgrade"))
+        harness.wait_for("the level is on disk", lambda: identity.read_bytes()[4] == 4)
         self.cluster.stop()
         subprocess.run([harness.program(), "log", "verify", data], check=True, stdout=subprocess.DEVNULL)
 
@@ -104,3 +104,13 @@ class Upgrade(unittest.TestCase):
         self.start()
         self.type("backup", "restore", self.directory / "backup")
         self.check_content()
+
+    def test_backup_update(self):
+        """upgrade: a backup of version 0.1.0 is updated, and kept as run 1"""
+        backup = self.directory / "backup"
+        self.start(**{"node.data_dir": str(self.directory / "data")})
+        self.check_content()
+        before = subprocess.check_output([harness.program(), "backup", "verify", backup])
+        self.type("backup", "create", "--keep=2", backup)
+        for run, expected in ((1, before), (2, before.replace(b"301", b"302"))):  # One record is only in the WAL.
+            self.assertEqual(subprocess.check_output([harness.program(), "backup", "verify", f"--run={run}", backup]), expected)

@@ -9,7 +9,7 @@ TABLE = (ROOT / "src" / "wire" / "topic_config.def").read_text()
 ROW = re.compile(r'^TOPIC_CONFIG\(\w+, "(\S+)", \w+, (\w+), (ANY|\w+\(.*?\)),\s+\S+,\s+(\w+),\s+\w*FLAG(?:\("(\S+?)")?', re.M)
 # For each unit: a value, and the same value as the setting's own option takes it.
 SAMPLES = {"TIME": ("7200000", "2h"), "BYTES": ("8388608", "8MiB"), "PERCENT": ("0.25", "25"), "N": ("1", "1"), "TEXT": ("0:1", "0:1")}
-SPECIAL = {"pyralog.table.indexes": "city:text"}
+SPECIAL = {"pyralog.table.indexes": "city:text", "remote.storage.enable": "false"}  # These clusters have no object store.
 
 Row = namedtuple("Row", "name value option has_effect")
 
@@ -26,6 +26,8 @@ def applies(row, values):
         return values["pyralog.table"] == "true"
     if row.name == "pyralog.sync.interval.ms":
         return values["pyralog.sync"] != "always"
+    if row.name.startswith(("local.retention.", "remote.log.copy.")):
+        return values["remote.storage.enable"] == "true"
     return row.has_effect
 
 
@@ -38,3 +40,4 @@ def parse_row(name, unit, allowed, group, flag):
 
 ROWS = [parse_row(*columns) for columns in ROW.findall(TABLE)]
 assert len(ROWS) == TABLE.count("\nTOPIC_CONFIG(")
+ROWS = [row for row in ROWS if not row.name.startswith("pyralog.remote.")]  # No front end shows the internal settings.

@@ -8,7 +8,7 @@ from .source import Problem
 _TO_3 = ["base", "record", "quorum", "wire", "config", "io", "stats", "trace", "wal", "segment",
          "replication", "profile"]
 _TO_4 = _TO_3 + ["partition"]
-_TO_5 = _TO_4 + ["kv"]
+_TO_5 = _TO_4 + ["kv", "tier"]
 _TO_6 = _TO_5 + ["security", "transport", "metadata", "group", "txn", "embed"]
 _TO_7 = _TO_6 + ["node"]
 MAY_INCLUDE = {
@@ -26,8 +26,10 @@ MAY_INCLUDE = {
     "replication": ["base", "record", "quorum"],
     "security": ["base", "wire"],
     "transport": ["base", "wire", "io", "security"],
+    "store": ["base", "io", "security", "transport"],
     "partition": _TO_3,
     "kv": _TO_4,
+    "tier": ["base", "record", "io"],
     "metadata": _TO_5 + ["security", "transport"],
     "group": _TO_5 + ["transport", "metadata"],
     "txn": _TO_5 + ["group"],
@@ -41,10 +43,10 @@ MAY_INCLUDE = {
     "protocol": _TO_7,
     "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol"],
     "console": ["base", "protocol"],
-    "server": _TO_7 + ["client", "admin", "console", "protocol"],
+    "server": _TO_7 + ["client", "admin", "console", "protocol", "store"],
     # The load tool shares cli/common: argument parsing and formatting.
     "load": _TO_7 + ["client", "admin", "server", "cli"],
-    "cli": _TO_7 + ["client", "admin", "protocol", "server", "load", "sim"],
+    "cli": _TO_7 + ["client", "admin", "protocol", "server", "load", "sim", "store"],
 }
 
 # R1. The subdirectories of src/partition, lowest first (see its README.md). Each may use only those
@@ -75,7 +77,7 @@ LIBRARY_MODULES = {
     "xxhash.h": ["base"], "isa-l.h": ["base"], "isa-l/": ["base", "record"],
     "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record", "profile", "cli"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
-    "cjson/": ["admin", "protocol/http", "cli", "load", "config", "security"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
+    "cjson/": ["admin", "protocol/http", "cli", "load", "config", "security", "store"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
     "sqlite3ext.h": ["sql"], "curl/": ["transport"], "librdkafka/": ["cli"], "microhttpd.h": ["server"], "openssl/": ["security"], "cjose/": ["security"],
 }
 

@@ -50,7 +50,7 @@ static enum pyr_err save(struct backup *backup,
     ASSERT(frame);
     enum pyr_err err = wire_encode(&message, (struct bytes_mut){frame, bytes}, &bytes, reterr);
     if (err == PYR_OK) {
-        err = backup_file_write(backup, access, (struct bytes){frame, bytes}, reterr);
+        err = backup_file_write(backup, access, (struct bytes_mut){frame, bytes}, 0, reterr);
     }
     free(frame);
     TRY(err);
@@ -69,6 +69,7 @@ enum pyr_err backup_access_copy(struct backup *backup, struct pyr_error *reterr)
     enum pyr_err err = client_access_list(
         backup->session->client, (struct wire_access_list){.with_secrets = true}, &call, reterr);
     if (err == PYR_OK) {
+        backup->is_superuser = true;
         err = save(backup, &call.response.as.access_response, reterr);
     } else if (err == PYR_ERR_DENIED) {
         (void)err_set(reterr, err,

@@ -42,8 +42,8 @@ void backup_progress(struct backup *backup, const char *verb, const char *topic,
     if (now_ns >= backup->progress_due_ns && terminal_can_redraw(stderr)) {
         backup->progress_due_ns = now_ns + (PROGRESS_MS * NS_PER_MS);
         (void)fprintf(
-            stderr, "\r%s %.32s: %s [%-*s]\x1b[K", verb, topic, format_bytes(backup->bytes).text,
-            BAR_COLUMNS,
+            stderr, "\r%s %.32s: %s [%-*s]\x1b[K", verb, topic,
+            format_bytes(backup->totals.bytes).text, BAR_COLUMNS,
             format_bar((double)backup->progress_done, (double)backup->progress_total, BAR_COLUMNS)
                 .text);
     }
@@ -62,17 +62,18 @@ void backup_report(struct backup *backup, const char *verb, const cJSON *topic)
         struct json json = json_start(stdout);
         json_put_text(&json, "topic", topic->string);
         json_put_int(&json, "partitions", partitions);
-        json_put_uint(&json, "records", backup->records);
-        json_put_uint(&json, "bytes", backup->bytes);
+        json_put_uint(&json, "records", backup->totals.records);
+        json_put_uint(&json, "bytes", backup->totals.bytes);
         json_put_int(&json, "time_ms", manifest_number(topic, "time_ms"));
         json_finish(&json);
     } else {
         (void)printf("%s: %s %s (%s) in %s\n", topic->string, verb,
-                     plural(backup->records, "record").text, format_bytes(backup->bytes).text,
+                     plural(backup->totals.records, "record").text,
+                     format_bytes(backup->totals.bytes).text,
                      plural((uint64_t)partitions, "partition").text);
     }
     (void)fflush(stdout);
-    backup->records = backup->bytes = 0;
+    backup->totals = (struct backup_totals){0};
 }
 
 void backup_warn(struct backup *backup, const struct pyr_error *error, bool is_failure)
@@ -85,7 +86,11 @@ void backup_warn(struct backup *backup, const struct pyr_error *error, bool is_f
 static enum pyr_err check_options(struct backup *backup, struct pyr_error *reterr)
 {
     const char *until = backup->options.until;
-    if (strlen(backup->dir) > DIR_PATH_BYTES_MAX || backup->dir[0] == '\0') {
+    const char *url = backup->options.store.url;
+    if (backup->options.new_name && backup->options.topics.count != 1) {
+        return err_set(reterr, PYR_ERR_INVALID, "--as needs exactly one --topic");
+    }
+    if (strlen(url) > DIR_PATH_BYTES_MAX || url[0] == '\0') {
         return err_set(reterr, PYR_ERR_INVALID, "the directory's path must have 1 to %d bytes",
                        DIR_PATH_BYTES_MAX);
     }
@@ -97,25 +102,34 @@ static enum pyr_err check_options(struct backup *backup, struct pyr_error *reter
     return PYR_OK;
 }
 
+static enum pyr_err run_on_store(struct backup *backup, struct pyr_error *reterr)
+{
+    const struct args_command *command = backup->session->command;
+    TRY(object_store_open(backup->session->io, &backup->options.store, &backup->store, reterr));
+    backup->is_s3 = strncmp(backup->options.store.url, "s3://", strlen("s3://")) == 0;
+    enum pyr_err err = command == &backup_create_command   ? backup_create(backup, reterr)
+                       : command == &backup_list_command   ? backup_list(backup, reterr)
+                       : command == &backup_verify_command ? backup_verify(backup, true, reterr)
+                                                           : backup_restore(backup, reterr);
+    object_store_close(backup->store);
+    return err;
+}
+
 static enum pyr_err backup_run(struct cli_session *session, struct pyr_error *reterr)
 {
+    const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
+    bool is_offline =
+        session->command == &backup_verify_command || session->command == &backup_list_command;
     struct backup backup = {.options = *(struct backup_options *)session->options,
                             .session = session,
-                            .dir = session->args.operands[0],
+                            .lock = PTHREAD_MUTEX_INITIALIZER,
                             .until_ms = INT64_MAX};
-    enum pyr_err err;
+    backup.options.store.url = session->args.operands[0];
     TRY(check_options(&backup, reterr));
-    if (session->command == &backup_verify_command) {
-        const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
-        TRY(io_create(&options, &session->io, reterr));
-        err = backup_verify(&backup, true, reterr);
+    TRY(is_offline ? io_create(&options, &session->io, reterr) : cli_connect(session, reterr));
+    enum pyr_err err = run_on_store(&backup, reterr);
+    if (is_offline) {
         io_destroy(session->io);
-    } else if (session->command == &backup_create_command) {
-        TRY(cli_connect(session, reterr));
-        err = backup_create(&backup, reterr);
-    } else {
-        TRY(cli_connect(session, reterr));
-        err = backup_restore(&backup, reterr);
     }
     cJSON_Delete(backup.manifest);
     progress_clear();
@@ -124,6 +138,14 @@ static enum pyr_err backup_run(struct cli_session *session, struct pyr_error *re
 
 #define FIELD(name) .field = offsetof(struct backup_options, name)
 #define JSON_HELP   "print a JSON object for each topic"
+/* clang-format off */
+#define STORE_ROWS \
+    {"endpoint", "URL", NULL, "address of the S3 service", ARGS_TEXT, FIELD(store.endpoint)}, \
+    {"region", "NAME", NULL, "region of the bucket", ARGS_TEXT, FIELD(store.region)}
+#define RUN_ROW \
+    {"run", "N", NULL, "use this run instead of the last one; see pyralog backup list", \
+     ARGS_NUMBER, FIELD(run), .range = {1, INT32_MAX}}
+/* clang-format on */
 
 static const struct args_option create_table[] = {
     {"topic", "TOPIC", NULL, "back up only this topic or table; may be repeated", ARGS_LIST,
@@ -134,6 +156,13 @@ static const struct args_option create_table[] = {
      ARGS_FLAG, FIELD(may_replace)},
     {"file-size", "SIZE", "32MiB", "start a new data file at this size", ARGS_BYTES,
      FIELD(file_bytes), .range = {1024, INT64_C(1) << 30}},
+    {"parallel", "N", "4", "copy this many partitions at once; each buffers one data file",
+     ARGS_NUMBER, FIELD(thread_count), .range = {1, BACKUP_THREADS_MAX}},
+    {"keep", "N", NULL,
+     "from now on, keep the last N runs, and remove the topics and records that the cluster had "
+     "deleted before them",
+     ARGS_NUMBER, FIELD(keep_count), .range = {1, INT32_MAX}},
+    STORE_ROWS,
     CONNECT_ROWS(JSON_HELP),
 };
 
@@ -145,17 +174,33 @@ const struct args_command backup_create_command = {
         "Copies the records, settings and group offsets of all topics and tables to a directory,",
         "while the cluster keeps running. If the directory already holds a backup, or an",
         "interrupted one, only the missing records are copied. Without --topic, a superuser's",
-        "backup also has the users, quotas and ACLs."),
+        "backup also has the users, quotas and ACLs. DIR may be s3://BUCKET/PREFIX."),
     OPTIONS(create_table, struct backup_options),
     .operand = "DIR",
     .examples = LINES("pyralog backup create /mnt/backup",
-                      "pyralog backup create --topic=orders /mnt/orders"),
+                      "pyralog backup create --topic=orders /mnt/orders",
+                      "pyralog backup create --keep=7 s3://backups/prod"),
+    .run = backup_run,
+};
+
+static const struct args_option list_table[] = {STORE_ROWS, JSON_ROW("print one JSON object")};
+
+const struct args_command backup_list_command = {
+    .words = "pyralog backup list",
+    .summary = "list the runs that a backup keeps",
+    .usage = LINES("pyralog backup list [options] DIR"),
+    .about = LINES("Lists the runs of pyralog backup create that can be restored with --run."),
+    OPTIONS(list_table, struct backup_options),
+    .operand = "DIR",
+    .examples = LINES("pyralog backup list s3://backups/prod"),
     .run = backup_run,
 };
 
 static const struct args_option verify_table[] = {
     {"topic", "TOPIC", NULL, "verify only this topic or table; may be repeated", ARGS_LIST,
      FIELD(topics), .short_name = 't'},
+    RUN_ROW,
+    STORE_ROWS,
     JSON_ROW(JSON_HELP),
 };
 
@@ -188,6 +233,10 @@ static const struct args_option restore_table[] = {
      FIELD(includes_deleted)},
     {"resume", NULL, NULL, "continue an interrupted restore; give the same options again",
      ARGS_FLAG, FIELD(may_resume)},
+    {"as", "NAME", NULL, "restore the topic that --topic selects under this name", ARGS_TEXT,
+     FIELD(new_name)},
+    RUN_ROW,
+    STORE_ROWS,
     CONNECT_ROWS(JSON_HELP),
 };
 
@@ -202,6 +251,7 @@ const struct args_command backup_restore_command = {
     OPTIONS(restore_table, struct backup_options),
     .operand = "DIR",
     .examples = LINES("pyralog backup restore /mnt/backup",
+                      "pyralog backup restore -t orders --as=old-orders s3://backups/prod",
                       "pyralog backup restore -t orders --until=2026-12-22T17:00:00Z /mnt/backup"),
     .run = backup_run,
 };

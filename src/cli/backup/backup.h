@@ -1,34 +1,45 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A backup directory, and the state that `pyralog backup create`, `verify` and `restore` share.
+ * A backup in a directory or an S3 bucket, and the state that the `pyralog backup` commands share.
  *
- *      manifest.json      the last complete run: topics, settings, group offsets and data files
+ *      runs/N.json        a complete run: topics, settings, group offsets and data files
+ *      manifest.json      a copy of the last complete run
  *      manifest.partial   the progress of a run that has not completed
  *      data/N.batches     consecutive record batches of one partition, as a consumer receives them;
  *                         one of these files has the users, quotas and ACLs instead
  *
  * A data file is synced before a manifest names it, and never changes afterward. A manifest is
- * replaced by a rename. A crash at any point therefore leaves the last complete backup intact.
+ * replaced atomically. A crash at any point therefore leaves the last complete backup intact.
+ *
+ * S3 has no locks, so two commands may attempt the same run. Neither overwrites a data file, and
+ * only one can create runs/N.json. Only that one deletes files, and only those with numbers below
+ * its `next_file`, which no later run writes.
  *
  * The manifest is kept in memory as its JSON tree. Running out of memory ends the command, which
  * can be resumed. See docs/reference/formats/backup.md.
  *
- * Threads: the main thread only.
+ * Threads: `backup create` has several, which hold `lock` except while they transfer records.
  */
 #pragma once
 
 #include <cjson/cJSON.h>
 
 #include "cli/common/session.h"
+#include "store/store.h"
 
 #define BACKUP_MANIFEST "manifest.json"
 #define BACKUP_PARTIAL  "manifest.partial"
 
-enum { BACKUP_FORMAT = 1 };
+enum { BACKUP_FORMAT = 1, BACKUP_THREADS_MAX = 64 };
 
 struct backup_options {
     struct args_list topics; /* Empty for all topics. */
     int64_t file_bytes;
+    struct object_store_options store;
+    int64_t thread_count;
+    int64_t keep_count; /* 0: as in the previous run. */
+    int64_t run;        /* 0: the last one. */
+    const char *new_name;
     int64_t replicas; /* 0: as in the backup, but at most the number of nodes. */
     const char *until;
     bool may_replace;
@@ -36,17 +47,24 @@ struct backup_options {
     bool includes_deleted;
 };
 
+struct backup_totals {
+    uint64_t records;
+    uint64_t bytes;
+};
+
 /* One run of a backup command. */
 struct backup {
     struct backup_options options;
     struct cli_session *session; /* `verify` has no client. */
-    const char *dir;
+    struct object_store *store;
+    bool is_s3;
+    bool is_superuser; /* Set by backup_access_copy. ACLs may hide topics from other users. */
+    pthread_mutex_t lock;
     cJSON *manifest;
     int64_t until_ms;
 
-    uint64_t records; /* Processed since the last backup_report. */
-    uint64_t bytes;
-    uint64_t progress_done; /* The work done so far, in any unit. */
+    struct backup_totals totals; /* Processed since the last backup_report. */
+    uint64_t progress_done;      /* The work done so far, in any unit. */
     uint64_t progress_total;
     uint64_t progress_due_ns;
 };
@@ -61,6 +79,9 @@ MUST_CHECK enum pyr_err backup_create(struct backup *backup, struct pyr_error *r
 MUST_CHECK enum pyr_err backup_verify(struct backup *backup,
                                       bool reports,
                                       struct pyr_error *reterr);
+
+/** Print the runs that the backup keeps. */
+MUST_CHECK enum pyr_err backup_list(struct backup *backup, struct pyr_error *reterr);
 
 /** Verify the backup, and then restore the selected topics into the cluster. */
 MUST_CHECK enum pyr_err backup_restore(struct backup *backup, struct pyr_error *reterr);
@@ -147,34 +168,46 @@ MUST_CHECK enum pyr_err manifest_load(const struct backup *backup,
                                       cJSON **ret_manifest,
                                       struct pyr_error *reterr);
 
-/** Durably store the manifest as BACKUP_PARTIAL. If @is_complete, also rename that file to
- * BACKUP_MANIFEST. */
+/** Like manifest_load(), for the complete run @run, or for the last one if @run is 0. */
+MUST_CHECK enum pyr_err manifest_load_run(const struct backup *backup,
+                                          int64_t run,
+                                          cJSON **ret_manifest,
+                                          struct pyr_error *reterr);
+
+/** Durably store the manifest as the file @name. If @is_exclusive, return PYR_ERR_EXISTS instead
+ * of replacing a different one. */
 MUST_CHECK enum pyr_err manifest_save(const struct backup *backup,
-                                      bool is_complete,
+                                      const char *name,
+                                      bool is_exclusive,
                                       struct pyr_error *reterr);
+
+/** Store the manifest as a complete run. PYR_ERR_LOCKED: another command has completed that run. */
+MUST_CHECK enum pyr_err manifest_commit(const struct backup *backup, struct pyr_error *reterr);
 
 /* -- Data files -- */
 
-struct backup_path {
-    char text[PATH_BYTES_MAX];
-};
+enum backup_file_kind { BACKUP_DATA, BACKUP_RUN };
 
-/** Return the path of @name in the backup directory. */
-struct backup_path backup_path(const struct backup *backup, const char *name);
+/** Return a request with @verb for the file of @kind that has @number. */
+struct object_request backup_request(enum object_verb verb,
+                                     enum backup_file_kind kind,
+                                     int64_t number);
 
 /** Check the checksums of @batches, and that their offsets increase from *@offset on. Advances
  * *@offset past them, and stores the header of the last batch, if any, in @ret_last. Counts the
- * records and bytes in @backup. Returns PYR_ERR_CORRUPT. */
-MUST_CHECK enum pyr_err backup_check_batches(struct backup *backup,
+ * records and bytes in @totals. Returns PYR_ERR_CORRUPT. */
+MUST_CHECK enum pyr_err backup_check_batches(struct backup_totals *totals,
                                              struct bytes batches,
                                              int64_t *offset,
                                              struct batch_header *ret_last,
                                              struct pyr_error *reterr);
 
-/** Durably write @batches to a new data file, and add it to @partition in the manifest. */
+/** Durably write @batches to a new data file, and add it to @partition in the manifest, with the
+ * offset @end that follows them. Releases the lock while it writes. */
 MUST_CHECK enum pyr_err backup_file_write(struct backup *backup,
                                           cJSON *partition,
-                                          struct bytes batches,
+                                          struct bytes_mut batches,
+                                          int64_t end,
                                           struct pyr_error *reterr);
 
 /** Read the data file that the manifest's entry @file describes, and check its size and checksum.
@@ -184,5 +217,5 @@ MUST_CHECK enum pyr_err backup_file_read(const struct backup *backup,
                                          struct bytes_mut *ret_batches,
                                          struct pyr_error *reterr);
 
-/** Remove the data files that the manifest does not name. */
+/** After manifest_commit(), remove old runs, and then the data files that no run names. */
 MUST_CHECK enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error *reterr);

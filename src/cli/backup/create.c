@@ -7,6 +7,8 @@
  *
  * A topic's entry has the field "is_partial" while it is being copied. When the run completes, such
  * an entry is replaced by that of the previous run, so a complete manifest has only whole topics.
+ *
+ * Each thread takes the next partition, of whichever topic. Topics are completed in their order.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -16,12 +18,28 @@
 #include "admin/format.h"
 #include "admin/transactions.h"
 #include "cli/backup/backup.h"
-#include "io/io.h"
+#include "cli/common/topic_print.h"
+#include "io/system.h"
 #include "metadata/topics.h"
 
 enum {
     READ_BYTES_MAX = 4 << 20,
     SAVE_INTERVAL_FACTOR = 10, /* Spend at most a tenth of the time on saving the manifest. */
+};
+
+/* The progress of copying one topic. */
+struct topic_copy {
+    const char *name;
+    const struct wire_topic *row;
+    struct client_topic *open;
+    cJSON *entry;
+    cJSON *last_started; /* The entry of a partition. */
+    uint32_t started_count;
+    uint32_t done_count;
+    struct backup_totals totals;
+    bool replaces; /* Discard the topic's old copy. */
+    /* CONDITION: the topic does not continue the entry. NOT_FOUND: it was just deleted. */
+    struct pyr_error error;
 };
 
 struct creation {
@@ -31,8 +49,11 @@ struct creation {
     cJSON *live;          /* Maps each topic of the cluster to its index in the metadata. */
     cJSON *previous;      /* The manifest of the last complete run, or NULL. */
     uint64_t save_due_ns;
-    struct bytes_mut pending; /* Fetched batches that are not in a file yet. */
-    bool is_topic_gone;       /* The current topic was deleted after the run began. */
+    struct topic_copy *queue; /* Has space for each topic twice, because of --replace. */
+    uint32_t queued_count;
+    uint32_t started_count; /* Topics whose partitions have all been started. */
+    uint32_t done_count;
+    struct pyr_error error; /* Stops all threads. */
 };
 
 /* The progress of copying one partition. */
@@ -46,6 +67,9 @@ struct copy {
     int64_t batch_end;       /* No new batch may start below this offset. */
     int64_t target;          /* Copy up to this offset; -1 before the first response. */
     int64_t log_end;         /* The end of the log when `target` was set. */
+    int64_t log_start;
+    struct bytes_mut pending; /* Fetched batches that are not in a file yet. */
+    struct backup_totals totals;
 };
 
 static cJSON *hex_of(struct wire_uuid id)
@@ -71,17 +95,18 @@ static enum pyr_err copy_flush(struct creation *creation,
                                struct pyr_error *reterr)
 {
     struct backup *backup = creation->backup;
-    struct bytes batches = {creation->pending.data, creation->pending.count};
+    struct bytes_mut batches = copy->pending;
     if (batches.count > 0) {
-        TRY(backup_file_write(backup, copy->entry, batches, reterr));
+        TRY(backup_file_write(backup, copy->entry, batches, copy->fetch.offset, reterr));
     }
-    creation->pending.count = 0;
+    copy->pending.count = 0;
+    manifest_set_number(copy->entry, "start", copy->log_start);
     manifest_set_number(copy->entry, "end", copy->fetch.offset);
     manifest_set_number(copy->entry, "epoch", copy->fetch.epoch);
     manifest_set_number(copy->entry, "cleaned_to", copy->fetch.cleaned_to);
     uint64_t start_ns = io_now_mono_ns(backup->session->io);
     if (batches.count > 0 && start_ns >= creation->save_due_ns) {
-        TRY(manifest_save(backup, false, reterr));
+        TRY(manifest_save(backup, BACKUP_PARTIAL, false, reterr));
         creation->save_due_ns =
             start_ns + (SAVE_INTERVAL_FACTOR * (io_now_mono_ns(backup->session->io) - start_ns));
     }
@@ -120,16 +145,15 @@ static enum pyr_err copy_out_of_range(struct backup *backup,
     return PYR_OK;
 }
 
-/* Add the batches of a successful fetch to the pending ones. */
-static enum pyr_err copy_accept(struct creation *creation,
-                                struct copy *copy,
+/* Add the batches of a successful fetch to the pending ones. Needs no lock. */
+static enum pyr_err copy_accept(struct copy *copy,
                                 const struct wire_message *message,
                                 struct pyr_error *reterr)
 {
     const struct wire_fetch_response *response = &message->as.fetch_response;
-    struct bytes_mut *pending = &creation->pending;
+    struct bytes_mut *pending = &copy->pending;
     struct batch_header last = {0};
-    TRY(backup_check_batches(creation->backup, message->payload, &copy->batch_end, &last, reterr));
+    TRY(backup_check_batches(&copy->totals, message->payload, &copy->batch_end, &last, reterr));
     if (message->payload.count > 0) {
         uint8_t *grown = realloc(pending->data, pending->count + message->payload.count);
         ASSERT(grown);
@@ -149,7 +173,7 @@ static enum pyr_err copy_accept(struct creation *creation,
         copy->target = response->offset_committed;
         copy->log_end = response->offset_end;
     }
-    manifest_set_number(copy->entry, "start", MIN(response->offset_start, copy->fetch.offset));
+    copy->log_start = MIN(response->offset_start, copy->fetch.offset);
     return PYR_OK;
 }
 
@@ -159,16 +183,19 @@ static enum pyr_err copy_step(struct creation *creation,
 {
     struct backup *backup = creation->backup;
     struct client_call call;
+    (void)pthread_mutex_unlock(&backup->lock);
     enum pyr_err err = backup_fetch(backup, copy->partition, copy->fetch, &call, reterr);
     struct log_id log = client_partition_log(backup->session->client, copy->partition);
     if (err == PYR_ERR_NOT_FOUND || !log_id_equal(&log, &copy->row->log)) {
-        creation->is_topic_gone = true;
         err = err_set(reterr, PYR_ERR_NOT_FOUND, "the topic was deleted during the backup");
-    } else if (err == PYR_ERR_OUT_OF_RANGE && call.response.kind == WIRE_FETCH_RESPONSE) {
-        err = copy_out_of_range(backup, copy, &call.response.as.fetch_response, reterr);
     } else if (err == PYR_OK) {
-        err = copy_accept(creation, copy, &call.response, reterr);
+        err = copy_accept(copy, &call.response, reterr);
     }
+    (void)pthread_mutex_lock(&backup->lock);
+    if (err == PYR_ERR_OUT_OF_RANGE && call.response.kind == WIRE_FETCH_RESPONSE) {
+        err = copy_out_of_range(backup, copy, &call.response.as.fetch_response, reterr);
+    }
+    backup->totals.bytes += call.response.payload.count; /* For the progress bar. */
     client_call_release(backup->session->client, &call);
     return err;
 }
@@ -209,14 +236,16 @@ static enum pyr_err copy_partition(struct creation *creation,
         /* The previous backup ended at the log start offset, which may lie inside a batch. */
         copy->batch_end = 0;
     }
-    creation->pending.count = 0;
     while (copy->target < 0 || copy->fetch.offset < copy->target) {
         int64_t before = copy->fetch.offset;
         if (io_now_mono_ns(backup->session->io) > deadline_ns) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out fetching offset %" PRId64, before);
         }
+        if (creation->error.code != PYR_OK) {
+            return err_set(reterr, PYR_ERR_CLOSED, "another partition has failed");
+        }
         TRY(copy_step(creation, copy, reterr));
-        if (creation->pending.count >= file_bytes) {
+        if (copy->pending.count >= file_bytes) {
             TRY(copy_flush(creation, copy, reterr));
         }
         deadline_ns = copy->fetch.offset > before ? client_deadline_ns(backup->session->client, 0)
@@ -248,84 +277,167 @@ static cJSON *partition_add(cJSON *topic, uint32_t number)
     return entry;
 }
 
-/* Bring the entry @topic up to date. PYR_ERR_CONDITION: the topic does not continue the entry. */
-static enum pyr_err copy_topic(struct creation *creation,
-                               cJSON *topic,
-                               const struct wire_topic *row,
-                               struct pyr_error *reterr)
+static enum pyr_err topic_begin(struct backup *backup,
+                                struct topic_copy *topic,
+                                struct pyr_error *reterr)
+{
+    struct client *client = backup->session->client;
+    cJSON *entry = manifest_get(manifest_get(backup->manifest, "topics"), topic->name);
+
+    topic->entry = entry && !topic->replaces ? entry : topic_add(backup, topic->name, topic->row);
+    manifest_set(topic->entry, "is_partial", cJSON_CreateTrue());
+    if (!has_id(topic->entry, "id", topic->row->topic)) {
+        return err_set(reterr, PYR_ERR_CONDITION,
+                       "topic '%s' was deleted and created again since it was backed up",
+                       topic->name);
+    }
+    TRY(client_topic_open(client, topic->name, 0, &topic->open, reterr));
+    if (client_topic_partitions(client, topic->open) < topic->row->partition_count) {
+        return err_set(reterr, PYR_ERR_BUSY, "topic '%s' is being changed; run the command again",
+                       topic->name);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err topic_copy_partition(struct creation *creation,
+                                         struct topic_copy *topic,
+                                         uint32_t number,
+                                         struct pyr_error *reterr)
+{
+    if (number == 0) {
+        TRY(topic_begin(creation->backup, topic, reterr));
+    }
+    cJSON *entry =
+        number == 0 ? manifest_first(topic->entry, "partitions") : topic->last_started->next;
+    topic->last_started = entry ? entry : partition_add(topic->entry, number);
+    struct copy copy = {
+        .topic = topic->name,
+        .row = &topic->row->partitions[number],
+        .partition = client_topic_partition(creation->backup->session->client, topic->open, number),
+        .entry = topic->last_started,
+        .is_compacted = topic->row->settings.cleanup_policy != PYR_CLEANUP_DELETE};
+    enum pyr_err err = copy_partition(creation, &copy, reterr);
+    free(copy.pending.data);
+    topic->totals.records += copy.totals.records;
+    topic->totals.bytes += copy.totals.bytes;
+    TRY_WRAP(err, reterr, "%s-%" PRIu32, topic->name, number);
+    return PYR_OK;
+}
+
+static void topic_complete(struct creation *creation, cJSON *topic, const struct wire_topic *row)
 {
     struct backup *backup = creation->backup;
-    struct client *client = backup->session->client;
     const char *name = topic->string;
-
-    backup->records = backup->bytes = 0;
-    manifest_set(topic, "is_partial", cJSON_CreateTrue());
-    if (!has_id(topic, "id", row->topic)) {
-        return err_set(reterr, PYR_ERR_CONDITION,
-                       "topic '%s' was deleted and created again since it was backed up", name);
-    }
-    enum pyr_err err = cli_open_topic(backup->session, name, reterr);
-    creation->is_topic_gone = err == PYR_ERR_NOT_FOUND;
-    TRY(err);
-    struct client_topic *open = backup->session->topic;
-    if (client_topic_partitions(client, open) < row->partition_count) {
-        return err_set(reterr, PYR_ERR_BUSY, "topic '%s' is being changed; run the command again",
-                       name);
-    }
-    cJSON *entry = manifest_first(topic, "partitions");
-    for (uint32_t number = 0; number < row->partition_count; number++) {
-        struct copy copy = {.topic = name,
-                            .row = &row->partitions[number],
-                            .partition = client_topic_partition(client, open, number),
-                            .entry = entry ? entry : partition_add(topic, number),
-                            .is_compacted = row->settings.cleanup_policy != PYR_CLEANUP_DELETE};
-        TRY_WRAP(copy_partition(creation, &copy, reterr), reterr, "%s-%" PRIu32, name, number);
-        entry = copy.entry->next;
-    }
     cJSON *groups = cJSON_DetachItemFromObjectCaseSensitive(creation->group_offsets, name);
     manifest_set(topic, "groups", groups ? groups : cJSON_CreateArray());
     groups = cJSON_DetachItemFromObjectCaseSensitive(creation->share_offsets, name);
     manifest_set(topic, "share_groups", groups ? groups : cJSON_CreateArray());
     manifest_set(topic, "settings", manifest_of_settings(&row->settings));
     manifest_set(topic, "configs", manifest_of_configs(row));
+    manifest_set(topic, "is_tiered", cJSON_CreateBool(topic_is_tiered(row)));
     manifest_set_number(topic, "time_ms", io_now_wall_ms(backup->session->io));
     cJSON_DeleteItemFromObjectCaseSensitive(topic, "is_partial");
     backup_report(backup, "copied", topic);
-    return PYR_OK;
 }
 
-static enum pyr_err update_topic(struct creation *creation,
-                                 const char *name,
-                                 const struct wire_topic *row,
-                                 struct pyr_error *reterr)
+/* Complete @topic, whose partitions are done, or report why it is skipped or copied again. */
+static void topic_end(struct creation *creation, const struct topic_copy *topic)
 {
     struct backup *backup = creation->backup;
+    bool may_replace = backup->options.may_replace && !topic->replaces;
+    enum pyr_err err = topic->error.code;
     struct pyr_error notice;
-    cJSON *topic = manifest_get(manifest_get(backup->manifest, "topics"), name);
-    if (!topic) {
-        topic = topic_add(backup, name, row);
-    }
-    enum pyr_err err = copy_topic(creation, topic, row, reterr);
-    if (err == PYR_ERR_NOT_FOUND && creation->is_topic_gone && backup->options.topics.count == 0) {
+
+    if (err == PYR_OK) {
+        backup->totals = topic->totals;
+        topic_complete(creation, topic->entry, topic->row);
+    } else if (err == PYR_ERR_NOT_FOUND) {
         (void)err_set(&notice, err, "skipping topic '%s', which was deleted during the backup",
-                      name);
-        backup_warn(backup, &notice, false);
-        return PYR_OK;
+                      topic->name);
+        backup_warn(backup, &notice, backup->options.topics.count > 0);
+    } else if (err == PYR_ERR_CONDITION) {
+        (void)err_set(
+            &notice, err, "%s; %s", topic->error.message,
+            may_replace
+                ? "replacing its copy"
+                : "keeping its old copy; use a new directory, or --replace to discard that copy");
+        backup_warn(backup, &notice, !may_replace);
     }
-    if (err != PYR_ERR_CONDITION) {
-        return err;
+    if (err == PYR_ERR_CONDITION && may_replace) {
+        creation->queue[creation->queued_count++] =
+            (struct topic_copy){.name = topic->name, .row = topic->row, .replaces = true};
     }
-    bool may_replace = backup->options.may_replace;
-    (void)err_set(
-        &notice, err, "%s; %s", reterr->message,
-        may_replace
-            ? "replacing its copy"
-            : "keeping its old copy; use a new directory, or --replace to discard that copy");
-    backup_warn(backup, &notice, !may_replace);
-    if (may_replace) {
-        TRY(copy_topic(creation, topic_add(backup, name, row), row, reterr));
+}
+
+/* Copy the next partition in the queue, or skip it after an error. */
+static void copy_next(struct creation *creation)
+{
+    struct topic_copy *topic = &creation->queue[creation->started_count];
+    uint32_t number = topic->started_count++;
+    struct pyr_error error = creation->error;
+
+    creation->started_count += topic->started_count == topic->row->partition_count;
+    if (topic->error.code == PYR_OK &&
+        (error.code != PYR_OK || topic_copy_partition(creation, topic, number, &error) != PYR_OK)) {
+        topic->error = error;
+        if (creation->error.code == PYR_OK && error.code != PYR_ERR_CONDITION &&
+            error.code != PYR_ERR_NOT_FOUND) {
+            creation->error = error;
+        }
     }
-    return PYR_OK;
+    if (++topic->done_count == topic->row->partition_count) {
+        client_topic_close(creation->backup->session->client, topic->open);
+    }
+    for (topic = &creation->queue[creation->done_count];
+         creation->done_count < creation->started_count &&
+         topic->done_count == topic->started_count;
+         creation->done_count++) {
+        topic_end(creation, topic++);
+    }
+}
+
+static void *copy_queue(void *ctx)
+{
+    struct creation *creation = ctx;
+    (void)pthread_mutex_lock(&creation->backup->lock);
+    while (creation->started_count < creation->queued_count) {
+        copy_next(creation);
+    }
+    (void)pthread_mutex_unlock(&creation->backup->lock);
+    return NULL;
+}
+
+static enum pyr_err copy_topics(struct creation *creation,
+                                const struct wire_metadata_response *cluster,
+                                struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    pthread_t threads[BACKUP_THREADS_MAX];
+    int64_t count = 0;
+
+    struct topic_copy *queue = calloc((2 * (size_t)cluster->topic_count) + 1, sizeof *queue);
+    ASSERT(queue);
+    creation->queue = queue;
+    for (const cJSON *topic = creation->live->child; topic; topic = topic->next) {
+        const struct wire_topic *row = &cluster->topics[topic->valueint];
+        if (backup_is_selected(backup, topic->string) && row->partition_count > 0) {
+            creation->queue[creation->queued_count++] =
+                (struct topic_copy){.name = topic->string, .row = row};
+        }
+    }
+    (void)pthread_mutex_unlock(&backup->lock);
+    while (count + 1 < backup->options.thread_count &&
+           kernel_thread_start(&threads[count], "pyr-backup", copy_queue, creation) == 0) {
+        count++;
+    }
+    (void)copy_queue(creation);
+    while (count > 0) {
+        (void)pthread_join(threads[--count], NULL);
+    }
+    (void)pthread_mutex_lock(&backup->lock);
+    free(queue);
+    *reterr = creation->error;
+    return reterr->code;
 }
 
 /* -- The run -- */
@@ -399,31 +511,23 @@ static enum pyr_err manifest_begin(struct backup *backup,
                                    struct wire_uuid cluster,
                                    struct pyr_error *reterr)
 {
-    struct io_entries entries = {0};
-    int error = io_list(backup->session->io, backup->dir, &entries);
-    for (size_t index = 0; index < entries.count; index++) {
-        const char *name = entries.rows[index].name;
-        bool is_harmless = strcmp(name, "lock") == 0 || strcmp(name, "manifest.tmp") == 0 ||
-                           strcmp(name, "lost+found") == 0;
-        error = is_harmless ? error : ENOTEMPTY;
-    }
-    io_entries_free(backup->session->io, &entries);
-    if (error != 0) {
-        return err_set_errno(reterr, error,
-                             "'%s' has no " BACKUP_MANIFEST ", and cannot hold a new backup",
-                             backup->dir);
+    char keys[3][OBJECT_KEY_BYTES] = {0};
+    struct object_request request = {.verb = OBJECT_LIST, .data = {(uint8_t *)keys, sizeof keys}};
+    TRY(object_store_call(backup->store, &request, reterr));
+    for (size_t index = 0; index < request.count; index++) {
+        if (strcmp(keys[index], "lock") != 0 && strcmp(keys[index], "manifest.tmp") != 0) {
+            return err_set(reterr, PYR_ERR_EXISTS,
+                           "'%s' has no " BACKUP_MANIFEST
+                           ", and cannot hold a new backup because it is not empty",
+                           backup->store->url);
+        }
     }
     backup->manifest = cJSON_CreateObject();
     manifest_set_number(backup->manifest, "format", BACKUP_FORMAT);
     manifest_set(backup->manifest, "cluster", hex_of(cluster));
     manifest_set_number(backup->manifest, "next_file", 0);
     manifest_set(backup->manifest, "topics", cJSON_CreateObject());
-    TRY(manifest_save(backup, false, reterr));
-    error = io_sync_dir(backup->session->io, backup_path(backup, "..").text);
-    if (error != 0 && error != EACCES) {
-        return err_set_errno(reterr, error, "cannot sync the parent of '%s'", backup->dir);
-    }
-    return PYR_OK;
+    return manifest_save(backup, BACKUP_PARTIAL, false, reterr);
 }
 
 /* Load the manifest to continue from, and into *@ret_previous that of the last complete run. */
@@ -432,25 +536,70 @@ static enum pyr_err manifest_open(struct backup *backup,
                                   cJSON **ret_previous,
                                   struct pyr_error *reterr)
 {
-    enum pyr_err err = manifest_load(backup, BACKUP_MANIFEST, ret_previous, reterr);
+    enum pyr_err err = manifest_load_run(backup, 0, ret_previous, reterr);
+    int64_t last = manifest_number(*ret_previous, "run");
     if (err == PYR_OK || err == PYR_ERR_NOT_FOUND) {
         err = manifest_load(backup, BACKUP_PARTIAL, &backup->manifest, reterr);
     }
-    if (err == PYR_ERR_NOT_FOUND && *ret_previous) {
-        err = manifest_load(backup, BACKUP_MANIFEST, &backup->manifest, reterr);
-    } else if (err == PYR_ERR_NOT_FOUND) {
-        err = manifest_begin(backup, cluster, reterr);
+    TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
+    /* The progress of an earlier run may name files that have been removed. */
+    if (*ret_previous && manifest_number(backup->manifest, "run") != last + 1) {
+        cJSON_Delete(backup->manifest);
+        backup->manifest = cJSON_Duplicate(*ret_previous, true);
+        ASSERT(backup->manifest);
+    } else if (!backup->manifest) {
+        TRY(manifest_begin(backup, cluster, reterr));
     }
-    TRY(err);
     if (!has_id(backup->manifest, "cluster", cluster)) {
         return err_set(reterr, PYR_ERR_FOREIGN,
-                       "'%s' holds a backup of another cluster; use a new directory", backup->dir);
+                       "'%s' holds a backup of another cluster; use a new directory",
+                       backup->store->url);
     }
-    int error = io_create_dir(backup->session->io, backup_path(backup, "data").text);
-    if (error != 0 && error != EEXIST) {
-        return err_set_errno(reterr, error, "cannot create '%s/data'", backup->dir);
+    if (*ret_previous && last == 0) { /* A backup of version 0.1.0 becomes run 1. */
+        manifest_set_number(backup->manifest, "run", ++last);
+        TRY(manifest_commit(backup, reterr));
     }
+    int64_t keep = backup->options.keep_count;
+    manifest_set_number(backup->manifest, "keep",
+                        keep > 0 ? keep : manifest_number(*ret_previous, "keep"));
+    manifest_set_number(backup->manifest, "run", last + 1);
     return PYR_OK;
+}
+
+/* Drop the files of @partition that have only records below its start. */
+static void prune_partition(cJSON *partition)
+{
+    int64_t start = manifest_number(partition, "start");
+    size_t seen = 0;
+    size_t count = 0;
+    for (const cJSON *file = manifest_first(partition, "files"); file; file = file->next) {
+        seen++;
+        /* Version 0.1.0 did not record where a file ends. */
+        count = manifest_number(manifest_get(file, "end") ? file : partition, "end") <= start
+                    ? seen
+                    : count;
+    }
+    for (; count > 0; count--) {
+        cJSON_DeleteItemFromArray(manifest_get(partition, "files"), 0);
+    }
+    manifest_set_number(partition, "first", start);
+}
+
+/* Leave the topics and records that the cluster has deleted to the earlier runs. */
+static void prune_topics(const struct backup *backup, cJSON *topics, const cJSON *live)
+{
+    for (cJSON *topic = topics->child, *next = NULL; topic; topic = next) {
+        next = topic->next;
+        if (!backup_is_selected(backup, topic->string)) {
+            continue;
+        }
+        for (cJSON *one = manifest_first(topic, "partitions"); one; one = one->next) {
+            prune_partition(one);
+        }
+        if (backup->is_superuser && !manifest_get(live, topic->string)) {
+            cJSON_Delete(cJSON_DetachItemViaPointer(topics, topic));
+        }
+    }
 }
 
 /* Complete the run. @live has a field for each topic of the cluster. */
@@ -472,7 +621,11 @@ static enum pyr_err manifest_complete(struct backup *backup,
     for (cJSON *topic = topics->child; topic; topic = topic->next) {
         manifest_set(topic, "is_deleted", cJSON_CreateBool(!manifest_get(live, topic->string)));
     }
-    TRY(manifest_save(backup, true, reterr));
+    if (manifest_number(backup->manifest, "keep") > 0) {
+        prune_topics(backup, topics, live);
+    }
+    manifest_set_number(backup->manifest, "time_ms", io_now_wall_ms(backup->session->io));
+    TRY(manifest_commit(backup, reterr));
     return backup_remove_unused(backup, reterr);
 }
 
@@ -512,42 +665,51 @@ static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *re
     TRY(manifest_open(backup, cluster->cluster, &creation->previous, reterr));
     TRY(read_group_offsets(creation, reterr));
     TRY(copy_group_configs(backup, reterr));
-    for (const cJSON *topic = creation->live->child; topic; topic = topic->next) {
-        if (backup_is_selected(backup, topic->string)) {
-            TRY(update_topic(creation, topic->string, &cluster->topics[topic->valueint], reterr));
-        }
-    }
+    TRY(copy_topics(creation, cluster, reterr));
     if (backup->options.topics.count == 0) {
         TRY(backup_access_copy(backup, reterr));
     }
     return manifest_complete(backup, creation->previous, creation->live, reterr);
 }
 
+/* Create the directory @dir if it is missing, and lock it. */
+static enum pyr_err lock_directory(struct io *io,
+                                   const char *dir,
+                                   struct io_file **ret_lock,
+                                   struct pyr_error *reterr)
+{
+    char path[PATH_BYTES_MAX];
+    int64_t holder = 0;
+
+    int error = io_create_dir(io, dir);
+    if (error == 0 || error == EEXIST) {
+        (void)snprintf(path, sizeof path, "%s/..", dir);
+        error = io_sync_dir(io, path);
+        (void)snprintf(path, sizeof path, "%s/lock", dir);
+        error = error == 0 || error == EACCES ? io_lock(io, path, &holder, ret_lock) : error;
+    }
+    if (error == EWOULDBLOCK) {
+        return err_set(reterr, PYR_ERR_LOCKED,
+                       "process %" PRId64 " is already writing a backup to '%s'", holder, dir);
+    }
+    return err_check_errno(reterr, error, "cannot write to '%s'", dir);
+}
+
 enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
 {
     struct io *io = backup->session->io;
     struct io_file *lock = NULL;
-    int64_t holder = 0;
-
-    int error = io_create_dir(io, backup->dir);
-    if (error == 0 || error == EEXIST) {
-        error = io_lock(io, backup_path(backup, "lock").text, &holder, &lock);
-    }
-    if (error == EWOULDBLOCK) {
-        return err_set(reterr, PYR_ERR_LOCKED,
-                       "process %" PRId64 " is already writing a backup to '%s'", holder,
-                       backup->dir);
-    }
-    if (error != 0) {
-        return err_set_errno(reterr, error, "cannot write to '%s'", backup->dir);
+    if (!backup->is_s3) {
+        TRY(lock_directory(io, backup->store->url, &lock, reterr));
     }
     struct creation creation = {.backup = backup,
                                 .group_offsets = cJSON_CreateObject(),
                                 .share_offsets = cJSON_CreateObject(),
                                 .live = cJSON_CreateObject()};
     ASSERT(creation.group_offsets && creation.share_offsets && creation.live);
+    (void)pthread_mutex_lock(&backup->lock);
     enum pyr_err err = copy_cluster(&creation, reterr);
-    free(creation.pending.data);
+    (void)pthread_mutex_unlock(&backup->lock);
     cJSON_Delete(creation.group_offsets);
     cJSON_Delete(creation.share_offsets);
     cJSON_Delete(creation.previous);

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads, writes and verifies the files of a backup directory.
+ * Reads, writes and verifies the files of a backup.
  */
-#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,12 +9,10 @@
 #include "admin/format.h"
 #include "base/checksum.h"
 #include "cli/backup/backup.h"
-#include "io/by_path.h"
 #include "wire/topic_fields.h"
 
 /* The first line of a manifest holds the checksum of all other lines. */
 #define CHECKSUM_LINE "{\"checksum\": \"%016" PRIx64 "\",\n"
-#define DATA_NAME     "%012" PRId64 ".batches"
 
 /* A double may not hold larger numbers exactly, so they are stored as strings. */
 #define EXACT_NUMBER_MAX INT64_C(999999999999999)
@@ -24,27 +21,27 @@ enum { CHECKSUM_LINE_BYTES = 33, NAME_BYTES = 48, DECIMAL = 10 };
 
 /* -- Files -- */
 
-struct backup_path backup_path(const struct backup *backup, const char *name)
-{
-    struct backup_path path;
-    (void)snprintf(path.text, sizeof path.text, "%s/%s", backup->dir, name);
-    return path;
-}
-
-static struct backup_path data_path(const struct backup *backup, int64_t number)
-{
-    char name[NAME_BYTES];
-    (void)snprintf(name, sizeof name, "data/" DATA_NAME, number);
-    return backup_path(backup, name);
-}
-
-static enum pyr_err file_read(struct io *io,
-                              const char *path,
+/* Read the file that @request names, which probably has at most @bytes. */
+static enum pyr_err file_read(const struct backup *backup,
+                              struct object_request *request,
+                              size_t bytes,
                               struct bytes_mut *ret_data,
                               struct pyr_error *reterr)
 {
-    int error = io_path_load(io, path, INT64_MAX, ret_data);
-    return err_check_errno(reterr, error, "cannot read '%s'", path);
+    /* A manifest may be replaced at any time, so one request must read all of it. */
+    for (bytes++;; bytes *= 4) {
+        request->data = (struct bytes_mut){io_alloc(backup->session->io, bytes, 1), bytes};
+        if (!request->data.data) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", request->key);
+        }
+        enum pyr_err err = object_store_call(backup->store, request, reterr);
+        if (err == PYR_OK && request->count < bytes) {
+            *ret_data = (struct bytes_mut){request->data.data, request->count};
+            return PYR_OK;
+        }
+        io_free(backup->session->io, request->data.data);
+        TRY(err);
+    }
 }
 
 /* -- The manifest -- */
@@ -125,6 +122,7 @@ cJSON *manifest_of_configs(const struct wire_topic *topic)
          * is no longer part of a migration. */
         if (key == TOPIC_CONFIG_WRITE_QUORUM || key == TOPIC_CONFIG_READ_QUORUM ||
             key == TOPIC_CONFIG_MIGRATION_SOURCE ||
+            (key < TOPIC_CONFIG_COUNT && topic_config_info(key)->is_internal) ||
             ((key == TOPIC_CONFIG_RETENTION_MS || key == TOPIC_CONFIG_RETENTION_BYTES) &&
              !topic_setting_of(topic, key).has_effect)) {
             continue;
@@ -156,11 +154,12 @@ enum pyr_err manifest_load(const struct backup *backup,
                            cJSON **ret_manifest,
                            struct pyr_error *reterr)
 {
-    const struct backup_path path = backup_path(backup, name);
+    struct object_request request = {.verb = OBJECT_GET};
     struct bytes_mut data = {0};
     char line[CHECKSUM_LINE_BYTES + 1];
     cJSON *manifest = NULL;
-    TRY(file_read(backup->session->io, path.text, &data, reterr));
+    (void)snprintf(request.key, sizeof request.key, "%s", name);
+    TRY(file_read(backup, &request, MIB, &data, reterr));
     if (data.count > CHECKSUM_LINE_BYTES) {
         struct bytes rest = {data.data + CHECKSUM_LINE_BYTES, data.count - CHECKSUM_LINE_BYTES};
         (void)snprintf(line, sizeof line, CHECKSUM_LINE, checksum_hash64(0, rest));
@@ -173,30 +172,26 @@ enum pyr_err manifest_load(const struct backup *backup,
         (format == BACKUP_FORMAT && !cJSON_IsObject(manifest_get(manifest, "topics")))) {
         cJSON_Delete(manifest);
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s' is damaged: its checksum or structure is wrong", path.text);
+                       "'%s/%s' is damaged: its checksum or structure is wrong", backup->store->url,
+                       request.key);
     }
     if (format != BACKUP_FORMAT) {
         cJSON_Delete(manifest);
         return err_set(reterr, PYR_ERR_VERSION,
-                       "'%s' has format %" PRId64
+                       "'%s/%s' has format %" PRId64
                        ", but this version of pyralog reads only format %d",
-                       path.text, format, BACKUP_FORMAT);
+                       backup->store->url, request.key, format, BACKUP_FORMAT);
     }
     cJSON_DeleteItemFromObjectCaseSensitive(manifest, "checksum");
     *ret_manifest = manifest;
     return PYR_OK;
 }
 
-enum pyr_err manifest_save(const struct backup *backup, bool is_complete, struct pyr_error *reterr)
+enum pyr_err manifest_save(const struct backup *backup,
+                           const char *name,
+                           bool is_exclusive,
+                           struct pyr_error *reterr)
 {
-    struct io *io = backup->session->io;
-    const struct backup_path partial = backup_path(backup, BACKUP_PARTIAL);
-
-    /* ENOENT is expected for a new backup, whose first manifest is written before data/ exists. */
-    int error = io_sync_dir(io, backup_path(backup, "data").text);
-    if (error != 0 && error != ENOENT) {
-        return err_set_errno(reterr, error, "cannot sync '%s/data'", backup->dir);
-    }
     char *json = NULL;
     size_t bytes = 0;
     /* The name of a group need not be valid UTF-8. */
@@ -205,7 +200,7 @@ enum pyr_err manifest_save(const struct backup *backup, bool is_complete, struct
                           .keeps_bytes = true};
     ASSERT(writer.file);
     format_json_tree(&writer, backup->manifest);
-    error = ferror(writer.file);
+    int error = ferror(writer.file);
     error |= fclose(writer.file);
     ASSERT(error == 0 && json);
     const char *rest = json + strlen("{\n");
@@ -213,20 +208,28 @@ enum pyr_err manifest_save(const struct backup *backup, bool is_complete, struct
     int count = asprintf(&text, CHECKSUM_LINE "%s", checksum_hash64(0, bytes_of_text(rest)), rest);
     ASSERT(count > 0);
     free(json);
-    enum pyr_err err = io_path_replace(io, partial.text, backup_path(backup, "manifest.tmp").text,
-                                       bytes_of_text(text), true, reterr);
-    free(text);
-    TRY(err);
-    if (is_complete) {
-        error = io_rename(io, partial.text, backup_path(backup, BACKUP_MANIFEST).text);
-        TRY(err_check_errno(reterr, error, "cannot save the manifest in '%s'", backup->dir));
+    struct object_request request = {.verb = OBJECT_PUT,
+                                     .data = {(uint8_t *)text, (size_t)count},
+                                     .is_exclusive = is_exclusive};
+    struct bytes_mut found = {0};
+    (void)snprintf(request.key, sizeof request.key, "%s", name);
+    enum pyr_err err = object_store_call(backup->store, &request, reterr);
+    /* If a response was lost, the retry has found the file that the first try wrote. */
+    request.verb = OBJECT_GET;
+    request.is_exclusive = false;
+    if (err == PYR_ERR_EXISTS &&
+        file_read(backup, &request, (size_t)count, &found, NULL) == PYR_OK &&
+        bytes_equal((struct bytes){found.data, found.count}, bytes_of_text(text))) {
+        err = PYR_OK;
     }
-    return io_dir_sync(io, backup->dir, reterr);
+    io_free(backup->session->io, found.data);
+    free(text);
+    return err;
 }
 
 /* -- Data files -- */
 
-enum pyr_err backup_check_batches(struct backup *backup,
+enum pyr_err backup_check_batches(struct backup_totals *totals,
                                   struct bytes batches,
                                   int64_t *offset,
                                   struct batch_header *ret_last,
@@ -245,8 +248,8 @@ enum pyr_err backup_check_batches(struct backup *backup,
         }
         *offset = batch_offset_end(&header);
         *ret_last = header;
-        backup->records += (uint64_t)header.record_count;
-        backup->bytes += header.bytes;
+        totals->records += (uint64_t)header.record_count;
+        totals->bytes += header.bytes;
         batches = bytes_after(batches, header.bytes);
     }
     return PYR_OK;
@@ -254,20 +257,31 @@ enum pyr_err backup_check_batches(struct backup *backup,
 
 enum pyr_err backup_file_write(struct backup *backup,
                                cJSON *partition,
-                               struct bytes batches,
+                               struct bytes_mut batches,
+                               int64_t end,
                                struct pyr_error *reterr)
 {
-    int64_t number = manifest_number(backup->manifest, "next_file");
     char checksum[NAME_BYTES];
-    const struct backup_path path = data_path(backup, number);
-    /* No manifest names the file yet, so it needs no temporary name. */
-    TRY(io_path_replace(backup->session->io, path.text, path.text, batches, true, reterr));
+    int64_t number = 0;
+    enum pyr_err err;
+    do {
+        number = manifest_number(backup->manifest, "next_file");
+        manifest_set_number(backup->manifest, "next_file", number + 1);
+        struct object_request request = backup_request(OBJECT_PUT, BACKUP_DATA, number);
+        request.data = batches;
+        request.is_exclusive = backup->is_s3;
+        (void)pthread_mutex_unlock(&backup->lock);
+        (void)snprintf(checksum, sizeof checksum, "%016" PRIx64,
+                       checksum_hash64(0, (struct bytes){batches.data, batches.count}));
+        err = object_store_call(backup->store, &request, reterr);
+        (void)pthread_mutex_lock(&backup->lock);
+    } while (err == PYR_ERR_EXISTS);
+    TRY(err);
     cJSON *file = manifest_set(manifest_get(partition, "files"), NULL, cJSON_CreateObject());
-    (void)snprintf(checksum, sizeof checksum, "%016" PRIx64, checksum_hash64(0, batches));
     manifest_set_number(file, "number", number);
     manifest_set_number(file, "bytes", (int64_t)batches.count);
+    manifest_set_number(file, "end", end);
     manifest_set(file, "checksum", cJSON_CreateString(checksum));
-    manifest_set_number(backup->manifest, "next_file", number + 1);
     return PYR_OK;
 }
 
@@ -276,20 +290,21 @@ enum pyr_err backup_file_read(const struct backup *backup,
                               struct bytes_mut *ret_batches,
                               struct pyr_error *reterr)
 {
-    const struct backup_path path = data_path(backup, manifest_number(file, "number"));
+    struct object_request request =
+        backup_request(OBJECT_GET, BACKUP_DATA, manifest_number(file, "number"));
     struct bytes_mut data = {0};
     char checksum[NAME_BYTES];
-    TRY(file_read(backup->session->io, path.text, &data, reterr));
+    TRY(file_read(backup, &request, (uint32_t)manifest_number(file, "bytes"), &data, reterr));
     (void)snprintf(checksum, sizeof checksum, "%016" PRIx64,
                    checksum_hash64(0, (struct bytes){data.data, data.count}));
     enum pyr_err err = PYR_OK;
     if ((int64_t)data.count != manifest_number(file, "bytes")) {
         err = err_set(reterr, PYR_ERR_CORRUPT,
-                      "'%s' is damaged: it has %zu bytes instead of %" PRId64, path.text,
-                      data.count, manifest_number(file, "bytes"));
+                      "'%s/%s' is damaged: it has %zu bytes instead of %" PRId64,
+                      backup->store->url, request.key, data.count, manifest_number(file, "bytes"));
     } else if (strcmp(checksum, manifest_text(file, "checksum")) != 0) {
-        err = err_set(reterr, PYR_ERR_CORRUPT, "'%s' is damaged: its checksum does not match",
-                      path.text);
+        err = err_set(reterr, PYR_ERR_CORRUPT, "'%s/%s' is damaged: its checksum does not match",
+                      backup->store->url, request.key);
     }
     if (err != PYR_OK) {
         io_free(backup->session->io, data.data);
@@ -297,47 +312,6 @@ enum pyr_err backup_file_read(const struct backup *backup,
     }
     *ret_batches = data;
     return PYR_OK;
-}
-
-/* Set the element of @is_used, which has @count + 1 elements, for each data file of @topic. */
-static void mark_used(const cJSON *topic, bool *is_used, int64_t count)
-{
-    for (const cJSON *partition = manifest_first(topic, "partitions"); partition;
-         partition = partition->next) {
-        for (const cJSON *file = manifest_first(partition, "files"); file; file = file->next) {
-            int64_t number = manifest_number(file, "number");
-            is_used[number >= 0 && number < count ? number : count] = true;
-        }
-    }
-}
-
-enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error *reterr)
-{
-    struct io *io = backup->session->io;
-    struct io_entries entries = {0};
-    int64_t count = manifest_number(backup->manifest, "next_file");
-    bool *is_used = calloc((size_t)count + 1, sizeof *is_used);
-    ASSERT(is_used);
-
-    for (const cJSON *topic = manifest_first(backup->manifest, "topics"); topic;
-         topic = topic->next) {
-        mark_used(topic, is_used, count);
-    }
-    int64_t access = manifest_number(backup_access_file(backup), "number");
-    is_used[backup_access_file(backup) && access >= 0 && access < count ? access : count] = true;
-    int error = io_list(io, backup_path(backup, "data").text, &entries);
-    for (size_t index = 0; error == 0 && index < entries.count; index++) {
-        char name[NAME_BYTES];
-        int64_t number = strtoll(entries.rows[index].name, NULL, DECIMAL);
-        (void)snprintf(name, sizeof name, DATA_NAME, number);
-        if (number >= 0 && strcmp(name, entries.rows[index].name) == 0 &&
-            (number >= count || !is_used[number])) {
-            error = io_remove(io, data_path(backup, number).text);
-        }
-    }
-    io_entries_free(io, &entries);
-    free(is_used);
-    return err_check_errno(reterr, error, "cannot remove unused files from '%s/data'", backup->dir);
 }
 
 /* -- Verification -- */
@@ -362,11 +336,12 @@ static uint64_t verify_partition(struct backup *backup, const cJSON *topic, cons
         struct batch_header last;
         struct bytes_mut data = {0};
         enum pyr_err err = backup_file_read(backup, file, &data, &error);
-        if (err == PYR_OK && backup_check_batches(backup, (struct bytes){data.data, data.count},
-                                                  &offset, &last, &error) != PYR_OK) {
+        if (err == PYR_OK &&
+            backup_check_batches(&backup->totals, (struct bytes){data.data, data.count}, &offset,
+                                 &last, &error) != PYR_OK) {
             err = PYR_ERR_CORRUPT;
-            err_wrap(&error, "'%s' is damaged",
-                     data_path(backup, manifest_number(file, "number")).text);
+            err_wrap(&error, "'%s/%s' is damaged", backup->store->url,
+                     backup_request(OBJECT_GET, BACKUP_DATA, manifest_number(file, "number")).key);
         }
         io_free(backup->session->io, data.data);
         if (err != PYR_OK) {
@@ -379,19 +354,11 @@ static uint64_t verify_partition(struct backup *backup, const cJSON *topic, cons
     return damaged_count;
 }
 
-/* Load the manifest of the last complete run, which must have every topic that --topic names. */
+/* Load the manifest of the selected run, which must have every topic that --topic names. */
 static enum pyr_err load_complete(struct backup *backup, struct pyr_error *reterr)
 {
     const struct args_list *names = &backup->options.topics;
-    enum pyr_err err = manifest_load(backup, BACKUP_MANIFEST, &backup->manifest, reterr);
-    if (err == PYR_ERR_NOT_FOUND) {
-        return err_set(
-            reterr, err,
-            "'%s' has no " BACKUP_MANIFEST
-            "; if a backup was interrupted, run pyralog backup create again to complete it",
-            backup->dir);
-    }
-    TRY(err);
+    TRY(manifest_load_run(backup, backup->options.run, &backup->manifest, reterr));
     for (size_t index = 0; index < names->count; index++) {
         if (!manifest_get(manifest_get(backup->manifest, "topics"), names->texts[index])) {
             return err_set(reterr, PYR_ERR_NOT_FOUND, "the backup has no topic '%s'",
@@ -422,7 +389,7 @@ enum pyr_err backup_verify(struct backup *backup, bool reports, struct pyr_error
         if (reports && damaged_count == before) {
             backup_report(backup, "verified", topic);
         }
-        backup->records = backup->bytes = 0;
+        backup->totals = (struct backup_totals){0};
     }
     if (backup_access_load(backup, false, reports, reterr) != PYR_OK) {
         backup_warn(backup, reterr, false);
@@ -431,6 +398,6 @@ enum pyr_err backup_verify(struct backup *backup, bool reports, struct pyr_error
     if (damaged_count == 0) {
         return PYR_OK;
     }
-    return err_set(reterr, PYR_ERR_CORRUPT, "the backup in '%s' has %s", backup->dir,
+    return err_set(reterr, PYR_ERR_CORRUPT, "the backup in '%s' has %s", backup->store->url,
                    plural(damaged_count, "damaged or missing file").text);
 }

@@ -153,7 +153,8 @@ static enum pyr_err window_flush(struct writer *writer, struct pyr_error *reterr
         uint32_t before = first;
         err = window_send(writer, &first, reterr);
         bool may_retry = err == PYR_ERR_CONDITION || err == PYR_ERR_TIMEOUT ||
-                         err == PYR_ERR_BUSY || err == PYR_ERR_NOT_LEADER;
+                         err == PYR_ERR_BUSY || err == PYR_ERR_NOT_LEADER ||
+                         err == PYR_ERR_DISK_FULL; /* Uploads of a tiered topic free space. */
         if (may_retry && (first > before || io_now_mono_ns(session->io) < deadline_ns)) {
             (void)nanosleep(&(struct timespec){.tv_nsec = RETRY_PAUSE_NS}, NULL);
             err = window_skip_committed(writer, &first, reterr);
@@ -181,8 +182,8 @@ static enum pyr_err writer_add(struct writer *writer, struct bytes batch, struct
     if (header.base_offset < writer->found) {
         return fail_foreign(writer->found, reterr);
     }
-    writer->backup->records += (uint64_t)header.record_count;
-    writer->backup->bytes += batch.count;
+    writer->backup->totals.records += (uint64_t)header.record_count;
+    writer->backup->totals.bytes += batch.count;
     writer->batches[writer->count++] = batch;
     writer->bytes += batch.count;
     if (writer->count == WINDOW_BATCHES_MAX || writer->bytes >= WINDOW_BYTES_MAX) {
@@ -282,6 +283,15 @@ static enum pyr_err restore_partition(struct writer *writer,
 
 /* -- Topics -- */
 
+static void warn_about_group(struct backup *backup, const char *topic, struct pyr_error *error)
+{
+    bool has_members = error->code == PYR_ERR_CONDITION;
+    err_wrap(error, "cannot restore the group offsets of topic '%s'%s", topic,
+             has_members ? " (stop the group's consumers, and repeat with --resume)" : "");
+    /* With --as, the group may well be reading the original topic. */
+    backup_warn(backup, error, !has_members || !backup->options.new_name);
+}
+
 /* Commit the group offsets of @topic, limited to the restored range. One request covers the
  * consecutive partitions of a group. */
 static void restore_groups(struct backup *backup,
@@ -312,11 +322,7 @@ static void restore_groups(struct backup *backup,
             continue;
         }
         if (client_group_reset(backup->session->client, group, &run, &error) != PYR_OK) {
-            err_wrap(&error, "cannot restore the group offsets of topic '%s'%s", topic->string,
-                     error.code == PYR_ERR_CONDITION
-                         ? " (stop the group's consumers, and repeat with --resume)"
-                         : "");
-            backup_warn(backup, &error, true);
+            warn_about_group(backup, topic->string, &error);
         }
         run.count = 0;
     }
@@ -396,6 +402,36 @@ static enum pyr_err apply_settings(struct client *client,
     return client_run(client, NULL, &message, NULL, reterr);
 }
 
+/* Turn tiered storage on before the records arrive, because they may not fit on the disks. */
+static enum pyr_err restore_tiering(struct backup *backup,
+                                    const cJSON *topic,
+                                    struct pyr_error *reterr)
+{
+    static const enum topic_config keys[] = {TOPIC_CONFIG_REMOTE_STORAGE,
+                                             TOPIC_CONFIG_LOCAL_RETENTION_MS,
+                                             TOPIC_CONFIG_LOCAL_RETENTION_BYTES};
+
+    const char *enable = topic_config_info(TOPIC_CONFIG_REMOTE_STORAGE)->name;
+    cJSON *saved = manifest_get(topic, "configs");
+    struct client_topic_change change = {.name = topic->string};
+    for (size_t index = 0; index < COUNT_OF(keys); index++) {
+        const cJSON *value = manifest_get(saved, topic_config_info(keys[index])->name);
+        client_topic_set(&change, keys[index], cJSON_GetStringValue(value));
+    }
+    if (cJSON_IsTrue(manifest_get(topic, "is_tiered"))) {
+        enum pyr_err err = client_topic_alter(backup->session->client, &change, reterr);
+        if (err != PYR_ERR_INVALID) {
+            return err;
+        }
+        err_wrap(reterr, "warning: topic '%s' is restored without tiered storage", topic->string);
+        backup_warn(backup, reterr, false);
+    }
+    if (strcmp(manifest_text(saved, enable), "true") == 0) {
+        cJSON_DeleteItemFromObjectCaseSensitive(saved, enable);
+    }
+    return PYR_OK;
+}
+
 /* Restore the records, the @settings and the group offsets of @topic into the topic @open. */
 static enum pyr_err fill_topic(struct writer *writer,
                                const cJSON *topic,
@@ -411,6 +447,7 @@ static enum pyr_err fill_topic(struct writer *writer,
         return err_set(reterr, PYR_ERR_FOREIGN, "the topic does not have the backup's %s",
                        plural(count, "partition").text);
     }
+    TRY(restore_tiering(writer->backup, topic, reterr));
     for (uint32_t number = 0; partition; number++, partition = partition->next) {
         writer->partition = client_topic_partition(client, open, number);
         TRY_WRAP(restore_partition(writer, topic->string, partition, reterr), reterr,
@@ -507,6 +544,13 @@ enum pyr_err backup_restore(struct backup *backup, struct pyr_error *reterr)
     uint32_t node_count = 0;
 
     TRY(backup_verify(backup, false, reterr));
+    if (backup->options.new_name) {
+        cJSON *topics = manifest_get(backup->manifest, "topics");
+        manifest_set(
+            topics, backup->options.new_name,
+            cJSON_DetachItemFromObjectCaseSensitive(topics, backup->options.topics.texts[0]));
+        backup->options.topics.texts[0] = backup->options.new_name;
+    }
     TRY(check_cluster(backup, &node_count, reterr));
     backup->progress_done = 0;
     for (const cJSON *topic = manifest_first(backup->manifest, "topics"); topic;

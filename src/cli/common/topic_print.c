@@ -3,11 +3,13 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "admin/format.h"
 #include "base/time_units.h"
 #include "record/batch.h"
 #include "record/partitioner.h"
+#include "record/tier_mark.h"
 #include "wire/topic_fields.h"
 
 /* Print @prefix, and @span_ms in the largest unit that divides it evenly. */
@@ -90,10 +92,18 @@ bool topic_is_copy(const struct wire_topic *topic)
     return source.value.text[0] != '\0';
 }
 
+bool topic_is_tiered(const struct wire_topic *topic)
+{
+    const struct topic_setting phase = topic_setting_of(topic, TOPIC_CONFIG_TIER_PHASE);
+    return tier_phase_is_on((uint32_t)strtoul(phase.value.text, NULL, 10));
+}
+
 void topic_put_all_settings(const struct wire_topic *topic)
 {
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
-        put_setting("", topic, key);
+        if (!topic_config_info(key)->is_internal) {
+            put_setting("", topic, key);
+        }
     }
 }
 
@@ -128,6 +138,13 @@ void topic_put_text(const struct wire_topic *topic)
         format_bytes(settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT)
             .text);
     put_retention(settings);
+    const struct topic_setting remote = topic_setting_of(topic, TOPIC_CONFIG_REMOTE_STORAGE);
+    if (remote.value.text[0] == 't' && !topic_is_tiered(topic)) {
+        (void)printf("  tiered        no; %s\n",
+                     settings->cleanup_policy >= PYR_CLEANUP_COMPACT
+                         ? "compacted topics and tables stay local"
+                         : "set remote.storage.enable=true again to start uploading");
+    }
     if (topic_codec(settings) != BATCH_CODEC_NONE) {
         (void)printf("  compression   %s\n", batch_codec_name(topic_codec(settings)));
     }
@@ -141,7 +158,8 @@ void topic_put_text(const struct wire_topic *topic)
         bool is_summarized = topic_field_name(key) && key != TOPIC_CONFIG_READ_QUORUM;
         const struct topic_setting setting = topic_setting_of(topic, key);
         bool is_cut_over = key == TOPIC_CONFIG_MIGRATION_SOURCE && !topic_is_copy(topic);
-        if (setting.is_set && !is_cut_over && !(is_summarized && setting.has_effect)) {
+        if (setting.is_set && !is_cut_over && !topic_config_info(key)->is_internal &&
+            !(is_summarized && setting.has_effect)) {
             put_setting("  config        ", topic, key);
         }
     }

@@ -67,6 +67,24 @@ static void replicas_print(const struct snapshot_partition *partition)
     }
 }
 
+static void describe_uploads(const struct view *view)
+{
+    (void)printf("\n%9s %15s %14s %14s  %s\n", "PARTITION", "LOCAL START", "UPLOADED END",
+                 "REMOTE SIZE", "UPLOAD BACKLOG");
+    for (uint32_t index = 0; index < view->partition_count; index++) {
+        const struct view_replica *leader = view_find_leader(&view->partitions[index]);
+        if (leader && leader->status.is_tiered) {
+            const struct reported_replica *status = &leader->status;
+            (void)printf("%9" PRIu32 " %15s %14s %14s  %s%s\n", leader->partition->row->number,
+                         format_count((uint64_t)status->local_start).text,
+                         format_count((uint64_t)status->uploaded_end).text,
+                         format_bytes(status->remote_bytes).text,
+                         format_bytes(status->backlog_bytes).text,
+                         status->is_upload_delayed ? " (delayed; see pyralog why)" : "");
+        }
+    }
+}
+
 static void describe_text(const struct view *view)
 {
     topic_put_text(&view->response->topics[0]);
@@ -87,6 +105,9 @@ static void describe_text(const struct view *view)
                      leader ? format_count((uint64_t)leader->status.committed).text : "-");
         replicas_print(partition);
         (void)printf("\n");
+    }
+    if (topic_is_tiered(view->response->topics)) {
+        describe_uploads(view);
     }
 }
 

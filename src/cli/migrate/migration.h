@@ -51,6 +51,7 @@ struct copy_partition {
 struct copy_topic {
     char name[TOPIC_NAME_BYTES_MAX + 1];
     struct copy_topic *next;
+    bool is_tiering_refused;
     bool is_compacted;
     /* Of the last change of settings. A reset may leave a default behind, and is not repeated. */
     uint64_t change_hash;

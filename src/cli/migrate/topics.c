@@ -216,6 +216,7 @@ static uint64_t plan_settings(struct migration *migration,
         settings.values[TOPIC_CONFIG_RETENTION_MS] = settings.values[TOPIC_CONFIG_RETENTION_BYTES] =
             NULL;
     }
+    settings.is_known[TOPIC_CONFIG_REMOTE_STORAGE] &= !topic->is_tiering_refused;
     settings.is_known[TOPIC_CONFIG_WRITE_QUORUM] &= keeps_replicas;
     settings.is_known[TOPIC_CONFIG_READ_QUORUM] &= keeps_replicas;
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
@@ -281,6 +282,21 @@ static enum pyr_err update_topic(struct migration *migration,
     return PYR_OK;
 }
 
+static enum pyr_err update_or_keep_local(struct migration *migration,
+                                         const struct listing *listing,
+                                         struct copy_topic *topic,
+                                         const rd_kafka_ConfigResource_t *resource,
+                                         struct pyr_error *reterr)
+{
+    enum pyr_err err = update_topic(migration, listing, topic, resource, reterr);
+    if (err != PYR_ERR_INVALID || !strstr(reterr->message, "remote.storage.enable")) {
+        return err;
+    }
+    migrate_warn(migration, "remote.storage.enable is not copied: %s", reterr->message);
+    topic->is_tiering_refused = true;
+    return update_topic(migration, listing, topic, resource, reterr);
+}
+
 /* Update the topics that have an `original`. */
 static enum pyr_err update_topics(struct migration *migration,
                                   const struct listing *listing,
@@ -316,7 +332,7 @@ static enum pyr_err update_topics(struct migration *migration,
          topic = topic->next) {
         if (topic->original) {
             err = index < count && found[index]
-                      ? update_topic(migration, listing, topic, found[index], reterr)
+                      ? update_or_keep_local(migration, listing, topic, found[index], reterr)
                       : err_set(reterr, PYR_ERR_IO, "the source did not report its settings");
             index++;
         }

@@ -475,15 +475,16 @@ static enum pyr_err copy_settings(const struct wire_topic *topic,
     if (!copy) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading the settings of a topic");
     }
+    *ret_count = 0;
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         const struct topic_setting setting = topic_setting_of(topic, key);
         copy->values[key] = setting.value;
-        copy->rows[key] =
+        copy->rows[*ret_count] =
             (struct pyr_topic_setting){topic_config_info(key)->name, copy->values[key].text,
                                        setting.is_set, setting.has_effect};
+        *ret_count += !topic_config_info(key)->is_internal;
     }
     *ret_settings = (struct pyr_topic_setting *)copy;
-    *ret_count = TOPIC_CONFIG_COUNT;
     return PYR_OK;
 }
 

@@ -34,6 +34,7 @@ struct client_reader {
     enum client_position position;
     int64_t timestamp_ms;
 
+    struct pyr_error refusal; /* Why fetches are being retried, if that is known. */
     struct client_call fetch;
     bool is_fetching;     /* `fetch` was started and its result not yet consumed. */
     pthread_mutex_t lock; /* Guards has_ended. */
@@ -279,6 +280,7 @@ static enum pyr_err response_accept(struct client_reader *reader, struct pyr_err
                        reader->offset_next, reader->start, reader->committed - 1);
     }
     TRY(client_result(&fetch->error, reterr));
+    reader->refusal.code = PYR_OK;
     int64_t offset_before = reader->offset_next;
     TRY(batches_validate(fetch->response.payload, &reader->history, &reader->offset_next,
                          response->offset_next, reterr));
@@ -296,6 +298,29 @@ static enum pyr_err response_accept(struct client_reader *reader, struct pyr_err
     return PYR_OK;
 }
 
+void client_reader_explain_timeout(struct client_reader *reader, struct pyr_error *reterr)
+{
+    client_lock(reader->client);
+    if (reader->is_fetching && reader->fetch.error.code == PYR_ERR_BUSY) {
+        reader->refusal = reader->fetch.error;
+    }
+    client_unlock(reader->client);
+    if (reader->refusal.code != PYR_OK) {
+        (void)err_set(reterr, PYR_ERR_TIMEOUT, "timed out: %s", reader->refusal.message);
+    }
+}
+
+static enum pyr_err timeout_error(struct client_reader *reader,
+                                  uint64_t deadline_ns,
+                                  struct pyr_error *reterr)
+{
+    (void)err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
+    if (deadline_ns > 0) {
+        client_reader_explain_timeout(reader, reterr);
+    }
+    return PYR_ERR_TIMEOUT;
+}
+
 /* Fetch until @reader has at least one unread batch, or has reached the end of its range. */
 static enum pyr_err batches_fill(struct client_reader *reader,
                                  uint64_t deadline_ns,
@@ -307,7 +332,7 @@ static enum pyr_err batches_fill(struct client_reader *reader,
             TRY(fetch_start(reader, reterr));
         }
         if (!fetch_wait(reader, deadline_ns)) {
-            return err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
+            return timeout_error(reader, deadline_ns, reterr);
         }
         enum pyr_err err = response_accept(reader, reterr);
         client_call_release(reader->client, &reader->fetch);

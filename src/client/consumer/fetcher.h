@@ -172,3 +172,6 @@ int64_t client_reader_start(const struct client_reader *reader);
 
 /** Return the high watermark from the last response, or -1. */
 int64_t client_reader_committed(const struct client_reader *reader);
+
+/** If @reader is retrying a fetch that a node could not serve, give the reason in @reterr. */
+void client_reader_explain_timeout(struct client_reader *reader, struct pyr_error *reterr);

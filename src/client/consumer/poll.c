@@ -302,5 +302,11 @@ enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
         uint64_t until_ns = consumer->membership ? MIN(step_ns, deadline_ns) : deadline_ns;
         has_time = events_wait(consumer, events, until_ns) || until_ns < deadline_ns;
     }
-    return err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
+    (void)err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
+    for (uint32_t index = 0; timeout_ms > 0 && index < consumer->source_count; index++) {
+        if (consumer->sources[index].reader) {
+            client_reader_explain_timeout(consumer->sources[index].reader, reterr);
+        }
+    }
+    return PYR_ERR_TIMEOUT;
 }

@@ -22,6 +22,7 @@
 #include "node/reassignment.h"
 #include "node/service/settings.h"
 #include "node/service/txn_host.h"
+#include "node/tier/collect.h"
 
 #define PERIODIC_NS UINT64_C(1000000000)
 
@@ -73,6 +74,7 @@ static struct controller_ctx make_context(struct metadata_manager *manager)
         .leader_epoch = leader_epoch,
         .leaders = manager->broker,
         .requests_max = manager->broker->node->requests_max,
+        .has_store = manager->broker->node->tier.store != NULL,
         .memory = {manager->memory, CLUSTER_DECISION_BYTES_MAX},
         .defaults = manager->broker->node->topic_defaults,
     };
@@ -329,6 +331,9 @@ static enum pyr_err evaluate_maintenance(struct metadata_manager *manager,
     if (manager->change.batch.count == 0) {
         TRY(purge_topics(manager, ctx, reterr));
     }
+    if (manager->change.batch.count == 0) {
+        TRY(tier_finish_purge(manager->broker, ctx, reterr));
+    }
     return PYR_OK;
 }
 
@@ -533,6 +538,7 @@ void controller_step(struct metadata_manager *manager)
                        "this node is not the controller", hosted_leader(manager->log));
         return;
     }
+    tier_controller_step(manager->broker);
     /* Until all configured nodes are registered, a new topic would get too few replicas. */
     bool has_all_nodes = !node_list_awaits_nodes(manager) &&
                          !(manager->admin_requests.first && append_registrations(manager));

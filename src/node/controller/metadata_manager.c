@@ -93,9 +93,8 @@ enum { RETENTION_SEGMENTS = 4 };
 
 /* Return the age at which a segment rolls, or 0 for never. An explicitly set age is capped at the
  * retention period. */
-static uint64_t segment_age_ms(const struct cluster_topic *topic)
+static uint64_t segment_age_ms(const struct cluster_topic *topic, uint64_t retention_ms)
 {
-    uint64_t retention_ms = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_RETENTION_MS);
     uint64_t age_ms = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SEGMENT_MS);
 
     if (age_ms == 0) {
@@ -161,6 +160,48 @@ static void apply_migration(const struct cluster_topic *topic, struct shard_msg 
     }
 }
 
+/* Return the local retention limit @key, where 0 means none, of a topic whose limit is @total. */
+static uint64_t local_limit(const struct cluster_topic *topic,
+                            enum topic_config key,
+                            uint64_t total)
+{
+    int64_t number = topic_config_number(topic, key);
+    return number < 0 ? total : (uint64_t)MAX(number, 1);
+}
+
+/* Disk space is freed a segment at a time, so a tiered topic gets segments that are small compared
+ * with its local limits and with the disk. */
+static void apply_tiering(const struct cluster_topic *topic,
+                          int32_t number,
+                          uint64_t disk_bytes,
+                          struct shard_msg *msg)
+{
+    enum { BYTES_MIN = 1 << 20, BYTES_MAX = 128 << 20, SEGMENTS_PER_DISK = 64 };
+
+    struct partition_options *options = &msg->options;
+    const struct topic_source source = topic_source(topic);
+
+    msg->tier = (struct tier_settings){
+        .phase = (uint32_t)topic_config_number(topic, TOPIC_CONFIG_TIER_PHASE),
+        .is_paused = topic_config_number(topic, TOPIC_CONFIG_REMOTE_COPY) != 0,
+        .source_generation = number < source.partition_count ? (uint32_t)source.generation : 0};
+    options->is_tiered = tier_phase_is_on(msg->tier.phase);
+    if (!options->is_tiered) {
+        return;
+    }
+    uint64_t ms = local_limit(topic, TOPIC_CONFIG_LOCAL_RETENTION_MS, options->retention_ms);
+    uint64_t bytes =
+        local_limit(topic, TOPIC_CONFIG_LOCAL_RETENTION_BYTES, options->retention_bytes);
+    uint64_t cap = disk_bytes > 0 ? MIN(disk_bytes / SEGMENTS_PER_DISK, BYTES_MAX) : BYTES_MAX;
+    cap = bytes > 0 ? MIN(bytes / RETENTION_SEGMENTS, cap) : cap;
+    cap = MAX(cap, BYTES_MIN);
+    options->local_retention_ms = ms;
+    options->local_retention_bytes = bytes;
+    options->segment_bytes = MIN(cap, options->segment_bytes);
+    /* A tiny limit must not make a segment of every batch. */
+    options->segment_age_ms = segment_age_ms(topic, ms > 0 ? MAX(ms, 1000) : 0);
+}
+
 /* Fill @msg with the log options and the target replica set. */
 static void fill_start_msg(const struct metadata_manager *manager,
                            const struct cluster_topic *topic,
@@ -190,7 +231,6 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .compaction = topic_config_compaction(topic),
         .id = partition->log,
         .segment_bytes = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SEGMENT_BYTES),
-        .segment_age_ms = segment_age_ms(topic),
         .retention_ms = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_RETENTION_MS),
         .retention_bytes = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_RETENTION_BYTES)};
     msg->limits = (struct produce_limits){
@@ -208,6 +248,8 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .bytes_max = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_TABLE_MEMORY)};
     string_copy(bytes_of_text(topic_config_value(topic, TOPIC_CONFIG_TABLE_INDEXES).text),
                 msg->table.indexes, sizeof msg->table.indexes);
+    msg->options.segment_age_ms = segment_age_ms(topic, msg->options.retention_ms);
+    apply_tiering(topic, partition->number, manager->broker->node->disk->total_bytes, msg);
     apply_migration(topic, msg);
     msg->round_floor = topic->round_floor;
     msg->config = first_config(topic, partition, self);

@@ -296,6 +296,25 @@ static enum status check_group_config(const struct topic_op *alter,
     return status;
 }
 
+static enum status check_create(const struct op *op,
+                                struct acl_action action,
+                                struct pyr_error *reterr)
+{
+    const struct wire_admin *args = &((const struct topic_op *)op)->args;
+
+    /* The records of an attached topic may have had any name and ACLs. */
+    for (uint32_t index = 0; index < args->config_count; index++) {
+        if (args->configs[index].value.count > 0 &&
+            topic_config_find(args->configs[index].name) == TOPIC_CONFIG_TIER_SOURCE) {
+            return op_check(op, ON_CLUSTER(ACL_ALTER), reterr);
+        }
+    }
+    /* A coordinator's first client creates its topic, with fixed settings. */
+    bool is_allowed = coordinator_is_topic(action.name) ||
+                      session_may(op->session, op->origin, ON_CLUSTER(ACL_CREATE));
+    return is_allowed ? STATUS_OK : op_check(op, action, reterr);
+}
+
 /* Check @op, whose rules ask for @action. */
 static enum status check_arguments(const struct op *op,
                                    struct acl_action action,
@@ -310,12 +329,8 @@ static enum status check_arguments(const struct op *op,
         return check_alter((const struct topic_op *)op, action, reterr);
     case OP_GROUP_CONFIG_ALTER:
         return check_group_config((const struct topic_op *)op, action, reterr);
-    case OP_TOPIC_CREATE: /* A coordinator's first client creates its topic, with fixed settings. */
-        if (coordinator_is_topic(action.name) ||
-            session_may(session, op->origin, ON_CLUSTER(ACL_CREATE))) {
-            return STATUS_OK;
-        }
-        break;
+    case OP_TOPIC_CREATE:
+        return check_create(op, action, reterr);
     case OP_PRODUCER_ID:
         if (session_may(session, op->origin, (struct acl_action){ACL_WRITE, ACL_TOPIC, {0}})) {
             return STATUS_OK;

@@ -18,6 +18,7 @@
 #include "node/internal.h"
 #include "node/service/metadata_view.h"
 #include "node/service/share_host.h"
+#include "node/tier/read.h"
 #include "record/compress.h"
 
 enum {
@@ -322,7 +323,7 @@ static void start_write(struct hosted_share *share, struct dead_letter_write *wr
     write->is_oversized = write->records[0].offset == share->oversized_offset;
     write->count = write->is_oversized ? 1 : write->count;
 
-    int64_t log_start = partition_record_bounds(hosted->partition).start.value;
+    int64_t log_start = hosted_bounds(hosted).start.value;
     if (!write->copies || write->is_oversized ||
         write->records[write->count - 1].offset < log_start) {
         start_job(write);

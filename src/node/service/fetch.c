@@ -7,6 +7,7 @@
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
 #include "node/service/share_host.h"
+#include "node/tier/read.h"
 #include "partition/replica/transactions.h"
 
 /* How long a fetch waits for a repair, and how often it retries in that time. */
@@ -24,6 +25,7 @@ enum {
 enum fetch_progress {
     FETCH_DONE,    /* No retry needed: the fetch completed, or its disk read has started. */
     FETCH_SLEEPS,  /* Try again after a commit, or at the deadline. */
+    FETCH_LOADS,   /* Try again when the object store responds. A timer is set. */
     FETCH_RETRIES, /* Try again in every step. */
 };
 
@@ -52,7 +54,7 @@ static void fetch_complete(struct hosted_partition *hosted,
                            enum status status)
 {
     read_check_end(hosted, &fetch->check);
-    fetch->bounds = partition_record_bounds(hosted->partition);
+    fetch->bounds = hosted_bounds(hosted);
     fetch->stable = replica_may_have_transactions(hosted->replica) ? stable_offset(hosted).record
                                                                    : fetch->bounds.committed;
     if (fetch->offset_next.value == fetch->offset.value) {
@@ -66,6 +68,21 @@ static void fetch_complete(struct hosted_partition *hosted,
     } else {
         op_complete(hosted->broker, &fetch->op, status);
     }
+}
+
+/* Return whether @end, the log's end of the consumer's last epoch, contradicts its position. */
+static bool contradicts(const struct fetch_op *fetch, struct epoch_end end)
+{
+    return fetch->offset.value > end.offset.value ||
+           (end.epoch != EPOCH_NONE && end.epoch != fetch->last_epoch);
+}
+
+static enum pyr_err divergence_error(const struct fetch_op *fetch, struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                   "log diverged: some records that this consumer read before offset %" PRId64
+                   " were lost in disk failures, and their offsets have been reused",
+                   fetch->offset.value);
 }
 
 /* Return whether the consumer's position has diverged from this log, which can happen after a
@@ -85,17 +102,14 @@ static bool has_diverged(const struct hosted_partition *hosted,
         const struct replica_status status = replica_status(hosted->replica);
         return epochs_before(status.epochs, status.committed) > fetch->last_epoch;
     }
-    struct epoch_end end = hosted_epoch_end(hosted, fetch->last_epoch);
-    return fetch->offset.value > end.offset.value ||
-           (end.epoch != EPOCH_NONE && end.epoch != fetch->last_epoch);
+    return contradicts(fetch, hosted_epoch_end(hosted, fetch->last_epoch));
 }
 
 static void fetch_fail(struct hosted_partition *hosted,
                        struct fetch_op *fetch,
                        const struct pyr_error *error)
 {
-    if (error->code == PYR_ERR_OUT_OF_RANGE &&
-        has_diverged(hosted, fetch, partition_record_bounds(hosted->partition))) {
+    if (error->code == PYR_ERR_OUT_OF_RANGE && has_diverged(hosted, fetch, hosted_bounds(hosted))) {
         fetch->has_diverged = true;
         fetch->divergence = hosted_epoch_end(hosted, fetch->last_epoch);
     }
@@ -393,8 +407,8 @@ static void fetch_segment(struct hosted_partition *hosted,
     }
 }
 
-/* Acquire a view of the requested offset, and store its raw offset in *@ret_raw. Returns
- * PYR_ERR_BUSY until the consistency level of @fetch is satisfied. */
+/* Unless the requested offset is remote, acquire a view of it and store its raw offset in
+ * *@ret_raw. Returns PYR_ERR_BUSY until the consistency level of @fetch is satisfied. */
 static enum pyr_err fetch_view(struct hosted_partition *hosted,
                                struct fetch_op *fetch,
                                struct partition_view *ret_view,
@@ -405,14 +419,15 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
     TRY(read_check_poll(hosted, &fetch->op, fetch->level, &fetch->check, reterr));
 
     struct record_offset offset = fetch->offset;
-    struct record_bounds bounds = partition_record_bounds(partition);
-    if (has_diverged(hosted, fetch, bounds)) {
-        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                       "log diverged: some records that this consumer read before offset %" PRId64
-                       " were lost in disk failures, and their offsets have been reused",
-                       offset.value);
+    struct record_bounds bounds = hosted_bounds(hosted);
+    fetch->is_remote = tier_is_remote(hosted, offset);
+    if (!fetch->is_remote && has_diverged(hosted, fetch, bounds)) {
+        return divergence_error(fetch, reterr);
     }
     fetch->check.is_allowed = true;
+    if (fetch->is_remote) {
+        return PYR_OK;
+    }
     if (offset.value < bounds.start.value || offset.value > bounds.end.value) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "offset %" PRId64 " is out of range: log '%s' starts at %" PRId64
@@ -523,10 +538,90 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
     return progress;
 }
 
+/* -- Reading from the object store -- */
+
+/* Get the block for @fetch. Returns PYR_ERR_OUT_OF_RANGE if the consumer has diverged. */
+static enum pyr_err remote_load(struct hosted_partition *hosted,
+                                struct fetch_op *fetch,
+                                struct tier_block *ret_block,
+                                struct pyr_error *reterr)
+{
+    const struct tier_entry *entry = &ret_block->entry;
+    TRY(tier_block_at(hosted, fetch->offset, ret_block, reterr));
+
+    int32_t epoch = fetch->offset.value > entry->first ? entry->epoch : entry->epoch_before;
+    if (fetch->last_epoch <= 0 || fetch->last_epoch == epoch) {
+        return PYR_OK;
+    }
+    fetch->divergence = hosted_epoch_end(hosted, fetch->last_epoch);
+    if (tier_epoch_is_remote(hosted, fetch->last_epoch)) {
+        /* If this succeeds, it has loaded nothing, so the block is still valid. */
+        TRY(tier_epoch_end(hosted, fetch->last_epoch, &fetch->divergence, reterr));
+    }
+    fetch->has_diverged = contradicts(fetch, fetch->divergence);
+    return fetch->has_diverged ? divergence_error(fetch, reterr) : PYR_OK;
+}
+
+/* Let the remote @fetch wait after @error, or complete it. With a strict timeout, even a lasting
+ * error is reported only at the deadline, because Kafka's clients would retry it at once. */
+static enum fetch_progress remote_wait(struct hosted_partition *hosted,
+                                       struct fetch_op *fetch,
+                                       struct pyr_error *error)
+{
+    struct op *op = &fetch->op;
+    bool is_strict = fetch->has_strict_timeout || op->is_canceled;
+    enum status status =
+        fetch->has_diverged ? STATUS_OFFSET_OUT_OF_RANGE : tier_read_status(hosted, op, error);
+    uint64_t deadline_ns = is_strict ? op_timeout_ns(op) : op->since_ns + TIER_WAIT_NS;
+
+    if (hosted->broker->now_ns < deadline_ns &&
+        (status == STATUS_REMOTE_UNAVAILABLE || (is_strict && status == STATUS_STORAGE_CORRUPT))) {
+        hosted_wake_at(hosted, deadline_ns);
+        return FETCH_LOADS;
+    }
+    if (is_strict && error->code == PYR_ERR_BUSY && tier_active_mark(hosted)) {
+        status = STATUS_OK; /* The load continues, and the next fetch finds the block. */
+    } else {
+        op_set_message(op, error->message);
+    }
+    fetch_complete(hosted, fetch, status);
+    return FETCH_DONE;
+}
+
+static enum fetch_progress remote_read(struct hosted_partition *hosted,
+                                       struct fetch_op *fetch,
+                                       bool is_late)
+{
+    struct fetch_budget *budget = fetch->budget;
+    size_t space = fetch_memory_available(hosted->broker, &fetch->op);
+    bool is_spent = budget && !fetch->may_exceed && atomic_load(&budget->has_records) &&
+                    atomic_load(&budget->bytes_left) <= 0;
+    bool has_result = true;
+    struct tier_block block = {0};
+    struct pyr_error error;
+
+    if (space == 0 && !is_late) {
+        hosted->broker->fetch_memory.has_waiting = true;
+        return FETCH_RETRIES;
+    }
+    if (space > 0 && !is_spent) {
+        if (remote_load(hosted, fetch, &block, &error) != PYR_OK) {
+            return remote_wait(hosted, fetch, &error);
+        }
+        budget_take(fetch, MIN(MIN(fetch->bytes_max, FETCH_BYTES_MAX), space));
+        has_result = tier_fetch(hosted, fetch, &block);
+        budget_settle(fetch);
+    }
+    fetch_complete(hosted, fetch, has_result ? STATUS_OK : STATUS_NO_MEMORY);
+    return FETCH_DONE;
+}
+
+/* -- Running -- */
+
 /* Complete @watch if its partition has changed or its time is up. */
 static enum fetch_progress watch_try(struct hosted_partition *hosted, struct fetch_op *watch)
 {
-    struct record_bounds bounds = partition_record_bounds(hosted->partition);
+    struct record_bounds bounds = hosted_bounds(hosted);
 
     watch->check.is_allowed = true; /* It returns no records, so it needs no lease. */
     if (bounds.start.value == watch->bounds.start.value &&
@@ -559,6 +654,9 @@ static enum fetch_progress fetch_try(struct hosted_partition *hosted, struct fet
     view.kind = PARTITION_VIEW_NONE;
     enum pyr_err err = fetch_view(hosted, fetch, &view, &raw, &error);
     bool is_late = fetch_deadline_ns(hosted, fetch) <= hosted->broker->now_ns;
+    if (err == PYR_OK && fetch->is_remote) {
+        return remote_read(hosted, fetch, is_late);
+    }
     if (err == PYR_OK) {
         view_isolate(hosted, fetch, &view, raw);
         return fetch_read(hosted, fetch, &view, raw, is_late);

@@ -374,6 +374,21 @@ bool fetch_result_from_cache(struct broker_shard *broker,
     return counted.bytes == 0 || result_create(broker, fetch, &source, &counted, packer);
 }
 
+bool fetch_result_copy(struct broker_shard *broker,
+                       struct fetch_op *fetch,
+                       struct bytes batches,
+                       int64_t internal_count,
+                       const struct abort_search *aborts)
+{
+    const struct source source = {.batches = batches};
+    const struct packer packer = packer_of(fetch, internal_count, aborts);
+    struct packer counted = packer;
+
+    (void)pack_all(&counted, source);
+    fetch->offset_next.value = counted.offset_next;
+    return counted.bytes == 0 || result_create(broker, fetch, &source, &counted, packer);
+}
+
 bool fetch_result_from_segment(struct broker_shard *broker,
                                struct fetch_op *fetch,
                                struct log_reader *reader,

@@ -76,6 +76,13 @@ bool fetch_result_from_segment(struct broker_shard *broker,
                                struct log_reader *reader,
                                const struct abort_search *aborts);
 
+/** Like fetch_result_from_cache(), but copy the result from @batches. */
+bool fetch_result_copy(struct broker_shard *broker,
+                       struct fetch_op *fetch,
+                       struct bytes batches,
+                       int64_t internal_count,
+                       const struct abort_search *aborts);
+
 /** Return a result without data that holds @bytes of fetch memory for the session of @op, whose
  * data is stored elsewhere. Return NULL if out of memory. */
 struct fetch_result *fetch_result_reserve(struct broker_shard *broker,

@@ -3,6 +3,9 @@
 
 #include "node/internal.h"
 #include "node/service/backlog.h"
+#include "node/tier/attach.h"
+#include "node/tier/read.h"
+#include "partition/replica/tier.h"
 #include "partition/replica/transactions.h"
 
 /* The search for a log's largest timestamp probes ever later times. After each probe that finds a
@@ -14,6 +17,9 @@ enum { GUESS_GROWTH = 16 };
 
 struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch)
 {
+    if (tier_epoch_is_remote(hosted, epoch)) {
+        return (struct epoch_end){EPOCH_NONE, replica_local_start(hosted->replica)};
+    }
     struct quorum_position end = epochs_end_of(replica_status(hosted->replica).epochs, epoch);
 
     return (struct epoch_end){end.epoch, partition_record_offset(hosted->partition, end.end)};
@@ -36,13 +42,37 @@ static int32_t epoch_at(const struct hosted_partition *hosted, struct record_off
     return -1;
 }
 
+/* Return whether the result of @find does not depend on the high watermark. */
+static bool ignores_end(const struct find_offset_op *find)
+{
+    return find->query == OFFSET_START || find->query == OFFSET_LOCAL_START ||
+           find->query == OFFSET_EPOCH_END;
+}
+
+/* Park @find, whose remote read has met @error, or fail it if more waiting does not help. */
+static void wait_for_store(struct hosted_partition *hosted,
+                           struct find_offset_op *find,
+                           struct pyr_error *error)
+{
+    enum status status = tier_read_status(hosted, &find->op, error);
+    uint64_t deadline_ns = find->op.since_ns + TIER_WAIT_NS;
+
+    if (status == STATUS_REMOTE_UNAVAILABLE && hosted->broker->now_ns < deadline_ns &&
+        !hosted->is_closing) {
+        queue_push(&hosted->awaiting_store, &find->op);
+        hosted_wake_at(hosted, deadline_ns);
+    } else {
+        op_fail_as(hosted->broker, &find->op, status, error->message);
+    }
+}
+
 static void complete_with_offset(struct hosted_partition *hosted,
                                  struct find_offset_op *find,
                                  struct record_offset offset,
                                  int64_t timestamp_ms)
 {
     struct offset_pair stable;
-    bool is_limited = find->isolation != ISOLATION_UNCOMMITTED && find->query != OFFSET_START &&
+    bool is_limited = find->isolation != ISOLATION_UNCOMMITTED && !ignores_end(find) &&
                       find->query != OFFSET_TIME_END;
     bool is_known = is_limited && replica_stable_offset(hosted->replica, &stable);
 
@@ -57,7 +87,9 @@ static void complete_with_offset(struct hosted_partition *hosted,
     }
     find->offset = offset;
     find->timestamp_ms = timestamp_ms;
-    find->epoch = epoch_at(hosted, offset);
+    if (offset.value >= 0 && !tier_is_remote(hosted, offset)) {
+        find->epoch = epoch_at(hosted, offset);
+    }
     op_complete(hosted->broker, &find->op, STATUS_OK);
 }
 
@@ -67,8 +99,15 @@ static void complete_with_epoch_end(struct hosted_partition *hosted, struct find
 {
     struct epoch_end end = hosted_epoch_end(hosted, find->epoch);
     int32_t newest = epochs_position(replica_status(hosted->replica).epochs).epoch;
-    struct record_offset start = partition_record_bounds(hosted->partition).start;
+    struct record_offset start = hosted_bounds(hosted).start;
+    struct pyr_error error;
 
+    if (find->epoch >= 0 && tier_is_remote(hosted, start) &&
+        tier_epoch_is_remote(hosted, find->epoch) &&
+        tier_epoch_end(hosted, find->epoch, &end, &error) != PYR_OK) {
+        wait_for_store(hosted, find, &error);
+        return;
+    }
     if (find->epoch < 0 || find->epoch > newest) {
         find->epoch = -1;
         find->offset.value = -1;
@@ -94,8 +133,7 @@ static bool reject_unless_leader(struct broker_shard *broker,
     }
     const struct replica_status status = replica_status(hosted->replica);
     /* A new leader's high watermark may be below records that its predecessor committed. */
-    if (find->query != OFFSET_START && find->query != OFFSET_EPOCH_END &&
-        status.committed <= status.epoch_start) {
+    if (!ignores_end(find) && status.committed <= status.epoch_start) {
         find->op.leader = hosted_leader(hosted);
         op_complete(broker, &find->op, STATUS_OFFSET_NOT_AVAILABLE);
         return true;
@@ -104,14 +142,6 @@ static bool reject_unless_leader(struct broker_shard *broker,
 }
 
 /* -- Searching by timestamp -- */
-
-static void search_begin(struct time_lookups *lookups, int64_t timestamp_ms)
-{
-    struct hosted_partition *hosted = lookups->hosted;
-
-    lookups->guess_ms = timestamp_ms;
-    time_search_begin(&lookups->search, hosted->broker->io, hosted->partition, timestamp_ms);
-}
 
 static void search_want_end(struct time_search *search, struct hosted_partition *hosted)
 {
@@ -127,46 +157,101 @@ static void search_want_end(struct time_search *search, struct hosted_partition 
     }
 }
 
-/* Begin the search for @find, or fail the operation. */
+/* Give the shard's turn to a search for find->guess_ms in the next remote block that may have it,
+ * or else in the local log. */
+static void search_begin(struct hosted_partition *hosted, struct find_offset_op *find)
+{
+    struct io *io = hosted->broker->io;
+    struct time_lookups *lookups = &hosted->broker->lookups;
+    struct record_offset from = record_offset_max(find->searched_to, hosted_bounds(hosted).start);
+    struct tier_block block = {0};
+    struct pyr_error error;
+    enum pyr_err err = find->query != OFFSET_TIME_END && tier_is_remote(hosted, from)
+                           ? tier_block_at_time(hosted, from, find->guess_ms, &block, &error)
+                           : PYR_ERR_OUT_OF_RANGE;
+
+    lookups->block = err == PYR_OK ? io_alloc_raw(io, block.data.count, sizeof(uint64_t)) : NULL;
+    if (err == PYR_OK && !lookups->block) {
+        err = err_set(&error, PYR_ERR_NO_MEMORY, "out of memory for a search by time");
+    }
+    if (err != PYR_OK && err != PYR_ERR_OUT_OF_RANGE) {
+        wait_for_store(hosted, find, &error);
+        return;
+    }
+    lookups->hosted = hosted;
+    lookups->find = find;
+    hosted->pending_reads++;
+    time_search_begin(&lookups->search, io, hosted->partition, find->guess_ms);
+    time_search_want_from(&lookups->search, from);
+    find->searched_to = replica_local_start(hosted->replica);
+    if (lookups->block) {
+        ASSERT(block.data.data);
+        block.data.data = memcpy(lookups->block, block.data.data, block.data.count);
+        time_search_want_batches(&lookups->search, block.data, block.entry.internal_count);
+        tier_cache_release(hosted, &block.entry, false);
+        lookups->block_epoch = block.entry.epoch;
+        find->searched_to.value = block.entry.end;
+    } else if (find->query == OFFSET_TIME_END) {
+        search_want_end(&lookups->search, hosted);
+    }
+}
+
+/* Begin or resume the search for @find, or fail the operation. */
 static void lookup_begin(struct broker_shard *broker, struct find_offset_op *find)
 {
-    struct time_lookups *lookups = &broker->lookups;
     struct hosted_partition *hosted = hosted_find(broker, &find->op.log);
 
     if (broker->now_ns - find->op.since_ns > BACKLOG_WAIT_NS_MAX) {
         backlog_refuse(broker, &find->op);
     } else if (!reject_unless_leader(broker, hosted, find)) {
-        lookups->hosted = hosted;
-        lookups->find = find;
-        lookups->upper_ms = INT64_MAX;
-        lookups->stride_ms = 1;
-        hosted->pending_reads++;
-        search_begin(lookups, find->query == OFFSET_MAX_TIMESTAMP ? 0 : find->timestamp_ms);
-        if (find->query == OFFSET_TIME_END) {
-            search_want_end(&lookups->search, hosted);
-        }
-        find->timestamp_ms = -1;
+        search_begin(hosted, find);
     }
 }
 
 /* Take one step of the bisection that finds the log's largest timestamp. Each step searches for a
- * record at or after a guessed time. Use the last result to start the next search, or return false
+ * record at or after a guessed time. Use the last result to choose the next guess, or return false
  * if the largest timestamp has been found. */
-static bool lookup_guess_again(struct time_lookups *lookups)
+static bool lookup_guess_again(struct find_offset_op *find, bool is_found)
 {
-    int64_t found_ms = lookups->find->timestamp_ms;
+    int64_t found_ms = find->timestamp_ms;
 
-    if (!lookups->search.is_found) {
-        lookups->upper_ms = lookups->guess_ms - 1;
-    } else if (lookups->stride_ms < INT64_MAX / GUESS_GROWTH) {
-        lookups->stride_ms *= GUESS_GROWTH;
+    if (!is_found) {
+        find->upper_ms = find->guess_ms - 1;
+    } else if (find->stride_ms < INT64_MAX / GUESS_GROWTH) {
+        find->stride_ms *= GUESS_GROWTH;
     }
-    if (found_ms >= lookups->upper_ms) {
+    if (found_ms >= find->upper_ms) {
         return false;
     }
-    int64_t half_ms = (lookups->upper_ms - found_ms - 1) / 2;
-    search_begin(lookups, found_ms + 1 + MIN(half_ms, lookups->stride_ms));
+    int64_t half_ms = (find->upper_ms - found_ms - 1) / 2;
+    find->guess_ms = found_ms + 1 + MIN(half_ms, find->stride_ms);
+    find->searched_to.value = 0;
     return true;
+}
+
+/* Take the result of the search that has ended. Return whether the lookup needs another search. */
+static bool lookup_take_result(struct hosted_partition *hosted, const struct time_lookups *lookups)
+{
+    struct find_offset_op *find = lookups->find;
+    const struct time_search *search = &lookups->search;
+
+    /* A local search skips the records that leave the disk while it runs (TIR-7). */
+    if (lookups->block
+            ? !search->is_found
+            : tier_active_mark(hosted) && partition_record_bounds(hosted->partition).start.value >
+                                              find->searched_to.value) {
+        return true;
+    }
+    if (search->is_found || find->timestamp_ms < 0) {
+        find->offset.value = search->offset;
+        find->timestamp_ms = search->found_ms;
+        find->epoch = lookups->block ? lookups->block_epoch : epoch_at(hosted, find->offset);
+    }
+    if (find->query == OFFSET_TIME_END && tier_active_mark(hosted)) {
+        /* The minimum timestamps of remote records are unknown. */
+        find->offset = record_offset_max(find->offset, find->searched_to);
+    }
+    return find->query == OFFSET_MAX_TIMESTAMP && lookup_guess_again(find, search->is_found);
 }
 
 static void lookup_finish_search(struct time_lookups *lookups)
@@ -174,24 +259,23 @@ static void lookup_finish_search(struct time_lookups *lookups)
     struct hosted_partition *hosted = lookups->hosted;
     struct find_offset_op *find = lookups->find;
     const struct time_search *search = &lookups->search;
+    bool continues = search->error.code == PYR_OK && lookup_take_result(hosted, lookups);
 
-    if (search->is_found || find->timestamp_ms < 0) {
-        find->offset.value = search->offset;
-        find->timestamp_ms = search->found_ms;
-    }
     if (search->error.code != PYR_OK) {
         op_fail(hosted->broker, &find->op, &search->error, hosted_leader(hosted));
-    } else if (find->query == OFFSET_MAX_TIMESTAMP && lookup_guess_again(lookups)) {
-        return;
-    } else {
+    } else if (!continues) {
         complete_with_offset(hosted, find, find->offset, find->timestamp_ms);
     }
-    if (search->error.code == PYR_ERR_CORRUPT &&
+    if (search->error.code == PYR_ERR_CORRUPT && !lookups->block &&
         search->offset < replica_status(hosted->replica).committed) {
         partition_report_damage(hosted->partition, search->offset);
     }
+    io_free(hosted->broker->io, lookups->block);
     hosted->pending_reads--;
     lookups->hosted = NULL;
+    if (continues) {
+        search_begin(hosted, find);
+    }
 }
 
 static void lookup_scan(struct io_job *job)
@@ -224,20 +308,39 @@ static void lookups_continue(struct io_job *job)
     }
 }
 
+/* Return the offset that @query names, which needs no search. */
+static struct record_offset bound_of(const struct hosted_partition *hosted, enum offset_query query)
+{
+    const struct record_bounds bounds = hosted_bounds(hosted);
+    const struct tier_mark *mark = tier_active_mark(hosted);
+
+    if (query == OFFSET_START || query == OFFSET_END) {
+        return query == OFFSET_START ? bounds.start : bounds.committed;
+    }
+    if (query == OFFSET_LOCAL_START) {
+        return record_offset_max(bounds.start, partition_record_bounds(hosted->partition).start);
+    }
+    return (struct record_offset){
+        mark && mark->end > mark->start ? mark->end - (query == OFFSET_LAST_UPLOADED) : -1};
+}
+
 static void lookup_start(struct hosted_partition *hosted, struct op *op)
 {
     struct broker_shard *broker = hosted->broker;
     struct time_lookups *lookups = &broker->lookups;
     struct find_offset_op *find = (struct find_offset_op *)op;
-    bool is_bound = find->query == OFFSET_START || find->query == OFFSET_END;
+    bool is_bound = find->query <= OFFSET_END || find->query >= OFFSET_LOCAL_START;
+    struct pyr_error error;
 
     if ((find->needs_leader || !is_bound) && reject_unless_leader(broker, hosted, find)) {
         return;
     }
-    if (is_bound) {
-        struct record_bounds bounds = partition_record_bounds(hosted->partition);
-        complete_with_offset(hosted, find,
-                             find->query == OFFSET_START ? bounds.start : bounds.committed, -1);
+    if ((find->query != OFFSET_END || tier_is_attaching(hosted)) &&
+        tier_check_start(hosted, &error) != PYR_OK) {
+        wait_for_store(hosted, find, &error);
+    } else if (is_bound) {
+        find->epoch = -1; /* The epoch of a remote offset is not worth waiting for the store. */
+        complete_with_offset(hosted, find, bound_of(hosted, find->query), -1);
     } else if (find->query == OFFSET_EPOCH_END) {
         complete_with_epoch_end(hosted, find);
     } else {
@@ -261,10 +364,16 @@ static bool awaits_commit(const struct hosted_partition *hosted, const struct op
 void list_offsets_start(struct hosted_partition *hosted, struct op *op)
 {
     struct find_offset_op *find = (struct find_offset_op *)op;
+    const struct tier_mark *mark = tier_active_mark(hosted);
+    int64_t first_guess_ms = mark ? MAX(mark->timestamp_max, 0) : 0;
 
+    find->guess_ms = find->query == OFFSET_MAX_TIMESTAMP ? first_guess_ms : find->timestamp_ms;
+    find->timestamp_ms = -1;
+    find->upper_ms = INT64_MAX;
+    find->stride_ms = 1;
+    find->searched_to.value = 0;
     find->awaited_end = hosted->acknowledged_end;
-    if (find->query != OFFSET_START && find->query != OFFSET_EPOCH_END &&
-        awaits_commit(hosted, op)) {
+    if (!ignores_end(find) && awaits_commit(hosted, op)) {
         queue_push(&hosted->awaiting_end, op);
         hosted_wake(hosted);
     } else {
@@ -274,6 +383,12 @@ void list_offsets_start(struct hosted_partition *hosted, struct op *op)
 
 bool list_offsets_poll(struct hosted_partition *hosted)
 {
+    struct op_queue parked = hosted->awaiting_store;
+
+    hosted->awaiting_store = (struct op_queue){0};
+    while (parked.first) {
+        lookup_start(hosted, queue_pop(&parked));
+    }
     while (hosted->awaiting_end.first && !awaits_commit(hosted, hosted->awaiting_end.first)) {
         lookup_start(hosted, queue_pop(&hosted->awaiting_end));
     }

@@ -10,7 +10,8 @@
  * it.
  *
  * The search for a timestamp reads and decompresses batches on the job pool, and can take far more
- * time and memory than the request's size suggests. A shard therefore runs one search at a time.
+ * time and memory than the request's size suggests. A shard therefore runs one search at a time. A
+ * search that needs the object store gives up its turn, and waits on its partition.
  *
  * The largest timestamp is found by bisection, with one such search for each guess. The maximum
  * that a segment's index stores would not do, because its record may have been deleted.
@@ -26,9 +27,8 @@ struct time_lookups {
     struct op_queue waiting;
     struct hosted_partition *hosted; /* The partition being searched; NULL if no search runs. */
     struct find_offset_op *find;
-    int64_t guess_ms;  /* The timestamp being searched for. */
-    int64_t upper_ms;  /* For OFFSET_MAX_TIMESTAMP: no record has a later timestamp. */
-    int64_t stride_ms; /* How far past the largest timestamp found so far the next guess may be. */
+    uint8_t *block; /* A copy of the remote block that is being searched, or NULL. */
+    int32_t block_epoch;
     struct io_job job;
     struct time_search search;
 };
@@ -36,9 +36,9 @@ struct time_lookups {
 /** Start OP_FIND_OFFSET. */
 void list_offsets_start(struct hosted_partition *hosted, struct op *op);
 
-/** Run the lookups whose records have committed. Return whether others still wait. */
+/** Run the lookups that wait on @hosted. Return whether some still wait for a commit. */
 bool list_offsets_poll(struct hosted_partition *hosted);
 
 /** Return the newest epoch of the log that is not above @epoch, and the record offset at which it
- * ends. */
+ * ends. If that is in the object store, return EPOCH_NONE and the local start as an upper bound. */
 struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch);

@@ -144,6 +144,8 @@ struct fetch_op {
      * that in `bounds`, or the replica can no longer serve `level`. Unless `isolation` is
      * ISOLATION_UNCOMMITTED, a last stable offset other than `stable` also ends the wait. */
     bool is_watch;
+    /* Return no records, rather than wait for the object store beyond the timeout. */
+    bool has_strict_timeout;
     /* Input and output: how far the log had been compacted when the client's earlier fetches read
      * it. Used to detect that compaction removed a tombstone before the client read it. A client
      * that cannot carry this value between fetches passes INT64_MAX to disable the check. */
@@ -163,6 +165,7 @@ struct fetch_op {
     /* With STATUS_OFFSET_OUT_OF_RANGE: the client has read records that this log does not have. */
     bool has_diverged;
     struct epoch_end divergence;
+    bool is_remote; /* The offset is in the object store. */
 
     /* Private to the service. */
     struct fetch_result *result;
@@ -185,6 +188,9 @@ enum offset_query {
     OFFSET_TIME_END,      /* An offset from which all timestamps exceed `timestamp_ms`. */
     OFFSET_MAX_TIMESTAMP, /* The first record that has the largest timestamp. */
     OFFSET_EPOCH_END,     /* The end of the newest epoch that is not above `epoch`. */
+    OFFSET_LOCAL_START,   /* The first offset on the replica's disk. */
+    OFFSET_LAST_UPLOADED, /* The last offset in the object store, or -1. */
+    OFFSET_UPLOADED_END,  /* The offset after that, or -1. */
 };
 
 /* OP_FIND_OFFSET. */
@@ -208,7 +214,12 @@ struct find_offset_op {
      * epoch query returns -1 if the requested epoch is newer than the current one. */
     struct record_offset offset;
 
-    int64_t awaited_end; /* Private: the raw offset that must be committed first. */
+    /* Private to the service. */
+    int64_t awaited_end; /* The raw offset that must be committed first. */
+    int64_t guess_ms;    /* The timestamp being searched for. */
+    int64_t upper_ms;    /* For OFFSET_MAX_TIMESTAMP: no record has a later timestamp. */
+    int64_t stride_ms; /* How far past the largest timestamp found so far the next guess may be. */
+    struct record_offset searched_to; /* No earlier record is at or after `guess_ms`. */
 };
 
 /** Return whether @op is a struct fetch_op. */

@@ -10,6 +10,9 @@
 #include "node/service/tracing.h"
 #include "node/service/txn_partition.h"
 #include "node/service/validator.h"
+#include "node/tier/attach.h"
+#include "node/tier/read.h"
+#include "partition/replica/tier.h"
 #include "record/compress.h"
 
 /* -- min.insync.replicas -- */
@@ -102,7 +105,7 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
 {
     enum status status = produce_status(&produce->response);
 
-    produce->bounds = partition_record_bounds(hosted->partition);
+    produce->bounds = hosted_bounds(hosted);
     if (status == STATUS_UNKNOWN_PRODUCER) { /* See partition/state/producers.h. */
         produce->resume_position = replica_status(hosted->replica).committed;
     }
@@ -176,7 +179,7 @@ static void respond_to_trims(struct hosted_partition *hosted)
 {
     while (hosted->awaiting_trim.first) {
         struct produce_op *produce = (struct produce_op *)hosted->awaiting_trim.first;
-        if (produce->delete_before.value > partition_record_bounds(hosted->partition).start.value &&
+        if (produce->delete_before.value > hosted_bounds(hosted).start.value &&
             produce->op.deadline_ns > hosted->broker->now_ns) {
             return;
         }
@@ -338,7 +341,7 @@ static enum pyr_err delete_records(struct hosted_partition *hosted,
     if (produce->delete_before.value < -1) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "cannot trim a log to a negative offset");
     }
-    TRY(replica_delete_records(hosted->replica, offset, &proposal, reterr));
+    TRY(replica_trim(hosted->replica, offset, &proposal, reterr));
     /* If the log already starts at that offset, there is no commit to wait for. */
     produce->delete_before = offset;
     produce->response = (struct replica_response){.result = REPLICA_APPENDED,
@@ -352,6 +355,9 @@ static enum status append_op(struct hosted_partition *hosted,
                              struct produce_op *produce,
                              struct pyr_error *reterr)
 {
+    if (tier_check_attached(hosted, reterr) != PYR_OK) {
+        return STATUS_BUSY;
+    }
     if (produce->op.kind == OP_RAISE_TOKEN) {
         return status_of(
             replica_raise_token(hosted->replica, produce->token, &produce->response, reterr));

@@ -10,6 +10,7 @@
 #include "node/internal.h"
 #include "node/service/fetch.h"
 #include "node/service/share_host.h"
+#include "node/tier/read.h"
 #include "partition/replica/transactions.h"
 
 enum {
@@ -177,7 +178,7 @@ static bool reads_committed(const struct hosted_share *share)
 /* Return whether a read could find records to deliver. */
 static bool has_records(struct hosted_share *share)
 {
-    const struct record_bounds bounds = partition_record_bounds(share->hosted->partition);
+    const struct record_bounds bounds = hosted_bounds(share->hosted);
     struct offset_pair end = {.record = bounds.committed};
 
     if (!share->is_loaded) {

@@ -7,6 +7,8 @@
 #include "node/internal.h"
 #include "node/service/metadata_view.h"
 #include "node/service/settings.h"
+#include "node/tier/attach.h"
+#include "node/tier/read.h"
 
 #define RETRY_NS_MIN (20 * NS_PER_MS)
 #define RETRY_NS_MAX NS_PER_S
@@ -97,7 +99,8 @@ static bool knows_end(const struct hosted_partition *hosted)
 {
     const struct replica_status status = replica_status(hosted->replica);
 
-    return replica_leads(hosted->replica, NULL) && status.committed > status.epoch_start;
+    return replica_leads(hosted->replica, NULL) && status.committed > status.epoch_start &&
+           !tier_is_attaching(hosted);
 }
 
 static void read_config(struct hosted_share *share)
@@ -335,7 +338,7 @@ static bool choose_first_start(struct hosted_share *share)
 {
     struct hosted_partition *hosted = share->hosted;
     const struct metadata_view *view = service_metadata(hosted->broker);
-    const struct record_bounds bounds = partition_record_bounds(hosted->partition);
+    const struct record_bounds bounds = hosted_bounds(hosted);
 
     if (!view_is_ready(view) || !view->is_current) {
         share_host_retry(share, &share->save_retry, "load its settings",

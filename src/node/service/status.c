@@ -15,6 +15,7 @@
 #include "base/parse.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
+#include "io/object_store.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 #include "stats/metrics.h"
@@ -56,6 +57,19 @@ static void put_shard(struct broker_shard *broker, bool may_describe, struct jso
                 sizeof shard.http_address);
     string_copy(bytes_of_text(peer_address ? peer_address : ""), shard.peer_address,
                 sizeof shard.peer_address);
+    if (may_describe && broker->node->tier.store) {
+        string_copy(bytes_of_text(broker->node->tier.store->url), shard.remote_url,
+                    sizeof shard.remote_url);
+    }
+    for (const struct hosted_partition *one = broker->all;
+         one && may_describe && broker->tier_uploads && !shard.upload_error[0];
+         one = one->all_next) {
+        struct tier_status tier;
+        if (tier_status(one, &tier) && tier.error) {
+            struct strbuf text = strbuf_of(shard.upload_error, sizeof shard.upload_error);
+            strbuf_format(&text, "%s: %s", one->name, tier.error);
+        }
+    }
     if (broker->counters) {
         broker_collect_counters(broker);
         metrics_put_wire(json, metric_shard_table, SECTION_PUBLIC, broker->counters);

@@ -10,6 +10,7 @@
 #include "node/peer/leader_call.h"
 #include "node/service/produce.h"
 #include "node/service/txn_host.h"
+#include "node/tier/attach.h"
 #include "partition/replica/transactions.h"
 #include "partition/state/state.h"
 #include "wire/txn.h"
@@ -126,7 +127,7 @@ static enum status check_ready(struct hosted_partition *hosted, struct op *op)
 static bool may_append_marker(const struct hosted_partition *hosted)
 {
     const struct produce_op *next = (const struct produce_op *)hosted->awaiting_space.first;
-    return !next || !next->is_applying;
+    return (!next || !next->is_applying) && tier_check_attached(hosted, NULL) == PYR_OK;
 }
 
 /* -- Stale transactions, which ended while the topic was deleted -- */

@@ -24,6 +24,7 @@
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/replica.h"
+#include "partition/replica/tier.h"
 
 enum pyr_err partition_delete_before(struct partition *partition,
                                      int64_t offset,
@@ -60,6 +61,26 @@ int64_t retention_age_ms(uint64_t limit_ms)
     return age_ms > 0 && has_space ? age_ms + CLOCK_RECORD_INTERVAL_MS : age_ms;
 }
 
+/* Return the limit for the data on this disk, given the @total and the @local setting. */
+static uint64_t local_limit(const struct partition *partition, uint64_t total, uint64_t local)
+{
+    return partition->options.is_tiered && local > 0 && (total == 0 || local < total) ? local
+                                                                                      : total;
+}
+
+static struct segment_retention local_retention(const struct partition *partition)
+{
+    const struct partition_options *options = &partition->options;
+    uint64_t age_ms = local_limit(partition, options->retention_ms, options->local_retention_ms);
+    return (struct segment_retention){
+        .clock_ms = partition->clock.newest_ms,
+        .age_max_ms = retention_age_ms(age_ms),
+        .bytes_max =
+            local_limit(partition, options->retention_bytes, options->local_retention_bytes),
+        .offset_limit = partition->replica ? replica_deletion_limit(partition->replica)
+                                           : partition->offset_committed};
+}
+
 static bool has_only_clock_records(const struct partition *partition, int64_t offset)
 {
     ASSERT(partition->clock.idle_start <= partition->clock.idle_end);
@@ -81,14 +102,18 @@ static int64_t next_expiry_ms(const struct partition *partition)
         partition->offset_start == partition->offset_end) {
         return INT64_MAX;
     }
-    if (options->retention_ms > 0) {
+    const struct segment_retention retention = local_retention(partition);
+    /* Time does not help an oldest segment that waits for its upload. */
+    bool awaits_upload =
+        options->is_tiered && segment_log_segment_of(partition->segments, retention.offset_limit) <=
+                                  partition->offset_start;
+    if (retention.age_max_ms > 0 && (!awaits_upload || partition->clock.newest_ms == 0)) {
         /* A log without a clock record needs one now. */
         wanted_ms =
             partition->clock.newest_ms == 0
                 ? 0
                 : segment_retention_due_ms(partition->segments, partition->offset_start,
-                                           retention_age_ms(partition->options.retention_ms),
-                                           partition->clock.newest_ms);
+                                           retention.age_max_ms, partition->clock.newest_ms);
     }
     int64_t base = 0;
     int64_t roll_ms = segment_roll_due_ms(partition->segments, &base);
@@ -118,11 +143,8 @@ static int64_t wanted_start(const struct partition *partition, int64_t limit)
 {
     ASSERT(limit <= partition->offset_committed);
 
-    const struct segment_retention retention = {
-        .clock_ms = partition->clock.newest_ms,
-        .age_max_ms = retention_age_ms(partition->options.retention_ms),
-        .bytes_max = partition->options.retention_bytes,
-        .offset_limit = limit};
+    struct segment_retention retention = local_retention(partition);
+    retention.offset_limit = MIN(retention.offset_limit, limit);
     return segment_retention_start(partition->segments, &retention);
 }
 
@@ -174,7 +196,7 @@ static void retention_apply(struct partition *partition)
     }
     retention_advance_clock(partition);
     flush_roll_idle(partition);
-    if (options->retention_ms == 0 && options->retention_bytes == 0) {
+    if (options->retention_ms == 0 && options->retention_bytes == 0 && !options->is_tiered) {
         return;
     }
     int64_t start = wanted_start(partition, partition->offset_committed);

@@ -87,7 +87,8 @@ int64_t partition_now_ms(struct partition *partition)
      * without a retention time ignore it, so that a jump expires no group offsets or deleted
      * topics. */
     int64_t agreed_ms = partition->shard->retention.agreed_offset_ms + (int64_t)(mono_ns / 1000000);
-    if (partition->options.retention_ms > 0 && partition->shard->retention.agreed_offset_ms != 0 &&
+    bool expires = partition->options.retention_ms > 0 || partition->options.is_tiered;
+    if (expires && partition->shard->retention.agreed_offset_ms != 0 &&
         agreed_ms > partition->clock.newest_ms && is_jump(agreed_ms - expected_ms)) {
         partition->clock.base_ms = agreed_ms;
         partition->clock.mono_ns = mono_ns;
@@ -107,7 +108,8 @@ bool clock_is_due(struct partition *partition)
     const struct partition_options *options = &partition->options;
     bool has_lag = options->compaction.min_lag_ms > 0 || options->compaction.max_lag_ms > 0;
     bool has_use = (options->is_compacted && has_lag) || options->retention_ms > 0 ||
-                   options->segment_age_ms > 0 || partition->clock.newest_ms > 0;
+                   options->is_tiered || options->segment_age_ms > 0 ||
+                   partition->clock.newest_ms > 0;
     return has_use &&
            partition_now_ms(partition) - partition->clock.newest_ms > CLOCK_RECORD_INTERVAL_MS;
 }

@@ -28,9 +28,6 @@
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
 
-/* A smaller active segment is not worth rolling just to delete it. */
-#define ROLL_BYTES_MIN (256 * KIB)
-
 /* -- Proposing a new log start, on the leader -- */
 
 bool replica_can_propose(const struct replica *replica)

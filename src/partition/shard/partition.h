@@ -53,6 +53,11 @@ struct partition_options {
      * timestamps that clients set. */
     uint64_t retention_ms;
     uint64_t retention_bytes; /* Delete the oldest data above this size; 0: never. */
+    /* In a tiered log, the two limits above cover the object store too, and the two below apply to
+     * uploaded data on this disk; 0: no separate limit. */
+    bool is_tiered;
+    uint64_t local_retention_ms;
+    uint64_t local_retention_bytes;
     struct pyr_compaction compaction;
 };
 

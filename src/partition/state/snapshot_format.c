@@ -15,6 +15,7 @@ static const uint8_t magic[4] = {'P', 'F', 'L', 'D'};
 enum {
     SNAPSHOT_VERSION = 3,
     SNAPSHOT_VERSION_TXNS = 4,
+    SNAPSHOT_VERSION_TIERED = 5,
     HEAD_BYTES = 80,
     CRC_BYTES = 4,
     PRODUCERS_BYTES_MIN = 56,  /* Size of the producer state's header. */
@@ -28,7 +29,8 @@ size_t partition_state_encoded_bytes_max(void)
     ASSERT_STATIC(PRODUCERS_BYTES_ROW == 24 + PRODUCER_BATCHES_REMEMBERED * 40 + 48, "producers.h");
 
     return HEAD_BYTES + CRC_BYTES + PRODUCERS_BYTES_MIN +
-           (size_t)STATE_PRODUCERS_MAX * PRODUCERS_BYTES_ROW + MEMBERS_BYTES_MAX;
+           (size_t)STATE_PRODUCERS_MAX * PRODUCERS_BYTES_ROW + CONTROL_TIER_BYTES +
+           MEMBERS_BYTES_MAX;
 }
 
 /* Encode the configuration in effect at @offset to @to, and return its size. @membership may be
@@ -43,20 +45,21 @@ static size_t members_put(const struct membership *membership, int64_t offset, u
     return 8 + membership_write(row, (struct bytes_mut){to + 8, CONTROL_CONFIG_BYTES_MAX});
 }
 
-/* Allocate a snapshot and encode @producers, @conditions and @membership into it. The caller adds
- * the log id, epoch and checksum. */
-static uint8_t *encode_state(struct io *io,
+/* Allocate a snapshot and encode @producers, @conditions and the rest of @state into it. The
+ * caller adds the log id, epoch and checksum. */
+static uint8_t *encode_state(const struct partition_state *state,
                              const struct producers *producers,
                              const struct conditions *conditions,
-                             const struct membership *membership,
                              size_t *ret_count)
 {
     ASSERT(producers->offset_end <= conditions->offset_end);
 
     uint8_t members[MEMBERS_BYTES_MAX];
-    size_t members_bytes = members_put(membership, conditions->offset_end, members);
+    size_t members_bytes = members_put(state->membership, conditions->offset_end, members);
     size_t bytes = producers_encoded_bytes(producers);
-    uint8_t *data = io_alloc(io, HEAD_BYTES + bytes + members_bytes + CRC_BYTES, 1);
+    bool is_tiered = state->tier.committed.phase > 0;
+    size_t members_at = HEAD_BYTES + bytes + (is_tiered ? CONTROL_TIER_BYTES : 0);
+    uint8_t *data = io_alloc(state->io, members_at + members_bytes + CRC_BYTES, 1);
     if (!data) {
         return NULL;
     }
@@ -71,10 +74,14 @@ static uint8_t *encode_state(struct io *io,
     put_le64(data + 64, (uint64_t)conditions->record_start.value);
     put_le64(data + 72, (uint64_t)conditions->internal_count);
     producers_encode(producers, (struct bytes_mut){data + HEAD_BYTES, bytes});
-    if (members_bytes > 0) {
-        memcpy(data + HEAD_BYTES + bytes, members, members_bytes);
+    if (is_tiered) {
+        put_le16(data + 4, SNAPSHOT_VERSION_TIERED);
+        control_put_tier(data + HEAD_BYTES + bytes, &state->tier.committed);
     }
-    *ret_count = HEAD_BYTES + bytes + members_bytes + CRC_BYTES;
+    if (members_bytes > 0) {
+        memcpy(data + members_at, members, members_bytes);
+    }
+    *ret_count = members_at + members_bytes + CRC_BYTES;
     return data;
 }
 
@@ -98,8 +105,8 @@ uint8_t *partition_state_encode(const struct partition_state *state,
         bool is_rolled_back = MUTANT(snapshot_ahead_of_log) ||
                               (producers_truncate(&producers, conditions.committed) &&
                                conditions_truncate(&conditions, conditions.committed)); /* FOL-3 */
-        if (is_rolled_back) {
-            data = encode_state(state->io, &producers, &conditions, state->membership, ret_count);
+        if (is_rolled_back && state->tier.committed_end <= conditions.committed) {
+            data = encode_state(state, &producers, &conditions, ret_count);
         }
     }
     io_free(state->io, row_copy);
@@ -116,6 +123,11 @@ uint8_t *partition_state_encode(const struct partition_state *state,
     return data;
 }
 
+static size_t tier_bytes(struct bytes data)
+{
+    return get_le16(data.data + 4) == SNAPSHOT_VERSION_TIERED ? CONTROL_TIER_BYTES : 0;
+}
+
 /* Check the framing, checksum and log id of @data. */
 static enum pyr_err header_check(struct bytes data, const struct log_id *log)
 {
@@ -124,13 +136,14 @@ static enum pyr_err header_check(struct bytes data, const struct log_id *log)
         return PYR_ERR_CORRUPT;
     }
     uint16_t version = get_le16(data.data + 4);
-    if (version != SNAPSHOT_VERSION && version != SNAPSHOT_VERSION_TXNS) {
+    if (version < SNAPSHOT_VERSION || version > SNAPSHOT_VERSION_TIERED) {
         return version > SNAPSHOT_VERSION ? PYR_ERR_VERSION : PYR_ERR_CORRUPT;
     }
     size_t checked = data.count - CRC_BYTES;
     bool is_valid =
         get_le32(data.data + checked) == checksum_crc32c(0, (struct bytes){data.data, checked}) &&
-        HEAD_BYTES + (size_t)get_le32(data.data + 36) + get_le16(data.data + 6) == checked;
+        HEAD_BYTES + tier_bytes(data) + get_le32(data.data + 36) + get_le16(data.data + 6) ==
+            checked;
     if (!is_valid) {
         return PYR_ERR_CORRUPT;
     }
@@ -234,8 +247,12 @@ enum pyr_err partition_state_decode(struct partition_state *state,
     size_t producers_bytes = get_le32(data.data + 36);
     enum pyr_err err =
         load_producers(state, (struct bytes){data.data + HEAD_BYTES, producers_bytes});
+    const uint8_t *tier = data.data + HEAD_BYTES + producers_bytes;
+    if (tier_bytes(data) > 0 && !control_get_tier(tier, &state->tier.committed)) {
+        err = PYR_ERR_CORRUPT;
+    }
     if (err == PYR_OK) {
-        struct bytes members = {data.data + HEAD_BYTES + producers_bytes, get_le16(data.data + 6)};
+        struct bytes members = {tier + tier_bytes(data), get_le16(data.data + 6)};
         err = load_config(state, members, offset, committed);
     }
     if (err != PYR_OK) {

@@ -167,7 +167,17 @@ struct step {
     struct record_offset record_start;
 };
 
-static struct step step_read(struct bytes batch, const struct batch_header *header)
+static void tier_commit(struct tier_marks *tier, int64_t offset)
+{
+    if (tier->pending_end > 0 && tier->pending_end <= offset) {
+        *tier = (struct tier_marks){.committed = tier->pending, .committed_end = tier->pending_end};
+    }
+}
+
+/* Decode @batch. A tier mark needs no memory, so it is applied to @state at once. */
+static struct step step_read(struct partition_state *state,
+                             struct bytes batch,
+                             const struct batch_header *header)
 {
     struct step step = {.stamp_ms = -1, .token = CONDITION_NONE, .start = CONDITION_NONE};
     struct control control;
@@ -197,6 +207,12 @@ static struct step step_read(struct bytes batch, const struct batch_header *head
                                                 .offset_first = header->base_offset,
                                                 .offset_end = batch_offset_end(header)};
         break;
+    case CONTROL_TIER:
+        tier_commit(&state->tier, header->base_offset);
+        state->tier.pending = control.as.tier;
+        state->tier.pending_end = batch_offset_end(header);
+        tier_commit(&state->tier, state->conditions.committed);
+        break;
     case CONTROL_GAP:
     case CONTROL_CONFIG:
         break;
@@ -220,7 +236,7 @@ void partition_state_append(struct partition_state *state,
         return;
     }
     ASSERT(header->base_offset == state->conditions.offset_end); /* FOL-1: no batch is skipped. */
-    struct step step = step_read(batch, header);
+    struct step step = step_read(state, batch, header);
     int64_t id = step.has_producer ? step.producer.id : PRODUCER_NO_ID;
     int64_t offset_end = batch_offset_end(header);
     struct marker marker;
@@ -262,13 +278,17 @@ void partition_state_truncate(struct partition_state *state, int64_t offset)
         return;
     }
     bool can_undo = offset >= state->conditions.undo_start &&
-                    offset >= state->producers.undo_start && offset >= state->conditions.committed;
+                    offset >= state->producers.undo_start &&
+                    offset >= state->conditions.committed && offset >= state->tier.committed_end;
     if (!can_undo || !producers_truncate(&state->producers, offset) ||
         !conditions_truncate(&state->conditions, offset)) {
         partition_state_clear(state);
         return;
     }
     ASSERT(state->conditions.offset_end == offset); /* FOL-1 */
+    if (offset < state->tier.pending_end) {
+        state->tier.pending_end = 0;
+    }
 }
 
 void partition_state_commit(struct partition_state *state, int64_t offset)
@@ -287,6 +307,7 @@ void partition_state_commit(struct partition_state *state, int64_t offset)
     ASSERT(producers->committed == conditions->committed);
     producers_commit(producers, offset);
     conditions_commit(conditions, offset);
+    tier_commit(&state->tier, offset);
     if (producers->undo_count == 0 && producers->undo_count_max > STATE_UNDOS_KEPT) {
         io_free(state->io, producers->undos);
         producers_move_undos(producers, NULL, 0);
@@ -297,12 +318,19 @@ void partition_state_commit(struct partition_state *state, int64_t offset)
     }
 }
 
+const struct tier_mark *partition_state_newest_mark(const struct partition_state *state)
+{
+    return state->tier.pending_end > 0 ? &state->tier.pending : &state->tier.committed;
+}
+
 bool partition_state_equal(const struct partition_state *left, const struct partition_state *right)
 {
     ASSERT(left->is_known);
     ASSERT(right->is_known);
 
     return producers_equal(&left->producers, &right->producers) &&
+           memcmp(partition_state_newest_mark(left), partition_state_newest_mark(right),
+                  sizeof(struct tier_mark)) == 0 &&
            left->conditions.offset_end == right->conditions.offset_end &&
            left->conditions.last_data_offset == right->conditions.last_data_offset &&
            left->conditions.internal_count == right->conditions.internal_count &&

@@ -16,7 +16,7 @@
  *
  *   position  bytes  contents, little-endian
  *   0         4      "PFLD"
- *   4         2      version: 3, or 4 if the log has had transactions
+ *   4         2      version: 3, or 4 if the log has had transactions, or 5 if it has a tier mark
  *   6         2      size of the membership configuration, or 0
  *   8         16     log id
  *   24        8      offset below which all batches are applied
@@ -28,6 +28,7 @@
  *   64        8      the same log start, as users see it (partition/log/offsets.h)
  *   72        8      number of entries hidden from consumers below the snapshot's offset
  *   80        ...    producer state (partition/state/producers.h)
+ *   .         40     version 5: the tier mark, encoded as in its control batch
  *   .         ...    newest configuration: its end offset (8), then its encoding
  *                    (partition/state/config_history.h)
  *   .         4      CRC32C of all the above
@@ -50,10 +51,19 @@
 #include "partition/state/conditions.h"
 #include "partition/state/config_history.h"
 #include "record/batch.h"
+#include "record/tier_mark.h"
 #include "replication/epoch_cache.h"
 #include "segment/format.h"
 
 #define SNAPSHOT_FILE_NAME SEGMENT_STATE_FILE_NAME
+
+/* A leader appends a tier mark only when all earlier ones are committed, so two are enough. */
+struct tier_marks {
+    struct tier_mark committed;
+    struct tier_mark pending;
+    int64_t committed_end; /* The end offset of its batch; 0 if it came from a snapshot. */
+    int64_t pending_end;   /* 0 if no mark is pending. */
+};
 
 struct partition_state {
     struct io *io;
@@ -64,6 +74,7 @@ struct partition_state {
     uint64_t bytes_since_snapshot; /* Bytes applied since the last snapshot. */
     struct producers producers;
     struct conditions conditions;
+    struct tier_marks tier;
 };
 
 /** Initialize @state as unknown. */
@@ -100,6 +111,9 @@ void partition_state_truncate(struct partition_state *state, int64_t offset);
 
 /** Advance the commit offset to @offset. */
 void partition_state_commit(struct partition_state *state, int64_t offset);
+
+/** Return the last tier mark in the log, committed or not. It is zeroed if there is none. */
+const struct tier_mark *partition_state_newest_mark(const struct partition_state *state);
 
 /** Return whether both states are equal. */
 bool partition_state_equal(const struct partition_state *left, const struct partition_state *right);

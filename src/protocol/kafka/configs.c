@@ -59,7 +59,7 @@ bool kafka_config_source(const struct cluster_topic *topic,
     *ret_source = (int8_t)(topic_config_override(topic, key) ? KAFKA_SOURCE_TOPIC
                            : is_built_in                     ? KAFKA_SOURCE_BUILT_IN
                                                              : KAFKA_SOURCE_NODE);
-    return !info->is_obsolete || *ret_source == KAFKA_SOURCE_TOPIC;
+    return !info->is_internal && (!info->is_obsolete || *ret_source == KAFKA_SOURCE_TOPIC);
 }
 
 /* One resource that is being described. */

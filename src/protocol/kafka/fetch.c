@@ -236,6 +236,7 @@ static struct partition_read *read_after(struct kafka_call *call, const struct f
                                     .offset = done->offset_next,
                                     .level = done->level,
                                     .isolation = done->isolation,
+                                    .has_strict_timeout = true,
                                     .cleaned_to = INT64_MAX};
     return next;
 }
@@ -314,6 +315,8 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
     }
     fetch->bytes_missing -= (int64_t)read->fetch.bytes;
     bool is_full = read->fetch.bytes > 0 && atomic_load(&fetch->budget.bytes_left) <= 0;
+    /* A remote read is not continued: its producer ids may be those of another cluster. */
+    is_full = is_full || (read->fetch.bytes > 0 && read->fetch.is_remote);
     if (fetch->bytes_missing <= 0 || is_full || has_skipped || read->nearer.value > 0) {
         set_ready(call);
     }
@@ -534,6 +537,7 @@ static void start_read(struct kafka_call *call,
     fetch->isolation = request->isolation_level == KAFKA_READ_COMMITTED ? ISOLATION_COMMITTED
                                                                         : ISOLATION_UNCOMMITTED;
     fetch->bytes_min = 1;
+    fetch->has_strict_timeout = true;
     fetch->bytes_max = wanted->partition_max_bytes > 0 ? (uint32_t)wanted->partition_max_bytes : 0;
     fetch->budget = &shared->budget;
     fetch->cleaned_to = INT64_MAX;

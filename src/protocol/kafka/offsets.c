@@ -39,10 +39,8 @@ static const struct {
     int16_t version;
     enum offset_query query;
 } named_offsets[] = {
-    {-1, 1, OFFSET_END},    {-2, 1, OFFSET_START}, {-3, 7, OFFSET_MAX_TIMESTAMP},
-    {-4, 8, OFFSET_START},  /* The first offset that is not in tiered storage. */
-    {-5, 9, OFFSET_START},  /* The last offset in tiered storage. */
-    {-6, 11, OFFSET_START}, /* The first offset that waits for its upload. */
+    {-1, 1, OFFSET_END},         {-2, 1, OFFSET_START},         {-3, 7, OFFSET_MAX_TIMESTAMP},
+    {-4, 8, OFFSET_LOCAL_START}, {-5, 9, OFFSET_LAST_UPLOADED}, {-6, 11, OFFSET_UPLOADED_END},
 };
 
 static void on_offset(struct kafka_call *call, struct op *op, void *ctx)
@@ -61,13 +59,6 @@ static void on_offset(struct kafka_call *call, struct op *op, void *ctx)
         row->timestamp = find->timestamp_ms;
         row->leader_epoch = find->epoch;
     }
-}
-
-/* There is no tiered storage, so the lookup has only shown whether this node leads. */
-static void on_tiered_offset(struct kafka_call *call, struct op *op, void *ctx)
-{
-    (void)call;
-    ((struct kafka_list_offsets_response_partition *)ctx)->error_code = kafka_error_of(op->status);
 }
 
 static void list_offset(struct kafka_call *call,
@@ -97,7 +88,7 @@ static void list_offset(struct kafka_call *call,
                               : ISOLATION_UNCOMMITTED;
         find->timestamp_ms = wanted->timestamp;
         find->needs_leader = call->request.list_offsets.replica_id != REPLICA_ID_DEBUGGING;
-        kafka_submit(call, &find->op, wanted->timestamp <= -5 ? on_tiered_offset : on_offset, row);
+        kafka_submit(call, &find->op, on_offset, row);
     }
 }
 

@@ -114,6 +114,11 @@ static const char *replica_pending(const struct hosted_partition *hosted,
     if (replica_stable_offset(hosted->replica, &stable) && stable.raw < log->offset_committed) {
         return "a replica's last stable offset is stuck";
     }
+    struct tier_status tier;
+    if (tier_status(hosted, &tier) && !hosted->tier.is_paused &&
+        tier.uploaded_end < partition_record_bounds(log).committed.value) {
+        return "a tiered partition has records that are not uploaded";
+    }
     *offset_end = *offset_end < 0 ? log->offset_end : *offset_end;
     return log->offset_end != *offset_end || log->offset_committed != *offset_end
                ? "a replica's log end or high watermark lags"
@@ -283,6 +288,12 @@ void checker_trace_replicas(struct fuzz *fuzz)
 
 /* -- Reading -- */
 
+static bool may_start_at(struct fuzz *fuzz, const struct log_id *log, int64_t start)
+{
+    return txn_faults_accept_start(fuzz, log, start) ||
+           tier_workload_accept_start(fuzz, log, start);
+}
+
 bool checker_read_log(struct fuzz *fuzz,
                       int32_t number,
                       const struct log_id *log,
@@ -309,7 +320,8 @@ bool checker_read_log(struct fuzz *fuzz,
         const char *outcome = is_answered ? err_name(fetch->error) : "no response";
         bool is_out_of_range = is_answered && fetch->error == PYR_ERR_OUT_OF_RANGE;
         if (is_out_of_range && offset < fetch->offset_start &&
-            txn_faults_accept_start(fuzz, log, fetch->offset_start)) {
+            may_start_at(fuzz, log, fetch->offset_start)) {
+            batches.count = 0;
             offset = fetch->offset_start;
             committed = INT64_MAX;
             continue;
@@ -421,6 +433,7 @@ void checker_verify_all(struct fuzz *fuzz)
         checker_verify_table(fuzz);
         checker_verify_transactions(fuzz);
         checker_verify_queues(fuzz);
+        checker_verify_tiered_topic(fuzz);
     }
     for (uint32_t number = 0; number < fuzz->stream_count; number++) {
         bool is_first = true;

@@ -201,6 +201,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
                              .seeds = cluster->seats,
                              .seed_count = cluster->seed_count,
                              .can_grow = cluster->options.can_grow,
+                             .tier = cluster->options.tier,
                              .metadata_segment_bytes = cluster->options.metadata_segment_bytes,
                              .requests_max = cluster->options.requests_max};
     int64_t *settings = node->node.config.numbers;
@@ -685,6 +686,10 @@ bool cluster_sim_step(struct cluster_sim *cluster, uint64_t end_ns)
     int32_t number = node_first(cluster, &node_ns);
     uint64_t frame_ns = links_next_ns(cluster);
     uint64_t next_ns = node_ns < frame_ns ? node_ns : frame_ns;
+    if (cluster->options.on_tick && MIN(next_ns, end_ns) >= cluster->tick_ns) {
+        cluster->tick_ns = MIN(next_ns, end_ns) + 10 * NS_PER_MS;
+        cluster->options.on_tick(cluster->options.ctx);
+    }
     if (next_ns > end_ns) {
         cluster->now_ns = end_ns;
         return false;

@@ -55,7 +55,8 @@ struct cluster_sim_options {
     /* Like real nodes, two nodes are connected only while each has the other in its configuration
      * or has learned that it was added. */
     bool refuses_unknown_nodes;
-    bool can_grow; /* See struct broker_node. */
+    bool can_grow;            /* See struct broker_node. */
+    struct tier_options tier; /* Likewise; see sim/io/object_store.h. */
 
     /** Receives the response to a cluster_sim_post() request, valid only during the call. Must not
      * run the simulation. */
@@ -64,6 +65,8 @@ struct cluster_sim_options {
     void (*on_log)(void *ctx, int32_t number, const char *event, const char *text);
     /** Reports that node @number has exited because of a disk error. If NULL, that aborts. */
     void (*on_exit)(void *ctx, int32_t number, const struct pyr_error *error);
+    /** Called between events, every 10 ms of virtual time. May be NULL. */
+    void (*on_tick)(void *ctx);
     void *ctx;
 };
 

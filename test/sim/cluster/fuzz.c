@@ -165,6 +165,17 @@ static void workloads_draw(struct fuzz_options *options)
     }
 }
 
+static void tiering_draw(struct fuzz_options *options)
+{
+    uint64_t range = options->seed / FUZZ_TIERED_SEEDS;
+    options->is_tiered = range == 1 || (range > 1 && options->seed % 4 == 1);
+    if (options->is_tiered) {
+        options->requests_max = 0; /* The operator's requests would displace the admins'. */
+        /* Let topics live long enough for their first segments to leave the disks. */
+        options->think_ns = MAX(options->think_ns, 2 * (uint64_t)NS_PER_S);
+    }
+}
+
 void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
 {
     static const int32_t sizes[] = {1, 2, 3, 3, 3, 3, 3, 4, 5, 5};
@@ -211,6 +222,7 @@ void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
     struct prng kafka = prng_of(seed, 15);
     options.kafka_writers =
         options.is_relaxed ? 0 : (uint32_t)prng_below(&kafka, KAFKA_WRITERS_MAX + 1);
+    tiering_draw(&options);
     workloads_draw(&options);
     *ret_options = options;
 }
@@ -313,6 +325,8 @@ static void on_response(void *ctx, const struct wire_message *response)
         table_watch_on_response(fuzz, response);
     } else if (client == CLIENT_TXN_READER) {
         txn_readers_on_response(fuzz, response);
+    } else if (client == CLIENT_TIER) {
+        tier_workload_on_response(fuzz, response);
     } else if (client >= CLIENT_TABLE_FIRST) {
         table_on_response(fuzz, client - CLIENT_TABLE_FIRST, response);
     } else {
@@ -586,6 +600,7 @@ static void fuzz_tick(struct fuzz *fuzz)
     member_workload_step(fuzz);
     relaxed_ack_step(fuzz);
     quorum_loss_step(fuzz);
+    tier_workload_step(fuzz);
     cluster_sim_run(fuzz->cluster, TICK_NS);
     int32_t controller = fuzz_controller(fuzz);
     if (controller != NO_NODE && controller != fuzz->controller) {
@@ -634,6 +649,8 @@ static void fuzz_begin(struct fuzz *fuzz)
     /* In half of the runs, every log but a shard's first starts without a directory. */
     cluster.inline_from = cluster.seed % 2 == 0 ? 2 : 0;
     memcpy(cluster.shards, options->shards, sizeof options->shards);
+    cluster.tier = tier_workload_init(fuzz);
+    cluster.on_tick = fuzz->tier ? tier_workload_check : NULL;
     fuzz->cluster = cluster_sim_create(&cluster);
     fuzz->controller = NO_NODE;
     fuzz->disks =
@@ -751,6 +768,24 @@ static void run_quorum_loss(struct fuzz *fuzz, uint32_t victims)
     run_fault_phase(fuzz, now_ns + fuzz->options->fault_phase_ns);
 }
 
+/* Only a new leader, or a daily pass, finds all orphans. So restart the nodes first. */
+static void run_collection(struct fuzz *fuzz)
+{
+    for (int32_t number = 0; number < fuzz->options->nodes; number++) {
+        cluster_sim_stop(fuzz->cluster, number);
+    }
+    for (int32_t number = 0; number < fuzz->options->nodes; number++) {
+        while (cluster_sim_is_up(fuzz->cluster, number)) {
+            cluster_sim_run(fuzz->cluster, TICK_NS);
+        }
+    }
+    await_convergence(fuzz, false, RESPONSES_NS);
+    if (!fuzz->result->is_violated) {
+        checker_verify_tiered_topic(fuzz);
+        checker_verify_bucket(fuzz);
+    }
+}
+
 void fuzz_run(const struct fuzz_options *options, struct fuzz_result *ret_result)
 {
     struct fuzz *fuzz = calloc(1, sizeof *fuzz);
@@ -772,10 +807,14 @@ void fuzz_run(const struct fuzz_options *options, struct fuzz_result *ret_result
     if (!ret_result->is_violated) {
         checker_verify_all(fuzz);
     }
+    if (!ret_result->is_violated && options->is_tiered) {
+        run_collection(fuzz);
+    }
     ret_result->virtual_ns = cluster_sim_now_ns(fuzz->cluster);
     ret_result->hash = cluster_sim_hash(fuzz->cluster);
     ret_result->events = cluster_sim_event_count(fuzz->cluster);
     cluster_sim_destroy(fuzz->cluster);
+    tier_workload_deinit(fuzz);
     kafka_writers_deinit(fuzz);
     txn_workload_deinit(fuzz);
     member_workload_deinit(fuzz);

@@ -29,6 +29,8 @@ enum {
     FUZZ_NODES_MAX = 7,
     FUZZ_SHARDS_MAX = 4,
     FUZZ_TXN_PRODUCERS_MAX = 4,
+    /* This many seeds from this one on use tiered storage, as do a quarter of the later ones. */
+    FUZZ_TIERED_SEEDS = 100000,
     FUZZ_VIOLATION_BYTES = 512
 };
 
@@ -126,6 +128,12 @@ enum fuzz_fault {
     X(share_resets)                                                                             \
     X(share_deletions)                                                                          \
     X(share_dead_letters)                                                                       \
+    X(tier_puts)                                                                                \
+    X(tier_deletes)                                                                             \
+    X(tier_failures)                                                                            \
+    X(tier_kib_read)                                                                            \
+    X(tier_lookups)                                                                             \
+    X(tier_trims)                                                                               \
     X(leader_transfers)                                                                         \
     X(reassignments)                                                                            \
     X(decommissions) /* Requested or canceled. */                                               \
@@ -191,6 +199,7 @@ struct fuzz_options {
     bool txn_uses_up_epochs;
     bool txn_has_fetch_sessions;
     bool has_members; /* A KIP-848 group and a share group read the transactions, if any. */
+    bool is_tiered;   /* See workload_tier.c. */
     uint32_t weights[FUZZ_FAULT_END];
 
     FILE *history; /* If not NULL, receives a line per event. Not owned. */

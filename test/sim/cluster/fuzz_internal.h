@@ -41,6 +41,7 @@ enum {
     CLIENT_TABLE_WATCH = CLIENT_COMMITTER + 1,
     CLIENT_TABLE_FIRST = CLIENT_TABLE_WATCH + 1,
     CLIENT_TXN_READER = CLIENT_TABLE_FIRST + TABLE_CLIENTS_MAX,
+    CLIENT_TIER = CLIENT_TXN_READER + 1,
     NAME_BYTES = 24,
     NO_NODE = -1,
 };
@@ -327,6 +328,7 @@ struct fuzz {
     struct fuzz_table table;
     struct fuzz_txns *txns;     /* NULL in a run without transactions. */
     struct fuzz_groups *groups; /* NULL in a run without KIP-848 and share groups. */
+    struct fuzz_tier *tier;     /* NULL in a run without tiered storage. */
     uint32_t request_count;
     struct fuzz_request requests[REQUESTS_MADE_MAX];
     uint32_t stream_count;
@@ -490,6 +492,26 @@ const char *member_workload_pending(const struct fuzz *fuzz);
 /** Check that every committed record was accepted or has a dead letter. This needs the outcomes
  * that checker_verify_transactions() finds. */
 void checker_verify_queues(struct fuzz *fuzz);
+
+/* -- workload_tier.c -- */
+
+/** Create the object store if the run has one, and return the nodes' settings for it. */
+struct tier_options tier_workload_init(struct fuzz *fuzz);
+void tier_workload_deinit(struct fuzz *fuzz);
+void tier_workload_step(struct fuzz *fuzz);
+void tier_workload_on_response(struct fuzz *fuzz, const struct wire_message *message);
+
+/** Run bucket_check() on the store of @ctx, a struct fuzz. */
+void tier_workload_check(void *ctx);
+
+/** Like txn_faults_accept_start(), for the topic that this workload trims. */
+bool tier_workload_accept_start(struct fuzz *fuzz, const struct log_id *log, int64_t start);
+
+/** Read every replica of that topic. */
+void checker_verify_tiered_topic(struct fuzz *fuzz);
+
+/** Wait until the store has no orphans, and no objects of purged topics. */
+void checker_verify_bucket(struct fuzz *fuzz);
 
 /* -- check_records.c -- */
 

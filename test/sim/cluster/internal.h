@@ -97,6 +97,7 @@ struct cluster_sim {
     struct cluster_sim_options options;
     struct prng prng;
     uint64_t now_ns;
+    uint64_t tick_ns; /* When `on_tick` is due. */
     uint64_t hash;
     uint64_t event_count;
     struct cluster_sim_costs costs; /* Without the disk operations, which each node counts. */

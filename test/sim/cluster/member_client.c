@@ -449,6 +449,7 @@ static int16_t take_dead_letters(struct sim_member_response *response,
         }
         response->offset = batch_offset_end(&batch.header);
     }
+    response->high_watermark = row->high_watermark;
     return row->error_code;
 }
 

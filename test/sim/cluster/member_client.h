@@ -66,6 +66,7 @@ struct sim_member_response {
     int64_t starts[SIM_DLQ];
     int64_t lags[SIM_DLQ];
     int64_t offset; /* Of the next dead letter. */
+    int64_t high_watermark;
     uint32_t delivery_count;
     struct sim_delivery deliveries[SIM_DELIVERIES_MAX];
 };

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The cluster simulator (complete nodes in one process) and its fuzzer.
-cluster_sim_lib = static_library('cluster_sim', 'check_views.c', 'cluster.c', 'connection.c', 'kafka_client.c', 'member_client.c', 'network.c', 'txn_client.c',
+cluster_sim_lib = static_library('cluster_sim', 'check_bucket.c', 'check_views.c', 'cluster.c', 'connection.c', 'kafka_client.c', 'member_client.c', 'network.c', 'txn_client.c',
   implicit_include_directories: false, dependencies: [kafka_dep, native_dep, sim_dep])
 cluster_sim_dep = declare_dependency(link_with: cluster_sim_lib, dependencies: [kafka_dep, native_dep, sim_dep])
 cluster_fuzz_lib = static_library('cluster_fuzz',
@@ -25,12 +25,13 @@ cluster_fuzz_lib = static_library('cluster_fuzz',
   'fault_txn.c',
   'workload_members.c',
   'workload_share.c',
+  'workload_tier.c',
   implicit_include_directories: false, dependencies: [cluster_sim_dep, history_dep])
 cluster_fuzz_dep = declare_dependency(link_with: cluster_fuzz_lib, dependencies: [cluster_sim_dep, history_dep])
 if dep_cmocka.found()
   kafka_generate_lib = static_library('kafka_generate', '../../unit/protocol/generate.c',
     dependencies: [kafka_codec_dep, fixture_dep])
-  cluster_clients_lib = static_library('cluster_clients', 'client.c', 'group_clients.c',
+  cluster_clients_lib = static_library('cluster_clients', 'client.c', 'group_clients.c', 'tier_fixture.c',
     dependencies: [cluster_sim_dep, fixture_dep])
   cluster_clients_dep = declare_dependency(link_with: [cluster_clients_lib, kafka_generate_lib], dependencies: cluster_sim_dep)
   test('groups', executable('test_groups', 'test_groups.c', 'test_group_fuzz.c', 'test_long_poll.c',
@@ -89,6 +90,16 @@ if dep_cmocka.found()
     dependencies: [cluster_clients_dep, cluster_fuzz_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('group_invariants', executable('test_group_invariants', 'test_group_invariants.c',
+    dependencies: [cluster_clients_dep, cluster_fuzz_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
+  test('tier_upload', executable('test_tier_upload', 'test_tier_upload.c', dependencies: [cluster_clients_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
+  test('tier_read', executable('test_tier_read', 'test_tier_read.c', dependencies: [cluster_clients_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
+  test('tier_attach', executable('test_tier_attach', 'test_tier_attach.c',
+    dependencies: [cluster_clients_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
+  test('tier_faults', executable('test_tier_faults', 'test_tier_faults.c',
     dependencies: [cluster_clients_dep, cluster_fuzz_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('cluster_fuzz', executable('test_cluster_fuzz', 'test_fuzz.c', dependencies: [cluster_fuzz_dep, case_dep]),

@@ -96,6 +96,8 @@ static void check_topic(struct model *model, const struct row *row)
     bool is_legal = (now == CLUSTER_TOPIC_ACTIVE && before != CLUSTER_TOPIC_PURGED) ||
                     (now == CLUSTER_TOPIC_DELETED && before == CLUSTER_TOPIC_ACTIVE) ||
                     (now == CLUSTER_TOPIC_PURGED && before == CLUSTER_TOPIC_DELETED) ||
+                    (now == CLUSTER_TOPIC_PURGED && old &&
+                     topic_state(&old->fact.as.topic) == CLUSTER_TOPIC_PURGING) ||
                     (!now && before == CLUSTER_TOPIC_PURGED);
     bool is_again = old && bytes_equal(old->value, row->value);
     if (!is_legal && !is_again && model->cleaned_end == 0) {

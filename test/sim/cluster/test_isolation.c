@@ -9,7 +9,7 @@
 #include "node/internal.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/transactions.h"
-#include "sim/cluster/client.h"
+#include "sim/cluster/tier_fixture.h"
 
 enum { NODES = 3, PRODUCERS = 4, PLAIN = PRODUCERS, KEYS = 8, OFFSETS_MAX = 512 };
 
@@ -388,4 +388,27 @@ TEST(isolation, survives_compaction)
     CHECK_INT(check_all(&world), 0);
     CHECK(segment_log_bytes(hosted_on(&world, 0)->partition->segments) < 25000);
     cluster_sim_destroy(world.cluster);
+}
+
+TEST(isolation, survives_tiering)
+{
+    static struct world world;
+    struct tiered *fixture = tiered_start(
+        (struct cluster_sim_options){.shards = {1, 1, 1}, .tier.object_bytes = 24 * KIB});
+    CHECK_INT(tiered_create(fixture, 1, TIERED_SETTINGS), PYR_OK);
+    world = (struct world){.cluster = fixture->cluster,
+                           .log = fixture->log,
+                           .leader = tiered_leader(fixture),
+                           .prng = prng_of(5, 0)};
+    write_mix(&world);
+    write_record(&world, 0, KEYS); /* Its marker will be several objects later. */
+    write_mix(&world);
+    tiered_run(fixture, 40000);
+    (void)check_all(&world);
+
+    end_transaction(&world, 0, ABORTED);
+    tiered_run(fixture, 40000);
+    CHECK(tiered_status(fixture).local_start > 150);
+    (void)check_all(&world);
+    tiered_stop(fixture);
 }

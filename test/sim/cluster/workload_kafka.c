@@ -204,7 +204,9 @@ static void on_fetched(struct kafka_writer *writer,
     if (!check_error(writer, "Fetch", row->error_code)) {
         return;
     }
-    if (row->records.pieces[0].count == 0 && writer->scan.offset < row->high_watermark) {
+    /* A fetch does not wait for the object store beyond its timeout. */
+    if (row->records.pieces[0].count == 0 && writer->scan.offset < row->high_watermark &&
+        !fuzz->tier) {
         /* A Kafka consumer advances only past the batches that it receives. */
         fuzz_violate(fuzz,
                      "stream %u: a Kafka fetch of '%s-%d'%s at %lld of %lld returned no batch",

@@ -257,7 +257,7 @@ static void on_admin_done(void *ctx)
     } else if (groups->stage == GROUPS_READ_DLQ) {
         share_workload_take_dead_letters(groups, response);
         groups->dlq_offset = response->offset;
-        is_done &= response->delivery_count == 0;
+        is_done &= response->delivery_count == 0 && response->offset >= response->high_watermark;
     } else if (groups->stage == GROUPS_REWIND &&
                (is_done || response->error == KAFKA_GROUP_ID_NOT_FOUND)) {
         is_done = true;

@@ -246,6 +246,9 @@ static bool on_fetch_response(struct fuzz *fuzz,
 {
     const struct wire_fetch_response *response = &message->as.fetch_response;
     if (call_is_retriable(fuzz, response->error)) {
+        if (fuzz->tier) { /* Remote blocks are small, so a scan cannot find the leader by chance. */
+            writer->stream->leader = response->leader;
+        }
         return false;
     }
     /* This replica may be behind the one that the scan read before, or may have purged a tombstone

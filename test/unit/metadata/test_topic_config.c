@@ -357,6 +357,102 @@ static enum pyr_err resize(struct config_case *test, int32_t count)
     return PYR_OK;
 }
 
+#define CHECK_REFUSED(test, item, text) \
+    CHECK(change(test, item) == PYR_ERR_INVALID && strstr((test)->error.message, text))
+
+static void allow_tiering(struct config_case *test)
+{
+    static struct controller_result result;
+    const struct cluster_identity self = {.id = {{1}},
+                                          .name = "test",
+                                          .feature_level = FEATURE_LEVEL_TIERING};
+    CHECK_INT(cluster_bootstrap(&test->ctx, &self, &result, NULL), PYR_OK);
+    CHECK(fixture_commit(test->fixture, &result));
+    test->ctx.has_store = true;
+}
+
+TEST(topic_config, turns_tiering_on_and_off)
+{
+    static struct config_case test;
+    const struct wire_config_change on = set("remote.storage.enable", "true");
+    case_begin(&test);
+    CHECK_INT(create(&test, (struct cluster_create_request){0}), PYR_OK);
+    CHECK_REFUSED(&test, on, "cluster upgrade");
+    allow_tiering(&test);
+    test.ctx.has_store = false;
+    CHECK_REFUSED(&test, on, "storage.remote.url");
+    test.ctx.has_store = true;
+    CHECK_INT(change(&test, on), PYR_OK);
+    CHECK_INT(change(&test, set("pyralog.remote.phase", "2")), PYR_OK);
+    CHECK_INT(change(&test, set("pyralog.migration.source", "kafka")), PYR_OK);
+    CHECK_INT(alter(&test, (struct cluster_alter_request){.configs = {&on, 1, true}}), PYR_OK);
+    CHECK_VALUE(&test, MIGRATION_SOURCE, "kafka");
+    CHECK_VALUE(&test, TIER_PHASE, "1");
+
+    CHECK_REFUSED(&test, set("cleanup.policy", "compact,delete"), "stay local");
+    CHECK_INT(change(&test, set("local.retention.ms", "10")), PYR_OK);
+    CHECK_REFUSED(&test, set("retention.ms", "9"), "must not exceed");
+    CHECK_REFUSED(&test, unset("remote.storage.enable"), "delete.on.disable");
+    CHECK_INT(change(&test, set("remote.log.delete.on.disable", "true")), PYR_OK);
+    CHECK_INT(change(&test, unset("remote.storage.enable")), PYR_OK);
+    CHECK_VALUE(&test, TIER_PHASE, "2");
+    fixture_destroy(test.fixture);
+}
+
+TEST(topic_config, ignores_tiering_that_an_old_version_stored)
+{
+    static struct config_case test;
+    static struct controller_result result;
+    static struct metadata_record record = {.kind = METADATA_RECORD_TOPIC};
+    const struct wire_config_change on = set("remote.storage.enable", "true");
+    case_begin(&test);
+    allow_tiering(&test);
+    CHECK_INT(create(&test, (struct cluster_create_request){.configs = {&on, 1, false}}), PYR_OK);
+    record.as.topic = test.topic;
+    record.as.topic.overrides.bytes = 1 + sizeof "true"; /* Without the phase. */
+    CHECK_INT(cluster_write_record(&test.ctx, &record, &result, NULL), PYR_OK);
+    CHECK(fixture_commit(test.fixture, &result));
+
+    CHECK_INT(change(&test, set("retention.ms", "9")), PYR_OK);
+    CHECK_INT(alter(&test, (struct cluster_alter_request){.configs = {&on, 1, true}}), PYR_OK);
+    CHECK_VALUE(&test, TIER_PHASE, "0");
+    CHECK_INT(change(&test, on), PYR_OK);
+    CHECK_VALUE(&test, TIER_PHASE, "1");
+    fixture_destroy(test.fixture);
+}
+
+TEST(topic_config, attaches_a_topic_once_and_keeps_its_tombstone)
+{
+    static const char *const invalid[] = {"x", "000000000000000000000000:2:0:1",
+                                          "ab0000000000000000000000:0:0:1",
+                                          "ab0000000000000000000000:2:0:2"};
+    static struct config_case test;
+    static struct controller_result result;
+    struct wire_config_change items[2] = {set("remote.storage.enable", "true")};
+    const struct cluster_create_request creation = {.configs = {items, 2, false}};
+    const struct cluster_topic_selector selector = {.name = "orders"};
+    case_begin(&test);
+    allow_tiering(&test);
+    for (size_t index = 0; index < COUNT_OF(invalid); index++) {
+        items[1] = set("pyralog.remote.source", invalid[index]);
+        CHECK_INT(create(&test, creation), PYR_ERR_INVALID);
+    }
+    items[1] = set("pyralog.remote.source", "ab0000000000000000000000:2:0:1");
+    CHECK_INT(create(&test, creation), PYR_OK);
+    CHECK_INT(change(&test, unset("pyralog.remote.source")), PYR_OK);
+    CHECK(test.topic.id.value[0] == 0xab && topic_source(&test.topic).generation == 2);
+
+    CHECK_INT(cluster_topic_delete(&test.ctx, &selector, &result, NULL), PYR_OK);
+    for (int step = 0; step < 2; step++) {
+        commit(&test, &result);
+        CHECK_INT(create(&test, creation), PYR_ERR_EXISTS);
+        test.ctx.now_ms += 2 * CLUSTER_TOMBSTONE_MS;
+        CHECK_INT(cluster_purge_expired_topics(&test.ctx, 0, &result, NULL), PYR_OK);
+    }
+    CHECK(result.batch.count == 0 && topic_state(&test.topic) == CLUSTER_TOPIC_PURGING);
+    fixture_destroy(test.fixture);
+}
+
 TEST(topic_config, holds_for_resized_partitions)
 {
     static struct config_case test;
@@ -580,7 +676,7 @@ static void put_table(struct strbuf *page, enum topic_config_group group)
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         const struct topic_config_info *info = topic_config_info(key);
         const char *standard = info->standard ? info->standard : "a majority";
-        if (info->group != group) {
+        if (info->group != group || info->is_internal) {
             continue;
         }
         strbuf_format(page, "| `%s` | ", info->name);

@@ -474,3 +474,58 @@ TEST(state, encodes_the_golden_bytes)
     partition_state_clear(&state);
     model_end();
 }
+
+static void put_mark(struct partition_state *state, int64_t end)
+{
+    const struct control mark = {.type = CONTROL_TIER, .as.tier = {1, {2, 3, 4}, 5, end, -1}};
+    put_control(state, &mark, 1025);
+}
+
+TEST(state, saves_only_the_committed_tier_mark)
+{
+    static const uint8_t golden[CONTROL_TIER_BYTES] = {
+        [3] = 1, [7] = 2, [11] = 3, [15] = 4, [23] = 5, [31] = 10, 255,
+        255,     255,     255,      255,      255,      255,       255};
+    struct partition_state state;
+    struct partition_state loaded;
+    size_t count = 0;
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_init(&loaded, io);
+    partition_state_start(&state, 0, 0);
+    put_mark(&state, 10);
+    CHECK_INT(state.tier.committed.phase, 0);
+    model_commit(&state, 1);
+    put_mark(&state, 20);
+
+    uint8_t *data = partition_state_encode(&state, &log_id, &model.epochs, &count);
+    CHECK_INT(get_le16(data + 4), 5);
+    CHECK_BYTES(data + count - 4 - sizeof golden, golden, sizeof golden);
+    CHECK_INT(
+        partition_state_decode(&loaded, (struct bytes){data, count}, &log_id, &model.epochs, 1),
+        PYR_OK);
+    CHECK_INT(loaded.tier.committed.end, 10);
+    partition_state_truncate(&state, 1);
+    CHECK(partition_state_equal(&state, &loaded));
+    io_free(io, data);
+    partition_state_clear(&state);
+    partition_state_clear(&loaded);
+    model_end();
+}
+
+TEST(state, takes_a_second_tier_mark_as_proof_that_the_first_is_committed)
+{
+    struct partition_state state;
+    size_t count = 0;
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_start(&state, 0, 0);
+    put_mark(&state, 10);
+    put_mark(&state, 20);
+
+    CHECK_INT(state.tier.committed.end, 10);
+    CHECK(!partition_state_encode(&state, &log_id, &model.epochs, &count)); /* FOL-3 */
+    partition_state_truncate(&state, 0);
+    CHECK(!state.is_known);
+    model_end();
+}

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The nodes' part of `pyralog cluster attach` (cli/cluster/attach.c).
+ *
+ * The leader of a new, attached partition fills its log with empty batches up to the end of the
+ * saved records, trims them away, and commits a mark that names the saved manifest. The log is the
+ * only record of progress, so any later leader can continue.
+ */
+#pragma once
+
+#include "node/hosted_partition.h"
+
+/** Return whether @hosted must not serve clients yet, because it lacks its saved offsets. */
+bool tier_is_attaching(const struct hosted_partition *hosted);
+
+/** Fail with PYR_ERR_BUSY if @hosted is a leader that is attaching. */
+MUST_CHECK enum pyr_err tier_check_attached(const struct hosted_partition *hosted,
+                                            struct pyr_error *reterr);
+
+/** Take the next step on a leader that is attaching. PYR_ERR_BUSY is not a failure. */
+MUST_CHECK enum pyr_err tier_attach_poll(struct hosted_partition *hosted, struct pyr_error *reterr);
+
+/** Write the topic's name and settings to @out, as the tail of a manifest. 2 KiB is enough. Return
+ * the size, or 0 if this node's metadata lacks the topic. */
+size_t tier_describe_topic(const struct hosted_partition *hosted, struct bytes_mut out);

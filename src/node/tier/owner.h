@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Ensures that only one cluster writes to a prefix of the object store.
+ *
+ * A cluster claims the prefix by creating the key owner/GENERATION, which holds its id. The highest
+ * generation owns the prefix. The controller claims generation 1, and only `pyralog cluster attach`
+ * claims a later one.
+ *
+ * Invariants:
+ *   TIR-6  A manifest is committed only if an ownership check that started after its upload
+ *          succeeds. A cluster that attaches claims first and lists afterward, so it sees every
+ *          manifest that the former owner will ever commit.
+ */
+#pragma once
+
+#include "node/broker_shard.h"
+
+#define TIER_OWNER_KEY "owner/%08x"
+
+/** Return the generation that @key, which is below owner/, claims, or 0 if it is not a claim. */
+uint32_t tier_owner_generation(const char *key);
+
+/** Succeed if a check that started after @since_ns found that this cluster owns the prefix.
+ * PYR_ERR_BUSY: a check is running; set a timer and call again. PYR_ERR_FOREIGN: another cluster
+ * owns it, or none. PYR_ERR_UNSUPPORTED: this node has no store. Other errors are the store's. */
+MUST_CHECK enum pyr_err tier_owner_confirm(struct broker_shard *broker,
+                                           uint64_t since_ns,
+                                           uint32_t *ret_generation,
+                                           struct pyr_error *reterr);
+
+/** Return the `since_ns` that accepts a check from the last ten seconds. */
+uint64_t tier_owner_recent_ns(const struct broker_shard *broker);
+
+/** Free the shard's state. No request may be in flight. */
+void tier_owner_close(struct broker_shard *broker);

@@ -1,0 +1,148 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "partition/replica/tier.h"
+
+#include "partition/log/internal.h"
+#include "partition/replica/internal.h"
+
+const struct tier_mark *replica_tier_mark(const struct replica *replica)
+{
+    if (!replica->state.is_known) {
+        return NULL;
+    }
+    return MUTANT(tier_mark_not_committed) ? partition_state_newest_mark(&replica->state)
+                                           : &replica->state.tier.committed;
+}
+
+bool replica_tier_is_settled(const struct replica *replica)
+{
+    return replica_can_propose(replica) && replica->state.is_known &&
+           replica->state.tier.pending_end == 0;
+}
+
+static enum pyr_err check_settled(const struct replica *replica, struct pyr_error *reterr)
+{
+    TRY(propose_check(replica, reterr));
+    return replica_tier_is_settled(replica)
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_BUSY, "log '%s': the leader is not ready; retry",
+                         replica->partition->name);
+}
+
+enum pyr_err replica_tier_propose(struct replica *replica,
+                                  const struct tier_mark *mark,
+                                  struct replica_proposal *ret_proposal,
+                                  struct pyr_error *reterr)
+{
+    const struct control control = {.type = CONTROL_TIER, .as.tier = *mark};
+    TRY(check_settled(replica, reterr));
+    TRY(propose_new_control(replica, &control, ret_proposal, reterr));
+    clock_note_idle(replica->partition, ret_proposal->offset);
+    return PYR_OK;
+}
+
+struct record_offset replica_local_start(const struct replica *replica)
+{
+    return record_offset_max(replica->partition->record_start,
+                             conditions_record_start(&replica->state.conditions));
+}
+
+/* Return where the local log will start once all of its batches are committed. */
+static int64_t proposed_start(const struct replica *replica)
+{
+    return MAX(replica->partition->record_start.value,
+               replica->state.conditions.record_start.value);
+}
+
+enum pyr_err replica_tier_start_phase(struct replica *replica, uint32_t phase)
+{
+    struct replica_proposal proposal;
+    const struct tier_mark *old = &replica->state.tier.committed;
+    const struct tier_mark mark = {.phase = phase,
+                                   .manifest = old->manifest,
+                                   .start = proposed_start(replica),
+                                   .end = proposed_start(replica),
+                                   .timestamp_max = -1};
+    /* Trimmed records must not reappear. */
+    return replica->partition->record_start.value < old->start
+               ? PYR_ERR_BUSY
+               : replica_tier_propose(replica, &mark, &proposal, NULL);
+}
+
+enum pyr_err replica_trim(struct replica *replica,
+                          struct record_offset offset,
+                          struct replica_proposal *ret_proposal,
+                          struct pyr_error *reterr)
+{
+    const struct partition *partition = replica->partition;
+    struct tier_mark mark = *partition_state_newest_mark(&replica->state);
+    if (mark.phase > 0 || partition->options.is_tiered) {
+        TRY(check_settled(replica, reterr));
+    }
+    if (!tier_phase_is_on(mark.phase) ||
+        offset.value > partition_record_bounds(partition).committed.value) {
+        return replica_delete_records(replica, offset, ret_proposal,
+                                      reterr); /* Checks the range. */
+    }
+    if (offset.value <= mark.start) {
+        *ret_proposal = (struct replica_proposal){0};
+        return PYR_OK;
+    }
+    mark.start = offset.value;
+    return replica_tier_propose(replica, &mark, ret_proposal, reterr);
+}
+
+int64_t replica_deletion_limit(const struct replica *replica)
+{
+    const struct partition *partition = replica->partition;
+    const struct tier_mark *mark = replica_tier_mark(replica);
+    if (!mark || mark->phase != partition_state_newest_mark(&replica->state)->phase) {
+        return 0;
+    }
+    /* The setting and the mark each protect the data, because either may arrive first. */
+    if (!tier_phase_is_on(mark->phase)) {
+        return partition->options.is_tiered ? 0 : partition->offset_committed;
+    }
+    const struct record_offset next = {tier_mark_next(mark)};
+    bool has_backlog = next.value < partition_record_bounds(partition).committed.value;
+    return has_backlog && !MUTANT(tier_deletes_unuploaded)
+               ? partition_raw_floor(partition, next) /* TIR-1 */
+               : partition->offset_committed;
+}
+
+enum pyr_err replica_tier_delete_local(struct replica *replica, bool is_space_low)
+{
+    const struct partition *partition = replica->partition;
+    const struct tier_mark *mark = &replica->state.tier.committed;
+    struct record_offset start = {mark->start};
+    struct replica_proposal proposal;
+
+    if (is_space_low && tier_phase_is_on(mark->phase)) {
+        int64_t limit = replica_deletion_limit(replica);
+        /* Deleting up to the commit offset rolls the active segment; see log_start.c. */
+        if (limit < partition->offset_committed ||
+            segment_log_end(partition->segments).bytes < ROLL_BYTES_MIN) {
+            limit = segment_log_segment_of(partition->segments, limit);
+        }
+        start = record_offset_max(start, partition_record_offset(partition, limit));
+    }
+    return start.value > proposed_start(replica)
+               ? replica_delete_records(replica, start, &proposal, NULL)
+               : PYR_OK;
+}
+
+struct log_suffix replica_suffix(const struct replica *replica, int64_t offset)
+{
+    struct partition *partition = replica->partition;
+    struct log_suffix suffix =
+        segment_log_suffix(partition->segments, (struct record_offset){offset});
+    const struct segment_end written = segment_log_end(partition->segments);
+    int64_t first = MIN(written.offset - written.internal_count, offset);
+    int64_t end = partition->offset_end - partition->cached.internal_count;
+
+    if (offset < end) {
+        suffix.bytes += (uint64_t)((double)(end - offset) / (double)(end - first) *
+                                   (double)partition->cached.bytes_unwritten);
+    }
+    suffix.clock_ms = suffix.clock_ms > 0 ? suffix.clock_ms : partition_now_ms(partition);
+    return suffix;
+}

@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The tier mark: a control batch that records how much of a log is in the object store.
+ * See docs/internals/tiering.md.
+ */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* The part of an object's key that makes it unique. Later uploads have higher stamps. */
+struct tier_stamp {
+    uint32_t generation; /* Of the cluster's claim on the store. 0 means that there is no object. */
+    uint32_t epoch;      /* Of the leader that wrote the object. */
+    uint32_t serial;     /* Counts that leader's objects from 1. */
+};
+
+struct tier_mark {
+    uint32_t phase; /* 0 if the log was never tiered. Rises when tiering is turned on or off. */
+    struct tier_stamp manifest;
+    int64_t start;         /* The first readable record offset. A trim may put it above `end`. */
+    int64_t end;           /* The record offset at which the uploaded data ends. */
+    int64_t timestamp_max; /* Of the uploaded records, or -1. */
+};
+
+/** Return a negative number, 0 or a positive number if @left is below, equal to or above @right. */
+static inline int tier_stamp_compare(struct tier_stamp left, struct tier_stamp right)
+{
+    if (left.generation != right.generation) {
+        return left.generation < right.generation ? -1 : 1;
+    }
+    if (left.epoch != right.epoch) {
+        return left.epoch < right.epoch ? -1 : 1;
+    }
+    return (left.serial > right.serial) - (left.serial < right.serial);
+}
+
+/** Return the first record offset that is neither uploaded nor trimmed. */
+static inline int64_t tier_mark_next(const struct tier_mark *mark)
+{
+    return mark->start > mark->end ? mark->start : mark->end;
+}
+
+/** Return whether tiering is on in @phase. */
+static inline bool tier_phase_is_on(uint32_t phase)
+{
+    return phase % 2 == 1;
+}

@@ -1,0 +1,114 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests `pyralog cluster attach` between real nodes that share a directory store.
+
+Covers cli/cluster/attach.c and node/tier/attach.c.
+"""
+import json
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+import harness
+from migration import Migration
+from test_backup import RESTORE, objects, partition_state, produce, run, sparse
+from test_migrate import numbered, wait_for
+
+TIERED = "--config=remote.storage.enable=true"
+
+
+class Attach(unittest.TestCase):
+    def setUp(self):
+        self.store = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.attach = "cluster", "attach", str(self.store)
+
+    def start(self, settings=(), **options):
+        common = {"storage.shards": 1, "storage.remote.url": str(self.store), "storage.remote.upload_interval_ms": 100}
+        cluster = self.enterContext(harness.Cluster(1, common | dict(settings), with_proxy=False, **options))
+        cluster.start()
+        return cluster
+
+    def await_saved(self, cluster, expected):
+        def saved():
+            rows = map(json.loads, cluster.type(*self.attach, "--json").stdout.splitlines())
+            return {f"{row['topic']}-{row['partition']}": [row["start"], row["end"]] for row in rows}
+        wait_for(f"the store has {expected}", lambda: saved() == expected)
+
+    def check_fails(self, cluster, text, *words):
+        done = cluster.type(*words)
+        self.assertNotEqual(done.returncode, 0)
+        self.assertIn(text, done.stderr)
+
+    def test_attach(self):
+        """attach: a new cluster continues the topics at their offsets, and the old one stops writing (TIR-5)"""
+        old, new = self.start(), self.start({"topics.defaults.retention_ms": 1})
+        run(old, "topic", "create", TIERED, "orders")
+        run(old, "produce", "orders", lines="deleted\n")
+        self.await_saved(new, {"orders-0": [0, 1]})
+        run(old, "topic", "delete", "orders")
+        run(old, "topic", "create", TIERED, "--partitions=3", "--local-retention=1h", "orders")
+        run(old, "produce", "-p0", "orders", lines=numbered(100))
+        run(old, "topic", "trim", "--before=10", "orders-0")
+        for batch, end in (sparse([], 2 ** 31 - 1), 0), (sparse([0], 0), 2 ** 31):
+            self.assertEqual(produce(old, "orders", batch, 1, RESTORE, end), "PYR_OK")
+        saved = {"orders-0": [10, 100], "orders-1": [0, 2 ** 31 + 1], "orders-2": [0, 0]}
+        self.await_saved(new, saved)
+        before = [objects(old, "consume", f"-p{number}", "orders") for number in range(3)]
+        old.kill(1)
+
+        (self.store / "owner" / "about").touch()
+        for _ in range(2):
+            self.assertIn("orders-0: offsets 10 to 99 were saved", run(new, *self.attach, "--yes"))
+        self.assertEqual([partition_state(new, "orders", number) for number in range(3)], list(saved.values()))
+        self.assertEqual([objects(new, "consume", f"-p{number}", "orders") for number in range(3)], before)
+        self.assertLessEqual({"retention.ms=-1", "local.retention.ms=3600000"},
+                             set(run(new, "topic", "describe", "--settings", "orders").splitlines()))
+        run(new, "topic", "alter", "--partitions=4", "orders")
+        for number in 0, 3:
+            run(new, "produce", f"-p{number}", "orders", lines="new\n")
+        self.await_saved(new, saved | {"orders-0": [10, 101], "orders-3": [0, 1]})
+
+        keys = set(self.store.rglob("*00000001-????????-????????"))
+        old.start()
+        run(old, "produce", "-p0", "orders", lines="stays local\n")
+        wait_for("the old cluster notices", lambda: "belongs to another cluster" in old.log_tail())
+        self.assertLessEqual(set(self.store.rglob("*00000001-????????-????????")), keys)
+        self.check_fails(old, "has taken over", *self.attach, "--yes")
+
+    def test_refusals(self):
+        """attach: mistakes are found before the store is claimed, and a migration without a store stays local"""
+        old, new, local = self.start(), self.start(is_secure=True), self.start({"storage.remote.url": ""})
+        new.security.add_users(new)
+        self.check_fails(new, "no tiered topics", *self.attach, "--yes")
+        topics = {}
+        for name in "good", "damaged", "purged":
+            run(old, "topic", "create", TIERED, name)
+            self.await_saved(new, {f"{topic}-0": [0, 0] for topic in (*topics, name)})
+            topics[name], = set(self.store.glob("topics/*")) - set(topics.values())
+        with Migration(local.command("migrate", f"--from={old.kafka_bootstrap}", "-tgood")) as migration:
+            wait_for("the copy exists", lambda: local.type("topic", "describe", "good").returncode == 0)
+            wait_for("the warning appears", lambda: "remote.storage.enable is not copied" in migration.errors())
+        old.kill(1)
+
+        self.check_fails(local, "storage.remote.url", *self.attach, "--yes")
+        self.check_fails(new, "Add --yes", *self.attach)
+        (topics["purged"] / "deleted-00000001").touch()
+        self.check_fails(new, "'purged'", *self.attach, "--yes", "--topic=purged")
+        manifest = max(topics["damaged"].glob("*/m/0*"))
+        manifest.write_bytes(manifest.read_bytes()[:-1])
+        self.check_fails(new, f"{manifest.name} is damaged", *self.attach, "--yes")
+        run(new, "topic", "create", "good")
+        self.check_fails(new, "another topic called", *self.attach, "--yes", "--topic=good")
+        self.assertEqual(len(list(self.store.glob("owner/0*"))), 1)
+        run(new, "topic", "delete", "good")
+
+        run(new, "user", "create", "creator", f"--new-password-file={new.security.password_file}")
+        run(new, "acl", "add", "creator", "--operation=create,describe", "--topic=*")
+
+        def create(*words):
+            command = new.command("topic", "create", *words)
+            return subprocess.run([str(word).replace("=admin", "=creator") for word in command], capture_output=True, text=True, check=False)
+
+        wait_for("the user may create topics", lambda: create("--if-not-exists", "own").returncode == 0)
+        self.assertRegex(create(TIERED, f"--config=pyralog.remote.source={topics['good'].name}:2:0:1", "stolen").stderr, "(?i)alter.*cluster")
+        run(new, *self.attach, "--yes", "--topic=good")

@@ -1,0 +1,336 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests fetches and offset lookups in the object store. test_isolation.c tests transactions there.
+ *
+ * Covers node/tier/read.c and node/tier/cache.c.
+ */
+#include "base/endian.h"
+#include "lib/case.h"
+#include "node/internal.h"
+#include "node/tier/read.h"
+#include "partition/replica/internal.h"
+#include "sim/cluster/kafka_client.h"
+#include "sim/cluster/tier_fixture.h"
+
+enum { RECORDS = 240, EPOCHS = 8 };
+
+static struct tiered *start(struct cluster_sim_options options, uint32_t partitions)
+{
+    struct tiered *fixture = tiered_start(options);
+    CHECK_INT(tiered_create(fixture, partitions, TIERED_SETTINGS), PYR_OK);
+    CHECK_INT(tiered_produce(fixture, RECORDS), PYR_OK);
+    tiered_run(fixture, 40000);
+    CHECK(tiered_status(fixture).local_start > RECORDS - 30);
+    return fixture;
+}
+
+static void restart(struct tiered *fixture, int32_t number)
+{
+    cluster_sim_crash(fixture->cluster, number);
+    cluster_sim_start(fixture->cluster, number);
+    tiered_run(fixture, 5000);
+}
+
+static void on_done(struct op *op)
+{
+    (*(int *)op->ctx)++;
+}
+
+/* Start @op on the node of @hosted, and increment *@done when it has completed. */
+static void submit(struct session *session,
+                   const struct hosted_partition *hosted,
+                   struct op *op,
+                   void *done)
+{
+    session_init(session, hosted->broker, "test");
+    op->done = on_done;
+    op->ctx = done;
+    op->log = hosted->id;
+    op->shard_key = hosted->key;
+    service_submit(session, op);
+}
+
+/* Run @op on the leader, and release it. */
+static enum status perform(struct tiered *fixture, struct op *op)
+{
+    static struct session session;
+    static int done;
+    int32_t leader = tiered_leader(fixture);
+    done = 0;
+    cluster_sim_wake(fixture->cluster, leader);
+    submit(&session, tiered_replica(fixture, leader), op, &done);
+    cluster_sim_wake(fixture->cluster, leader);
+    for (int ms = 0; done == 0; ms++) {
+        CHECK(ms < 10000);
+        cluster_sim_run(fixture->cluster, NS_PER_MS);
+    }
+    service_release(op);
+    return op->status;
+}
+
+struct answer {
+    int64_t status, offset, epoch, timestamp_ms;
+};
+
+/* Look up an offset by @value, which is a time or an epoch. */
+static struct answer find(struct tiered *fixture, enum offset_query query, int32_t value)
+{
+    struct find_offset_op op = {.op.kind = OP_FIND_OFFSET,
+                                .query = query,
+                                .timestamp_ms = value,
+                                .epoch = value};
+    enum status status = perform(fixture, &op.op);
+    return (struct answer){status, status == STATUS_OK ? op.offset.value : -9, op.epoch,
+                           op.timestamp_ms};
+}
+
+static struct answer fetch_after(struct tiered *fixture, int64_t offset, int32_t epoch)
+{
+    struct fetch_op op = {.op.kind = OP_FETCH,
+                          .offset = {offset},
+                          .last_epoch = epoch,
+                          .bytes_max = 1};
+    enum status status = perform(fixture, &op.op);
+    return (struct answer){status,
+                           op.has_diverged ? op.divergence.offset.value : op.offset_next.value,
+                           op.has_diverged ? op.divergence.epoch : -1, 0};
+}
+
+static size_t ask_everything(struct tiered *fixture, struct answer *answers)
+{
+    size_t count = 0;
+    for (int32_t time = 0; time < 400; time += 3) {
+        answers[count++] = find(fixture, OFFSET_AT_TIME, time);
+    }
+    answers[count++] = find(fixture, OFFSET_MAX_TIMESTAMP, 0);
+    for (int32_t epoch = 0; epoch < EPOCHS; epoch++) {
+        answers[count++] = find(fixture, OFFSET_EPOCH_END, epoch);
+        for (int64_t offset = 59; offset < 200; offset += offset % 60 == 1 ? 58 : 1) {
+            answers[count++] = fetch_after(fixture, offset, epoch);
+        }
+    }
+    return count;
+}
+
+TEST(tier_read, answers_as_the_local_log_did)
+{
+    static struct answer local[256];
+    static struct answer remote[256];
+    struct tiered *fixture = tiered_start((struct cluster_sim_options){.nodes = 1});
+    CHECK_INT(tiered_create(fixture, 1, "segment.bytes=4096"), PYR_OK);
+    for (int index = 0; index < RECORDS; index++) {
+        if (index > 0 && index % 60 == 0) {
+            restart(fixture, 0);
+        }
+        fixture->end = index == 70 ? 350 : index + (index * 7 % 23); /* Unordered timestamps. */
+        CHECK_INT(tiered_produce(fixture, 1), PYR_OK);
+    }
+    size_t count = ask_everything(fixture, local);
+    CHECK_INT(tiered_alter(fixture, TIERED_SETTINGS), PYR_OK);
+    tiered_run(fixture, 40000);
+    CHECK(find(fixture, OFFSET_LOCAL_START, 0).offset > 200);
+    CHECK_INT(find(fixture, OFFSET_LAST_UPLOADED, 0).offset, RECORDS - 1);
+    (void)ask_everything(fixture, remote);
+    for (size_t index = 0; index < count; index++) {
+        CHECK_INT(remote[index].status, local[index].status);
+        CHECK_INT(remote[index].offset, local[index].offset);
+        CHECK_INT(remote[index].epoch, local[index].epoch);
+        CHECK_INT(remote[index].timestamp_ms, local[index].timestamp_ms);
+    }
+
+    /* The index still has the timestamp of the trimmed record, in its block or in its object. */
+    for (int64_t offset = 71; offset < 76; offset++) {
+        CHECK_INT(tiered_trim(fixture, offset), PYR_OK);
+        CHECK_INT(find(fixture, OFFSET_AT_TIME, 0).offset, offset);
+        CHECK_INT(find(fixture, OFFSET_AT_TIME, 300).offset, RECORDS);
+        CHECK_INT(find(fixture, OFFSET_MAX_TIMESTAMP, 0).offset, RECORDS - 1);
+        CHECK_INT(fetch_after(fixture, offset - 1, 0).status, STATUS_OFFSET_OUT_OF_RANGE);
+    }
+    tiered_stop(fixture);
+}
+
+static void check_error(struct tiered *fixture, int32_t number, enum pyr_err err, const char *text)
+{
+    const struct wire_fetch_response response = tiered_fetch(fixture, number, 0).as.fetch_response;
+    CHECK_INT(response.error, err);
+    CHECK(memmem(response.message.data, response.message.count, text, strlen(text)) != NULL);
+    tiered_run(fixture, 1100); /* The cache forgets the error. */
+}
+
+TEST(tier_read, names_a_damaged_or_missing_object)
+{
+    struct tiered *fixture = start((struct cluster_sim_options){0}, 1);
+    const struct sim_object object = *sim_store_nth(fixture->store, "/d/", 0);
+    int32_t leader = tiered_leader(fixture);
+    const size_t positions[] = {object.data.count - 20, 100}; /* Its index, and its first block. */
+
+    fixture->is_damaged = true;
+    for (size_t index = 0; index < COUNT_OF(positions); index++) {
+        object.data.data[positions[index]] ^= 1;
+        check_error(fixture, leader, PYR_ERR_CORRUPT, object.key); /* TIR-7 */
+        CHECK_INT(find(fixture, OFFSET_AT_TIME, 0).status, STATUS_STORAGE_CORRUPT);
+        object.data.data[positions[index]] ^= 1;
+        tiered_run(fixture, 1100);
+    }
+    sim_store_remove(fixture->store, object.key);
+    check_error(fixture, leader, PYR_ERR_CORRUPT, object.key);
+    check_error(fixture, (leader + 1) % 3, PYR_ERR_NOT_LEADER, object.key);
+    tiered_check_records(fixture, leader, 30);
+    tiered_stop(fixture);
+}
+
+TEST(tier_read, outlasts_an_outage)
+{
+    struct tiered *fixture = start((struct cluster_sim_options){.nodes = 1}, 1);
+
+    fixture->store->fault.effect = SIM_STORE_FAILS;
+    restart(fixture, 0);
+    CHECK_INT(tiered_produce(fixture, 1), PYR_OK);
+    check_error(fixture, 0, PYR_ERR_BUSY, "/m/");
+    CHECK_INT(find(fixture, OFFSET_AT_TIME, 5).status, STATUS_REMOTE_UNAVAILABLE);
+    CHECK_INT(find(fixture, OFFSET_AT_TIME, RECORDS + 1).offset, RECORDS);
+    CHECK_INT(find(fixture, OFFSET_START, 0).offset, 0);
+    tiered_check_records(fixture, 0, tiered_status(fixture).local_start);
+
+    fixture->store->fault.percent = 10;
+    tiered_check_records(fixture, 0, 0);
+    tiered_stop(fixture);
+}
+
+TEST(tier_read, waits_while_the_mark_is_unknown)
+{
+    struct tiered *fixture = start((struct cluster_sim_options){0}, 1);
+    int32_t follower = (tiered_leader(fixture) + 1) % 3;
+    struct replica *replica = tiered_replica(fixture, follower)->replica;
+
+    partition_state_clear(&replica->state);
+    replica->state_retry_ns = UINT64_MAX;
+    check_error(fixture, follower, PYR_ERR_BUSY, "does not know yet"); /* TIR-7 */
+    restart(fixture, follower);
+    tiered_check_records(fixture, follower, 0);
+    tiered_stop(fixture);
+}
+
+TEST(tier_read, reads_ahead_and_requests_each_block_once)
+{
+    struct tiered *fixture = start((struct cluster_sim_options){.nodes = 1}, 1);
+    uint64_t since_ns = cluster_sim_now_ns(fixture->cluster);
+    uint64_t before = fixture->store->base.requests[OBJECT_GET];
+
+    tiered_check_records(fixture, 0, 0);
+    uint64_t gets = fixture->store->base.requests[OBJECT_GET] - before;
+    CHECK(gets <= (RECORDS / 2) + sim_store_count(fixture->store, "/d/"));
+    CHECK(cluster_sim_now_ns(fixture->cluster) - since_ns < gets * 2 * SIM_STORE_DELAY_NS / 3);
+    tiered_stop(fixture);
+}
+
+TEST(tier_read, serves_a_hundred_readers_from_four_blocks)
+{
+    enum { READERS = 100, BLOCKS = 4, VALUE_BYTES = 16000 };
+    static struct fetch_op ops[READERS];
+    static struct session sessions[READERS];
+    static int done;
+    struct tiered *fixture = tiered_start((struct cluster_sim_options){
+        .nodes = 1,
+        .tier = {.object_bytes = 120000, .shard_memory_bytes = 200000}});
+    CHECK_INT(tiered_create(fixture, 1, TIERED_SETTINGS), PYR_OK);
+    fixture->value_bytes = VALUE_BYTES;
+    CHECK_INT(tiered_produce(fixture, READERS + 5), PYR_OK);
+    tiered_run(fixture, 40000);
+    const struct hosted_partition *hosted = tiered_replica(fixture, 0);
+
+    cluster_sim_wake(fixture->cluster, 0);
+    for (int index = 0; index < READERS; index++) {
+        ops[index] = (struct fetch_op){.op.kind = OP_FETCH, .offset = {index}};
+        submit(&sessions[index], hosted, &ops[index].op, &done);
+    }
+    cluster_sim_wake(fixture->cluster, 0);
+    for (int ms = 0; done < READERS; ms++) {
+        CHECK(ms < 1000);
+        CHECK(tier_cache_stats(hosted->broker).bytes < (BLOCKS * VALUE_BYTES) + 64000);
+        cluster_sim_run(fixture->cluster, NS_PER_MS);
+    }
+    for (int index = 0; index < READERS; index++) {
+        CHECK(ops[index].is_remote && ops[index].offset_next.value == index + 1);
+        service_release(&ops[index].op);
+    }
+    tiered_stop(fixture);
+}
+
+/* -- Kafka's Fetch -- */
+
+struct fetched {
+    bool is_done;
+    int ms;
+    int16_t errors[2];
+    size_t bytes[2];
+};
+
+static void on_response(void *ctx,
+                        const struct kafka_header *header,
+                        union kafka_response *response)
+{
+    struct fetched *fetched = ctx;
+    const struct kafka_fetch_response_topic *topic = response->fetch.responses;
+    (void)header;
+    fetched->is_done = true;
+    for (uint32_t index = 0; index < topic->partitions_count; index++) {
+        fetched->errors[index] = topic->partitions[index].error_code;
+        fetched->bytes[index] = topic->partitions[index].records.pieces[0].count;
+    }
+}
+
+/* Fetch the first @count partitions from offset 0, with a maximum wait of 500 ms. */
+static void kafka_fetch(struct tiered *fixture, struct kafka_client *client, uint32_t count)
+{
+    struct fetched *fetched = client->ctx;
+    struct kafka_fetch_request_partition rows[] = {
+        {.partition = 0, .current_leader_epoch = -1, .partition_max_bytes = MIB},
+        {.partition = 1, .current_leader_epoch = -1, .partition_max_bytes = MIB}};
+    struct kafka_fetch_request_topic topic = {.topic = ask_text(TIERED_TOPIC),
+                                              .partitions = rows,
+                                              .partitions_count = count};
+    const union kafka_request request = {.fetch = {.max_wait_ms = 500,
+                                                   .min_bytes = 1,
+                                                   .max_bytes = MIB,
+                                                   .topics = &topic,
+                                                   .topics_count = 1}};
+
+    kafka_client_send(client, KAFKA_API_Fetch, 12, &request);
+    for (*fetched = (struct fetched){0}; !fetched->is_done; fetched->ms++) {
+        CHECK(fetched->ms < 550);
+        cluster_sim_run(fixture->cluster, NS_PER_MS);
+    }
+}
+
+TEST(tier_read, does_not_delay_the_local_partition_of_a_kafka_fetch)
+{
+    struct tiered *fixture = start((struct cluster_sim_options){.nodes = 1}, 2);
+    struct fetched fetched = {0};
+    struct kafka_client client = {.on_response = on_response, .ctx = &fetched};
+    put_be32(fixture->log.value + LOG_ID_TOPIC_BYTES, 2); /* Partition 1. */
+    CHECK_INT(tiered_produce(fixture, 1), PYR_OK);
+    CHECK(kafka_client_connect(&client, fixture->cluster, 0, 0));
+
+    fixture->store->fault.effect = SIM_STORE_FAILS;
+    kafka_fetch(fixture, &client, 1);
+    CHECK(fetched.errors[0] == KAFKA_KAFKA_STORAGE_ERROR && fetched.ms >= 500);
+    fixture->store->fault.effect = SIM_STORE_HOLDS;
+    tiered_run(fixture, 1100);
+    kafka_fetch(fixture, &client, 1);
+    CHECK(fetched.errors[0] == KAFKA_NONE && fetched.bytes[0] == 0 && fetched.ms >= 500);
+    kafka_fetch(fixture, &client, 2);
+    CHECK_INT(fetched.errors[0], KAFKA_NONE);
+    CHECK(fetched.bytes[1] > 0);
+    CHECK(fetched.ms < 5);
+
+    sim_store_heal(fixture->store);
+    for (int count = 0; fetched.bytes[0] == 0; count++) { /* The local one does not starve it. */
+        CHECK(count < 10);
+        tiered_run(fixture, 100);
+        kafka_fetch(fixture, &client, 2);
+    }
+    kafka_client_disconnect(&client);
+    tiered_stop(fixture);
+    kafka_client_deinit(&client);
+}
