@@ -30,5 +30,5 @@ struct bucket_checker {
  * what the committed mark does not cover (TIR-1). Call this every 10 ms, or with all nodes up. */
 const char *bucket_check(struct bucket_checker *checker, struct cluster_sim *cluster);
 
-/** After bucket_check(), return a key of @log that its committed manifest does not need, or NULL. */
+/** After bucket_check(), return a key of @log that the committed manifest lacks, or NULL. */
 const char *bucket_find_orphan(struct bucket_checker *checker, const struct log_id *log);

@@ -294,6 +294,13 @@ static bool may_start_at(struct fuzz *fuzz, const struct log_id *log, int64_t st
            tier_workload_accept_start(fuzz, log, start);
 }
 
+/* A follower refers to the leader if it has not yet learned that its manifest was replaced. */
+static bool is_temporary(const struct fuzz *fuzz, int32_t number, enum pyr_err err)
+{
+    return (err == PYR_ERR_CORRUPT && fuzz->disks.is_damaged[number]) ||
+           (err == PYR_ERR_NOT_LEADER && fuzz->tier);
+}
+
 bool checker_read_log(struct fuzz *fuzz,
                       int32_t number,
                       const struct log_id *log,
@@ -332,7 +339,7 @@ bool checker_read_log(struct fuzz *fuzz,
             batches.count = 0;
             continue;
         }
-        if (is_answered && fetch->error == PYR_ERR_CORRUPT && fuzz->disks.is_damaged[number] &&
+        if (is_answered && is_temporary(fuzz, number, fetch->error) &&
             cluster_sim_now_ns(fuzz->cluster) < end_ns) {
             cluster_sim_run(fuzz->cluster, NS_PER_S / 10);
             continue;

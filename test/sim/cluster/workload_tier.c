@@ -64,7 +64,7 @@ struct tier_options tier_workload_init(struct fuzz *fuzz)
 
     struct tier_options options = {.store = &tier->checker.store->base};
     options.object_bytes = (4 + prng_below(&tier->prng, 12)) * KIB;
-    options.shard_memory_bytes = (32 * KIB) << prng_below(&tier->prng, 6);
+    options.shard_memory_bytes = (uint64_t)(32 * KIB) << prng_below(&tier->prng, 6);
     options.interval_ns = (100 + prng_below(&tier->prng, 3000)) * NS_PER_MS;
     options.fanout = 2 + (uint32_t)prng_below(&tier->prng, 4);
     return options;
@@ -91,7 +91,7 @@ static void note_record(struct fuzz *fuzz, int64_t offset, int64_t timestamp)
     tier->end = MAX(tier->end, offset + 1);
 }
 
-/* The limits are halved here, because internal batches count too, and the log's clock may run ahead. */
+/* The limits are halved, because internal batches count too, and the log's clock may run ahead. */
 static bool may_have_expired(const struct fuzz *fuzz, int64_t offset)
 {
     const struct fuzz_tier *tier = fuzz->tier;
@@ -188,7 +188,8 @@ static void on_found(struct fuzz *fuzz,
 static void post(struct fuzz *fuzz, int32_t number, struct wire_message *message, int64_t value)
 {
     struct fuzz_tier *tier = fuzz->tier;
-    bool is_fresh = message->kind == WIRE_FETCH && message->as.fetch.level != READ_LOCAL;
+    /* Followers apply a trim a little later, whether or not the topic is tiered. */
+    bool is_fresh = message->kind == WIRE_FETCH && message->as.fetch.level == READ_LEADER;
     if (number >= 0 && tier->request_count < SENT_MAX && !fuzz->is_draining) {
         tier->requests[tier->request_count] =
             (struct tier_request){message->kind, value, is_fresh ? tier->trim_acknowledged : 0,
