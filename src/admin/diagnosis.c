@@ -593,19 +593,37 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
                 (int)partition->topic->name.count, (const char *)partition->topic->name.data);
 }
 
+/* Return whether delayed uploads take a significant amount of space on a low or full disk. */
+static bool backlog_fills_disk(const struct view *view, const struct view_node *node)
+{
+    uint64_t bytes = 0;
+    for (uint32_t index = 0; node->counters.is_disk_low && index < view->partition_count; index++) {
+        const struct view_replica *leader = view_find_leader(&view->partitions[index]);
+        if (leader && leader->status.is_upload_delayed &&
+            view_replica(leader->partition, node->row->node)) {
+            bytes += leader->status.backlog_bytes;
+        }
+    }
+    return bytes > node->counters.disk_free_bytes / 4;
+}
+
 /* Report the tiered partitions that @node leads and does not upload in time. */
 static void report_uploads(const struct diagnosis *diagnosis,
                            const struct view_node *node,
+                           bool fills_disk,
                            struct findings *findings)
 {
     struct group group = {.count = 0};
     uint64_t bytes = 0;
     uint64_t age_ms = 0;
+    bool is_growing = false;
     uint64_t left_ms = node->counters.disk_time_left_ns / NS_PER_MS;
     for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
         const struct view_replica *leader = view_find_leader(&diagnosis->now->partitions[index]);
         if (leader && leader->status.is_upload_delayed &&
             node_id_equal(leader->node, node->row->node)) {
+            const struct view_replica *before = leader_before(diagnosis, leader->partition);
+            is_growing |= before && before->status.end < leader->status.end;
             group_add(&group, leader->partition);
             bytes += leader->status.backlog_bytes;
             age_ms = MAX(age_ms, leader->status.backlog_ms);
@@ -614,20 +632,30 @@ static void report_uploads(const struct diagnosis *diagnosis,
     if (group.count == 0) {
         return;
     }
-    struct finding *finding = finding_add(findings, "upload_delayed");
-    finding_say(finding->what, "Node %" PRId32 " is behind in uploading ", node->row->node.value);
+    bool is_fenced = strstr(node->status.upload_error, "belongs to another cluster") != NULL;
+    struct finding *finding =
+        finding_add(findings, is_fenced || fills_disk ? "upload_blocked" : "upload_delayed");
+    finding_say(finding->what, "Node %" PRId32 " %s ", node->row->node.value,
+                node->status.upload_error[0] ? "cannot upload" : "is behind in uploading");
     put_group(&group, finding->what);
-    finding_say(finding->what, ": the backlog is %s, and up to %s old.", format_bytes(bytes).text,
-                format_span(age_ms).text);
+    if (bytes > 0) {
+        finding_say(finding->what, ": %s is waiting, and the oldest record has waited %s",
+                    format_bytes(bytes).text, format_span(age_ms).text);
+    }
+    finding_say(finding->what, fills_disk ? ". The backlog is filling the disks." : ".");
     finding_say(finding->why, "%s.",
                 node->status.upload_error[0]
                     ? node->status.upload_error
                     : "The object store is slow, a transaction is still open, or old records are "
                       "being uploaded for the first time");
-    finding_say(finding->next, "Test the object store with pyralog doctor. Uploads are retried, "
-                               "and the backlog stays on disk until they succeed.");
-    if (left_ms > 0 && left_ms < UINT64_C(24) * 3600 * 1000) {
-        finding_say(finding->next, " At the current rate, the node's disk is full in %s.",
+    finding_say(
+        finding->next,
+        is_fenced ? "Uploads will not resume, and old records may become unreadable here. If the "
+                    "other cluster has replaced this one, move the clients there and stop this one."
+                  : "Test the object store with pyralog doctor. Uploads are retried, "
+                    "and the backlog stays on disk until they succeed.");
+    if (is_growing && left_ms > 0 && left_ms < UINT64_C(24) * 3600 * 1000) {
+        finding_say(finding->next, " At the current rate, the node's disk will be full in %s.",
                     format_span(left_ms).text);
     }
 }
@@ -637,9 +665,16 @@ static void collect_findings(const struct diagnosis *diagnosis, struct findings 
     const struct view *view = diagnosis->now;
     ASSERT(diagnosis->first + diagnosis->count <= view->partition_count + 1);
     *findings = (struct findings){.count = 0};
-    diagnose_nodes(diagnosis, findings);
+    bool fills_disk = false;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
-        report_uploads(diagnosis, &view->nodes[index], findings);
+        fills_disk |= backlog_fills_disk(view, &view->nodes[index]);
+    }
+    for (uint32_t index = 0; fills_disk && index < view->response->node_count; index++) {
+        report_uploads(diagnosis, &view->nodes[index], true, findings); /* The cause goes first. */
+    }
+    diagnose_nodes(diagnosis, findings);
+    for (uint32_t index = 0; !fills_disk && index < view->response->node_count; index++) {
+        report_uploads(diagnosis, &view->nodes[index], false, findings);
     }
     for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
         if (trouble_of(view, &view->partitions[index]) != TROUBLE_NONE &&

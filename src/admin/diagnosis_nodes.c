@@ -206,6 +206,13 @@ static void report_disk_space(const struct view_node *node, struct findings *fin
                         ? format_span(node->counters.disk_time_left_ns / NS_PER_MS).text
                         : "more than a day");
     }
+    if (strcmp(findings->rows[0].kind, "upload_blocked") == 0) {
+        finding_say(
+            finding->next,
+            "Get the uploads working, or enlarge the disk. Lowering a tiered topic's retention "
+            "frees nothing now, and later deletes its records from the object store.");
+        return;
+    }
     finding_say(finding->next,
                 "Free space with pyralog topic delete, topic trim or topic alter "
                 "--retention-size (for a table, pyralog kv del), or enlarge the disk. No "
@@ -502,6 +509,11 @@ static const struct node_warning *warning_of(const struct view_problem *problem)
     return NULL;
 }
 
+static bool is_remote_read(const struct view_problem *problem)
+{
+    return strstr(problem->status.error, "cannot read tiered records") != NULL;
+}
+
 static bool problem_matters(const struct diagnosis *diagnosis,
                             const struct view_node *node,
                             const struct view_problem *problem)
@@ -509,7 +521,9 @@ static bool problem_matters(const struct diagnosis *diagnosis,
     const struct snapshot_partition *first = &diagnosis->now->partitions[diagnosis->first];
     const struct snapshot_partition *partition = problem->partition;
     if (!partition) {
-        return warning_of(problem) || diagnosis->count > diagnosis->now->partition_count;
+        const struct view_replica *leader = view_find_leader(first);
+        return warning_of(problem) || diagnosis->count > diagnosis->now->partition_count ||
+               (leader && leader->status.is_tiered && is_remote_read(problem));
     }
     if (problem->status.is_request && partition->leader.value == 0) {
         return false; /* The finding no_leader says more. */
@@ -540,6 +554,14 @@ static void report_problem(const struct view_node *node,
                 problem->status.is_request ? "have" : "has",
                 format_span(problem->status.duration_ms).text);
     finding_say(finding->why, "Last error: %s", problem->status.error);
+    if (is_remote_read(problem)) {
+        finding_say(
+            finding->next,
+            "Check that storage.remote.url has not changed. "
+            "Test the object store with pyralog doctor. Restore a damaged or missing object, or "
+            "delete its records and all older ones with pyralog topic trim --before=OFFSET.");
+        return;
+    }
     if (strcmp(problem->status.activity, "repair") == 0) {
         finding_say(finding->next,
                     "Check the disk with dmesg, and start any replica that is down. If there is "

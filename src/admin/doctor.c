@@ -116,6 +116,7 @@ static enum pyr_err read_json(struct doctor_node *node, const char *path, FILE *
         } else if (cJSON_IsString(item) && strcmp(item->string, "store_error") == 0) {
             (void)snprintf(node->store_error, sizeof node->store_error, "%s", item->valuestring);
         }
+        node->store_id = strcmp(item->string, "store_id") == 0 ? item->valueint : node->store_id;
         node->id = strcmp(item->string, "node.node_id") == 0 ? item->valueint : node->id;
     }
     cJSON_Delete(root);
@@ -366,6 +367,13 @@ static void compare_stores(struct doctor *doctor)
             struct strbuf text = strbuf_of(node->store_error, sizeof node->store_error);
             strbuf_format(&text, "storage.remote.url is '%s', but node %" PRId32 " has '%s'.",
                           node->store_url, first->id, first->store_url);
+        } else if (node->store_id != 0 && first->store_id != 0 &&
+                   node->store_id != first->store_id) {
+            (void)snprintf(node->store_error, sizeof node->store_error,
+                           "The store is not shared: node %" PRId32
+                           " sees other objects at the same "
+                           "storage.remote.url. All nodes need the same bucket or network mount.",
+                           first->id);
         }
     }
 }

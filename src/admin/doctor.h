@@ -25,6 +25,7 @@ struct doctor_node {
     char *before;
     char *after;
     char store_url[CONFIG_TEXT_BYTES_MAX];
+    int32_t store_id;                        /* Equal on nodes that share a store; 0 if unknown. */
     char store_error[PYR_ERROR_MESSAGE_MAX]; /* Why the node cannot use its object store. */
 };
 

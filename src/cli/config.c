@@ -11,12 +11,28 @@
 #include "cli/commands.h"
 #include "cli/common/config_args.h"
 #include "config/docgen.h"
+#include "io/io.h"
+#include "store/store.h"
 
 enum { PAGE_BYTES = 1 << 17 };
 
 struct config_options {
     struct args_list assignments;
 };
+
+static enum pyr_err check_store(const struct config_node *node, struct pyr_error *reterr)
+{
+    const struct object_store_options options = {node->remote_url, node->remote_endpoint,
+                                                 node->remote_region};
+    struct object_store *store = NULL;
+    struct io *io = NULL;
+    TRY(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX, .without_jobs = true}, &io,
+                  reterr));
+    enum pyr_err err = object_store_open(io, &options, &store, reterr);
+    object_store_close(store);
+    io_destroy(io);
+    return err;
+}
 
 static enum pyr_err check_run(struct cli_session *session, struct pyr_error *reterr)
 {
@@ -25,6 +41,12 @@ static enum pyr_err check_run(struct cli_session *session, struct pyr_error *ret
     TRY(config_args_load(session->command, session->args.operands[0], &options->assignments,
                          &settings, reterr));
     const struct config *config = &settings->loaded.config;
+    enum pyr_err err = config->node.remote_url[0] ? check_store(&config->node, reterr) : PYR_OK;
+    if (err != PYR_OK) {
+        settings_free(settings);
+        err_wrap(reterr, "storage.remote");
+        return err;
+    }
     (void)printf("configuration is valid: node %d of a cluster of %zu, data in '%s';\n",
                  (int)config->node.node_id, config->node.cluster_nodes.count,
                  config->node.data_dir);

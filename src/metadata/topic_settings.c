@@ -169,6 +169,15 @@ struct topic_source topic_source(const struct cluster_topic *topic)
     return *text || source.generation == 0 || topic_id_equal(&source.id, &none.id) ? none : source;
 }
 
+uint64_t topic_tiered_segment_bytes(uint64_t local_bytes, uint64_t disk_bytes)
+{
+    enum { BYTES_MIN = 1 << 20, BYTES_MAX = 128 << 20, PER_DISK = 64, PER_LIMIT = 4 };
+
+    uint64_t bytes = disk_bytes > 0 ? MIN(disk_bytes / PER_DISK, BYTES_MAX) : BYTES_MAX;
+    bytes = local_bytes > 0 ? MIN(local_bytes / PER_LIMIT, bytes) : bytes;
+    return MAX(bytes, BYTES_MIN);
+}
+
 struct pyr_compaction topic_config_compaction(const struct cluster_topic *topic)
 {
     return (struct pyr_compaction){
@@ -432,8 +441,8 @@ static enum pyr_err derive_tiering(struct editor *editor, struct pyr_error *rete
         refusal = "local.retention.ms must not exceed retention.ms, and local.retention.bytes "
                   "must not exceed retention.bytes";
     } else if (was_on && !is_on && topic_config_number(topic, TOPIC_CONFIG_REMOTE_DELETE) == 0) {
-        refusal = "this deletes the uploaded records; also set remote.log.delete.on.disable=true, "
-                  "or only pause uploads with remote.log.copy.disable=true";
+        refusal = "uploaded records are deleted; confirm with remote.log.delete.on.disable=true, "
+                  "or just pause uploads with remote.log.copy.disable=true";
     } else if (editor->is_changed[TOPIC_CONFIG_TIER_SOURCE] &&
                (!is_on || topic_source(topic).partition_count != topic->partition_count)) {
         refusal = "pyralog.remote.source is invalid; only 'pyralog cluster attach' should set it";

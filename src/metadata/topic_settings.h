@@ -70,6 +70,10 @@ struct topic_source {
 /** Return where @topic was attached from, or all zeros. */
 struct topic_source topic_source(const struct cluster_topic *topic);
 
+/** Return the largest segment of a tiered topic that keeps @local_bytes on a disk of @disk_bytes.
+ * For both, 0 means no limit. Space is freed a segment at a time, so segments must be small. */
+uint64_t topic_tiered_segment_bytes(uint64_t local_bytes, uint64_t disk_bytes);
+
 /** Return the compaction settings of @topic. */
 struct pyr_compaction topic_config_compaction(const struct cluster_topic *topic);
 

@@ -335,7 +335,8 @@ static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
     topic.id = source.generation > 0 ? source.id : generate_topic_id(ctx);
     if (metadata_image_topic(ctx->meta, &topic.id, &result->topic)) {
         return err_set(reterr, PYR_ERR_EXISTS,
-                       "it was attached before; if it was deleted, use 'pyralog topic restore'");
+                       "this cluster has already attached the topic; if it has since been deleted, "
+                       "use 'pyralog topic restore'");
     }
     topic.round_floor = MIN(epoch_round(source.epoch), TOPIC_ROUND_FLOOR_MAX);
     topic.round_floor = MAX(inherited_floor(ctx->meta, creation->name), topic.round_floor);

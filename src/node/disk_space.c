@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/time_units.h"
+#include "node/feature_level.h"
 #include "node/peer/heartbeat.h"
 #include "node/service/table_ops.h"
 #include "partition/cleanup/cleanup.h"
@@ -171,20 +172,30 @@ static void measure_done(struct io_job *job)
                space->measured_bytes / MIB, space->reserve_bytes / MIB, span);
 }
 
+/* Each limit comes before one at which the node warns, alerts, or purges deleted topics. */
+static bool is_tight(const struct disk_space *space)
+{
+    int64_t share = (int64_t)space->total_bytes / (space->time_left_ns < 2 * WARN_AHEAD_NS ? 4 : 8);
+    return is_below(space, MAX(3 * space->reserve_bytes, share));
+}
+
 static void update_state(struct broker_shard *broker)
 {
     struct disk_space *space = broker->node->disk;
     _Atomic uint8_t *own = &space->states[broker->node->self.node.value];
-    bool was_full = *own >= DISK_FULL;
+    bool was_full = (*own & ~DISK_TIGHT) >= DISK_FULL;
     enum disk_state state = is_below(space, 2 * space->reserve_bytes) ? DISK_LOW : DISK_OK;
     if (is_below(space, was_full ? resume_bytes(space) : space->reserve_bytes)) {
         state = is_below(space, space->reserve_bytes / 2) ? DISK_EXHAUSTED : DISK_FULL;
         space->time_left_ns = 0;
     }
-    if (state == *own) {
+    /* Older nodes would mistake the flag for an exhausted disk. */
+    bool has_flag = is_tight(space) && service_has_feature(broker, FEATURE_LEVEL_TIERING);
+    uint8_t flagged = (uint8_t)(has_flag ? state + DISK_TIGHT : state);
+    if (flagged == *own) {
         return;
     }
-    *own = (uint8_t)state;
+    *own = flagged;
     space->measure_ns = 0;
     if (state >= DISK_FULL && !was_full) {
         space->full_since_ns = broker->now_ns;
@@ -260,7 +271,7 @@ void disk_space_step(struct broker_shard *broker)
 enum disk_state disk_space_state(const struct broker_shard *broker, struct node_id node)
 {
     enum disk_state state =
-        epoch_node_is_valid(node) ? broker->node->disk->states[node.value] : DISK_OK;
+        epoch_node_is_valid(node) ? broker->node->disk->states[node.value] & ~DISK_TIGHT : DISK_OK;
     return MIN(state, DISK_FULL);
 }
 
@@ -290,7 +301,8 @@ static uint32_t voters_below(const struct hosted_partition *hosted, enum disk_st
     for (int32_t number = 0; number < set->member_count; number++) {
         struct node_id node = set->members[number].node;
         const struct peer *peer = broker_find_peer(hosted->broker, node);
-        if (peer && peer_is_alive(peer) && hosted->broker->node->disk->states[node.value] < state) {
+        if (peer && peer_is_alive(peer) &&
+            (hosted->broker->node->disk->states[node.value] & ~DISK_TIGHT) < (int)state) {
             voters |= 1U << number;
         }
     }

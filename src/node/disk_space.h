@@ -3,6 +3,7 @@
  * Keeps a reserve of free disk space, so that a node whose disk is "full" still serves reads,
  * commits group offsets, holds elections and deletes data. As the free space falls below
  *
+ *     3 x the reserve   the disk is "tight": tiered topics delete their uploaded segments
  *     2 x the reserve   the controller purges deleted topics, and retention waits for no follower
  *     the reserve       the node refuses produces, compacts early, and gives up its leaderships
  *     1/2 of it         keys cannot be deleted, and followers stop copying user records
@@ -28,6 +29,8 @@ struct wire_message;
 /* These values are part of the peer protocol. An exhausted disk has under half of its reserve. */
 enum disk_state { DISK_OK = 0, DISK_LOW = 1, DISK_FULL = 2, DISK_EXHAUSTED = 3 };
 
+enum { DISK_TIGHT = 4 }; /* A flag that is added to the state. */
+
 /* Shared by the shards of a node. The host sets the first two fields, and zeroes the others. */
 struct disk_space {
     int64_t reserve_bytes;
@@ -38,7 +41,7 @@ struct disk_space {
     _Atomic int64_t flushed_bytes;
     _Atomic int64_t limit_bytes;   /* The value of appended_bytes at which no space is left. */
     _Atomic int32_t failing_count; /* Shards whose writes fail for lack of space. */
-    _Atomic uint8_t states[EPOCH_NODES]; /* An enum disk_state for each node id. */
+    _Atomic uint8_t states[EPOCH_NODES]; /* For each node id: a disk_state, and DISK_TIGHT. */
 
     /* The rest belongs to shard 0, which lends the next two fields to the job while it runs. */
     struct io_job job;

@@ -131,7 +131,7 @@ struct broker_shard {
     struct tier_cache *tier_cache;
     struct tier_owner *tier_owner;
     struct tier_collector *tier_collector;
-    uint64_t tier_log_ns; /* When a failed remote read may be logged again. */
+    uint64_t tier_log_ns[32]; /* When a failed remote read may be logged again, by its hash. */
 };
 
 /* -- broker_shard.c -- */

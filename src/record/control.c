@@ -39,6 +39,7 @@ void control_put_tier(uint8_t *to, const struct tier_mark *mark)
     put_be64(to + 16, (uint64_t)mark->start);
     put_be64(to + 24, (uint64_t)mark->end);
     put_be64(to + 32, (uint64_t)mark->timestamp_max);
+    put_be64(to + 40, (uint64_t)mark->evicted_ms);
 }
 
 bool control_get_tier(const uint8_t *from, struct tier_mark *ret_mark)
@@ -48,7 +49,8 @@ bool control_get_tier(const uint8_t *from, struct tier_mark *ret_mark)
         .manifest = {get_be32(from + 4), get_be32(from + 8), get_be32(from + 12)},
         .start = (int64_t)get_be64(from + 16),
         .end = (int64_t)get_be64(from + 24),
-        .timestamp_max = (int64_t)get_be64(from + 32)};
+        .timestamp_max = (int64_t)get_be64(from + 32),
+        .evicted_ms = (int64_t)get_be64(from + 40)};
     return ret_mark->phase > 0 && ret_mark->start >= 0 && ret_mark->end >= 0;
 }
 

@@ -19,7 +19,7 @@
  *                            once this commits
  *   105   configuration      voters, learners and quorum rules; see
  *                            partition/state/config_history.h
- *   106   tier mark          the fields of struct tier_mark, in order (40)
+ *   106   tier mark          the fields of struct tier_mark, in order (48)
  *
  * For forward compatibility, a control batch with an unknown type, version or length is ignored.
  * All functions are pure. See docs/reference/formats/control.md.
@@ -50,7 +50,7 @@ enum { CONTROL_BATCH_BYTES_MAX = 128, CONTROL_CONFIG_BATCH_BYTES_MAX = 1024 };
 /* Maximum size of an encoded configuration. */
 enum { CONTROL_CONFIG_BYTES_MAX = 800 };
 
-enum { CONTROL_TIER_BYTES = 40 };
+enum { CONTROL_TIER_BYTES = 48 };
 
 /* Why an append was rejected: a stale fencing token, or a wrong expected end offset. Stored on
  * disk, so the values must never change. */

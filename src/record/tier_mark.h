@@ -21,6 +21,7 @@ struct tier_mark {
     int64_t start;         /* The first readable record offset. A trim may put it above `end`. */
     int64_t end;           /* The record offset at which the uploaded data ends. */
     int64_t timestamp_max; /* Of the uploaded records, or -1. */
+    int64_t evicted_ms;    /* No record that is only in the store has a later timestamp. */
 };
 
 /** Return a negative number, 0 or a positive number if @left is below, equal to or above @right. */

@@ -339,6 +339,19 @@ struct log_suffix segment_log_suffix(const struct segment_log *log, struct recor
     return suffix;
 }
 
+int64_t segment_log_timestamp_before(const struct segment_log *log, struct record_offset offset)
+{
+    int64_t timestamp_ms = -1;
+    for (size_t index = 0; index < log->count; index++) {
+        const struct digest_entry *end = &log->rows[index]->info.end;
+        timestamp_ms = MAX(end->timestamp_max, timestamp_ms);
+        if (digest_entry_record_offset(end) >= offset.value) {
+            return timestamp_ms;
+        }
+    }
+    return INT64_MAX;
+}
+
 int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset)
 {
     ASSERT(offset >= 0);

@@ -212,12 +212,14 @@ uint64_t segment_log_bytes(const struct segment_log *log);
 /* An estimate of the part of a log from one record on. */
 struct log_suffix {
     uint64_t bytes;
-    int64_t
-        clock_ms; /* The log's clock was at most this when the record was written; 0: unknown. */
+    int64_t clock_ms; /* The record was written by this time on the log's clock; 0: unknown. */
 };
 
 /** Estimate the data from @offset on, as if the records of a segment had equal sizes. */
 struct log_suffix segment_log_suffix(const struct segment_log *log, struct record_offset offset);
+
+/** Return an upper bound on the timestamps before @offset; INT64_MAX if some are not written. */
+int64_t segment_log_timestamp_before(const struct segment_log *log, struct record_offset offset);
 
 /** Return the base offset of the segment that holds or will hold @offset. */
 int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset);

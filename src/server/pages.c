@@ -5,6 +5,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/endian.h"
 #include "base/json.h"
 #include "base/time_units.h"
 #include "config/value.h"
@@ -191,13 +192,34 @@ static enum pyr_err get_host(struct http_request *request, struct pyr_error *ret
     return PYR_OK;
 }
 
+/* Read the store's random id, which the first caller creates. The doctor compares these ids. */
+static enum pyr_err read_store_id(const struct pages *pages,
+                                  struct bytes_mut id,
+                                  struct pyr_error *reterr)
+{
+    struct object_request request = {.verb = OBJECT_PUT,
+                                     .key = "probe/id",
+                                     .data = id,
+                                     .is_exclusive = true};
+    TRY(object_store_probe(pages->store, reterr));
+    enum pyr_err err = object_store_call(pages->store, &request, reterr);
+    request.verb = OBJECT_GET;
+    return err == PYR_ERR_EXISTS ? object_store_call(pages->store, &request, reterr) : err;
+}
+
 static enum pyr_err get_store(struct http_request *request, struct pyr_error *reterr)
 {
     const struct pages *pages = request->ctx;
     struct pyr_error error;
     (void)reterr;
-    bool has_failed = pages->store && object_store_probe(pages->store, &error) != PYR_OK;
-    json_print_one(request->out, "store_error", has_failed ? error.message : NULL);
+    uint8_t id[sizeof(uint32_t)];
+    put_le32(id, (uint32_t)io_random_seed(pages->io));
+    bool has_failed =
+        pages->store && read_store_id(pages, (struct bytes_mut){id, sizeof id}, &error) != PYR_OK;
+    struct json json = json_start(request->out);
+    json_put_text(&json, "store_error", has_failed ? error.message : NULL);
+    json_put_known(&json, "store_id", pages->store && !has_failed, get_le32(id) / 2);
+    json_finish(&json);
     return PYR_OK;
 }
 

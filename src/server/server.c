@@ -765,6 +765,10 @@ static enum pyr_err start_store(struct server *server, struct pyr_error *reterr)
     const struct config_node *config = &server->options.config->node;
     const struct object_store_options options = {config->remote_url, config->remote_endpoint,
                                                  config->remote_region};
+    if (strstr(options.url, "://")) { /* Otherwise nothing checks them for a password. */
+        server->tier.endpoint = bytes_of_text(options.endpoint);
+        server->tier.region = bytes_of_text(options.region);
+    }
     server->tier.object_bytes = (uint64_t)config->remote_object_bytes;
     server->tier.interval_ns = (uint64_t)config->remote_upload_interval_ms * NS_PER_MS;
     return options.url[0] ? object_store_open(server->io, &options, &server->tier.store, reterr)

@@ -169,6 +169,16 @@ static enum pyr_err start_partition(struct sql_cursor *cursor, struct pyr_error 
 
     pyr_consumer_unassign(scan->consumer, cursor->vtab->name, PYR_PARTITION_ALL);
     TRY(find_offsets(cursor->vtab, number, scan->bounds, &offsets, reterr));
+    struct client *client = cursor->vtab->catalog->client->client;
+    int64_t local = 0;
+    if (cursor->skips_remote && offsets.first <= offsets.last &&
+        client_oldest_version(client) >= WIRE_VERSION_TIERING) {
+        TRY(client_find_offset(
+            client, client_topic_partition(client, cursor->vtab->topic, (uint32_t)number),
+            CLIENT_POSITION_DISK_START, 0, &local, reterr));
+        cursor->has_skipped |= local > offsets.first;
+        narrow(&offsets, local, INT64_MAX);
+    }
     cursor->integers[PARTITION] = number;
     scan->offset_last = offsets.last;
     scan->is_unbounded = offsets.last < scan->bounds[OFFSET].last;

@@ -506,7 +506,14 @@ static enum pyr_err discover_fields(struct sql_vtab *vtab, struct pyr_error *ret
         return sql_no_memory(reterr);
     }
     struct sql_cursor *cursor = container_of(base, struct sql_cursor, base);
+    /* Queries of recent records must work while the object store is down. */
+    cursor->skips_remote = vtab->catalog->level != PYR_LEVEL_LOCAL;
     enum pyr_err err = scan_fields(cursor, reterr);
+    if (err == PYR_OK && cursor->has_skipped &&
+        (!vtab->has_wanted || (cursor->is_end && !cursor->value.data))) {
+        cursor->skips_remote = false;
+        err = scan_fields(cursor, reterr);
+    }
     for (const struct sql_note *note = vtab->catalog->notes; note; note = note->next) {
         if (strcmp(note->table, vtab->name) == 0) {
             (void)add_field(vtab, note->field, false);

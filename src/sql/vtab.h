@@ -182,6 +182,8 @@ struct sql_cursor {
     struct sql_scan *scan; /* May be NULL. */
     struct sql_join *joins;
     struct sql_join *join; /* The element of `joins` for the current plan. */
+    bool skips_remote;     /* Leave out the records that are only in the object store. */
+    bool has_skipped;
     /* The current row. `integers` is indexed by column. */
     bool is_end;
     bool is_json; /* The value has been validated. */

@@ -49,7 +49,7 @@ static const struct cause {
     {"HTTP 409", PYR_ERR_IO, "another request is writing the object"},
     {"HTTP 429", PYR_ERR_IO, "the store is overloaded"},
     {"HTTP 5", PYR_ERR_IO, "the store is overloaded or failing"},
-    {"certificate", PYR_ERR_IO, "check the host name, or name its authority in AWS_CA_BUNDLE"},
+    {"certificate", PYR_ERR_IO, "check the host name, or set AWS_CA_BUNDLE to the CA's file"},
     {"", PYR_ERR_IO, "check that this endpoint is right and serves S3"},
 };
 

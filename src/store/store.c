@@ -38,8 +38,7 @@ static enum pyr_err run_request(struct store_client *client, struct object_reque
     if (client->is_canceled) {
         (void)err_set(error, PYR_ERR_CLOSED, "the node is stopping");
     } else if (io_now_mono_ns(client->io) >= request->deadline_ns) {
-        (void)err_set(error, PYR_ERR_TIMEOUT,
-                      "timed out behind earlier requests; the store is slow");
+        (void)err_set(error, PYR_ERR_TIMEOUT, "timed out in the request queue; the store is slow");
     } else if (!object_key_is_valid(request->key) ||
                (!request->key[0] && request->verb != OBJECT_LIST)) {
         (void)err_set(error, PYR_ERR_INVALID, "a part of the key is empty or starts with a dot");

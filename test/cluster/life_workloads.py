@@ -36,19 +36,20 @@ def flush(producer):
 
 
 class Workload(threading.Thread):
-    """Calls step() every @interval_s until it is stopped or a step fails."""
+    """Calls step() every @interval_s until it is stopped or a step fails. Holding `pause` delays the next step."""
 
     def __init__(self, cluster, name, interval_s):
         super().__init__(name=name)
         self.cluster, self.interval_s, self.stopping, self.clients = cluster, interval_s, threading.Event(), contextlib.ExitStack()
-        self.failure, self.steps, self.slowest_s = None, 0, 0
+        self.failure, self.steps, self.slowest_s, self.pause = None, 0, 0, threading.Lock()
 
     def run(self):
         with self.clients:
             try:
                 while not self.stopping.is_set():
-                    started = time.monotonic()
-                    self.step()
+                    with self.pause:
+                        started = time.monotonic()
+                        self.step()
                     self.steps, self.slowest_s = self.steps + 1, max(self.slowest_s, time.monotonic() - started)
                     self.stopping.wait(started + self.interval_s - time.monotonic())
             except Exception:
@@ -312,6 +313,65 @@ class Queue(RawClient):
     def verify(self):
         copies = rdkafka.kcat(self.cluster.kafka_bootstrap, "-C", "-e", "-t", "failed-jobs").split()
         expect(set(map(int, copies)), set(range(self.steps)), "the steps that have a dead letter")
+
+
+class OldReader(RawClient):
+    """Reads records of a tiered Stream that are only in the object store, and trims the oldest."""
+    LOCAL_START, RECORDS_PER_STEP, RECORDS_KEPT = -4, 16, 192
+    RETRIABLE = (*RawClient.RETRIABLE, 56, 78)  # A leader that has just started does not know its offsets yet.
+
+    def __init__(self, cluster, stream):
+        super().__init__(cluster, "old reader", 2)
+        self.topic, self.starts = stream.name, dict.fromkeys(stream.partitions, 0)
+        self.consumer = self.clients.enter_context(rdkafka.Consumer(cluster.kafka_bootstrap, {"auto.offset.reset": "error"}))
+
+    def local_start(self, partition):
+        topics = [{"name": self.topic, "partitions": [{"partition_index": partition, "current_leader_epoch": -1, "timestamp": self.LOCAL_START}]}]
+        return self.retry(lambda: self.check(self.ask_any("list_offsets", replica_id=-1, topics=topics)["topics"][0]["partitions"][0]))["offset"]
+
+    def poll(self):
+        record = self.consumer.poll()
+        return record and record.error != "_TRANSPORT" and record  # A node may restart between two steps.
+
+    def step(self):
+        partition = self.steps % len(self.starts)
+        start, local_start = self.starts[partition], self.local_start(partition)
+        if local_start <= start:
+            return
+        first = random.randrange(start, local_start)
+        self.consumer.assign({(self.topic, partition): first})
+        for offset in range(first, first + self.RECORDS_PER_STEP):
+            record = harness.wait_for(f"offset {offset} of {self.topic}-{partition} arrives", self.poll)
+            expect(record.error, None, f"consumer error ({record.value[:200]})")
+            expect((record.partition, record.offset, *struct.unpack_from("q", record.value)), (partition, offset, offset), "an old record")
+        self.consumer.assign({})
+        # Unlike retention, a trim cannot overtake this reader.
+        self.starts[partition] = max(start + 1, local_start - self.RECORDS_KEPT)
+        command(self.cluster, f"topic trim {self.topic}-{partition} --before={self.starts[partition]}")
+
+
+class StoreOutage(Workload):
+    """Takes the @store directory away until `why` reports the backlog. The tiered @stream must continue meanwhile."""
+
+    def __init__(self, cluster, store, stream, reader, backup):
+        super().__init__(cluster, "store outage", 120)
+        self.store, self.stream, self.reader, self.backup = store, stream, reader, backup
+
+    def is_reported(self):
+        time.sleep(1)  # The command is too costly to repeat without a pause.
+        return "upload_delayed" in command(self.cluster, "why --json")
+
+    def step(self):
+        harness.wait_for("each partition has been read from the store", lambda: all(self.reader.starts.values()))
+        with self.backup.pause, self.reader.pause:  # Their reads would fail, which rightly makes the cluster unhealthy.
+            away = self.store.rename(self.store.with_suffix(".away"))
+            try:
+                harness.wait_for("the outage is reported", self.is_reported)
+                steps = self.stream.steps
+                harness.wait_for("new records are written and read during the outage", lambda: self.stream.steps >= steps + 4)
+            finally:
+                away.rename(self.store)
+        harness.wait_for("the uploads have resumed", lambda: not self.is_reported())
 
 
 class Sql(Workload):

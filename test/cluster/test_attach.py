@@ -4,6 +4,7 @@
 Covers cli/cluster/attach.c and node/tier/attach.c.
 """
 import json
+import re
 import subprocess
 import tempfile
 import unittest
@@ -56,6 +57,20 @@ class Attach(unittest.TestCase):
         before = [objects(old, "consume", f"-p{number}", "orders") for number in range(3)]
         old.kill(1)
 
+        manifests, = self.store.glob("topics/*/00000002/m")
+        manifests.rename(self.store / "lost")
+        for words in [], ["--topic=orders"]:
+            self.check_fails(new, "00000002/d/ have no manifest", *self.attach, "--yes", *words)
+        self.assertEqual(len(list(self.store.glob("owner/0*"))), 1)
+        (self.store / "lost").rename(manifests)
+
+        data, = self.store.glob("topics/*/00000002/d")
+        last = max(data.glob("0*"))
+        last.rename(self.store / "lost")
+        self.check_fails(new, last.name, *self.attach, "--verify")
+        (self.store / "lost").rename(last)
+        self.assertNotIn("up to -", run(new, *self.attach, "--verify"))
+
         (self.store / "owner" / "about").touch()
         for _ in range(2):
             self.assertIn("orders-0: offsets 10 to 99 were saved", run(new, *self.attach, "--yes"))
@@ -63,6 +78,7 @@ class Attach(unittest.TestCase):
         self.assertEqual([objects(new, "consume", f"-p{number}", "orders") for number in range(3)], before)
         self.assertLessEqual({"retention.ms=-1", "local.retention.ms=3600000"},
                              set(run(new, "topic", "describe", "--settings", "orders").splitlines()))
+        self.assertIn("segment size  128", run(new, "topic", "describe", "orders"))
         run(new, "topic", "alter", "--partitions=4", "orders")
         for number in 0, 3:
             run(new, "produce", f"-p{number}", "orders", lines="new\n")
@@ -72,8 +88,55 @@ class Attach(unittest.TestCase):
         old.start()
         run(old, "produce", "-p0", "orders", lines="stays local\n")
         wait_for("the old cluster notices", lambda: "belongs to another cluster" in old.log_tail())
+        wait_for("why says so", lambda: "Uploads will not resume" in old.type("why", "--json").stdout)
+        self.assertIn("health: unhealthy", old.type("cluster", "status").stdout)
         self.assertLessEqual(set(self.store.rglob("*00000001-????????-????????")), keys)
         self.check_fails(old, "has taken over", *self.attach, "--yes")
+
+    def test_with_backup(self):
+        """attach: a backup adds the group offsets and the other topics, and warns if it has more records than the store"""
+        old, new = self.start(), self.start()
+        backup = self.enterContext(tempfile.TemporaryDirectory())
+        run(old, "topic", "create", "plain")
+        run(old, "topic", "create", TIERED, "orders")
+        run(old, "produce", "orders", lines=numbered(3))
+        self.await_saved(new, {"orders-0": [0, 3]})
+        run(new, *self.attach, "--yes")
+        run(old, "produce", "orders", lines="not saved\n")
+        for group, offset in ("slow", 1), ("fast", 4):
+            run(old, "group", "reset", f"--to={offset}", group, "orders")
+        run(old, "backup", "create", backup)
+        self.check_fails(new, "--keep-attached", "backup", "restore", backup)
+        restore = "backup", "restore", "--keep-attached", backup
+        self.check_fails(old, "'orders' already exists", *restore, "-torders")
+        done = new.type(*restore)
+        self.assertEqual((done.returncode, "orders-0: only the backup has offsets 3 to 3" in done.stderr), (0, True), done.stderr)
+        self.assertEqual([objects(new, "group", "describe", group)[0]["partitions"][0]["offset"] for group in ("slow", "fast")], [1, 3])
+        self.check_fails(new, "'plain' already exists", *restore)
+        run(new, *restore, "--resume")
+        self.assertEqual(partition_state(new, "orders"), [0, 3])
+
+    def test_same_name(self):
+        """attach: a new topic does not hide a lost one with its name"""
+        old, new = self.start(), self.start()
+        for name in "abc":
+            run(old, "topic", "create", TIERED, name)
+            run(old, "produce", name, lines="lost\n")
+        self.await_saved(new, {"a-0": [0, 1], "b-0": [0, 1], "c-0": [0, 1]})
+        old.kill(1)
+        for name in "ab":
+            run(new, "topic", "create", TIERED, name)
+        run(new, *self.attach, "--yes", "--topic=c")
+        self.await_saved(new, {"a-0": [0, 0], "b-0": [0, 0], "c-0": [0, 1]})
+
+        lost, = re.findall(r"'a' \(ID (\w+)\): a newer topic", new.type(*self.attach).stderr)
+        self.check_fails(new, "already has it", *self.attach, "--yes", "--topic=a", "--as=saved")
+        for _ in range(2):
+            run(new, *self.attach, "--yes", f"--topic={lost}", "--as=saved")
+        run(new, "topic", "delete", "b")
+        self.await_saved(new, {"a-0": [0, 0], "b-0": [0, 1], "c-0": [0, 1], "saved-0": [0, 1]})
+        run(new, *self.attach, "--yes")
+        self.assertEqual([run(new, "consume", name) for name in ("saved", "b")], ["lost\n"] * 2)
 
     def test_refusals(self):
         """attach: mistakes are found before the store is claimed, and a migration without a store stays local"""
@@ -91,14 +154,18 @@ class Attach(unittest.TestCase):
         old.kill(1)
 
         self.check_fails(local, "storage.remote.url", *self.attach, "--yes")
-        self.check_fails(new, "Add --yes", *self.attach)
+        preview = new.type(*self.attach)
+        self.assertEqual((preview.returncode, re.findall(r"(\w+)-0", preview.stdout)), (0, sorted(topics)))
+        self.assertRegex(preview.stderr, "(?s)within one partition.*Add --yes")
         (topics["purged"] / "deleted-00000001").touch()
         self.check_fails(new, "'purged'", *self.attach, "--yes", "--topic=purged")
         manifest = max(topics["damaged"].glob("*/m/0*"))
         manifest.write_bytes(manifest.read_bytes()[:-1])
         self.check_fails(new, f"{manifest.name} is damaged", *self.attach, "--yes")
+        preview = new.type(*self.attach)
+        self.assertEqual((preview.returncode, preview.stdout[:6]), (3, "good-0"))
         run(new, "topic", "create", "good")
-        self.check_fails(new, "another topic called", *self.attach, "--yes", "--topic=good")
+        self.check_fails(new, "the name is taken", *self.attach, "--yes", "--topic=good")
         self.assertEqual(len(list(self.store.glob("owner/0*"))), 1)
         run(new, "topic", "delete", "good")
 
@@ -111,4 +178,5 @@ class Attach(unittest.TestCase):
 
         wait_for("the user may create topics", lambda: create("--if-not-exists", "own").returncode == 0)
         self.assertRegex(create(TIERED, f"--config=pyralog.remote.source={topics['good'].name}:2:0:1", "stolen").stderr, "(?i)alter.*cluster")
+        (self.store / "owner" / "00000001").unlink()  # As in a copy of only topics/.
         run(new, *self.attach, "--yes", "--topic=good")

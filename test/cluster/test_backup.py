@@ -274,6 +274,56 @@ class Backup(unittest.TestCase):
             path.write_bytes(intact)
         self.assertNotIn("fragile", topics_of(self.target))
 
+    def two_runs(self, topic):
+        """Make two runs with one data file each, and return these files."""
+        clients.create_topic(self.source, topic, 1)
+        for offset in range(2):
+            self.write(topic, [b"value"])
+            run(self.source, "topic", "trim", f"--before={offset}", topic)
+            self.create(topic, "--keep=2")
+        return sorted((self.directory / "data").iterdir())
+
+    def test_repair(self):
+        """backup: a run that lacks a file fails and prunes nothing, and --repair discards only a damaged copy"""
+        file = self.two_runs("healed")[1]
+        create = ["backup", "create", "-t", "healed", self.directory]
+        file.unlink()
+        self.check_fails(self.source.type(*create), "lacks 1 data file", "--repair")
+        self.assertEqual(self.offline("verify", "--run=1").returncode, 0)
+        file.mkdir()  # A read error does not prove damage.
+        self.check_fails(self.source.type(*create, "--repair"), file.name)
+        file.rmdir()
+        self.assertEqual(self.create("healed", "--repair"), 1)
+        max(file.parent.iterdir()).write_bytes(b"damaged")
+        self.assertEqual([self.create("healed", "--repair") for _ in range(2)], [1, 0])
+        self.assertEqual(self.verify().returncode, 0)
+
+    def test_damaged_runs(self):
+        """backup: verify checks every run, and a damaged manifest does not hide the intact ones"""
+        file = self.two_runs("layered")[0]
+        first, second = sorted((self.directory / "runs").iterdir())
+        for path, status, runs in [(file, 1, [1, 2]), (first, 1, [2]), (second, 1, [1]), (self.directory / "manifest.json", 0, [1, 2])]:
+            intact = path.read_bytes()
+            path.write_bytes(intact[:40])
+            done = self.verify()
+            with self.subTest(path.name):
+                self.assertEqual((min(done.returncode, 1), path.name in done.stderr, self.runs()), (status, True, runs))
+                self.assertIn("verified 1 record", done.stdout)
+            path.write_bytes(intact)
+
+    def test_beside_original(self):
+        """backup: --as refuses a reserved name, and gives a copy beside the original no group offsets"""
+        clients.create_topic(self.source, "live", 1)
+        run(self.source, "group", "reset", "--to=end", "production", "live")
+        self.create("live")
+        restore = ["backup", "restore", "-t", "live", self.directory]
+        run(self.source, *restore, "--as=beside")
+        with self.subTest("groups"):
+            self.assertNotIn("beside", run(self.source, "group", "describe", "production"))
+        with self.subTest("resume"):
+            self.assertIn("restored the remaining 0 records", run(self.source, *restore, "--as=beside", "--resume"))
+        self.check_fails(self.source.type(*restore, "--as=__offsets"), "--as: ")
+
     def test_changed_history(self):
         """backup: a log that was truncated, recreated or purged of tombstones keeps its old copy until --replace"""
         def check_noticed(text):
@@ -466,6 +516,7 @@ class Backup(unittest.TestCase):
         self.create("tiered")
         done = self.target.type("backup", "restore", self.directory)
         self.assertEqual((done.returncode, "without tiered storage" in done.stderr), (0, True), done.stderr)
+        self.assertEqual(done.stderr.count("topic 'tiered'"), 1, done.stderr)
         run(self.source, "backup", "restore", "-t", "tiered", "--as=copy", self.directory)
         harness.wait_for("the copy is uploaded", lambda: remote().get("uploaded_end") == 2, SECONDS_MAX)
 

@@ -5,6 +5,7 @@ import gzip
 import json
 import socket
 import ssl
+import subprocess
 import tempfile
 import unittest
 from pathlib import Path
@@ -46,7 +47,7 @@ class ObjectStore(unittest.TestCase):
         self.file(".aws/config", "[default]\nregion=a\n[profile ours]\nregions=b\nregion=eu-north-1")
         self.assertEqual(problem(self.start({"HOME": str(self.directory), "AWS_PROFILE": "ours"})), "")
         self.assertIn("/eu-north-1/s3/", self.aws.requests[0][2]["Authorization"])
-        self.assertEqual(self.aws.objects, {})
+        self.assertEqual(list(self.aws.objects), ["p/probe/id"])
 
     def test_roles(self):
         """store: the keys of a web identity, a container and an instance are loaded, and again once they expire"""
@@ -105,6 +106,35 @@ class ObjectStore(unittest.TestCase):
         with listener.accept()[0]:
             cluster.type("produce", "t", lines="a\n").check_returncode()
             cluster.stop()
+
+    def test_added_node(self):
+        """store: `cluster add` gives the new node the cluster's store"""
+        remote = {"url": "s3://a/b", "endpoint": "http://127.0.0.1:1", "region": "eu-west-1"}
+        with harness.Cluster(2, {f"storage.remote.{key}": value for key, value in remote.items()}, with_proxy=False) as cluster:
+            cluster.start()
+            done = cluster.type("cluster", "add", "--no-wait", "3", "127.0.0.1:9")
+            self.assertEqual(done.returncode, 0, done.stderr)
+            self.assertEqual(json.loads(done.stdout).get("storage"), {"remote": remote})
+
+    def test_config_check(self):
+        """store: `config check` refuses a URL that the node would refuse"""
+        path = self.directory / "node.json"
+        for url, is_valid in ("s3://a/b", True), ("gs://a/b", False):
+            path.write_text(json.dumps({"node": {"node_id": 1, "data_dir": "data"}, "storage": {"remote": {"url": url}}}))
+            done = subprocess.run([harness.program(), "config", "check", path], capture_output=True, text=True, check=False)
+            self.assertEqual((done.returncode == 0, "s3://BUCKET" in done.stderr), (is_valid, not is_valid), done.stderr)
+
+    def test_unshared(self):
+        """store: the doctor reports a directory that the nodes do not share"""
+        with harness.Cluster(2, {"storage.shards": 1, "storage.remote.url": "/proc/self/cwd/store"}, with_proxy=False) as cluster:
+            first, second = (node.directory / "store" for node in cluster.nodes.values())
+            first.mkdir()
+            second.symlink_to(first)
+            cluster.start()
+            self.assertEqual(self.findings(cluster), [])
+            second.unlink()
+            second.mkdir()
+            self.assertRegex(str(self.findings(cluster)), "not shared: node 1")
 
     def test_nodes_differ(self):
         """store: the doctor reports a node without the store, and a missing directory"""

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The soak test of ordinary life: all features run together on three nodes with default settings and small disks.
 
-No fault is injected, so no client may see an error or a duplicate, no leader may change, the cluster must stay healthy, and memory,
-file descriptors and disk use must stay flat. A rolling restart under the same load follows, and then the disks fill up.
+The only fault is an outage of the object store. No client may see an error or a duplicate, no leader may change, the cluster must stay
+healthy, and memory, file descriptors and disk use must stay flat. A rolling restart under the same load follows, and then the disks fill up.
 
 The first phase takes a minute, or 20 minutes with `tools/test.sh --long`. PYRALOG_SOAK_SECONDS overrides that. A new feature adds
 a workload to life_workloads.py.
@@ -13,8 +13,10 @@ import re
 import shutil
 import statistics
 import subprocess
+import tempfile
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import harness
@@ -24,6 +26,14 @@ import rdkafka
 MIB = 1 << 20
 SECONDS = int(os.environ.get("PYRALOG_SOAK_SECONDS", 1200 if os.environ.get("PYRALOG_TEST_LENGTH") == "long" else 60))
 DISK_BYTES = 1024 * MIB
+# Only tiered storage is scaled down, so that objects are uploaded, evicted from the cache and deleted within a minute.
+SETTINGS = {"storage.remote.object_bytes": MIB // 4, "storage.remote.memory_bytes": 4 * MIB}
+STREAMS = (
+    ("clicks", "--partitions=12 --segment-size=1MiB --retention-size=4MiB", 4 * MIB, {}),
+    ("orders", "--partitions=6 --segment-size=1MiB --retention=20s", MIB, {"enable.idempotence": True, "compression.type": "lz4"}),
+    # The local retention exceeds one step's records, so this stream's own consumers never need the store.
+    ("archive", "--partitions=2 --segment-size=512KiB --local-retention-size=1MiB --config=remote.storage.enable=true", MIB // 4,
+     {"enable.idempotence": True}))
 # How much the median of each resource may grow from the third quarter of the run to the last. Memory varies by about 20 MiB
 # with the load, and deleted topics keep their files for an hour.
 GROWTH_MAX = {"memory (MiB)": 40, "descriptors": 40, "disk (MiB)": 96}
@@ -49,8 +59,11 @@ def resources(node):
 
 class OrdinaryLife(unittest.TestCase):
     def setUp(self):
+        self.store = Path(self.enterContext(tempfile.TemporaryDirectory())) / "store"
+        self.store.mkdir()
+        settings = SETTINGS | {"storage.remote.url": str(self.store)}
         try:
-            self.cluster = self.enterContext(harness.Cluster(3, disks=dict.fromkeys((1, 2, 3), DISK_BYTES), with_proxy=False))
+            self.cluster = self.enterContext(harness.Cluster(3, settings, disks=dict.fromkeys((1, 2, 3), DISK_BYTES), with_proxy=False))
         except (OSError, subprocess.CalledProcessError) as error:
             self.skipTest(f"cannot mount a small disk: {error}")
         # Every core must be busy. In the test suite, simulators and compilers already see to that.
@@ -136,18 +149,20 @@ class OrdinaryLife(unittest.TestCase):
     def test_life(self):
         """ordinary life: all features together, then a rolling restart, then full disks"""
         cluster = self.cluster
-        plain = self.start(workloads.Stream(cluster, "clicks", "--partitions=12 --segment-size=1MiB --retention-size=4MiB", 4 * MIB, {}))
-        self.start(workloads.Stream(cluster, "orders", "--partitions=6 --segment-size=1MiB --retention=20s", MIB,
-                                    {"enable.idempotence": True, "compression.type": "lz4"}))
+        with ThreadPoolExecutor() as pool:  # Each group takes seconds to form.
+            plain, _, tiered = map(self.start, pool.map(lambda row: workloads.Stream(cluster, *row), STREAMS))
         for kind in (workloads.Compaction, workloads.Table, workloads.Transactions, workloads.Rebalances, workloads.Queue,
-                     workloads.TopicChurn, workloads.Settings, workloads.Backup):
+                     workloads.TopicChurn, workloads.Settings):
             self.start(kind(cluster))
+        backup = self.start(workloads.Backup(cluster))
+        reader = self.start(workloads.OldReader(cluster, tiered))
+        outage = self.start(workloads.StoreOutage(cluster, self.store, tiered, reader, backup))
         sql = self.start(workloads.Sql(cluster))  # An HTTP client does not move to another node.
         monitor = self.start(workloads.Monitor(cluster))
 
         self.run_without_faults()
         # A restart is rightly reported, and a producer without idempotence may repeat a batch, as with Kafka.
-        self.finish(monitor, plain, sql)
+        self.finish(outage, monitor, plain, sql)
         self.restart_each_node()
         self.finish(*self.running)
         self.fill_the_disks()

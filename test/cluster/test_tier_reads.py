@@ -5,6 +5,7 @@ Covers node/tier/read.c.
 """
 import json
 import random
+import subprocess
 import tempfile
 import unittest
 from pathlib import Path
@@ -66,6 +67,9 @@ class TierReads(unittest.TestCase):
         taken = harness.wait_for("records arrive", lambda: acquired(self.call(
             "share_fetch", **member, topics=topics, max_records=10, max_bytes=1 << 20, max_wait_ms=1000)))
         self.assertEqual([record[1] for record in taken], list(range(10)))
+        rows = harness.wait_for("the lag is known", lambda: [
+            row for row in objects(self.cluster, "group", "describe", "workers")[0]["partitions"] if row.get("lag")])
+        self.assertEqual(rows[0]["lag"], COUNT)
 
     def test_native(self):
         """tiered reads: the CLI, HTTP, SQL and backups see the whole log"""
@@ -78,16 +82,45 @@ class TierReads(unittest.TestCase):
         with tempfile.TemporaryDirectory() as target:
             self.assertEqual(objects(self.cluster, "backup", "create", "-t", "old", f"{target}/backup")[0]["records"], COUNT)
 
+    def test_outage(self):
+        """tiered reads: SQL finds a field that only remote records have, and reads local records without the store"""
+        if not harness.has_sqlite():
+            self.skipTest("needs SQLite")
+        store = Path(self.enterContext(tempfile.TemporaryDirectory())) / "store"
+        store.mkdir()
+        settings = {"storage.shards": 1, "storage.remote.url": str(store), "storage.remote.upload_interval_ms": 100}
+        cluster = self.enterContext(harness.Cluster(1, settings, with_proxy=False))
+        cluster.start()
+        run(cluster, "topic", "create", "--config=remote.storage.enable=true", "--config=local.retention.bytes=1",
+            "--config=segment.bytes=262144", "t")
+        run(cluster, "produce", "t", lines='{"early":1}\n')
+        for _ in range(3):
+            run(cluster, "produce", "t", lines="".join(f'{{"pad":"{value}"}}\n' for value in VALUES[:150]))
+        harness.wait_for("old records leave the disk", lambda: objects(
+            cluster, "topic", "describe", "t")[0]["partitions"][0].get("remote", {}).get("local_start"))
+        self.assertEqual(objects(cluster, "sql", "SELECT sum(early) n FROM t"), [{"n": 1}])
+        cluster.stop(1)
+        store.rename(store.with_name("away"))
+        cluster.start()
+        run(cluster, "produce", "t", lines='{"late":2}\n')
+        self.assertEqual(objects(cluster, "sql", "SELECT late FROM t WHERE offset > 450"), [{"late": 2}])
+        harness.wait_for("the remote size is unknown", lambda: " unknown " in run(cluster, "topic", "describe", "t"))
+
     def test_damage(self):
-        """tiered reads: the CLI and the node's log name a damaged object (TIR-7)"""
+        """tiered reads: the CLI and the node's log name a damaged object (TIR-7), and a dump shows tier marks"""
         path = min(self.store.glob("topics/*/*/d/0*"))
         intact = path.read_bytes()
         path.write_bytes(intact[:100] + bytes([intact[100] ^ 1]) + intact[101:])
         self.cluster.stop(1)  # This empties the cache.
+        dump = [harness.program(), "log", "dump", "--log=old-0", self.cluster.nodes[1].data]
+        text, rows = (subprocess.check_output(dump + words, text=True) for words in ([], ["--json"]))
         self.cluster.start()
         done = self.cluster.type("consume", "old")
         path.write_bytes(intact)
         harness.wait_for("the restored object is read", lambda: self.cluster.type("consume", "old").returncode == 0)
         self.assertEqual((done.returncode, done.stdout), (3, ""))
         self.assertIn(path.name, done.stderr)
+        self.assertIn(f"before offset {int(path.name.split('-')[0], 16)}:", done.stderr)
+        self.assertIn(f"tier mark: phase 1, start 0, end {COUNT}, manifest 00000001-", text)
+        self.assertIn(COUNT, [json.loads(row).get("tier_mark", {}).get("end") for row in rows.splitlines()])
         harness.wait_for("the damage is logged", lambda: path.name in self.cluster.log_tail())

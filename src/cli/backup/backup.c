@@ -10,6 +10,7 @@
 #include "cli/common/terminal.h"
 #include "cli/data/consume.h"
 #include "io/io.h"
+#include "metadata/topics.h"
 
 enum { PROGRESS_MS = 200, BAR_COLUMNS = 20 };
 
@@ -90,6 +91,9 @@ static enum pyr_err check_options(struct backup *backup, struct pyr_error *reter
     if (backup->options.new_name && backup->options.topics.count != 1) {
         return err_set(reterr, PYR_ERR_INVALID, "--as needs exactly one --topic");
     }
+    if (backup->options.new_name) {
+        TRY_WRAP(cluster_topic_name_check(backup->options.new_name, reterr), reterr, "--as");
+    }
     if (strlen(url) > DIR_PATH_BYTES_MAX || url[0] == '\0') {
         return err_set(reterr, PYR_ERR_INVALID, "the directory's path must have 1 to %d bytes",
                        DIR_PATH_BYTES_MAX);
@@ -109,7 +113,7 @@ static enum pyr_err run_on_store(struct backup *backup, struct pyr_error *reterr
     backup->is_s3 = strncmp(backup->options.store.url, "s3://", strlen("s3://")) == 0;
     enum pyr_err err = command == &backup_create_command   ? backup_create(backup, reterr)
                        : command == &backup_list_command   ? backup_list(backup, reterr)
-                       : command == &backup_verify_command ? backup_verify(backup, true, reterr)
+                       : command == &backup_verify_command ? backup_verify_runs(backup, reterr)
                                                            : backup_restore(backup, reterr);
     object_store_close(backup->store);
     return err;
@@ -142,8 +146,8 @@ static enum pyr_err backup_run(struct cli_session *session, struct pyr_error *re
 #define STORE_ROWS \
     {"endpoint", "URL", NULL, "address of the S3 service", ARGS_TEXT, FIELD(store.endpoint)}, \
     {"region", "NAME", NULL, "region of the bucket", ARGS_TEXT, FIELD(store.region)}
-#define RUN_ROW \
-    {"run", "N", NULL, "use this run instead of the last one; see pyralog backup list", \
+#define RUN_ROW(help) \
+    {"run", "N", NULL, help "; see pyralog backup list", \
      ARGS_NUMBER, FIELD(run), .range = {1, INT32_MAX}}
 /* clang-format on */
 
@@ -154,13 +158,15 @@ static const struct args_option create_table[] = {
      "if a topic no longer continues its copy in the backup, for example because it was recreated, "
      "discard that copy and make a new one",
      ARGS_FLAG, FIELD(may_replace)},
+    {"repair", NULL, NULL, "reread the backup, and replace each damaged copy of a topic", ARGS_FLAG,
+     FIELD(may_repair)},
     {"file-size", "SIZE", "32MiB", "start a new data file at this size", ARGS_BYTES,
      FIELD(file_bytes), .range = {1024, INT64_C(1) << 30}},
     {"parallel", "N", "4", "copy this many partitions at once; each buffers one data file",
      ARGS_NUMBER, FIELD(thread_count), .range = {1, BACKUP_THREADS_MAX}},
     {"keep", "N", NULL,
      "from now on, keep the last N runs, and remove the topics and records that the cluster had "
-     "deleted before them",
+     "deleted before the oldest of those runs",
      ARGS_NUMBER, FIELD(keep_count), .range = {1, INT32_MAX}},
     STORE_ROWS,
     CONNECT_ROWS(JSON_HELP),
@@ -199,7 +205,7 @@ const struct args_command backup_list_command = {
 static const struct args_option verify_table[] = {
     {"topic", "TOPIC", NULL, "verify only this topic or table; may be repeated", ARGS_LIST,
      FIELD(topics), .short_name = 't'},
-    RUN_ROW,
+    RUN_ROW("verify only this run"),
     STORE_ROWS,
     JSON_ROW(JSON_HELP),
 };
@@ -233,9 +239,12 @@ static const struct args_option restore_table[] = {
      FIELD(includes_deleted)},
     {"resume", NULL, NULL, "continue an interrupted restore; give the same options again",
      ARGS_FLAG, FIELD(may_resume)},
+    {"keep-attached", NULL, NULL,
+     "restore only the group offsets of the topics that pyralog cluster attach recovered",
+     ARGS_FLAG, FIELD(keeps_attached)},
     {"as", "NAME", NULL, "restore the topic that --topic selects under this name", ARGS_TEXT,
      FIELD(new_name)},
-    RUN_ROW,
+    RUN_ROW("use this run instead of the last one"),
     STORE_ROWS,
     CONNECT_ROWS(JSON_HELP),
 };

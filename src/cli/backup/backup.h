@@ -43,7 +43,9 @@ struct backup_options {
     int64_t replicas; /* 0: as in the backup, but at most the number of nodes. */
     const char *until;
     bool may_replace;
+    bool may_repair;
     bool may_resume;
+    bool keeps_attached;
     bool includes_deleted;
 };
 
@@ -62,6 +64,9 @@ struct backup {
     pthread_mutex_t lock;
     cJSON *manifest;
     int64_t until_ms;
+    bool has_original;       /* With --as: the cluster also has the topic under its old name. */
+    const bool *is_verified; /* For each data file below `file_count`: skip its verification. */
+    uint64_t file_count;
 
     struct backup_totals totals; /* Processed since the last backup_report. */
     uint64_t progress_done;      /* The work done so far, in any unit. */
@@ -79,6 +84,12 @@ MUST_CHECK enum pyr_err backup_create(struct backup *backup, struct pyr_error *r
 MUST_CHECK enum pyr_err backup_verify(struct backup *backup,
                                       bool reports,
                                       struct pyr_error *reterr);
+
+/** Verify the run that --run selects, or else every run. */
+MUST_CHECK enum pyr_err backup_verify_runs(struct backup *backup, struct pyr_error *reterr);
+
+/** Remove each selected topic that has a damaged or missing file from the manifest. */
+MUST_CHECK enum pyr_err backup_discard_damaged(struct backup *backup, struct pyr_error *reterr);
 
 /** Print the runs that the backup keeps. */
 MUST_CHECK enum pyr_err backup_list(struct backup *backup, struct pyr_error *reterr);
@@ -144,6 +155,9 @@ int64_t manifest_number(const cJSON *object, const char *name);
 
 /** Return the string field @name of @object, or "" if it is missing. */
 const char *manifest_text(const cJSON *object, const char *name);
+
+/** Return whether the field @name of @object is @id. @object may be NULL. */
+bool manifest_has_id(const cJSON *object, const char *name, struct wire_uuid id);
 
 /** Set the field @name of @parent to @item, or append @item to the array @parent if @name is NULL.
  * Takes ownership of @item, and returns it. */
@@ -217,5 +231,6 @@ MUST_CHECK enum pyr_err backup_file_read(const struct backup *backup,
                                          struct bytes_mut *ret_batches,
                                          struct pyr_error *reterr);
 
-/** After manifest_commit(), remove old runs, and then the data files that no run names. */
+/** After manifest_commit(), remove old runs, and then the data files that no run names. If the
+ * new run lacks a file, remove nothing and return PYR_ERR_CORRUPT. */
 MUST_CHECK enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error *reterr);

@@ -79,7 +79,7 @@ static cJSON *hex_of(struct wire_uuid id)
     return cJSON_CreateString(text);
 }
 
-static bool has_id(const cJSON *object, const char *name, struct wire_uuid id)
+bool manifest_has_id(const cJSON *object, const char *name, struct wire_uuid id)
 {
     cJSON *text = hex_of(id);
     bool is_same = cJSON_Compare(manifest_get(object, name), text, true);
@@ -242,7 +242,8 @@ static enum pyr_err copy_partition(struct creation *creation,
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out fetching offset %" PRId64, before);
         }
         if (creation->error.code != PYR_OK) {
-            return err_set(reterr, PYR_ERR_CLOSED, "another partition has failed");
+            return err_set(reterr, PYR_ERR_CLOSED,
+                           "stopped because another partition could not be copied");
         }
         TRY(copy_step(creation, copy, reterr));
         if (copy->pending.count >= file_bytes) {
@@ -286,7 +287,7 @@ static enum pyr_err topic_begin(struct backup *backup,
 
     topic->entry = entry && !topic->replaces ? entry : topic_add(backup, topic->name, topic->row);
     manifest_set(topic->entry, "is_partial", cJSON_CreateTrue());
-    if (!has_id(topic->entry, "id", topic->row->topic)) {
+    if (!manifest_has_id(topic->entry, "id", topic->row->topic)) {
         return err_set(reterr, PYR_ERR_CONDITION,
                        "topic '%s' was deleted and created again since it was backed up",
                        topic->name);
@@ -550,7 +551,7 @@ static enum pyr_err manifest_open(struct backup *backup,
     } else if (!backup->manifest) {
         TRY(manifest_begin(backup, cluster, reterr));
     }
-    if (!has_id(backup->manifest, "cluster", cluster)) {
+    if (!manifest_has_id(backup->manifest, "cluster", cluster)) {
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "'%s' holds a backup of another cluster; use a new directory",
                        backup->store->url);
@@ -663,6 +664,7 @@ static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *re
 
     TRY(list_topics(backup, cluster, creation->live, reterr));
     TRY(manifest_open(backup, cluster->cluster, &creation->previous, reterr));
+    TRY(backup->options.may_repair ? backup_discard_damaged(backup, reterr) : PYR_OK);
     TRY(read_group_offsets(creation, reterr));
     TRY(copy_group_configs(backup, reterr));
     TRY(copy_topics(creation, cluster, reterr));

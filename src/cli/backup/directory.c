@@ -335,6 +335,10 @@ static uint64_t verify_partition(struct backup *backup, const cJSON *topic, cons
         struct pyr_error error;
         struct batch_header last;
         struct bytes_mut data = {0};
+        uint64_t number = (uint64_t)manifest_number(file, "number");
+        if (number < backup->file_count && backup->is_verified[number]) {
+            continue;
+        }
         enum pyr_err err = backup_file_read(backup, file, &data, &error);
         if (err == PYR_OK &&
             backup_check_batches(&backup->totals, (struct bytes){data.data, data.count}, &offset,
@@ -354,12 +358,43 @@ static uint64_t verify_partition(struct backup *backup, const cJSON *topic, cons
     return damaged_count;
 }
 
-/* Load the manifest of the selected run, which must have every topic that --topic names. */
+static enum pyr_err read_files(const struct backup *backup,
+                               const cJSON *topic,
+                               struct pyr_error *reterr)
+{
+    for (const cJSON *one = manifest_first(topic, "partitions"); one; one = one->next) {
+        for (const cJSON *file = manifest_first(one, "files"); file; file = file->next) {
+            struct bytes_mut data = {0};
+            TRY(backup_file_read(backup, file, &data, reterr));
+            io_free(backup->session->io, data.data);
+        }
+    }
+    return PYR_OK;
+}
+
+enum pyr_err backup_discard_damaged(struct backup *backup, struct pyr_error *reterr)
+{
+    cJSON *topics = manifest_get(backup->manifest, "topics");
+    for (cJSON *topic = topics->child, *next = NULL; topic; topic = next) {
+        next = topic->next;
+        if (backup_is_selected(backup, topic->string) &&
+            read_files(backup, topic, reterr) != PYR_OK) {
+            enum pyr_err err = reterr->code;
+            TRY(err == PYR_ERR_CORRUPT || err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
+            err_wrap(reterr, "discarding the copy of topic '%s'", topic->string);
+            backup_warn(backup, reterr, false);
+            cJSON_Delete(cJSON_DetachItemViaPointer(topics, topic));
+        }
+    }
+    return PYR_OK;
+}
+
+/* Load the manifest of the selected run. The first run to verify must have every --topic. */
 static enum pyr_err load_complete(struct backup *backup, struct pyr_error *reterr)
 {
     const struct args_list *names = &backup->options.topics;
     TRY(manifest_load_run(backup, backup->options.run, &backup->manifest, reterr));
-    for (size_t index = 0; index < names->count; index++) {
+    for (size_t index = 0; !backup->is_verified && index < names->count; index++) {
         if (!manifest_get(manifest_get(backup->manifest, "topics"), names->texts[index])) {
             return err_set(reterr, PYR_ERR_NOT_FOUND, "the backup has no topic '%s'",
                            names->texts[index]);

@@ -288,8 +288,7 @@ static void warn_about_group(struct backup *backup, const char *topic, struct py
     bool has_members = error->code == PYR_ERR_CONDITION;
     err_wrap(error, "cannot restore the group offsets of topic '%s'%s", topic,
              has_members ? " (stop the group's consumers, and repeat with --resume)" : "");
-    /* With --as, the group may well be reading the original topic. */
-    backup_warn(backup, error, !has_members || !backup->options.new_name);
+    backup_warn(backup, error, true);
 }
 
 /* Commit the group offsets of @topic, limited to the restored range. One request covers the
@@ -423,12 +422,42 @@ static enum pyr_err restore_tiering(struct backup *backup,
         if (err != PYR_ERR_INVALID) {
             return err;
         }
-        err_wrap(reterr, "warning: topic '%s' is restored without tiered storage", topic->string);
+        err_wrap(reterr, "warning: restoring without tiered storage");
         backup_warn(backup, reterr, false);
     }
     if (strcmp(manifest_text(saved, enable), "true") == 0) {
         cJSON_DeleteItemFromObjectCaseSensitive(saved, enable);
     }
+    return PYR_OK;
+}
+
+/* Restore only the group offsets of @topic, limited to the records of the attached topic @open. */
+static enum pyr_err restore_attached(struct backup *backup,
+                                     const cJSON *topic,
+                                     struct client_topic *open,
+                                     struct pyr_error *reterr)
+{
+    struct client *client = backup->session->client;
+    cJSON *entry = manifest_first(topic, "partitions");
+    for (uint32_t number = 0; entry; number++, entry = entry->next) {
+        struct client_partition *partition = client_topic_partition(client, open, number);
+        int64_t start = 0;
+        int64_t end = 0;
+        TRY(client_find_offset(client, partition, CLIENT_POSITION_START, 0, &start, reterr));
+        TRY(client_find_offset(client, partition, CLIENT_POSITION_END, 0, &end, reterr));
+        if (end < manifest_number(entry, "end")) {
+            (void)err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                          "warning: %s-%" PRIu32 ": only the backup has offsets %" PRId64
+                          " to %" PRId64 "; restore them with --topic and --as",
+                          topic->string, number, end, manifest_number(entry, "end") - 1);
+            backup_warn(backup, reterr, false);
+        }
+        manifest_set_number(entry, "start", start);
+        manifest_set_number(entry, "end", end);
+    }
+    restore_groups(backup, topic, open, false);
+    restore_groups(backup, topic, open, true);
+    backup_report(backup, "restored the group offsets and", topic);
     return PYR_OK;
 }
 
@@ -443,6 +472,10 @@ static enum pyr_err fill_topic(struct writer *writer,
     uint32_t count = (uint32_t)cJSON_GetArraySize(manifest_get(topic, "partitions"));
     cJSON *partition = manifest_first(topic, "partitions");
 
+    if (cJSON_IsTrue(manifest_get(topic, "is_attached")) &&
+        client_topic_partitions(client, open) >= count) {
+        return restore_attached(writer->backup, topic, open, reterr);
+    }
     if (client_topic_partitions(client, open) != count) {
         return err_set(reterr, PYR_ERR_FOREIGN, "the topic does not have the backup's %s",
                        plural(count, "partition").text);
@@ -454,9 +487,13 @@ static enum pyr_err fill_topic(struct writer *writer,
                  "partition %" PRIu32, number);
     }
     TRY(apply_settings(client, open, topic, settings, reterr));
-    restore_groups(writer->backup, topic, open, false);
-    restore_groups(writer->backup, topic, open, true);
-    backup_report(writer->backup, "restored", topic);
+    if (!writer->backup->has_original) { /* Its groups would seem to lag on the copy. */
+        restore_groups(writer->backup, topic, open, false);
+        restore_groups(writer->backup, topic, open, true);
+    }
+    backup_report(writer->backup,
+                  writer->backup->options.may_resume ? "restored the remaining" : "restored",
+                  topic);
     return PYR_OK;
 }
 
@@ -469,7 +506,8 @@ static enum pyr_err restore_topic(struct backup *backup,
     const struct wire_settings settings = settings_for(backup, topic, node_count);
     uint32_t count = (uint32_t)cJSON_GetArraySize(manifest_get(topic, "partitions"));
 
-    TRY(create_plain(backup, topic->string, count, &settings, reterr));
+    bool is_attached = cJSON_IsTrue(manifest_get(topic, "is_attached"));
+    TRY(is_attached ? PYR_OK : create_plain(backup, topic->string, count, &settings, reterr));
     TRY(client_topic_open(backup->session->client, topic->string, 0, &open, reterr));
     struct writer *writer = calloc(1, sizeof *writer);
     ASSERT(writer);
@@ -488,8 +526,9 @@ static bool is_wanted(const struct backup *backup, const cJSON *topic)
             !cJSON_IsTrue(manifest_get(topic, "is_deleted")));
 }
 
-/* Check that no topic to restore exists, unless the restore is resumed, and count the nodes. */
+/* Check that no topic to restore exists, unless an option allows it, and count the nodes. */
 static enum pyr_err check_cluster(struct backup *backup,
+                                  const char *old_name,
                                   uint32_t *ret_node_count,
                                   struct pyr_error *reterr)
 {
@@ -509,12 +548,20 @@ static enum pyr_err check_cluster(struct backup *backup,
         char name[TOPIC_NAME_BYTES_MAX + 1];
         struct bytes text = cluster->topics[index].name;
         (void)snprintf(name, sizeof name, "%.*s", (int)text.count, (const char *)text.data);
-        if (!backup->options.may_resume &&
-            is_wanted(backup, manifest_get(manifest_get(backup->manifest, "topics"), name))) {
-            return err_set(reterr, PYR_ERR_EXISTS,
-                           "topic '%s' already exists; delete it, or add --resume to continue an "
-                           "interrupted restore",
-                           name);
+        backup->has_original |= strcmp(name, old_name) == 0 && !backup_is_selected(backup, name);
+        cJSON *topic = manifest_get(manifest_get(backup->manifest, "topics"), name);
+        if (!is_wanted(backup, topic)) {
+            continue;
+        }
+        /* Only an attached topic keeps its id in another cluster. */
+        bool is_attached = manifest_has_id(topic, "id", cluster->topics[index].topic) &&
+                           !manifest_has_id(backup->manifest, "cluster", cluster->cluster);
+        manifest_set(topic, "is_attached", cJSON_CreateBool(is_attached));
+        if (is_attached ? !backup->options.keeps_attached : !backup->options.may_resume) {
+            return err_set(reterr, PYR_ERR_EXISTS, "topic '%s' already exists; %s", name,
+                           is_attached ? "add --keep-attached to restore only its group offsets"
+                                       : "restore it under another name with --topic and --as, or "
+                                         "add --resume to continue an interrupted restore");
         }
     }
     return PYR_OK;
@@ -542,16 +589,16 @@ static void restore_group_configs(struct backup *backup)
 enum pyr_err backup_restore(struct backup *backup, struct pyr_error *reterr)
 {
     uint32_t node_count = 0;
+    const char *old_name = backup->options.new_name ? backup->options.topics.texts[0] : "";
 
     TRY(backup_verify(backup, false, reterr));
     if (backup->options.new_name) {
         cJSON *topics = manifest_get(backup->manifest, "topics");
-        manifest_set(
-            topics, backup->options.new_name,
-            cJSON_DetachItemFromObjectCaseSensitive(topics, backup->options.topics.texts[0]));
+        manifest_set(topics, backup->options.new_name,
+                     cJSON_DetachItemFromObjectCaseSensitive(topics, old_name));
         backup->options.topics.texts[0] = backup->options.new_name;
     }
-    TRY(check_cluster(backup, &node_count, reterr));
+    TRY(check_cluster(backup, old_name, &node_count, reterr));
     backup->progress_done = 0;
     for (const cJSON *topic = manifest_first(backup->manifest, "topics"); topic;
          topic = topic->next) {

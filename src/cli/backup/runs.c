@@ -93,7 +93,12 @@ enum pyr_err manifest_load_run(const struct backup *backup,
             return PYR_OK;
         }
         cJSON_Delete(copy);
-        TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
+        if (err == PYR_ERR_CORRUPT && run > 0) {
+            err_wrap(reterr, "warning: using the manifest of run %" PRId64 " in runs/", run);
+            (void)args_fail(backup->session->command, reterr);
+        } else if (err != PYR_ERR_NOT_FOUND) {
+            TRY(err);
+        }
     }
     if (run == 0) {
         return err_set(
@@ -153,6 +158,30 @@ static void mark_run(const cJSON *manifest, bool *is_used, int64_t count)
     }
 }
 
+/* List the data files into @files, which must include all that @is_used marks. */
+static enum pyr_err list_data(const struct backup *backup,
+                              const bool *is_used,
+                              struct numbers *files,
+                              struct pyr_error *reterr)
+{
+    int64_t count = manifest_number(backup->manifest, "next_file");
+    uint64_t missing_count = 0;
+    size_t index = 0;
+    TRY(list_files(backup, BACKUP_DATA, files, reterr));
+    for (int64_t number = 0; number < count; number++) {
+        bool exists = index < files->count && files->values[index] == number;
+        index += exists;
+        missing_count += is_used[number] && !exists;
+    }
+    if (missing_count > 0) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "the backup lacks %s and cannot be restored; see pyralog backup verify, and "
+                       "add --repair to discard the damaged topics and copy them again",
+                       plural(missing_count, "data file").text);
+    }
+    return PYR_OK;
+}
+
 enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error *reterr)
 {
     struct numbers runs = {0};
@@ -164,7 +193,9 @@ enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error 
     ASSERT(is_used);
 
     mark_run(backup->manifest, is_used, count);
-    enum pyr_err err = list_files(backup, BACKUP_RUN, &runs, reterr);
+    enum pyr_err data_err = list_data(backup, is_used, &files, reterr);
+    enum pyr_err err =
+        data_err != PYR_OK ? data_err : list_files(backup, BACKUP_RUN, &runs, reterr);
     for (size_t index = 0; err == PYR_OK && index < runs.count && runs.values[index] < own;
          index++) {
         cJSON *kept = NULL;
@@ -174,7 +205,6 @@ enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error 
         mark_run(kept, is_used, count);
         cJSON_Delete(kept);
     }
-    err = err != PYR_OK ? err : list_files(backup, BACKUP_DATA, &files, reterr);
     for (size_t index = 0; err == PYR_OK && index < files.count; index++) {
         if (files.values[index] < count && !is_used[files.values[index]]) {
             err = remove_file(backup, BACKUP_DATA, files.values[index], reterr);
@@ -183,8 +213,37 @@ enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error 
     free(runs.values);
     free(files.values);
     free(is_used);
+    TRY(data_err);
     TRY_WRAP(err, reterr, "the backup is complete, but old files were not removed");
     return PYR_OK;
+}
+
+enum pyr_err backup_verify_runs(struct backup *backup, struct pyr_error *reterr)
+{
+    struct numbers runs = {0};
+    TRY(backup_verify(backup, true, reterr));
+    backup->file_count = (uint64_t)manifest_number(backup->manifest, "next_file");
+    bool *is_verified = calloc(backup->file_count + 1, sizeof *is_verified);
+    ASSERT(is_verified);
+    backup->is_verified = is_verified;
+    enum pyr_err err =
+        backup->options.run > 0 ? PYR_OK : list_files(backup, BACKUP_RUN, &runs, reterr);
+    enum pyr_err result = PYR_OK;
+    while (err == PYR_OK && runs.count > 0) {
+        mark_run(result == PYR_OK ? backup->manifest : NULL, is_verified,
+                 (int64_t)backup->file_count);
+        cJSON_Delete(backup->manifest);
+        backup->manifest = NULL;
+        backup->options.run = runs.values[--runs.count];
+        result = backup_verify(backup, false, reterr);
+        if (result != PYR_OK) {
+            err_wrap(reterr, "run %" PRId64, backup->options.run);
+            backup_warn(backup, reterr, true);
+        }
+    }
+    free(runs.values);
+    free(is_verified);
+    return err;
 }
 
 enum pyr_err backup_list(struct backup *backup, struct pyr_error *reterr)
@@ -201,9 +260,10 @@ enum pyr_err backup_list(struct backup *backup, struct pyr_error *reterr)
         listing_begin(stdout, cli_json(backup->session), "runs", columns);
     for (size_t index = 0; err == PYR_OK && index < runs.count; index++) {
         cJSON *manifest = NULL;
-        err = manifest_load_run(backup, runs.values[index], &manifest, reterr);
-        int64_t time_ms = manifest_number(manifest, "time_ms");
-        if (err == PYR_OK) {
+        if (manifest_load_run(backup, runs.values[index], &manifest, reterr) != PYR_OK) {
+            backup_warn(backup, reterr, true);
+        } else {
+            int64_t time_ms = manifest_number(manifest, "time_ms");
             LISTING_ROW(&listing, {.number = runs.values[index]},
                         {.number = time_ms, .text = time_ms > 0 ? format_time(time_ms).text : "-"},
                         {.number = cJSON_GetArraySize(manifest_get(manifest, "topics"))});

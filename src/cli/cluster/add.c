@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "admin/snapshot.h"
 #include "base/json.h"
 #include "cli/commands.h"
 #include "config/validate.h"
@@ -74,7 +75,24 @@ static void put_security(struct json *json, const struct wire_node_add_response 
     }
 }
 
+static void put_store(struct json *json, const struct view *view)
+{
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        const struct reported_shard *status = &view->nodes[index].status;
+        if (status->remote_url[0]) {
+            json_begin_object(json, "storage");
+            json_begin_object(json, "remote");
+            json_put_text(json, "url", status->remote_url);
+            json_put_text(json, "endpoint", status->remote_endpoint);
+            json_put_text(json, "region", status->remote_region);
+            json_end_to(json, 1);
+            return;
+        }
+    }
+}
+
 static void print_config(const struct add_options *options,
+                         const struct view *view,
                          const struct wire_node_add_response *cluster)
 {
     int32_t id = options->node.value;
@@ -100,6 +118,7 @@ static void print_config(const struct add_options *options,
     put_network(&json, &options->address,
                 cluster->requires_cert || (cluster->has_auth && cluster->has_tls));
     put_security(&json, cluster);
+    put_store(&json, view);
     json_finish(&json);
     (void)fflush(stdout);
 }
@@ -150,7 +169,8 @@ static enum pyr_err add_run(struct cli_session *session, struct pyr_error *reter
 {
     const struct add_options *options = session->options;
     TRY(send_node(session, false, reterr));
-    print_config(options, &session->call.response.as.node_add_response);
+    TRY(view_open(session->client, NULL, &session->view, reterr));
+    print_config(options, session->view, &session->call.response.as.node_add_response);
     if (!session->is_json && session->call.response.as.node_add_response.node_count == 1) {
         (void)fprintf(stderr, "the cluster had one node: list the new nodes in its "
                               "node.cluster_nodes, so that it can rejoin if it loses its disk (no "

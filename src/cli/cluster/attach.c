@@ -2,9 +2,10 @@
 /*
  * `pyralog cluster attach`: recreates a lost cluster's tiered topics from the object store.
  *
- * The command claims the store, and only then chooses each partition's newest manifest (TIR-5,
- * TIR-6). It copies that manifest to the first stamp of the new generation, and creates the topic.
- * The leaders continue from that copy (node/tier/attach.h). Every step can be repeated.
+ * The command first makes this cluster the store's owner (node/tier/owner.h), and only then chooses
+ * each partition's newest manifest (TIR-5, TIR-6). It copies that manifest to a key that sorts
+ * after all manifests of the former owner, and creates the topic. The leaders continue from that
+ * copy (node/tier/attach.h). Every step can be repeated.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -19,22 +20,32 @@
 #include "store/store.h"
 #include "tier/index.h"
 
-enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, TAIL_BYTES_MAX = 2048, SCAN_ATTEMPTS = 3 };
+enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, TAIL_BYTES_MAX = 2048, READ_ATTEMPTS = 5 };
 
 struct attach_options {
     struct object_store_options store;
     struct args_list topics;
+    const char *new_name;
+    bool verifies;
     bool is_confirmed;
 };
 
 struct saved_topic {
     struct saved_topic *next;
     struct topic_id id;
-    struct tier_stamp *manifests; /* The newest one of each partition, or zeros. */
+    /* The newest one of each partition. If there is none, the generation is 0, and the serial is 1
+     * if the partition has other objects. */
+    struct tier_stamp *manifests;
     int32_t manifest_count;
     uint32_t generation; /* The highest in `manifests`. */
     uint32_t phase;      /* The highest in the manifests of that generation. */
     bool is_deleted;
+    bool is_ours;                 /* A leader of this cluster has written a manifest. */
+    const struct wire_topic *row; /* The topic with this id in the cluster, or NULL. */
+    char id_text[ID_BYTES + 1];
+    char name[TOPIC_NAME_BYTES_MAX + 1]; /* Empty if no manifest is intact. */
+    const char *target;                  /* The name to attach it under, or NULL to leave it out. */
+    struct pyr_error obstacle;
     char tail[TAIL_BYTES_MAX]; /* The newest name=value lines, each ended by a NUL. */
 };
 
@@ -105,6 +116,33 @@ static bool is_newer(const char *tail, const char *other)
     return tail_number(tail, name) > tail_number(other, name);
 }
 
+/* Download the manifest @stamp of @log, or its successor if a running cluster has replaced it. */
+static enum pyr_err get_manifest(struct attach *attach,
+                                 const struct log_id *log,
+                                 struct tier_stamp stamp,
+                                 struct object_request *get,
+                                 struct pyr_error *reterr)
+{
+    struct object_request list = {.verb = OBJECT_LIST,
+                                  .data = {(uint8_t *)attach->keys, sizeof attach->keys}};
+    uint32_t generation = stamp.generation;
+
+    tier_key_prefix(list.key, log, 'm');
+    for (int attempt = 0; attempt < READ_ATTEMPTS && stamp.generation == generation; attempt++) {
+        tier_key_manifest(get->key, log, stamp);
+        enum pyr_err err = object_store_call(attach->store, get, reterr);
+        if (err != PYR_ERR_NOT_FOUND) {
+            return err;
+        }
+        TRY(object_store_call(attach->store, &list, reterr));
+        for (size_t index = 0; index < list.count; index++) {
+            (void)tier_key_parse(attach->keys[index], &(struct log_id){0}, &(int64_t){0}, &stamp);
+        }
+    }
+    return err_set(reterr, PYR_ERR_BUSY, "another cluster is changing %s; stop it, and try again",
+                   list.key);
+}
+
 /* Read the newest manifest of partition @number, or make up an empty one. */
 static enum pyr_err read_manifest(struct attach *attach,
                                   const struct saved_topic *topic,
@@ -116,16 +154,23 @@ static enum pyr_err read_manifest(struct attach *attach,
     struct object_request get = {.verb = OBJECT_GET, .data = {attach->data, sizeof attach->data}};
 
     if (number >= topic->manifest_count || topic->manifests[number].generation == 0) {
+        if (number < topic->manifest_count && topic->manifests[number].serial > 0) {
+            tier_key_prefix(get.key, &log, 'd');
+            return err_set(reterr, PYR_ERR_CORRUPT,
+                           "the objects in %s have no manifest; restore it, or move them away to "
+                           "give up their records",
+                           get.key);
+        }
         *ret_index = (struct tier_index){.log = log, .tail = bytes_of_text("")};
         return PYR_OK;
     }
-    tier_key_manifest(get.key, &log, topic->manifests[number]);
-    TRY(object_store_call(attach->store, &get, reterr));
+    TRY(get_manifest(attach, &log, topic->manifests[number], &get, reterr));
     enum pyr_err err = tier_index_decode((struct bytes){attach->data, get.count}, &log, ret_index);
     if (err != PYR_OK || ret_index->tail.count > TAIL_BYTES_MAX - 2) {
-        return err_set(reterr, PYR_ERR_CORRUPT,
-                       "the manifest %s is damaged, or is from a newer version of pyralog",
-                       get.key);
+        return err_set(
+            reterr, PYR_ERR_CORRUPT,
+            "the manifest %s is damaged, or is from a newer version of pyralog; restore it",
+            get.key);
     }
     return PYR_OK;
 }
@@ -153,14 +198,16 @@ static void add_key(struct attach *attach, const char *key, char *after)
     memcpy(after, key, OBJECT_KEY_BYTES);
     if (end >= 0) {
         tier_key_prefix(after, &log, 'm'); /* Skip the partition's other objects. */
+        stamp = (struct tier_stamp){.serial = 1};
     }
-    if (end >= 0 || number < 0 || number >= TOPIC_PARTITIONS_MAX) {
+    if (number < 0 || number >= TOPIC_PARTITIONS_MAX) {
         return;
     }
     if (!topic || !topic_id_equal(&topic->id, &id)) {
         topic = calloc(1, sizeof *topic);
         ASSERT(topic);
         topic->id = id;
+        format_hex(id.value, LOG_ID_TOPIC_BYTES, topic->id_text);
         topic->next = attach->topics;
         attach->topics = topic;
     }
@@ -170,6 +217,8 @@ static void add_key(struct attach *attach, const char *key, char *after)
     ASSERT(has_space);
     topic->manifest_count = MAX(number + 1, topic->manifest_count);
     topic->manifests[number] = stamp;
+    topic->is_ours |=
+        attach->is_owner && stamp.generation == attach->generation && stamp.serial > 0;
     topic->generation = MAX(stamp.generation, topic->generation);
 }
 
@@ -183,7 +232,6 @@ static void free_topics(struct attach *attach)
     }
 }
 
-/* With --topic, a damaged manifest of another topic is no obstacle. */
 static enum pyr_err read_tail(struct attach *attach,
                               struct saved_topic *topic,
                               struct pyr_error *reterr)
@@ -192,7 +240,10 @@ static enum pyr_err read_tail(struct attach *attach,
         char tail[TAIL_BYTES_MAX] = "";
         struct tier_index index = {0};
         enum pyr_err err = read_manifest(attach, topic, number, &index, reterr);
-        TRY(err == PYR_ERR_CORRUPT && attach->options->topics.count > 0 ? PYR_OK : err);
+        TRY(err == PYR_ERR_CORRUPT ? PYR_OK : err);
+        if (err != PYR_OK) {
+            topic->obstacle = *reterr;
+        }
         for (size_t at = 0; err == PYR_OK && at < index.tail.count; at++) {
             tail[at] = (char)(index.tail.data[at] == '\n' ? 0 : index.tail.data[at]);
         }
@@ -204,6 +255,32 @@ static enum pyr_err read_tail(struct attach *attach,
         }
     }
     return PYR_OK;
+}
+
+/* Name the topics, preferring this cluster's names, and sort them. */
+static void sort_topics(struct attach *attach)
+{
+    const struct wire_metadata_response *cluster = attach->session->view->response;
+    struct saved_topic *rest = attach->topics;
+
+    for (attach->topics = NULL; rest;) {
+        struct saved_topic *topic = rest;
+        struct saved_topic **link = &attach->topics;
+        for (uint32_t index = 0; index < cluster->topic_count && !topic->row; index++) {
+            const struct wire_topic *row = &cluster->topics[index];
+            topic->row =
+                memcmp(row->topic.value, topic->id.value, TOPIC_ID_BYTES) == 0 ? row : NULL;
+        }
+        struct bytes name =
+            topic->row ? topic->row->name : bytes_of_text(tail_text(topic->tail, "topic"));
+        memcpy(topic->name, name.data, MIN(name.count, sizeof topic->name - 1));
+        while (*link && strcmp((*link)->name, topic->name) < 0) {
+            link = &(*link)->next;
+        }
+        rest = topic->next;
+        topic->next = *link;
+        *link = topic;
+    }
 }
 
 static enum pyr_err read_topics(struct attach *attach, struct pyr_error *reterr)
@@ -220,7 +297,11 @@ static enum pyr_err read_topics(struct attach *attach, struct pyr_error *reterr)
     } while (list.count == OBJECT_LIST_MAX);
     for (struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
         TRY(read_tail(attach, topic, reterr));
+        if (!attach->is_owner) { /* A copy of a store may lack the claims. */
+            attach->generation = MAX(topic->generation + 1, attach->generation);
+        }
     }
+    sort_topics(attach);
     return PYR_OK;
 }
 
@@ -238,71 +319,94 @@ static const struct wire_topic *find_in_cluster(const struct attach *attach, con
     return NULL;
 }
 
-/* Return the newest topic called @name. An older one was deleted, but not purged yet. */
-static const struct saved_topic *find_in_store(const struct attach *attach, const char *name)
+static bool is_called(const struct saved_topic *topic, const char *name)
 {
-    const struct saved_topic *found = NULL;
+    return strcmp(topic->name, name) == 0 || strcmp(topic->id_text, name) == 0;
+}
 
-    for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
-        if (strcmp(tail_text(topic->tail, "topic"), name) == 0 &&
-            (!found || is_newer(topic->tail, found->tail))) {
-            found = topic;
+static bool is_selected(const struct args_list *names, const struct saved_topic *topic)
+{
+    bool is_named = names->count == 0;
+    for (size_t index = 0; index < names->count; index++) {
+        is_named |= is_called(topic, names->texts[index]);
+    }
+    return is_named && !topic->is_deleted;
+}
+
+/* Return why the selected @topic is left out, or NULL. */
+static const char *skip_reason(const struct attach *attach, const struct saved_topic *topic)
+{
+    if (topic->is_ours && !topic->row) {
+        return "it was deleted in this cluster; 'pyralog topic restore' brings it back";
+    }
+    for (const struct saved_topic *other = attach->topics; other && !topic->row;
+         other = other->next) {
+        if (strcmp(other->name, topic->name) == 0 && is_newer(other->tail, topic->tail) &&
+            (other->row || !other->is_ours) && is_selected(&attach->options->topics, other)) {
+            return "a newer topic has its name; attach it with --topic=ID --as=NAME";
         }
     }
-    return found && tier_phase_is_on(found->phase) &&
-                   strcmp(tail_text(found->tail, "remote.storage.enable"), "true") == 0
-               ? found
-               : NULL;
+    bool is_on = tier_phase_is_on(topic->phase) &&
+                 strcmp(tail_text(topic->tail, "remote.storage.enable"), "true") == 0;
+    return is_on || topic->obstacle.code != PYR_OK ? NULL : "its tiered storage was turned off";
 }
 
-static bool is_wanted(const struct attach *attach, const struct saved_topic *topic)
+/* Decide whether to attach the selected @topic. If not, say why, unless @is_quiet. */
+static enum pyr_err choose(const struct attach *attach, struct saved_topic *topic, bool is_quiet)
 {
-    const struct args_list *names = &attach->options->topics;
-    const char *name = tail_text(topic->tail, "topic");
-    bool is_named = names->count == 0;
+    const char *name = attach->options->new_name ? attach->options->new_name : topic->name;
+    const char *reason = skip_reason(attach, topic);
+    enum pyr_err err = PYR_OK;
 
-    for (size_t index = 0; index < names->count; index++) {
-        is_named |= strcmp(names->texts[index], name) == 0;
+    if (!reason) {
+        err = topic->obstacle.code;
+        err = err == PYR_OK ? cluster_topic_name_check(name, &topic->obstacle) : err;
+        if (err == PYR_OK && find_in_cluster(attach, name) != topic->row) {
+            err = err_set(&topic->obstacle, PYR_ERR_EXISTS, "%s",
+                          topic->row ? "this cluster already has it"
+                                     : "the name is taken; attach it with --topic=ID --as=NAME");
+        }
+        reason = err == PYR_OK ? NULL : topic->obstacle.message;
     }
-    return is_named && find_in_store(attach, name) == topic;
+    topic->target = reason ? NULL : name;
+    if (reason && !is_quiet) {
+        (void)fprintf(stderr, "Not attaching '%s' (ID %s): %s.\n",
+                      topic->name[0] ? topic->name : "?", topic->id_text, reason);
+    }
+    return err;
 }
 
-/* Read the store's topics, and check that the wanted ones can be attached. */
-static enum pyr_err plan(struct attach *attach, struct pyr_error *reterr)
+/* Read the store's topics, and choose those to attach. */
+static enum pyr_err plan(struct attach *attach, bool is_quiet, struct pyr_error *reterr)
 {
     const struct args_list *names = &attach->options->topics;
-    enum pyr_err err = PYR_ERR_NOT_FOUND;
-    bool has_any = false;
+    enum pyr_err err = PYR_OK;
+    size_t count = 0;
 
-    /* A running cluster deletes the manifests that it has replaced. */
-    for (int attempt = 0; attempt < SCAN_ATTEMPTS && err == PYR_ERR_NOT_FOUND; attempt++) {
-        err = read_topics(attach, reterr);
+    TRY(read_topics(attach, reterr));
+    for (struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
+        enum pyr_err found = is_selected(names, topic) ? choose(attach, topic, is_quiet) : PYR_OK;
+        err = MAX(found, err);
+        count += topic->target != NULL;
     }
-    TRY(err);
+    if (err != PYR_OK) {
+        return err_set(reterr, err, "some topics cannot be attached; select others with --topic");
+    }
     for (size_t index = 0; index < names->count; index++) {
-        if (!find_in_store(attach, names->texts[index])) {
-            return err_set(reterr, PYR_ERR_NOT_FOUND, "%s has no intact manifest of a topic '%s'",
+        const struct saved_topic *topic = attach->topics;
+        while (topic && !(topic->target && is_called(topic, names->texts[index]))) {
+            topic = topic->next;
+        }
+        if (!topic) {
+            return err_set(reterr, PYR_ERR_NOT_FOUND,
+                           "%s has no topic '%s' to attach; omit --topic to list all",
                            attach->store->url, names->texts[index]);
         }
     }
-    for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
-        const char *name = tail_text(topic->tail, "topic");
-        const struct wire_topic *row = find_in_cluster(attach, name);
-        if (!is_wanted(attach, topic)) {
-            continue;
-        }
-        has_any = true;
-        TRY(cluster_topic_name_check(name, reterr));
-        if (row && memcmp(row->topic.value, topic->id.value, TOPIC_ID_BYTES) != 0) {
-            return err_set(reterr, PYR_ERR_EXISTS,
-                           "the cluster has another topic called '%s'; delete it, or attach only "
-                           "the others with --topic",
-                           name);
-        }
-    }
-    return has_any ? PYR_OK
-                   : err_set(reterr, PYR_ERR_NOT_FOUND, "%s has no tiered topics; check the URL",
-                             attach->store->url);
+    return count > 0
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_NOT_FOUND,
+                         "%s has no tiered topics to attach; check the URL", attach->store->url);
 }
 
 /* -- Attaching -- */
@@ -337,6 +441,35 @@ static enum pyr_err copy_manifest(struct attach *attach,
     return put_once(attach, &put, reterr);
 }
 
+/* Read the last byte of every object of @manifest, and the pages that lead to it. */
+static enum pyr_err verify(struct attach *attach,
+                           const struct tier_index *manifest,
+                           struct pyr_error *reterr)
+{
+    struct tier_index index = *manifest;
+    struct tier_query query = {.from = manifest->start};
+    struct tier_entry entry;
+
+    while (tier_index_find(&index, query, &entry)) {
+        bool is_page = entry.level > TIER_OBJECT;
+        size_t bytes = is_page ? MIN(entry.bytes, sizeof attach->copy) : 1;
+        struct object_request get = {.verb = OBJECT_GET,
+                                     .data = {attach->copy, bytes},
+                                     .position = (uint64_t)entry.position + entry.bytes - bytes};
+        tier_key_data(get.key, &manifest->log, entry.key_end, entry.stamp);
+        TRY(object_store_call(attach->store, &get, reterr));
+        index = *manifest;
+        if (get.count != bytes ||
+            (is_page && (tier_index_decode((struct bytes){attach->copy, bytes}, &manifest->log,
+                                           &index) != PYR_OK ||
+                         !tier_index_is_child(&index, &entry)))) {
+            return err_set(reterr, PYR_ERR_CORRUPT, "%s is damaged; copy it again", get.key);
+        }
+        query.from = is_page ? query.from : entry.end;
+    }
+    return PYR_OK;
+}
+
 /* Print what @index has saved of partition @number, and return its highest leader epoch. */
 static int32_t report(bool is_json,
                       const char *name,
@@ -362,8 +495,11 @@ static int32_t report(bool is_json,
         (void)printf("%s-%d: no records were saved; the next offset is %" PRId64 "\n", name, number,
                      end);
     } else {
-        (void)printf("%s-%d: offsets %" PRId64 " to %" PRId64 " were saved, up to %s\n", name,
-                     number, index->start, end - 1, format_time(last.timestamp_max).text);
+        bool has_time = last.timestamp_max >= 0;
+        (void)printf("%s-%d: offsets %" PRId64 " to %" PRId64 " were saved%s%s\n", name, number,
+                     index->start, end - 1,
+                     has_time ? "; the last upload has timestamps up to " : "",
+                     has_time ? format_time(last.timestamp_max).text : "");
     }
     return MAX((int32_t)index->stamp.epoch, last.epoch);
 }
@@ -376,10 +512,9 @@ static enum pyr_err create_topic(struct attach *attach,
 {
     uint32_t replicas = (uint32_t)tail_number(topic->tail, "replicas");
     struct client_topic_change change = {
-        .name = tail_text(topic->tail, "topic"),
+        .name = topic->target,
         .partition_count = (uint32_t)count,
         .replication_factor = MIN(replicas, attach->session->view->response->node_count)};
-    char id[ID_BYTES + 1];
     char source[OBJECT_KEY_BYTES];
 
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
@@ -389,10 +524,25 @@ static enum pyr_err create_topic(struct attach *attach,
             client_topic_set(&change, key, text);
         }
     }
-    format_hex(topic->id.value, LOG_ID_TOPIC_BYTES, id);
-    (void)snprintf(source, sizeof source, "%s:%u:%d:%d", id, attach->generation, epoch, count);
+    (void)snprintf(source, sizeof source, "%s:%u:%d:%d", topic->id_text, attach->generation, epoch,
+                   count);
     client_topic_set(&change, TOPIC_CONFIG_TIER_SOURCE, source);
     return client_topic_create(attach->session->client, &change, reterr);
+}
+
+/* A leader answers this lookup only when it has its saved offsets. */
+static enum pyr_err await_topic(struct cli_session *session,
+                                const char *name,
+                                struct pyr_error *reterr)
+{
+    TRY(cli_open_topic(session, name, reterr));
+    for (uint32_t number = 0; number < client_topic_partitions(session->client, session->topic);
+         number++) {
+        TRY(client_find_offset(session->client,
+                               client_topic_partition(session->client, session->topic, number),
+                               CLIENT_POSITION_START, 0, &(int64_t){0}, reterr));
+    }
+    return PYR_OK;
 }
 
 static enum pyr_err attach_topic(struct attach *attach,
@@ -400,15 +550,16 @@ static enum pyr_err attach_topic(struct attach *attach,
                                  struct pyr_error *reterr)
 {
     struct cli_session *session = attach->session;
-    const char *name = tail_text(topic->tail, "topic");
+    const char *name = topic->target;
     int32_t count = (int32_t)MIN(tail_number(topic->tail, "partitions"), TOPIC_PARTITIONS_MAX);
-    bool creates = attach->options->is_confirmed && !find_in_cluster(attach, name);
+    bool creates = attach->options->is_confirmed && !topic->row;
     int32_t epoch = 0;
 
     count = MAX(topic->manifest_count, count);
     for (int32_t number = 0; number < count; number++) {
         struct tier_index index = {0};
         TRY(read_manifest(attach, topic, number, &index, reterr));
+        TRY(attach->options->verifies ? verify(attach, &index, reterr) : PYR_OK);
         int32_t last = report(session->is_json, name, number, &index);
         epoch = MAX(last, epoch);
         if (creates && index.stamp.generation < attach->generation) {
@@ -419,14 +570,10 @@ static enum pyr_err attach_topic(struct attach *attach,
         return PYR_OK;
     }
     TRY(creates ? create_topic(attach, topic, count, epoch, reterr) : PYR_OK);
-    TRY(cli_open_topic(session, name, reterr));
-    /* A leader answers this lookup only when it has its saved offsets. */
-    for (uint32_t number = 0; number < client_topic_partitions(session->client, session->topic);
-         number++) {
-        TRY(client_find_offset(session->client,
-                               client_topic_partition(session->client, session->topic, number),
-                               CLIENT_POSITION_START, 0, &(int64_t){0}, reterr));
-    }
+    TRY_WRAP(await_topic(session, name, reterr), reterr,
+             "'%s' is not ready, or you may not describe it; run 'pyralog why' (deleting it would "
+             "erase its saved records)",
+             name);
     return PYR_OK;
 }
 
@@ -462,7 +609,9 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
 
     TRY(check_cluster(attach, reterr));
     TRY(read_owners(attach, reterr));
-    TRY(plan(attach, reterr));
+    enum pyr_err err = plan(attach, false, reterr);
+    const struct pyr_error refusal = *reterr;
+    TRY(attach->options->is_confirmed ? err : PYR_OK); /* A preview still shows the other topics. */
     if (attach->options->is_confirmed && !attach->is_owner) {
         (void)snprintf(claim.key, sizeof claim.key, TIER_OWNER_KEY, attach->generation);
         TRY(put_once(attach, &claim, reterr));
@@ -471,13 +620,18 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
             return err_set(reterr, PYR_ERR_FOREIGN, "another cluster has just attached %s",
                            attach->store->url);
         }
-        TRY(plan(attach, reterr));
+        TRY(plan(attach, true, reterr));
     }
     for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
-        TRY(is_wanted(attach, topic) ? attach_topic(attach, topic, reterr) : PYR_OK);
+        TRY(topic->target ? attach_topic(attach, topic, reterr) : PYR_OK);
     }
-    attach->session->status = attach->options->is_confirmed ? 0 : 1;
     (void)fflush(stdout);
+    *reterr = refusal;
+    TRY(err);
+    (void)fputs(
+        "A committed transaction that continued past these offsets is recovered only in part,\n"
+        "even within one partition.\n",
+        stderr);
     (void)fputs(attach->options->is_confirmed
                     ? "These partitions are attached, and this cluster owns the store.\n"
                     : "Nothing was changed. Add --yes to attach these partitions. The cluster that "
@@ -491,6 +645,9 @@ static enum pyr_err attach_run(struct cli_session *session, struct pyr_error *re
     struct attach_options *options = session->options;
     struct object_store *store = NULL;
 
+    if (options->new_name && options->topics.count != 1) {
+        return err_set(reterr, PYR_ERR_INVALID, "--as needs exactly one --topic");
+    }
     options->store.url = session->args.operands[0];
     TRY(cli_open_view(session, NULL, reterr));
     TRY(object_store_open(session->io, &options->store, &store, reterr));
@@ -509,7 +666,11 @@ static enum pyr_err attach_run(struct cli_session *session, struct pyr_error *re
 #define FIELD(name) .field = offsetof(struct attach_options, name)
 
 static const struct args_option attach_table[] = {
-    {"topic", "NAME", NULL, "attach only this topic; may be repeated", ARGS_LIST, FIELD(topics)},
+    {"topic", "NAME", NULL, "attach only the topic with this name or ID; may be repeated",
+     ARGS_LIST, FIELD(topics)},
+    {"as", "NAME", NULL, "attach that topic under another name", ARGS_TEXT, FIELD(new_name)},
+    {"verify", NULL, NULL, "check that no object is missing or truncated", ARGS_FLAG,
+     FIELD(verifies)},
     {"endpoint", "URL", NULL, "address of the S3 service", ARGS_TEXT, FIELD(store.endpoint)},
     {"region", "NAME", NULL, "region of the bucket", ARGS_TEXT, FIELD(store.region)},
     {"yes", NULL, NULL, "attach the topics, instead of only reporting what was saved", ARGS_FLAG,

@@ -7,6 +7,7 @@
 
 #include "admin/format.h"
 #include "base/time_units.h"
+#include "metadata/topic_settings.h"
 #include "record/batch.h"
 #include "record/partitioner.h"
 #include "record/tier_mark.h"
@@ -119,6 +120,20 @@ static void put_resized(const struct wire_topic *topic)
     }
 }
 
+static void put_segment_bytes(const struct wire_topic *topic)
+{
+    const struct wire_settings *settings = &topic->settings;
+    const struct topic_setting local = topic_setting_of(topic, TOPIC_CONFIG_LOCAL_RETENTION_BYTES);
+    int64_t limit = strtoll(local.value.text, NULL, 10);
+    uint64_t cap = topic_tiered_segment_bytes(
+        limit < 0 ? settings->retention_bytes : (uint64_t)MAX(limit, 1), 0);
+    uint64_t bytes = settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT;
+    bool is_tiered = topic_is_tiered(topic);
+
+    (void)printf("\n  segment size  %s%s\n", format_bytes(is_tiered ? MIN(cap, bytes) : bytes).text,
+                 is_tiered ? " (tiered; may be less on a small disk)" : "");
+}
+
 void topic_put_text(const struct wire_topic *topic)
 {
     const struct wire_settings *settings = &topic->settings;
@@ -133,10 +148,7 @@ void topic_put_text(const struct wire_topic *topic)
                      format_duration(settings->sync_interval_ms * NS_PER_MS).text);
     }
     put_resized(topic);
-    (void)printf(
-        "\n  segment size  %s\n",
-        format_bytes(settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT)
-            .text);
+    put_segment_bytes(topic);
     put_retention(settings);
     const struct topic_setting remote = topic_setting_of(topic, TOPIC_CONFIG_REMOTE_STORAGE);
     if (remote.value.text[0] == 't' && !topic_is_tiered(topic)) {

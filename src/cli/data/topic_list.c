@@ -78,7 +78,9 @@ static void describe_uploads(const struct view *view)
             (void)printf("%9" PRIu32 " %15s %14s %14s  %s%s\n", leader->partition->row->number,
                          format_count((uint64_t)status->local_start).text,
                          format_count((uint64_t)status->uploaded_end).text,
-                         format_bytes(status->remote_bytes).text,
+                         status->remote_bytes == 0 && status->is_upload_delayed
+                             ? "unknown"
+                             : format_bytes(status->remote_bytes).text,
                          format_bytes(status->backlog_bytes).text,
                          status->is_upload_delayed ? " (delayed; see pyralog why)" : "");
         }

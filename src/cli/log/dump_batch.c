@@ -14,6 +14,7 @@
 #include "base/json.h"
 #include "cli/log/dump.h"
 #include "record/compress.h"
+#include "record/control.h"
 #include "record/iterator.h"
 #include "record/marker.h"
 
@@ -161,6 +162,32 @@ static const char *transaction_role(struct bytes data, const struct batch_header
     return marker.is_commit ? "commit" : "abort";
 }
 
+/* If @data is a tier mark, add it to @json, or print it as text if that is NULL. */
+static void put_tier_mark(struct json *json, struct bytes data)
+{
+    const struct batch_header header = batch_header_of(data);
+    struct control control;
+    const struct tier_mark *mark = &control.as.tier;
+    char stamp[sizeof "00000001-00000001-00000001"];
+
+    if (!control_read(data, &header, &control) || control.type != CONTROL_TIER) {
+        return;
+    }
+    (void)snprintf(stamp, sizeof stamp, "%08x-%08x-%08x", mark->manifest.generation,
+                   mark->manifest.epoch, mark->manifest.serial);
+    if (!json) {
+        (void)printf("  tier mark: phase %u, start %" PRId64 ", end %" PRId64 ", manifest %s",
+                     mark->phase, mark->start, mark->end, stamp);
+        return;
+    }
+    json_begin_object(json, "tier_mark");
+    json_put_uint(json, "phase", mark->phase);
+    json_put_int(json, "start", mark->start);
+    json_put_int(json, "end", mark->end);
+    json_put_text(json, "manifest", stamp);
+    json_end(json);
+}
+
 static void batch_json(const char *log,
                        const char *file,
                        int64_t position,
@@ -180,6 +207,7 @@ static void batch_json(const char *log,
     json_put_int(&json, "timestamp_max_ms", header->max_timestamp);
     json_put_uint(&json, "crc", header->crc);
     json_put_bool(&json, "is_control", batch_is_control(header));
+    put_tier_mark(&json, data);
     if (batch_is_transactional(header)) {
         json_put_text(&json, "transaction", transaction_role(data, header));
         json_put_int(&json, "producer_id", header->producer_id);
@@ -198,6 +226,7 @@ static void batch_print(int64_t position, struct bytes data, const struct batch_
                  position, offsets, header->epoch, header->record_count, header->bytes,
                  batch_codec_name(batch_codec(header)), format_time(header->max_timestamp).text,
                  batch_kind(header) == BATCH_INTERNAL ? "  internal" : "");
+    put_tier_mark(NULL, data);
     if (batch_is_transactional(header)) {
         (void)printf("  transaction %s, producer %" PRId64, transaction_role(data, header),
                      header->producer_id);

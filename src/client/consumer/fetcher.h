@@ -52,11 +52,12 @@ struct client_reader_options {
 
 /* A log position to look up. */
 enum client_position {
-    CLIENT_POSITION_START,     /* The log start offset. */
-    CLIENT_POSITION_END,       /* The leader's last stable offset. */
-    CLIENT_POSITION_TIME,      /* The first record at or after a timestamp. */
-    CLIENT_POSITION_TIME_END,  /* Only later timestamps follow; INT64_MAX means ask again. */
-    CLIENT_POSITION_END_LOCAL, /* One replica's last stable offset; works without a leader. */
+    CLIENT_POSITION_START,          /* The log start offset. */
+    CLIENT_POSITION_END,            /* The leader's last stable offset. */
+    CLIENT_POSITION_TIME,           /* The first record at or after a timestamp. */
+    CLIENT_POSITION_TIME_END,       /* Only later timestamps follow; INT64_MAX means ask again. */
+    CLIENT_POSITION_END_LOCAL,      /* One replica's last stable offset; works without a leader. */
+    CLIENT_POSITION_DISK_START = 6, /* Older records are only in the object store. */
     /* A flag that makes a lookup go up to the high watermark instead of the last stable offset. */
     CLIENT_POSITION_UNCOMMITTED = 8,
 };

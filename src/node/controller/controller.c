@@ -529,6 +529,7 @@ void controller_step(struct metadata_manager *manager)
     if (!poll_pending_change(manager)) {
         return;
     }
+    tier_controller_step(manager->broker);
     if (!replica_leads(manager->log->replica, NULL)) {
         if (manager->has_down_timers) {
             memset(manager->unreachable_ns, 0, sizeof manager->unreachable_ns);
@@ -538,7 +539,6 @@ void controller_step(struct metadata_manager *manager)
                        "this node is not the controller", hosted_leader(manager->log));
         return;
     }
-    tier_controller_step(manager->broker);
     /* Until all configured nodes are registered, a new topic would get too few replicas. */
     bool has_all_nodes = !node_list_awaits_nodes(manager) &&
                          !(manager->admin_requests.first && append_registrations(manager));

@@ -169,15 +169,11 @@ static uint64_t local_limit(const struct cluster_topic *topic,
     return number < 0 ? total : (uint64_t)MAX(number, 1);
 }
 
-/* Disk space is freed a segment at a time, so a tiered topic gets segments that are small compared
- * with its local limits and with the disk. */
 static void apply_tiering(const struct cluster_topic *topic,
                           int32_t number,
                           uint64_t disk_bytes,
                           struct shard_msg *msg)
 {
-    enum { BYTES_MIN = 1 << 20, BYTES_MAX = 128 << 20, SEGMENTS_PER_DISK = 64 };
-
     struct partition_options *options = &msg->options;
     const struct topic_source source = topic_source(topic);
 
@@ -192,9 +188,7 @@ static void apply_tiering(const struct cluster_topic *topic,
     uint64_t ms = local_limit(topic, TOPIC_CONFIG_LOCAL_RETENTION_MS, options->retention_ms);
     uint64_t bytes =
         local_limit(topic, TOPIC_CONFIG_LOCAL_RETENTION_BYTES, options->retention_bytes);
-    uint64_t cap = disk_bytes > 0 ? MIN(disk_bytes / SEGMENTS_PER_DISK, BYTES_MAX) : BYTES_MAX;
-    cap = bytes > 0 ? MIN(bytes / RETENTION_SEGMENTS, cap) : cap;
-    cap = MAX(cap, BYTES_MIN);
+    uint64_t cap = topic_tiered_segment_bytes(bytes, disk_bytes);
     options->local_retention_ms = ms;
     options->local_retention_bytes = bytes;
     options->segment_bytes = MIN(cap, options->segment_bytes);

@@ -52,10 +52,10 @@ struct link {
 
     /* Sending. */
     uint64_t sent;
-    enum disk_state disk_state; /* The state that the peer was last told. */
-    uint64_t idle_ns;           /* When an empty message is due. */
-    bool is_listing;            /* A full list is being sent. */
-    struct log_id cursor;       /* Resume sending the leader list after this log; 0 at first. */
+    uint8_t disk_state;   /* The state that the peer was last told. */
+    uint64_t idle_ns;     /* When an empty message is due. */
+    bool is_listing;      /* A full list is being sent. */
+    struct log_id cursor; /* Resume sending the leader list after this log; 0 at first. */
 };
 
 struct leader_table {
@@ -220,7 +220,7 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
 
     body.sequence = ++link->sent;
     link->disk_state = broker->node->disk->states[broker->node->self.node.value];
-    body.disk_state = (uint8_t)link->disk_state;
+    body.disk_state = link->disk_state;
     body.wall_ms = io_now_wall_ms(broker->io);
     body.leaders = table->rows;
     body.leader_count = table->row_count;
@@ -355,7 +355,7 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
     }
     link->received = body->sequence;
     cluster_clock_on_peer(broker, &broker->peers[number], body->wall_ms);
-    broker->node->disk->states[from.value] = MIN(body->disk_state, DISK_EXHAUSTED);
+    broker->node->disk->states[from.value] = MIN(body->disk_state, DISK_EXHAUSTED + DISK_TIGHT);
     for (uint32_t index = 0; index < body->leader_count; index++) {
         on_row(broker, link, from, &body->leaders[index]);
     }

@@ -547,7 +547,7 @@ static enum pyr_err remote_load(struct hosted_partition *hosted,
                                 struct pyr_error *reterr)
 {
     const struct tier_entry *entry = &ret_block->entry;
-    TRY(tier_block_at(hosted, fetch->offset, ret_block, reterr));
+    TRY(tier_block_at(hosted, fetch, ret_block, reterr));
 
     int32_t epoch = fetch->offset.value > entry->first ? entry->epoch : entry->epoch_before;
     if (fetch->last_epoch <= 0 || fetch->last_epoch == epoch) {

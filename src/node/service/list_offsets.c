@@ -188,7 +188,7 @@ static void search_begin(struct hosted_partition *hosted, struct find_offset_op 
         ASSERT(block.data.data);
         block.data.data = memcpy(lookups->block, block.data.data, block.data.count);
         time_search_want_batches(&lookups->search, block.data, block.entry.internal_count);
-        tier_cache_release(hosted, &block.entry, false);
+        tier_cache_release(hosted, NULL, &block.entry, false);
         lookups->block_epoch = block.entry.epoch;
         find->searched_to.value = block.entry.end;
     } else if (find->query == OFFSET_TIME_END) {

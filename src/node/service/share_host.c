@@ -527,7 +527,7 @@ void share_stat_start(struct hosted_partition *hosted, struct op *op)
         op_fail(hosted->broker, op, &error, hosted_leader(hosted));
         return;
     }
-    result->log_start = partition_record_bounds(hosted->partition).start.value;
+    result->log_start = hosted_bounds(hosted).start.value;
     for (struct share_status status = {0}; share_host_next(hosted, &status);) {
         if (bytes_equal(status.group, call->args.share_stat.group)) {
             result->locked = status.acquired;

@@ -60,6 +60,9 @@ static void put_shard(struct broker_shard *broker, bool may_describe, struct jso
     if (may_describe && broker->node->tier.store) {
         string_copy(bytes_of_text(broker->node->tier.store->url), shard.remote_url,
                     sizeof shard.remote_url);
+        string_copy(broker->node->tier.endpoint, shard.remote_endpoint,
+                    sizeof shard.remote_endpoint);
+        string_copy(broker->node->tier.region, shard.remote_region, sizeof shard.remote_region);
     }
     for (const struct hosted_partition *one = broker->all;
          one && may_describe && broker->tier_uploads && !shard.upload_error[0];

@@ -59,6 +59,7 @@ enum pyr_err tier_attach_poll(struct hosted_partition *hosted, struct pyr_error 
         int64_t timestamp = tier_index_entry(&manifest, index).timestamp_max;
         mark.timestamp_max = MAX(timestamp, mark.timestamp_max);
     }
+    mark.evicted_ms = mark.timestamp_max;
     return replica_tier_propose(hosted->replica, &mark, &response.proposal, reterr);
 }
 

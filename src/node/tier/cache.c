@@ -9,7 +9,8 @@
 
 #define RETRY_NS NS_PER_S        /* A failed request is not repeated for this long. */
 #define HOLD_NS  (2 * NS_PER_S)  /* How long an item waits for the reader that asked for it. */
-#define IDLE_NS  (10 * NS_PER_S) /* Read-ahead may evict a block that was unused for this long. */
+#define IDLE_NS  (10 * NS_PER_S) /* A reader that has paused for this long seems to be gone. */
+#define PAUSE_NS (NS_PER_S / 4)  /* A reader at full speed returns to its block within this time. */
 
 enum {
     BUCKETS = 1024,
@@ -41,6 +42,9 @@ struct item {
     bool is_retrying;
     uint64_t since_ns; /* When the item arrived or, before that, was last asked for. */
     uint64_t idle_ns;  /* From this time on, read-ahead may evict the item. */
+    uint64_t used_ns;  /* When the item arrived or was last read. */
+    /* The session that has yet to finish the block, or NULL. It may be gone, so only compare it. */
+    const void *reader;
     size_t charged_bytes;
     struct object_request request; /* Holds the data or the error. */
     struct tier_index index;
@@ -129,25 +133,99 @@ static struct item *item_get(struct hosted_partition *hosted, const struct tier_
     return item;
 }
 
-/* Evict items until @wanted fits into its pool. Return whether it may be loaded now. */
-static bool make_space(const struct item *wanted)
+/* -- Sharing the space -- */
+
+static bool is_reserved(const struct item *item)
+{
+    return item->reader &&
+           (item->state == ITEM_LOADING || item->pool->broker->now_ns < item->used_ns + IDLE_NS);
+}
+
+/* Return whether @reader must finish a block before it gets @wanted. The last quarter of the pool
+ * is for readers that have no block, so that they do not wait for a slow one. */
+static bool is_over_quota(const struct item *wanted, const void *reader)
+{
+    struct pool *pool = wanted->pool;
+    uint64_t bytes = wanted->entry.bytes;
+    bool has_block = false;
+
+    for (int state = ITEM_LOADING; reader && state <= ITEM_DONE; state++) {
+        LIST_FOREACH (link, &pool->items[state]) {
+            const struct item *item = container_of(link, struct item, link);
+            bytes += is_reserved(item) ? item->charged_bytes : 0;
+            has_block = has_block || (item->reader == reader && is_reserved(item));
+        }
+    }
+    return has_block && bytes > pool->bytes_max / 4 * 3;
+}
+
+/* Note that @fetch waits for @wanted. Its session gives up the blocks that it has left behind in
+ * the same partition, and those that it does not read while it waits. */
+static void reserve(struct item *wanted, const struct op *fetch)
+{
+    LIST_FOREACH (link, &wanted->pool->items[ITEM_DONE]) {
+        struct item *item = container_of(link, struct item, link);
+        if (item->reader == fetch->session &&
+            (log_id_equal(&item->log, &wanted->log) ||
+             wanted->pool->broker->now_ns >= MAX(item->used_ns, fetch->since_ns) + PAUSE_NS)) {
+            item->reader = NULL;
+        }
+    }
+    if (!wanted->reader ||
+        (wanted->state == ITEM_QUEUED && is_over_quota(wanted, wanted->reader))) {
+        wanted->reader = fetch->session;
+    }
+}
+
+/* Return the item to evict for @wanted, or NULL. Reserved blocks go last, and of those the most
+ * recently used one, or else readers that take turns would each evict the next one's block. */
+static struct item *find_victim(const struct item *wanted)
 {
     struct pool *pool = wanted->pool;
     uint64_t now_ns = pool->broker->now_ns;
-    uint64_t bytes = sizeof *wanted + wanted->entry.bytes;
+    struct item *victim = NULL;
 
     LIST_FOREACH (link, &pool->items[ITEM_DONE]) {
         struct item *item = container_of(link, struct item, link);
-        bool is_held = (item->is_awaited && now_ns < item->since_ns + HOLD_NS) ||
-                       (!wanted->is_awaited && now_ns < item->idle_ns);
-        if (pool->bytes + bytes <= pool->bytes_max) {
+        bool is_in_use = item->is_awaited || (item->reader && now_ns < item->used_ns + PAUSE_NS);
+        bool is_held = (is_in_use && now_ns < item->since_ns + HOLD_NS) ||
+                       (!wanted->is_awaited && (now_ns < item->idle_ns || is_reserved(item)));
+        if (pool->has_blocks ? is_held : pool->counts[ITEM_DONE] <= INDEXES_MIN) {
+            continue;
+        }
+        victim = item;
+        if (!is_reserved(item)) {
             break;
         }
-        if (pool->has_blocks ? !is_held : pool->counts[ITEM_DONE] > INDEXES_MIN) {
-            item_free(item);
+    }
+    return victim;
+}
+
+/* Evict items until @wanted fits into its pool. Return whether it may be loaded now. */
+static bool make_space(const struct item *wanted)
+{
+    const struct pool *pool = wanted->pool;
+
+    while (pool->bytes + sizeof *wanted + wanted->entry.bytes > pool->bytes_max) {
+        struct item *victim = find_victim(wanted);
+        if (!victim) {
+            return !pool->has_blocks || pool->bytes == 0;
+        }
+        item_free(victim);
+    }
+    return true;
+}
+
+/* Return whether @reader, or another reader that has not paused, waits for space. */
+static bool is_contended(struct pool *pool, const void *reader)
+{
+    LIST_FOREACH (link, &pool->items[ITEM_QUEUED]) {
+        const struct item *item = container_of(link, struct item, link);
+        if (item->reader == reader || pool->broker->now_ns < item->since_ns + HOLD_NS) {
+            return true;
         }
     }
-    return !pool->has_blocks || pool->bytes == 0 || pool->bytes + bytes <= pool->bytes_max;
+    return false;
 }
 
 /* -- Loading -- */
@@ -207,8 +285,9 @@ static void item_finish(struct item *item)
     if (request->error.code != PYR_OK) {
         io_free(broker->io, request->data.data);
         request->data = (struct bytes_mut){0};
+        item->reader = NULL;
     }
-    item->since_ns = io_now_mono_ns(broker->io);
+    item->used_ns = item->since_ns = io_now_mono_ns(broker->io);
     item_move(item, ITEM_DONE, false);
     if (hosted) {
         hosted_wake(hosted);
@@ -223,6 +302,9 @@ static void on_loaded(struct object_request *request)
     struct item *item = request->ctx;
     struct broker_shard *broker = item->pool->broker;
 
+    if (request->error.code != PYR_ERR_TIMEOUT) {
+        health_on_job(broker, NULL, "remote_read_stalled", NULL);
+    }
     item->is_retrying = !item->is_retrying && request->error.code == PYR_ERR_IO;
     if (item->is_retrying) { /* Single failures are routine on S3. */
         object_store_start(broker->node->tier.store, broker->loop, request);
@@ -265,12 +347,15 @@ static void item_load(struct item *item)
 static void pool_start_loads(struct pool *pool)
 {
     uint32_t loads_max = pool->has_blocks ? BLOCK_LOADS_MAX : INDEX_LOADS_MAX;
+    const void *skipped = NULL;
 
     LIST_FOREACH (link, &pool->items[ITEM_QUEUED]) {
         struct item *item = container_of(link, struct item, link);
-        if (pool->broker->now_ns > item->since_ns + HOLD_NS ||
+        if (pool->broker->now_ns > item->since_ns + (item->reader ? IDLE_NS : HOLD_NS) ||
             !hosted_find(pool->broker, &item->log)) {
             item_free(item);
+        } else if ((skipped && item->reader == skipped) || is_over_quota(item, item->reader)) {
+            skipped = item->reader;
         } else if (pool->counts[ITEM_LOADING] < loads_max && make_space(item)) {
             item_load(item);
         } else {
@@ -279,56 +364,55 @@ static void pool_start_loads(struct pool *pool)
     }
 }
 
-/* Return the loaded item for @entry. Otherwise return NULL, with the reason in *@ret_err. */
-static const struct item *item_read(struct hosted_partition *hosted,
-                                    const struct tier_entry *entry,
-                                    enum pyr_err *ret_err,
-                                    struct pyr_error *reterr)
+static enum pyr_err item_read(struct hosted_partition *hosted,
+                              const struct op *fetch,
+                              const struct tier_entry *entry,
+                              struct bytes *ret_data,
+                              struct tier_index *ret_index,
+                              struct pyr_error *reterr)
 {
     struct broker_shard *broker = hosted->broker;
     struct item *item = item_get(hosted, entry);
 
     if (!broker->node->tier.store) {
-        *ret_err = err_set(reterr, PYR_ERR_UNSUPPORTED,
-                           "this node has no object store; set storage.remote.url and restart it");
-        return NULL;
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "this node has no object store; set storage.remote.url and restart it");
     }
     if (item && item->state == ITEM_DONE) {
         const struct pyr_error *error = &item->request.error;
         if (error->code == PYR_OK) {
             item_move(item, ITEM_DONE, false);
-            *ret_err = PYR_OK;
-            return item;
+            *ret_data = (struct bytes){item->request.data.data, item->request.count};
+            *ret_index = item->index;
+            return PYR_OK;
         }
         if (broker->now_ns < item->since_ns + RETRY_NS) {
             hosted_wake_at(hosted, item->since_ns + RETRY_NS);
-            *ret_err = err_set(reterr, error->code, "%s", error->message);
-            return NULL;
+            return err_set(reterr, error->code, "%s", error->message);
         }
         item_move(item, ITEM_QUEUED, false);
     }
     if (item) {
         item->is_awaited = true;
         item->since_ns = broker->now_ns;
-        pool_start_loads(item->pool);
+        if (fetch) {
+            reserve(item, fetch);
+        }
+        if (!is_over_quota(item, item->reader)) { /* Avoid a pass over the queue for each miss. */
+            pool_start_loads(item->pool);
+        }
     }
-    hosted_wake_at(hosted, broker->now_ns + (HOLD_NS / 2)); /* To keep its place in the queue. */
-    *ret_err = err_set(reterr, PYR_ERR_BUSY, "the object store has not responded yet");
-    return NULL;
+    hosted_wake_at(hosted, broker->now_ns + PAUSE_NS); /* To keep its place in the queue. */
+    return err_set(reterr, PYR_ERR_BUSY, "the object store has not responded yet");
 }
 
 enum pyr_err tier_load(struct hosted_partition *hosted,
+                       const struct op *fetch,
                        const struct tier_entry *entry,
                        struct bytes *ret_data,
                        struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    const struct item *item = item_read(hosted, entry, &err, reterr);
-
-    if (item) {
-        *ret_data = (struct bytes){item->request.data.data, item->request.count};
-    }
-    return err;
+    return item_read(hosted, fetch, entry, ret_data, &(struct tier_index){0}, reterr);
 }
 
 enum pyr_err tier_load_index(struct hosted_partition *hosted,
@@ -336,13 +420,7 @@ enum pyr_err tier_load_index(struct hosted_partition *hosted,
                              struct tier_index *ret_index,
                              struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    const struct item *item = item_read(hosted, entry, &err, reterr);
-
-    if (item) {
-        *ret_index = item->index;
-    }
-    return err;
+    return item_read(hosted, NULL, entry, &(struct bytes){0}, ret_index, reterr);
 }
 
 static struct tier_entry manifest_entry(struct tier_stamp stamp)
@@ -402,6 +480,7 @@ enum pyr_err tier_find(struct hosted_partition *hosted,
 }
 
 void tier_cache_release(struct hosted_partition *hosted,
+                        const struct op *fetch,
                         const struct tier_entry *block,
                         bool is_finished)
 {
@@ -412,26 +491,34 @@ void tier_cache_release(struct hosted_partition *hosted,
     cache->misses += item->is_awaited;
     cache->hits += !item->is_awaited;
     item->is_awaited = false;
+    if (is_finished) {
+        item->reader = NULL;
+    } else if (!is_reserved(item)) {
+        item->reader = fetch ? fetch->session : NULL;
+    }
+    item->used_ns = hosted->broker->now_ns;
     item->idle_ns = is_finished ? 0 : hosted->broker->now_ns + IDLE_NS;
     item_move(item, ITEM_DONE, is_finished);
     pool_start_loads(item->pool);
 }
 
 void tier_read_ahead(struct hosted_partition *hosted,
+                     const struct op *fetch,
                      struct tier_stamp manifest,
                      int64_t from,
                      int64_t end)
 {
-    const struct pool *pool = &hosted->broker->tier_cache->blocks;
+    struct pool *pool = &hosted->broker->tier_cache->blocks;
+    bool has_space = !is_contended(pool, fetch->session);
     struct tier_entry block = {.end = from};
 
     for (int count = 0; count < AHEAD_BLOCKS; count++) {
-        bool is_wanted = block.end < end && pool->counts[ITEM_QUEUED] == 0 &&
-                         pool->counts[ITEM_LOADING] < BLOCK_LOADS_MAX / 2 &&
-                         tier_find(hosted, manifest, (struct tier_query){.from = block.end}, &block,
-                                   NULL) == PYR_OK;
+        bool is_wanted =
+            block.end < end && has_space && pool->counts[ITEM_LOADING] < BLOCK_LOADS_MAX / 2 &&
+            tier_find(hosted, manifest, (struct tier_query){.from = block.end}, &block, NULL) ==
+                PYR_OK;
         struct item *item = is_wanted ? item_get(hosted, &block) : NULL;
-        if (!item) {
+        if (!item || (item->state == ITEM_QUEUED && item->is_awaited)) {
             return;
         }
         item->idle_ns = hosted->broker->now_ns + IDLE_NS;

@@ -12,6 +12,9 @@
  * When there is no space, items are loaded in the order in which they were asked for, so that many
  * readers all make progress.
  *
+ * A block usually takes several fetches, so it is reserved for their session until it is finished.
+ * The session's other partitions wait meanwhile, or else each fetch would download a whole block.
+ *
  * Items refer to their partition by its log id, so a store that hangs cannot delay hosted_close().
  */
 #pragma once
@@ -29,8 +32,9 @@ MUST_CHECK enum pyr_err tier_manifest(struct hosted_partition *hosted,
                                       struct tier_index *ret_index,
                                       struct pyr_error *reterr);
 
-/** Get the block or the encoded index that @entry describes. */
+/** Get the block that @entry describes. @fetch is NULL for a lookup, which reserves nothing. */
 MUST_CHECK enum pyr_err tier_load(struct hosted_partition *hosted,
+                                  const struct op *fetch,
                                   const struct tier_entry *entry,
                                   struct bytes *ret_data,
                                   struct pyr_error *reterr);
@@ -50,15 +54,17 @@ MUST_CHECK enum pyr_err tier_find(struct hosted_partition *hosted,
                                   struct tier_entry *ret_entry,
                                   struct pyr_error *reterr);
 
-/** Start loading the blocks from the record offset @from to @end, as far as there is space. */
+/** After @fetch, start loading the record offsets @from to @end, as far as there is space. */
 void tier_read_ahead(struct hosted_partition *hosted,
+                     const struct op *fetch,
                      struct tier_stamp manifest,
                      int64_t from,
                      int64_t end);
 
-/** Note that a reader has used @block, which it has just loaded, so that it can be evicted.
+/** Note that @fetch, or a lookup if that is NULL, has used @block, which it has just loaded.
  * If the reader @is_finished with the block, it is evicted first. */
 void tier_cache_release(struct hosted_partition *hosted,
+                        const struct op *fetch,
                         const struct tier_entry *block,
                         bool is_finished);
 

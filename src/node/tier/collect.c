@@ -52,6 +52,7 @@ struct tier_collector {
     struct cluster_topic topic;
     uint64_t marked_ns;
     int64_t metadata_end; /* The metadata had no work for the controller at this offset. */
+    int64_t untiered_end; /* On any node: no topic was tiered at this offset. */
     bool has_owner;
 };
 
@@ -399,11 +400,14 @@ static enum pyr_err continue_purge(struct tier_collector *collector, struct pyr_
     return PYR_OK;
 }
 
-/* Claim the store if a topic needs it. Return false if that has to be repeated. */
+/* Register in the store if a topic needs it. Return false if that has to be repeated. */
 static bool claim_store(struct broker_shard *broker, struct tier_collector *collector)
 {
     const struct metadata_view *view = service_metadata(broker);
 
+    if (collector->untiered_end == view->applied_end) {
+        return true;
+    }
     for (uint32_t index = 0; index < view->topic_count && !collector->has_owner; index++) {
         if (topic_config_override(&view->topics[index]->topic, TOPIC_CONFIG_TIER_PHASE)) {
             enum pyr_err err = tier_owner_confirm(broker, 0, &(uint32_t){0}, NULL);
@@ -412,6 +416,7 @@ static bool claim_store(struct broker_shard *broker, struct tier_collector *coll
             return collector->has_owner;
         }
     }
+    collector->untiered_end = view->applied_end;
     return true;
 }
 
@@ -421,8 +426,9 @@ void tier_controller_step(struct broker_shard *broker)
     struct tier_collector *collector = collector_of(broker);
     struct pyr_error error;
 
-    if (!collector || collector->metadata_end == metadata_image_end(meta) ||
-        collector->purge.retry_ns > broker->now_ns || !claim_store(broker, collector)) {
+    if (!collector || collector->purge.retry_ns > broker->now_ns ||
+        !claim_store(broker, collector) || collector->metadata_end == metadata_image_end(meta) ||
+        !replica_leads(broker->manager->log->replica, NULL)) {
         return;
     }
     if (collector->stage == PURGE_NONE) {

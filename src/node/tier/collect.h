@@ -33,7 +33,7 @@ MUST_CHECK enum pyr_err tier_newest_manifest(struct hosted_partition *hosted,
                                              struct tier_stamp *ret_stamp,
                                              struct pyr_error *reterr);
 
-/** On the controller, claim the store once a topic is tiered, and delete purged topics from it. */
+/** Register in the store once a topic is tiered. On the controller, also delete purged topics. */
 void tier_controller_step(struct broker_shard *broker);
 
 /** If all objects of a purged topic are deleted, build the metadata change that records this. */

@@ -4,25 +4,29 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/endian.h"
 #include "base/time_units.h"
 #include "io/object_store.h"
-#include "node/controller/metadata_manager.h"
+#include "node/internal.h"
+#include "node/service/metadata_view.h"
 
-enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, LIST_KEYS = 16 };
+enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, LIST_KEYS = 64 };
 
 #define RECENT_NS (10 * (uint64_t)NS_PER_S)
 #define RETRY_NS  (250 * NS_PER_MS)
 
-/* A check lists the claims, and then reads the last one, or creates the first. */
+/* A check lists owner/ and reads the last claim. It starts over after it has added a key. */
 struct tier_owner {
     struct object_request request;
     char keys[LIST_KEYS][OBJECT_KEY_BYTES];
     char own_id[ID_BYTES + 1];
     char found_id[ID_BYTES];
-    uint32_t listed;     /* The highest generation that the running check has seen. */
-    uint64_t started_ns; /* When that check started, or 0 if none is running. */
+    uint32_t listed;             /* The highest generation that the running check has seen. */
+    uint64_t started_ns;         /* When that check started, or 0 if none is running. */
+    bool is_listed[EPOCH_NODES]; /* By node id: that check has seen the node's key. */
 
     /* The result of the last check. */
+    bool is_registered[EPOCH_NODES];
     uint32_t generation;
     uint64_t confirmed_ns; /* When it started, or 0 if it failed. */
     uint64_t ended_ns;
@@ -37,60 +41,109 @@ uint32_t tier_owner_generation(const char *key)
     return strcmp(key, claim) == 0 ? generation : 0;
 }
 
-static void send_request(struct broker_shard *broker, enum object_verb verb, uint32_t generation)
+static void format_node_key(char *ret_key, struct node_id node, const struct storage_id *disk)
+{
+    (void)snprintf(ret_key, OBJECT_KEY_BYTES, "owner/node-%08x-%08x", (uint32_t)node.value,
+                   get_be32(disk->value));
+}
+
+static enum pyr_err send_request(struct broker_shard *broker,
+                                 enum object_verb verb,
+                                 const char *key)
 {
     struct tier_owner *owner = broker->tier_owner;
     struct object_request *request = &owner->request;
 
     request->verb = verb;
     request->is_exclusive = verb == OBJECT_PUT;
+    (void)snprintf(request->key, OBJECT_KEY_BYTES, "%s", key);
     if (verb == OBJECT_LIST) {
-        (void)snprintf(request->key, OBJECT_KEY_BYTES, "owner/");
         request->data = (struct bytes_mut){(uint8_t *)owner->keys, sizeof owner->keys};
     } else {
-        (void)snprintf(request->key, OBJECT_KEY_BYTES, TIER_OWNER_KEY, generation);
         char *id = verb == OBJECT_PUT ? owner->own_id : owner->found_id;
         request->data = (struct bytes_mut){(uint8_t *)id, ID_BYTES};
     }
     object_store_start(broker->node->tier.store, broker->loop, request);
+    return PYR_ERR_BUSY;
+}
+
+/* Succeed if this node's key exists, and otherwise start to create it. */
+static enum pyr_err register_node(struct broker_shard *broker)
+{
+    const struct replica_id *self = &broker->node->self;
+    char key[OBJECT_KEY_BYTES];
+
+    if (broker->tier_owner->is_listed[self->node.value]) {
+        return PYR_OK;
+    }
+    broker->tier_owner->is_listed[self->node.value] = true;
+    format_node_key(key, self->node, &self->storage);
+    return send_request(broker, OBJECT_PUT, key);
+}
+
+static enum pyr_err read_listing(struct broker_shard *broker, struct pyr_error *reterr)
+{
+    const struct metadata_view *view = service_metadata(broker);
+    struct tier_owner *owner = broker->tier_owner;
+    char key[OBJECT_KEY_BYTES];
+    uint32_t count = 0;
+
+    for (size_t index = 0; index < owner->request.count; index++) {
+        owner->listed = MAX(tier_owner_generation(owner->keys[index]), owner->listed);
+        memcpy(owner->request.after, owner->keys[index], OBJECT_KEY_BYTES);
+    }
+    for (uint32_t number = 0; number < view->node_count; number++) {
+        const struct cluster_node *node = &view->nodes[number];
+        format_node_key(key, node->id, &node->storage);
+        for (size_t index = 0; index < owner->request.count; index++) {
+            owner->is_listed[node->id.value] |= strcmp(key, owner->keys[index]) == 0;
+        }
+        count += owner->is_listed[node->id.value];
+    }
+    if (owner->request.count == LIST_KEYS) {
+        return send_request(broker, OBJECT_LIST, "owner/");
+    }
+    owner->request.after[0] = '\0';
+    if (owner->listed > 0) {
+        (void)snprintf(key, sizeof key, TIER_OWNER_KEY, owner->listed);
+        return send_request(broker, OBJECT_GET, key);
+    }
+    TRY(register_node(broker));
+    return 2 * count > view->node_count
+               ? send_request(broker, OBJECT_LIST, "topics/")
+               : err_set(reterr, PYR_ERR_FOREIGN,
+                         "only %u of %u nodes have registered in %s; check that "
+                         "storage.remote.url names the same store on all nodes",
+                         count, view->node_count, broker->node->tier.store->url);
 }
 
 /* Handle a successful response. Return PYR_ERR_BUSY if another request follows. */
 static enum pyr_err continue_check(struct broker_shard *broker, struct pyr_error *reterr)
 {
     struct tier_owner *owner = broker->tier_owner;
-    struct object_request *request = &owner->request;
+    const struct object_request *request = &owner->request;
     const char *url = broker->node->tier.store->url;
 
     if (request->verb == OBJECT_GET) {
         return request->count == ID_BYTES && memcmp(owner->found_id, owner->own_id, ID_BYTES) == 0
-                   ? PYR_OK
+                   ? register_node(broker)
                    : err_set(reterr, PYR_ERR_FOREIGN,
                              "%s belongs to another cluster (see its key %s), so this cluster "
                              "does not write to it; give each cluster its own storage.remote.url",
                              url, request->key);
     }
-    for (size_t index = 0; request->verb == OBJECT_LIST && index < request->count; index++) {
-        owner->listed = MAX(tier_owner_generation(owner->keys[index]), owner->listed);
-        memcpy(request->after, owner->keys[index], OBJECT_KEY_BYTES);
+    if (request->verb == OBJECT_PUT) {
+        return send_request(broker, OBJECT_LIST, "owner/");
     }
-    if (request->verb == OBJECT_LIST && request->count == LIST_KEYS) {
-        send_request(broker, OBJECT_LIST, 0);
-    } else if (request->verb == OBJECT_PUT) {
-        owner->listed = 1;
-        send_request(broker, OBJECT_LIST, 0);
-    } else if (owner->listed > 0) {
-        send_request(broker, OBJECT_GET, owner->listed);
-    } else if (broker->manager &&
-               node_id_equal(manager_controller(broker->manager), broker->node->self.node)) {
-        send_request(broker, OBJECT_PUT, 1);
-    } else { /* If every node could claim, nodes with different stores would not notice. */
-        return err_set(reterr, PYR_ERR_FOREIGN,
-                       "the controller has not claimed %s yet; if this lasts, check that "
-                       "storage.remote.url names the same store on all nodes",
-                       url);
+    if (strcmp(request->key, "owner/") == 0) {
+        return read_listing(broker, reterr);
     }
-    return PYR_ERR_BUSY;
+    owner->listed = 1;
+    return request->count == 0
+               ? send_request(broker, OBJECT_PUT, "owner/00000001")
+               : err_set(reterr, PYR_ERR_FOREIGN,
+                         "%s has topics but no owner; take it over with 'pyralog cluster attach'",
+                         url);
 }
 
 static void on_response(struct object_request *request)
@@ -110,6 +163,7 @@ static void on_response(struct object_request *request)
     }
     if (err != PYR_ERR_BUSY) {
         owner->generation = owner->listed;
+        memcpy(owner->is_registered, owner->is_listed, sizeof owner->is_listed);
         owner->confirmed_ns = err == PYR_OK ? owner->started_ns : 0;
         owner->ended_ns = io_now_mono_ns(broker->io);
         owner->started_ns = 0;
@@ -150,9 +204,28 @@ enum pyr_err tier_owner_confirm(struct broker_shard *broker,
         owner->started_ns = broker->now_ns;
         owner->listed = 0;
         owner->request = (struct object_request){.done = on_response, .ctx = broker};
-        send_request(broker, OBJECT_LIST, 0);
+        memset(owner->is_listed, 0, sizeof owner->is_listed);
+        (void)send_request(broker, OBJECT_LIST, "owner/");
     }
     return err_set(reterr, PYR_ERR_BUSY, "checking which cluster owns the object store");
+}
+
+enum pyr_err tier_owner_check_replicas(const struct hosted_partition *hosted,
+                                       struct pyr_error *reterr)
+{
+    const struct tier_owner *owner = hosted->broker->tier_owner;
+
+    for (int32_t index = replica_status(hosted->replica).peer_count; index-- > 0;) {
+        int32_t node = replica_peer(hosted->replica, index).id->node.value;
+        if (!owner || !owner->is_registered[node]) {
+            return err_set(
+                reterr, PYR_ERR_FOREIGN,
+                "node %d has a replica, but has not registered in the object store; check "
+                "that it is up, and that its storage.remote.url names the same store",
+                node);
+        }
+    }
+    return PYR_OK;
 }
 
 uint64_t tier_owner_recent_ns(const struct broker_shard *broker)

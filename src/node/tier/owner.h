@@ -3,8 +3,10 @@
  * Ensures that only one cluster writes to a prefix of the object store.
  *
  * A cluster claims the prefix by creating the key owner/GENERATION, which holds its id. The highest
- * generation owns the prefix. The controller claims generation 1, and only `pyralog cluster attach`
- * claims a later one.
+ * generation owns the prefix. Only `pyralog cluster attach` claims a generation after the first.
+ *
+ * One URL can name different stores on different nodes, so each node also registers with a key. The
+ * first claim needs a majority of the nodes, and an upload needs all of the partition's replicas.
  *
  * Invariants:
  *   TIR-6  A manifest is committed only if an ownership check that started after its upload
@@ -27,6 +29,10 @@ MUST_CHECK enum pyr_err tier_owner_confirm(struct broker_shard *broker,
                                            uint64_t since_ns,
                                            uint32_t *ret_generation,
                                            struct pyr_error *reterr);
+
+/** Succeed if the last check found all replicas of @hosted registered in this node's store. */
+MUST_CHECK enum pyr_err tier_owner_check_replicas(const struct hosted_partition *hosted,
+                                                  struct pyr_error *reterr);
 
 /** Return the `since_ns` that accepts a check from the last ten seconds. */
 uint64_t tier_owner_recent_ns(const struct broker_shard *broker);

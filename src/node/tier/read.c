@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "base/checksum.h"
 #include "base/endian.h"
 #include "io/grow.h"
 #include "io/object_store.h"
@@ -71,6 +72,12 @@ bool tier_is_remote(const struct hosted_partition *hosted, struct record_offset 
 
 /* -- Lookups -- */
 
+static bool mark_covers_evicted(const struct hosted_partition *hosted)
+{
+    const struct tier_mark *mark = tier_active_mark(hosted);
+    return mark && mark->end >= replica_local_start(hosted->replica).value;
+}
+
 /* Like tier_find(), in a committed manifest that has all records before the local start. */
 static enum pyr_err find_entry(struct hosted_partition *hosted,
                                struct tier_query query,
@@ -79,7 +86,7 @@ static enum pyr_err find_entry(struct hosted_partition *hosted,
 {
     const struct tier_mark *mark = tier_active_mark(hosted);
 
-    if (!mark || mark->end < replica_local_start(hosted->replica).value) {
+    if (!mark || !mark_covers_evicted(hosted)) {
         return wait_for_mark(hosted, reterr);
     }
     enum pyr_err err = tier_find(hosted, mark->manifest, query, ret_entry, reterr);
@@ -124,21 +131,37 @@ enum pyr_err tier_epoch_end(struct hosted_partition *hosted,
     return err;
 }
 
+static enum pyr_err load_block(struct hosted_partition *hosted,
+                               const struct tier_entry *object,
+                               const struct fetch_op *fetch,
+                               struct tier_block *ret_block,
+                               struct pyr_error *reterr)
+{
+    struct tier_index index = {0};
+
+    TRY(find_entry(hosted, (struct tier_query){.from = fetch->offset.value}, &ret_block->entry,
+                   reterr));
+    TRY(tier_load_index(hosted, object, &index, reterr));
+    ret_block->aborted = index.tail; /* Loading a block evicts no index. */
+    return tier_load(hosted, &fetch->op, &ret_block->entry, &ret_block->data, reterr);
+}
+
 enum pyr_err tier_block_at(struct hosted_partition *hosted,
-                           struct record_offset offset,
+                           const struct fetch_op *fetch,
                            struct tier_block *ret_block,
                            struct pyr_error *reterr)
 {
-    struct tier_query query = {.from = offset.value};
+    const struct tier_query query = {.from = fetch->offset.value, .level = TIER_OBJECT};
     struct tier_entry object = {0};
-    struct tier_index index = {0};
 
-    TRY(find_entry(hosted, query, &ret_block->entry, reterr));
-    query.level = TIER_OBJECT;
     TRY(find_entry(hosted, query, &object, reterr));
-    TRY(tier_load_index(hosted, &object, &index, reterr));
-    ret_block->aborted = index.tail; /* Loading a block evicts no index. */
-    return tier_load(hosted, &ret_block->entry, &ret_block->data, reterr);
+    enum pyr_err err = load_block(hosted, &object, fetch, ret_block, reterr);
+    if (err == PYR_ERR_CORRUPT || err == PYR_ERR_NOT_FOUND) {
+        err_wrap(reterr, "the object that ends before offset %" PRId64, object.end);
+    } else if (err == PYR_OK) {
+        health_on_job(hosted->broker, NULL, "remote_read_stalled", NULL);
+    }
+    return err;
 }
 
 enum pyr_err tier_block_at_time(struct hosted_partition *hosted,
@@ -150,7 +173,7 @@ enum pyr_err tier_block_at_time(struct hosted_partition *hosted,
     const struct tier_mark *mark = tier_active_mark(hosted);
     struct tier_entry *entry = &ret_block->entry;
 
-    if (mark && timestamp_ms > mark->timestamp_max) {
+    if (mark && timestamp_ms > mark->evicted_ms) {
         return PYR_ERR_OUT_OF_RANGE;
     }
     /* Descend one level at a time, so that a recent time needs no request to the store. */
@@ -162,7 +185,7 @@ enum pyr_err tier_block_at_time(struct hosted_partition *hosted,
             return PYR_ERR_OUT_OF_RANGE;
         }
     }
-    return tier_load(hosted, entry, &ret_block->data, reterr);
+    return tier_load(hosted, NULL, entry, &ret_block->data, reterr);
 }
 
 /* -- Fetches -- */
@@ -214,9 +237,10 @@ bool tier_fetch(struct hosted_partition *hosted,
     }
     const struct tier_mark *mark = tier_active_mark(hosted);
     if (mark && fetch->offset_next.value > fetch->offset.value) {
-        tier_cache_release(hosted, &block->entry, fetch->offset_next.value >= block->entry.end);
-        tier_read_ahead(hosted, mark->manifest, block->entry.end,
-                        replica_local_start(hosted->replica).value);
+        int64_t end = replica_local_start(hosted->replica).value;
+        tier_cache_release(hosted, &fetch->op, &block->entry,
+                           fetch->offset_next.value >= MIN(block->entry.end, end));
+        tier_read_ahead(hosted, &fetch->op, mark->manifest, block->entry.end, end);
     }
     return has_result;
 }
@@ -235,15 +259,23 @@ enum status tier_read_status(struct hosted_partition *hosted,
     if (is_missing && !replica_leads(replica, NULL)) {
         return STATUS_NOT_LEADER;
     }
+    if (error->code == PYR_ERR_BUSY && mark_covers_evicted(hosted)) {
+        health_on_event(broker, "remote_read_stalled", error->message); /* Any response ends it. */
+    }
     if (error->code == PYR_ERR_BUSY || (is_missing && !replica_lease_holds(replica) &&
                                         !replica_barrier_holds(replica, op->since_ns))) {
         return STATUS_REMOTE_UNAVAILABLE;
     }
-    health_on_event(broker, "remote_read_failed", error->message);
-    if (broker->now_ns >= broker->tier_log_ns) { /* Kafka's responses have no message. */
-        broker->tier_log_ns = broker->now_ns + LOG_INTERVAL_NS;
-        broker_log(broker, "remote_read_failed", "log '%s': %s; %s", hosted->name, error->message,
-                   is_lost ? "restore the object, or skip its records with pyralog topic trim"
+    /* A lost object fails the request, which is reported with its partition. */
+    const char *event = is_lost ? "remote_object_lost" : "remote_read_failed";
+    uint32_t hash = is_lost ? checksum_crc32c(0, bytes_of_text(error->message)) : 0;
+    uint64_t *log_ns = &broker->tier_log_ns[hash % COUNT_OF(broker->tier_log_ns)];
+    health_on_event(broker, event, error->message);
+    if (broker->now_ns >= *log_ns) { /* Kafka's responses have no message. */
+        *log_ns = broker->now_ns + LOG_INTERVAL_NS;
+        broker_log(broker, event, "log '%s': %s; %s", hosted->name, error->message,
+                   is_lost ? "restore the object, or delete its records and all older ones with "
+                             "pyralog topic trim --before=OFFSET"
                            : "check the store with pyralog doctor");
     }
     return is_lost ? STATUS_STORAGE_CORRUPT : STATUS_REMOTE_UNAVAILABLE;

@@ -45,9 +45,9 @@ MUST_CHECK enum pyr_err tier_epoch_end(struct hosted_partition *hosted,
                                        struct epoch_end *ret_end,
                                        struct pyr_error *reterr);
 
-/** Get the block that holds the remote @offset. */
+/** Get the block that holds the remote offset of @fetch. */
 MUST_CHECK enum pyr_err tier_block_at(struct hosted_partition *hosted,
-                                      struct record_offset offset,
+                                      const struct fetch_op *fetch,
                                       struct tier_block *ret_block,
                                       struct pyr_error *reterr);
 

@@ -175,7 +175,7 @@ static enum pyr_err confirm_owner(struct tier_round *round, struct pyr_error *re
     if (err == PYR_ERR_BUSY) {
         hosted_wake_at(hosted, hosted->broker->now_ns);
     }
-    return err;
+    return err == PYR_OK ? tier_owner_check_replicas(hosted, reterr) : err;
 }
 
 /* Append the entries of @index that overlap the range of the mark. */
@@ -223,13 +223,17 @@ static enum pyr_err load_manifest(struct tier_round *round, struct pyr_error *re
         return PYR_ERR_BUSY;
     }
     if (err == PYR_ERR_NOT_FOUND || err == PYR_ERR_CORRUPT) {
-        err_wrap(reterr, "restore the manifest, or trim the topic to offset %" PRId64, mark->end);
+        err_wrap(reterr,
+                 "if storage.remote.url has changed, change it back; otherwise restore the "
+                 "manifest, or give up all uploaded records and trim the topic to offset %" PRId64,
+                 mark->end);
     }
     TRY(err);
     if (index.end > mark->end) {
         broker_log(hosted->broker, "upload_rolled_back",
-                   "log '%s' has lost the record of its upload of offsets %" PRId64 " to %" PRId64
-                   "; the store will hold only what this log has at those offsets",
+                   "log '%s' was rolled back to before its upload of offsets %" PRId64
+                   " to %" PRId64
+                   "; that upload is discarded, and the log's current records will replace it",
                    hosted->name, mark->end, index.end - 1);
     }
     mark->start = MAX(mark->start, MIN(index.start, mark->end));
@@ -339,6 +343,11 @@ static enum pyr_err put_objects(struct tier_round *round, struct pyr_error *rete
     /* Rounds that keep failing should leave little garbage behind. */
     uint32_t count_max = hosted->tier_leader->failure_count > 0 ? 1 : ROUND_OBJECTS_MAX;
 
+    /* Only a committed manifest lets garbage be collected. And because the first one precedes all
+     * objects, `pyralog cluster attach` can tell a lost manifest from an unfinished upload. */
+    if (hosted->tier_leader->owes_manifest || round->mark.manifest.generation == 0) {
+        return PYR_OK;
+    }
     for (; round->object_count < count_max; round->object_count++) {
         int64_t from = tier_mark_next(&round->mark);
         int64_t local_start = replica_local_start(hosted->replica).value;
@@ -382,6 +391,7 @@ struct bytes tier_settings_text(const struct hosted_partition *hosted)
 static enum pyr_err put_manifest(struct tier_round *round, struct pyr_error *reterr)
 {
     const struct bytes settings = tier_settings_text(round->hosted);
+    round->hosted->tier_leader->owes_manifest = true;
     if (settings.count == 0) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "this node does not have the topic's metadata yet");
@@ -406,8 +416,10 @@ static enum pyr_err propose_mark(struct tier_round *round, struct pyr_error *ret
                        "the owner of the store changed during the upload");
     }
     mark.start = MAX(mark.start, replica_tier_mark(hosted->replica)->start);
+    mark.evicted_ms = MIN(mark.timestamp_max, replica_tier_mark(hosted->replica)->evicted_ms);
     hosted_wake(hosted); /* To retry if the write cache is full. */
     TRY(replica_tier_propose(hosted->replica, &mark, &proposal, reterr));
+    hosted->tier_leader->owes_manifest = false;
     if (round->object_count > 0) {
         hosted->tier_leader->waiting_ms = 0;
     }
@@ -442,6 +454,9 @@ static enum pyr_err round_start(struct tier_leader *leader, struct pyr_error *re
                                          .number = ++uploads->round_count,
                                          .owner_ns = tier_owner_recent_ns(broker),
                                          .mark = *replica_tier_mark(leader->hosted->replica)};
+    if (tier_owner_check_replicas(leader->hosted, NULL) != PYR_OK) {
+        leader->round->owner_ns = broker->now_ns; /* The node may have registered since. */
+    }
     return PYR_OK;
 }
 

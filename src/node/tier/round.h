@@ -37,6 +37,7 @@ struct tier_leader {
 
     struct tier_entry oldest; /* The first object, unless it ends at or below the mark's start. */
     bool has_new_settings;
+    bool owes_manifest;   /* The last manifest that it sent was not proposed. */
     uint64_t settings_ns; /* When to compare the topic's settings with the manifest's. */
     uint64_t expiry_ns;   /* When to apply retention. */
     int64_t waiting_ms;   /* Since when the backlog has waited, by the log's clock; 0: unknown. */

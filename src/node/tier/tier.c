@@ -128,12 +128,15 @@ static void poll_retention(struct tier_leader *leader, const struct tier_mark *m
 
 /* -- When to upload -- */
 
+/* Return whether the disk of a live replica is tight, or worse. */
 static bool is_space_low(const struct hosted_partition *hosted)
 {
     for (int32_t index = replica_status(hosted->replica).peer_count; index-- > 0;) {
         struct node_id node = replica_peer(hosted->replica, index).id->node;
         const struct peer *peer = broker_find_peer(hosted->broker, node);
-        if (disk_space_state(hosted->broker, node) != DISK_OK && (!peer || peer_is_alive(peer))) {
+        if (epoch_node_is_valid(node) &&
+            hosted->broker->node->disk->states[node.value] != DISK_OK &&
+            (!peer || peer_is_alive(peer))) {
             return true;
         }
     }
@@ -142,9 +145,8 @@ static bool is_space_low(const struct hosted_partition *hosted)
 
 void tier_check_disks(struct broker_shard *broker)
 {
-    bool is_low = broker->tier_uploads && disk_space_find_low_node(broker).value != 0;
-    for (struct hosted_partition *one = is_low ? broker->all : NULL; one; one = one->all_next) {
-        if (one->tier_leader) {
+    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        if (one->tier_leader && !one->is_closing && is_space_low(one)) {
             hosted_wake(one);
         }
     }

@@ -16,6 +16,7 @@
  */
 #pragma once
 
+#include "base/bytes.h"
 #include "record/tier_mark.h"
 
 struct broker_shard;
@@ -24,11 +25,12 @@ struct object_store;
 
 /* The settings of a node. */
 struct tier_options {
-    struct object_store *store;  /* NULL if none is configured. */
-    uint64_t shard_memory_bytes; /* Half is for the read cache, and half for uploads. */
-    uint64_t object_bytes;       /* Upload when this much is waiting. */
-    uint64_t interval_ns;        /* Upload when a record has waited this long. */
-    uint32_t fanout;             /* Entries per index page; 0 selects TIER_FANOUT. */
+    struct object_store *store;    /* NULL if none is configured. */
+    uint64_t shard_memory_bytes;   /* Half is for the read cache, and half for uploads. */
+    uint64_t object_bytes;         /* Upload when this much is waiting. */
+    uint64_t interval_ns;          /* Upload when a record has waited this long. */
+    uint32_t fanout;               /* Entries per index page; 0 selects TIER_FANOUT. */
+    struct bytes endpoint, region; /* As configured, for `pyralog cluster add`. */
 };
 
 /* The settings of a topic. */

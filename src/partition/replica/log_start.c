@@ -27,6 +27,7 @@
 
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
+#include "partition/replica/tier.h"
 
 /* -- Proposing a new log start, on the leader -- */
 
@@ -100,6 +101,7 @@ static enum pyr_err start_propose(struct replica *replica,
     const struct control control = {.type = CONTROL_START,
                                     .as.start = offset,
                                     .record_start = record_offset};
+    TRY(replica_tier_note_eviction(replica, record_offset, reterr));
     TRY(propose_new_control(replica, &control, ret_proposal, reterr));
     clock_note_idle(replica->partition, ret_proposal->offset);
     return PYR_OK;

@@ -40,6 +40,22 @@ enum pyr_err replica_tier_propose(struct replica *replica,
     return PYR_OK;
 }
 
+enum pyr_err replica_tier_note_eviction(struct replica *replica,
+                                        struct record_offset start,
+                                        struct pyr_error *reterr)
+{
+    struct tier_mark mark = *partition_state_newest_mark(&replica->state);
+    if (!tier_phase_is_on(mark.phase) || start.value <= mark.start) {
+        return PYR_OK;
+    }
+    int64_t before_ms = mark.evicted_ms;
+    int64_t bound_ms = segment_log_timestamp_before(replica->partition->segments, start);
+    mark.evicted_ms = MIN(bound_ms, mark.timestamp_max);
+    return mark.evicted_ms > before_ms
+               ? replica_tier_propose(replica, &mark, &(struct replica_proposal){0}, reterr)
+               : PYR_OK;
+}
+
 struct record_offset replica_local_start(const struct replica *replica)
 {
     return record_offset_max(replica->partition->record_start,
@@ -61,7 +77,8 @@ enum pyr_err replica_tier_start_phase(struct replica *replica, uint32_t phase)
                                    .manifest = old->manifest,
                                    .start = proposed_start(replica),
                                    .end = proposed_start(replica),
-                                   .timestamp_max = -1};
+                                   .timestamp_max = -1,
+                                   .evicted_ms = -1};
     /* Trimmed records must not reappear. */
     return replica->partition->record_start.value < old->start
                ? PYR_ERR_BUSY

@@ -22,6 +22,12 @@ MUST_CHECK enum pyr_err replica_tier_propose(struct replica *replica,
                                              struct replica_proposal *ret_proposal,
                                              struct pyr_error *reterr);
 
+/** Before @start is proposed as the local start, propose a mark whose `evicted_ms` covers the
+ * records below it, if one is needed. Fails like replica_tier_propose(). */
+MUST_CHECK enum pyr_err replica_tier_note_eviction(struct replica *replica,
+                                                   struct record_offset start,
+                                                   struct pyr_error *reterr);
+
 /** Return the committed start of the local log, even if it has not taken effect here yet. */
 struct record_offset replica_local_start(const struct replica *replica);
 

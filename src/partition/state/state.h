@@ -28,7 +28,7 @@
  *   64        8      the same log start, as users see it (partition/log/offsets.h)
  *   72        8      number of entries hidden from consumers below the snapshot's offset
  *   80        ...    producer state (partition/state/producers.h)
- *   .         40     version 5: the tier mark, encoded as in its control batch
+ *   .         48     version 5: the tier mark, encoded as in its control batch
  *   .         ...    newest configuration: its end offset (8), then its encoding
  *                    (partition/state/config_history.h)
  *   .         4      CRC32C of all the above

@@ -10,7 +10,8 @@
 
 ASSERT_STATIC((int)READ_LEADER == WIRE_LEVEL_LEADER && (int)READ_QUORUM == WIRE_LEVEL_QUORUM,
               "read levels have their numbers on the wire");
-ASSERT_STATIC(ACKS_ALL == 2 && OFFSET_TIME_END == 3, "so do acks and offset queries");
+ASSERT_STATIC(ACKS_ALL == 2 && OFFSET_TIME_END == 3 && OFFSET_LOCAL_START == 6,
+              "so do acks and offset queries");
 
 ASSERT_STATIC(offsetof(struct group_op, result) == offsetof(struct message_op, result) &&
                   offsetof(struct login_op, result) == offsetof(struct message_op, result),
@@ -88,9 +89,10 @@ static enum pyr_err find_offset_in(struct find_offset_op *find,
                                    const struct wire_find_offset *args,
                                    struct pyr_error *reterr)
 {
-    if (args->at > OFFSET_TIME_END) {
+    if (args->at > OFFSET_TIME_END && args->at != OFFSET_LOCAL_START) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "invalid offset selector %u: expected 0 (start), 1 (end), or 2 or 3 (time)",
+                       "invalid offset selector %u: expected 0 (start), 1 (end), 2 or 3 (time), or "
+                       "6 (local start)",
                        args->at);
     }
     find->query = (enum offset_query)args->at;

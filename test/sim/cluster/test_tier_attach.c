@@ -6,6 +6,7 @@
 
 #include "lib/case.h"
 #include "node/controller/metadata_manager.h"
+#include "sim/cluster/internal.h"
 #include "sim/cluster/tier_fixture.h"
 #include "tier/index.h"
 
@@ -69,6 +70,44 @@ TEST(tier_attach, purges_nothing_after_a_takeover)
     change_topic(fixture, WIRE_TOPIC_DELETE);
     take_over_during(fixture, "deleted");
     CHECK_INT(sim_store_count(fixture->store, "/d/"), count);
+    tiered_stop(fixture);
+}
+
+/* Each node in turn has a store of its own. */
+TEST(tier_attach, uploads_nothing_to_an_unshared_store)
+{
+    for (int32_t odd = 0; odd < 3; odd++) {
+        struct tiered *fixture = tiered_start((struct cluster_sim_options){0});
+        struct sim_store *other = sim_store_create(1);
+        cluster_sim_crash(fixture->cluster, odd);
+        fixture->cluster->options.tier.store = &other->base;
+        cluster_sim_start(fixture->cluster, odd);
+        fixture->cluster->options.tier.store = &fixture->store->base;
+        tiered_run(fixture, 5000);
+        CHECK_INT(tiered_create(fixture, 1, TIERED_SETTINGS), PYR_OK);
+        CHECK_INT(tiered_produce(fixture, 50), PYR_OK);
+        tiered_run(fixture, 10000);
+        const struct tier_status status = tiered_status(fixture);
+        CHECK_INT(status.local_start, 0);
+        CHECK(status.error && strstr(status.error, "the same store"));
+        CHECK_INT(sim_store_count(other, "owner/0"), 0);
+
+        cluster_sim_crash(fixture->cluster, odd);
+        cluster_sim_start(fixture->cluster, odd);
+        tiered_run(fixture, 20000);
+        CHECK_INT(tiered_status(fixture).uploaded_end, 50);
+        tiered_stop(fixture);
+        sim_store_destroy(other);
+    }
+}
+
+TEST(tier_attach, does_not_claim_topics_without_an_owner)
+{
+    struct tiered *fixture = tiered_start((struct cluster_sim_options){0});
+    sim_store_put(fixture->store, "topics/lost", ask_text("x"));
+    CHECK_INT(tiered_create(fixture, 1, TIERED_SETTINGS), PYR_OK);
+    tiered_run(fixture, 5000);
+    CHECK_INT(sim_store_count(fixture->store, "owner/0"), 0);
     tiered_stop(fixture);
 }
 
@@ -171,8 +210,9 @@ TEST(tier_attach, survives_a_failover_at_every_step)
         struct tiered *fixture =
             tiered_start((struct cluster_sim_options){.seed = 2, .tier.store = &old->store->base});
         old->is_damaged = fixture->is_damaged = true;
-        old->store->fault = (struct sim_store_fault){.effect = SIM_STORE_HOLDS};
+        old->store->fault = (struct sim_store_fault){.effect = SIM_STORE_HOLDS, .name = "/m/"};
         attach(fixture, &old->log);
+        tiered_run(fixture, 1000); /* All nodes register. */
         int32_t leader = tiered_leader(fixture);
         const struct replica *replica = tiered_replica(fixture, leader)->replica;
         CHECK_INT(tiered_fetch(fixture, leader, 5).as.fetch_response.error, PYR_ERR_BUSY);

@@ -4,6 +4,7 @@
  *
  * Covers node/tier/read.c and node/tier/cache.c.
  */
+
 #include "base/endian.h"
 #include "lib/case.h"
 #include "node/internal.h"
@@ -73,12 +74,12 @@ struct answer {
 };
 
 /* Look up an offset by @value, which is a time or an epoch. */
-static struct answer find(struct tiered *fixture, enum offset_query query, int32_t value)
+static struct answer find(struct tiered *fixture, enum offset_query query, int64_t value)
 {
     struct find_offset_op op = {.op.kind = OP_FIND_OFFSET,
                                 .query = query,
                                 .timestamp_ms = value,
-                                .epoch = value};
+                                .epoch = (int32_t)value};
     enum status status = perform(fixture, &op.op);
     return (struct answer){status, status == STATUS_OK ? op.offset.value : -9, op.epoch,
                            op.timestamp_ms};
@@ -179,6 +180,28 @@ TEST(tier_read, names_a_damaged_or_missing_object)
     tiered_stop(fixture);
 }
 
+TEST(tier_read, reports_a_hanging_store_until_it_responds)
+{
+    struct tiered *fixture = start((struct cluster_sim_options){.nodes = 1}, 1);
+    const struct broker_shard *broker = tiered_replica(fixture, 0)->broker;
+    uint64_t start_ns = broker->now_ns;
+
+    fixture->store->fault.effect = SIM_STORE_HANGS;
+    while (broker->now_ns < start_ns + (2 * SIM_STORE_TIMEOUT_NS)) {
+        (void)tiered_fetch(fixture, 0, 0);
+        CHECK(broker->now_ns < start_ns + (5 * NS_PER_S) ||
+              health_problem_count(broker, false) > 0);
+    }
+    sim_store_heal(fixture->store);
+    tiered_run(fixture, 2000);
+    for (int64_t offset = 0; offset < RECORDS; offset += 20) { /* Cache misses are no problem. */
+        (void)tiered_fetch(fixture, 0, RECORDS - 1 - offset);
+        tiered_run(fixture, 1000);
+    }
+    CHECK_INT(health_problem_count(broker, false), 0);
+    tiered_stop(fixture);
+}
+
 TEST(tier_read, outlasts_an_outage)
 {
     struct tiered *fixture = start((struct cluster_sim_options){.nodes = 1}, 1);
@@ -194,6 +217,34 @@ TEST(tier_read, outlasts_an_outage)
 
     fixture->store->fault.percent = 10;
     tiered_check_records(fixture, 0, 0);
+    tiered_stop(fixture);
+}
+
+TEST(tier_read, finds_a_local_record_by_time_during_an_outage)
+{
+    struct tiered *fixture = tiered_start((struct cluster_sim_options){0});
+    int64_t times[RECORDS / 2];
+    CHECK_INT(tiered_create(fixture, 1, "remote.storage.enable=true segment.bytes=4096"), PYR_OK);
+    for (size_t index = 0; index < COUNT_OF(times); index++) {
+        tiered_run(fixture, 50);
+        fixture->end = times[index] =
+            io_now_wall_ms(cluster_sim_broker(fixture->cluster, 0, 0)->io);
+        CHECK_INT(tiered_produce(fixture, 1), PYR_OK);
+    }
+    tiered_run(fixture, 5000);
+    fixture->store->fault.effect = SIM_STORE_FAILS;
+    CHECK_INT(tiered_alter(fixture, "local.retention.bytes=12000"), PYR_OK);
+    tiered_run(fixture, 15000);
+    restart(fixture, tiered_leader(fixture));
+
+    const struct tier_status status = tiered_status(fixture);
+    CHECK(status.local_start > 0 && status.local_start + 20 < status.uploaded_end);
+    for (int64_t offset = status.local_start + 1; offset < fixture->end; offset++) {
+        CHECK_INT(find(fixture, OFFSET_AT_TIME, times[offset]).offset, offset);
+    }
+    CHECK_INT(find(fixture, OFFSET_MAX_TIMESTAMP, 0).offset, fixture->end - 1);
+    CHECK_INT(find(fixture, OFFSET_AT_TIME, times[status.local_start - 1] + 1).status,
+              STATUS_REMOTE_UNAVAILABLE);
     tiered_stop(fixture);
 }
 
@@ -255,6 +306,198 @@ TEST(tier_read, serves_a_hundred_readers_from_four_blocks)
         service_release(&ops[index].op);
     }
     tiered_stop(fixture);
+}
+
+/* -- More partitions than blocks in the cache -- */
+
+/* A block has eight records, and the cache has space for eight blocks. */
+enum { WIDE_PARTITIONS = 20, WIDE_RECORDS = 24, WIDE_VALUE_BYTES = 4000 };
+
+/* A Kafka consumer that gets one record per partition and fetch. */
+struct consumer {
+    int32_t first, count; /* Its partitions. */
+    int64_t end;          /* It stops reading a partition at this offset. */
+    int64_t skip;         /* How far it seeks forward after each record. */
+    int pause_ms;         /* After each response with records. */
+    int sleep_ms;
+
+    struct kafka_client client;
+    int64_t offsets[WIDE_PARTITIONS];
+    uint64_t bytes;
+    int64_t lead_max; /* How far a partition has been ahead of the last one. */
+    bool is_fetching;
+};
+
+static struct tiered *start_wide(void)
+{
+    struct tiered *fixture = tiered_start((struct cluster_sim_options){
+        .nodes = 1,
+        .shards = {1},
+        .tier = {.object_bytes = 256 * KIB, .shard_memory_bytes = 760000}});
+    CHECK_INT(tiered_create(fixture, WIDE_PARTITIONS, "segment.bytes=4096"), PYR_OK);
+    fixture->value_bytes = WIDE_VALUE_BYTES;
+    for (uint32_t number = WIDE_PARTITIONS; number > 0; number--) {
+        put_be32(fixture->log.value + LOG_ID_TOPIC_BYTES, number);
+        CHECK_INT(tiered_produce(fixture, WIDE_RECORDS), PYR_OK);
+    }
+    CHECK_INT(tiered_alter(fixture, "remote.storage.enable=true local.retention.bytes=7000"),
+              PYR_OK);
+    cluster_sim_run(fixture->cluster, 40 * NS_PER_S);
+    int64_t local_count = WIDE_RECORDS - tiered_status(fixture).local_start;
+    CHECK(local_count > 0 && local_count < 4); /* Consumers leave the last block before its end. */
+    return fixture;
+}
+
+static void on_consumed(void *ctx,
+                        const struct kafka_header *header,
+                        union kafka_response *response)
+{
+    struct consumer *consumer = ctx;
+    const struct kafka_fetch_response_topic *topic = response->fetch.responses;
+    (void)header;
+    consumer->is_fetching = false;
+    for (uint32_t index = 0; index < topic->partitions_count; index++) {
+        const struct kafka_fetch_response_partition *row = &topic->partitions[index];
+        CHECK_INT(row->error_code, KAFKA_NONE);
+        if (row->records.pieces[0].count > 0) {
+            consumer->bytes += row->records.pieces[0].count;
+            consumer->offsets[row->partition_index] += 1 + consumer->skip;
+            consumer->sleep_ms = consumer->pause_ms;
+        }
+    }
+}
+
+/* Let a millisecond pass for @consumer. Return false if it has read everything. */
+static bool consumer_step(struct consumer *consumer)
+{
+    struct kafka_fetch_request_partition rows[WIDE_PARTITIONS];
+    struct kafka_fetch_request_topic topic = {.topic = ask_text(TIERED_TOPIC), .partitions = rows};
+    int32_t last = consumer->first + consumer->count - 1;
+
+    if (consumer->is_fetching || consumer->sleep_ms-- > 0) {
+        return true;
+    }
+    for (int32_t number = consumer->first; number <= last; number++) {
+        int64_t offset = consumer->offsets[number];
+        rows[topic.partitions_count] =
+            (struct kafka_fetch_request_partition){.partition = number,
+                                                   .current_leader_epoch = -1,
+                                                   .fetch_offset = offset,
+                                                   .partition_max_bytes = WIDE_VALUE_BYTES * 3 / 2};
+        topic.partitions_count += offset < consumer->end;
+        consumer->lead_max = MAX(consumer->lead_max, offset - consumer->offsets[last]);
+    }
+    const union kafka_request request = {.fetch = {.max_wait_ms = 500,
+                                                   .min_bytes = 1,
+                                                   .max_bytes = MIB,
+                                                   .topics = &topic,
+                                                   .topics_count = 1}};
+    consumer->is_fetching = topic.partitions_count > 0;
+    if (consumer->is_fetching) {
+        kafka_client_send(&consumer->client, KAFKA_API_Fetch, 12, &request);
+    }
+    return consumer->is_fetching;
+}
+
+struct consumed {
+    int ms;           /* How long the first consumer took. */
+    uint64_t percent; /* The downloaded bytes, relative to those that were delivered. */
+};
+
+/* Run @count @consumers to their ends. */
+static struct consumed consume(struct consumer *consumers, size_t count)
+{
+    struct tiered *fixture = start_wide();
+    uint64_t before = fixture->store->base.bytes[OBJECT_GET];
+    uint64_t delivered = 1;
+    struct consumed result = {.ms = -consumers->sleep_ms};
+
+    for (struct consumer *each = consumers; each < consumers + count; each++) {
+        each->client = (struct kafka_client){.on_response = on_consumed, .ctx = each};
+        CHECK(kafka_client_connect(&each->client, fixture->cluster, 0, 0));
+    }
+    for (int ms = 0, running = 1; running > 0; ms++) {
+        CHECK(ms < 600000);
+        running = consumer_step(consumers);
+        result.ms += running;
+        for (size_t index = 1; index < count; index++) {
+            running += consumer_step(&consumers[index]);
+        }
+        cluster_sim_run(fixture->cluster, NS_PER_MS);
+    }
+    for (size_t index = 0; index < count; index++) {
+        delivered += consumers[index].bytes;
+        kafka_client_disconnect(&consumers[index].client);
+    }
+    result.percent = (fixture->store->base.bytes[OBJECT_GET] - before) * 100 / delivered;
+    tiered_stop(fixture);
+    for (size_t index = 0; index < count; index++) {
+        kafka_client_deinit(&consumers[index].client);
+    }
+    return result;
+}
+
+TEST(tier_read, downloads_once_for_a_consumer_of_many_partitions)
+{
+    static struct consumer consumers[] = {
+        {.count = WIDE_PARTITIONS, .end = WIDE_RECORDS},
+        {.count = WIDE_PARTITIONS, .end = WIDE_RECORDS, .pause_ms = 2500},
+        {.count = 7, .end = WIDE_RECORDS, .pause_ms = 5},
+        {.count = 4, .end = WIDE_RECORDS, .pause_ms = 5}};
+
+    for (size_t index = 0; index < COUNT_OF(consumers); index++) {
+        const struct consumed result = consume(&consumers[index], 1);
+        CHECK(result.percent < 115);
+        CHECK(result.ms < 400 || consumers[index].pause_ms > 400);
+        CHECK(consumers[index].lead_max < WIDE_RECORDS);
+    }
+}
+
+TEST(tier_read, downloads_once_for_each_of_many_consumers)
+{
+    static struct consumer same[5];
+    static struct consumer group[WIDE_PARTITIONS];
+
+    for (int index = 0; index < (int)COUNT_OF(same); index++) {
+        same[index] = (struct consumer){.count = WIDE_PARTITIONS,
+                                        .end = WIDE_RECORDS,
+                                        .pause_ms = index * 7,
+                                        .sleep_ms = index * 50};
+    }
+    CHECK(consume(same, COUNT_OF(same)).percent < 115);
+    for (int index = 0; index < WIDE_PARTITIONS; index++) {
+        group[index] =
+            (struct consumer){.first = index, .count = 1, .end = WIDE_RECORDS, .pause_ms = 10};
+    }
+    CHECK(consume(group, COUNT_OF(group)).percent < 115);
+}
+
+TEST(tier_read, does_not_wait_for_slow_consumers)
+{
+    static struct consumer consumers[10] = {
+        {.first = WIDE_PARTITIONS - 1, .count = 1, .end = WIDE_RECORDS, .sleep_ms = 500},
+        {.count = WIDE_PARTITIONS, .end = WIDE_RECORDS, .pause_ms = 200}};
+
+    struct consumed result = consume(consumers, 2);
+    CHECK(result.ms < 150 && result.percent < 115);
+
+    /* Slow consumers have reserved the whole cache. */
+    consumers[0] = (struct consumer){.count = 1, .end = 8, .sleep_ms = 500};
+    for (int index = 1; index < (int)COUNT_OF(consumers); index++) {
+        consumers[index] =
+            (struct consumer){.first = index, .count = 1, .end = 8, .pause_ms = 1000};
+    }
+    result = consume(consumers, COUNT_OF(consumers));
+    CHECK(result.ms < 500 && result.percent < 450);
+}
+
+TEST(tier_read, does_not_wait_for_blocks_that_the_consumer_has_left)
+{
+    static struct consumer pausing = {.count = WIDE_PARTITIONS, .end = 1};
+    static struct consumer seeking = {.count = 6, .end = WIDE_RECORDS, .skip = 7};
+
+    CHECK(consume(&pausing, 1).ms < 2000);
+    CHECK(consume(&seeking, 1).ms < 200);
 }
 
 /* -- Kafka's Fetch -- */

@@ -121,6 +121,26 @@ TEST(tier_upload, deletes_nothing_while_uploads_fail)
     }
 }
 
+TEST(tier_upload, sends_no_objects_while_manifests_fail)
+{
+    const struct sim_store_fault fault = {.effect = SIM_STORE_FAILS, .verbs = PUTS, .name = "/m/"};
+    struct tiered *fixture = start("segment.bytes=4096");
+    fixture->store->fault = fault;
+    produce(fixture, 20, 0);
+    CHECK_INT(tiered_alter(fixture, TIERED_SETTINGS), PYR_OK);
+    tiered_run(fixture, 5000);
+    CHECK_INT(sim_store_count(fixture->store, "/d/"), 0);
+    sim_store_heal(fixture->store);
+    tiered_run(fixture, 10000);
+
+    fixture->store->fault = fault;
+    produce(fixture, 20, 2000);
+    size_t count = fixture->store->count;
+    tiered_run(fixture, 20000);
+    CHECK_INT(fixture->store->count, count);
+    finish(fixture, 0);
+}
+
 TEST(tier_upload, ignores_the_manifest_of_a_deposed_leader)
 {
     /* The old leader finishes its round before, and then after, the others elect a new one. */
@@ -309,6 +329,25 @@ TEST(tier_upload, frees_full_disks_when_the_store_returns)
     finish(fixture, 0);
 }
 
+TEST(tier_upload, evicts_before_the_disk_of_a_follower_is_low)
+{
+    const struct cluster_sim_options options = {
+        .disk_bytes = 16 * MIB,
+        .tier = {.object_bytes = 512 * KIB, .interval_ns = 300 * NS_PER_S}};
+    struct tiered *fixture = start_with(options, "remote.storage.enable=true");
+    int32_t follower = (tiered_leader(fixture) + 1) % 3;
+    fixture->value_bytes = 48 * KIB;
+    cluster_sim_fill_disk(fixture->cluster, follower, 10 * MIB / BLOCK_BYTES);
+    for (int step = 0; step < 160; step++) {
+        produce(fixture, 1, 100);
+        CHECK_INT(disk_space_find_low_node(leader_of(fixture)->broker).value, 0);
+        CHECK(!tiered_replica(fixture, follower)->broker->node->disk->is_running_out);
+        CHECK(step > 20 || tiered_status(fixture).local_start == 0);
+    }
+    CHECK(tiered_status(fixture).local_start > 0);
+    tiered_stop(fixture);
+}
+
 TEST(tier_upload, cuts_the_newest_manifest_after_a_rollback)
 {
     struct tiered *fixture = start_with((struct cluster_sim_options){.nodes = 1}, TIERED_SETTINGS);
@@ -336,6 +375,7 @@ TEST(tier_upload, stops_at_a_missing_manifest_until_a_trim)
     produce(fixture, 60, 10000);
     const char *error = tiered_status(fixture).error;
     CHECK(error && strstr(error, "trim the topic to offset 60") && strstr(error, "/m/"));
+    CHECK(error && strstr(error, "storage.remote.url"));
     CHECK_INT(fixture->store->change_count, changes);
     CHECK_INT(tiered_trim(fixture, 60), PYR_OK);
     fixture->is_damaged = false;

@@ -80,6 +80,48 @@ TEST(stop_impact, respects_min_insync_replicas)
     CHECK_INT(impact_with(2, "", "3"), IMPACT_NO_APPENDS);
 }
 
+/* Check the findings for a full disk with @backlog_bytes that cannot be uploaded. */
+static void check_full_disk(uint64_t backlog_bytes, const char *first_kind, const char *second_next)
+{
+    static const struct wire_node named = {.node = {1}};
+    static struct view_node node = {
+        .row = &named,
+        .is_up = true,
+        .counters = {.is_disk_low = 1, .disk_free_bytes = 1000, .storage.full_ns = 1}};
+    const struct wire_topic topic = {.settings = {.replication_factor = 1, .write_quorum = 1}};
+    const struct wire_partition row = {.replica_count = 1};
+    struct view_replica replica = {.node = {1},
+                                   .has_response = true,
+                                   .status = {.role = REPORTED_LEADER,
+                                              .is_upload_delayed = true,
+                                              .backlog_bytes = backlog_bytes}};
+    struct snapshot_partition partition = {.topic = &topic,
+                                           .row = &row,
+                                           .leader = {1},
+                                           .replicas = &replica,
+                                           .all_replica_count = 1};
+    struct view view = {.response =
+                            &(struct wire_metadata_response){.nodes = &named, .node_count = 1},
+                        .nodes = &node,
+                        .partitions = &partition,
+                        .partition_count = 1,
+                        .by_name = (uint32_t[2]){0}};
+    struct diagnosis diagnosis = {.before = &view, .now = &view, .count = 1};
+    replica.partition = &partition;
+
+    CHECK_INT(diagnose(NULL, &diagnosis, NULL, NULL), PYR_OK);
+    CHECK(strcmp(diagnosis.findings->rows[0].kind, first_kind) == 0);
+    CHECK(strstr(diagnosis.findings->rows[1].next, second_next) != NULL);
+    CHECK(strstr(diagnosis.findings->rows[1].what, "0 B") == NULL);
+    free(diagnosis.findings);
+}
+
+TEST(diagnose, starts_with_the_backlog_that_fills_a_disk)
+{
+    check_full_disk(5000, "upload_blocked", "Get the uploads working");
+    check_full_disk(0, "disk_full", "pyralog doctor");
+}
+
 /* The pages have the keys of version 0.1.0, which a rolling upgrade depends on. */
 TEST(node_status, merges_the_shards_of_an_old_node)
 {

@@ -477,15 +477,15 @@ TEST(state, encodes_the_golden_bytes)
 
 static void put_mark(struct partition_state *state, int64_t end)
 {
-    const struct control mark = {.type = CONTROL_TIER, .as.tier = {1, {2, 3, 4}, 5, end, -1}};
+    const struct control mark = {.type = CONTROL_TIER, .as.tier = {1, {2, 3, 4}, 5, end, -1, 6}};
     put_control(state, &mark, 1025);
 }
 
 TEST(state, saves_only_the_committed_tier_mark)
 {
     static const uint8_t golden[CONTROL_TIER_BYTES] = {
-        [3] = 1, [7] = 2, [11] = 3, [15] = 4, [23] = 5, [31] = 10, 255,
-        255,     255,     255,      255,      255,      255,       255};
+        [3] = 1, [7] = 2, [11] = 3, [15] = 4, [23] = 5, [31] = 10, 255,     255,
+        255,     255,     255,      255,      255,      255,       [47] = 6};
     struct partition_state state;
     struct partition_state loaded;
     size_t count = 0;
