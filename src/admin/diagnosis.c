@@ -633,8 +633,9 @@ static void report_uploads(const struct diagnosis *diagnosis,
         return;
     }
     bool is_fenced = strstr(node->status.upload_error, "belongs to another cluster") != NULL;
-    struct finding *finding =
-        finding_add(findings, is_fenced || fills_disk ? "upload_blocked" : "upload_delayed");
+    bool is_wrong = strstr(node->status.upload_error, "does not hold this cluster's data") != NULL;
+    struct finding *finding = finding_add(
+        findings, is_fenced || is_wrong || fills_disk ? "upload_blocked" : "upload_delayed");
     finding_say(finding->what, "Node %" PRId32 " %s ", node->row->node.value,
                 node->status.upload_error[0] ? "cannot upload" : "is behind in uploading");
     put_group(&group, finding->what);
@@ -648,6 +649,12 @@ static void report_uploads(const struct diagnosis *diagnosis,
                     ? node->status.upload_error
                     : "The object store is slow, a transaction is still open, or old records are "
                       "being uploaded for the first time");
+    if (is_wrong) {
+        finding_say(finding->next,
+                    "Restart the node with the store that has the data, or with a complete copy of "
+                    "it. If that store is lost, see the tiered storage guide.");
+        return;
+    }
     finding_say(
         finding->next,
         is_fenced ? "Uploads will not resume, and old records may become unreadable here. If the "

@@ -58,7 +58,8 @@ struct object_store {
     const char *url;
     _Atomic uint64_t requests[OBJECT_VERB_COUNT];
     _Atomic uint64_t bytes[OBJECT_VERB_COUNT];
-    _Atomic uint64_t failures; /* Errors other than NOT_FOUND, EXISTS and CLOSED. */
+    _Atomic uint64_t failures;  /* Errors other than NOT_FOUND, EXISTS and CLOSED. */
+    _Atomic bool expects_owner; /* For diagnostics: the node has data in its store (TIR-8). */
 };
 
 /** Clear the results of @request and start it. It counts in io_loop_pending() until it is done.

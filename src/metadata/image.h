@@ -144,6 +144,16 @@ bool metadata_image_request(const struct metadata_image *meta,
                             const struct request_id *id,
                             struct cluster_request *ret_request);
 
+/* A hidden setting: the highest generation with which the cluster has owned an object store. It is
+ * negated while the cluster is not bound to that store (TIR-8). */
+#define STORE_BOUND_SETTING "storage.remote.bound"
+
+/** Return the value of STORE_BOUND_SETTING, or 0. */
+int64_t metadata_image_store_binding(const struct metadata_image *meta);
+
+/** Return whether an active or restorable topic is tiered. This may read all topics. */
+bool metadata_image_has_tiered_topic(const struct metadata_image *meta);
+
 /** Find the topic that has been in @state (deleted or purged) the longest. */
 bool metadata_image_oldest_topic(const struct metadata_image *meta,
                                  enum cluster_topic_state state,

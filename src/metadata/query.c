@@ -3,10 +3,14 @@
  * Lookups and iteration over the metadata image.
  */
 
+#include <stdlib.h>
+
 #include "base/assert.h"
 #include "base/endian.h"
 #include "metadata/image_internal.h"
 #include "metadata/index.h"
+#include "metadata/topic_settings.h"
+#include "record/tier_mark.h"
 
 /* Look up the record with the key of @wanted, of which only the key fields need to be set. If it
  * exists, copy its member of the union `as`, which has @bytes, to @ret_item and return true. */
@@ -216,6 +220,28 @@ bool metadata_image_setting(const struct metadata_image *meta, struct cluster_se
 {
     struct metadata_record record = {.kind = METADATA_RECORD_SETTING, .as.setting = *setting};
     return find(meta, record, setting, sizeof *setting);
+}
+
+int64_t metadata_image_store_binding(const struct metadata_image *meta)
+{
+    struct cluster_setting setting = {.name = STORE_BOUND_SETTING};
+    return metadata_image_setting(meta, &setting) ? strtoll(setting.value, NULL, 10) : 0;
+}
+
+bool metadata_image_has_tiered_topic(const struct metadata_image *meta)
+{
+    const uint8_t kind = METADATA_RECORD_TOPIC;
+    const struct kv_entry *entry = kv_local_table_after(&meta->records, (struct bytes){&kind, 1});
+
+    while (entry && kv_entry_key(entry).data[0] == kind) {
+        const struct metadata_record record = metadata_image_decode_entry(entry);
+        int64_t phase = topic_config_number(&record.as.topic, TOPIC_CONFIG_TIER_PHASE);
+        if (record.as.topic.state != CLUSTER_TOPIC_PURGED && tier_phase_is_on((uint32_t)phase)) {
+            return true;
+        }
+        entry = kv_local_table_after(&meta->records, kv_entry_key(entry));
+    }
+    return false;
 }
 
 bool metadata_image_has_access(const struct metadata_image *meta, const struct wire_access *entry)

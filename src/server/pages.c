@@ -11,6 +11,7 @@
 #include "config/value.h"
 #include "console/assets.h"
 #include "io/system.h"
+#include "node/tier/owner.h"
 #include "server/host_facts.h"
 #include "server/memory_plan.h"
 #include "server/profiler.h"
@@ -192,6 +193,23 @@ static enum pyr_err get_host(struct http_request *request, struct pyr_error *ret
     return PYR_OK;
 }
 
+/* Fail if the cluster has tiered data, but no cluster has ever claimed @store. */
+static enum pyr_err check_store_owner(struct object_store *store, struct pyr_error *reterr)
+{
+    uint8_t key[OBJECT_KEY_BYTES];
+    struct object_request request = {.verb = OBJECT_LIST,
+                                     .key = "owner/",
+                                     .data = {key, sizeof key}};
+    if (!store->expects_owner) {
+        return PYR_OK;
+    }
+    TRY(object_store_call(store, &request, reterr));
+    /* Claims sort before the keys of the nodes. */
+    return request.count > 0 && tier_owner_generation((const char *)key) > 0
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_FOREIGN, TIER_WRONG_STORE, store->url);
+}
+
 /* Read the store's random id, which the first caller creates. The doctor compares these ids. */
 static enum pyr_err read_store_id(const struct pages *pages,
                                   struct bytes_mut id,
@@ -201,6 +219,7 @@ static enum pyr_err read_store_id(const struct pages *pages,
                                      .key = "probe/id",
                                      .data = id,
                                      .is_exclusive = true};
+    TRY(check_store_owner(pages->store, reterr));
     TRY(object_store_probe(pages->store, reterr));
     enum pyr_err err = object_store_call(pages->store, &request, reterr);
     request.verb = OBJECT_GET;

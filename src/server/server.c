@@ -775,6 +775,18 @@ static enum pyr_err start_store(struct server *server, struct pyr_error *reterr)
                           : PYR_OK;
 }
 
+static enum pyr_err start_listeners(struct server *server, struct pyr_error *reterr)
+{
+    TRY(start_listener(server, &protocol_native, &server->client_port, "network.client_address",
+                       reterr));
+    if (config_has_kafka(&server->options.config->node)) {
+        TRY(start_listener(server, &protocol_kafka, &server->kafka_port, "network.kafka_address",
+                           reterr));
+    }
+    TRY(named_listeners_start(&server->listeners, server->clients, server->options.logger, reterr));
+    return start_http(server, reterr);
+}
+
 static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
 {
     TRY(profile_sample_stacks(server->io, reterr));
@@ -797,14 +809,7 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
                     &server->tracer, reterr));
     TRY(start_workers(server, reterr));
     TRY(network_start(&server->network, reterr));
-    TRY(start_listener(server, &protocol_native, &server->client_port, "network.client_address",
-                       reterr));
-    if (config_has_kafka(&server->options.config->node)) {
-        TRY(start_listener(server, &protocol_kafka, &server->kafka_port, "network.kafka_address",
-                           reterr));
-    }
-    TRY(named_listeners_start(&server->listeners, server->clients, server->options.logger, reterr));
-    return start_http(server, reterr);
+    return start_listeners(server, reterr);
 }
 
 enum pyr_err server_start(const struct server_options *options,

@@ -5,6 +5,7 @@ Covers cli/cluster/attach.c and node/tier/attach.c.
 """
 import json
 import re
+import shutil
 import subprocess
 import tempfile
 import unittest
@@ -115,6 +116,25 @@ class Attach(unittest.TestCase):
         self.check_fails(new, "'plain' already exists", *restore)
         run(new, *restore, "--resume")
         self.assertEqual(partition_state(new, "orders"), [0, 3])
+
+    def test_wrong_store(self):
+        """attach: why and doctor report an empty store in place of the cluster's, and a copy works (TIR-8)"""
+        cluster = self.start()
+        run(cluster, "topic", "create", TIERED, "orders")
+        run(cluster, "produce", "orders", lines="one\n")
+        self.await_saved(cluster, {"orders-0": [0, 1]})
+        cluster.kill(1)
+        moved = self.enterContext(tempfile.TemporaryDirectory())
+        for name in "owner", "topics":
+            shutil.move(self.store / name, moved)
+        cluster.start()
+        for words in ["why"], ["doctor", "--seconds=1", f"--http={cluster.nodes[1].http}"]:
+            wait_for(f"{words[0]} says so", lambda words=words: "does not hold this cluster's data" in cluster.type(*words, "--json").stdout)
+        cluster.kill(1)
+        shutil.copytree(moved, self.store, dirs_exist_ok=True)
+        cluster.start()
+        run(cluster, "produce", "orders", lines="two\n")
+        self.await_saved(cluster, {"orders-0": [0, 2]})
 
     def test_same_name(self):
         """attach: a new topic does not hide a lost one with its name"""

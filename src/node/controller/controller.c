@@ -332,6 +332,9 @@ static enum pyr_err evaluate_maintenance(struct metadata_manager *manager,
         TRY(purge_topics(manager, ctx, reterr));
     }
     if (manager->change.batch.count == 0) {
+        TRY(tier_update_binding(manager->broker, ctx, reterr));
+    }
+    if (manager->change.batch.count == 0) {
         TRY(tier_finish_purge(manager->broker, ctx, reterr));
     }
     return PYR_OK;

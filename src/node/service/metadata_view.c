@@ -513,6 +513,9 @@ static void config_rebuild(struct draft *draft)
     group_configs_rebuild(draft);
     draft->next->view.config = cluster_config_load(draft->meta);
     draft->next->view.config_version++;
+    int64_t binding = metadata_image_store_binding(draft->meta);
+    draft->next->view.is_bound_to_store = binding > 0;
+    draft->next->view.store_generation = (uint32_t)MAX(binding, -binding);
 }
 
 /* Update @draft, the next version of the published cluster metadata. It starts as a copy of the

@@ -98,7 +98,9 @@ struct metadata_view {
     uint32_t group_config_count;
 
     struct cluster_config config;
-    uint32_t config_version; /* Changes whenever `config` may have changed. */
+    uint32_t config_version;   /* Changes whenever `config` may have changed. */
+    bool is_bound_to_store;    /* See TIR-8 in node/tier/owner.h. */
+    uint32_t store_generation; /* The highest with which the cluster has owned a store, or 0. */
 };
 
 /** Return this node's newest read-only copy of the cluster metadata, never NULL (VIW-1). Call this

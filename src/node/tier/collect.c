@@ -2,6 +2,7 @@
 #include "node/tier/collect.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/time_units.h"
 #include "io/object_store.h"
@@ -53,6 +54,10 @@ struct tier_collector {
     uint64_t marked_ns;
     int64_t metadata_end; /* The metadata had no work for the controller at this offset. */
     int64_t untiered_end; /* On any node: no topic was tiered at this offset. */
+    int64_t binding_end;  /* The binding to the store needed no change at this offset. */
+    uint64_t unbound_ns;  /* When the last binding ended. */
+    uint32_t generation;  /* Of the last claim that this node has confirmed. */
+    bool was_bound;
     bool has_owner;
 };
 
@@ -345,7 +350,9 @@ enum pyr_err tier_newest_manifest(struct hosted_partition *hosted,
         collector->newest = (struct tier_stamp){0};
     }
     for (const char *key = scan_key(scan); key; key = scan_key(scan)) {
-        (void)tier_key_parse(key, &(struct log_id){0}, &(int64_t){0}, &collector->newest);
+        struct log_id log;
+        int64_t end;
+        (void)tier_key_parse(key, &log, &end, &collector->newest);
         scan_advance(scan, false);
     }
     scan->hosted = scan->request_count > 0 ? hosted : NULL;
@@ -400,19 +407,40 @@ static enum pyr_err continue_purge(struct tier_collector *collector, struct pyr_
     return PYR_OK;
 }
 
+static void confirm_claim(struct broker_shard *broker, struct tier_collector *collector)
+{
+    struct metadata_manager *manager = broker->manager;
+    enum pyr_err err =
+        tier_owner_confirm(broker, collector->unbound_ns, &collector->generation, NULL);
+
+    collector->has_owner = err == PYR_OK;
+    collector->binding_end = 0;
+    /* Uploads wait for the binding, so the controller does not pause before it exists. */
+    if (collector->was_bound || !replica_leads(manager->log->replica, NULL)) {
+        collector->purge.retry_ns = broker->now_ns + (err == PYR_OK ? 0 : pause_ns(broker, 5));
+    } else if (err == PYR_OK) {
+        manager->periodic_ns = broker->now_ns;
+    } else if (err == PYR_ERR_BUSY) {
+        hosted_wake_at(manager->log, broker->now_ns + BROKER_POLL_NS);
+    }
+}
+
 /* Register in the store if a topic needs it. Return false if that has to be repeated. */
 static bool claim_store(struct broker_shard *broker, struct tier_collector *collector)
 {
     const struct metadata_view *view = service_metadata(broker);
 
+    if (collector->was_bound && !view->is_bound_to_store) { /* The store may have been emptied. */
+        collector->has_owner = false;
+        collector->unbound_ns = broker->now_ns;
+    }
+    collector->was_bound = view->is_bound_to_store;
     if (collector->untiered_end == view->applied_end) {
         return true;
     }
     for (uint32_t index = 0; index < view->topic_count && !collector->has_owner; index++) {
         if (topic_config_override(&view->topics[index]->topic, TOPIC_CONFIG_TIER_PHASE)) {
-            enum pyr_err err = tier_owner_confirm(broker, 0, &(uint32_t){0}, NULL);
-            collector->has_owner = err == PYR_OK;
-            collector->purge.retry_ns = broker->now_ns + (err == PYR_OK ? 0 : pause_ns(broker, 5));
+            confirm_claim(broker, collector);
             return collector->has_owner;
         }
     }
@@ -426,6 +454,9 @@ void tier_controller_step(struct broker_shard *broker)
     struct tier_collector *collector = collector_of(broker);
     struct pyr_error error;
 
+    if (collector) {
+        broker->node->tier.store->expects_owner = service_metadata(broker)->is_bound_to_store;
+    }
     if (!collector || collector->purge.retry_ns > broker->now_ns ||
         !claim_store(broker, collector) || collector->metadata_end == metadata_image_end(meta) ||
         !replica_leads(broker->manager->log->replica, NULL)) {
@@ -443,6 +474,30 @@ void tier_controller_step(struct broker_shard *broker)
         scan_fail(&collector->purge, collector->topic.name, &error);
         collector->stage = PURGE_NONE;
     }
+}
+
+enum pyr_err tier_update_binding(struct broker_shard *broker,
+                                 const struct controller_ctx *ctx,
+                                 struct pyr_error *reterr)
+{
+    struct tier_collector *collector = broker->tier_collector;
+    struct metadata_record record = {.kind = METADATA_RECORD_SETTING,
+                                     .as.setting = {.name = STORE_BOUND_SETTING}};
+    int64_t binding = metadata_image_store_binding(ctx->meta);
+
+    if (!collector || collector->binding_end == metadata_image_end(ctx->meta) ||
+        (binding <= 0 && !collector->has_owner)) {
+        return PYR_OK;
+    }
+    int64_t generation = MAX((int64_t)llabs(binding), (int64_t)collector->generation);
+    int64_t wanted = metadata_image_has_tiered_topic(ctx->meta) ? generation : -generation;
+    if (wanted == binding) {
+        collector->binding_end = metadata_image_end(ctx->meta);
+        return PYR_OK;
+    }
+    (void)snprintf(record.as.setting.value, sizeof record.as.setting.value, "%lld",
+                   (long long)wanted);
+    return cluster_write_record(ctx, &record, &broker->manager->change, reterr);
 }
 
 enum pyr_err tier_finish_purge(struct broker_shard *broker,

@@ -36,6 +36,11 @@ MUST_CHECK enum pyr_err tier_newest_manifest(struct hosted_partition *hosted,
 /** Register in the store once a topic is tiered. On the controller, also delete purged topics. */
 void tier_controller_step(struct broker_shard *broker);
 
+/** Build the metadata change, if one is due, that binds the cluster to its store or ends that. */
+MUST_CHECK enum pyr_err tier_update_binding(struct broker_shard *broker,
+                                            const struct controller_ctx *ctx,
+                                            struct pyr_error *reterr);
+
 /** If all objects of a purged topic are deleted, build the metadata change that records this. */
 MUST_CHECK enum pyr_err tier_finish_purge(struct broker_shard *broker,
                                           const struct controller_ctx *ctx,

@@ -108,6 +108,14 @@ static enum pyr_err read_listing(struct broker_shard *broker, struct pyr_error *
         (void)snprintf(key, sizeof key, TIER_OWNER_KEY, owner->listed);
         return send_request(broker, OBJECT_GET, key);
     }
+    if (view->is_bound_to_store) { /* TIR-8 */
+        return err_set(reterr, PYR_ERR_FOREIGN, TIER_WRONG_STORE, broker->node->tier.store->url);
+    }
+    if (!view->is_current) {
+        return err_set(
+            reterr, PYR_ERR_FOREIGN,
+            "this node cannot claim the object store until it has caught up with the controller");
+    }
     TRY(register_node(broker));
     return 2 * count > view->node_count
                ? send_request(broker, OBJECT_LIST, "topics/")
@@ -138,9 +146,12 @@ static enum pyr_err continue_check(struct broker_shard *broker, struct pyr_error
     if (strcmp(request->key, "owner/") == 0) {
         return read_listing(broker, reterr);
     }
-    owner->listed = 1;
+    /* Stamps must keep rising in a store that replaces a lost one (TIR-3). */
+    char key[OBJECT_KEY_BYTES];
+    owner->listed = MAX(service_metadata(broker)->store_generation, 1U);
+    (void)snprintf(key, sizeof key, TIER_OWNER_KEY, owner->listed);
     return request->count == 0
-               ? send_request(broker, OBJECT_PUT, "owner/00000001")
+               ? send_request(broker, OBJECT_PUT, key)
                : err_set(reterr, PYR_ERR_FOREIGN,
                          "%s has topics but no owner; take it over with 'pyralog cluster attach'",
                          url);
@@ -224,6 +235,12 @@ enum pyr_err tier_owner_check_replicas(const struct hosted_partition *hosted,
                 "that it is up, and that its storage.remote.url names the same store",
                 node);
         }
+    }
+    if (tier_phase_is_on(hosted->tier.phase) &&
+        !service_metadata(hosted->broker)->is_bound_to_store) { /* TIR-8 */
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "the controller has not confirmed the object store yet; check that its "
+                       "storage.remote.url names the same store");
     }
     return PYR_OK;
 }

@@ -3,7 +3,7 @@
  * Ensures that only one cluster writes to a prefix of the object store.
  *
  * A cluster claims the prefix by creating the key owner/GENERATION, which holds its id. The highest
- * generation owns the prefix. Only `pyralog cluster attach` claims a generation after the first.
+ * generation owns the prefix. Only `pyralog cluster attach` raises the generation.
  *
  * One URL can name different stores on different nodes, so each node also registers with a key. The
  * first claim needs a majority of the nodes, and an upload needs all of the partition's replicas.
@@ -12,12 +12,19 @@
  *   TIR-6  A manifest is committed only if an ownership check that started after its upload
  *          succeeds. A cluster that attaches claims first and lists afterward, so it sees every
  *          manifest that the former owner will ever commit.
+ *   TIR-8  Records are uploaded only while the metadata says that the cluster is bound to its
+ *          store, and a bound cluster claims no store. It stays bound while any topic is tiered.
  */
 #pragma once
 
 #include "node/broker_shard.h"
 
 #define TIER_OWNER_KEY "owner/%08x"
+
+/* The error of a bound cluster whose store has no owner. The argument is the store's URL. */
+#define TIER_WRONG_STORE                                                                       \
+    "storage.remote.url does not hold this cluster's data: %s has no owner; check that it is " \
+    "mounted, and is the same store as before on all nodes"
 
 /** Return the generation that @key, which is below owner/, claims, or 0 if it is not a claim. */
 uint32_t tier_owner_generation(const char *key);
@@ -30,7 +37,8 @@ MUST_CHECK enum pyr_err tier_owner_confirm(struct broker_shard *broker,
                                            uint32_t *ret_generation,
                                            struct pyr_error *reterr);
 
-/** Succeed if the last check found all replicas of @hosted registered in this node's store. */
+/** Succeed if the last check found all replicas of @hosted registered in this node's store,
+ * and if the cluster is bound to the store or @hosted is no longer tiered. */
 MUST_CHECK enum pyr_err tier_owner_check_replicas(const struct hosted_partition *hosted,
                                                   struct pyr_error *reterr);
 

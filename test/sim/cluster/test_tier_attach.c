@@ -111,6 +111,64 @@ TEST(tier_attach, does_not_claim_topics_without_an_owner)
     tiered_stop(fixture);
 }
 
+static void restart_with(struct tiered *fixture, struct sim_store *store)
+{
+    fixture->cluster->options.tier.store = &store->base;
+    for (int32_t number = 0; number < fixture->nodes; number++) {
+        cluster_sim_crash(fixture->cluster, number);
+        cluster_sim_start(fixture->cluster, number);
+    }
+    tiered_run(fixture, 15000);
+}
+
+/* Turn tiering off and on, as the guide advises after the loss of a store. */
+static void check_starts_over(struct tiered *fixture)
+{
+    CHECK_INT(
+        tiered_alter(fixture, "remote.storage.enable=false remote.log.delete.on.disable=true"),
+        PYR_OK);
+    tiered_run(fixture, 2000);
+    CHECK_INT(tiered_alter(fixture, "remote.storage.enable=true"), PYR_OK);
+    CHECK_INT(tiered_produce(fixture, 50), PYR_OK);
+    tiered_run(fixture, 20000);
+    CHECK_INT(tiered_status(fixture).uploaded_end, fixture->end);
+    tiered_check_records(fixture, tiered_leader(fixture), fixture->end - 50);
+}
+
+/* TIR-8 */
+TEST(tier_attach, claims_no_second_store_while_a_topic_is_tiered)
+{
+    struct tiered *fixture = start_with_records(50);
+    struct sim_store *other = sim_store_create(1);
+    /* Own the store with a later generation, as after an attach. */
+    const struct sim_object claim = *sim_store_nth(fixture->store, "owner/0", 0);
+    sim_store_put(fixture->store, "owner/00000002",
+                  (struct bytes){claim.data.data, claim.data.count});
+    restart_with(fixture, fixture->store);
+    restart_with(fixture, other);
+    CHECK_INT(other->count, 0);
+    change_topic(fixture, WIRE_TOPIC_DELETE);
+    tiered_run(fixture, 5000);
+    change_topic(fixture, WIRE_TOPIC_RESTORE);
+    tiered_run(fixture, 10000);
+    CHECK_INT(other->count, 0);
+    const char *error = tiered_status(fixture).error;
+    CHECK(error && strstr(error, "does not hold this cluster's data"));
+
+    fixture->is_damaged = true;
+    check_starts_over(fixture);
+    while (other->count > 0) { /* This time the store is lost while the nodes run. */
+        const struct sim_object object = *sim_store_nth(other, "/", 0);
+        sim_store_remove(other, object.key);
+    }
+    CHECK_INT(tiered_produce(fixture, 1), PYR_OK);
+    tiered_run(fixture, 15000);
+    CHECK_INT(sim_store_count(other, "owner/"), 0);
+    check_starts_over(fixture);
+    tiered_stop(fixture);
+    sim_store_destroy(other);
+}
+
 /* TIR-4, with more keys than one listing returns. */
 TEST(tier_attach, collects_only_older_orphans)
 {
