@@ -103,7 +103,7 @@ class Scenario:
         for number in self.cluster.nodes:
             self.replace(number, self.old)
         self.upgrade()
-        assert self.level() == 2
+        assert self.level() == 3
         harness.wait_for("a transaction commits", lambda: self.transact().returncode == 0)
         harness.wait_for("an old client reads it", lambda: self.run_old("consume", "payments").stdout == "paid\n")
 
