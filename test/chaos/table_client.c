@@ -11,6 +11,7 @@
 #include <pyralog/kv.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -227,7 +228,12 @@ static void run_write(struct worker *worker, enum workload_task task, struct his
     } else {
         err = transact(worker, task == WORKLOAD_TXN_SCAN, op, &receipt);
     }
-    if (err == PYR_ERR_CONDITION) {
+    if (err == PYR_ERR_CONDITION && task == WORKLOAD_TXN_SCAN &&
+        strstr(worker->error.message, "the leader has reloaded")) {
+        /* This conflict does not imply that the range has changed. Keep only the reads. */
+        op->kind = HISTORY_LOCAL;
+        op->step_count = HISTORY_KEYS;
+    } else if (err == PYR_ERR_CONDITION) {
         op->kind = HISTORY_REJECTED;
     } else if (!succeeded(err, &worker->error)) {
         op->kind = HISTORY_UNKNOWN;

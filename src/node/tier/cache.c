@@ -40,7 +40,7 @@ struct item {
     struct tier_entry entry; /* For a manifest, `key_end` is -1. */
     bool is_awaited;         /* A reader has missed the item, and has not read it yet. */
     bool is_retrying;
-    uint64_t since_ns; /* When the item arrived or, before that, was last asked for. */
+    uint64_t since_ns; /* When the item was last asked for or, unless abandoned, arrived. */
     uint64_t idle_ns;  /* From this time on, read-ahead may evict the item. */
     uint64_t used_ns;  /* When the item arrived or was last read. */
     /* The session that has yet to finish the block, or NULL. It may be gone, so only compare it. */
@@ -287,7 +287,14 @@ static void item_finish(struct item *item)
         request->data = (struct bytes_mut){0};
         item->reader = NULL;
     }
-    item->used_ns = item->since_ns = io_now_mono_ns(broker->io);
+    item->used_ns = io_now_mono_ns(broker->io);
+    /* Do not hold an item whose reader has stopped asking: that would stall the queue behind it. */
+    bool is_abandoned = item->is_awaited && item->used_ns > item->since_ns + HOLD_NS;
+    if (is_abandoned && request->error.code == PYR_OK) {
+        item->reader = NULL;
+    } else {
+        item->since_ns = item->used_ns;
+    }
     item_move(item, ITEM_DONE, false);
     if (hosted) {
         hosted_wake(hosted);

@@ -111,6 +111,15 @@ TEST(fuzz, table_history_is_linearizable)
     CHECK(covers_tables(counts));
 }
 
+/* With this seed, the leader reloads its table between the scan and the commit of a transaction,
+ * which then conflicts although its range is unchanged. */
+TEST(fuzz, allows_a_scan_to_conflict_after_a_reload)
+{
+    struct fuzz_options options;
+    fuzz_options_draw(101146, &options);
+    run_fuzz(&options);
+}
+
 /* With this seed, a follower of an idle log had promised a higher epoch than its leader's, and the
  * leader never found out. */
 TEST(fuzz, replaces_an_idle_leader_that_a_follower_rejects)

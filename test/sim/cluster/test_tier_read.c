@@ -500,6 +500,25 @@ TEST(tier_read, does_not_wait_for_blocks_that_the_consumer_has_left)
     CHECK(consume(&seeking, 1).ms < 200);
 }
 
+TEST(tier_read, does_not_wait_for_blocks_of_abandoned_fetches)
+{
+    struct tiered *fixture = start_wide();
+
+    for (int pass = 0; pass < 2; pass++) { /* The first pass loads only indexes. */
+        for (uint32_t number = WIDE_PARTITIONS; number > 0; number--) {
+            struct fetch_op op = {.op.kind = OP_FETCH, .has_strict_timeout = true};
+            put_be32(fixture->log.value + LOG_ID_TOPIC_BYTES, number);
+            CHECK_INT(perform(fixture, &op.op), STATUS_OK);
+            CHECK_INT(op.offset_next.value, 0);
+        }
+        cluster_sim_run(fixture->cluster, 3 * NS_PER_S);
+    }
+    uint64_t since_ns = cluster_sim_now_ns(fixture->cluster);
+    CHECK_INT(fetch_after(fixture, 12, 0).offset, 13);
+    CHECK(cluster_sim_now_ns(fixture->cluster) - since_ns < NS_PER_S);
+    tiered_stop(fixture);
+}
+
 /* -- Kafka's Fetch -- */
 
 struct fetched {

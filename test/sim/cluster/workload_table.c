@@ -507,6 +507,22 @@ static void on_written(struct fuzz *fuzz,
     }
 }
 
+/* Record that a condition of @request was false. The exception is a scan from before the leader
+ * reloaded its table, which conflicts even if its range is unchanged. Only its reads are kept. */
+static void set_rejected(struct table_request *request,
+                         const struct wire_table_write_response *response)
+{
+    const struct bytes reason = bytes_of_text("transaction conflict: the leader has reloaded");
+    bool is_reloaded = request->task == WORKLOAD_TXN_SCAN &&
+                       request->read_version < response->offset &&
+                       response->message.count >= reason.count &&
+                       memcmp(response->message.data, reason.data, reason.count) == 0;
+    request->op.kind = is_reloaded ? HISTORY_LOCAL : HISTORY_REJECTED;
+    while (is_reloaded && has_writes(&request->op)) {
+        request->op.step_count--;
+    }
+}
+
 static void on_write_response(struct fuzz *fuzz,
                               struct table_client *client,
                               const struct wire_table_write_response *response)
@@ -525,7 +541,7 @@ static void on_write_response(struct fuzz *fuzz,
     } else if (response->error == PYR_ERR_CONDITION && request->stage == TABLE_WRITES &&
                request->task != WORKLOAD_ADD) {
         fuzz_count(fuzz, FUZZ_COUNT_table_conflicts);
-        request->op.kind = HISTORY_REJECTED;
+        set_rejected(request, response);
         client_record(fuzz, client);
     } else if (response->error == PYR_ERR_NOT_FOUND && request->task == WORKLOAD_ADD) {
         request->producer = -1; /* The increment was applied, but compaction has removed its sum. */
