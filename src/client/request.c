@@ -204,12 +204,13 @@ static void stream_send(struct client *client, struct client_stream *stream, uin
 
 static void call_expire(struct client *client, struct client_call *call)
 {
-    /* A retry that was sent just before the deadline must not hide why the others failed. */
-    bool is_late_retry = call->error.code == PYR_ERR_NOT_LEADER &&
-                         call->sent_ns + CLIENT_PING_NS > call->deadline_ns;
+    /* An unanswered retry must not hide a full disk, nor a missing leader if it was sent late. */
+    bool keeps_reason = call->error.code == PYR_ERR_DISK_FULL ||
+                        (call->error.code == PYR_ERR_NOT_LEADER &&
+                         call->sent_ns + CLIENT_PING_NS > call->deadline_ns);
 
     call->is_outcome_unknown |= call->state == CALL_SENT;
-    if (call->state == CALL_SENT && !is_late_retry) {
+    if (call->state == CALL_SENT && !keeps_reason) {
         (void)err_set(&call->error, PYR_ERR_TIMEOUT, "timed out waiting for a response");
     } else if (call->error.code == PYR_ERR_NOT_LEADER && call->target == CLIENT_LEADER) {
         (void)err_set(&call->error, PYR_ERR_NOT_LEADER,

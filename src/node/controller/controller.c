@@ -519,9 +519,9 @@ static bool run_periodic_task(struct metadata_manager *manager)
     reassignment_update_metadata_log(manager);
     bool has_task = evaluate_periodic_tasks(manager);
     manager->has_pending_change = has_task && append_change(manager, NULL) == PYR_OK;
-    /* A single node gets here before it has applied its election, so its first append fails. */
-    bool is_starting =
-        has_task && broker->peer_count == 0 && manager_controller(manager).value == 0;
+    /* A new controller gets here before it has applied its election, so its first append fails. */
+    bool is_starting = has_task && (manager_controller(manager).value == 0 ||
+                                    metadata_image_counts(manager->meta).nodes == 0);
     manager->periodic_ns =
         broker->now_ns + (manager->has_pending_change || is_starting ? 0 : PERIODIC_NS);
     return manager->has_pending_change;
