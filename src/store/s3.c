@@ -287,7 +287,7 @@ static enum pyr_err list(struct s3_connection *connection, struct object_request
 
 static enum pyr_err transfer(struct s3_connection *connection, struct object_request *request)
 {
-    /* A range cannot be empty, and a successful PUT or DELETE has no body: a web page does. */
+    /* S3 returns no body for a PUT or DELETE, unlike a web server. HTTP has no empty range. */
     uint8_t unwanted[1];
     bool is_get = request->verb == OBJECT_GET;
     const struct bytes_mut spare = {unwanted, sizeof unwanted};

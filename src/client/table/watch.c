@@ -29,7 +29,7 @@ struct watched_partition {
     bool is_unfiltered;
     bool is_replaying;
     struct served_snapshot snapshot;
-    int32_t epoch; /* The result of uncompacted_epoch before the replay. */
+    int32_t epoch; /* The leader epoch when the replay began, or -1 without a replay. */
 };
 
 struct served_watch {
@@ -217,7 +217,8 @@ static bool record_accept(struct served_watch *watch, const struct pyr_record *r
     return is_next;
 }
 
-/* Keep a snapshot as the position until the watch has read beyond it, or has fallen back. */
+/* Update the resume position. A watch that started from a snapshot keeps that position until it has
+ * read past the snapshot's end, or has switched to reading only committed data. */
 static void position_update(struct served_watch *watch, uint32_t partition)
 {
     const struct watched_partition *state = &watch->partitions[partition];

@@ -67,7 +67,7 @@ static enum pyr_err send_request(struct broker_shard *broker,
     return PYR_ERR_BUSY;
 }
 
-/* Succeed if this node's key exists, and otherwise start to create it. */
+/* Succeed if this node has registered in the object store. Otherwise start to register it. */
 static enum pyr_err register_node(struct broker_shard *broker)
 {
     const struct replica_id *self = &broker->node->self;
