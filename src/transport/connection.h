@@ -6,7 +6,7 @@
  * is_reading or is_writing continues until there is no more work, or passes the operation to the
  * backend, whose callback continues it. A sender that finds is_writing set just queues its frame.
  *
- *            transport_close                 queue drained, or after one second
+ *            transport_close                 queue drained, or drain timeout
  *   OPEN -----------------------> ENDING ---------------------------------------> CLOSED
  *     |                                                                             ^  |
  *     +--- error, idle timeout, oversized frame, transport_stop --------------------+  |
@@ -15,7 +15,7 @@
  *
  * Closing a socket with unread input resets the connection, which can discard the response to a
  * rejected handshake. Such a connection therefore lingers: it stays in ENDING and drops its input
- * until the other end closes, or for one second.
+ * until the other end closes, or until the drain timeout (TRANSPORT_DRAINS_PER_IDLE).
  *
  * The structs are reused and freed only with the transport, so lookup by ID needs no reference
  * count: the caller compares the ID under the connection's lock.

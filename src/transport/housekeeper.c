@@ -63,7 +63,7 @@ const char *connection_check_timeouts(struct connection *connection, uint64_t no
     if (!connection->is_established && now_ns - connection->opened_ns > idle_ns) {
         return "handshake timeout";
     }
-    if (now_ns - connection->ending_ns > TRANSPORT_DRAIN_MS * NS_PER_MS) {
+    if (now_ns - connection->ending_ns > idle_ns / TRANSPORT_DRAINS_PER_IDLE) {
         return "";
     }
     return NULL;

@@ -39,8 +39,9 @@
 #define TRANSPORT_IDLE_MS_DEFAULT 5000
 #define TRANSPORT_HEARTBEATS      4
 
-/* How long a closing connection may take to drain its send queue. */
-#define TRANSPORT_DRAIN_MS 1000
+/* A closing connection may drain its send queue for this fraction of the idle timeout, which is one
+ * second by default. */
+#define TRANSPORT_DRAINS_PER_IDLE 5
 
 /* Read buffer sizes: a small one for an idle connection, and a large one for a busy connection. */
 #define TRANSPORT_READ_BYTES_QUIET ((size_t)(4 * KIB))

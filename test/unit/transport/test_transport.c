@@ -197,7 +197,7 @@ TEST(transport, reports_refused_connection)
 TEST(transport, drains_send_queue_before_closing)
 {
     /* No heartbeats: one that reaches the closed socket causes a TCP reset, which can discard the
-     * last frames before a slow client has read them. */
+     * last frames before a slow client has read them. The long timeout also extends the drain. */
     const struct transport_limits limits = {.idle_ms = 600000};
     struct endpoint *node = endpoint_create(&limits);
     struct endpoint *client = endpoint_create(&limits);
