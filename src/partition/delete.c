@@ -379,7 +379,7 @@ static enum pyr_err restore_start(struct shard *shard,
     if (!move) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory restoring log '%s'", name);
     }
-    deleted->is_restoring = true;
+    deleted_set_restoring(shard, deleted, true);
     move->deleted = deleted;
     move->removes_progress_file = shard->progress_file.may_exist;
     move->task.run = restore_run;
@@ -427,7 +427,7 @@ enum pyr_err shard_partition_restore(struct shard *shard,
         return err;
     }
     struct deleted *deleted = move->deleted;
-    deleted->is_restoring = false;
+    deleted_set_restoring(shard, deleted, false);
     move_destroy(move);
     if (err != PYR_OK) {
         err_wrap(reterr, "restore log '%s'", name);
@@ -453,6 +453,6 @@ void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t
         deleted = deleted->next;
     }
     if (deleted && deleted->assignment_epoch <= assignment_epoch) {
-        deleted->is_expired = true;
+        deleted_set_expired(shard, deleted);
     }
 }

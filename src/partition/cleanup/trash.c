@@ -172,6 +172,7 @@ struct deleted *deleted_add(struct shard *shard, const char *name, const struct 
     deleted->next = shard->deleted;
     shard->deleted = deleted;
     shard->deleted_count++;
+    shard->deleted_soonest = NULL;
     return deleted;
 }
 
@@ -187,6 +188,7 @@ void deleted_remove(struct shard *shard, struct deleted *deleted)
     }
     *link = deleted->next;
     shard->deleted_count--;
+    shard->deleted_soonest = NULL;
     io_free(shard->io, deleted);
 }
 
@@ -196,10 +198,23 @@ bool deleted_set_waited(struct shard *shard, const struct log_id *id, uint64_t w
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         if (log_id_equal(&at->id, id)) {
             at->waited_ns = waited_ns;
+            shard->deleted_soonest = NULL;
             is_deleted = true;
         }
     }
     return is_deleted;
+}
+
+void deleted_set_restoring(struct shard *shard, struct deleted *deleted, bool is_restoring)
+{
+    deleted->is_restoring = is_restoring;
+    shard->deleted_soonest = NULL;
+}
+
+void deleted_set_expired(struct shard *shard, struct deleted *deleted)
+{
+    deleted->is_expired = true;
+    shard->deleted_soonest = NULL;
 }
 
 uint64_t deleted_waited_ns(const struct deleted *deleted, uint64_t now_ns)
@@ -455,6 +470,7 @@ static void trash_remove_apply(struct shard *shard, struct work *work)
     shard_report_job(shard, NULL, "removing deleted logs", work->as.clear.error.message);
     /* Retry the removal later; the next startup also retries it. */
     deleted->since_ns = now_ns + TRASH_RETRY_NS;
+    shard->deleted_soonest = NULL;
 }
 
 /* Return whether the checkpoint and the WAL no longer mention the log. */
@@ -466,14 +482,13 @@ static bool deleted_is_forgotten(struct shard *shard, const struct deleted *dele
            usage.position_oldest >= deleted->position;
 }
 
-/* Return the deleted log that is next in line to have its files removed. Returns NULL if the
- * removal of any log is already in progress. */
-static struct deleted *deleted_first(struct shard *shard)
+/* Return the deleted log whose files are being removed, or else the one that is next in line. */
+static struct deleted *find_soonest(struct shard *shard)
 {
     struct deleted *first = NULL;
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         if (at->is_removing) {
-            return NULL;
+            return at;
         }
         bool is_sooner = !first || deleted_due_ns(shard, at) < deleted_due_ns(shard, first);
         first = is_sooner && !at->is_restoring ? at : first;
@@ -509,8 +524,11 @@ void shard_deleted_step(struct shard *shard)
         return;
     }
     uint64_t now_ns = io_now_mono_ns(shard->io);
-    struct deleted *first = deleted_first(shard);
-    if (!first) {
+    if (!shard->deleted_soonest) {
+        shard->deleted_soonest = find_soonest(shard);
+    }
+    struct deleted *first = shard->deleted_soonest;
+    if (!first || first->is_removing) {
         return;
     }
     uint64_t due_ns = deleted_due_ns(shard, first);

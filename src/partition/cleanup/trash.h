@@ -108,6 +108,12 @@ void deleted_remove(struct shard *shard, struct deleted *deleted);
  * had passed for log @id before this startup. Returns false if @id is not a deleted log. */
 bool deleted_set_waited(struct shard *shard, const struct log_id *id, uint64_t waited_ns);
 
+/** Set whether @deleted is being restored, which postpones its removal. */
+void deleted_set_restoring(struct shard *shard, struct deleted *deleted, bool is_restoring);
+
+/** End the grace period of @deleted. */
+void deleted_set_expired(struct shard *shard, struct deleted *deleted);
+
 /** Return how much of the grace period of @deleted has elapsed at @now_ns. */
 uint64_t deleted_waited_ns(const struct deleted *deleted, uint64_t now_ns);
 

@@ -188,6 +188,8 @@ struct shard {
     struct deleted *deleted;
     uint64_t deleted_pass_ns; /* When the removal of the logs that are due began, or 0. */
     uint32_t deleted_count;
+    /* The deleted log that is being removed or is due first, or NULL to search for it again. */
+    struct deleted *deleted_soonest;
     struct io_timer deleted_timer;
 
     /* Owner: delete.c. */

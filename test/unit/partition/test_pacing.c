@@ -5,6 +5,7 @@
  */
 #include "base/time_units.h"
 #include "fault/shard_case.h"
+#include "io/process.h"
 #include "lib/case.h"
 #include "partition/cleanup/cleanup.h"
 #include "partition/shard/internal.h"
@@ -149,6 +150,25 @@ TEST(pacing, a_deleted_log_is_freed_in_steps_unless_space_is_low)
         CHECK(is_low ? spent_ns < 2 * MS : spent_ns > 20 * MS);
         shard_case_destroy(&fixture);
     }
+}
+
+TEST(pacing, deleted_logs_cost_nothing_until_they_are_due)
+{
+    enum { COUNT = 20000 };
+    static struct shard_fixture fixture;
+
+    (void)open_log(&fixture, 1 << 20);
+    fixture.shard->options.delete_grace_ns = 3600 * NS_PER_S;
+    for (int count = 0; count < COUNT; count++) {
+        CHECK(deleted_add(fixture.shard, "gone", &(struct log_id){{0xff}}));
+    }
+    uint64_t start_ns = process_thread_cpu_ns();
+    for (int count = 0; count < 5 * COUNT; count++) {
+        shard_deleted_step(fixture.shard);
+    }
+    CHECK(process_thread_cpu_ns() - start_ns < 2 * NS_PER_S); /* Normally about a millisecond. */
+    deleted_free(fixture.shard);
+    shard_case_destroy(&fixture);
 }
 
 TEST(pacing, shutdown_frees_a_deleted_log_at_once)
