@@ -12,7 +12,7 @@
 #include "record/iterator.h"
 
 #define BALLAST_NAME "ballast"
-#define ADVICE       "delete or trim topics, lower their retention, delete keys, or add disk space"
+#define ADVICE       "delete or trim topics, delete keys, or add disk space; see `pyralog why`"
 
 #define RESERVE_BYTES_MAX  GIB
 #define BALLAST_BYTES_MIN  (512 * KIB)

@@ -10,6 +10,7 @@
 #include "node/service/metadata_view.h"
 #include "node/tier/cache.h"
 #include "node/tier/owner.h"
+#include "node/tier/round.h"
 #include "partition/replica/tier.h"
 
 enum {
@@ -209,7 +210,7 @@ static enum pyr_err find_key(struct hosted_partition *hosted,
                     ? tier_stamp_compare(stamp, manifest)
                     : 0;
     if (order == 0 || (order > 0 && !MUTANT(tier_collects_newer))) {
-        return PYR_OK;
+        return order > 0 ? tier_check_stamp(hosted, stamp, reterr) : PYR_OK;
     }
     while (end > 0 && entry.level > TIER_OBJECT) {
         const struct tier_query query = {.from = end - 1, .level = entry.level - 1};

@@ -196,6 +196,26 @@ static enum pyr_err take_entries(struct tier_round *round,
     return PYR_OK;
 }
 
+enum pyr_err tier_check_stamp(struct hosted_partition *hosted,
+                              struct tier_stamp stamp,
+                              struct pyr_error *reterr)
+{
+    const struct tier_leader *leader = hosted->tier_leader;
+    int32_t own = replica_status(hosted->replica).epoch;
+    int32_t epoch = (int32_t)stamp.epoch;
+
+    if (!leader || stamp.generation != leader->stamp.generation ||
+        tier_stamp_compare(stamp, leader->stamp) <= 0 || epoch < own ||
+        !epoch_is_plausible(epoch, own)) {
+        return PYR_OK;
+    }
+    if (epoch > own || epoch_next(own, hosted->self.node, &epoch) == PYR_OK) {
+        replica_on_heartbeat_rejected(hosted->replica, &hosted->self, epoch);
+    }
+    return err_set(reterr, PYR_ERR_CONDITION,
+                   "a newer leader has written to the store, so this leader steps down");
+}
+
 /* Load the committed manifest. An unclean recovery can bring back a mark whose manifest has been
  * collected. The newest manifest then takes its place. */
 static enum pyr_err load_manifest(struct tier_round *round, struct pyr_error *reterr)
@@ -209,6 +229,7 @@ static enum pyr_err load_manifest(struct tier_round *round, struct pyr_error *re
         TRY(found == PYR_ERR_NOT_FOUND ? PYR_OK : found);
         round->is_manifest_missing = false;
     }
+    TRY(tier_check_stamp(hosted, mark->manifest, reterr));
     if (tier_stamp_compare(mark->manifest, hosted->tier_leader->stamp) > 0) { /* TIR-3 */
         return err_set(reterr, PYR_ERR_CONDITION,
                        "a newer leader or another cluster has written to the store");
@@ -337,15 +358,27 @@ static enum pyr_err put_object(struct tier_round *round, struct pyr_error *reter
     return PYR_OK;
 }
 
+/* Return whether @round should store only a manifest, which lets garbage be collected. */
+static bool skips_objects(const struct tier_round *round)
+{
+    const struct tier_leader *leader = round->hosted->tier_leader;
+    /* The store may be full. Retention frees it only through a manifest from this leader. */
+    bool may_free_space = leader->failure_count > TIER_BRIEF_FAILURES &&
+                          (leader->published.phase != round->mark.phase ||
+                           leader->published.start < round->mark.start);
+
+    /* Because the first manifest precedes all objects, `pyralog cluster attach` can tell a lost
+     * manifest from an unfinished upload. */
+    return may_free_space || leader->owes_manifest || round->mark.manifest.generation == 0;
+}
+
 static enum pyr_err put_objects(struct tier_round *round, struct pyr_error *reterr)
 {
     const struct hosted_partition *hosted = round->hosted;
     /* Rounds that keep failing should leave little garbage behind. */
     uint32_t count_max = hosted->tier_leader->failure_count > 0 ? 1 : ROUND_OBJECTS_MAX;
 
-    /* Only a committed manifest lets garbage be collected. And because the first one precedes all
-     * objects, `pyralog cluster attach` can tell a lost manifest from an unfinished upload. */
-    if (hosted->tier_leader->owes_manifest || round->mark.manifest.generation == 0) {
+    if (skips_objects(round)) {
         return PYR_OK;
     }
     for (; round->object_count < count_max; round->object_count++) {

@@ -9,6 +9,9 @@
 #include "node/hosted_partition.h"
 #include "tier/index.h"
 
+/* This many failed rounds in a row are normal: a new store, for example, briefly has no owner. */
+enum { TIER_BRIEF_FAILURES = 2 };
+
 /* The uploads of a shard. */
 struct tier_uploads {
     struct list queue; /* Leaders that need a round. Only the first few run one. */
@@ -51,6 +54,12 @@ MUST_CHECK enum pyr_err tier_round_poll(struct tier_leader *leader, struct pyr_e
 
 /** End the round of @leader, if any. During a local read, return false and wake it later. */
 bool tier_round_end(struct tier_leader *leader);
+
+/** Fail if @stamp, found in the store, is from this cluster and newer than the leader of @hosted.
+ * That leader was deposed or rolled back, so it steps down to campaign for a higher epoch. */
+MUST_CHECK enum pyr_err tier_check_stamp(struct hosted_partition *hosted,
+                                         struct tier_stamp stamp,
+                                         struct pyr_error *reterr);
 
 /** Return whether an object should be uploaded from the record offset @from. If so, it may extend
  * to the raw offset *@ret_limit. */

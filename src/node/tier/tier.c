@@ -228,8 +228,7 @@ static void note_result(struct tier_leader *leader, enum pyr_err err, const stru
     leader->failure_count = MIN(leader->failure_count + 1, RETRY_DOUBLINGS);
     leader->retry_ns =
         leader->hosted->broker->now_ns + ((uint64_t)RETRY_NS << leader->failure_count);
-    /* Brief failures are normal: a new store, for example, has no owner for a moment. */
-    if (leader->failure_count > 2 || err == PYR_ERR_TIMEOUT) {
+    if (leader->failure_count > TIER_BRIEF_FAILURES || err == PYR_ERR_TIMEOUT) {
         report_error(leader, error);
     }
 }

@@ -348,20 +348,57 @@ TEST(tier_upload, evicts_before_the_disk_of_a_follower_is_low)
     tiered_stop(fixture);
 }
 
-TEST(tier_upload, cuts_the_newest_manifest_after_a_rollback)
+/* Roll a log back to @kept records, from a history that went on for @elections more epochs. */
+static void check_rollback(int kept, int elections)
 {
     struct tiered *fixture = start_with((struct cluster_sim_options){.nodes = 1}, TIERED_SETTINGS);
-    produce(fixture, 60, 15000);
+    produce(fixture, kept, 15000);
     struct sim_disk *image =
         sim_disk_crash(cluster_sim_disk(fixture->cluster, 0), SIM_CRASH_NONE, 0);
+    for (int count = 0; count < elections; count++) {
+        restart_all(fixture);
+    }
     produce(fixture, 200, 10000);
     cluster_sim_crash(fixture->cluster, 0);
     cluster_sim_disk_restore(fixture->cluster, 0, image);
     sim_disk_destroy(image);
     cluster_sim_start(fixture->cluster, 0);
-    fixture->end = 60;
-    produce(fixture, 30, 0);
+    fixture->end = kept;
+    produce(fixture, 30, 20000);
+    CHECK_INT(sim_store_count(fixture->store, "/m/"), 1); /* `attach` would take the newest. */
     finish(fixture, 0);
+}
+
+TEST(tier_upload, cuts_the_newest_manifest_after_a_rollback)
+{
+    for (int elections = 0; elections <= 2; elections++) {
+        check_rollback(60, elections);
+    }
+}
+
+TEST(tier_upload, discards_a_lost_history_with_higher_epochs)
+{
+    check_rollback(0, 2);
+}
+
+TEST(tier_upload, frees_a_store_that_has_no_space_for_an_object)
+{
+    for (int restarts = 0; restarts <= 1; restarts++) {
+        struct tiered *fixture = start(TIERED_SETTINGS " retention.ms=60000");
+        produce(fixture, 10, 40000);
+        fixture->store->fault =
+            (struct sim_store_fault){.effect = SIM_STORE_FAILS, .verbs = PUTS, .name = "/d/"};
+        produce(fixture, 20, 5000);
+        if (restarts) {
+            restart_all(fixture);
+        }
+        tiered_run(fixture, 60000);
+        CHECK_INT(sim_store_count(fixture->store, "/d/"), 0);
+        CHECK(tiered_status(fixture).error);
+        CHECK_INT(tiered_alter(fixture, "retention.ms=-1"), PYR_OK);
+        tiered_run(fixture, 1000);
+        finish(fixture, 10);
+    }
 }
 
 TEST(tier_upload, stops_at_a_missing_manifest_until_a_trim)
