@@ -68,7 +68,10 @@ class Attach(unittest.TestCase):
         data, = self.store.glob("topics/*/00000002/d")
         last = max(data.glob("0*"))
         last.rename(self.store / "lost")
-        self.check_fails(new, last.name, *self.attach, "--verify")
+        files = set(self.store.rglob("*"))
+        for words in [], ["--yes"]:
+            self.check_fails(new, last.name, *self.attach, "--verify", *words)
+        self.assertEqual(set(self.store.rglob("*")) - files, set())  # A copied manifest would hide any that arrive later.
         (self.store / "lost").rename(last)
         self.assertNotIn("up to -", run(new, *self.attach, "--verify"))
 

@@ -470,6 +470,19 @@ static enum pyr_err verify(struct attach *attach,
     return PYR_OK;
 }
 
+/* This must precede all writes: once a manifest is copied, completing the store has no effect. */
+static enum pyr_err verify_all(struct attach *attach, struct pyr_error *reterr)
+{
+    for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
+        for (int32_t number = 0; topic->target && number < topic->manifest_count; number++) {
+            struct tier_index index = {0};
+            TRY(read_manifest(attach, topic, number, &index, reterr));
+            TRY(verify(attach, &index, reterr));
+        }
+    }
+    return PYR_OK;
+}
+
 /* Print what @index has saved of partition @number, and return its highest leader epoch. */
 static int32_t report(bool is_json,
                       const char *name,
@@ -559,7 +572,6 @@ static enum pyr_err attach_topic(struct attach *attach,
     for (int32_t number = 0; number < count; number++) {
         struct tier_index index = {0};
         TRY(read_manifest(attach, topic, number, &index, reterr));
-        TRY(attach->options->verifies ? verify(attach, &index, reterr) : PYR_OK);
         int32_t last = report(session->is_json, name, number, &index);
         epoch = MAX(last, epoch);
         if (creates && index.stamp.generation < attach->generation) {
@@ -612,6 +624,7 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
     enum pyr_err err = plan(attach, false, reterr);
     const struct pyr_error refusal = *reterr;
     TRY(attach->options->is_confirmed ? err : PYR_OK); /* A preview still shows the other topics. */
+    TRY(attach->options->verifies ? verify_all(attach, reterr) : PYR_OK);
     if (attach->options->is_confirmed && !attach->is_owner) {
         (void)snprintf(claim.key, sizeof claim.key, TIER_OWNER_KEY, attach->generation);
         TRY(put_once(attach, &claim, reterr));
