@@ -102,7 +102,8 @@ static bool covers_operation(const struct wire_access *acl, enum acl_operation w
 bool access_allows(struct access_table table,
                    struct bytes user,
                    const char *address,
-                   struct acl_action action)
+                   struct acl_action action,
+                   struct bytes alias)
 {
     const struct access_table own = access_of_user(table, user);
     const struct access_table common = access_of_user(table, bytes_of_text(ACCESS_ANY));
@@ -116,7 +117,8 @@ bool access_allows(struct access_table table,
         bool is_allow = acl->permission == ACL_ALLOW;
         bool applies = acl->kind == ACCESS_ACL && acl->type == action.resource &&
                        covers_operation(acl, action.operation) &&
-                       (acl_covers(acl, name) || (!name.data && is_allow)) &&
+                       (acl_covers(acl, name) ||
+                        (is_allow ? !name.data : alias.data && acl_covers(acl, alias))) &&
                        covers_address(acl, address);
         if (applies && !is_allow) {
             return false;

@@ -86,11 +86,13 @@ static inline bool access_is_client_quota(const struct wire_access *entry)
 struct access_table access_of_user(struct access_table table, struct bytes user);
 
 /** Return whether the ACLs in @table let @user, connected from @address ("host:port"), perform
- * @action. As in Kafka, that takes an ACL that allows it and none that denies it. */
+ * @action. As in Kafka, that takes an ACL that allows it and none that denies it. If the
+ * resource has a second name, @alias, a denial of that name counts too. */
 bool access_allows(struct access_table table,
                    struct bytes user,
                    const char *address,
-                   struct acl_action action);
+                   struct acl_action action,
+                   struct bytes alias);
 
 /** Return whether the resource pattern of @acl includes @name. */
 bool acl_covers(const struct wire_access *acl, struct bytes name);

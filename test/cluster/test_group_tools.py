@@ -207,6 +207,8 @@ class Access(test_auth.Case):
         harness.wait_for("a refusal", lambda: fetch(kafka, 0, 0)["error_code"] == 29)
         self.add(test_auth.allow("ann", test_auth.READ, test_auth.TOPIC, OFFSETS))
         harness.wait_for("a fetch", lambda: fetch(kafka, 0, 0)["error_code"] == 0)
+        self.add(test_auth.allow("ann", test_auth.READ, test_auth.TOPIC, "__offsets") | {"permission": 2})
+        harness.wait_for("the denial of its other name", lambda: fetch(kafka, 0, 0)["error_code"] == 29)
 
     def test_share_stat(self):
         """counting a share group's records in flight needs an ACL on the group too"""

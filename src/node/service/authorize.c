@@ -59,10 +59,16 @@ bool session_may(const struct session *session,
                  struct broker_shard *broker,
                  struct acl_action action)
 {
-    return session->is_trusted ||
-           (session->user &&
-            access_allows(service_metadata(broker)->access, bytes_of_text(session->user),
-                          session->address, client_action(session, action)));
+    if (session->is_trusted || !session->user) {
+        return session->is_trusted;
+    }
+    /* Switching protocols must not get around a denial. */
+    struct bytes alias = {0};
+    if (action.resource == ACL_TOPIC) {
+        alias = session->is_kafka ? action.name : view_kafka_name(action.name);
+    }
+    return access_allows(service_metadata(broker)->access, bytes_of_text(session->user),
+                         session->address, client_action(session, action), alias);
 }
 
 bool session_sees_topic(const struct session *session,

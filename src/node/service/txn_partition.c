@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "base/checksum.h"
 #include "base/mutant.h"
 #include "base/time_units.h"
 #include "node/feature_level.h"
@@ -42,6 +43,7 @@ struct verification {
 struct txn_lease {
     int64_t producer_id;
     uint64_t end_ns;
+    uint64_t id_hash; /* Of the verified transactional id, which is what ACLs protect. */
 };
 
 struct marker_wait {
@@ -68,6 +70,7 @@ struct txn_partition {
     struct list markers_to_append;
     struct list markers_to_commit;
     struct suspect suspect;
+    uint64_t hash_seed;
     struct txn_lease *leases;
     uint32_t lease_count; /* At most STATE_TRANSACTIONS_MAX, including those that have ended. */
 };
@@ -81,6 +84,7 @@ static struct txn_partition *require_txns(struct hosted_partition *hosted)
     struct txn_partition *txns =
         io_alloc(hosted->broker->io, sizeof *txns, _Alignof(struct txn_partition));
     if (txns) {
+        txns->hash_seed = prng_next(&hosted->broker->prng);
         list_init(&txns->verifications);
         list_init(&txns->markers_to_append);
         list_init(&txns->markers_to_commit);
@@ -164,7 +168,7 @@ static void grow_leases(struct txn_partition *txns, struct io *io)
 }
 
 /* Record the successful @verification. A lease that is lost only costs another verification. */
-static void renew_lease(const struct verification *verification)
+static void renew_lease(const struct verification *verification, struct bytes id)
 {
     const struct hosted_partition *hosted = verification->hosted;
     int64_t producer_id = verification->producer_id;
@@ -175,13 +179,17 @@ static void renew_lease(const struct verification *verification)
         lease = find_lease(hosted->txn_partition, producer_id);
     }
     if (lease) {
-        *lease = (struct txn_lease){producer_id, verification->asked_ns + TXN_LEASE_NS};
+        *lease = (struct txn_lease){producer_id, verification->asked_ns + TXN_LEASE_NS,
+                                    checksum_hash64(hosted->txn_partition->hash_seed, id)};
     }
 }
 
 /* Return whether the producer of @row has an open transaction that may have ended while the topic
- * was deleted. The metadata cannot tell, because it may lack both the deletion and the restore. */
-static bool may_be_stale(const struct hosted_partition *hosted, const struct producer_row *row)
+ * was deleted. The metadata cannot tell, because it may lack both the deletion and the restore.
+ * Also return true if the transaction may belong to another transactional id than @id. */
+static bool may_be_stale(const struct hosted_partition *hosted,
+                         const struct producer_row *row,
+                         struct bytes id)
 {
     if (!row || !row->txn.is_open || MUTANT(txn_stale_joined)) {
         return false;
@@ -189,6 +197,7 @@ static bool may_be_stale(const struct hosted_partition *hosted, const struct pro
     const struct txn_lease *lease = find_lease(hosted->txn_partition, row->id);
     /* Read the clock, because the process may have been paused since this step began. */
     bool has_lease = lease && lease->producer_id == row->id &&
+                     lease->id_hash == checksum_hash64(hosted->txn_partition->hash_seed, id) &&
                      lease->end_ns > io_now_mono_ns(hosted->broker->io);
     /* Another leader may have truncated the marker of abort_dropped(). */
     int64_t epoch_start = replica_status(hosted->replica).epoch_start;
@@ -259,7 +268,8 @@ static bool needs_coordinator(struct hosted_partition *hosted,
         header.base_offset = 0;
         (void)partition_state_parse_producer(&header, &batch);
     }
-    bool is_in_doubt = may_be_stale(hosted, producers_find(producers_of(hosted), batch.id));
+    bool is_in_doubt =
+        may_be_stale(hosted, producers_find(producers_of(hosted), batch.id), write->id);
     enum producer_result result = producers_check(producers_of(hosted), &batch).result;
     return result == PRODUCER_UNVERIFIED ||
            (is_in_doubt && result != PRODUCER_DUPLICATE && result != PRODUCER_FENCED);
@@ -357,7 +367,7 @@ static void on_verified(struct op *op)
     enum status status =
         op->status == STATUS_OK ? abort_dropped(verification->hosted, write) : op->status;
     if (status == STATUS_OK) {
-        renew_lease(verification);
+        renew_lease(verification, write->id);
     }
     release_write(verification, status);
     verification_advance(verification);

@@ -173,6 +173,17 @@ TEST(txn_partition, delays_only_the_unverified_producer_and_responds_after_fsync
     cluster_sim_destroy(world.cluster);
 }
 
+TEST(txn_partition, keeps_other_transactional_ids_out_of_an_open_transaction)
+{
+    begin();
+    CHECK_INT(wait_for(start_write(0)), STATUS_OK);
+    world.id[0]++;
+    CHECK_INT(wait_for(start_write(1)), STATUS_TXN_WRONG_PRODUCER);
+    world.id[0]--;
+    CHECK_INT(wait_for(start_write(1)), STATUS_OK);
+    cluster_sim_destroy(world.cluster);
+}
+
 TEST(txn_partition, commits_on_full_disks)
 {
     begin();

@@ -62,10 +62,11 @@ TEST(acls, are_evaluated_as_in_kafka)
         struct acl_action action = {cases[index].operation, ACL_TOPIC, {0}};
         action.name = cases[index].name ? bytes_of_text(cases[index].name) : action.name;
         struct bytes user = bytes_of_text(cases[index].user);
-        bool is_allowed = access_allows(table, user, cases[index].address, action);
+        bool is_allowed =
+            access_allows(table, user, cases[index].address, action, (struct bytes){0});
         CHECK_INT(is_allowed == cases[index].is_allowed ? -1 : (int)index, -1);
         action.resource = ACL_GROUP;
-        CHECK(!access_allows(table, user, cases[index].address, action));
+        CHECK(!access_allows(table, user, cases[index].address, action, (struct bytes){0}));
     }
 }
 
