@@ -143,16 +143,27 @@ static void print_welcome(const struct dev_options *options, const struct dev_cl
     (void)fflush(stdout);
 }
 
-/* Run @dev_cluster until a stop signal arrives. If @is_temporary, SIGHUP is one, except under
- * nohup. */
-static void dev_serve(struct dev *dev, struct dev_cluster *dev_cluster, bool is_temporary)
+/* Announce @dev_cluster, and run it until a stop signal arrives. For a temporary cluster, SIGHUP is
+ * one, except under nohup. */
+static void dev_serve(struct dev *dev,
+                      struct dev_cluster *dev_cluster,
+                      const struct dev_options *options)
 {
+    /* Clients such as kcat give up if the cluster has not formed. With a damaged directory or a
+     * removed node it never will, so the wait is limited. */
+    enum { FORM_WAIT_MS = 10000 };
+
+    bool is_announced = false;
     struct force_exit second;
     struct sigaction hangup;
-    bool stops_on_hangup =
-        is_temporary && sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler != SIG_IGN;
-    for (;;) {
-        enum signals_event event = signals_wait(&dev->signals, -1);
+    bool stops_on_hangup = options->is_temporary && sigaction(SIGHUP, NULL, &hangup) == 0 &&
+                           hangup.sa_handler != SIG_IGN;
+    for (int64_t waited_ms = 0;; waited_ms++) {
+        if (!is_announced && (dev_cluster_is_formed(dev_cluster) || waited_ms == FORM_WAIT_MS)) {
+            (options->is_temporary ? print_addresses : print_welcome)(options, dev_cluster);
+            is_announced = true;
+        }
+        enum signals_event event = signals_wait(&dev->signals, is_announced ? -1 : 1);
         if (event == SIGNALS_STOP || (event == SIGNALS_RELOAD && stops_on_hangup)) {
             break;
         }
@@ -236,8 +247,7 @@ static enum pyr_err run_cluster(struct cli_session *session, struct pyr_error *r
         if (write_secure(options, dev_cluster, reterr) != PYR_OK) {
             _exit(args_fail(session->command, reterr));
         }
-        (options->is_temporary ? print_addresses : print_welcome)(options, dev_cluster);
-        dev_serve(&dev, dev_cluster, options->is_temporary);
+        dev_serve(&dev, dev_cluster, options);
     }
     signals_close(&dev.signals);
     return err;

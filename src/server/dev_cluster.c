@@ -381,6 +381,16 @@ enum pyr_err dev_cluster_start(const struct dev_cluster_options *options,
     return PYR_OK;
 }
 
+bool dev_cluster_is_formed(const struct dev_cluster *dev_cluster)
+{
+    for (int64_t index = 0; index < dev_cluster->options.nodes; index++) {
+        if (server_node_count(dev_cluster->nodes[index].server) < dev_cluster->options.nodes) {
+            return false;
+        }
+    }
+    return true;
+}
+
 const struct config *dev_cluster_config(const struct dev_cluster *dev_cluster)
 {
     return &dev_cluster->nodes[0].settings->loaded.config;

@@ -51,6 +51,9 @@ MUST_CHECK enum pyr_err dev_cluster_start(const struct dev_cluster_options *opti
  * time; the process must then exit without cleanup. */
 MUST_CHECK bool dev_cluster_stop(struct dev_cluster *dev_cluster);
 
+/** Return whether every node has current metadata that lists all nodes. */
+bool dev_cluster_is_formed(const struct dev_cluster *dev_cluster);
+
 /** Return the configuration of the first node. */
 const struct config *dev_cluster_config(const struct dev_cluster *dev_cluster);
 

@@ -96,6 +96,11 @@ struct server {
 
 /* -- HTTP callbacks -- */
 
+uint32_t server_node_count(const struct server *server)
+{
+    return view_publisher_node_count(&server->views);
+}
+
 const char *server_health(const struct server *server)
 {
     uint64_t now_ns = io_now_mono_ns(server->io);

@@ -52,3 +52,7 @@ const char *server_http_address(const struct server *server);
 
 /** Return NULL if all shards are making progress, or else the reason. Thread-safe. */
 const char *server_health(const struct server *server);
+
+/** Return how many nodes @server reports to clients, or 0 if its metadata may be outdated.
+ * Thread-safe. */
+uint32_t server_node_count(const struct server *server);

@@ -657,6 +657,7 @@ bool view_publish(struct broker_shard *broker, bool is_complete)
     }
     draft_retire(&draft, old->number > 0 ? old : NULL);
     atomic_store(&publisher->newest, next);
+    publisher->node_count = next->view.is_current ? next->view.node_count : 0;
     *(publisher->retired ? &publisher->retired_last->next : &publisher->retired) = draft.retired;
     for (struct view_block *block = draft.retired; block; block = block->next) {
         block->number = next->number;

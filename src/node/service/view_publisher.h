@@ -30,7 +30,14 @@ struct view_publisher {
     /* For each shard: 1 plus the number of the oldest version of the cluster metadata that the
      * shard may still be reading, or 0 while the shard is not open. */
     _Atomic uint64_t in_use[DIR_SHARDS_MAX];
+    _Atomic uint32_t node_count;
 };
+
+/** Return how many nodes the newest view lists, or 0 if it may be outdated. Thread-safe. */
+static inline uint32_t view_publisher_node_count(const struct view_publisher *publisher)
+{
+    return publisher->node_count;
+}
 
 /** Free all versions of the cluster metadata that @publisher holds. The server calls this after it
  * has closed all shards. */
