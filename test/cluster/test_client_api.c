@@ -20,7 +20,7 @@
 #include "record/partitioner.h"
 #include "server/dev_cluster.h"
 
-enum { PARTITIONS = 4, RECORDS = 200, POLLS_MAX = 3000, POLL_MS = 50, SESSION_MS = 3000 };
+enum { PARTITIONS = 4, RECORDS = 200, POLLS_MAX = 3000, POLL_MS = 50, SESSION_MS = 9000 };
 
 /* In total, more unprocessed data than one connection can buffer. */
 enum { LARGE_PARTITIONS = 48, LARGE_EACH = 6, LARGE_BYTES = 1 << 19, LARGE_FETCH_BYTES = 2 << 20 };

@@ -269,7 +269,7 @@ TEST(client_group, rebalances_and_survives_coordinator_move)
 TEST(client_group, evicts_stalled_member)
 {
     struct fixture fixture;
-    struct reader readers[2] = {{.session_ms = SESSION_MS_SHORT}, {.session_ms = SESSION_MS_SHORT}};
+    struct reader readers[2] = {{.session_ms = SESSION_MS_SHORT}, {0}};
     fixture_open(&fixture);
     reader_open(&readers[0], &fixture, PYR_ASSIGNOR_ROUND_ROBIN, NULL);
     reader_open(&readers[1], &fixture, PYR_ASSIGNOR_ROUND_ROBIN, NULL);

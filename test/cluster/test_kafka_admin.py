@@ -3,6 +3,7 @@
 
 Also covers cluster settings: metadata/cluster_config.c, node/service/settings.c and cli/cluster/settings.c.
 """
+import contextlib
 import ctypes
 import json
 import time
@@ -233,10 +234,14 @@ class Recreation(unittest.TestCase):
                 found = [one["leader_epoch"] for one in connection.call("metadata", topics=[{"name": "reused"}])["topics"][0]["partitions"]]
             return min(found, default=0) > 0 and found
 
+        def has_metadata():
+            with contextlib.suppress(ConnectionError), kafka_raw.Connection(cluster.kafka_bootstrap) as connection:
+                return connection.call("metadata")["brokers"]
+
         def restart():
             cluster.kill(1)
             cluster.launch()
-            cluster.wait_ready()
+            harness.wait_for("the metadata", has_metadata)
 
         cluster = self.enterContext(harness.Cluster(1, {"storage.shards": 2, "kafka.auto_create_topics": False}, with_proxy=False))
         cluster.start()

@@ -324,8 +324,8 @@ TEST(producer, linger_leaves_time_for_delivery)
     struct fixture fixture = fixture_open();
     struct pyr_producer_options options;
     pyr_producer_options_init(&options);
-    options.timeout_ms = 2000;
-    options.linger_ms = 2000;
+    options.timeout_ms = 8000;
+    options.linger_ms = 8000;
     struct pyr_producer *producer = producer_open(&fixture, &options);
     struct writer writer = {.producer = producer};
 

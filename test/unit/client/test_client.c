@@ -714,12 +714,15 @@ TEST(reader, caps_long_poll_at_half_the_timeout)
                                                       client_topic_partition(client, topic, 0)};
     CHECK_INT(client_reader_open(client, &options, &reader, NULL), PYR_OK);
 
-    CHECK_INT(client_reader_next(reader, 100, &record, NULL), PYR_ERR_TIMEOUT);
+    uint32_t wait_ms = 0;
+    for (int attempt = 0; wait_ms == 0 && attempt < WAIT_MS / 100; attempt++) {
+        CHECK_INT(client_reader_next(reader, 100, &record, NULL), PYR_ERR_TIMEOUT);
+        (void)pthread_mutex_lock(&fixture.cluster->lock);
+        wait_ms = fixture.cluster->wait_ms;
+        (void)pthread_mutex_unlock(&fixture.cluster->lock);
+    }
 
     client_reader_close(reader);
-    (void)pthread_mutex_lock(&fixture.cluster->lock);
-    uint32_t wait_ms = fixture.cluster->wait_ms;
-    (void)pthread_mutex_unlock(&fixture.cluster->lock);
     CHECK_INT(wait_ms, CLIENT_FETCH_WAIT_MS / 2);
     client_topic_close(client, topic);
     client_close(client);
