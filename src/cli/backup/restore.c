@@ -401,7 +401,7 @@ static enum pyr_err apply_settings(struct client *client,
     return client_run(client, NULL, &message, NULL, reterr);
 }
 
-/* Turn tiered storage on before the records arrive, because they may not fit on the disks. */
+/* Turn tiered storage on if @topic had it, or warn that the cluster has none. */
 static enum pyr_err restore_tiering(struct backup *backup,
                                     const cJSON *topic,
                                     struct pyr_error *reterr)
@@ -480,12 +480,21 @@ static enum pyr_err fill_topic(struct writer *writer,
         return err_set(reterr, PYR_ERR_FOREIGN, "the topic does not have the backup's %s",
                        plural(count, "partition").text);
     }
-    TRY(restore_tiering(writer->backup, topic, reterr));
+    int64_t end = 0;
+    for (uint32_t number = 0; writer->backup->options.may_resume && number < count && end == 0;
+         number++) {
+        TRY(client_find_offset(client, client_topic_partition(client, open, number),
+                               CLIENT_POSITION_END, 0, &end, reterr));
+    }
+    /* Tiering comes first, because the records may not fit on the disks. But a topic that has
+     * records may be an unrelated one, and must not change until they have been compared. */
+    TRY(end == 0 ? restore_tiering(writer->backup, topic, reterr) : PYR_OK);
     for (uint32_t number = 0; partition; number++, partition = partition->next) {
         writer->partition = client_topic_partition(client, open, number);
         TRY_WRAP(restore_partition(writer, topic->string, partition, reterr), reterr,
                  "partition %" PRIu32, number);
     }
+    TRY(end > 0 ? restore_tiering(writer->backup, topic, reterr) : PYR_OK);
     TRY(apply_settings(client, open, topic, settings, reterr));
     if (!writer->backup->has_original) { /* Its groups would seem to lag on the copy. */
         restore_groups(writer->backup, topic, open, false);
