@@ -133,6 +133,15 @@ static bool lacks_other_leader(struct broker_shard *broker, const struct op *op)
     return leader.value == 0 || node_id_equal(leader, broker->node->self.node);
 }
 
+/* Return whether @op is a fetch that did not wait for the object store, and so proves nothing. */
+static bool is_remote_miss(const struct op *op)
+{
+    const struct fetch_op *fetch = (const struct fetch_op *)op;
+
+    return (op->kind == OP_FETCH || op->kind == OP_SHARE_FETCH) && fetch->is_remote &&
+           fetch->offset_next.value == fetch->offset.value;
+}
+
 void health_on_op(struct broker_shard *broker, const struct op *op)
 {
     bool is_stall = false;
@@ -141,7 +150,7 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
 
     switch ((int)status_error(op->status)) {
     case PYR_OK:
-        if (!op_is_watch(op)) {
+        if (!op_is_watch(op) && !is_remote_miss(op)) {
             record_success(broker, log_of(op), op_rules_of(op)->name);
         }
         return;

@@ -221,8 +221,10 @@ static bool serve(struct hosted_share *share, struct share_fetch_op *op, bool ma
     bool is_confirmed = op->joined_ns <= share->confirmed_ns || MUTANT(share_reset_unnoticed);
     bool is_ready = is_confirmed && has_records(share); /* SHR-6 */
     bool has_memory = fetch_memory_available(broker, base) > 0;
-    /* A fetch for which there are records waits for its turn, even after its timeout. */
-    uint64_t deadline_ns = op_timeout_ns(base) + (is_ready && has_memory ? FETCH_READ_INDEX_NS : 0);
+    /* A fetch for which there are records waits for its turn, even after its timeout, unless
+     * the current read waits for the object store. */
+    bool is_queued = is_ready && has_memory && !(share->reading && share->reading->fetch.is_remote);
+    uint64_t deadline_ns = op_timeout_ns(base) + (is_queued ? FETCH_READ_INDEX_NS : 0);
 
     if (base->is_canceled || records_left <= 0 || deadline_ns <= broker->now_ns) {
         queue_remove(base);

@@ -12,6 +12,9 @@
 #define IDLE_NS  (10 * NS_PER_S) /* A reader that has paused for this long seems to be gone. */
 #define PAUSE_NS (NS_PER_S / 4)  /* A reader at full speed returns to its block within this time. */
 
+/* How long a failure waits for its reader. This is Kafka's default max.poll.interval.ms. */
+#define UNSEEN_NS (300 * NS_PER_S)
+
 enum {
     BUCKETS = 1024,
     QUEUED_MAX = 4096,
@@ -40,6 +43,7 @@ struct item {
     struct tier_entry entry; /* For a manifest, `key_end` is -1. */
     bool is_awaited;         /* A reader has missed the item, and has not read it yet. */
     bool is_retrying;
+    bool is_committed; /* A reader has seen a committed mark that names this manifest. */
     uint64_t since_ns; /* When the item was last asked for or, unless abandoned, arrived. */
     uint64_t idle_ns;  /* From this time on, read-ahead may evict the item. */
     uint64_t used_ns;  /* When the item arrived or was last read. */
@@ -393,6 +397,10 @@ static enum pyr_err item_read(struct hosted_partition *hosted,
             *ret_index = item->index;
             return PYR_OK;
         }
+        if (item->is_awaited && broker->now_ns < item->since_ns + UNSEEN_NS) {
+            item->is_awaited = false; /* A reader that cannot wait must see the failure too. */
+            item->since_ns = broker->now_ns;
+        }
         if (broker->now_ns < item->since_ns + RETRY_NS) {
             hosted_wake_at(hosted, item->since_ns + RETRY_NS);
             return err_set(reterr, error->code, "%s", error->message);
@@ -446,6 +454,39 @@ enum pyr_err tier_manifest(struct hosted_partition *hosted,
     const struct tier_entry entry = manifest_entry(stamp);
 
     return tier_load_index(hosted, &entry, ret_index, reterr);
+}
+
+struct tier_stamp tier_manifest_for(struct hosted_partition *hosted,
+                                    const struct tier_mark *mark,
+                                    int64_t offset)
+{
+    const struct tier_entry entry = manifest_entry(mark->manifest);
+    /* A leader must use the newest one, because it reports a missing page as lost. */
+    struct item *newest = replica_leads(hosted->replica, NULL) ? NULL : item_get(hosted, &entry);
+    const struct tier_stamp *best = NULL;
+
+    if (!newest) {
+        return mark->manifest;
+    }
+    newest->is_committed = true;
+    if (newest->state == ITEM_DONE ||
+        tier_load_index(hosted, &entry, &(struct tier_index){0}, NULL) != PYR_ERR_BUSY) {
+        return mark->manifest;
+    }
+    LIST_FOREACH (link, &hosted->broker->tier_cache->indexes.items[ITEM_DONE]) {
+        const struct item *item = container_of(link, struct item, link);
+        const struct tier_index *index = &item->index;
+        /* Between two leaders, the log may have been rolled back. */
+        bool is_ancestor = item->is_committed && item->request.error.code == PYR_OK &&
+                           log_id_equal(&item->log, &hosted->id) && index->phase == mark->phase &&
+                           index->stamp.generation == entry.stamp.generation &&
+                           index->stamp.epoch == entry.stamp.epoch &&
+                           index->stamp.serial < entry.stamp.serial;
+        if (is_ancestor && offset < index->end && (!best || index->stamp.serial > best->serial)) {
+            best = &index->stamp;
+        }
+    }
+    return best ? *best : mark->manifest;
 }
 
 void tier_cache_add_manifest(struct hosted_partition *hosted,

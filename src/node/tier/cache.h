@@ -32,6 +32,12 @@ MUST_CHECK enum pyr_err tier_manifest(struct hosted_partition *hosted,
                                       struct tier_index *ret_index,
                                       struct pyr_error *reterr);
 
+/** Return the manifest in which to look for @offset. It is that of the committed @mark, but while
+ * a follower loads that one, it may be an earlier one that is cached. */
+struct tier_stamp tier_manifest_for(struct hosted_partition *hosted,
+                                    const struct tier_mark *mark,
+                                    int64_t offset);
+
 /** Get the block that @entry describes. @fetch is NULL for a lookup, which reserves nothing. */
 MUST_CHECK enum pyr_err tier_load(struct hosted_partition *hosted,
                                   const struct op *fetch,

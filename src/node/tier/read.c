@@ -89,11 +89,14 @@ static enum pyr_err find_entry(struct hosted_partition *hosted,
     if (!mark || !mark_covers_evicted(hosted)) {
         return wait_for_mark(hosted, reterr);
     }
-    enum pyr_err err = tier_find(hosted, mark->manifest, query, ret_entry, reterr);
+    const struct tier_stamp manifest = query.field == TIER_BY_OFFSET
+                                           ? tier_manifest_for(hosted, mark, query.from)
+                                           : mark->manifest;
+    enum pyr_err err = tier_find(hosted, manifest, query, ret_entry, reterr);
     if (query.field == TIER_BY_OFFSET &&
         (err == PYR_ERR_OUT_OF_RANGE || (err == PYR_OK && ret_entry->first > query.from))) {
         char key[OBJECT_KEY_BYTES];
-        tier_key_manifest(key, &hosted->id, mark->manifest);
+        tier_key_manifest(key, &hosted->id, manifest);
         return err_set(reterr, PYR_ERR_CORRUPT, "manifest '%s' lacks offset %" PRId64, key,
                        query.from); /* TIR-7 */
     }
@@ -240,7 +243,8 @@ bool tier_fetch(struct hosted_partition *hosted,
         int64_t end = replica_local_start(hosted->replica).value;
         tier_cache_release(hosted, &fetch->op, &block->entry,
                            fetch->offset_next.value >= MIN(block->entry.end, end));
-        tier_read_ahead(hosted, &fetch->op, mark->manifest, block->entry.end, end);
+        tier_read_ahead(hosted, &fetch->op, tier_manifest_for(hosted, mark, block->entry.end),
+                        block->entry.end, end);
     }
     return has_result;
 }

@@ -146,7 +146,10 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
         row->acquired_records[index] =
             (struct kafka_acquired_records){range->first, range->last, range->delivery_count};
     }
-    bool has_result = row->acquired_records_count > 0 || row->error_code != KAFKA_NONE;
+    /* Clients retry a storage error at once, so let the last round wait in spite of it. */
+    bool is_deferred = row->error_code == KAFKA_KAFKA_STORAGE_ERROR && !share->is_last_round;
+    bool has_result =
+        row->acquired_records_count > 0 || (row->error_code != KAFKA_NONE && !is_deferred);
     if (has_result && share->is_last_round && !share->is_ready) {
         kafka_cancel_ops(call);
     }
@@ -163,6 +166,7 @@ static void start_read(struct kafka_call *call, struct share_part *part, uint32_
         return;
     }
     struct share_fetch_op *read = KAFKA_NEW(call, struct share_fetch_op, 1);
+    part->row.error_message = (struct bytes){0};
     part->row.error_code = route(call, &read->fetch.op, &part->slot);
     if (part->row.error_code != KAFKA_NONE) {
         share->is_ready |= !share->is_last_round; /* There, on_read must still cancel the rest. */
@@ -170,6 +174,7 @@ static void start_read(struct kafka_call *call, struct share_part *part, uint32_
     }
     read->fetch.op.kind = OP_SHARE_FETCH;
     read->fetch.op.timeout_ms = wait_ms;
+    read->fetch.has_strict_timeout = true;
     read->fetch.bytes_max = FETCH_BYTES_MAX;
     read->fetch.budget = &share->budget;
     read->group = share->session.group;

@@ -596,3 +596,229 @@ TEST(tier_read, does_not_delay_the_local_partition_of_a_kafka_fetch)
     tiered_stop(fixture);
     kafka_client_deinit(&client);
 }
+
+TEST(tier_read, reports_damage_to_a_consumer_that_never_waits)
+{
+    struct tiered *fixture = start((struct cluster_sim_options){.nodes = 1}, 2);
+    const struct broker_shard *broker = tiered_replica(fixture, 0)->broker;
+    struct fetched fetched = {0};
+    struct kafka_client client = {.on_response = on_response, .ctx = &fetched};
+    int errors = 0;
+    fixture->is_damaged = true;
+    sim_store_nth(fixture->store, "/d/", 0)->data.data[100] ^= 1;
+    put_be32(fixture->log.value + LOG_ID_TOPIC_BYTES, 2);
+    CHECK_INT(tiered_produce(fixture, 1), PYR_OK);
+    CHECK(kafka_client_connect(&client, fixture->cluster, 0, 0));
+
+    for (int count = 0; count < 20; count++) {
+        tiered_run(fixture, 2500);
+        kafka_fetch(fixture, &client, 2);
+        errors += fetched.errors[0] == KAFKA_KAFKA_STORAGE_ERROR;
+    }
+    CHECK(errors >= 5);
+    CHECK(health_problem_count(broker, true) > 0);
+    kafka_client_disconnect(&client);
+    tiered_stop(fixture);
+    kafka_client_deinit(&client);
+}
+
+TEST(tier_read, does_not_fail_a_read_with_a_stale_error)
+{
+    struct tiered *fixture = start((struct cluster_sim_options){.nodes = 1}, 1);
+    const struct broker_shard *broker = tiered_replica(fixture, 0)->broker;
+    uint8_t *byte = &sim_store_nth(fixture->store, "/d/", 0)->data.data[100];
+    struct fetch_op op = {.op.kind = OP_FETCH, .has_strict_timeout = true};
+
+    fixture->store->fault.effect = SIM_STORE_FAILS;
+    CHECK_INT(perform(fixture, &op.op), STATUS_OK);
+    tiered_run(fixture, 2000);
+    sim_store_heal(fixture->store);
+    CHECK_INT(fetch_after(fixture, 4, 0).status, STATUS_OK); /* A later block of that object. */
+    CHECK_INT(health_problem_count(broker, false), 0);
+
+    *byte ^= 1;
+    op = (struct fetch_op){.op.kind = OP_FETCH, .has_strict_timeout = true};
+    CHECK_INT(perform(fixture, &op.op), STATUS_OK);
+    cluster_sim_run(fixture->cluster, 310 * NS_PER_S);
+    *byte ^= 1;
+    CHECK_INT(fetch_after(fixture, 0, 0).status, STATUS_OK);
+    tiered_stop(fixture);
+}
+
+TEST(tier_read, serves_from_a_follower_although_each_fetch_finds_a_new_manifest)
+{
+    static struct session session;
+    static struct fetch_op op;
+    static int done;
+    struct tiered *fixture = start((struct cluster_sim_options){0}, 1);
+    int32_t follower = (tiered_leader(fixture) + 1) % 3;
+
+    for (int count = 1; op.offset_next.value < 20; count++) {
+        CHECK(count < 25);
+        op = (struct fetch_op){.op.kind = OP_FETCH,
+                               .level = READ_LOCAL,
+                               .offset = op.offset_next,
+                               .bytes_max = MIB,
+                               .has_strict_timeout = true};
+        cluster_sim_wake(fixture->cluster, follower);
+        submit(&session, tiered_replica(fixture, follower), &op.op, &done);
+        cluster_sim_wake(fixture->cluster, follower);
+        CHECK_INT(tiered_produce(fixture, 1), PYR_OK);
+        tiered_run(fixture, 3000);
+        CHECK(done == count && op.op.status == STATUS_OK);
+        service_release(&op.op);
+    }
+    tiered_stop(fixture);
+}
+
+/* -- Kafka's ShareFetch -- */
+
+/* A member of a share group. It acknowledges nothing. */
+struct worker {
+    const char *name;
+    uint32_t partitions;
+    struct kafka_client client;
+    int32_t epoch;
+    int64_t records, errors; /* Totals. */
+};
+
+static void on_shared(void *ctx, const struct kafka_header *header, union kafka_response *response)
+{
+    struct worker *worker = ctx;
+    const struct kafka_share_fetch_response *fetch = &response->share_fetch;
+    (void)header;
+    if (worker->epoch == 0) {
+        return;
+    }
+    CHECK_INT(fetch->error_code, KAFKA_NONE);
+    for (uint32_t index = 0; index < fetch->responses->partitions_count; index++) {
+        const struct kafka_share_fetch_response_partition *row =
+            &fetch->responses->partitions[index];
+        worker->errors += row->error_code == KAFKA_KAFKA_STORAGE_ERROR;
+        for (uint32_t at = 0; at < row->acquired_records_count; at++) {
+            worker->records +=
+                row->acquired_records[at].last_offset - row->acquired_records[at].first_offset + 1;
+        }
+    }
+}
+
+static void worker_join(struct tiered *fixture, struct worker *worker)
+{
+    const struct bytes group = ask_text("workers");
+    struct bytes topic = ask_text(TIERED_TOPIC);
+    struct wire_config_change change = {.name = ask_text("share.auto.offset.reset"),
+                                        .value = ask_text("earliest")};
+    const struct wire_message alter = {
+        .kind = WIRE_GROUP_CONFIG_ALTER,
+        .as.group_config_alter = {.group = group, .configs = &change, .config_count = 1}};
+    union kafka_request request = {.find_coordinator.key = group};
+
+    (void)tiered_ask(fixture, 0, alter);
+    worker->client = (struct kafka_client){.on_response = on_shared, .ctx = worker};
+    CHECK(kafka_client_connect(&worker->client, fixture->cluster, 0, 0));
+    kafka_client_send(&worker->client, KAFKA_API_FindCoordinator, 3, &request);
+    cluster_sim_run(fixture->cluster, 5 * NS_PER_S);
+    request = (union kafka_request){.share_group_heartbeat = {.group_id = group,
+                                                              .member_id = ask_text(worker->name),
+                                                              .subscribed_topic_names = &topic,
+                                                              .subscribed_topic_names_count = 1}};
+    kafka_client_send(&worker->client, KAFKA_API_ShareGroupHeartbeat, 1, &request);
+    cluster_sim_run(fixture->cluster, NS_PER_S);
+}
+
+/* Ask for two records, with a maximum wait of 500 ms. */
+static void worker_send(const struct tiered *fixture, struct worker *worker)
+{
+    struct kafka_share_request_partition rows[WIDE_PARTITIONS] = {0};
+    struct kafka_share_request_topic topic = {.partitions = rows,
+                                              .partitions_count = worker->partitions};
+    const union kafka_request request = {.share_fetch = {.group_id = ask_text("workers"),
+                                                         .member_id = ask_text(worker->name),
+                                                         .share_session_epoch = worker->epoch++,
+                                                         .max_wait_ms = 500,
+                                                         .max_bytes = MIB,
+                                                         .max_records = 2,
+                                                         .topics = &topic,
+                                                         .topics_count = 1}};
+
+    memcpy(&topic.topic_id, fixture->log.value, LOG_ID_TOPIC_BYTES);
+    for (int32_t number = 0; number < WIDE_PARTITIONS; number++) {
+        rows[number].partition_index = number;
+    }
+    kafka_client_send(&worker->client, KAFKA_API_ShareFetch, 1, &request);
+}
+
+/* Fetch once, and return how many milliseconds that took. */
+static int worker_fetch(struct tiered *fixture, struct worker *worker)
+{
+    int ms = 0;
+    for (worker_send(fixture, worker); worker->client.pending_count > 0; ms++) {
+        CHECK(ms < 20000);
+        cluster_sim_run(fixture->cluster, NS_PER_MS);
+    }
+    return ms;
+}
+
+static void worker_stop(struct tiered *fixture, struct worker *worker)
+{
+    kafka_client_disconnect(&worker->client);
+    tiered_stop(fixture);
+    kafka_client_deinit(&worker->client);
+}
+
+TEST(tier_read, does_not_delay_the_local_partition_of_a_share_fetch)
+{
+    struct tiered *fixture = start((struct cluster_sim_options){.nodes = 1}, 2);
+    struct worker worker = {.name = "a", .partitions = 2};
+    struct worker other = {.name = "b", .partitions = 1};
+    worker_join(fixture, &worker);
+    worker_join(fixture, &other);
+    put_be32(fixture->log.value + LOG_ID_TOPIC_BYTES, 2);
+    fixture->store->fault.effect = SIM_STORE_FAILS;
+    (void)worker_fetch(fixture, &worker);
+
+    CHECK_INT(tiered_produce(fixture, 1), PYR_OK);
+    CHECK(worker_fetch(fixture, &worker) < 50 && worker.records == 1);
+
+    worker_send(fixture, &other); /* It has the turn to read the remote partition. */
+    tiered_run(fixture, 100);
+    CHECK_INT(tiered_produce(fixture, 1), PYR_OK);
+    CHECK(worker_fetch(fixture, &worker) < 50 && worker.records == 2);
+    kafka_client_disconnect(&other.client);
+    worker_stop(fixture, &worker);
+    kafka_client_deinit(&other.client);
+}
+
+TEST(tier_read, reports_damage_to_a_share_fetch_after_its_wait)
+{
+    struct tiered *fixture = start((struct cluster_sim_options){.nodes = 1}, 2);
+    struct worker worker = {.name = "a", .partitions = 2};
+    worker_join(fixture, &worker);
+    fixture->is_damaged = true;
+    sim_store_nth(fixture->store, "/d/", 0)->data.data[100] ^= 1;
+
+    for (int count = 0; count < 6; count++) {
+        CHECK(worker_fetch(fixture, &worker) >= 490);
+    }
+    CHECK(worker.errors >= 3);
+    worker_stop(fixture, &worker);
+}
+
+TEST(tier_read, serves_a_share_consumer_from_the_partitions_that_are_cached)
+{
+    enum { TOTAL = WIDE_PARTITIONS * WIDE_RECORDS };
+    struct tiered *fixture = start_wide();
+    struct worker worker = {.name = "a", .partitions = WIDE_PARTITIONS};
+    worker_join(fixture, &worker);
+    uint64_t before = fixture->store->base.bytes[OBJECT_GET];
+
+    int ms = 0;
+    while (worker.records < TOTAL) {
+        ms += worker_fetch(fixture, &worker);
+        CHECK(ms < 3000);
+    }
+    uint64_t percent =
+        (fixture->store->base.bytes[OBJECT_GET] - before) * 100 / TOTAL / WIDE_VALUE_BYTES;
+    CHECK(percent < 400);
+    worker_stop(fixture, &worker);
+}
