@@ -8,6 +8,7 @@
 #include "io/process.h"
 #include "lib/case.h"
 #include "partition/cleanup/cleanup.h"
+#include "partition/cleanup/trash.h"
 #include "partition/shard/internal.h"
 
 #define MS ((uint64_t)NS_PER_MS)
