@@ -64,11 +64,14 @@ bool session_may(const struct session *session,
     }
     /* Switching protocols must not get around a denial. */
     struct bytes alias = {0};
+    action = client_action(session, action);
     if (action.resource == ACL_TOPIC) {
-        alias = session->is_kafka ? action.name : view_kafka_name(action.name);
+        alias = bytes_equal(action.name, bytes_of_text(OFFSETS_KAFKA_TOPIC))
+                    ? bytes_of_text(OFFSETS_TOPIC)
+                    : view_kafka_name(action.name);
     }
     return access_allows(service_metadata(broker)->access, bytes_of_text(session->user),
-                         session->address, client_action(session, action), alias);
+                         session->address, action, alias);
 }
 
 bool session_sees_topic(const struct session *session,
