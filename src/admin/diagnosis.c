@@ -693,6 +693,16 @@ static void collect_findings(const struct diagnosis *diagnosis, struct findings 
     }
 }
 
+static bool has_finding(const struct findings *findings, const char *kind)
+{
+    for (uint32_t index = 0; index < findings->count; index++) {
+        if (strcmp(findings->rows[index].kind, kind) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 enum pyr_err diagnose(struct client *client,
                       struct diagnosis *diagnosis,
                       const char *name,
@@ -703,16 +713,21 @@ enum pyr_err diagnose(struct client *client,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the findings of a diagnosis");
     }
     diagnosis->findings = findings;
-    for (;;) {
+    for (bool was_missing = false;;) {
         if (name) {
             TRY(view_scope(diagnosis->now, name, &diagnosis->first, &diagnosis->count, reterr));
         }
         collect_findings(diagnosis, findings);
-        if (findings->problem_count == 0 || findings->is_certain ||
-            diagnosis->now->time_ns - diagnosis->before->time_ns >= CONFIRM_MS * NS_PER_MS) {
+        bool is_final =
+            findings->problem_count == 0 || findings->is_certain ||
+            diagnosis->now->time_ns - diagnosis->before->time_ns >= CONFIRM_MS * NS_PER_MS;
+        /* A replica also seems to be missing if its topic is deleted during the snapshot. */
+        bool is_missing = has_finding(findings, "replica_missing");
+        if (is_final && (!is_missing || was_missing)) {
             diagnose_transactions(client, diagnosis);
             return PYR_OK;
         }
+        was_missing = is_missing;
         TRY(poll_again(client, CONFIRM_PAUSE_MS, diagnosis, reterr));
     }
 }
