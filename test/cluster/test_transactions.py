@@ -3,6 +3,7 @@
 
 Covers cli/data/txn.c, admin/transactions.c and admin/diagnosis_transactions.c.
 """
+import concurrent.futures
 import itertools
 import json
 import os
@@ -137,7 +138,8 @@ class Transactions(unittest.TestCase):
         self.write(producer, "a", [0, 0, 0])
         command(self.cluster, "topic trim orders-0 --before=1")
         backup = self.enterContext(tempfile.TemporaryDirectory())
-        self.assertIn("orders-0: stopped at an open transaction; offsets 1 to 2 ", self.cluster.type("backup", "create", backup).stderr)
+        self.assertIn("orders-0: stopped at an open transaction; offsets 1 to 2 ",
+                      self.cluster.type("backup", "create", "--txn-wait=100ms", backup).stderr)
         producer.commit()
         self.wait_until_ended()
         result = self.cluster.type("backup", "create", backup)
@@ -147,6 +149,21 @@ class Transactions(unittest.TestCase):
         self.assertIn("'orders' has an open transaction", self.cluster.type("topic", "delete", "orders").stderr)
         command(self.cluster, f"backup restore {backup}")
         self.assertEqual(self.read_natively(), ["a"] * 2)
+
+    def test_backup_waits(self):
+        """transactions: a backup waits for an open transaction, so that it has the committed ones behind it"""
+        slow, quick = self.producer("slow"), self.producer("quick")
+        self.write(slow, "aborted", [0])
+        self.write(quick, "committed", [0])
+        quick.commit()
+        backup = self.enterContext(tempfile.TemporaryDirectory())
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            run = pool.submit(self.cluster.type, "backup", "create", backup)
+            concurrent.futures.wait([run], timeout=2)
+            slow.abort()
+        self.assertEqual((run.result().returncode, run.result().stderr), (0, ""))
+        command(self.cluster, f"backup restore --topic=orders --as=copy {backup}")
+        self.assertEqual(command(self.cluster, "consume copy"), "committed\n")
 
     def test_recreated_topic(self):
         """transactions: after its topic is recreated, a producer aborts and goes on"""

@@ -164,6 +164,8 @@ static const struct args_option create_table[] = {
      FIELD(file_bytes), .range = {1024, INT64_C(1) << 30}},
     {"parallel", "N", "4", "copy this many partitions at once; each buffers one data file",
      ARGS_NUMBER, FIELD(thread_count), .range = {1, BACKUP_THREADS_MAX}},
+    {"txn-wait", "TIME", "70s", "how long to wait, in all, for open transactions to end",
+     ARGS_DURATION, FIELD(txn_wait_ns), .range = {0, INT64_C(3600000000000)}},
     {"keep", "N", NULL,
      "from now on, keep the last N runs, and remove the topics and records that the cluster had "
      "deleted before the oldest of those runs",

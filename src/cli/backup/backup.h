@@ -37,6 +37,7 @@ struct backup_options {
     int64_t file_bytes;
     struct object_store_options store;
     int64_t thread_count;
+    int64_t txn_wait_ns;
     int64_t keep_count; /* 0: as in the previous run. */
     int64_t run;        /* 0: the last one. */
     const char *new_name;

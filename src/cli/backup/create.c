@@ -14,6 +14,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "admin/format.h"
 #include "admin/transactions.h"
@@ -24,6 +25,7 @@
 
 enum {
     READ_BYTES_MAX = 4 << 20,
+    TXN_POLL_NS = 50000000,
     SAVE_INTERVAL_FACTOR = 10, /* Spend at most a tenth of the time on saving the manifest. */
 };
 
@@ -49,6 +51,7 @@ struct creation {
     cJSON *live;          /* Maps each topic of the cluster to its index in the metadata. */
     cJSON *previous;      /* The manifest of the last complete run, or NULL. */
     uint64_t save_due_ns;
+    uint64_t txn_deadline_ns; /* No partition waits for an open transaction after this time. */
     struct topic_copy *queue; /* Has space for each topic twice, because of --replace. */
     uint32_t queued_count;
     uint32_t started_count; /* Topics whose partitions have all been started. */
@@ -217,25 +220,14 @@ static void warn_if_held_back(struct backup *backup, const struct copy *copy)
     }
 }
 
-static enum pyr_err copy_partition(struct creation *creation,
-                                   struct copy *copy,
-                                   struct pyr_error *reterr)
+static enum pyr_err copy_to_stable_offset(struct creation *creation,
+                                          struct copy *copy,
+                                          struct pyr_error *reterr)
 {
     struct backup *backup = creation->backup;
-    size_t file_bytes = (size_t)backup->options.file_bytes;
     uint64_t deadline_ns = client_deadline_ns(backup->session->client, 0);
 
     copy->target = -1;
-    copy->batch_end = manifest_number(copy->entry, "end");
-    copy->fetch = (struct wire_fetch){
-        .offset = copy->batch_end,
-        .epoch = (int32_t)manifest_number(copy->entry, "epoch"),
-        .cleaned_to = copy->batch_end > 0 ? manifest_number(copy->entry, "cleaned_to") : INT64_MAX,
-        .bytes_max = file_bytes < READ_BYTES_MAX ? (uint32_t)file_bytes : READ_BYTES_MAX};
-    if (copy->fetch.epoch == 0 && copy->batch_end == manifest_number(copy->entry, "start")) {
-        /* The previous backup ended at the log start offset, which may lie inside a batch. */
-        copy->batch_end = 0;
-    }
     while (copy->target < 0 || copy->fetch.offset < copy->target) {
         int64_t before = copy->fetch.offset;
         if (io_now_mono_ns(backup->session->io) > deadline_ns) {
@@ -246,13 +238,66 @@ static enum pyr_err copy_partition(struct creation *creation,
                            "stopped because another partition could not be copied");
         }
         TRY(copy_step(creation, copy, reterr));
-        if (copy->pending.count >= file_bytes) {
+        if (copy->pending.count >= (size_t)backup->options.file_bytes) {
             TRY(copy_flush(creation, copy, reterr));
         }
         deadline_ns = copy->fetch.offset > before ? client_deadline_ns(backup->session->client, 0)
                                                   : deadline_ns;
-        backup_progress(backup, "copying", copy->topic, 0);
+        backup_progress(backup,
+                        copy->fetch.offset > before || before >= copy->log_end ? "copying"
+                                                                               : "waiting for",
+                        copy->topic, 0);
     }
+    return PYR_OK;
+}
+
+/* Continue @copy to the present high watermark. Behind an open transaction, there may be committed
+ * output of a job whose input offsets the backup already has. */
+static enum pyr_err await_transactions(struct creation *creation,
+                                       struct copy *copy,
+                                       struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    struct client_call call;
+    enum pyr_err err = backup_fetch(backup, copy->partition,
+                                    (struct wire_fetch){.offset = INT64_MAX}, &call, reterr);
+    int64_t goal = copy->log_end;
+    if (call.response.kind == WIRE_FETCH_RESPONSE &&
+        (err == PYR_OK || err == PYR_ERR_OUT_OF_RANGE)) {
+        goal = MIN(goal, call.response.as.fetch_response.offset_committed);
+    }
+    client_call_release(backup->session->client, &call);
+    for (long pause_ns = 0; copy->fetch.offset < goal &&
+                            io_now_mono_ns(backup->session->io) < creation->txn_deadline_ns;
+         pause_ns = TXN_POLL_NS) {
+        (void)pthread_mutex_unlock(&backup->lock);
+        (void)nanosleep(&(struct timespec){.tv_nsec = pause_ns}, NULL);
+        (void)pthread_mutex_lock(&backup->lock);
+        TRY(copy_to_stable_offset(creation, copy, reterr));
+    }
+    copy->log_end = goal;
+    return PYR_OK;
+}
+
+static enum pyr_err copy_partition(struct creation *creation,
+                                   struct copy *copy,
+                                   struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    size_t file_bytes = (size_t)backup->options.file_bytes;
+
+    copy->batch_end = manifest_number(copy->entry, "end");
+    copy->fetch = (struct wire_fetch){
+        .offset = copy->batch_end,
+        .epoch = (int32_t)manifest_number(copy->entry, "epoch"),
+        .cleaned_to = copy->batch_end > 0 ? manifest_number(copy->entry, "cleaned_to") : INT64_MAX,
+        .bytes_max = file_bytes < READ_BYTES_MAX ? (uint32_t)file_bytes : READ_BYTES_MAX};
+    if (copy->fetch.epoch == 0 && copy->batch_end == manifest_number(copy->entry, "start")) {
+        /* The previous backup ended at the log start offset, which may lie inside a batch. */
+        copy->batch_end = 0;
+    }
+    TRY(copy_to_stable_offset(creation, copy, reterr));
+    TRY(copy->fetch.offset < copy->log_end ? await_transactions(creation, copy, reterr) : PYR_OK);
     warn_if_held_back(backup, copy);
     backup_progress(backup, "copying", copy->topic, 1);
     return copy_flush(creation, copy, reterr);
@@ -666,6 +711,8 @@ static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *re
     TRY(manifest_open(backup, cluster->cluster, &creation->previous, reterr));
     TRY(backup->options.may_repair ? backup_discard_damaged(backup, reterr) : PYR_OK);
     TRY(read_group_offsets(creation, reterr));
+    creation->txn_deadline_ns =
+        io_now_mono_ns(backup->session->io) + (uint64_t)backup->options.txn_wait_ns;
     TRY(copy_group_configs(backup, reterr));
     TRY(copy_topics(creation, cluster, reterr));
     if (backup->options.topics.count == 0) {
