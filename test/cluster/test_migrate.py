@@ -5,9 +5,11 @@ The source needs TLS and a password, and the migration's user can only read.
 
 Covers cli/migrate.
 """
+import re
 import subprocess
 import unittest
 
+import clients
 import harness
 import kafka_raw
 import rdkafka
@@ -152,6 +154,7 @@ class Migrate(unittest.TestCase):
     def test_groups(self):
         """migrate: a group continues where it stopped, and the cutover waits for its members and can be repeated"""
         self.create("orders", lines=numbered(10))
+        run(self.source, "group", "reset", "--to=4", "deleted", "orders")
         with rdkafka.Consumer(self.source.kafka_bootstrap, self.login | {"group.id": "billing"}) as consumer:
             consumer.subscribe("orders")
             consumer.take(8)
@@ -160,12 +163,15 @@ class Migrate(unittest.TestCase):
             migration = self.start("-torders", "--cutover", "--pause")
             wait_for("the first records are verified", lambda: "press Enter" in migration.errors())
             wait_for("the offset is copied", lambda: self.committed("billing", "orders") == 8)
+            wait_for("the other offset is copied", lambda: self.committed("deleted", "orders") == 4)
             consumer.commit({("orders", 0): 6})
         run(self.target, "group", "reset", "--to=9", "moved", "orders")
         run(self.source, "group", "reset", "--to=2", "moved", "orders")
+        run(self.source, "group", "delete", "deleted")
         run(self.source, "produce", "orders", lines=numbered(5))
         self.assertEqual(migration.finish("\n").results(), {"orders": 15})
         self.assertEqual([self.committed(group, "orders") for group in ("billing", "moved")], [6, 9])
+        self.assertEqual(re.findall("group '(.*)' has offsets in orders that the source lacks", migration.errors()), ["deleted"])
         self.assertIn("already been cut over", self.cut_over("-torders").errors())
 
     def test_differences(self):
@@ -209,6 +215,66 @@ class Migrate(unittest.TestCase):
             self.assertEqual(produce(self.target, topic, sparse(deltas, 2), 0, RESTORE, 0), "PYR_OK")
             self.check_fails("the checksums differ", "-t", topic, "--cutover")
             self.assertEqual(produce(self.target, topic, sparse([0], 0)), "PYR_ERR_INVALID")
+
+    def test_hidden_acls(self):
+        """migrate: the copied ACLs stay while the source refuses to list them, and a cutover warns"""
+        def change(words):
+            run(self.source, "acl", *words.split())
+
+        def copied():
+            return run(self.target, "acl", "list")
+
+        self.create("warded")
+        change("add bob --operation=read --topic=warded")
+        with self.start("--exclude=[!w]*") as migration:
+            wait_for("the ACL is copied", lambda: "bob" in copied())
+            change("remove reader --operation=describe --cluster")
+            try:
+                wait_for("the refusal has an effect", lambda: "lists no ACLs" in migration.errors() or "bob" not in copied())
+                self.assertIn("bob", copied())
+                self.create("visited")
+                self.assertIn("lists no ACLs", self.cut_over("--exclude=[!v]*").errors())
+            finally:
+                change("remove bob --operation=read --topic=warded")
+                change("add reader --operation=describe --cluster")
+            wait_for("the revoked ACL is deleted", lambda: "bob" not in copied())
+            wait_for("the ACLs are equal", lambda: objects(self.target, "acl", "list") == objects(self.source, "acl", "list"))
+
+    def test_denied_topic(self):
+        """migrate: a topic that may not be read is skipped, keeps the lag unknown and blocks the cutover"""
+        denial = "reader --deny --operation=read --topic=private".split()
+        run(self.source, "acl", "add", *denial)
+        for topic in "private", "public":
+            self.create(topic, lines=numbered(3))
+        with self.start("-tprivate", "-tpublic") as migration:
+            migration.await_progress("the topic is skipped", lambda _: "private-0: cannot read records" in migration.errors())
+            migration.await_progress("the other topic is copied", lambda line: line["records"] == 3)
+            run(self.source, "topic", "trim", "--before=1", "public")
+            self.await_copy("public", 1, 3)  # The refresh that copies the trim also retries the other topic.
+            self.assertIsNone(migration.await_progress("the command still runs", bool)["lag"])
+            self.check_fails("authorization failed", "-tprivate", "-tpublic", "--cutover")
+            run(self.source, "acl", "remove", *denial)
+            migration.await_no_lag()
+        self.check_same("private")
+
+    def test_leaderless_copy(self):
+        """migrate: a partition without a leader in the target does not hold back the others"""
+        self.target = self.enterContext(harness.Cluster(3, {"storage.shards": 1}, with_proxy=False))
+        self.target.start()
+        self.create("divided", "--partitions=2")
+        with self.start("-tdivided", "--replicas=1") as migration:
+            migration.await_no_lag()
+        self.await_copy("divided", 0, 0)
+        node = wait_for("the leader is known", lambda: clients.find_partition(self.target, "divided", 0)["leader"])
+        self.target.stop(node)
+        for number in range(2):
+            run(self.source, "produce", f"-p{number}", "divided", lines=numbered(3))
+        with self.start("-tdivided") as migration:
+            self.assertIsNone(migration.await_progress("the other partition is copied", lambda line: line["records"] == 3)["lag"])
+            self.assertIn("divided-0: cannot find the end of the copy", migration.errors())
+            self.target.launch(node)
+            migration.await_no_lag()
+        self.check_same("divided")
 
     def test_full_disk(self):
         """migrate: a full target is reported at once, still follows trims, and catches up when it has space"""

@@ -72,6 +72,10 @@ static enum pyr_err read_acls(struct migration *migration,
     TRY(source_await(source, source->responses, "the ACLs", &list->event, reterr));
     const rd_kafka_AclBinding_t **bindings =
         source->rd.DescribeAcls_result_acls(list->event, &count);
+    if (count == 0) { /* librdkafka drops the response's error, so this may be a refusal. */
+        source->rd.event_destroy(list->event);
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "the source lists no ACLs");
+    }
     list->entries = calloc(count + 1, sizeof *list->entries);
     ASSERT(list->entries);
     for (size_t index = 0; index < count; index++) {
@@ -132,9 +136,13 @@ enum pyr_err migrate_acls(struct migration *migration, struct pyr_error *reterr)
     struct client_call call;
 
     enum pyr_err err = read_acls(migration, &list, reterr);
-    if (err != PYR_OK) { /* A source without an authorizer has no ACLs. */
-        return err == PYR_ERR_UNSUPPORTED ? PYR_OK : err;
+    if (err == PYR_ERR_UNSUPPORTED) {
+        migrate_warn(migration,
+                     "the source lists no ACLs, so none are copied, and revoked ones stay here; if "
+                     "it has ACLs, check that its user has Describe on the cluster");
+        return PYR_OK;
     }
+    TRY(err);
     err = client_access_list(client, (struct wire_access_list){0}, &call, reterr);
     if (err == PYR_OK) {
         err = store_acls(migration, &list, &call.response.as.access_response, reterr);

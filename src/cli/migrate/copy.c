@@ -14,6 +14,8 @@ enum {
     WINDOW_BATCHES_MAX = 512,
     WINDOW_BYTES = 8 << 20,
     POLL_MS = 100,
+    LOOKUPS_MAX = 256,
+    LOOKUP_MS = 2000, /* Copies without a leader hold up the others this long in each refresh. */
 };
 
 struct window {
@@ -265,6 +267,7 @@ static enum pyr_err fill_window(struct migration *migration, struct pyr_error *r
         }
         struct copy_partition *part =
             &((struct copy_topic *)item.topic)->partitions[item.partition];
+        part->is_denied = err == PYR_ERR_DENIED;
         TRY(err == PYR_OK ? add_item(migration, part, &item, reterr)
                           : suspend(migration, part, 0, reterr));
     }
@@ -359,6 +362,12 @@ static enum pyr_err resume_partition(struct migration *migration,
         return err_set(reterr, PYR_ERR_BUSY, "%s: a partition has no leader in the source",
                        part->topic->name);
     }
+    if (part->end < 0) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "%s-%" PRId32 ": cannot find the end of the copy; check that it has a "
+                       "leader in the target, and that you may read it",
+                       part->topic->name, part->number);
+    }
     if (part->source_end < part->end) { /* A deposed leader may also say so. */
         migrate_stop(migration, part);
         return err_set(reterr, PYR_ERR_BUSY,
@@ -383,17 +392,37 @@ static enum pyr_err resume_partition(struct migration *migration,
     return is_checked ? trim_copy(migration, part, reterr) : PYR_OK;
 }
 
+/* Look up the `end` of the partitions that are not being read. */
+static enum pyr_err find_ends(struct migration *migration, struct pyr_error *reterr)
+{
+    struct copy_partition *parts[LOOKUPS_MAX];
+    struct client_partition *logs[LOOKUPS_MAX];
+    int64_t ends[LOOKUPS_MAX];
+    uint32_t timeout_ms = migration->options->cuts_over ? 0 : LOOKUP_MS;
+    uint32_t count = 0;
+
+    COPY_FOREACH (part, migration) {
+        parts[count] = part;
+        logs[count] = part->log;
+        count += !part->is_reading;
+        if (count == 0 || (count < LOOKUPS_MAX && migrate_next(migration, part))) {
+            continue;
+        }
+        TRY(client_find_ends(migration->session->client, logs, count, timeout_ms, ends, reterr));
+        for (; count > 0; count--) {
+            parts[count - 1]->end = ends[count - 1];
+        }
+    }
+    return PYR_OK;
+}
+
 enum pyr_err migrate_resume(struct migration *migration, struct pyr_error *reterr)
 {
     /* The copies' ends come first, since another run may be appending to them. */
-    COPY_FOREACH (part, migration) {
-        if (!part->is_reading) {
-            TRY(client_find_offset(migration->session->client, part->log, CLIENT_POSITION_END, 0,
-                                   &part->end, reterr));
-        }
-    }
+    TRY(find_ends(migration, reterr));
     TRY(migrate_find_bounds(migration, reterr));
     COPY_FOREACH (part, migration) {
+        migration->is_refreshed &= !part->is_denied;
         if (part->source_start < part->resume_at) {
             migration->is_refreshed = false;
             continue;

@@ -19,6 +19,21 @@ struct commit {
     uint32_t count;
 };
 
+/* A key of `source_offsets`. */
+struct offset_key {
+    char text[TOPIC_NAME_BYTES_MAX + WIRE_NAME_BYTES_MAX + 16];
+};
+
+static struct bytes format_key(struct offset_key *key,
+                               const char *group,
+                               const char *topic,
+                               uint32_t partition)
+{
+    (void)snprintf(key->text, sizeof key->text, "%s %" PRIu32 " %s", topic, partition,
+                   group[0] ? group : KAFKA_EMPTY_GROUP);
+    return bytes_of_text(key->text);
+}
+
 /* Drop the rows of @commit that must not replace those in @stored, or need not. */
 static void drop_rows(struct migration *migration,
                       struct commit *commit,
@@ -133,7 +148,12 @@ static enum pyr_err store_offsets(struct migration *migration,
         if (topic && row->err) {
             return source_check(source, row->err, "its offsets", reterr);
         }
-        if (topic && (uint32_t)row->partition < topic->partition_count && row->offset >= 0) {
+        if (topic && (uint32_t)row->partition < topic->partition_count && row->offset >= 0 &&
+            topic->partitions[row->partition].end >= 0) {
+            struct offset_key key = {0};
+            TRY(kv_map_put(&migration->source_offsets,
+                           format_key(&key, commit->group, row->topic, (uint32_t)row->partition),
+                           bytes_of_text(""), 0, reterr));
             commit->rows[commit->count++] = (struct wire_group_offset){
                 .topic = topic->id,
                 .partition = row->partition,
@@ -197,6 +217,7 @@ enum pyr_err migrate_groups(struct migration *migration, struct pyr_error *reter
     enum pyr_err err = PYR_OK;
     size_t count = 0;
 
+    kv_map_clear(&migration->source_offsets);
     source->rd.ListConsumerGroups(source->admin, NULL, source->responses);
     TRY(source_await(source, source->responses, "the groups", &event, reterr));
     const rd_kafka_ConsumerGroupListing_t **groups =
@@ -214,4 +235,44 @@ enum pyr_err migrate_groups(struct migration *migration, struct pyr_error *reter
     }
     source->rd.event_destroy(event);
     return err;
+}
+
+static enum pyr_err warn_group(struct migration *migration,
+                               const char *name,
+                               struct pyr_error *reterr)
+{
+    struct pyr_group *group = NULL;
+    struct offset_key key = {0};
+    struct kv_view view;
+    TRY(pyr_group_read(migration->session->api, name, &group, reterr));
+    for (size_t index = 0; index < group->partition_count && group->type != PYR_GROUP_SHARE;
+         index++) {
+        const struct pyr_group_partition *row = &group->partitions[index];
+        const struct copy_topic *topic = migrate_topic(migration, row->topic);
+        if (topic && topic->open && row->offset >= 0 &&
+            !kv_map_get(&migration->source_offsets,
+                        format_key(&key, name, row->topic, row->partition), &view)) {
+            migrate_warn(migration,
+                         "group '%s' has offsets in %s that the source lacks; if it should start "
+                         "over, use pyralog group reset",
+                         name, row->topic);
+        }
+    }
+    pyr_group_free(group);
+    return PYR_OK;
+}
+
+void migrate_warn_extra_offsets(struct migration *migration)
+{
+    struct pyr_groups *groups = NULL;
+    struct pyr_error error;
+    enum pyr_err err = pyr_groups_read(migration->session->api, &groups, &error);
+    for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
+        err = warn_group(migration, groups->groups[index].name, &error);
+    }
+    if (err != PYR_OK) {
+        migrate_warn(migration, "cannot check for offsets that the source lacks: %s",
+                     error.message);
+    }
+    pyr_groups_free(groups);
 }

@@ -231,7 +231,9 @@ static enum pyr_err cut_over(struct migration *migration, struct pyr_error *rete
     kernel_sleep_watching(-1, -1, quiet_ns);
     TRY(refresh(migration, reterr));
     TRY(check_ends(migration, true, reterr)); /* MIG-3 */
-    return migrate_release(migration, reterr);
+    TRY(migrate_release(migration, reterr));
+    migrate_warn_extra_offsets(migration);
+    return PYR_OK;
 }
 
 /* Repeat @stage after errors that may pass, until it has made no progress for --timeout. */
@@ -293,6 +295,7 @@ enum pyr_err migrate_run(struct cli_session *session, struct pyr_error *reterr)
     TRY(cli_connect(session, reterr));
     client_fail_on_full_disk(session->client); /* retry() waits for space, and says so. */
     kv_map_init(&migration.by_name, session->io, 1, UINT64_MAX);
+    kv_map_init(&migration.source_offsets, session->io, 1, UINT64_MAX);
     kv_map_init(&migration.warnings, session->io, 1, WARNINGS_BYTES_MAX);
     migration.window = migrate_window_create((enum batch_codec)migration.options->codec);
     enum pyr_err err = run_stages(&migration, reterr);
@@ -305,6 +308,7 @@ enum pyr_err migrate_run(struct cli_session *session, struct pyr_error *reterr)
     migrate_acls_free(&migration.source, &migration.acls);
     source_close(&migration.source);
     kv_map_clear(&migration.by_name);
+    kv_map_clear(&migration.source_offsets);
     kv_map_clear(&migration.warnings);
     free(migration.window);
     return err;

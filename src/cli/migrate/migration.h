@@ -34,10 +34,11 @@ struct copy_partition {
     struct client_stream stream;
     bool is_reading;
     bool is_offline; /* It has no leader in the source. */
+    bool is_denied;  /* Keeps the lag unknown while a refused fetch is retried. */
     int64_t source_start;
     int64_t source_end; /* The high watermark. */
     int64_t start;      /* This run has trimmed the copy up to here. */
-    int64_t end;        /* Includes the batches that wait to be sent. */
+    int64_t end;        /* Includes the batches that wait to be sent. -1: unknown. */
     int64_t resume_at;  /* After a failure, it is skipped until the source starts here. */
 
     /* The copy's last record when reading began, until the source has agreed with it; then -1. */
@@ -85,6 +86,7 @@ struct migration {
     struct kv_map by_name;
     bool is_cut_over; /* There are former copies, and no active ones. */
     struct acl_list acls;
+    struct kv_map source_offsets; /* The set of group offsets that the last refresh saw. */
     struct window *window;
     struct kv_map warnings;
     bool is_refreshed; /* The last refresh has skipped nothing. */
@@ -188,6 +190,9 @@ MUST_CHECK enum pyr_err migrate_verify(struct migration *migration, struct pyr_e
 /** Copy the group offsets of the active topics. PYR_ERR_LOCKED: `is_stopped`, but such a group has
  * members in the source. */
 MUST_CHECK enum pyr_err migrate_groups(struct migration *migration, struct pyr_error *reterr);
+
+/** After the cutover, warn of the group offsets in the active topics that the source lacks. */
+void migrate_warn_extra_offsets(struct migration *migration);
 
 /** Add the source's ACLs, and delete those that the source has lost since the last call. */
 MUST_CHECK enum pyr_err migrate_acls(struct migration *migration, struct pyr_error *reterr);
