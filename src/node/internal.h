@@ -115,9 +115,10 @@ struct broker_shard {
     bool needs_poll;
     struct shard_msg *replica_ops; /* Queued requests to start or stop replicas. */
     struct shard_msg *replica_ops_last;
-    uint32_t reassignment_count; /* Number of pending reassignments. */
-    uint64_t reassignment_ns;    /* When to advance the pending reassignments next. */
-    uint64_t stray_ns;           /* Time of the next check for logs of deleted topics. */
+    uint32_t replica_start_count; /* The requests in `replica_ops` that start a replica. */
+    uint32_t reassignment_count;  /* Number of pending reassignments. */
+    uint64_t reassignment_ns;     /* When to advance the pending reassignments next. */
+    uint64_t stray_ns;            /* Time of the next check for logs of deleted topics. */
     uint32_t stray_at;    /* Index at which the scan for local logs of deleted topics resumes. */
     uint32_t stray_round; /* The number of those scans so far. */
 

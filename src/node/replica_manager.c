@@ -12,7 +12,7 @@
 
 enum {
     OPS_PER_STEP = 64,     /* As many new logs as one WAL write can record. */
-    BUSY_OPS_PER_STEP = 8, /* A step ends after this many operations have returned BUSY. */
+    BUSY_OPS_PER_STEP = 8, /* At most this many starts, and as many stops, may return BUSY. */
     END_TURNS_MAX = 100000,
     /* A periodic scan looks for local logs that were deleted or reassigned. A log that has a leader
      * is checked only once in this many scans. */
@@ -233,26 +233,34 @@ static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
     return err;
 }
 
+/* Run queued operations in order. Deleting a large topic takes a long time, so once enough stops
+ * are busy, skip the other stops and continue with the starts that are queued behind them. */
 static void run_ops(struct broker_shard *broker)
 {
     struct shard_msg **place = &broker->replica_ops;
     struct shard_msg *before = NULL;
     uint64_t end_ns = io_now_mono_ns(broker->io) + STEP_BUDGET_NS;
-    for (int done = 0, busy = 0; *place && done < OPS_PER_STEP && busy < BUSY_OPS_PER_STEP;) {
-        if (io_now_mono_ns(broker->io) >= end_ns) {
+    int busy_starts = 0;
+    int busy_stops = 0;
+    for (int done = 0; *place && done < OPS_PER_STEP && busy_starts < BUSY_OPS_PER_STEP;) {
+        struct shard_msg *msg = *place;
+        bool is_start = msg->kind == SHARD_MSG_START_REPLICA;
+        bool is_skipped = !is_start && busy_stops == BUSY_OPS_PER_STEP;
+        if (is_skipped ? broker->replica_start_count == 0 : io_now_mono_ns(broker->io) >= end_ns) {
             return;
         }
-        struct shard_msg *msg = *place;
-        bool is_due = msg->retry_ns <= broker->now_ns;
+        bool is_due = !is_skipped && msg->retry_ns <= broker->now_ns;
         if (!is_due || try_op(broker, msg) == PYR_ERR_BUSY) {
             bool has_job = msg->creation || msg->opening;
             done += has_job;
-            busy += is_due && !has_job;
+            busy_starts += is_due && is_start && !has_job;
+            busy_stops += is_due && !is_start;
             place = &msg->next;
             before = msg;
             continue;
         }
         done++;
+        broker->replica_start_count -= is_start;
         *place = msg->next;
         broker->replica_ops_last = msg->next ? broker->replica_ops_last : before;
         shard_msg_free(broker, msg);
@@ -315,6 +323,7 @@ void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg)
         msg->next = NULL;
         *(broker->replica_ops ? &broker->replica_ops_last->next : &broker->replica_ops) = msg;
         broker->replica_ops_last = msg;
+        broker->replica_start_count += msg->kind == SHARD_MSG_START_REPLICA;
         return;
     case SHARD_MSG_CHECK_STRAY:
         manager_on_stray_check(broker->manager, msg);
@@ -431,4 +440,5 @@ void replica_manager_close(struct broker_shard *broker)
         shard_msg_free(broker, broker->replica_ops);
         broker->replica_ops = next;
     }
+    broker->replica_start_count = 0;
 }

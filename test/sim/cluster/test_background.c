@@ -45,6 +45,38 @@ static void interrupt_move(struct cluster_sim *cluster,
     cluster_sim_run(cluster, 10 * NS_PER_S);
 }
 
+TEST(background, deleting_a_large_topic_does_not_delay_a_new_one)
+{
+    enum { PARTITIONS = 200 };
+    struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
+                                  .as.topic_create = {.name = ask_text("large"),
+                                                      .partition_count = PARTITIONS,
+                                                      .timeout_ms = 5000}};
+    struct cluster_sim *cluster = cluster_sim_bootstrap(1, 1);
+    const struct broker_shard *broker = cluster_sim_broker(cluster, 0, 0);
+    CHECK_INT(ask_topic_change(cluster, 1, &create), PYR_OK);
+    cluster_sim_run(cluster, 5 * NS_PER_S);
+    uint32_t hosted_count = broker->hosted_count;
+
+    cluster_sim_slow_disk(cluster, 0, 50 * NS_PER_MS);
+    CHECK_INT(ask_delete_or_restore(cluster, 1, WIRE_TOPIC_DELETE, "large", 2), PYR_OK);
+    CHECK_INT(ask_create(cluster, 1, ASK_TOPIC, 3), PYR_OK);
+    uint64_t end_ns = cluster_sim_now_ns(cluster) + 60 * NS_PER_S;
+    while (!logs_find_by_name(broker->shard, ASK_TOPIC "-0")) {
+        CHECK(cluster_sim_step(cluster, end_ns));
+    }
+    CHECK(broker->shard->deleted_count < PARTITIONS / 2);
+
+    /* A restore must not overtake the deletion of the same log. */
+    CHECK_INT(ask_delete_or_restore(cluster, 1, WIRE_TOPIC_RESTORE, "large", 4), PYR_OK);
+    while (broker->replica_ops) {
+        CHECK(cluster_sim_step(cluster, end_ns));
+    }
+    CHECK_INT(broker->hosted_count, hosted_count + 1);
+    CHECK_INT(broker->replica_start_count, 0);
+    cluster_sim_destroy(cluster);
+}
+
 TEST(background, deletion_and_restore_survive_a_checkpoint_and_a_restart)
 {
     for (int round = 0; round < 24; round++) {
