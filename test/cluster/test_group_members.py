@@ -10,6 +10,7 @@ from test_auth import GROUP, READ, TOPIC, allow
 
 NOT_COORDINATOR, OTHER_PROTOCOL, UNKNOWN_MEMBER, TOPIC_DENIED, OLD_VERSION, INVALID = 16, 23, 25, 29, 35, 42
 NOT_EMPTY, NOT_FOUND, SUBSCRIBED, UNKNOWN_ASSIGNOR, STALE_EPOCH, INVALID_REGEX = 68, 69, 86, 112, 113, 128
+UNKNOWN_TOPIC = 3
 LONG_MS = 1800000  # Longer than the test may take.
 
 
@@ -110,6 +111,48 @@ class Members(test_auth.Case):
         self.assertEqual([member.beat(), self.listed()], [UNKNOWN_MEMBER, [("consumer", "Empty")]])
         self.assertGreater(self.join_classic()["generation_id"], epoch)
         self.assertEqual([self.fetch(), self.listed()], [[7], [("classic", "CompletingRebalance")]])
+
+    def leader_epoch(self, suffix, above=0):
+        def find():
+            rows = self.admin.call("metadata", topics=[{"name": self.name + suffix}], allow_auto_topic_creation=False)["topics"][0]["partitions"]
+            return rows and rows[0]["leader_epoch"] > above and rows[0]["leader_epoch"]
+        return harness.wait_for("a leader", find)
+
+    def test_recreated_topic(self):
+        """group members: an offset in a deleted topic is not stored for its successor, but other offsets with low epochs are"""
+        def commit(offset, epoch, *suffixes):
+            """Return the offsets that the topics have afterward."""
+            topics = [{"name": self.name + one, "partition_indexes": [0],
+                       "partitions": [{"committed_offset": offset, "committed_leader_epoch": epoch}]} for one in suffixes]
+            response = self.ask("offset_commit", 9, member_id="member", generation_id_or_member_epoch=member.fields["member_epoch"], topics=topics)
+            self.assertEqual({one["partitions"][0]["error_code"] for one in response["topics"]}, {0})
+            return self.fetch(topics=topics)
+
+        def recreate(suffix):
+            before = self.leader_epoch(suffix)
+            self.admin.call("delete_topics", topics=[{"name": self.name + suffix}], timeout_ms=60000)
+            self.create(suffix)
+            return before, self.leader_epoch(suffix, before)
+
+        self.create("kept")
+        low, _ = recreate("kept")
+        member = Member(self).expect("")
+        self.assertEqual(commit(1, low, "kept"), [1])
+        member.fields["subscribed_topic_names"].append(self.name + "kept")
+        member.expect("", "kept")
+        old, new = recreate("")
+        self.assertEqual(commit(2, old, ""), [-1])
+        member.expect("kept")  # It has not yet confirmed the revocation.
+        self.assertEqual(commit(3, old, "", "kept"), [-1, 3])
+        self.assertEqual([commit(4, new, ""), commit(5, -1, "")], [[4], [5]])
+        member.expect("", "kept")
+        self.assertEqual(commit(6, old, ""), [6])
+
+    def test_unknown_topic_id(self):
+        """group members: a commit for an unknown topic id gets the error that lets Java's consumer finish a revocation"""
+        response = self.ask("offset_commit", 10, generation_id_or_member_epoch=-1,
+                            topics=[{"topic_id": self.ids[""][::-1], "partitions": [{"committed_offset": 7}]}])
+        self.assertEqual(response["topics"][0]["partitions"][0]["error_code"], UNKNOWN_TOPIC)
 
     def test_regex(self):
         """group members: a regular expression follows the topics that its user may describe"""

@@ -117,6 +117,19 @@ class Tools(unittest.TestCase):
         self.wait_metric("group_members", 1, self.name)
         self.wait_metric("group_type", 1, self.name)
 
+    def test_revoking(self):
+        """a KIP-848 member is shown with a partition until it confirms the revocation"""
+        def beat(epoch, topics, owned):
+            response = self.kafka.call("consumer_group_heartbeat", group_id=self.name, member_id="one", member_epoch=epoch, rebalance_timeout_ms=LONG_MS,
+                                       subscribed_topic_names=topics, topic_partitions=owned)
+            return response["assignment"] and len(response["assignment"]["topic_partitions"]) == len(topics) and response
+
+        self.cli("group", "reset", "--to=4", self.name, self.name)
+        epoch = harness.wait_for("the assignment", lambda: beat(0, [self.name], []))["member_epoch"]
+        for owned, holder in (None, "one"), ([], ""):
+            harness.wait_for("an empty assignment", lambda: beat(epoch, [], owned))
+            self.assertEqual(self.described(), ("consumer", 1, [(4, 6, holder)]))
+
     def test_share(self):
         """a share group's lag counts unfinished records, and a backup keeps its start and settings"""
         self.work({0: ACCEPT, 1: ACCEPT, 5: ACCEPT}, "--set=share.delivery.count.limit=7")

@@ -170,6 +170,17 @@ class Queues(unittest.TestCase):
         self.wait_for_position(1, 0)
         self.assertEqual(self.dead_letters(), {})
 
+    def test_table(self):
+        """queues: the node explains why a table refuses a dead letter"""
+        self.cluster.type("kv", "create", "--partitions=2", "--config=errors.deadletterqueue.group.enable=true", self.failed).check_returncode()
+        self.produce([b"job"])
+        self.join({})
+        self.take(1)
+        self.acknowledge(0, REJECT)
+        harness.wait_for("the cause", lambda: "name a topic that is not a table" in self.cluster.type("why", "--json", self.name).stdout)
+        self.configure({"errors.deadletterqueue.topic.name": ""})
+        self.wait_for_position(1, 0)
+
     def test_first_offset(self):
         """queues: a group starts at a time, and chooses again after its offsets are deleted"""
         self.produce([b"old"] * 2, age_ms=2 * 86400000)

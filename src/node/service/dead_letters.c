@@ -395,7 +395,12 @@ void dead_letters_cancel(struct hosted_share *share)
 
 static void on_produced(struct op *op)
 {
-    op_set_message(op->ctx, op->message);
+    static const char refusal[] = "a table refuses keys that are missing, too long or belong to "
+                                  "another partition; name a topic that is not a table";
+    bool is_table = ((struct produce_op *)op)->validation.table.count > 0;
+
+    op_set_message(op->ctx,
+                   is_table && op->status == STATUS_INVALID_RECORD ? refusal : op->message);
     op_complete(op->origin, op->ctx, op->status);
     service_op_destroy(op);
 }

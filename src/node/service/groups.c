@@ -681,6 +681,49 @@ bool groups_serve_member(struct groups *groups, struct group_op *op)
     return is_handled;
 }
 
+static bool has_deleted_topic(const struct metadata_view *view, struct bytes set)
+{
+    for (uint32_t index = 0; index < member_set_count(set); index++) {
+        const struct topic_id *id = &member_set_at(set, index)->topic;
+        bool is_first =
+            index == 0 || memcmp(id, &member_set_at(set, index - 1)->topic, sizeof *id) != 0;
+        if (is_first && !view_topic_by_id(view, id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Return the KIP-848 member that sent @op if it holds a partition of a deleted topic, or NULL. */
+static const struct member_record *find_outdated_member(const struct groups *groups,
+                                                        const struct group_op *op,
+                                                        const struct metadata_view *view)
+{
+    const struct membership *group = find_membership(groups, op->group);
+    const struct membership_member *member =
+        group ? membership_member(group, op->member, (struct bytes){0}) : NULL;
+
+    if (member && (has_deleted_topic(view, member->record.assigned) ||
+                   has_deleted_topic(view, member->record.revoking))) {
+        return &member->record;
+    }
+    return NULL;
+}
+
+/* Return whether @row is the position of the member @outdated in a deleted topic that had the name
+ * of @topic. Clients commit by name, and librdkafka would resume there in the new topic. A low
+ * epoch alone proves nothing, because restored and attached topics have records below the floor. */
+static bool is_for_predecessor(const struct member_record *outdated,
+                               const struct view_topic *topic,
+                               const struct wire_group_offset *row)
+{
+    int32_t round = epoch_round(row->epoch);
+
+    return outdated && round > 0 && round <= topic->topic.round_floor &&
+           !member_set_find_topic(outdated->assigned, &row->topic) &&
+           !member_set_find_topic(outdated->revoking, &row->topic);
+}
+
 bool groups_commit_existing(struct groups *groups,
                             struct group_op *op,
                             const struct share_record *share)
@@ -688,6 +731,7 @@ bool groups_commit_existing(struct groups *groups,
     const struct wire_offsets *args = &op->args.offsets;
     struct broker_shard *broker = groups->hosted->broker;
     const struct metadata_view *view = service_metadata(broker);
+    const struct member_record *outdated = find_outdated_member(groups, op, view);
     const struct view_topic *allowed = NULL;
     struct wire_group_offset *rows = io_alloc_raw(
         broker->io, (args->offset_count + 1) * sizeof *rows, _Alignof(struct wire_group_offset));
@@ -703,7 +747,9 @@ bool groups_commit_existing(struct groups *groups,
              session_may(op->op.session, broker,
                          (struct acl_action){ACL_READ, ACL_TOPIC, topic->name}))) {
             allowed = topic;
-            rows[count++] = *row;
+            rows[count] = *row;
+            /* A dropped offset succeeds, like one committed just before the topic's deletion. */
+            count += !is_for_predecessor(outdated, topic, row);
         } else if (row->partition < 0) {
             rows[count++] = *row; /* This makes the whole commit invalid. */
         } else {

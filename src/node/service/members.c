@@ -488,6 +488,23 @@ static struct bytes encode_classic(const struct metadata_view *view,
                                                 : assignment_put(parts, count, data)};
 }
 
+/* Return the partitions of @record, including those that the member has yet to give up. */
+static struct bytes list_held(enum group_kind kind,
+                              const struct member_record *record,
+                              struct region *region)
+{
+    const struct bytes assigned = member_assignment(kind, record);
+    uint32_t kept = member_set_count(assigned);
+    uint32_t count = kept + member_set_count(record->revoking);
+    struct member_partition *held = count > kept ? region_alloc(region, count, sizeof *held) : NULL;
+
+    for (uint32_t index = 0; held && index < count; index++) {
+        held[index] = index < kept ? *member_set_at(assigned, index)
+                                   : *member_set_at(record->revoking, index - kept);
+    }
+    return held ? member_set_sort(held, count) : assigned;
+}
+
 void members_describe(struct groups *groups, const struct membership *group, struct group_op *op)
 {
     const struct metadata_view *view = service_metadata(groups->hosted->broker);
@@ -514,6 +531,6 @@ void members_describe(struct groups *groups, const struct membership *group, str
         row->host = region_copy(results, record->host);
         row->metadata = encode_classic(view, record->topics, true, results);
         row->assignment =
-            encode_classic(view, member_assignment(group->kind, record), false, results);
+            encode_classic(view, list_held(group->kind, record, results), false, results);
     }
 }

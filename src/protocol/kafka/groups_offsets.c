@@ -19,7 +19,8 @@ enum { VERSION_TXN_V2 = 5, VERSION_TOPIC_IDS = 10 };
 
 /* Initialize @row, a group's offset entry, for partition @number of the topic @name. Return
  * KAFKA_NONE, or an error code if the client may not read the topic or there is no such
- * partition. */
+ * partition. @name is null for an unknown topic id. Kafka then returns UNKNOWN_TOPIC_ID, which
+ * makes Java's consumer retry the commit before a revocation until the rebalance times out. */
 static int16_t row_init(struct kafka_call *call,
                         struct wire_group_offset *row,
                         struct bytes name,
@@ -27,7 +28,7 @@ static int16_t row_init(struct kafka_call *call,
 {
     const struct view_topic *topic = view_topic_by_name(service_metadata(call->broker), name);
     int16_t refusal = (int16_t)(name.data ? kafka_authorize(call, ACL_READ, ACL_TOPIC, name)
-                                          : KAFKA_UNKNOWN_TOPIC_ID);
+                                          : KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
 
     if (refusal != KAFKA_NONE) {
         return refusal;
@@ -47,10 +48,7 @@ static void fail_commit(struct kafka_call *call, int16_t error, int16_t kept)
     for (uint32_t topic = 0; topic < response->topics_count; topic++) {
         struct kafka_partition_error *rows = response->topics[topic].partitions;
         for (uint32_t index = 0; index < response->topics[topic].partitions_count; index++) {
-            int16_t own = rows[index].error_code;
-            bool is_kept = own == kept || (own == KAFKA_UNKNOWN_TOPIC_ID &&
-                                           kept == KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
-            rows[index].error_code = (int16_t)(is_kept ? own : error);
+            rows[index].error_code = (int16_t)(rows[index].error_code == kept ? kept : error);
         }
     }
 }
