@@ -23,7 +23,7 @@ RUNS = 21
 def steps(node):
     """Yield the name of each step when it is complete."""
     with kafka_raw.Connection(json.loads(node.stdout.readline())["kafka_address"]) as connection:
-        yield "listening"
+        yield "announced"
         connection.call("api_versions", 0)
         connection.call("metadata", 12, topics=[{"name": "new"}], allow_auto_topic_creation=True)
         yield "topic created"
