@@ -460,7 +460,8 @@ void tier_controller_step(struct broker_shard *broker)
     }
     if (!collector || collector->purge.retry_ns > broker->now_ns ||
         !claim_store(broker, collector) || collector->metadata_end == metadata_image_end(meta) ||
-        !replica_leads(broker->manager->log->replica, NULL)) {
+        !replica_leads(broker->manager->log->replica, NULL) ||
+        !manager_is_caught_up(broker->manager)) {
         return;
     }
     if (collector->stage == PURGE_NONE) {
