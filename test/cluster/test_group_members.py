@@ -190,6 +190,7 @@ class Members(test_auth.Case):
         member = Member(self)
         for error, fields in ((INVALID, {"member_id": ""}), (INVALID, {"member_id": "x" * 257}), (INVALID, {"member_epoch": -2}),
                               (INVALID, {"topic_partitions": None}), (NOT_FOUND, {"member_epoch": 1}),
+                              (UNKNOWN_MEMBER, {"topic_partitions": None, "rebalance_timeout_ms": -1}),
                               (UNKNOWN_ASSIGNOR, {"server_assignor": "sticky"}), (INVALID_REGEX, {"subscribed_topic_regex": "("})):
             self.assertEqual(member.beat(**fields), error, fields)
         self.assertEqual(self.describe()["error_code"], NOT_FOUND)

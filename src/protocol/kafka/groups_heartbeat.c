@@ -66,6 +66,15 @@ static const char *find_problem(const struct kafka_consumer_group_heartbeat_requ
     return NULL;
 }
 
+/* Return whether @request is an incremental heartbeat with the epoch of a join. librdkafka sends
+ * one if it unsubscribes during a rebalance and subscribes again. INVALID_REQUEST would be fatal
+ * for that consumer, whereas UNKNOWN_MEMBER_ID makes it join properly. */
+static bool is_partial_join(const struct kafka_consumer_group_heartbeat_request *request)
+{
+    return request->member_epoch == MEMBER_EPOCH_JOIN && request->rebalance_timeout_ms < 0 &&
+           !request->topic_partitions;
+}
+
 static int compare_names(const void *left, const void *right)
 {
     return kv_compare(*(const struct bytes *)left, *(const struct bytes *)right);
@@ -157,7 +166,8 @@ static void submit_heartbeat(struct kafka_call *call,
     }
     if (problem &&
         (response->error_code == KAFKA_NONE || response->error_code == KAFKA_INVALID_GROUP_ID)) {
-        response->error_code = KAFKA_INVALID_REQUEST;
+        response->error_code =
+            is_partial_join(request) ? KAFKA_UNKNOWN_MEMBER_ID : KAFKA_INVALID_REQUEST;
         response->error_message = bytes_of_text(problem);
     }
     if (!base || response->error_code != KAFKA_NONE) {
