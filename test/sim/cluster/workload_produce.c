@@ -246,7 +246,8 @@ static bool on_fetch_response(struct fuzz *fuzz,
 {
     const struct wire_fetch_response *response = &message->as.fetch_response;
     if (call_is_retriable(fuzz, response->error)) {
-        if (fuzz->tier) { /* Remote blocks are small, so a scan cannot find the leader by chance. */
+        /* Finding the leader by chance takes too long for small remote blocks, or at the end. */
+        if (fuzz->tier || fuzz->is_draining) {
             writer->stream->leader = response->leader;
         }
         return false;
