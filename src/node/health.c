@@ -133,7 +133,8 @@ static bool lacks_other_leader(struct broker_shard *broker, const struct op *op)
     return leader.value == 0 || node_id_equal(leader, broker->node->self.node);
 }
 
-/* Return whether @op is a fetch that did not wait for the object store, and so proves nothing. */
+/* Return whether @op is a fetch that returned empty without waiting for the object store. Its
+ * success does not show that remote reads work. */
 static bool is_remote_miss(const struct op *op)
 {
     const struct fetch_op *fetch = (const struct fetch_op *)op;

@@ -470,7 +470,8 @@ static enum pyr_err verify(struct attach *attach,
     return PYR_OK;
 }
 
-/* This must precede all writes: once a manifest is copied, completing the store has no effect. */
+/* Verify the selected topics. This must precede all writes: attaching writes an empty manifest for
+ * a missing partition, which would hide the real one if the operator copies it in later. */
 static enum pyr_err verify_all(struct attach *attach, struct pyr_error *reterr)
 {
     for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {

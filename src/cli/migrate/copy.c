@@ -392,7 +392,7 @@ static enum pyr_err resume_partition(struct migration *migration,
     return is_checked ? trim_copy(migration, part, reterr) : PYR_OK;
 }
 
-/* Look up the `end` of the partitions that are not being read. */
+/* Look up the end offset in the target cluster of each partition that is not being copied. */
 static enum pyr_err find_ends(struct migration *migration, struct pyr_error *reterr)
 {
     struct copy_partition *parts[LOOKUPS_MAX];

@@ -271,7 +271,8 @@ void migrate_warn_extra_offsets(struct migration *migration)
         err = warn_group(migration, groups->groups[index].name, &error);
     }
     if (err != PYR_OK) {
-        migrate_warn(migration, "cannot check for offsets that the source lacks: %s",
+        migrate_warn(migration,
+                     "cannot check whether any copied group offsets were deleted in the source: %s",
                      error.message);
     }
     pyr_groups_free(groups);

@@ -34,7 +34,7 @@ struct copy_partition {
     struct client_stream stream;
     bool is_reading;
     bool is_offline; /* It has no leader in the source. */
-    bool is_denied;  /* Keeps the lag unknown while a refused fetch is retried. */
+    bool is_denied;  /* The source's ACLs denied the last fetch, so the lag is unknown. */
     int64_t source_start;
     int64_t source_end; /* The high watermark. */
     int64_t start;      /* This run has trimmed the copy up to here. */

@@ -43,7 +43,7 @@ struct item {
     struct tier_entry entry; /* For a manifest, `key_end` is -1. */
     bool is_awaited;         /* A reader has missed the item, and has not read it yet. */
     bool is_retrying;
-    bool is_committed; /* A reader has seen a committed mark that names this manifest. */
+    bool is_committed; /* This manifest is known to have been committed in the log. */
     uint64_t since_ns; /* When the item was last asked for or, unless abandoned, arrived. */
     uint64_t idle_ns;  /* From this time on, read-ahead may evict the item. */
     uint64_t used_ns;  /* When the item arrived or was last read. */

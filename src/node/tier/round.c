@@ -358,7 +358,8 @@ static enum pyr_err put_object(struct tier_round *round, struct pyr_error *reter
     return PYR_OK;
 }
 
-/* Return whether @round should store only a manifest, which lets garbage be collected. */
+/* Return whether @round should upload a manifest but no data. Unused objects are deleted from the
+ * store only after a new manifest is committed. */
 static bool skips_objects(const struct tier_round *round)
 {
     const struct tier_leader *leader = round->hosted->tier_leader;

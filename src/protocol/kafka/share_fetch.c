@@ -146,7 +146,8 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
         row->acquired_records[index] =
             (struct kafka_acquired_records){range->first, range->last, range->delivery_count};
     }
-    /* Clients retry a storage error at once, so let the last round wait in spite of it. */
+    /* Clients retry a storage error at once. To avoid a busy loop, the error does not end the
+     * request before its long poll. */
     bool is_deferred = row->error_code == KAFKA_KAFKA_STORAGE_ERROR && !share->is_last_round;
     bool has_result =
         row->acquired_records_count > 0 || (row->error_code != KAFKA_NONE && !is_deferred);
