@@ -25,6 +25,7 @@
 #include <stdio.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/times.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -191,6 +192,30 @@ static bool print_captured(int memory_fd, char *reason, size_t reason_bytes_max)
     return is_skipped;
 }
 
+/* The time that this process has taken so far. The CPU time includes children that have ended. */
+struct elapsed {
+    double wall_s;
+    double cpu_s;
+};
+
+static struct elapsed elapsed_read(void)
+{
+    struct tms used;
+    const double tick_s = 1.0 / (double)sysconf(_SC_CLK_TCK);
+    const clock_t wall = times(&used);
+    const clock_t cpu = used.tms_utime + used.tms_stime + used.tms_cutime + used.tms_cstime;
+    return (struct elapsed){.wall_s = (double)wall * tick_s, .cpu_s = (double)cpu * tick_s};
+}
+
+static void print_time_if_slow(struct elapsed start)
+{
+    const struct elapsed end = elapsed_read();
+    if (end.wall_s - start.wall_s >= 0.1) {
+        (void)printf("# took %.1f s, %.1f s CPU\n", end.wall_s - start.wall_s,
+                     end.cpu_s - start.cpu_s);
+    }
+}
+
 /* Run one test and print its result. Return false if it failed. */
 static bool run_case(const struct case_entry *entry, size_t number, int memory_fd)
 {
@@ -198,6 +223,7 @@ static bool run_case(const struct case_entry *entry, size_t number, int memory_f
     const struct CMUnitTest test = {.name = entry->name, .test_func = entry->run};
     (void)printf("# run %zu - %s\n", number, entry->name);
 
+    const struct elapsed start = elapsed_read();
     int saved_fd = capture_output(memory_fd);
     int failed = _cmocka_run_group_tests("case", &test, 1, NULL, NULL);
     restore_output(saved_fd);
@@ -206,6 +232,7 @@ static bool run_case(const struct case_entry *entry, size_t number, int memory_f
     (void)printf("%sok %zu - %s%s%s\n", failed == 0 ? "" : "not ", number, entry->name,
                  failed == 0 && is_skipped ? " # SKIP " : "",
                  failed == 0 && is_skipped ? reason : "");
+    print_time_if_slow(start);
     (void)fflush(stdout);
     remove_dirs(); /* Last, because threads that a failed case left running may abort now. */
     return failed == 0;

@@ -7,7 +7,6 @@ name. The other Python test runners import TapResult from this file.
 """
 import os
 import sys
-import time
 import unittest
 from pathlib import Path
 
@@ -23,12 +22,13 @@ class TapResult(unittest.TestResult):
 
     def startTest(self, test):
         super().startTest(test)
-        self.started = time.monotonic()
+        self.started = os.times()
 
     def stopTest(self, test):
         super().stopTest(test)
-        if (seconds := time.monotonic() - self.started) >= 1:
-            print(f"# took {seconds:.1f} s", flush=True)
+        *cpu, wall = (end - start for end, start in zip(os.times(), self.started))
+        if wall >= 0.1:
+            print(f"# took {wall:.1f} s, {sum(cpu):.1f} s CPU", flush=True)
 
     def line(self, test, problem="", directive=""):
         for text in problem.splitlines():
