@@ -5,8 +5,7 @@
  * record is present. The directory is reused across rounds, so recovery also runs on the results of
  * earlier recoveries. Small files force frequent segment rolls, WAL recycling and checkpoints.
  *
- * PYRALOG_TEST_SEED repeats the timing of a run, and PYRALOG_TEST_PERCENT scales the number of
- * rounds. A kill preserves the page cache, so this tests the order of operations; power loss is
+ * A kill preserves the page cache, so this tests the order of operations; power loss is
  * tested on the simulated disk.
  */
 #include <errno.h>
@@ -172,29 +171,21 @@ static void kill_during_reshard(const char *acks, const char *shards, uint64_t k
     free(verifier);
 }
 
-static uint64_t choose_seed(void)
-{
-    const char *text = getenv("PYRALOG_TEST_SEED");
-    uint64_t seed = text ? strtoull(text, NULL, 10) : now_ms();
-    print_message("# PYRALOG_TEST_SEED=%" PRIu64 "\n", seed);
-    return seed;
-}
-
 /* On this host's default I/O backend. */
 TEST(kill, loses_nothing_that_was_acknowledged)
 {
-    kill_rounds("--backend=auto", case_scale(ROUNDS), choose_seed());
+    kill_rounds("--backend=auto", case_scale(ROUNDS), case_seed(1));
 }
 
 TEST(kill, loses_nothing_with_posix)
 {
-    kill_rounds("--backend=posix", case_scale(ROUNDS / 2), choose_seed());
+    kill_rounds("--backend=posix", case_scale(ROUNDS / 2), case_seed(1));
 }
 
 TEST(kill, during_reshard_loses_nothing)
 {
     static const char *const numbers[] = {"--shards=3", "--shards=2", "--shards=1"};
-    struct prng prng = prng_of(choose_seed(), 0);
+    struct prng prng = prng_of(case_seed(1), 0);
     CHECK_INT(chdir(case_dir()), 0);
     int acks = open("acks", O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     CHECK(acks >= 0);

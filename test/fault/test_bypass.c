@@ -217,7 +217,7 @@ static struct sim_disk *check_image(struct sim_disk *image,
     for (uint64_t turn = 0; turn < seed % 7; turn++) {
         shard_case_tick(&rig.fixture);
     }
-    struct sim_disk *next = sim_disk_crash(image, SIM_CRASH_RANDOM, seed);
+    struct sim_disk *next = sim_disk_crash(image, SIM_CRASH_RANDOM, case_seed(seed));
     save(&rig);
     shard_case_end(&rig.fixture);
     CHECK_INT(rig_open(&rig, image, is_replicated, seed), PYR_OK); /* Now from the segments. */
@@ -234,7 +234,7 @@ TEST(bypass, power_loss_at_any_point_loses_nothing_durable)
     uint64_t images = 0;
     for (uint64_t seed = 1; seed <= 6; seed++) {
         struct sim_disk *disk = sim_disk_create();
-        struct prng prng = prng_of(seed, 0);
+        struct prng prng = prng_of(case_seed(seed), 0);
         bool is_replicated = seed % 3 != 0;
         rig_prepare(&rig, disk, is_replicated);
         sim_record_start(disk);
@@ -250,7 +250,8 @@ TEST(bypass, power_loss_at_any_point_loses_nothing_durable)
         for (size_t event = 1; event < events;
              event += 1 + prng_below(&prng, 1000 / case_scale(100)), images++) {
             uint64_t mark = 0;
-            struct sim_disk *image = sim_record_image(disk, event, SIM_CRASH_RANDOM, images, &mark);
+            struct sim_disk *image =
+                sim_record_image(disk, event, SIM_CRASH_RANDOM, case_seed(images), &mark);
             int64_t floor = (int64_t)mark;
             struct sim_disk *second = check_image(image, is_replicated, &floor, images);
             sim_disk_destroy(check_image(second, is_replicated, &floor, images));
@@ -278,7 +279,7 @@ TEST(bypass, new_segment_waits_for_a_checkpoint)
     shard_case_crash(&rig.fixture);
 
     for (uint64_t seed = 0; seed < 8; seed++) {
-        struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, seed);
+        struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, case_seed(seed));
         sim_disk_destroy(check_image(image, true, &floor, seed));
         sim_disk_destroy(image);
     }

@@ -242,7 +242,8 @@ TEST(crash_kv, recovered_table_matches_log)
     for (uint64_t number = 0; number < images; number++) {
         uint64_t mark = 0;
         size_t event = (size_t)(number * 7919 % events);
-        struct sim_disk *image = sim_record_image(disk, event, SIM_CRASH_RANDOM, number, &mark);
+        struct sim_disk *image =
+            sim_record_image(disk, event, SIM_CRASH_RANDOM, case_seed(number), &mark);
         begin(&owner, image, 1 + number);
         loaded += load(&owner, number);
         struct kv_map map;

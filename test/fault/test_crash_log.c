@@ -243,7 +243,7 @@ static void operation_delete(size_t *marks)
  * WAL write, since other replicas can form the quorum. */
 static void work(size_t *marks, uint64_t seed, uint64_t operations)
 {
-    struct prng prng = prng_of(seed, 1);
+    struct prng prng = prng_of(case_seed(seed), 1);
     for (uint64_t number = 1; number < operations && states[state_count - 1].end < OFFSETS_MAX - 1;
          number++) {
         if (prng_chance(&prng, 1, 10)) {
@@ -360,7 +360,7 @@ static uint64_t check_workload(uint64_t seed, uint64_t operations, uint64_t imag
         size_t event = (size_t)(number * 7919 % events);
         uint64_t at = 0;
         enum sim_crash crash = number % 4 == 0 ? SIM_CRASH_NONE : SIM_CRASH_RANDOM;
-        struct sim_disk *image = sim_record_image(disk, event, crash, number, &at);
+        struct sim_disk *image = sim_record_image(disk, event, crash, case_seed(number), &at);
         size_t last = at + 1 < marks ? newest_at[at + 1] : state_count - 1;
         bool is_inspected = number % INSPECT_EVERY == 0;
         struct inspection inspection = {.is_there = false};

@@ -171,7 +171,7 @@ TEST(crash, at_every_point_loses_nothing_acknowledged)
         uint64_t seed = number / events;
         uint64_t mark = 0;
         struct sim_disk *image =
-            sim_record_image(disk, event, shard_case_crash_of(seed), seed, &mark);
+            sim_record_image(disk, event, shard_case_crash_of(seed), case_seed(seed), &mark);
         struct pyr_error error;
         bool is_good = check_image(image, ledger.acked[mark], 1 + number, &error);
         if (!is_good) {
@@ -197,7 +197,7 @@ static void check_second_run(const struct sim_disk *disk,
         size_t event = (size_t)((at * 7919 + number * 31) % events);
         uint64_t mark = 0;
         struct sim_disk *image =
-            sim_record_image(disk, event, shard_case_crash_of(at % 12), at, &mark);
+            sim_record_image(disk, event, shard_case_crash_of(at % 12), case_seed(at), &mark);
         bool is_good = shard_case_begin(&fixture, image, number + at) == PYR_OK;
         fixture.salt = 2;
         for (size_t index = 0; is_good && index < SHARD_CASE_LOGS; index++) {
@@ -233,7 +233,8 @@ TEST(crash, second_crash_keeps_recovered_records)
     for (part_wanted(&number, &step); number < runs; number += step, done++) {
         uint64_t mark = 0;
         size_t event = (size_t)(number * 104729 % events);
-        struct sim_disk *image = sim_record_image(disk, event, SIM_CRASH_RANDOM, number, &mark);
+        struct sim_disk *image =
+            sim_record_image(disk, event, SIM_CRASH_RANDOM, case_seed(number), &mark);
         sim_record_start(image);
         memcpy(second.acked[0], first.acked[mark], sizeof second.acked[0]);
         second.count = 1;

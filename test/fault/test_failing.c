@@ -196,7 +196,7 @@ static bool trial_run(const struct trial *trial, struct outcome *outcome)
     if (is_good && !failure_is_legal(trial, &fixture)) {
         is_good = report_failure(trial, "shard failed on ENOSPC", &fixture.shard->failure);
     }
-    struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, trial->number);
+    struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, case_seed(trial->number));
     for (int kind = 0; kind < SIM_KIND_END; kind++) {
         outcome->counts[kind] = sim_count(fixture.sim, (enum sim_kind)kind);
     }

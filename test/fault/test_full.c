@@ -98,7 +98,7 @@ static bool run(uint64_t blocks, bool is_late, struct tally *tally)
         (void)printf("# space for %" PRIu64 " blocks %s opening: error %d: %s\n", blocks,
                      is_late ? "after" : "before", (int)err, fixture.error.message);
     }
-    struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, blocks);
+    struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, case_seed(blocks));
     shard_case_end(&fixture);
     sim_disk_destroy(disk);
     sim_disk_set_space(image, UINT64_MAX);

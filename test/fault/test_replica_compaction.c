@@ -41,7 +41,7 @@ static struct test_replica *node_of(int number)
 /* Start three replicas of a compacted log and return the leader. */
 static int begin(struct written *keys)
 {
-    *keys = (struct written){.prng = prng_of(3, 0)};
+    *keys = (struct written){.prng = prng_of(case_seed(3), 0)};
     memset(keys->newest, 0xff, sizeof keys->newest);
     trio_init(2, 0);
     for (int number = 0; number < REPLICAS; number++) {

@@ -212,7 +212,7 @@ TEST(reshard, crash_at_every_point_loses_nothing)
         uint64_t seed = (event + number / events * VARIANT_STEP) % CRASH_VARIANTS;
         uint64_t mark = 0;
         struct sim_disk *image =
-            sim_record_image(disk, event, shard_case_crash_of(seed), seed, &mark);
+            sim_record_image(disk, event, shard_case_crash_of(seed), case_seed(seed), &mark);
         uint32_t wanted = (uint32_t)(number % 7 % 4); /* 0 (unchanged), 1, 2 or 3. */
         struct pyr_error error;
         bool is_good = check_image(image, &ledger.entries[mark], wanted, 1 + number, &error);

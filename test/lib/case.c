@@ -21,7 +21,9 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
+#include <inttypes.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -37,6 +39,8 @@ static struct case_entry *entries_first;
 static struct case_entry **entries_end = &entries_first;
 static char *dirs[DIRS_MAX];
 static size_t dir_count;
+static int report_fd; /* The original stdout, while the output of a test is captured. */
+static atomic_bool has_printed_seed;
 
 void case_register(struct case_entry *entry)
 {
@@ -132,6 +136,26 @@ uint64_t case_step(void)
     return percent == 0 || percent > 50 ? 1 : 100 / percent;
 }
 
+static uint64_t seed_offset(void)
+{
+    const char *text = getenv("PYRALOG_SEED");
+    return text ? strtoull(text, NULL, 10) : 0;
+}
+
+uint64_t case_seed(uint64_t seed)
+{
+    /* Print this before the test can crash. */
+    if (!atomic_exchange(&has_printed_seed, true)) {
+        (void)dprintf(report_fd, "# PYRALOG_SEED=%" PRIu64 "\n", seed_offset());
+    }
+    return seed + seed_offset();
+}
+
+bool case_has_fixed_seeds(void)
+{
+    return seed_offset() == 0;
+}
+
 _Noreturn void case_skip(const char *reason)
 {
     (void)printf(SKIP_MARK "%s\n", reason);
@@ -224,9 +248,10 @@ static bool run_case(const struct case_entry *entry, size_t number, int memory_f
     (void)printf("# run %zu - %s\n", number, entry->name);
 
     const struct elapsed start = elapsed_read();
-    int saved_fd = capture_output(memory_fd);
+    has_printed_seed = false;
+    report_fd = capture_output(memory_fd);
     int failed = _cmocka_run_group_tests("case", &test, 1, NULL, NULL);
-    restore_output(saved_fd);
+    restore_output(report_fd);
 
     bool is_skipped = print_captured(memory_fd, reason, sizeof reason);
     (void)printf("%sok %zu - %s%s%s\n", failed == 0 ? "" : "not ", number, entry->name,

@@ -55,6 +55,15 @@ uint64_t case_scale(uint64_t count);
 /** Return the stride for an exhaustive loop: 1 normally, 10 if $PYRALOG_TEST_PERCENT is 10. */
 uint64_t case_step(void);
 
+/**
+ * Return the seed that a randomized test should use instead of @seed. That is @seed itself, unless
+ * $PYRALOG_SEED asks for new seeds. tools/hunt.py repeats the tests that call this function.
+ */
+uint64_t case_seed(uint64_t seed);
+
+/** Return whether case_seed() returns its argument. */
+bool case_has_fixed_seeds(void);
+
 /** End the current test and report it as skipped, with @reason. */
 _Noreturn void case_skip(const char *reason);
 
@@ -68,6 +77,9 @@ _Noreturn void case_skip(const char *reason);
     static void subject##_##behavior(void **cmocka_state __attribute__((unused)))
 
 #define EXPECT_ABORT(body, ctx) assert_true(case_aborts(body, ctx))
+
+/* Check that a randomized test reached a situation that matters. New seeds may miss it by chance. */
+#define CHECK_REACHED(condition) assert_true(!case_has_fixed_seeds() || (condition))
 
 #define CHECK(condition)                     assert_true(condition)
 #define CHECK_INT(actual, expected)          assert_int_equal(actual, expected)

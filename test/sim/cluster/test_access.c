@@ -182,7 +182,7 @@ static void create_topic(const char *name)
 static void world_open(void)
 {
     memset(&world, 0, sizeof world);
-    world.prng = prng_of(1, 0);
+    world.prng = prng_of(case_seed(1), 0);
     world.access.is_enabled = world.access.has_tls = world.access.has_admin = true;
     world.access.super_users = "root;" ACCESS_ADMIN;
     world.access.audit = on_audit;

@@ -4,7 +4,7 @@
  * and the growth of a single node in node/controller/bootstrap.c.
  *
  * The configuration of a founder lists only the founders. That of a further node lists
- * the nodes up to itself. PYRALOG_SIM_SEED varies the first test.
+ * the nodes up to itself.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -143,8 +143,7 @@ static void grow(const struct growing *growing, int32_t from, int32_t to)
 TEST(add_nodes, grows_to_50_nodes_under_faults)
 {
     static const int32_t sizes[] = {FOUNDERS, 5, 9, 20, 50};
-    const char *text = getenv("PYRALOG_SIM_SEED");
-    const uint64_t seed = text ? strtoull(text, NULL, 10) : 1;
+    const uint64_t seed = case_seed(1);
     struct prng prng = prng_of(seed, 0);
     struct growing growing = growing_start(50, seed);
     struct log_id log;

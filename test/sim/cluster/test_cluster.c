@@ -768,7 +768,7 @@ static void crash_while_appending(uint64_t seed)
 TEST(cluster_sim, keeps_records_through_random_crashes)
 {
     for (uint64_t seed = 10; seed < 10 + case_scale(20); seed++) {
-        crash_while_appending(seed);
+        crash_while_appending(case_seed(seed));
     }
 }
 

@@ -33,7 +33,7 @@ TEST(fuzz, converges_to_the_acknowledged_state)
 {
     for (uint64_t seed = 1; seed <= case_scale(SEEDS); seed++) {
         struct fuzz_options options;
-        fuzz_options_draw(seed, &options);
+        fuzz_options_draw(case_seed(seed), &options);
         run_fuzz(&options);
     }
 }
@@ -49,7 +49,7 @@ TEST(fuzz, kafka_clients_produce_and_fetch)
          seed++) {
         struct fuzz_options options;
         struct fuzz_result result;
-        fuzz_options_draw(seed, &options);
+        fuzz_options_draw(case_seed(seed), &options);
         options.is_relaxed = false;
         options.kafka_writers = 2;
         options.txn_producers = 0;
@@ -63,7 +63,7 @@ TEST(fuzz, kafka_clients_produce_and_fetch)
     }
     print_message("%" PRIu64 " batches, %" PRIu64 " scans, %" PRIu64 " wakeups\n", written, scans,
                   wakeups);
-    CHECK(written >= 50 && scans >= 2 && wakeups >= 2);
+    CHECK_REACHED(written >= 50 && scans >= 2 && wakeups >= 2);
 }
 
 /* Return whether each kind of table operation has happened, according to @counts. */
@@ -86,7 +86,7 @@ TEST(fuzz, table_history_is_linearizable)
          seed++) {
         struct fuzz_options options;
         struct fuzz_result result;
-        fuzz_options_draw(seed, &options);
+        fuzz_options_draw(case_seed(seed), &options);
         fuzz_options_add_table(&options);
         options.table_reads_back = true;
         options.admins = 1;
@@ -108,7 +108,7 @@ TEST(fuzz, table_history_is_linearizable)
     for (int count = FUZZ_COUNT_table_reads; count <= FUZZ_COUNT_table_changes; count++) {
         print_message("%s: %" PRIu64 "\n", fuzz_count_name((enum fuzz_count)count), counts[count]);
     }
-    CHECK(covers_tables(counts));
+    CHECK_REACHED(covers_tables(counts));
 }
 
 /* With this seed, the leader reloads its table between the scan and the commit of a transaction,
@@ -170,7 +170,7 @@ TEST(fuzz, controller_uses_complete_metadata)
 {
     for (uint64_t seed = 1; seed <= SEEDS_ALONE; seed++) {
         struct fuzz_options options;
-        fuzz_options_draw(seed, &options);
+        fuzz_options_draw(case_seed(seed), &options);
         options.nodes = 1;
         options.admins = 3;
         options.writers = 0;
@@ -197,7 +197,7 @@ TEST(fuzz, repeats_a_seed_frame_for_frame)
         struct fuzz_options options;
         struct fuzz_result first;
         struct fuzz_result again;
-        fuzz_options_draw(seed, &options);
+        fuzz_options_draw(case_seed(seed), &options);
 
         fuzz_run(&options, &first);
         fuzz_run(&options, &again);

@@ -200,6 +200,6 @@ TEST(group_fuzz, responds_to_every_request)
 {
     for (uint64_t seed = 1; seed <= case_scale(10); seed++) {
         print_message("# seed %llu\n", (unsigned long long)seed);
-        run_seed(seed);
+        run_seed(case_seed(seed));
     }
 }

@@ -514,7 +514,7 @@ static void run_seed(uint64_t seed, uint64_t *counts)
 {
     struct fuzz_options options;
     struct fuzz_result result;
-    fuzz_options_draw(seed, &options);
+    fuzz_options_draw(case_seed(seed), &options);
     options.requests_max = 0;
     fuzz_options_add_transactions(&options);
     options.has_members = true;
@@ -545,5 +545,5 @@ TEST(groups, keep_their_invariants_under_random_faults)
          count++) {
         print_message("%s: %" PRIu64 "\n", fuzz_count_name((enum fuzz_count)count), counts[count]);
     }
-    CHECK(covers_groups(counts));
+    CHECK_REACHED(covers_groups(counts));
 }

@@ -499,7 +499,7 @@ TEST(groups, assign_and_commit_under_random_faults)
     uint64_t seeds = case_scale(20);
     for (uint64_t seed = 1; seed <= seeds; seed++) {
         print_message("# seed %llu\n", (unsigned long long)seed);
-        run_seed(seed);
+        run_seed(case_seed(seed));
     }
 }
 

@@ -51,7 +51,7 @@ static void world_begin(struct world *world, bool is_compacted)
         create.as.topic_create.settings.tombstone_retention_ms = 1000;
     }
     *world = (struct world){.cluster = cluster_sim_create(&options),
-                            .prng = prng_of(5, 0),
+                            .prng = prng_of(case_seed(5), 0),
                             .is_compacted = is_compacted};
     cluster_sim_start_nodes(world->cluster, NODES);
     CHECK_INT(ask_topic_change(world->cluster, NODES, &create), PYR_OK);
@@ -399,7 +399,7 @@ TEST(isolation, survives_tiering)
     world = (struct world){.cluster = fixture->cluster,
                            .log = fixture->log,
                            .leader = tiered_leader(fixture),
-                           .prng = prng_of(5, 0)};
+                           .prng = prng_of(case_seed(5), 0)};
     write_mix(&world);
     write_record(&world, 0, KEYS); /* Its marker will be several objects later. */
     write_mix(&world);

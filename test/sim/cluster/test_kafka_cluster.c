@@ -246,7 +246,7 @@ TEST(kafka_cluster, partitions_are_resized_under_faults)
     uint64_t moves = 0;
 
     for (uint64_t seed = 1, count = 0; count < RUNS; seed++) {
-        fuzz_options_draw(seed, &options);
+        fuzz_options_draw(case_seed(seed), &options);
         if (options.move_ns > 0) {
             options.resizes_partitions = true;
             print_message("# seed %" PRIu64 "\n", seed);
@@ -256,7 +256,7 @@ TEST(kafka_cluster, partitions_are_resized_under_faults)
             count++;
         }
     }
-    CHECK(moves > RUNS);
+    CHECK_REACHED(moves > RUNS);
 }
 
 /* Send @count requests on a new connection, and return by how many seconds it is paused. */

@@ -3,7 +3,7 @@
  * Tests clusters with more nodes than the metadata log has members, so that most nodes follow that
  * log as observers (partition/replica/observers.c), and most pairs of shards share no partition.
  *
- * PYRALOG_SIM_NODES and PYRALOG_SIM_SEED vary the first test.
+ * PYRALOG_SIM_NODES varies the first test.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -156,7 +156,7 @@ static void fail_node(struct large *large, int32_t victim, uint64_t kind, const 
 TEST(large_cluster, has_leaders_before_and_after_faults)
 {
     const int32_t nodes = (int32_t)number_from("PYRALOG_SIM_NODES", NODES);
-    const uint64_t seed = number_from("PYRALOG_SIM_SEED", 1);
+    const uint64_t seed = case_seed(1);
     const uint64_t rounds = case_scale(2);
     struct prng prng = prng_of(seed, 0);
     struct large large = large_start(nodes, seed);

@@ -699,7 +699,7 @@ static uint64_t run_seed(uint64_t seed, uint64_t *counts)
 {
     struct fuzz_options options;
     struct fuzz_result result;
-    fuzz_options_draw(seed, &options);
+    fuzz_options_draw(case_seed(seed), &options);
     fuzz_options_add_transactions(&options);
     options.txn_segment_bytes = 4 * KIB;
     options.txn_retention_bytes = seed % 2 == 0 ? 1 : options.txn_retention_bytes;
@@ -742,5 +742,5 @@ TEST(transactions, random_workload_is_exactly_once)
     for (int count = FUZZ_COUNT_txn_commits_v1; count <= FUZZ_COUNT_txn_table_scans; count++) {
         print_message("%s: %" PRIu64 "\n", fuzz_count_name((enum fuzz_count)count), counts[count]);
     }
-    CHECK(pauses > 0 && covers_transactions(counts));
+    CHECK_REACHED(pauses > 0 && covers_transactions(counts));
 }

@@ -46,10 +46,10 @@ TEST(world, keeps_guarantees_under_random_faults)
     /* The share of counted runs varies too much among the few seeds of a shortened test, so that
      * test takes further seeds until it has enough counted runs. */
     while (seed < seeds || (seed < SEEDS && counted * 10 < seeds * 7)) {
-        counted += run_seed(++seed);
+        counted += run_seed(case_seed(++seed));
     }
     (void)printf("# %" PRIu64 " seeds, %" PRIu64 " counted\n", seed, counted);
-    CHECK(counted * 10 >= seeds * 7);
+    CHECK_REACHED(counted * 10 >= seeds * 7);
 }
 
 /* KV-10, KV-14: each replica's table matches the clients' writes, whether loaded from a snapshot or
@@ -60,14 +60,14 @@ TEST(world, tables_match_client_writes)
     uint64_t loaded = 0;
     for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
         struct world_options options;
-        world_options_draw(seed, &options);
+        world_options_draw(case_seed(seed), &options);
         options.keys = TABLE_KEYS;
         struct world_result result = run_result(&options);
         tables += result.counts[WORLD_COUNT_tables];
         loaded += result.counts[WORLD_COUNT_tables_loaded];
     }
-    CHECK(loaded > 0);
-    CHECK(tables > loaded);
+    CHECK_REACHED(loaded > 0);
+    CHECK_REACHED(tables > loaded);
 }
 
 /* INL-1. Few and small records keep the logs inline while the first faults happen. */
@@ -76,7 +76,7 @@ TEST(world, restarts_inline_logs)
     uint64_t starts = 0;
     for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
         struct world_options options;
-        world_options_draw(seed, &options);
+        world_options_draw(case_seed(seed), &options);
         options.logs = WORLD_LOGS_MAX;
         options.keys = 0;
         options.records_max = 1;
@@ -86,7 +86,7 @@ TEST(world, restarts_inline_logs)
         starts += run_result(&options).counts[WORLD_COUNT_inline_starts];
     }
     (void)printf("# %" PRIu64 " restarts of inline logs\n", starts);
-    CHECK(starts > 0);
+    CHECK_REACHED(starts > 0);
 }
 
 /* Checks that bad writes and quorum loss really occur in these runs. */
@@ -96,7 +96,7 @@ TEST(world, survives_bad_writes_and_quorum_loss)
     uint64_t quorum_losses = 0;
     for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
         struct world_options options;
-        world_options_draw(seed, &options);
+        world_options_draw(case_seed(seed), &options);
         options.weights[WORLD_FAULT_lost_write] = 20;
         options.weights[WORLD_FAULT_misdirected_write] = 20;
         options.weights[WORLD_FAULT_swap_disks] = 2;
@@ -105,8 +105,8 @@ TEST(world, survives_bad_writes_and_quorum_loss)
         wrong += result.counts[WORLD_COUNT_bad_writes];
         quorum_losses += result.counts[WORLD_COUNT_quorum_losses];
     }
-    CHECK(wrong > 0);
-    CHECK(quorum_losses > 0);
+    CHECK_REACHED(wrong > 0);
+    CHECK_REACHED(quorum_losses > 0);
 }
 
 TEST(world, repairs_disjoint_corruption)
@@ -114,11 +114,11 @@ TEST(world, repairs_disjoint_corruption)
     uint64_t corruptions = 0;
     for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
         struct world_options options;
-        world_options_draw(seed, &options);
+        world_options_draw(case_seed(seed), &options);
         options.weights[WORLD_FAULT_disjoint_corruption] = 15;
         corruptions += run_result(&options).counts[WORLD_COUNT_disjoint_corruptions];
     }
-    CHECK(corruptions > 0);
+    CHECK_REACHED(corruptions > 0);
 }
 
 /* RPL-12: a write acknowledged before fsync is not lost while any replica still holds it. */
@@ -128,7 +128,7 @@ TEST(world, keeps_what_was_acknowledged_from_memory)
     uint64_t suspects = 0;
     for (uint64_t seed = 1; seed < SEEDS_RELAXED; seed++) {
         struct world_options options;
-        world_options_draw(seed, &options);
+        world_options_draw(case_seed(seed), &options);
         options.sync_ns = options.timeout_ns / 4;
         options.weights[WORLD_FAULT_stale_election] = 20;
         options.weights[WORLD_FAULT_quick_restart] = 20;
@@ -136,8 +136,8 @@ TEST(world, keeps_what_was_acknowledged_from_memory)
         early += result.counts[WORLD_COUNT_early_acks];
         suspects += result.counts[WORLD_COUNT_recovering];
     }
-    CHECK(early > 0);
-    CHECK(suspects > 0);
+    CHECK_REACHED(early > 0);
+    CHECK_REACHED(suspects > 0);
 }
 
 /* Regression seeds in which no leader could be elected. */
@@ -163,7 +163,7 @@ TEST(world, lets_records_expire_by_the_logs_clock)
     uint64_t expiries = 0;
     for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
         struct world_options options;
-        world_options_draw(seed, &options);
+        world_options_draw(case_seed(seed), &options);
         options.retention_ns = WORLD_S;
         options.retention_bytes = 0;
         options.deletes = 0;
@@ -171,7 +171,7 @@ TEST(world, lets_records_expire_by_the_logs_clock)
         options.weights[WORLD_FAULT_clock_jump_years] = 10;
         expiries += run_result(&options).counts[WORLD_COUNT_expiries];
     }
-    CHECK(expiries > 0);
+    CHECK_REACHED(expiries > 0);
 }
 
 /* Draw @seed without relaxed acknowledgement or time-based retention. */

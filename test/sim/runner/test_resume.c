@@ -114,7 +114,7 @@ static void marks_try(struct prng *prng, struct sim_tally *tally)
 /* SMP-2: seeds may finish in any order; each is counted once and never assigned again. */
 TEST(sim_tally, merges_ranges_in_any_order)
 {
-    struct prng prng = prng_of(3, 0);
+    struct prng prng = prng_of(case_seed(3), 0);
     for (int round = 0; round < ROUNDS; round++) {
         struct sim_tally tally;
         sim_tally_init(&tally);

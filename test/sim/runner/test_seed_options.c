@@ -149,7 +149,7 @@ TEST(sim_set, adjusts_drawn_values_to_overrides)
 TEST(sim_set, prints_a_command_that_expands_to_the_same)
 {
     struct args_command *command = sim_command_create();
-    struct prng prng = prng_of(7, 0);
+    struct prng prng = prng_of(case_seed(7), 0);
     uint64_t expanded = 0;
     char *text = malloc(TEXT_BYTES);
     CHECK(text != NULL);

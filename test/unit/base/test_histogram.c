@@ -27,7 +27,7 @@ static struct histogram *histogram_new(void)
 /* Fill @values with numbers of every magnitude. */
 static void fill(uint64_t *values, size_t count, uint64_t seed)
 {
-    struct prng prng = prng_of(seed, 1);
+    struct prng prng = prng_of(case_seed(seed), 1);
     for (size_t index = 0; index < count; index++) {
         values[index] = prng_below(&prng, HISTOGRAM_VALUE_MAX) >> prng_below(&prng, 42);
     }

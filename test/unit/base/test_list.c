@@ -111,7 +111,7 @@ TEST(list, behaves_like_an_array)
     struct list list = {0};
     struct list_node nodes[NODES] = {0};
     struct oracle oracle = {0};
-    struct prng prng = prng_of(1, 1);
+    struct prng prng = prng_of(case_seed(1), 1);
 
     for (int round = 0; round < 20000; round++) {
         size_t which = prng_below(&prng, NODES);

@@ -115,7 +115,7 @@ TEST(varint_get, accepts_non_minimal_encodings)
 /* VAR-1: every length, at random. */
 TEST(varint, reads_back_what_it_wrote)
 {
-    struct prng prng = prng_of(1, 1);
+    struct prng prng = prng_of(case_seed(1), 1);
 
     for (int round = 0; round < 100000; round++) {
         int64_t value = (int64_t)prng_next(&prng) >> prng_below(&prng, 64);

@@ -160,7 +160,7 @@ static uint64_t bytes_spread(void)
 TEST(cluster_plan, balances_bytes_and_leaders_of_each_topic)
 {
     for (uint64_t seed = 0; seed < 100; seed++) {
-        struct prng prng = prng_of(seed, 0);
+        struct prng prng = prng_of(case_seed(seed), 0);
         fixture_init(5, 60); /* The last 50 partitions are an empty topic. */
         for (uint32_t index = 0; index < 10; index++) {
             fixture.views[index].topic = fixture.topics;

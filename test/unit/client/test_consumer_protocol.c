@@ -84,7 +84,7 @@ TEST(subscription, decodes_truncated_and_corrupt_input_safely)
         free(cut);
     }
     for (uint64_t seed = 0; seed < case_scale(20000); seed++) {
-        struct prng prng = prng_of(seed, 0);
+        struct prng prng = prng_of(case_seed(seed), 0);
         uint8_t damaged[BYTES];
         memcpy(damaged, data, bytes);
         damaged[prng_below(&prng, bytes)] = (uint8_t)prng_next(&prng);

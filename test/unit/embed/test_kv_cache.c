@@ -158,7 +158,7 @@ TEST(kv_cache, grows_and_shrinks_to_the_target_hit_rate)
 {
     const uint64_t limit = 4 * CACHE_BYTES;
     struct fixture fixture = {.dir = embed_path(case_dir(), "data"), .hit_percent = 90};
-    struct prng prng = prng_of(1, 0);
+    struct prng prng = prng_of(case_seed(1), 0);
     struct pyr_kv_stat grown;
     struct pyr_kv_stat shrunk;
     open_cache(&fixture, limit);

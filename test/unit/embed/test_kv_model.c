@@ -467,7 +467,7 @@ static size_t shrink(struct pyr_store *store, struct step *steps, size_t count, 
 static void check_seed(struct pyr_store *store, uint64_t seed, uint64_t fail_at)
 {
     struct step steps[STEPS];
-    struct prng prng = prng_of(seed, 0);
+    struct prng prng = prng_of(case_seed(seed), 0);
     for (size_t index = 0; index < STEPS; index++) {
         steps[index].seed = prng_next(&prng);
     }

@@ -603,7 +603,7 @@ TEST(coordinator, never_assigns_a_partition_twice)
     static const char *const end[] = {"20000", "20000", "+A",  "+B", "+C", "+A",
                                       "+B",    "+C",    "250", "=A", "=B", "=C"};
     for (uint64_t seed = 1; seed <= case_scale(300); seed++) {
-        struct prng prng = prng_of(seed, 0);
+        struct prng prng = prng_of(case_seed(seed), 0);
         fixture_init(&fixture);
         for (int step = 0; step < 300; step++) {
             random_step(&fixture, &prng);

@@ -340,7 +340,7 @@ static void take_random_step(struct prng *prng)
 TEST(membership, survives_failovers_lost_responses_and_failed_allocations)
 {
     for (uint64_t seed = 0; seed < case_scale(40); seed++) {
-        struct prng prng = prng_of(seed, 0);
+        struct prng prng = prng_of(case_seed(seed), 0);
         struct client *clients = start(seed % 4 ? GROUP_KIND_CONSUMER : GROUP_KIND_SHARE, 1, 5);
         clients->assignor = ASSIGNOR_RANGE;
         for (int step = 0; step < 500; step++) {

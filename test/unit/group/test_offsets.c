@@ -418,7 +418,7 @@ TEST(offsets, are_identical_on_every_replica)
 {
     struct fixture fixture;
     fixture_init(&fixture);
-    struct prng prng = prng_of(4, 0);
+    struct prng prng = prng_of(case_seed(4), 0);
     struct model model;
     memset(&model, 0, sizeof model);
     memset(model.offsets, -1, sizeof model.offsets);

@@ -273,7 +273,7 @@ TEST(share_partition, matches_a_model)
 {
     struct fixture *fixture = fixture_create();
     struct model_record model[2 * MODEL_RECORDS] = {{0}};
-    struct prng prng = prng_of(1, 0);
+    struct prng prng = prng_of(case_seed(1), 0);
 
     for (int step = 1; fixture->share.start < MODEL_RECORDS; step++) {
         uint64_t owner = ALICE + (prng_next(&prng) % 2);

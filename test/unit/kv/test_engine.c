@@ -150,7 +150,7 @@ TEST(kv_engine, discards_exactly_the_unpublished_changes)
     struct model model;
     open_engine(&fixture);
     clear_model(&model);
-    struct prng prng = prng_of(1, 0);
+    struct prng prng = prng_of(case_seed(1), 0);
     for (int round = 0; round < 300; round++) {
         uint64_t count_max = round % 4 == 0 ? 700 : 30;
         for (uint64_t left = prng_below(&prng, count_max); left > 0; left--) {
@@ -186,7 +186,7 @@ TEST(kv_engine, accepts_a_read_range_only_if_it_is_unchanged)
     int conflicts = 0;
     open_engine(&fixture);
     clear_model(&model);
-    struct prng prng = prng_of(2, 0);
+    struct prng prng = prng_of(case_seed(2), 0);
     for (int round = 0; round < 2000; round++) {
         uint8_t first = (uint8_t)prng_below(&prng, KEYS);
         uint8_t end = (uint8_t)(first + 1 + prng_below(&prng, KEYS - first));

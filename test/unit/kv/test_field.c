@@ -156,7 +156,7 @@ TEST(kv_field, rejects_bad_numbers_and_truncates_long_text)
 TEST(kv_field, parses_random_bytes_safely)
 {
     static const char alphabet[] = "{}[]\":,\\ua0-.e1 ";
-    struct prng prng = prng_of(1, 0);
+    struct prng prng = prng_of(case_seed(1), 0);
     uint8_t out[KV_FIELD_BYTES_MAX];
     for (uint64_t turn = 0; turn < case_scale(20000); turn++) {
         size_t count = (size_t)prng_below(&prng, 40);

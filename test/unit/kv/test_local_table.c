@@ -52,7 +52,7 @@ TEST(kv_local_table, matches_the_map_model)
     static const uint8_t value[2048] = {1, 2, 3};
     struct io *io = NULL;
     CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
-    struct prng prng = prng_of(1, 0);
+    struct prng prng = prng_of(case_seed(1), 0);
     struct kv_local_table rows;
     struct kv_map map;
     kv_local_table_init(&rows, io, 1, 2 * MIB);

@@ -92,7 +92,7 @@ TEST(kv_order, seeks_to_the_nearest_key)
     struct kv_table *table = make_table(io);
     struct kv_reader_slot *seat = kv_table_add_reader(table);
     bool *exists = calloc(KEYS, sizeof *exists);
-    struct prng prng = prng_of(3, 0);
+    struct prng prng = prng_of(case_seed(3), 0);
     int64_t version = 0;
     for (uint64_t round = 0; round < case_scale(60); round++) {
         bool is_deletion = prng_chance(&prng, 2, 5);

@@ -171,7 +171,7 @@ TEST(kv_pending, table_equals_the_committed_records)
     const struct pyr_kv_index index = {.name = "first", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
 
     for (uint64_t seed = 0; seed < LOGS; seed++) {
-        struct fixture fixture = {.prng = prng_of(seed, 0)};
+        struct fixture fixture = {.prng = prng_of(case_seed(seed), 0)};
         CHECK_INT(kv_engine_init(&fixture.engine, &options, &index, 1, NULL), PYR_OK);
         fixture.slot = kv_table_add_reader(fixture.engine.table);
         while (fixture.end < ITEMS) {

@@ -148,7 +148,7 @@ TEST(kv_readers, see_intact_values_during_concurrent_writes)
                                                    .is_ordered = true};
     struct shared shared = {.iterations = 0};
     CHECK_INT(kv_table_create(&table_options, &shared.table, NULL), PYR_OK);
-    struct prng prng = prng_of(9, 0);
+    struct prng prng = prng_of(case_seed(9), 0);
     int64_t version = 0;
     for (; version < KEYS; version++) {
         change_key(shared.table, &prng, version);

@@ -123,7 +123,7 @@ TEST(kv_replay, applies_puts_and_tombstones)
 TEST(kv_replay, is_independent_of_chunking)
 {
     struct tape *tape = make_tape();
-    struct prng prng = prng_of(7, 0);
+    struct prng prng = prng_of(case_seed(7), 0);
     size_t ends[300];
     for (int32_t batch = 0; batch < 300; batch++) {
         struct builder builder;
@@ -176,7 +176,7 @@ TEST(kv_replay, is_independent_of_chunking)
 TEST(kv_replay, builds_the_same_table_and_map)
 {
     struct tape *tape = make_tape();
-    struct prng prng = prng_of(11, 0);
+    struct prng prng = prng_of(case_seed(11), 0);
     for (int32_t batch = 0; batch < 1500; batch++) {
         char key[8];
         (void)snprintf(key, sizeof key, "%d", (int)prng_below(&prng, 200));

@@ -113,7 +113,7 @@ static void change(struct kv_map *map, struct model *model, struct prng *prng, i
 /* Run random changes from @seed, and periodically compare the map with the model. */
 static void run_seed(struct io *io, uint64_t seed)
 {
-    struct prng prng = prng_of(seed, 0);
+    struct prng prng = prng_of(case_seed(seed), 0);
     struct model *model = calloc(1, sizeof *model);
     make_model(model);
     struct kv_map map;

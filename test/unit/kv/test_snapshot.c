@@ -79,7 +79,7 @@ static struct fixture *make_fixture(struct sim_disk *disk, uint64_t seed, bool i
     fixture->table = make_table(fixture, seed, is_ordered);
     fixture->log = calloc(CHANGES_MAX, sizeof *fixture->log);
     CHECK(fixture->log);
-    fixture->prng = prng_of(seed, 0);
+    fixture->prng = prng_of(case_seed(seed), 0);
     for (uint32_t key = 0; key < KEYS_MAX; key++) {
         fixture->newest[key] = -1;
     }
@@ -239,7 +239,7 @@ TEST(kv_snapshot, is_replaced_atomically)
     for (uint64_t number = 0; number < events * 20; number++) {
         uint64_t mark = 0;
         struct sim_disk *image =
-            sim_record_image(disk, number % events, SIM_CRASH_RANDOM, number, &mark);
+            sim_record_image(disk, number % events, SIM_CRASH_RANDOM, case_seed(number), &mark);
         struct sim *sim = sim_create(&(struct sim_options){.disk = image, .seed = number});
         struct kv_snapshot_reader reader;
         struct pyr_error error = {0};

@@ -173,7 +173,7 @@ static bool matches_model(const struct run *run, struct kv_reader_slot *slot, in
 static void change(struct run *run, uint64_t seed, bool is_rolled_back)
 {
     static const uint8_t value[VALUE_IN_CACHE];
-    struct prng prng = prng_of(seed, 0);
+    struct prng prng = prng_of(case_seed(seed), 0);
     struct kv_entry *entries[BATCH_MAX];
     uint32_t count = 1 + (uint32_t)prng_below(&prng, BATCH_MAX);
     uint32_t staged = 0;
@@ -202,7 +202,7 @@ static void change(struct run *run, uint64_t seed, bool is_rolled_back)
 /* Read some keys, and delete those that the cache chooses to evict. */
 static void evict(struct run *run, uint64_t seed)
 {
-    struct prng prng = prng_of(seed, 0);
+    struct prng prng = prng_of(case_seed(seed), 0);
     const struct kv_entry *cold[KV_SWEEP_MAX];
     for (int index = 0; index < KEYS / 4; index++) {
         uint8_t data[64];
@@ -317,7 +317,7 @@ static size_t shrink(struct suite *suite, struct step *steps, size_t count)
 static void check_seed(struct suite *suite, uint64_t seed, size_t count)
 {
     struct step *steps = calloc(STEPS, sizeof *steps);
-    struct prng prng = prng_of(seed, 0);
+    struct prng prng = prng_of(case_seed(seed), 0);
     for (size_t index = 0; index < count; index++) {
         uint64_t draw = prng_below(&prng, 12);
         steps[index].kind = draw < STEP_KINDS ? (enum step_kind)draw : STEP_CHANGE;

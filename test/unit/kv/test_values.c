@@ -156,7 +156,7 @@ static void expect_indexed(struct fixture *fixture)
 TEST(kv_values, accepts_writes_beyond_the_limit)
 {
     struct fixture *fixture = make_fixture();
-    struct prng prng = prng_of(1, 0);
+    struct prng prng = prng_of(case_seed(1), 0);
     put_all(fixture);
     put(fixture, 0, LIMIT);
     for (int round = 0; round < 30000; round++) {
@@ -175,7 +175,7 @@ TEST(kv_values, accepts_writes_beyond_the_limit)
 TEST(kv_values, evicts_nothing_from_a_table_that_fits)
 {
     struct fixture *fixture = make_fixture();
-    struct prng prng = prng_of(2, 0);
+    struct prng prng = prng_of(case_seed(2), 0);
     for (uint32_t round = 0; round < 30000; round++) {
         put(fixture, round < 2 * HOT ? round : (uint32_t)prng_below(&prng, HOT), VALUE_BYTES);
     }

@@ -10,7 +10,7 @@ static const struct parse_range range = {32, 1 << 20};
 TEST(load_sizes, samples_parts_by_weight)
 {
     struct load_sizes sizes;
-    struct prng prng = prng_of(1, 1);
+    struct prng prng = prng_of(case_seed(1), 1);
     int small = 0;
     CHECK_INT(load_sizes_parse("100B:90,1KiB..64KiB:10", range, &sizes, NULL), PYR_OK);
     CHECK_INT(sizes.bytes_max, 65536);
@@ -28,7 +28,7 @@ TEST(load_sizes, samples_parts_by_weight)
 TEST(load_sizes, accepts_a_fixed_size)
 {
     struct load_sizes sizes;
-    struct prng prng = prng_of(1, 1);
+    struct prng prng = prng_of(case_seed(1), 1);
     CHECK_INT(load_sizes_parse("100", range, &sizes, NULL), PYR_OK);
     CHECK_INT(load_sizes_sample(&sizes, &prng), 100);
     CHECK_INT(sizes.bytes_max, 100);

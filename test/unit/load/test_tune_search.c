@@ -61,7 +61,7 @@ static enum tune_verdict tune(struct machine *machine, const char *text, uint64_
     if (!search) {
         abort();
     }
-    machine->prng = prng_of(seed, 0);
+    machine->prng = prng_of(case_seed(seed), 0);
     search->limit_ns = machine->limit ? machine->limit : 1000;
     search->may_weaken = machine->may_weaken;
     search->only = machine->only;

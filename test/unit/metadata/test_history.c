@@ -198,7 +198,7 @@ static void run_history(struct history *history, uint64_t seed)
 {
     memset(history, 0, sizeof *history);
     history->fixture = fixture_create(seed, 4, 2);
-    history->prng = prng_of(seed, 1);
+    history->prng = prng_of(case_seed(seed), 1);
     for (uint32_t step = 0; step < 1500; step++) {
         history->fixture->now_ms += prng_between(&history->prng, 1, 2000);
         if (prng_chance(&history->prng, 1, 10)) {

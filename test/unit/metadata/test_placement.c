@@ -24,7 +24,7 @@ struct plan {
 static void make_plan(struct plan *plan, int32_t nodes, int32_t racks, int32_t replicas)
 {
     CHECK(nodes < PLAN_NODES);
-    *plan = (struct plan){.prng = prng_of(3, 0), .replicas = replicas};
+    *plan = (struct plan){.prng = prng_of(case_seed(3), 0), .replicas = replicas};
     plan->io = case_io();
     CHECK_INT(placement_create(plan->io, replicas, 0, &plan->placement, NULL), PYR_OK);
     for (int32_t id = 1; id <= nodes; id++) {

@@ -266,7 +266,7 @@ TEST(metadata_records, from_a_newer_version_are_rejected_or_ignored)
 /* FCT-1: a corrupted value is either rejected or decodes to a record that can be encoded again. */
 TEST(metadata_records, decode_corrupt_values_safely)
 {
-    struct prng prng = prng_of(5, 0);
+    struct prng prng = prng_of(case_seed(5), 0);
     uint64_t read_count = 0;
     for (uint64_t round = 0; round < case_scale(100000); round++) {
         struct metadata_record decoded =

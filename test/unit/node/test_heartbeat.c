@@ -421,7 +421,7 @@ static void run_random_steps(struct world *world, uint64_t seed)
 {
     memset(world, 0, sizeof *world);
     make_pair(&world->pair);
-    world->prng = prng_of(seed, 0);
+    world->prng = prng_of(case_seed(seed), 0);
     world->epoch_next = 1025;
     world->pair.rows_max = (uint32_t)prng_between(&world->prng, 1, ROWS_MAX);
     for (uint32_t step = 0; step < 3000; step++) {

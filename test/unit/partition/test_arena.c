@@ -238,7 +238,7 @@ TEST(arena, matches_a_reference_model)
         (void)printf("# seed %" PRIu64 "\n", seed);
         struct io *io = case_io();
         static struct model model;
-        model = (struct model){.prng = prng_of(seed, 1)};
+        model = (struct model){.prng = prng_of(case_seed(seed), 1)};
         arena_init(&model.arenas, io, CACHE_ARENA_BYTES_MAX);
 
         for (int step = 0; step < STEPS; step++) {

@@ -123,7 +123,7 @@ static void random_step(struct prng *prng, struct fixture *fixture)
 /* CND-3: random appends, commits, truncations and rebuilds. */
 TEST(conditions, match_the_model_log)
 {
-    struct prng prng = prng_of(1, 1);
+    struct prng prng = prng_of(case_seed(1), 1);
     struct fixture fixture;
     for (int round = 0; round < 200; round++) {
         fixture_init(&fixture);

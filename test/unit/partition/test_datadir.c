@@ -270,7 +270,8 @@ TEST(dir_quarantine_store, never_leaves_a_partial_store_openable)
     for (size_t event = 0; event < sim_record_count(disk); event++) {
         for (uint64_t seed = 0; seed < 32; seed++) {
             uint64_t mark = 0;
-            struct sim_disk *image = sim_record_image(disk, event, SIM_CRASH_RANDOM, seed, &mark);
+            struct sim_disk *image =
+                sim_record_image(disk, event, SIM_CRASH_RANDOM, case_seed(seed), &mark);
             seen[classify_image(image, before.storage_id)]++;
         }
     }

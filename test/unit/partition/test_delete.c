@@ -518,7 +518,8 @@ static void crash_and_check_other(const struct sim_disk *disk, size_t index)
 {
     uint64_t mark = 0;
     struct shard_fixture life;
-    struct sim_disk *image = sim_record_image(disk, index, SIM_CRASH_RANDOM, 7 * index, &mark);
+    struct sim_disk *image =
+        sim_record_image(disk, index, SIM_CRASH_RANDOM, case_seed(7 * index), &mark);
     shard_case_init(&life, image, 6);
     life.mask = 1U << OTHER;
     bool is_good = shard_case_open(&life) == PYR_OK && life.report.quarantined == 0 &&
@@ -565,7 +566,7 @@ static void crash_and_check(const struct sim_disk *disk, size_t index, uint64_t 
 {
     uint64_t mark = 0;
     enum sim_crash how = seed == 0 ? SIM_CRASH_NONE : SIM_CRASH_RANDOM;
-    struct sim_disk *image = sim_record_image(disk, index, how, seed, &mark);
+    struct sim_disk *image = sim_record_image(disk, index, how, case_seed(seed), &mark);
     struct pyr_error error = {0};
     CHECK(mark < OUTCOME_END);
     if (!check_image(image, (enum outcome)mark, 9 + seed, &error)) {

@@ -28,7 +28,7 @@ struct fixture {
 
 static void fixture_open(struct fixture *fixture, uint64_t bytes_max, uint64_t seed)
 {
-    *fixture = (struct fixture){.prng = prng_of(seed, 1)};
+    *fixture = (struct fixture){.prng = prng_of(case_seed(seed), 1)};
     fixture->io = case_io();
     cache_init(&fixture->cache, fixture->io, bytes_max);
 }

@@ -209,7 +209,7 @@ TEST(retention, by_time_turned_on_later_deletes_nothing_at_once)
 /* Check that the store on @disk opens after a power failure, and that log 0 goes on from @end. */
 static void check_after_power_failure(struct sim_disk *disk, uint64_t seed, int64_t end)
 {
-    struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, seed);
+    struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, case_seed(seed));
     for (int64_t run = 0; run < 2; run++) {
         struct shard_fixture after;
         open_store(&after, image);

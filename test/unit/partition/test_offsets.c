@@ -59,7 +59,7 @@ static void append(struct partition *log, int64_t count)
 /* Append and commit @batches batches, a third of them internal. */
 static void fill(struct partition *log, int batches)
 {
-    struct prng prng = prng_of(5, 0);
+    struct prng prng = prng_of(case_seed(5), 0);
     for (int index = 0; index < batches; index++) {
         append(log, prng_below(&prng, 3) == 0 ? 0 : 1 + (int64_t)prng_below(&prng, 4));
         assert_int_equal(partition_commit_to(log, log->offset_end, NULL), PYR_OK);

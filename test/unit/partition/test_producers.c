@@ -433,7 +433,7 @@ static void check_plain(const struct producers *producers, const struct history 
 /* If @undos is 0, the arrays start empty and grow on demand. */
 static void walk(uint64_t seed, uint32_t undos, int64_t expiry_ms)
 {
-    struct prng prng = prng_of(seed, 1);
+    struct prng prng = prng_of(case_seed(seed), 1);
     struct fixture *fixture = calloc(1, sizeof *fixture);
     struct history *history = calloc(1, sizeof *history);
     CHECK(fixture && history);

@@ -245,7 +245,7 @@ static void random_step(struct partition_state *state, struct prng *prng, int32_
 
 static void walk(uint64_t seed)
 {
-    struct prng prng = prng_of(seed, 1);
+    struct prng prng = prng_of(case_seed(seed), 1);
     struct partition_state state;
     model_begin();
     partition_state_init(&state, io);

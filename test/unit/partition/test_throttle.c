@@ -44,7 +44,7 @@ static void model_run(struct model *model, int count, int harm)
 
 static struct model model_of(int harm)
 {
-    struct model model = {.prng = prng_of(1, 0), .now_ns = 1000 * MS};
+    struct model model = {.prng = prng_of(case_seed(1), 0), .now_ns = 1000 * MS};
     model_run(&model, 10000, -1);
     model_run(&model, 5000, harm);
     model_run(&model, 20000, harm);

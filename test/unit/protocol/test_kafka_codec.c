@@ -154,7 +154,7 @@ static void round_trip(struct prng *prng,
 TEST(kafka_codec, round_trips_every_message_in_every_version_and_rejects_its_prefixes)
 {
     begin();
-    struct prng prng = prng_of(1, 0);
+    struct prng prng = prng_of(case_seed(1), 0);
     for (int32_t key = 0; key < KAFKA_API_KEY_END; key++) {
         const struct kafka_api *api = kafka_api_of(key);
         uint64_t count = api ? case_scale(400) : 0;

@@ -4,12 +4,10 @@
  */
 #include "generate.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { SEED_BASE = 10, RULES_TRIES_MAX = 1000, UNCLEAN_IN = 8 };
+enum { RULES_TRIES_MAX = 1000, UNCLEAN_IN = 8 };
 
 struct replica_id make_member(char label)
 {
@@ -161,12 +159,4 @@ void reference_generate(struct prng *prng,
     reference_fill(reference);
     quorum_set_init(set, &reference->configs[0],
                     reference->half_count == 2 ? &reference->configs[1] : NULL);
-}
-
-uint64_t get_test_seed(const char *name)
-{
-    const char *given = getenv("PYRALOG_SEED");
-    uint64_t seed = given ? strtoull(given, NULL, SEED_BASE) : 1;
-    (void)printf("# %s: PYRALOG_SEED=%" PRIu64 "\n", name, seed);
-    return seed;
 }

@@ -68,6 +68,3 @@ void reference_fill(struct reference *reference);
 
 /** Return the mask bit of voter @member of @set. */
 uint32_t voter_bit(const struct quorum_set *set, int32_t member);
-
-/** Print and return the seed for the test @name: $PYRALOG_SEED, or a fixed default. */
-uint64_t get_test_seed(const char *name);

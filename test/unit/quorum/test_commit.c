@@ -113,7 +113,7 @@ static void compare(struct prng *prng, int32_t label_count, uint64_t count)
 /* Checks QUO-7, QUO-9, QUO-10 and QUO-15. */
 TEST(quorum_commit_offset, matches_brute_force_search)
 {
-    struct prng prng = prng_of(get_test_seed("quorum_commit_end"), 1);
+    struct prng prng = prng_of(case_seed(1), 1);
 
     compare(&prng, 5, case_scale(400000));
     compare(&prng, VOTER_LABELS_MAX, case_scale(10000));

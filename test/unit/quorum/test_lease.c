@@ -86,7 +86,7 @@ static uint64_t reference_since(const struct reference *reference,
 TEST(quorum_lease_since_ns, matches_brute_force_search)
 {
     static struct reference reference;
-    struct prng prng = prng_of(get_test_seed("quorum_lease_since_ns"), 4);
+    struct prng prng = prng_of(case_seed(1), 4);
     struct quorum_set set;
     uint64_t count = case_scale(200000);
 

@@ -107,7 +107,7 @@ static void generate_readable(struct prng *prng,
 TEST(quorum_read_target, covers_every_write_quorum)
 {
     static struct reference reference;
-    struct prng prng = prng_of(get_test_seed("quorum_read_target"), 3);
+    struct prng prng = prng_of(case_seed(1), 3);
     struct quorum_set set;
     uint64_t count = case_scale(200000);
 

@@ -18,7 +18,7 @@ static int descending(const void *left, const void *right)
 /* The inputs include duplicates, zeros and UINT64_MAX. */
 TEST(quorum_kth_largest, is_the_kth_of_the_sorted_values)
 {
-    struct prng prng = prng_of(get_test_seed("quorum_ranked"), 5);
+    struct prng prng = prng_of(case_seed(1), 5);
     static const uint64_t some[] = {0, 0, 1, 2, 3, 5, UINT64_MAX - 1, UINT64_MAX};
 
     enum { SOME = sizeof some / sizeof some[0] };

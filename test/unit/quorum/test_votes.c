@@ -148,7 +148,7 @@ static void responses_put(const struct quorum_set *set,
 TEST(quorum_decide, matches_brute_force_search)
 {
     static struct reference reference;
-    struct prng prng = prng_of(get_test_seed("quorum_decide"), 2);
+    struct prng prng = prng_of(case_seed(1), 2);
     struct quorum_set set;
     uint64_t count = case_scale(200000);
 

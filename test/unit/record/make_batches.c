@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Writes random batches to $JUDGE_FILE (seeded by $JUDGE_SEED), and a listing of their contents to
+ * Writes random batches to $JUDGE_FILE, and a listing of their contents to
  * $JUDGE_FILE.txt.
  *
  * check_batch.py decodes the batches independently, and must produce the same listing.
@@ -103,14 +103,13 @@ TEST(judge, writes_random_batches)
     if (!path) {
         case_skip("writes only if JUDGE_FILE is set");
     }
-    const char *seed = getenv("JUDGE_SEED");
     FILE *file = fopen(path, "wb");
     CHECK(file);
     char listing_path[4096];
     (void)snprintf(listing_path, sizeof listing_path, "%s.txt", path);
     maker.listing = fopen(listing_path, "wb");
     CHECK(maker.listing);
-    maker.prng = prng_of(seed ? strtoull(seed, NULL, 10) : 1, 0);
+    maker.prng = prng_of(case_seed(1), 0);
     prng_fill(&maker.prng, (struct bytes_mut){maker.noise, NOISE_BYTES});
     memset(maker.noise, 'p', NOISE_BYTES / 2);
     maker.workspace.count = compress_encode_workspace_bytes();

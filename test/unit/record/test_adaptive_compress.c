@@ -64,7 +64,7 @@ TEST(adaptive, distinguishes_random_data_from_text)
     static uint8_t noise[20000];
     static uint8_t text[20000];
     static uint8_t out[20000];
-    struct prng prng = prng_of(4, 0);
+    struct prng prng = prng_of(case_seed(4), 0);
     prng_fill(&prng, (struct bytes_mut){noise, sizeof noise});
     memset(text, 'a', sizeof text);
     struct bytes_mut workspace = {malloc(compress_encode_workspace_bytes()),

@@ -131,7 +131,7 @@ TEST(assign, gives_each_partition_one_owner)
                                                                 assign_sticky};
     static struct table table;
     for (uint64_t seed = 0; seed < case_scale(2000); seed++) {
-        struct prng prng = prng_of(seed, 0);
+        struct prng prng = prng_of(case_seed(seed), 0);
         uint32_t counts[TOPICS];
         for (uint32_t topic = 0; topic < TOPICS; topic++) {
             counts[topic] = (uint32_t)prng_below(&prng, PARTITIONS / TOPICS + 1);

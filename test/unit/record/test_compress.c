@@ -49,7 +49,7 @@ static struct bytes_mut text_make(size_t count, uint64_t seed, unsigned noise_sh
 {
     struct bytes_mut text = {.data = malloc(count + 1), .count = count};
     CHECK(text.data);
-    struct prng prng = prng_of(seed, 0);
+    struct prng prng = prng_of(case_seed(seed), 0);
     for (size_t index = 0; index < count; index++) {
         bool is_noise = index < 64 || prng_below(&prng, 8) < noise_share;
         text.data[index] = is_noise ? (uint8_t)prng_next(&prng) : text.data[index - 64];

@@ -157,7 +157,7 @@ TEST(iter, returns_the_records_added_to_the_builder)
 {
     static struct oracle oracle;
     static uint8_t memory[MEMORY_BYTES];
-    struct prng prng = prng_of(1, 0);
+    struct prng prng = prng_of(case_seed(1), 0);
     prng_fill(&prng, (struct bytes_mut){oracle.noise, sizeof oracle.noise});
     for (int64_t round = 0; round < ROUNDS; round++) {
         struct builder builder;

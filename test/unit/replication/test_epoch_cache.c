@@ -76,7 +76,7 @@ static void check_offsets(const struct test_log *log)
 
 TEST(epochs, find_the_epoch_of_every_offset)
 {
-    struct prng prng = prng_of(1, 1);
+    struct prng prng = prng_of(case_seed(1), 1);
     struct test_log logs[LOGS];
     for (int round = 0; round < ROUNDS / 10; round++) {
         generate_logs(&prng, logs);
@@ -97,7 +97,7 @@ static void check_end_of(const struct test_log *log, int32_t epoch)
 
 TEST(epochs, find_the_end_of_an_epoch)
 {
-    struct prng prng = prng_of(2, 1);
+    struct prng prng = prng_of(case_seed(2), 1);
     struct test_log logs[LOGS];
     for (int round = 0; round < ROUNDS / 10; round++) {
         generate_logs(&prng, logs);
@@ -110,7 +110,7 @@ TEST(epochs, find_the_end_of_an_epoch)
 /* Simulates the probes between a leader and a follower until an append would succeed. */
 TEST(epochs, find_the_divergence_in_few_probes)
 {
-    struct prng prng = prng_of(3, 1);
+    struct prng prng = prng_of(case_seed(3), 1);
     struct test_log logs[LOGS];
     uint64_t steps_sum = 0;
     for (int round = 0; round < ROUNDS; round++) {
@@ -136,7 +136,7 @@ TEST(epochs, find_the_divergence_in_few_probes)
 
 TEST(epochs, keep_the_epoch_before_the_log_start)
 {
-    struct prng prng = prng_of(4, 1);
+    struct prng prng = prng_of(case_seed(4), 1);
     struct test_log logs[LOGS];
     for (int round = 0; round < ROUNDS / 10; round++) {
         generate_logs(&prng, logs);

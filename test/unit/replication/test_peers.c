@@ -160,7 +160,7 @@ static void check_row(const struct replica_id *member, int32_t peer, bool was_pe
 /* Tries random pairs of configurations. */
 TEST(peers, keep_their_state_when_indexes_change)
 {
-    struct prng prng = prng_of(1, 1);
+    struct prng prng = prng_of(case_seed(1), 1);
     for (int draw = 0; draw < DRAWS; draw++) {
         struct quorum_config old = random_config(&prng);
         struct quorum_config next = random_config(&prng);

@@ -53,7 +53,7 @@ static void walk_seeds(const struct walk *walk, uint64_t seeds)
 {
     struct model_counts sum = {0};
     for (uint64_t seed = 1; seed <= seeds; seed++) {
-        walk_seed(walk, seed, &sum);
+        walk_seed(walk, case_seed(seed), &sum);
     }
     print_message(
         "# N %d, W %d: %llu commits, %llu elections, %llu truncations, %llu crashes, %llu rival "
@@ -64,11 +64,11 @@ static void walk_seeds(const struct walk *walk, uint64_t seeds)
         (unsigned long long)sum.leases, (unsigned long long)sum.reads,
         (unsigned long long)sum.barriers, (unsigned long long)sum.changes,
         (unsigned long long)sum.changes_ended);
-    CHECK(sum.commits > seeds);
-    CHECK(sum.elections >= seeds);
-    CHECK(sum.barriers > seeds);
-    CHECK(sum.reads > sum.barriers);
-    CHECK(walk->spare_count == 0 || sum.changes_ended > seeds);
+    CHECK_REACHED(sum.commits > seeds);
+    CHECK_REACHED(sum.elections >= seeds);
+    CHECK_REACHED(sum.barriers > seeds);
+    CHECK_REACHED(sum.reads > sum.barriers);
+    CHECK_REACHED(walk->spare_count == 0 || sum.changes_ended > seeds);
 }
 
 static const struct quorum_rules all_rules[] = {

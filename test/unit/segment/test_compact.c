@@ -36,7 +36,7 @@ static void setup(struct fixture *fixture, int64_t segment_bytes)
     const char *dir = backend_path(backend_dir(fixture->io), "topic-0");
     log_case_init(&fixture->log, fixture->io, strdup(dir), segment_bytes);
     CHECK_INT(log_case_open(&fixture->log), PYR_OK);
-    fixture->prng = prng_of(7, 0);
+    fixture->prng = prng_of(case_seed(7), 0);
     fixture->count = 0;
 }
 

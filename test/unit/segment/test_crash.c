@@ -240,8 +240,8 @@ static void crash_everywhere(struct workload *workload)
         for (size_t how = 0; how < sizeof crashes / sizeof crashes[0]; how++) {
             uint64_t mark = 0;
             char where[200];
-            struct sim_disk *disk =
-                sim_record_image(workload->disk, index, crashes[how], 1000 * index + how, &mark);
+            struct sim_disk *disk = sim_record_image(workload->disk, index, crashes[how],
+                                                     case_seed(1000 * index + how), &mark);
             (void)snprintf(where, sizeof where, "event %zu (%s), crash %zu, claim %llu", index,
                            sim_record_text(workload->disk, index), how, (unsigned long long)mark);
             bad += !recovers(disk, &workload->expected[mark], workload->is_direct, where);

@@ -128,7 +128,7 @@ TEST(drop_behind, drops_only_old_chunks_that_one_consumer_has_loaded)
 /* One read for the digest entries, and one for all batches between two of them. */
 TEST(segment_read, needs_two_disk_reads_per_lookup)
 {
-    struct prng prng = prng_of(1, 1);
+    struct prng prng = prng_of(case_seed(1), 1);
     for (uint32_t value_bytes = 10; value_bytes <= 10000; value_bytes *= 10) {
         struct fixture fixture;
         setup_filled(&fixture, 60, value_bytes);

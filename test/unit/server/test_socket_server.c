@@ -385,7 +385,7 @@ static size_t make_frames(struct prng *prng, uint32_t count)
 TEST(socket_server, echoes_frames_from_any_split)
 {
     static uint8_t back[STREAM_BYTES];
-    struct prng prng = prng_of(11, 0);
+    struct prng prng = prng_of(case_seed(11), 0);
     node_start(1, 10);
     int fd = connect_from(HOST_ONE);
     for (uint64_t round = 0; round < case_scale(24); round++) {

@@ -80,7 +80,7 @@ static size_t reader_drain(struct frame_reader *reader,
 TEST(frame_reader, reassembles_frames_from_any_split)
 {
     struct transport *transport = bare_create(96 << 20);
-    struct prng prng = prng_of(11, 0);
+    struct prng prng = prng_of(case_seed(11), 0);
     static uint8_t stream[STREAM_BYTES_MAX];
     static struct frame_reader reader;
 

@@ -88,7 +88,7 @@ TEST(send_queue, sends_by_priority_then_in_order)
 TEST(send_queue, handles_partial_writes)
 {
     struct transport *transport = bare_create(32 << 20);
-    struct prng prng = prng_of(7, 0);
+    struct prng prng = prng_of(case_seed(7), 0);
     static uint8_t pushed[SENT_BYTES_MAX];
     static uint8_t sent[SENT_BYTES_MAX];
 

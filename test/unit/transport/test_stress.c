@@ -208,7 +208,7 @@ static void relay_forward(int first, int second, uint64_t bytes)
 static void *relay_run(void *arg)
 {
     const struct relay *relay = arg;
-    struct prng prng = prng_of(5, 0);
+    struct prng prng = prng_of(case_seed(5), 0);
 
     for (uint64_t i = 0; i <= relay->cuts; i++) {
         int first = accept(relay->listener, NULL, NULL);
@@ -336,7 +336,7 @@ struct churner {
 static void *churner_run(void *arg)
 {
     const struct churner *churner = arg;
-    struct prng prng = prng_of(churner->seed, 0);
+    struct prng prng = prng_of(case_seed(churner->seed), 0);
     struct transport *transport = churner->client->transport;
 
     for (uint64_t i = 0; i < case_scale(200); i++) {

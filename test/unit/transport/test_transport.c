@@ -91,7 +91,7 @@ TEST(transport, keeps_every_frame_whole_and_in_order)
 {
     struct endpoint *node = endpoint_create(&defaults);
     struct endpoint *client = endpoint_create(&defaults);
-    struct prng prng = prng_of(3, 0);
+    struct prng prng = prng_of(case_seed(3), 0);
     uint64_t frame_count = case_scale(3000);
     uint64_t bytes = 0;
     node->is_echo = true;

@@ -251,7 +251,7 @@ static void image_check(struct sim_disk *disk, size_t index, uint64_t seed)
     static struct session session;
     uint64_t mark = 0;
     struct sim_disk *image =
-        sim_record_image(disk, index, SIM_CRASH_RANDOM, index * 1000 + seed, &mark);
+        sim_record_image(disk, index, SIM_CRASH_RANDOM, case_seed(index * 1000 + seed), &mark);
     enum pyr_err err = session_open(&session, image, seed);
     if (err != PYR_OK) {
         print_message("# event %zu '%s', seed %llu: %s\n", index, sim_record_text(disk, index),
@@ -372,7 +372,8 @@ static void crash_twice(void)
     size_t count = sim_record_count(disk);
     for (size_t index = 20; index < count; index += 5) {
         uint64_t mark = 0;
-        struct sim_disk *image = sim_record_image(disk, index, SIM_CRASH_SECTORS, index, &mark);
+        struct sim_disk *image =
+            sim_record_image(disk, index, SIM_CRASH_SECTORS, case_seed(index), &mark);
         sim_record_start(image);
         CHECK_INT(session_open(&session, image, 4), PYR_OK);
         sim_record_mark(image, session.acked);
@@ -435,7 +436,7 @@ static bool fail_nth(enum sim_kind kind, uint64_t nth)
         check_failed(&session);
     }
     session_close(&session);
-    struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, nth);
+    struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, case_seed(nth));
     CHECK_INT(session_open(&session, image, nth), PYR_OK);
     check_recovered(&session, acked, "after a failure");
     session_close(&session);

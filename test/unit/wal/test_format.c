@@ -130,7 +130,7 @@ TEST(format, binds_an_entry_to_its_place)
 /* Decoding never reads outside its input (WALF-1). */
 TEST(format, decodes_any_input_within_bounds)
 {
-    struct prng prng = prng_of(7, 0);
+    struct prng prng = prng_of(case_seed(7), 0);
     struct wal_flush_location place = {3 * (64 << 10) + 8192, 4, 5};
     uint64_t seed = wal_entry_seed(&identity, &place);
     struct wal_entry entry = {.kind = WAL_ENTRY_APPEND, .parts[0] = bytes_of_text("payload")};

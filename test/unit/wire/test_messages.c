@@ -41,7 +41,7 @@ TEST(wire_messages, round_trip)
         const struct wire_kind_row *row = wire_kind_row(kind);
         kinds += row != NULL;
         for (uint32_t round = 0; row && round < ROUNDS; round++) {
-            struct prng prng = prng_of(round, kind);
+            struct prng prng = prng_of(case_seed(round), kind);
             uint8_t version = (uint8_t)prng_between(&prng, row->since, WIRE_VERSION);
             struct wire_arena arena = {(uint8_t *)drawn_space, sizeof drawn_space, 0};
             struct wire_message message;
@@ -87,7 +87,7 @@ TEST(wire_decode, rejects_every_bit_flip_and_truncation)
         if (!wire_kind_row(kind)) {
             continue;
         }
-        struct prng prng = prng_of(1, kind);
+        struct prng prng = prng_of(case_seed(1), kind);
         struct wire_arena arena = {(uint8_t *)drawn_space, sizeof drawn_space, 0};
         struct wire_message message;
         random_message(&prng, kind, WIRE_VERSION, &arena, &message);
@@ -115,7 +115,7 @@ TEST(wire_decode, survives_corrupt_fields_with_a_valid_checksum)
     uint32_t taken = 0;
     uint32_t refused = 0;
     for (uint64_t seed = 0; seed < case_scale(FLIPS); seed++) {
-        struct prng prng = prng_of(seed, 0);
+        struct prng prng = prng_of(case_seed(seed), 0);
         uint32_t kind = (uint32_t)prng_below(&prng, KINDS_END);
         if (!wire_kind_row(kind)) {
             continue;
