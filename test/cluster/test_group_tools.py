@@ -6,7 +6,6 @@ Covers protocol/kafka/consumer_offsets.c.
 import itertools
 import json
 import struct
-import time
 import unittest
 
 import harness
@@ -152,16 +151,12 @@ class Tools(unittest.TestCase):
         self.assertNotIn("limit", self.cli("group", "config", "--unset=share.delivery.count.limit", self.name))
 
     def test_why(self):
-        """why reports a dead letter that cannot be written, until it is, even if its source was deleted and restored"""
+        """why reports a dead letter that cannot be written, until it is"""
         self.work({0: REJECT}, "--set=errors.deadletterqueue.topic.name=failed")
         self.wait_metric("dead_letters_pending", 1)
         harness.wait_for("the count", lambda: json.loads(self.cli("group", "describe", "--json", self.name))["partitions"][0].get("pending_dead_letters") == 1)
         harness.wait_for("the finding", lambda: f"share group '{self.name}' cannot" in " ".join(self.cluster.type("why").stdout.split()))
-        self.cli("topic", "delete", self.name)
-        self.wait_metric("dead_letters_pending", 0)
         self.cli("topic", "create", "failed", "--config=errors.deadletterqueue.group.enable=true")
-        time.sleep(5)  # Let the coordinator search for dead letters while the topic is deleted.
-        self.cli("topic", "restore", self.name)
         harness.wait_for("the dead letter", lambda: self.cluster.type("consume", "failed").stdout)
         harness.wait_for("the finding ends", lambda: "share group '" not in self.cluster.type("why", "--json").stdout)
         self.wait_metric("dead_letters_pending", 0)

@@ -151,7 +151,10 @@ static void remind_leader(struct groups *groups,
         !share_runs_check(record.start, record.runs, &has_archiving) || !has_archiving) {
         return;
     }
-    groups->shares.clean_end = 0; /* Also if the topic is deleted, because it may be restored. */
+    /* Search again also if the topic is deleted, because it may be restored. */
+    if (!(is_deleted && MUTANT(dead_letter_search_ends))) {
+        groups->shares.clean_end = 0;
+    }
     struct message_op *call =
         is_deleted ? NULL : share_call_create(broker, OP_SHARE_END, &log, ignore_result, NULL);
     if (call) {

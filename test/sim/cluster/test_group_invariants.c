@@ -15,6 +15,7 @@
 
 #include "base/time_units.h"
 #include "lib/case.h"
+#include "node/node_limits.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/fuzz.h"
 #include "sim/cluster/member_client.h"
@@ -462,6 +463,33 @@ TEST(queues, keep_dead_letters_until_they_can_be_written)
     CHECK_INT(dead->deliveries[1].record.number, 'c');
     CHECK_INT(dead->deliveries[1].count, SIM_DELIVERY_LIMIT);
     CHECK_INT(stored_start(), 3);
+    stop();
+}
+
+static void delete_or_restore(enum wire_kind kind, const char *topic, uint8_t request)
+{
+    CHECK_INT(ask_delete_or_restore(fixture.cluster, NODES, kind, topic, request), PYR_OK);
+}
+
+/* Checks SHR-4. The coordinator searches for dead letters several times while their source is
+ * deleted, and no consumer comes back. */
+TEST(queues, write_dead_letters_of_a_restored_topic)
+{
+    start_queue();
+    delete_or_restore(WIRE_TOPIC_DELETE, "topic_dlq", 9);
+    run_ms(1000);
+    CHECK_TEXT(fetch(FIRST), "a1b1c1");
+    CHECK_INT(acknowledge(FIRST, 0, SHARE_REJECT), KAFKA_NONE);
+    delete_or_restore(WIRE_TOPIC_DELETE, "topic_left", 10);
+    run_ms(1000);
+    CHECK_INT(ASK(CreateTopics, )->error, KAFKA_NONE);
+    cluster_sim_run(fixture.cluster, 3 * SHARE_CHECK_NS);
+    CHECK_INT(ASK(Fetch, .offset = 0)->delivery_count, 0);
+
+    delete_or_restore(WIRE_TOPIC_RESTORE, "topic_left", 11);
+    cluster_sim_run(fixture.cluster, 3 * SHARE_CHECK_NS);
+
+    CHECK_INT(ASK(Fetch, .offset = 0)->delivery_count, 1);
     stop();
 }
 
