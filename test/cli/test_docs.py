@@ -11,6 +11,7 @@ the page.
 For docs/guides/operations.md, every command mentioned is run once, in page order.
 """
 import contextlib
+import json
 import os
 import re
 import subprocess
@@ -27,6 +28,14 @@ SECONDS_MAX = 120
 FIRST_PORT = 9192  # The port shown in the documentation.
 KAFKA_PORT = 9092  # Likewise, for Kafka clients.
 PORTS = 40         # Enough for a four-node development cluster.
+DOCTOR_HAS_FINDINGS = 4  # The exit status.
+
+
+def depends_on_machine(finding):
+    """Return whether the doctor may report @finding for a healthy, idle cluster, because of the machine or its other programs."""
+    if finding["kind"] in ("node_unreachable", "object_store"):
+        return False
+    return finding["source"] == "host" or finding["kind"] in ("disk_space", "slow_recovery", "job_queue")
 
 
 def steps(page):
@@ -157,8 +166,11 @@ class Docs(unittest.TestCase):
             for command in ("pyralog dev --nodes=4", "pyralog topic create --partitions=4 orders",
                             "pyralog topic create states", "until pyralog why; do sleep 0.2; done", *named):
                 status, output = page.type(command)
-                has_findings = command == "pyralog doctor" and status == 4  # These depend on the host and on the other tests.
-                self.assertEqual(status, 4 if has_findings else 0, f"$ {command}\n{output}")
+                if command == "pyralog doctor" and status == DOCTOR_HAS_FINDINGS:
+                    findings = json.loads(page.type("pyralog doctor --json")[1])["findings"]
+                    self.assertEqual([one for one in findings if not depends_on_machine(one)], [])
+                else:
+                    self.assertEqual(status, 0, f"$ {command}\n{output}")
 
     def test_first_steps(self):
         """docs: the commands in the README and the tables guide succeed"""
