@@ -7,8 +7,12 @@ import { time } from "./format.js";
 export const WINDOW_MS = 15 * 60e3;
 const COLORS = ["#f26b1d", "#3b82f6", "#a855f7", "#10b981", "#eab308", "#ec4899", "#64748b"];
 
+// A build without dygraphs has an empty file in its place, and shows only the legends.
+const HAS_LIBRARY = "Dygraph" in window;
+const NO_LIBRARY = "This build has no charts. Install dygraphs, and build Pyralog again.";
+
 // The library's legend needs inline styles, which the Content-Security-Policy forbids.
-Dygraph.PLUGINS = [Dygraph.Plugins.Axes, Dygraph.Plugins.Grid];
+if (HAS_LIBRARY) Dygraph.PLUGINS = [Dygraph.Plugins.Axes, Dygraph.Plugins.Grid];
 
 // The browser passes every assignment to innerHTML through this policy. Only dygraphs makes any,
 // for its axis labels, and those have no tags.
@@ -24,7 +28,9 @@ export class Chart {
   constructor(title, names, format, signal, isBinary = false) {
     Object.assign(this, { names, format, isBinary });
     this.legend = h(".legend");
-    this.plot = h(".plot", { role: "img", ariaLabel: `Chart: ${title}` });
+    this.plot = HAS_LIBRARY
+      ? h(".plot", { role: "img", ariaLabel: `Chart: ${title}` })
+      : h("small", NO_LIBRARY);
     this.moment = h("small");
     this.element = h("section.card.chart", h("h2", title, this.moment), this.legend, this.plot);
     signal.addEventListener("abort", () => this.#graph?.destroy());
@@ -39,7 +45,7 @@ export class Chart {
     const peak = Math.max(...rows.map(([, ...values]) => Math.max(...values)));
     const view = { dateWindow: [end - span, end], valueRange: [0, peak > 0 ? peak * 1.15 : 1] };
     if (this.#graph) this.#graph.updateOptions({ file: rows, ...view });
-    else this.#graph = new Dygraph(this.plot, rows, { ...this.#options(), ...view });
+    else if (HAS_LIBRARY) this.#graph = new Dygraph(this.plot, rows, { ...this.#options(), ...view });
     this.#showValues();
   }
 

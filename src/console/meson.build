@@ -7,7 +7,9 @@ foreach prefix : ['/usr/local', '/usr']
   endif
 endforeach
 if not import('fs').is_file(dygraphs)
-  error('cannot find', get_option('dygraphs'), '(install libjs-dygraphs, or set -Ddygraphs=FILE)')
+  warning('the web console will have no charts: cannot find', get_option('dygraphs'),
+    '(install libjs-dygraphs, or set -Ddygraphs=FILE)')
+  dygraphs = configure_file(output: 'dygraph.min.js', command: ['true'], capture: true)
 endif
 console_files = custom_target('console-files', output: 'console_files.c',
   input: ['index.html', 'console.css', 'logo.svg', dygraphs, 'api.js', 'chart.js', 'dom.js', 'flame.js',
