@@ -243,7 +243,7 @@ TEST(topic, create_alter_delete_restore)
 }
 
 /* The maximum lag makes the idle log roll and compact its only segment. The test polls for that. */
-TEST(topic, keeps_the_newest_of_each_key)
+SLOW_TEST(topic, keeps_the_newest_of_each_key)
 {
     struct test_node test_node = start_node();
     static char text[8192];

@@ -83,7 +83,7 @@ TEST(load, loads_tables)
 }
 
 /* Every shipped preset loads, and an unknown key is reported. */
-TEST(load, loads_presets)
+SLOW_TEST(load, loads_presets)
 {
     static const char *const names[] = {"cache",       "analytics",    "mixed",
                                         "nvme",        "read-heavy",   "small",

@@ -125,7 +125,7 @@ TEST(sim_one, prints_a_command_that_repeats_the_run)
 }
 
 /* A sweep over both simulators names only the seed, so the seed alone must select the simulator. */
-TEST(sim_one, replays_a_seed_of_the_cluster_simulator)
+SLOW_TEST(sim_one, replays_a_seed_of_the_cluster_simulator)
 {
     char hash[64];
     char again[64];
@@ -211,7 +211,7 @@ TEST(sim_sweep, ends_with_its_verdict)
     free(page);
 }
 
-TEST(sim_sweep, runs_both_simulators)
+SLOW_TEST(sim_sweep, runs_both_simulators)
 {
     struct program *program = PROGRAM("pyralog-sim", "--seeds=2-4", "--duration=1h", "--quiet");
 
@@ -279,7 +279,7 @@ static int sweep_end_by(int number)
     return program_wait(child);
 }
 
-TEST(sim_resume, resumes_after_a_kill)
+SLOW_TEST(sim_resume, resumes_after_a_kill)
 {
     CHECK_INT(chdir(case_dir()), 0);
 
@@ -330,7 +330,7 @@ TEST(sim_resume, reports_progress_when_interrupted)
 }
 
 /* Results from different builds or options must not be combined. */
-TEST(sim_resume, rejects_a_mismatched_resume_file)
+SLOW_TEST(sim_resume, rejects_a_mismatched_resume_file)
 {
     CHECK_INT(chdir(case_dir()), 0);
     check_end(PROGRAM("pyralog-sim", "--seeds=4-5", LIGHT, "--resume=kept"), 0, "");

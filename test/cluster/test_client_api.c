@@ -232,7 +232,7 @@ TEST(group, detects_truncation_when_it_resumes)
 
 /* When one of two members leaves cleanly, the other resumes at its offsets. No record is skipped or
  * read twice. */
-TEST(group, rebalances_when_a_member_leaves)
+SLOW_TEST(group, rebalances_when_a_member_leaves)
 {
     struct fixture fixture;
     struct reader readers[2];
@@ -375,7 +375,7 @@ TEST(group, stores_initial_position)
 
 /* Poll must report a permanent failure of automatic commits. Otherwise the application could read
  * for days and then reprocess everything after a restart. */
-TEST(group, reports_auto_commit_failure)
+SLOW_TEST(group, reports_auto_commit_failure)
 {
     struct fixture fixture;
     struct reader reader;
@@ -647,7 +647,7 @@ TEST(consumer, reports_deleted_records)
 
 /* Prefetched records must not use up the receive buffer: an application that appends between two
  * polls still needs to receive the produce response. */
-TEST(consumer, prefetch_does_not_block_responses)
+SLOW_TEST(consumer, prefetch_does_not_block_responses)
 {
     struct fixture fixture;
     struct pyr_topic_options topic;

@@ -266,7 +266,7 @@ TEST(client_group, rebalances_and_survives_coordinator_move)
 
 /* A member that stalls past its session timeout loses its partitions and is notified. Its later
  * commits are rejected. */
-TEST(client_group, evicts_stalled_member)
+SLOW_TEST(client_group, evicts_stalled_member)
 {
     struct fixture fixture;
     struct reader readers[2] = {{.session_ms = SESSION_MS_SHORT}, {0}};
@@ -289,7 +289,7 @@ TEST(client_group, evicts_stalled_member)
 
 /* A static member (one with an instance id) keeps its partitions across a restart, without a
  * rebalance. If two processes use the same id, the older one is fenced. */
-TEST(client_group, static_member_keeps_its_assignment)
+SLOW_TEST(client_group, static_member_keeps_its_assignment)
 {
     struct fixture fixture;
     struct reader readers[MEMBERS] = {0};

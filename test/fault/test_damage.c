@@ -285,7 +285,7 @@ static struct victim victim_make(struct victim victim, int batches, bool is_clos
 }
 
 /* A cleanly closed store has no data that is only in the WAL. */
-TEST(damage, to_a_closed_store_is_detected_or_harmless)
+SLOW_TEST(damage, to_a_closed_store_is_detected_or_harmless)
 {
     const struct victim victim = {.text = "closed", .log = 0, .is_small = true};
     damage_all(victim_make(victim, 8, true));

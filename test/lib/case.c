@@ -14,6 +14,8 @@
  *   # 0x2 != 0x3, test_wal.c:17: error: Failure!
  *   not ok 3 - wal_append_counts_bytes
  *
+ * With PYRALOG_TEST_LENGTH=short and no filter, it leaves out every SLOW_TEST.
+ *
  * The exit status is 0 if no test failed, 1 if any failed, and 2 if no test matches the filter.
  */
 #include "lib/case.h"
@@ -263,11 +265,18 @@ static bool run_case(const struct case_entry *entry, size_t number, int memory_f
     return failed == 0;
 }
 
+static bool is_selected(const struct case_entry *entry, const char *filter)
+{
+    const char *length = getenv("PYRALOG_TEST_LENGTH");
+    const bool is_short_run = length && strcmp(length, "short") == 0;
+    return filter[0] ? strstr(entry->name, filter) != NULL : !(entry->is_slow && is_short_run);
+}
+
 static size_t count_matches(const char *filter, bool is_listing)
 {
     size_t count = 0;
     for (struct case_entry *entry = entries_first; entry; entry = entry->next) {
-        if (!strstr(entry->name, filter)) {
+        if (!is_selected(entry, filter)) {
             continue;
         }
         count++;
@@ -302,7 +311,7 @@ int main(int argument_count, char **arguments)
     size_t number = 0;
     size_t failed_count = 0;
     for (struct case_entry *entry = entries_first; entry; entry = entry->next) {
-        if (strstr(entry->name, filter) && !run_case(entry, ++number, memory_fd)) {
+        if (is_selected(entry, filter) && !run_case(entry, ++number, memory_fd)) {
             failed_count++;
         }
     }

@@ -31,6 +31,7 @@
 struct case_entry {
     const char *name;
     void (*run)(void **cmocka_state);
+    bool is_slow;
     struct case_entry *next;
 };
 
@@ -67,18 +68,23 @@ bool case_has_fixed_seeds(void);
 /** End the current test and report it as skipped, with @reason. */
 _Noreturn void case_skip(const char *reason);
 
-#define TEST(subject, behavior)                                                                \
-    static void subject##_##behavior(void **cmocka_state);                                     \
-    __attribute__((constructor)) static void subject##_##behavior##_register(void)             \
-    {                                                                                          \
-        static struct case_entry entry = {#subject "_" #behavior, subject##_##behavior, NULL}; \
-        case_register(&entry);                                                                 \
-    }                                                                                          \
-    static void subject##_##behavior(void **cmocka_state __attribute__((unused)))
+#define CASE_DEFINE(name, is_slow)                                     \
+    static void name(void **cmocka_state);                             \
+    __attribute__((constructor)) static void name##_register(void)     \
+    {                                                                  \
+        static struct case_entry entry = {#name, name, is_slow, NULL}; \
+        case_register(&entry);                                         \
+    }                                                                  \
+    static void name(void **cmocka_state __attribute__((unused)))
+
+#define TEST(subject, behavior) CASE_DEFINE(subject##_##behavior, false)
+
+/* A test that the default suite leaves to CI. */
+#define SLOW_TEST(subject, behavior) CASE_DEFINE(subject##_##behavior, true)
 
 #define EXPECT_ABORT(body, ctx) assert_true(case_aborts(body, ctx))
 
-/* Check that a randomized test reached a situation that matters. New seeds may miss it by chance. */
+/* Check that a randomized test reached a situation that matters. New seeds may miss it. */
 #define CHECK_REACHED(condition) assert_true(!case_has_fixed_seeds() || (condition))
 
 #define CHECK(condition)                     assert_true(condition)

@@ -113,7 +113,7 @@ def words(tree):
         seen = set()
         for number, line in enumerate(source.code_lines, 1):
             # The name of a test is a sentence, and a member is named where it is declared.
-            if re.match(r"\s*#\s*include|TEST\(", line):
+            if re.match(r"\s*#\s*include|(SLOW_)?TEST\(", line):
                 continue
             for name in re.findall(r"(?<![\w.>])[A-Za-z_]\w*\b", line):
                 parts = name.lower().split("_")

@@ -83,7 +83,7 @@ class Source:
             match = re.search(r"(\w+)\s*\(", plain)
             if last is None or not match:
                 continue
-            is_static = bool(re.search(r"\bstatic\b", plain)) or match[1] == "TEST"
+            is_static = bool(re.search(r"\bstatic\b", plain)) or match[1] in ("TEST", "SLOW_TEST")
             yield Function(match[1], is_static, first + 1, last + 1)
 
     def includes(self):

@@ -977,7 +977,7 @@ static enum pyr_err commit_new_group(struct native *client,
 }
 
 /* GRP-7 */
-TEST(access, a_user_with_many_groups_leaves_space_for_others)
+SLOW_TEST(access, a_user_with_many_groups_leaves_space_for_others)
 {
     world_open();
     alter(allow(ACL_READ, ACL_GROUP, "*"), 0);

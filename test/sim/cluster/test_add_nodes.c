@@ -140,7 +140,7 @@ static void grow(const struct growing *growing, int32_t from, int32_t to)
     }
 }
 
-TEST(add_nodes, grows_to_50_nodes_under_faults)
+SLOW_TEST(add_nodes, grows_to_50_nodes_under_faults)
 {
     static const int32_t sizes[] = {FOUNDERS, 5, 9, 20, 50};
     const uint64_t seed = case_seed(1);

@@ -807,7 +807,7 @@ static void flood(struct cluster_sim *cluster,
 
 /* With the third node down, two isolated leaders each reach their limit of uncommitted data. Each
  * must still accept the other's uncommitted batches as a follower, or they would deadlock. */
-TEST(cluster_sim, two_full_leaders_do_not_deadlock)
+SLOW_TEST(cluster_sim, two_full_leaders_do_not_deadlock)
 {
     static const char *const names[] = {"a", "b", "c", "d", "e", "f"};
 

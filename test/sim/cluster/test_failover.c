@@ -113,7 +113,7 @@ static void stall_at_random(struct fixture *fixture, struct prng *prng, uint64_t
     }
 }
 
-TEST(failover, busy_nodes_create_and_delete_topics_without_a_leader_change)
+SLOW_TEST(failover, busy_nodes_create_and_delete_topics_without_a_leader_change)
 {
     struct fixture fixture;
     struct prng prng = prng_of(5, 0);

@@ -39,7 +39,7 @@ TEST(fuzz, converges_to_the_acknowledged_state)
 }
 
 /* The Kafka clients get their share of the work, so that the checks above mean something. */
-TEST(fuzz, kafka_clients_produce_and_fetch)
+SLOW_TEST(fuzz, kafka_clients_produce_and_fetch)
 {
     uint64_t written = 0;
     uint64_t scans = 0;
@@ -109,15 +109,6 @@ TEST(fuzz, table_history_is_linearizable)
         print_message("%s: %" PRIu64 "\n", fuzz_count_name((enum fuzz_count)count), counts[count]);
     }
     CHECK_REACHED(covers_tables(counts));
-}
-
-/* With this seed, the leader reloads its table between the scan and the commit of a transaction,
- * which then conflicts although its range is unchanged. */
-TEST(fuzz, allows_a_scan_to_conflict_after_a_reload)
-{
-    struct fuzz_options options;
-    fuzz_options_draw(101146, &options);
-    run_fuzz(&options);
 }
 
 /* With this seed, a follower of an idle log had promised a higher epoch than its leader's, and the

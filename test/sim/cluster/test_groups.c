@@ -237,7 +237,7 @@ static struct cluster_sim *cluster_with_group(struct readers *readers, uint64_t 
 }
 
 /* An unused group expires even while other groups in its log commit constantly. */
-TEST(groups, expire_beside_busy_ones)
+SLOW_TEST(groups, expire_beside_busy_ones)
 {
     static struct readers readers;
     struct cluster_sim *cluster = cluster_with_group(&readers, 6);

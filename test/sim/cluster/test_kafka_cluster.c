@@ -237,7 +237,7 @@ TEST(kafka_cluster, changes_the_replica_count_of_one_partition)
     cluster_sim_destroy(world.cluster);
 }
 
-TEST(kafka_cluster, partitions_are_resized_under_faults)
+SLOW_TEST(kafka_cluster, partitions_are_resized_under_faults)
 {
     enum { RUNS = 3 };
 

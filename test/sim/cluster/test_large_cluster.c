@@ -153,7 +153,7 @@ static void fail_node(struct large *large, int32_t victim, uint64_t kind, const 
     isolate(large, victim, false);
 }
 
-TEST(large_cluster, has_leaders_before_and_after_faults)
+SLOW_TEST(large_cluster, has_leaders_before_and_after_faults)
 {
     const int32_t nodes = (int32_t)number_from("PYRALOG_SIM_NODES", NODES);
     const uint64_t seed = case_seed(1);

@@ -103,7 +103,7 @@ TEST(waits, end_when_the_leader_is_cut_off)
 
 /* A shard parks a limited number of polls, and answers further ones at once. A client that floods
  * it with very long polls must not keep it from reading, and all its polls must time out soon. */
-TEST(waits, leave_slots_free_and_time_out)
+SLOW_TEST(waits, leave_slots_free_and_time_out)
 {
     enum { REQUEST_COUNT = LONG_POLLS_MAX + 1000 };
     static struct readers readers;

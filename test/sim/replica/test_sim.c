@@ -54,7 +54,7 @@ TEST(world, keeps_guarantees_under_random_faults)
 
 /* KV-10, KV-14: each replica's table matches the clients' writes, whether loaded from a snapshot or
  * rebuilt from the log. */
-TEST(world, tables_match_client_writes)
+SLOW_TEST(world, tables_match_client_writes)
 {
     uint64_t tables = 0;
     uint64_t loaded = 0;
@@ -90,7 +90,7 @@ TEST(world, restarts_inline_logs)
 }
 
 /* Checks that bad writes and quorum loss really occur in these runs. */
-TEST(world, survives_bad_writes_and_quorum_loss)
+SLOW_TEST(world, survives_bad_writes_and_quorum_loss)
 {
     uint64_t wrong = 0;
     uint64_t quorum_losses = 0;
@@ -109,7 +109,7 @@ TEST(world, survives_bad_writes_and_quorum_loss)
     CHECK_REACHED(quorum_losses > 0);
 }
 
-TEST(world, repairs_disjoint_corruption)
+SLOW_TEST(world, repairs_disjoint_corruption)
 {
     uint64_t corruptions = 0;
     for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
@@ -222,7 +222,7 @@ TEST(world, passes_early_regression_seeds)
 }
 
 /* Regression seeds that need all disk faults. */
-TEST(world, passes_disk_regression_seeds)
+SLOW_TEST(world, passes_disk_regression_seeds)
 {
     static const uint64_t seeds[] = {
         3847, /* Recovery overwrote a repaired block with corrupt data. */

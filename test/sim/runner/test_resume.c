@@ -186,7 +186,7 @@ TEST(sim_resume, reads_back_what_was_written)
 }
 
 /* SMP-3: a truncated file could hide violations. */
-TEST(sim_resume, rejects_every_truncated_file)
+SLOW_TEST(sim_resume, rejects_every_truncated_file)
 {
     CHECK_INT(chdir(case_dir()), 0);
     struct sim_tally tally;

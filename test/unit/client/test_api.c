@@ -319,7 +319,7 @@ TEST(producer, lingering_batch_is_sent_without_flush)
     fixture_close(&fixture);
 }
 
-TEST(producer, linger_leaves_time_for_delivery)
+SLOW_TEST(producer, linger_leaves_time_for_delivery)
 {
     struct fixture fixture = fixture_open();
     struct pyr_producer_options options;

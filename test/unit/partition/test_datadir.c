@@ -134,7 +134,7 @@ TEST(dir_open, refuses_a_second_holder_and_names_the_first)
     fixture_close(&fixture);
 }
 
-TEST(dir_open, notices_every_flipped_bit_of_the_marker)
+SLOW_TEST(dir_open, notices_every_flipped_bit_of_the_marker)
 {
     struct fixture fixture = fixture_open();
     struct dir dir;

@@ -214,7 +214,7 @@ TEST(compress_decode, stays_in_bounds_for_every_flipped_bit)
 
 /* 200 MB of zeros compress to very little. A declared size is rejected up front, and an undeclared
  * one at the output limit. */
-TEST(compress_decode, refuses_bombs)
+SLOW_TEST(compress_decode, refuses_bombs)
 {
     struct bytes_mut zeros = {.data = calloc(1, 3 * (size_t)BATCH_DECOMPRESSED_BYTES_MAX),
                               .count = 3 * (size_t)BATCH_DECOMPRESSED_BYTES_MAX};

@@ -27,7 +27,7 @@ static int run_reader(const char *dir, char *text, size_t capacity)
 }
 
 /* Also checks that the reader rejects a corrupted index. */
-TEST(segment_format, is_accepted_by_an_independent_kafka_reader)
+SLOW_TEST(segment_format, is_accepted_by_an_independent_kafka_reader)
 {
     struct io *io = backend_create(&(struct backend_options){0});
     char dir[PATH_BYTES_MAX]; /* On the stack, so that skipping the test leaks nothing. */

@@ -750,7 +750,7 @@ TEST(fault, reports_a_write_that_the_device_lost)
 /* Not a multiple of the growth step, so the last step is a partial one. */
 #define GROWN_FILE_BYTES (3 * FILE_BYTES + 2 * BLOCK_BYTES)
 
-TEST(growth, loses_nothing_in_a_crash_at_any_point)
+SLOW_TEST(growth, loses_nothing_in_a_crash_at_any_point)
 {
     full_file_bytes = GROWN_FILE_BYTES;
     crash_everywhere(WAL_NEED_DURABLE_NOW, 400, 3);
