@@ -51,7 +51,7 @@ class FakeNode(unittest.TestCase):
     def start(cls, bug):
         env = dict(os.environ, PYRALOG_BUILD=cls.directory.name, FAKE_NODE_BUG=bug)
         words = [sys.executable, HERE / "chaos.py", "--nodes=1", "--topics=orders", f"--kills={BUGGY_KILLS if bug else KILLS}",
-                 "--round-seconds=5", "--faults=kill,kill_again", f"--directory={cls.directory.name}/{bug or 'none'}"]
+                 "--seed=1", "--round-seconds=5", "--faults=kill,kill_again", f"--directory={cls.directory.name}/{bug or 'none'}"]
         run = subprocess.Popen(words, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         cls.addClassCleanup(run.stdout.close)
         cls.addClassCleanup(run.wait)

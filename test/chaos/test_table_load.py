@@ -6,6 +6,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
+import harness
 import table_load
 
 HERE = Path(__file__).resolve().parent
@@ -37,7 +38,7 @@ class Chaos(unittest.TestCase):
         """chaos: a served table stays linearizable while nodes are killed"""
         with tempfile.TemporaryDirectory(prefix="pyralog-chaos-") as directory:
             done = subprocess.run([sys.executable, HERE / "chaos.py", "--nodes=3", f"--topics=orders,{table_load.TOPIC}", "--kills=3",
-                                   "--faults=kill", "--pause-ms=100", f"--directory={directory}"],
+                                   "--faults=kill", f"--seed={harness.seed(1)}", "--pause-ms=100", f"--directory={directory}"],
                                   capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         for kind in "ok", "local", "watch":

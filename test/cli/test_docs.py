@@ -83,8 +83,7 @@ class Page:
         for port in self.ports:
             port.holder.close()
         if self.dev:
-            self.dev.kill()
-            self.dev.wait()
+            harness.end_process(self.dev)
             self.dev.stdout.close()
 
     def printed(self, text):

@@ -406,9 +406,7 @@ class HttpApi(unittest.TestCase):
         self.api("GET", f"/topics/{long}{long}", status=414)
         self.assertIn(self.curl(f"/api/v1/groups/{long}")[0], (404, 413))
         self.api("PUT", "/topics", status=405)
-        seed = random.randrange(1 << 32)
-        print(f"# seed {seed}")
-        generator = random.Random(seed)
+        generator = random.Random(harness.seed(1))
         for _ in range(300):
             request = bytearray(generator.choice((
                 b"GET /api/v1/topics/hostile/partitions/0/records?key=%41&offset=-1 HTTP/1.1\r\nHost: localhost\r\nOrigin: a://b\r\n\r\n",

@@ -343,7 +343,7 @@ class HttpAuth(Secured):
 
     def test_damaged_headers(self):
         """http: randomly damaged credentials and cookies never log in, and never stop the node"""
-        generator = random.Random(1)
+        generator = random.Random(harness.seed(1))
         cookie = self.send("POST", API + "/session", ADMIN).headers["Set-Cookie"].partition("=")[0]
         samples = [("Authorization", basic("nobody", "wrong")["Authorization"]), ("Authorization", "Bearer x"), ("Cookie", f"{cookie}=x")]
 

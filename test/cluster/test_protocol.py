@@ -76,7 +76,7 @@ class Defaults(unittest.TestCase):
 
 
 class Chaos(unittest.TestCase):
-    """A short run of chaos/chaos.py with a fixed seed."""
+    """A short run of chaos/chaos.py."""
 
     SECONDS, SECONDS_MAX = 12, 280
     FAULTS = "kill,kill_again,pause,restart,isolate,part"
@@ -84,7 +84,7 @@ class Chaos(unittest.TestCase):
     def test_chaos(self):
         """nodes: three nodes lose no acknowledged write under kills, pauses and network partitions"""
         with tempfile.TemporaryDirectory(prefix="pyralog-nodes-") as directory:
-            words = [sys.executable, harness.ROOT / "test/chaos/chaos.py", "--seed=5", "--nodes=3", "--verbose",
+            words = [sys.executable, harness.ROOT / "test/chaos/chaos.py", f"--seed={harness.seed(5)}", "--nodes=3", "--verbose",
                      "--topics=orders,clicks,payments", f"--round-seconds={self.SECONDS}", f"--faults={self.FAULTS}", f"--directory={directory}",
                      "--set=storage.wal.files_max=4"]
             run = subprocess.run(words, env=dict(os.environ), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,

@@ -124,11 +124,11 @@ class Requests(unittest.TestCase):
 
 
 class Fuzzer(unittest.TestCase):
-    """A short run of chaos/request_fuzz.py with a fixed seed."""
+    """A short run of chaos/request_fuzz.py."""
 
     def test_fuzzer(self):
         """requests: a node survives extreme requests of every kind"""
-        run = subprocess.run([sys.executable, harness.ROOT / "test/chaos/request_fuzz.py", "--seed=1", "--rounds=3"],
+        run = subprocess.run([sys.executable, harness.ROOT / "test/chaos/request_fuzz.py", f"--seed={harness.seed(1)}", "--rounds=3"],
                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=250, check=False)
         self.assertEqual(run.returncode, 0, run.stdout)
         self.assertRegex(run.stdout, r"[1-9]\d* records acknowledged: no violation")

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests SQL on a cluster, through `pyralog sql` and through the SQLite extension.
 
-Random queries must return what plain SQLite returns on a copy of the data. PYRALOG_SEED repeats a run.
+Random queries must return what plain SQLite returns on a copy of the data.
 """
 import csv
 import io
@@ -18,7 +18,6 @@ import unittest
 import harness
 import wire
 
-SEED = int(os.environ.get("PYRALOG_SEED", random.randrange(1 << 32)))
 QUERIES = 500
 LONG = "x" * 1030  # An index truncates texts to 1,024 bytes.
 TEXTS = ["Oslo", "oslo", "Os", "Rome", "Zürich", "", "12", "it's", LONG + "a", LONG + "b"]
@@ -93,7 +92,7 @@ def random_query(rng):
 
 
 def random_queries(count, stream):
-    rng = random.Random(f"{SEED}/{stream}")
+    rng = random.Random(f"{harness.seed(0)}/{stream}")
     return [random_query(rng) for _ in range(count)]
 
 
@@ -108,7 +107,7 @@ class Sql(unittest.TestCase):
         cls.address = str(cls.cluster.nodes[1].client)
         cls.extension = harness.program().parent.parent / "lib" / "libpyralog_sql"
         cls.plain = PLAIN_SCHEMA
-        rng = random.Random(SEED)
+        rng = random.Random(harness.seed(0))
         homes = [{"zip": number} for number in NUMBERS]
         cls.fill("users", "--indexes=city:text,age:number,zip:number:home.zip",
                  {key: random_object(rng, city=TEXTS, age=NUMBERS, home=homes, note=TEXTS) for key in KEYS})
@@ -131,7 +130,7 @@ class Sql(unittest.TestCase):
     @classmethod
     def ok(cls, *words, lines=""):
         done = cls.cluster.type(*words, lines=lines)
-        assert done.returncode == 0, f"seed {SEED}: {done.stderr}"
+        assert done.returncode == 0, done.stderr
         return done.stdout
 
     @classmethod
@@ -145,7 +144,7 @@ class Sql(unittest.TestCase):
     def sqlite3(self, script):
         """Run @script in the sqlite3 shell, and return its CSV output."""
         done = subprocess.run(["sqlite3", "-bail", "-csv", "-header"], input=script, capture_output=True, text=True, timeout=120, check=False)
-        self.assertEqual((done.returncode, done.stderr), (0, ""), f"seed {SEED}")
+        self.assertEqual((done.returncode, done.stderr), (0, ""))
         return done.stdout
 
     def need_extension(self):
@@ -166,7 +165,7 @@ class Sql(unittest.TestCase):
         self.assertEqual(len(actual), count)
         self.assertGreater(sum(map(bool, expected)), count // 3)
         for query, wanted, got in zip(queries, expected, actual):
-            self.assertEqual(got, wanted, f"seed {SEED}: {query}")
+            self.assertEqual(got, wanted, query)
 
     def test_random_queries(self):
         """sql: random queries return what plain SQLite returns"""

@@ -127,7 +127,7 @@ class Mutual(Case):
 
     def test_large_records(self):
         """tls: records of all sizes reach every replica and come back unchanged, also through kcat"""
-        generator = random.Random(1)
+        generator = random.Random(harness.seed(1))
         lines = "".join(generator.randbytes(count).hex() + "\n" for count in [1, 8191, 8192, 33000, 400000, 50] * 6)
         self.pyralog("topic", "create", "large", "--write-quorum=3")
         with self.logs(self.node, "client_authenticated .*CN=alice,O=test"):

@@ -51,12 +51,29 @@ def has_sqlite():
     return any(dependency["name"] == "sqlite3" for dependency in found)
 
 
+def end_process(process):
+    """Kill @process. In a coverage build, first let it exit, because only then does it write its counters."""
+    if (program().parent / "pyralog.p" / "pyralog.c.gcno").exists():
+        process.terminate()
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            process.wait(10)
+    process.kill()
+    process.wait()
+
+
 def program():
-    """Return the path of pyralog in PYRALOG_BUILD or, by default, in the most recent build."""
-    builds = [Path(os.environ["PYRALOG_BUILD"]).resolve()] if "PYRALOG_BUILD" in os.environ else [
-        ROOT / "build" / kind for kind in ("dev", "release")]
-    found = [build / "src" / "cli" / "pyralog" for build in builds]
-    return max(found, key=lambda path: path.stat().st_mtime if path.exists() else 0)
+    """Return the path of pyralog in PYRALOG_BUILD or, by default, in the release build."""
+    return Path(os.environ.get("PYRALOG_BUILD", ROOT / "build")).resolve() / "src" / "cli" / "pyralog"
+
+
+def seed(fixed):
+    """Return the seed that a randomized test should use. That is @fixed, unless PYRALOG_SEED asks for new seeds.
+
+    tools/hunt.py repeats the cases that call this function.
+    """
+    offset = int(os.environ.get("PYRALOG_SEED", 0))
+    print(f"# PYRALOG_SEED={offset}", flush=True)
+    return fixed + offset
 
 
 class ClusterError(Exception):
@@ -327,6 +344,8 @@ class Cluster:
     def close(self):
         """Kill all processes and remove all temporary files. Raises ClusterError if a shard made a blocking call."""
         for node in self.nodes.values():
+            if node.process:
+                end_process(node.process)
             node.kill()
             for port in (node.peer, node.client, node.http, node.kafka):
                 port.holder.close()
