@@ -5,10 +5,10 @@ project('pyralog', 'c',
   version: '0.2.0',
   license: 'Apache-2.0',
   meson_version: '>=1.0.1',
-  default_options: ['c_std=c17', 'warning_level=3', 'buildtype=debugoptimized', 'libdir=lib'])
+  default_options: ['c_std=c17', 'warning_level=3', 'buildtype=debugoptimized', 'b_pie=true', 'libdir=lib'])
 
 cc = meson.get_compiler('c')
-python = find_program('python3')
+python = import('python').find_installation()
 if cc.sizeof('void *') < 8
   error('Pyralog needs a 64-bit machine: offsets, mappings and WAL positions are 64 bits wide.')
 endif
@@ -22,10 +22,24 @@ add_project_arguments(cc.get_supported_arguments(
   '-Wlogical-op', '-Wduplicated-cond', '-Wduplicated-branches', '-Wjump-misses-init',
   '-Wmissing-variable-declarations', '-Wcomma', '-Wextra-semi-stmt', '-Wshorten-64-to-32',
   '-Wunreachable-code', '-Wno-format-truncation', '-fno-omit-frame-pointer'), language: 'c')
-if get_option('b_sanitize') == 'none' and get_option('optimization') != '0'
+
+# Every optimized build is one for users, unless it has a sanitizer. With --buildtype=plain, the packager sets all flags.
+has_sanitizer = get_option('b_sanitize') != 'none'
+is_for_users = not has_sanitizer and get_option('optimization') not in ['0', 'g']
+has_slow_assertions = get_option('assert_slow').disable_auto_if(is_for_users).allowed()
+is_hardened = get_option('hardening').disable_auto_if(not is_for_users or get_option('buildtype') == 'plain').allowed()
+if is_for_users
   add_project_arguments(cc.get_supported_arguments('-Wframe-larger-than=8192'), language: 'c')
 endif
-if get_option('hardening')
+
+# The default build should finish soon. Its debug information has only functions and lines, which compiles a fifth faster
+# (-Dc_args=-g adds the rest), and the modules that are off the data path are optimized less.
+off_data_path = []
+if is_for_users and get_option('buildtype') == 'debugoptimized'
+  add_project_arguments('-g1', '-pipe', language: 'c')
+  off_data_path = ['optimization=1']
+endif
+if is_hardened
   add_project_arguments(cc.get_supported_arguments(
     '-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=2', '-fstack-protector-strong',
     '-fstack-clash-protection', '-fcf-protection'), language: 'c')
@@ -35,7 +49,7 @@ endif
 if get_option('fuzz')
   add_project_arguments('-fsanitize=fuzzer-no-link', language: 'c')
 endif
-if get_option('assert_slow')
+if has_slow_assertions
   add_project_arguments('-DPYR_ASSERT_SLOW', language: 'c')
 endif
 if get_option('mutants')
@@ -66,7 +80,7 @@ dep_curl = [dependency('libcurl', version: '>=7.76', include_type: 'system').par
   dependency('dl')]
 dep_rdkafka = dependency('rdkafka', version: '>=2.0.2', required: get_option('rdkafka'), include_type: 'system')
 
-dep_cmocka = dependency('cmocka', required: get_option('tests'), include_type: 'system')
+dep_cmocka = dependency('cmocka', required: get_option('tests'), method: 'pkg-config', include_type: 'system')
 
 # pyralog-sim links the simulator, so the order is: the libraries in src, then test/sim, then the programs in src/cli.
 subdir('src')
@@ -80,5 +94,11 @@ subdir('examples')
 subdir('docs/man')
 if dep_cmocka.found()
   subdir('test')
+  subdir('tools')
 endif
 subdir('bench')
+
+summary({
+  'Hardening': is_hardened,
+  'Slow assertions': has_slow_assertions,
+  'Tests (need cmocka)': dep_cmocka.found()}, bool_yn: true)

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The benchmark programs, which bench/run starts. See bench/README.md.
-dep_rocksdb = dependency('rocksdb', required: get_option('rocksdb'))
-dep_lmdb = dependency('lmdb', required: get_option('lmdb'))
+dep_rocksdb = dependency('rocksdb', required: get_option('rocksdb'), method: 'pkg-config')
+dep_lmdb = dependency('lmdb', required: get_option('lmdb'), method: 'pkg-config')
 dep_peer_rdkafka = dependency('rdkafka', required: false, include_type: 'system')
 
 bench_lib = static_library('bench', 'common/bench.c', 'common/device.c', 'common/team.c', 'tables/contender.c',

@@ -2,13 +2,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Measure the line and branch coverage of each module in src/ with gcov. Prints TAP.
 
-    tools/coverage.py [--show PATH]... [--no-tests]
+    tools/coverage.py [--setup NAME] [--show PATH]... [--no-tests]
 
-Builds build/coverage and runs its tests with a tenth of their iterations. --show lists the lines
-and branches under PATH that no test reached. --no-tests reuses the counters of the last run.
+Builds build/coverage and runs the default tests, or those of another meson setup. --show lists the
+lines and branches under PATH that no test reached. --no-tests reuses the counters of the last run.
 
 Branches of ASSERT and MUTANT are not counted, because one side is never taken. The run fails if a
-test fails or if a module's line coverage is below LINES_MIN.
+test fails or if the line coverage of src/ is below LINES_MIN.
 """
 import argparse
 import json
@@ -16,17 +16,14 @@ import re
 import shutil
 import subprocess
 import sys
-import tempfile
 from pathlib import Path
 
-import suite
-import tap
+import build
+import meson_test
 
 ROOT = Path(__file__).resolve().parent.parent
 BUILD = ROOT / "build" / "coverage"
-SUITES = {"unit", "fuzz", "fault", "sim", "cluster"}
-EXCLUDED = dict.fromkeys(("installed", "examples"), "adds no coverage")
-LINES_MIN = 80  # Percent.
+LINES_MIN = 85  # Percent.
 NOT_COUNTED = re.compile(r"\b(ASSERT(_SLOW)?|MUTANT)\(")
 
 
@@ -110,25 +107,19 @@ def table(rows):
     return lines
 
 
-def run_tests():
+def run_tests(setup):
     """Build, reset the counters and run the tests. Return the Tally."""
-    status = subprocess.run([sys.executable, ROOT / "tools/build.py", "coverage", "--without", "bench"],
-                            check=False).returncode
-    if status != 0:
-        return tap.Tally(failed=[("cannot build build/coverage", "")])
+    build.configure("coverage")
     for counters in BUILD.glob("**/*.gcda"):
         counters.unlink()
-    with tempfile.TemporaryDirectory(prefix="coverage-", dir=ROOT / "build") as scratch:
-        return suite.run_suites("coverage", SUITES, scratch, excluded=EXCLUDED)
+    return meson_test.run("coverage", setup)
 
 
 def measure(options):
     """Return the Tally of the tests and of the minimum coverage check."""
     if not shutil.which("gcov"):
-        raise tap.Unavailable("gcov is not installed")
-    tally = tap.Tally() if options.no_tests else run_tests()
-    if tally.failed:
-        return tally
+        raise build.Unavailable("gcov is not installed")
+    tally = meson_test.Tally() if options.no_tests else run_tests(options.setup)
     files = read_counters()
     rows = rows_of(files)
     print("\n".join("# " + line for line in table(rows)))
@@ -136,19 +127,20 @@ def measure(options):
         for path, file in sorted(files.items()):
             if path.is_relative_to((ROOT / name).resolve()):
                 file.show()
-    for module, (run, total, _, _) in rows:
-        if 100 * run < LINES_MIN * total:
-            tally.failed.append((f"{module}: line coverage {percent(run, total)} is below {LINES_MIN}%", ""))
+    run, total, _, _ = rows[-1][1]
+    if 100 * run < LINES_MIN * total:
+        tally.failed.append((f"line coverage {percent(run, total)} is below {LINES_MIN}%", ""))
     tally.passed += 1
     return tally
 
 
 def main():
     parser = argparse.ArgumentParser(prog="tools/coverage.py")
+    parser.add_argument("--setup", default="default")
     parser.add_argument("--show", action="append", default=[], metavar="PATH")
     parser.add_argument("--no-tests", action="store_true")
     options = parser.parse_args()
-    return tap.report(["coverage"], lambda _: measure(options))
+    return meson_test.report(["coverage"], lambda _: measure(options))
 
 
 if __name__ == "__main__":

@@ -16,13 +16,11 @@ import tempfile
 from pathlib import Path
 
 import build
-import suite
-import tap
+import meson_test
 
 ROOT = Path(__file__).resolve().parent.parent
 IMAGE_BYTES = 4 << 30  # Sparse.
-SUITES = {"unit", "cluster"}
-SLOWDOWN = 5  # btrfs writes a tree on every fsync, so an append takes ten times as long as on ext4.
+TIMEOUT_MULTIPLIER = 200  # btrfs writes a tree on every fsync, so an append takes ten times as long as on ext4.
 MKFS_COMMANDS = {
     "ext4": ["mkfs.ext4", "-q", "-F"],
     "xfs": ["mkfs.xfs", "-q", "-f"],
@@ -34,14 +32,14 @@ MKFS_COMMANDS = {
 def mount(name, scratch):
     """Create the file system @name under @scratch and return its mount point."""
     if os.geteuid() != 0:
-        raise tap.Unavailable("needs root")
+        raise build.Unavailable("needs root")
     mount_point = scratch / "mounted here"
     mount_point.mkdir()
     if MKFS_COMMANDS[name] is None:
         build.prepare("mount", "-t", "tmpfs", "-o", f"size={IMAGE_BYTES}", "tmpfs", mount_point)
         return mount_point
     if not shutil.which(MKFS_COMMANDS[name][0]):
-        raise tap.Unavailable(f"{MKFS_COMMANDS[name][0]} is not installed")
+        raise build.Unavailable(f"{MKFS_COMMANDS[name][0]} is not installed")
     image = scratch / "image"
     with open(image, "wb") as file:
         file.truncate(IMAGE_BYTES)
@@ -55,11 +53,12 @@ def run(name):
     with tempfile.TemporaryDirectory(prefix="filesystem-", dir=ROOT / "build") as scratch:
         mount_point = mount(name, Path(scratch))
         try:
-            return suite.run_suites("release", SUITES, mount_point, slowdown=SLOWDOWN)
+            return meson_test.run("release", "full", ["--suite=unit", "--suite=cluster", f"--timeout-multiplier={TIMEOUT_MULTIPLIER}"],
+                                  log=name, env={"PYRALOG_SCRATCH_DIR": str(mount_point)})
         finally:
             subprocess.run(["umount", "--lazy", str(mount_point)], check=False)
 
 
 if __name__ == "__main__":
     sys.dont_write_bytecode = not sys.pycache_prefix
-    sys.exit(tap.report(sys.argv[1:] or list(MKFS_COMMANDS), run))
+    sys.exit(meson_test.report(sys.argv[1:] or list(MKFS_COMMANDS), run))

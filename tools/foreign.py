@@ -13,6 +13,8 @@ Needs the release build and the packages of `tools/setup.sh long`; tools/sysroot
 libraries. An architecture is skipped if something is missing. The cluster tests are not run,
 because their emulated programs would have to start other emulated programs.
 """
+import fnmatch
+import shlex
 import shutil
 import subprocess
 import sys
@@ -21,9 +23,8 @@ import time
 from pathlib import Path
 
 import build
-import suite
+import meson_test
 import sysroot
-import tap
 
 ROOT = Path(__file__).resolve().parent.parent
 SUITES = {"unit", "fuzz"}
@@ -42,15 +43,15 @@ def prepare(kind):
     compiler = build.emulator_of(kind)[0].replace("qemu-", "").replace("-static", "-linux-gnu-gcc")
     for program in (emulator, compiler):
         if not shutil.which(program):
-            raise tap.Unavailable(f"{program} is not installed (tools/setup.sh long)")
+            raise build.Unavailable(f"{program} is not installed (tools/setup.sh long)")
     if " " in str(ROOT):
-        raise tap.Unavailable("pkg-config cannot pass a path that contains a space to a cross compiler")
+        raise build.Unavailable("pkg-config cannot pass a path that contains a space to a cross compiler")
     sysroot.make(kind)
 
 
 def program(kind, name):
     """Return the command that starts the program @name of build/@kind."""
-    return [*build.emulator_of(kind), str(ROOT / "build" / kind / "src/cli" / name)]
+    return [*build.emulator_of(kind), str(build.directory_of(kind) / "src/cli" / name)]
 
 
 def run_command(*command):
@@ -96,10 +97,12 @@ def move_store(first, second, scratch):
 def run(kind):
     """Return the Tally of all tests on the architecture @kind."""
     prepare(kind)
-    if subprocess.run([sys.executable, ROOT / "tools/build.py", kind], check=False).returncode != 0:
-        return tap.Tally(failed=[(f"cannot build build/{kind}", "")])
+    build.configure(kind)
+    build.compile_targets(kind)
+    names = [test["name"] for test in build.introspect(build.directory_of(kind), "tests")
+             if build.suites_of(test) & SUITES and not any(fnmatch.fnmatch(test["name"], pattern) for pattern in EXCLUDED)]
+    tally = meson_test.run(kind, "emulated", names, env={"PYRALOG_EMULATOR": shlex.join(build.emulator_of(kind))})
     with tempfile.TemporaryDirectory(prefix="foreign-", dir=ROOT / "build") as scratch:
-        tally = suite.run_suites(kind, SUITES, scratch, excluded=EXCLUDED)
         for first, second in ((kind, "release"), ("release", kind)):
             problem = move_store(first, second, Path(tempfile.mkdtemp(dir=scratch)))
             name = f"{kind}: a store moves from {first} to {second} and back"
@@ -109,7 +112,7 @@ def run(kind):
 
 
 def main(kinds):
-    return tap.report(kinds or list(build.EMULATORS), run)
+    return meson_test.report(kinds or list(build.EMULATORS), run)
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 """Run one of the checks that need a compiler or a linter. Prints one TAP case per file.
 
     tools/lint.py format       clang-format would change nothing
-    tools/lint.py clang-tidy   the checks in .clang-tidy, using the compile commands of build/release
+    tools/lint.py clang-tidy   the checks in .clang-tidy, using the compile commands of the release build
     tools/lint.py analyzer     the same with the static analyzer's full path budget (several times slower)
     tools/lint.py cppcheck     cppcheck on src/
     tools/lint.py headers      each header compiles alone, and the public header also as C99 and C++
@@ -23,10 +23,12 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+import build
+
+ROOT = build.ROOT
 C_DIRECTORIES = ("include", "src", "test", "bench", "examples")
-RELEASE = ROOT / "build" / "release"
-CACHE = ROOT / "build" / "cache" / "clang-tidy"
+RELEASE = build.directory_under_test()
+CACHE = RELEASE / "cache" / "clang-tidy"
 CLANG_TIDY = "clang-tidy"
 CLANG_FORMAT = "clang-format"
 # Other versions lay out a few macros and casts differently, so a file that they would change is reported as skipped.
@@ -176,7 +178,7 @@ def check_clang_tidy(tap, nodes=TIDY_NODES):
     commands = {}
     for row in json.loads((RELEASE / "compile_commands.json").read_text()):
         path = (Path(row["directory"]) / row["file"]).resolve()
-        if ROOT in path.parents and (ROOT / "build") not in path.parents:
+        if ROOT in path.parents and RELEASE not in path.parents:
             # Omit the compiler, the files, and the directory for each target's generated files unless it has any.
             flags = shlex.split(re.search(r" (-.*?) -MD ", row["command"])[1])
             flags = [flag for flag in flags if not flag.startswith("-mstringop-strategy")]  # Only gcc knows it.
@@ -274,9 +276,9 @@ def check_state(tap):
 
 def check_exports(tap):
     """R16: every symbol that the libraries export starts with pyr_."""
-    shared = [path for path in RELEASE.rglob("libpyralog.so*") if path.is_file()
+    shared = [path for path in RELEASE.glob("src/lib/libpyralog.so*") if path.is_file()
               and not path.is_symlink() and not path.name.endswith((".p", ".symbols"))]
-    static = list(RELEASE.rglob("libpyralog.a"))
+    static = list(RELEASE.glob("src/lib/libpyralog.a"))
     for path in shared + static:
         command = ["nm", "-D", "--defined-only"] if path in shared else ["nm", "-g", "--defined-only"]
         bad = [line for line in run([*command, path])[1].splitlines()
@@ -289,7 +291,7 @@ def check_mutants(tap):
     """The release binaries contain no mutant, not even its name."""
     table = ROOT / "src" / "base" / "mutant.def"
     names = re.findall(r"^X\((\w+)", table.read_text(), re.M) if table.exists() else []
-    targets = json.loads((RELEASE / "meson-info" / "intro-targets.json").read_text())
+    targets = build.introspect(RELEASE, "targets")
     for target in targets:
         if target["type"] not in ("executable", "shared library") or "/src/" not in \
                 target["defined_in"].removeprefix(str(ROOT)):

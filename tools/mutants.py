@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Check that the tests detect every mutant (deliberate bug). Prints one TAP case per mutant.
 
-    tools/mutants.py [NAME]...
+    tools/test.sh --test asan/mutants [--case NAME]
 
 src/base/mutant.def lists the mutants. test/mutants.txt names the test that detects each one:
 
@@ -11,6 +11,8 @@ src/base/mutant.def lists the mutants. test/mutants.txt names the test that dete
 TEST is a meson test in build/asan. It must pass with no mutant enabled, and fail with this one.
 """
 import argparse
+import contextlib
+import functools
 import json
 import os
 import re
@@ -20,17 +22,19 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
-BUILD = ROOT / "build" / "asan"
+import build
+
+ROOT = build.ROOT
+BUILD = build.directory_of("asan")
 BASELINE_SECONDS_MAX = 600
 # A mutant may make its test hang. That counts as detected after this many times the test's normal
 # duration, so that a merely slow machine detects nothing.
 HANG_FACTOR = 20
 HANG_SECONDS_MIN = 60
 NO_SUCH_CASE = 2
-# The part `asan` looks for memory errors. Here, the sanitizer's expensive features would only cost time.
+# The ordinary tests of this build look for memory errors. Here, the sanitizer's expensive features would only cost time.
 ASAN_OPTIONS = "detect_leaks=0:quarantine_size_mb=0:malloc_context_size=0:detect_stack_use_after_return=0"
-# Tests in these meson suites are deterministic and slow, so a pass in the part `asan` serves as their baseline.
+# Tests in these meson suites are deterministic and slow, so an earlier pass serves as their baseline.
 DETERMINISTIC_SUITES = {"pyralog:fault", "pyralog:sim"}
 
 
@@ -49,13 +53,19 @@ def read_killers(path):
 
 
 def read_tests():
-    rows = json.loads((BUILD / "meson-info" / "intro-tests.json").read_text())
-    return {row["name"]: row for row in rows}
+    return {row["name"]: row for row in build.introspect(BUILD, "tests")}
+
+
+@functools.cache
+def read_passes():
+    """Return {program: time} for the test programs that have passed with all their cases, according to meson's logs."""
+    runs = [json.loads(line) for log in BUILD.glob("meson-logs/*-sampled.json") for line in log.read_text().splitlines()]
+    return {run["command"][-1]: run["starttime"] for run in runs if run["result"] == "OK"}
 
 
 def run(row, case_filter, mutant, timeout):
     """Run one test with @mutant enabled, if any. Return (failed, description, seconds)."""
-    env = dict(os.environ, PYRALOG_TEST_PERCENT="10", ASAN_OPTIONS=ASAN_OPTIONS)
+    env = dict(os.environ, PYRALOG_TEST_PERCENT="10", PYRALOG_TEST_LENGTH="full", ASAN_OPTIONS=ASAN_OPTIONS)
     env.update(row["env"])
     env.pop("PYRALOG_MUTANT", None)
     if mutant:
@@ -82,19 +92,14 @@ def run(row, case_filter, mutant, timeout):
     return done.returncode != 0, how, seconds
 
 
-def has_passed_before(row, case_filter):
-    """Return whether tools/suite.py has a log in which the current build of a test passed these cases."""
-    log = ROOT / "build" / "logs" / f"asan-{row['name']}.log"
-    if not log.exists() or log.stat().st_mtime < Path(row["cmd"][0]).stat().st_mtime:
-        return False
-    text = log.read_text(errors="replace")
-    names = subprocess.run([*row["cmd"], "--list", case_filter], capture_output=True, text=True, check=False).stdout.split()
-    return bool(names) and set(names) <= set(re.findall(r"^ok \d+ - (\w+)$", text, re.M))
+def has_passed_before(row):
+    """Return whether the current build of a test has passed."""
+    return read_passes().get(row["cmd"][-1], 0) > Path(row["cmd"][0]).stat().st_mtime
 
 
 def run_baseline(row, case_filter):
     """Like run, with no mutant enabled."""
-    if set(row["suite"]) <= DETERMINISTIC_SUITES and has_passed_before(row, case_filter):
+    if set(row["suite"]) <= DETERMINISTIC_SUITES and has_passed_before(row):
         return False, "", BASELINE_SECONDS_MAX / HANG_FACTOR
     return run(row, case_filter, "", BASELINE_SECONDS_MAX)
 
@@ -127,6 +132,9 @@ def main():
 
     pairs = sorted({pair for name, _ in mutants for pair in killers.get(name, [])
                     if pair[0] in tests})
+    outputs = {target["id"]: os.path.relpath(target["filename"][0], BUILD) for target in build.introspect(BUILD, "targets")}
+    with contextlib.redirect_stdout(sys.stderr):
+        build.compile_targets("asan", {outputs[target] for test, _ in pairs for target in tests[test]["depends"]})
     with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
         baseline = dict(zip(pairs, pool.map(
             lambda pair: run_baseline(tests[pair[0]], pair[1]), pairs)))

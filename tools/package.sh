@@ -19,7 +19,7 @@ fi
 
 bash "$root/tools/setup.sh" package </dev/null
 if [ ! -e "$build/build.ninja" ]; then
-    meson setup --native-file "$root/tools/meson/release.ini" --prefix=/usr \
+    meson setup --prefix=/usr \
         --libdir="lib/$(dpkg-architecture -qDEB_HOST_MULTIARCH)" \
         -Dtests=disabled -Dzstd=enabled -Dsnappy=enabled -Dsqlite=enabled "$build" "$root"
 fi

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Build Pyralog, put its programs on the PATH, and run a short demonstration.
+# Build pyralog and pyralog-load, put them on the PATH, and run a short demonstration.
 #
 #   tools/run.sh [OPTION]...     options are passed to pyralog-load, such as --size=1KiB or --duration=5s
 #
@@ -15,23 +15,16 @@
 # links that it creates.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-build=$root/build/release
+build=$root/build
 
 bash "$root/tools/setup.sh" run </dev/null
-mkdir -p "$root/build"
-# Do not build while a test run uses build/. If the test suite started this script, it holds the lock.
-exec 8>"$root/build/.suite.lock"
-[ "${PYRALOG_ROOT-}" = "$root" ] || flock 8
-if [ ! -e "$build/build.ninja" ]; then
-    meson setup --native-file "$root/tools/meson/release.ini" "$build" "$root" </dev/null
-fi
-ninja -C "$build" src/cli/pyralog src/cli/pyralog-load src/cli/pyralog-sim \
-    "src/lib/$(readlink "$build/src/lib/libpyralog.so.0")" src/lib/libpyralog.a </dev/null
-exec 8>&-
+mkdir -p "$build"
+# The lock waits for a test run that is using build/.
+flock "$build/.lock" python3 -B "$root/tools/build.py" release src/cli/pyralog src/cli/pyralog-load </dev/null
 next_steps=$(bash "$root/tools/link.sh")
 
 # Keep the data under build/, because /tmp may be a tmpfs, where fsync costs nothing.
-data=$(mktemp -d "$root/build/demo-XXXXXX")
+data=$(mktemp -d "$build/demo-XXXXXX")
 nodes=
 load=
 consumer=

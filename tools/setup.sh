@@ -10,8 +10,7 @@
 #   run     build and run Pyralog
 #   package run, plus the tools that build the Debian packages
 #   test    run, plus what the default tests need
-#   fast    test, plus the formatter
-#   deep    fast, plus the linters, fuzzer, model checker, browser and Prometheus for `tools/test.sh --deep`
+#   deep    test, plus the linters, fuzzer, model checker, browser and Prometheus for `tools/test.sh --ci`
 #   ci      test, plus the tools that install the Kafka clients that `tools/test.sh --ci` runs
 #   peers   test, plus the systems that the benchmarks compare against
 #   interop ci, plus the tools that install the other Kafka clients and the packages for `tools/test.sh --interop`
@@ -37,8 +36,7 @@ packages_test=(
     g++ binutils mold libcmocka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
     curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4
 )
-packages_fast=(clang-format)
-packages_deep=(clang clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
+packages_deep=(clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
 packages_ci=(ca-certificates make patch dpkg-dev python3-venv)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server mmdebstrap)
 packages_interop=(rapidjson-dev openjdk-17-jdk-headless maven zstd)
@@ -63,12 +61,12 @@ declare -A provides=(
     [libcmocka-dev]="header cmocka.h" [librdkafka-dev]="header librdkafka/rdkafka.h"
     [python3-dev]="program python3-config" [python3-cffi]="module cffi" [python3-setuptools]="module setuptools"
     [python3-pytest]="module pytest" [python3-venv]="module ensurepip"
-    [libjs-dygraphs]="script dygraphs"
+    [libjs-dygraphs]=optional
     [mold]=optional [llvm]=optional [libclang-rt-dev]=optional [ca-certificates]=optional [libtcmalloc-minimal4]=optional
 )
 
 usage() {
-    printf 'usage: %s [run|package|test|fast|deep|ci|peers|interop|long] | --list LEVEL\n' "${0##*/}" >&2
+    printf 'usage: %s [run|package|test|deep|ci|peers|interop|long] | --list LEVEL\n' "${0##*/}" >&2
     exit 2
 }
 
@@ -79,11 +77,10 @@ level_packages() {
     package) printf '%s\n' "${packages_run[@]}" "${packages_package[@]}" ;;
     test) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" ;;
     peers) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" "${packages_peers[@]}" ;;
-    fast) level_packages test && printf '%s\n' "${packages_fast[@]}" ;;
-    deep) level_packages fast && printf '%s\n' "${packages_deep[@]}" ;;
+    deep) level_packages test && printf '%s\n' "${packages_deep[@]}" ;;
     ci) level_packages test && printf '%s\n' "${packages_ci[@]}" ;;
     interop) level_packages ci && printf '%s\n' "${packages_interop[@]}" ;;
-    long) level_packages interop && printf '%s\n' "${packages_fast[@]}" "${packages_deep[@]}" "${packages_long[@]}" ;;
+    long) level_packages interop && printf '%s\n' "${packages_deep[@]}" "${packages_long[@]}" ;;
     *) usage ;;
     esac
 }
@@ -97,17 +94,12 @@ missing_of() {
     done
 }
 
-# Print a description of the $1 (program, header, module or script) named $2, unless it is installed.
+# Print a description of the $1 (program, header or module) named $2, unless it is installed.
 describe_if_missing() {
     case "$1" in
     program) command -v "$2" >/dev/null || echo "the program $2" ;;
     header) cc -E - <<<"#include <$2>" >/dev/null 2>&1 || echo "the library with the header $2" ;;
     module) python3 -c "import $2" 2>/dev/null || echo "the Python module $2" ;;
-    script)
-        # src/console/meson.build searches the same directories.
-        [ -d "/usr/share/javascript/$2" ] || [ -d "/usr/lib/node_modules/$2" ] || [ -d "/usr/local/lib/node_modules/$2" ] ||
-            echo "the JavaScript library $2: npm install --global --prefix=/usr/local $2"
-        ;;
     esac
 }
 

@@ -15,7 +15,6 @@ import sys
 from pathlib import Path
 
 import build
-import tap
 
 PACKAGES = ["libc6-dev", "liburing-dev", "liblz4-dev", "libcjson-dev", "libisal-dev", "libxxhash-dev",
             "zlib1g-dev", "libzstd-dev", "libsnappy-dev", "libmicrohttpd-dev", "libssl-dev",
@@ -88,7 +87,7 @@ def main(archs):
     for arch in archs:
         try:
             print(make(arch))
-        except tap.Unavailable as reason:
+        except build.Unavailable as reason:
             sys.exit(f"sysroot: {arch}: {reason}")
 
 

@@ -6,7 +6,7 @@ set -u
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd) || exit 1
 export PYTHONPYCACHEPREFIX=$root/build/cache/python
 
-# suite.py installs the other packages, once it knows which parts will run.
+# suite.py installs the other packages, once it knows which tests will run.
 if ! command -v python3 >/dev/null && ! bash "$root/tools/setup.sh" run </dev/null; then
     printf 'FAILED: cannot install the required packages\n0 passed, 1 failed, 0 skipped\n'
     exit 1

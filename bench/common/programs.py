@@ -14,7 +14,7 @@ from cluster import tail
 from tables import sql
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-BUILD = Path(os.environ.get("PYRALOG_BUILD", ROOT / "build" / "release")).resolve()
+BUILD = Path(os.environ.get("PYRALOG_BUILD", ROOT / "build")).resolve()
 LOAD, TCP, SQL, TAIL = "pyralog-load", "plain TCP", "pyralog sql", "tail"
 SECONDS, SECONDS_MAX = 2, 600
 
@@ -54,7 +54,7 @@ def build(names):
 
     if not (BUILD / "build.ninja").exists():
         log_progress(f"setting up {BUILD}")
-        execute(["meson", "setup", "--native-file", "tools/meson/release.ini", BUILD])
+        execute(["meson", "setup", BUILD])
     elif unknown():  # A dependency may have been installed since.
         execute(["meson", "setup", "--reconfigure", BUILD])
     missing = unknown()

@@ -46,7 +46,7 @@ def build_library():
     archive = build / "src" / "lib" / "libpyralog.a"
     if not os.environ.get("PYRALOG_BUILD"):
         if not (build / "build.ninja").exists():
-            run("meson", "setup", "-Dtests=disabled", "--native-file", ROOT / "tools/meson/release.ini", build, ROOT)
+            run("meson", "setup", "-Dtests=disabled", build, ROOT)
         run("ninja", "-C", build, "src/lib/libpyralog.a")
     if not archive.exists():
         sys.exit(f"pyralog: {archive} does not exist. Build it, or unset PYRALOG_BUILD to have it built.")

@@ -65,12 +65,13 @@ cli_lib = static_library('cli',
   c_args: dep_rdkafka.found() ? [] : '-DWITHOUT_RDKAFKA',
   # migrate/source.c loads librdkafka on first use.
   dependencies: [cli_common_dep, sql_dep, dep_zlib, dep_rdkafka.partial_dependency(compile_args: true)],
-  gnu_symbol_visibility: 'hidden')
+  gnu_symbol_visibility: 'hidden', override_options: off_data_path)
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_common_dep)
 
 # All three programs are linked here, so that one directory of the build holds them.
 program_pyralog = executable('pyralog', 'pyralog.c', dependencies: cli_dep, install: true)
 program_load = executable('pyralog-load', load_main, dependencies: load_dep, install: true)
 program_sim = executable('pyralog-sim', sim_runner_main, dependencies: sim_runner_dep, install: true)
+alias_target('simulator', program_sim)
 
 subdir('completion')

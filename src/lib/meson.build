@@ -26,6 +26,7 @@ pyralog_static = custom_target('pyralog_static', input: library_modules, output:
   command: [find_program('join.sh'), '@OUTPUT@', '@INPUT@', '--', cc.cmd_array()],
   env: {'OBJCOPY': find_program('objcopy').full_path(), 'AR': find_program('ar').full_path()},
   build_by_default: true, install: true, install_dir: get_option('libdir'))
+alias_target('library', pyralog_shared, pyralog_static)
 
 # The SQLite extension. It stays mapped after dlclose, because a thread in the resolver may outlive its client.
 sql_extension = []

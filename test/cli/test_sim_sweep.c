@@ -9,18 +9,13 @@
 #include "lib/case.h"
 #include "program.h"
 
-enum { SEEDS = 2200 }; /* At least 2,000 of these inject enough faults to count. */
-
-/* The default suite stops here to save time. The part seeds-more of `--long` runs the rest. */
-enum { SEEDS_BY_DEFAULT = 400 };
+enum { SEEDS = 400 };
 
 /* Each seed injects different faults. */
 TEST(seeds, violate_no_invariant)
 {
     char seeds[64];
-    uint64_t count = (uint64_t)case_scale(SEEDS);
-    count = count == SEEDS ? SEEDS_BY_DEFAULT : count;
-    (void)snprintf(seeds, sizeof seeds, "--seeds=1-%" PRIu64, count);
+    (void)snprintf(seeds, sizeof seeds, "--seeds=1-%" PRIu64, case_scale(SEEDS));
 
     struct program *program = PROGRAM("pyralog-sim", "--simulator=replica", seeds, "--quiet");
 

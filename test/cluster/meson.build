@@ -1,38 +1,91 @@
 # SPDX-License-Identifier: Apache-2.0
 # Tests that run clusters of real nodes.
 test('client_api', executable('test_client_api', 'test_client_api.c', 'test_consumer_groups.c',
-  dependencies: [server_dep, client_dep, case_dep]), env: in_memory, protocol: 'tap', suite: ['cluster', 'threads'],
-  timeout: 300, priority: 1)
+  dependencies: [server_dep, client_dep, case_dep]), env: in_memory, suite: ['cluster', 'threads'], kwargs: cluster_test)
 test('table_api', executable('test_table_api', 'test_table_api.c', dependencies: [server_dep, embed_dep, case_dep]),
-  env: in_memory, protocol: 'tap', suite: ['cluster', 'threads'], timeout: 300)
-foreach name : ['catch_up', 'disk_replace', 'protocol']
-  test(name, python, args: [python_runner, name, meson.project_build_root()], depends: programs,
-    protocol: 'tap', suite: 'cluster', timeout: 300)
-endforeach
-foreach name : ['attach', 'auth', 'backup', 'compaction', 'config_effects', 'connect', 'data_loss', 'diagnostics', 'disk_errors', 'failover', 'group_members', 'group_tools', 'health', 'kafka', 'kafka_admin', 'kafka_groups', 'kafka_limits', 'kv_cli', 'listeners', 'load', 'network',
-    'http_api', 'http_auth', 'init', 'membership', 'metrics', 'offsets', 'profiler', 'queues', 'requests', 'share_sessions', 'soak', 'socket_calls', 'table_requests', 'tier_reads', 'tls', 'topic_settings', 'tracing', 'transactions', 'tuning', 'upgrade']
-  test(name, python, args: [python_runner, name, meson.project_build_root()], depends: programs,
-    env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
-endforeach
-table_view = executable('table_view', 'table_view.c', dependencies: embed_dep)
-test('table_watch', python, args: [python_runner, 'table_watch', meson.project_build_root()], depends: [programs, table_view],
-  env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
-# It checks that no timer expires, so no other cluster runs beside it.
-test('ordinary_life', python, args: [python_runner, 'ordinary_life', meson.project_build_root()], depends: programs,
-  env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300, is_parallel: false)
-test('users_cli', python, args: [python_runner, 'users_cli', meson.project_build_root()], depends: [programs, sql_extension],
-  env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
-test('object_store', python, args: [python_runner, 'object_store', meson.project_build_root()], depends: [programs, store_tests],
-  env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
-test('doctor', python, args: [python_runner, 'doctor', meson.project_build_root()], depends: programs,
-  env: in_memory, protocol: 'tap', suite: 'doctor', timeout: 300)
+  env: in_memory, suite: ['cluster', 'threads'], kwargs: cluster_test)
+
+# Each Python module, with the cases that the default suite runs: a few cheap ones for each feature. CI runs all cases.
+modules = {
+  'attach': ['Attach.test_attach'],
+  'auth': ['WithTls.test_certificate', 'WithTls.test_kcat'],
+  'backup': ['Backup.test_damage', 'Backup.test_point_in_time'],
+  'catch_up': [],
+  'compaction': [],
+  'config_effects': [],
+  'connect': [],
+  'data_loss': ['Loss.test_consumer_is_notified'],
+  'diagnostics': ['Diagnostics.test_leaders_move', 'Diagnostics.test_top'],
+  'disk_errors': [],
+  'disk_replace': ['Growth.test_fourth_node'],
+  'doctor': ['Doctor.test_edited_readings'],
+  'failover': ['Failover.test_leader'],
+  'group_members': ['Members.test_protocol_change', 'Members.test_regex'],
+  'group_tools': ['Tools.test_consumer', 'Tools.test_share'],
+  'health': [],
+  'http_api': ['HttpApi.test_cluster', 'HttpApi.test_groups', 'HttpApi.test_operations_by_name', 'HttpApi.test_records',
+    'HttpApi.test_table_keys', 'HttpApi.test_table_scans', 'HttpApi.test_table_watch', 'HttpApi.test_tail', 'HttpApi.test_topics'],
+  'http_auth': ['HttpAuth.test_acls', 'HttpAuth.test_every_route_needs_a_permission', 'HttpAuth.test_sessions'],
+  'init': ['Init.test_dev', 'Init.test_hosts'],
+  'kafka': ['ThreeNodes.test_codecs', 'ThreeNodes.test_fields', 'ThreeNodes.test_native_clients'],
+  'kafka_admin': ['KafkaAdmin.test_both_views', 'KafkaAdmin.test_topics'],
+  'kafka_groups': ['Groups.test_eager', 'Groups.test_mixed_with_kafka_leader'],
+  'kafka_limits': [],
+  'kv_cli': ['Tables.test_conditions', 'Tables.test_counters_and_expiry', 'Tables.test_export_and_import', 'Tables.test_scan',
+    'Tables.test_watch'],
+  'listeners': ['Logins.test_valid_tokens'],
+  'load': ['Results.test_files'],
+  'membership': ['Membership.test_leaders'],
+  'metrics': ['Metrics.test_1_produce', 'Metrics.test_2_group_lag'],
+  'network': [],
+  'object_store': ['ObjectStore.test_profile', 'ObjectStore.test_requests'],
+  'offsets': [],
+  'profiler': ['Profile.test_memory_locks_and_io_of_a_node'],
+  'protocol': [],
+  'queues': ['Queues.test_crash'],
+  'requests': [],
+  'share_sessions': ['Sessions.test_partitions', 'Sessions.test_permissions'],
+  'soak': [],
+  'socket_calls': [],
+  'table_requests': [],
+  'table_watch': [],
+  'tier_reads': ['TierReads.test_native'],
+  'tls': ['Mutual.test_reload'],
+  'topic_settings': ['TopicSettings.test_cli'],
+  'tracing': ['Tracing.test_trace_across_nodes'],
+  'transactions': ['Transactions.test_outcomes'],
+  'tuning': [],
+  'upgrade': ['Upgrade.test_data_directory'],
+  'users_cli': ['Users.test_acls'],
+}
 if dep_rdkafka.found()
-  test('migrate', python, args: [python_runner, 'migrate', meson.project_build_root()], depends: programs,
-    env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
+  modules += {'migrate': ['Migrate.test_records']}
 endif
 if dep_sqlite.found()
-  test('sql_http', python, args: [python_runner, 'sql_http', meson.project_build_root()], depends: programs,
-    env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
-  test('sql', python, args: [python_runner, 'sql', meson.project_build_root()], depends: [programs, sql_extension],
-    env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
+  modules += {
+    'sql': ['Sql.test_errors', 'Sql.test_formats', 'Sql.test_pushdown', 'Sql.test_random_queries'],
+    'sql_http': ['SqlOverHttp.test_advice', 'SqlOverHttp.test_results'],
+  }
 endif
+
+needs_real_disk = ['catch_up', 'disk_replace', 'protocol']
+is_randomized = ['http_api', 'http_auth', 'protocol', 'requests', 'sql', 'tls'] # These call harness.seed().
+helpers = {
+  'object_store': [store_tests],
+  'sql': [sql_extension],
+  'table_watch': [executable('table_view', 'table_view.c', dependencies: embed_dep)],
+  'users_cli': [sql_extension],
+}
+foreach name, cases : modules
+  test(name, python, args: [python_runner, name], depends: programs + helpers.get(name, []),
+    env: (name in needs_real_disk ? {} : in_memory) + {'PYRALOG_SHORT_CASES': ' '.join(cases)},
+    suite: ['cluster'] + (cases.length() == 0 ? ['slow'] : []) + (name in is_randomized ? ['random'] : []), kwargs: cluster_test)
+endforeach
+
+# It checks that no timer expires, so no other cluster runs beside it.
+test('ordinary_life', python, args: [python_runner, 'ordinary_life'], depends: programs, env: in_memory,
+  protocol: 'tap', suite: ['cluster', 'slow'], is_parallel: false, priority: 2)
+
+# These need Chromium and Prometheus.
+test('console', python, args: [python_runner, 'console'], depends: programs, suite: 'web', kwargs: cluster_test)
+test('monitoring', python, args: [python_runner, 'monitoring'], depends: programs, env: in_memory, suite: 'web', kwargs: cluster_test)

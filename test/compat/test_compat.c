@@ -7,7 +7,7 @@
  * compressed log and one compacted log. Record n of log k is computed from (k, n), so no expected
  * data is stored. When a format changes, add an archive and keep the old ones:
  *
- *     build/release/test/compat/test_compat --make /tmp/made
+ *     build/test/compat/test_compat --make /tmp/made
  *     tar -C /tmp/made -czf test/compat/NAME.tar.gz closed killed
  */
 #include <stdio.h>

@@ -6,7 +6,6 @@
  *
  * The environment variable CRASH_IMAGES overrides the number of images. They are spread evenly over
  * the events, and a random subset of unsynced sectors and directory entries survives in each.
- * CRASH_PART=1/2 or 2/2 selects every second image, to split the work between two processes.
  *
  *      run 1 --crash--> image --open, verify, append, verify--> ok
  *                         \--> run 2 --crash--> image --open, verify--> ok
@@ -126,18 +125,10 @@ static uint64_t images_wanted(void)
     return text ? strtoull(text, NULL, 10) : case_scale(IMAGES_DEFAULT);
 }
 
-/* Select this process's images: every @step-th one, starting at @first. */
-static void part_wanted(uint64_t *first, uint64_t *step)
+static uint64_t first_image_wanted(void)
 {
-    const char *text = getenv("CRASH_PART");
-    const char *from = getenv("CRASH_FIRST");
-    *first = from ? strtoull(from, NULL, 10) : 0;
-    *step = 1;
-    if (text) {
-        char *end = NULL;
-        *first += strtoull(text, &end, 10) - 1;
-        *step = *end == '/' ? strtoull(end + 1, NULL, 10) : 1;
-    }
+    const char *text = getenv("CRASH_FIRST");
+    return text ? strtoull(text, NULL, 10) : 0;
 }
 
 static void image_report(const struct sim_disk *disk,
@@ -163,10 +154,8 @@ TEST(crash, at_every_point_loses_nothing_acknowledged)
     uint64_t images = images_wanted() - images_wanted() / AGAIN_ONE_IN;
     CHECK(events > 1000);
 
-    uint64_t number = 0;
-    uint64_t step = 0;
     uint64_t done = 0;
-    for (part_wanted(&number, &step); number < images; number += step, done++) {
+    for (uint64_t number = first_image_wanted(); number < images; number++, done++) {
         size_t event = (size_t)(number % events);
         uint64_t seed = number / events;
         uint64_t mark = 0;
@@ -227,10 +216,8 @@ TEST(crash, second_crash_keeps_recovered_records)
     size_t events = sim_record_count(disk);
     uint64_t runs = 1 + images_wanted() / AGAIN_ONE_IN / AGAIN_IMAGES_OF_ONE;
 
-    uint64_t number = 0;
-    uint64_t step = 0;
     uint64_t done = 0;
-    for (part_wanted(&number, &step); number < runs; number += step, done++) {
+    for (uint64_t number = first_image_wanted(); number < runs; number++, done++) {
         uint64_t mark = 0;
         size_t event = (size_t)(number * 104729 % events);
         struct sim_disk *image =

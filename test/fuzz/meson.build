@@ -21,9 +21,12 @@ fuzz_targets = {
 }
 # Mutations of each file, for the targets that are too slow for the default.
 fuzz_mutations = {'tls': ['5']}
+# CI runs libFuzzer only on these, because the others would need one more build of the whole program. It replays all under ASan.
+fuzzed_in_ci = ['batch', 'config', 'index', 'kafka', 'login', 'replica', 'segment', 'table', 'tls', 'wal', 'wire']
+ci_fuzzers = []
 if get_option('fuzz')
   fuzz_args = ['-fsanitize=fuzzer']
-  executable('canary_fuzz', 'canary_fuzz.c', c_args: fuzz_args, link_args: fuzz_args)
+  program_canary_fuzz = executable('canary_fuzz', 'canary_fuzz.c', c_args: fuzz_args, link_args: fuzz_args)
 endif
 fuzz_includes = include_directories('..')
 replay_lib = static_library('replay', 'replay.c', include_directories: fuzz_includes, dependencies: base_dep)
@@ -31,10 +34,11 @@ foreach name, dependency : fuzz_targets
   test('fuzz_' + name, executable('replay_' + name, 'fuzz_' + name + '.c', link_whole: replay_lib,
     include_directories: fuzz_includes, implicit_include_directories: false, dependencies: [base_dep, dependency]),
     args: [meson.current_source_dir() / 'corpus' / name] + fuzz_mutations.get(name, []),
-    protocol: 'tap', suite: 'fuzz', timeout: 120)
+    protocol: 'tap', suite: 'fuzz')
   if get_option('fuzz')
-    executable('fuzz_' + name, 'fuzz_' + name + '.c', c_args: fuzz_args, link_args: fuzz_args,
+    fuzzer = executable('fuzz_' + name, 'fuzz_' + name + '.c', c_args: fuzz_args, link_args: fuzz_args,
       include_directories: fuzz_includes, implicit_include_directories: false, dependencies: [base_dep, dependency])
+    ci_fuzzers += name in fuzzed_in_ci ? [fuzzer] : []
   endif
 endforeach
 

@@ -1,11 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-# Shared by the tests that start real processes: test/cli, test/cluster and test/chaos.
+# Shared by the tests that start real processes: test/cli, test/cluster, test/chaos and test/install.
 programs = [program_pyralog, program_load, program_sim]
-programs_env = environment({
-  'PYRALOG_PROGRAMS': meson.project_build_root() / 'src' / 'cli',
-  'PYRALOG_SOURCE': meson.project_source_root()})
-# Tests that do not need a real disk keep their files in memory if possible (tools/suite.py).
-in_memory = {'PYRALOG_SCRATCH': 'memory'}
 python_runner = files('run.py')
+# These tests mostly wait, so their priority starts them before the tests that compute.
+cluster_test = {'protocol': 'tap', 'priority': 1}
 
-test('proxy', python, args: [python_runner, 'proxy'], protocol: 'tap', suite: 'cluster', timeout: 120)
+test('proxy', python, args: [python_runner, 'proxy'], suite: ['cluster', 'slow'], kwargs: cluster_test)

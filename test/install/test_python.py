@@ -12,8 +12,10 @@ class Python(Case):
     def test_pytest(self):
         """python: the package builds from the current headers and passes its tests"""
         library = self.directory / "library"
-        env = dict(os.environ, PYTHONPATH=str(library), PYTHONDONTWRITEBYTECODE="1", PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
+        env = dict(os.environ, PYTHONPATH=str(library), PYTHONDONTWRITEBYTECODE="1", PYTEST_DISABLE_PLUGIN_AUTOLOAD="1",
+                   CFLAGS="-O0 -g0")  # The C part only forwards calls, and optimizing it takes seconds.
+        tests = PACKAGE / "tests" / "test_client.py" if os.environ.get("PYRALOG_TEST_LENGTH") == "short" else PACKAGE
         self.run_program([PYTHON, "setup.py", "build", f"--build-lib={library}", f"--build-temp={self.directory}"],
                          cwd=PACKAGE, env=env, timeout=600)
-        self.run_program([PYTHON, "-m", "pytest", "-q", f"--basetemp={self.directory / 'tests'}", PACKAGE],
+        self.run_program([PYTHON, "-m", "pytest", "-q", f"--basetemp={self.directory / 'tests'}", tests],
                          cwd=self.directory, env=env, timeout=600)

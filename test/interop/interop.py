@@ -61,7 +61,7 @@ def execute(*words, cwd=None, env=None, lines="", seconds_max=900):
 
 
 def kill_tree(pid):
-    """Kill a process and its descendants. They stay in our process group, so that tools/suite.py can kill them too."""
+    """Kill a process and its descendants. They stay in our process group, so that test/harness/wrapper.py can kill them too."""
     pids = [pid]
     for parent in pids:
         for path in Path(f"/proc/{parent}/task").glob("*/children"):
@@ -199,7 +199,7 @@ def main(suite, install=lambda: None, nodes=3, shards=1, settings=None, is_secur
     parser.add_argument("--bootstrap", metavar="HOST:PORT", help="test this cluster instead of starting Pyralog")
     parser.add_argument("--nodes", type=int, default=nodes, help="number of nodes (default: %(default)s)")
     parser.add_argument("--shards", type=int, default=shards, help="shards per node (default: %(default)s)")
-    parser.add_argument("--build", metavar="DIRECTORY", help="the build to test (default: the most recent one)")
+    parser.add_argument("--build", metavar="DIRECTORY", help="the build to test (default: $PYRALOG_BUILD, or build)")
     parser.add_argument("--keep", metavar="DIRECTORY", help="keep the data and logs of the nodes in this new directory")
     parser.set_defaults(is_secure=is_secure)
     options = parser.parse_args()

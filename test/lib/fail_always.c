@@ -2,7 +2,7 @@
 /*
  * One test per outcome, to check that the test runner reports failures.
  *
- * tools/canary.py runs this program and expects one pass, one skip, one failed check and one crash.
+ * tools/test/test_suite.py runs it and expects one pass, one skip, one failed check and one crash.
  */
 #include <stdio.h>
 #include <unistd.h>

@@ -12,6 +12,17 @@ optimized_case_dep = declare_dependency(link_whole: case_lib, dependencies: fixt
   link_args: meson.is_cross_build() ? [] : cc.get_supported_link_arguments('-fuse-ld=mold'))
 case_dep = declare_dependency(dependencies: [optimized_case_dep, unoptimized_dep])
 
-# Programs that must fail. tools/canary.py checks that the runner and the sanitizers detect that.
-executable('fail_always', 'fail_always.c', dependencies: case_dep)
-executable('canary', 'canary.c', dependencies: dep_threads)
+# A test that does not need a real disk keeps its files in memory if possible (test/harness/wrapper.py).
+in_memory = {'PYRALOG_SCRATCH': 'memory'}
+
+# Tests on the simulated disk spend a fifth of their time in glibc's malloc.
+fast_malloc = {}
+if not has_sanitizer and not meson.is_cross_build() and cc.has_link_argument('-l:libtcmalloc_minimal.so.4')
+  fast_malloc = {'LD_PRELOAD': 'libtcmalloc_minimal.so.4'}
+endif
+fault_test = {'protocol': 'tap', 'suite': 'fault', 'env': fast_malloc}
+sim_test = {'protocol': 'tap', 'suite': 'sim', 'env': fast_malloc}
+
+# Programs that must fail. The tests in tools/ check that the runner and the sanitizers detect that.
+program_fail_always = executable('fail_always', 'fail_always.c', dependencies: case_dep)
+program_canary = executable('canary', 'canary.c', dependencies: dep_threads)

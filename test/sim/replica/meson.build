@@ -30,5 +30,5 @@ replica_sim_dep = declare_dependency(link_with: replica_sim_lib,
   dependencies: [kv_dep, peer_codec_dep, partition_dep, replication_dep, sim_dep])
 if dep_cmocka.found()
   test('replica_sim', executable('test_replica_sim', 'test_sim.c', dependencies: [replica_sim_dep, case_dep]),
-    protocol: 'tap', suite: 'sim', timeout: 600)
+    kwargs: sim_test)
 endif

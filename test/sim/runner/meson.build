@@ -10,7 +10,7 @@ sim_runner_lib = static_library('sim_runner', embed_commit,
   'totals.c',
   'workers.c',
   implicit_include_directories: false, dependencies: [load_dep, config_dep, replica_sim_dep, cluster_fuzz_dep],
-  gnu_symbol_visibility: 'hidden')
+  gnu_symbol_visibility: 'hidden', override_options: off_data_path)
 sim_runner_dep = declare_dependency(link_with: sim_runner_lib,
   dependencies: [load_dep, config_dep, replica_sim_dep, cluster_fuzz_dep])
 sim_runner_main = files('main.c')

@@ -12,6 +12,6 @@ test('config', executable('test_config',
   dependencies: [config_dep, embed_dep, case_dep, dep_cjson]), protocol: 'tap', suite: 'unit')
 
 # Checks that the generated documentation is current and that the shipped configurations match the schema.
-test('config_pages', import('python').find_installation('python3'),
+test('config_pages', python,
   args: [files('docgen.py'), 'check', executable('config_pages', 'config_docgen.c', dependencies: config_dep)],
   protocol: 'tap', suite: 'unit')

@@ -3,7 +3,9 @@
 embed_case_dep = declare_dependency(dependencies: [embed_dep, case_dep],
   link_with: static_library('embed_case', 'embed_case.c', dependencies: [embed_dep, fixture_dep]))
 # The release build tests the real disk, so the other builds need not wait for it.
-embed_scratch = get_option('assert_slow') ? {'PYRALOG_SCRATCH': 'memory'} : {}
+embed_scratch = has_slow_assertions ? in_memory : {}
+# The default suite uses the backend that works everywhere.
+backend_suites = {'posix': [], 'uring': ['slow']}
 embed_tests = executable('test_embed',
   'test_append.c',
   'test_backup.c',
@@ -18,34 +20,34 @@ embed_tests = executable('test_embed',
   'test_store.c',
   'test_version.c',
   dependencies: embed_case_dep)
-foreach backend : ['posix', 'uring']
+foreach backend, suites : backend_suites
   test('embed_' + backend, embed_tests, env: embed_scratch + {'PYRALOG_TEST_BACKEND': backend}, protocol: 'tap',
-    suite: ['unit', 'threads'], timeout: 120)
+    suite: ['unit', 'threads'] + suites, priority: 2)
 endforeach
 # These tests fork while threads are running, which ThreadSanitizer does not support, so they are not in the threads
 # suite.
 guest_tests = executable('test_embed_guest', 'test_full.c', 'test_host_process.c',
   dependencies: [embed_case_dep, dep_threads])
-foreach backend : ['posix', 'uring']
+foreach backend, suites : backend_suites
   test('embed_guest_' + backend, guest_tests, env: {'PYRALOG_TEST_BACKEND': backend},
-    protocol: 'tap', suite: 'unit', timeout: 120)
+    protocol: 'tap', suite: ['unit'] + suites)
 endforeach
 # Slow and disk-bound, so it runs in the cluster suite rather than with the unit tests.
 crowd_tests = executable('test_embed_crowd', 'test_threads.c',
   dependencies: embed_case_dep)
-foreach backend : ['posix', 'uring']
+foreach backend, suites : backend_suites
   test('embed_crowd_' + backend, crowd_tests, env: {'PYRALOG_TEST_BACKEND': backend},
-    protocol: 'tap', suite: 'cluster', timeout: 120)
+    protocol: 'tap', suite: ['cluster'] + suites)
 endforeach
 # Table tests. Some of them fork, so they are not in the threads suite.
 kv_tests = executable('test_embed_kv', 'test_kv.c', 'test_kv_cache.c', 'test_kv_model.c',
   'test_kv_txn.c',
   dependencies: [embed_case_dep, dep_threads])
-foreach backend : ['posix', 'uring']
+foreach backend, suites : backend_suites
   test('embed_kv_' + backend, kv_tests, env: {'PYRALOG_TEST_BACKEND': backend},
-    protocol: 'tap', suite: 'unit', timeout: 120)
+    protocol: 'tap', suite: ['unit'] + suites)
 endforeach
 test('embed_kv_values', executable('test_embed_kv_values', 'test_kv_values.c',
-  dependencies: [embed_case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'], timeout: 120)
+  dependencies: [embed_case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'])
 test('embed_profile', executable('test_embed_profile', 'test_profile.c',
-  dependencies: [embed_case_dep, dep_threads, dep_cjson]), protocol: 'tap', suite: ['unit', 'threads'], timeout: 120)
+  dependencies: [embed_case_dep, dep_threads, dep_cjson]), protocol: 'tap', suite: ['unit', 'threads'])

@@ -21,13 +21,13 @@ dep_rdkafka = dependency('rdkafka', required: false, include_type: 'system')
 if dep_rdkafka.found() and has_zstd and dep_snappy.found()
   test('record_rdkafka', executable('test_record_rdkafka', files('broker.c', 'test_rdkafka.c'),
     include_directories: include_directories('..'), implicit_include_directories: false,
-    dependencies: [record_dep, optimized_case_dep, dep_rdkafka]), protocol: 'tap', suite: 'unit', timeout: 120)
+    dependencies: [record_dep, optimized_case_dep, dep_rdkafka]), protocol: 'tap', suite: 'unit')
 endif
 
 # An independent decoder in Python, written only from docs/reference/formats/batch.md.
-test('record_judge', import('python').find_installation('python3'),
+test('record_judge', python,
   args: [files('check_batch.py'), 'check',
     executable('judge_make', files('make_batches.c'), include_directories: include_directories('..'),
       implicit_include_directories: false, dependencies: [record_dep, optimized_case_dep]),
     meson.current_source_dir() / 'testdata', meson.project_source_root() / 'test' / 'fuzz' / 'corpus' / 'batch'],
-  protocol: 'tap', suite: 'unit', timeout: 120)
+  protocol: 'tap', suite: 'unit')

@@ -20,9 +20,8 @@ test('replication', executable('test_replication', files(
   'test_scenarios.c',
   'test_recovering.c',
   'test_voter.c'),
-  dependencies: model_dep), protocol: 'tap', suite: 'unit', timeout: 120)
+  dependencies: model_dep), protocol: 'tap', suite: 'unit')
 
-# The random walks take about 20 seconds, so they are not in the unit suite.
 test('replication_walk', executable('test_replication_walk',
   'test_walk.c',
-  dependencies: model_dep), protocol: 'tap', suite: 'fault', timeout: 600)
+  dependencies: model_dep), kwargs: fault_test)

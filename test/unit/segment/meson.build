@@ -17,4 +17,4 @@ foreach implementation : ['posix', 'sim']
 endforeach
 test('segment_crash', executable('test_segment_crash',
   'test_crash.c', 'test_damage.c', 'test_read.c', link_with: log_case_lib,
-  dependencies: [segment_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit', timeout: 120)
+  dependencies: [segment_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')

@@ -16,7 +16,7 @@ test_transport = executable('test_transport', files(
 # Run the same tests with each stream backend.
 foreach carrier : ['nng', 'socket']
   test('transport_' + carrier, test_transport, env: {'PYRALOG_TEST_CARRIER': carrier},
-    protocol: 'tap', suite: ['unit', 'threads'], timeout: 120)
+    protocol: 'tap', suite: ['unit', 'threads'])
 endforeach
 
 test('nng_start', executable('test_nng_start', 'test_nng_start.c',

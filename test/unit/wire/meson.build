@@ -9,6 +9,6 @@ test('wire', executable('test_wire',
   dependencies: [wire_dep, case_dep]), protocol: 'tap', suite: 'unit')
 
 # Checks that the reference page is current and that the golden samples still decode.
-test('wire_pages', import('python').find_installation('python3'),
+test('wire_pages', python,
   args: [files('docgen.py'), 'check', executable('wire_pages', 'wire_docgen.c', dependencies: wire_dep)],
   protocol: 'tap', suite: 'unit')

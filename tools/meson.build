@@ -1,0 +1,36 @@
+# SPDX-License-Identifier: Apache-2.0
+# The checks that the scripts in this directory run, and the tests of those scripts.
+foreach name : ['bench', 'commit_check', 'hunt', 'long', 'model', 'run', 'setup', 'suite', 'tidy']
+  test('tools_' + name, python, args: [python_runner, name], depends: program_fail_always,
+    protocol: 'tap', suite: ['tools', 'slow'])
+endforeach
+
+test('regressions', python, args: [files('hunt.py'), '--regressions'], depends: program_sim, protocol: 'tap', suite: 'sim')
+
+test('tidy', python, args: [files('tidy.py'), '--tap'], protocol: 'tap', suite: 'lint')
+foreach check : ['clang-tidy', 'cppcheck', 'format', 'headers', 'symbols']
+  test(check, python, args: [files('lint.py'), check], depends: [programs, pyralog_shared, pyralog_static, sql_extension],
+    protocol: 'tap', suite: 'lint', timeout: 60)
+endforeach
+
+# Each kind of build checks that its own instrumentation works.
+if get_option('fuzz')
+  test('canary', python, args: [files('canary.py'), 'fuzzer', program_canary_fuzz], protocol: 'tap', suite: 'deep')
+  test('libfuzzer', python, args: [files('fuzz.py'), ci_fuzzers], protocol: 'tap', suite: 'deep')
+elif has_sanitizer
+  test('canary', python, args: [files('canary.py'), get_option('b_sanitize'), program_canary], protocol: 'tap',
+    suite: ['unit', 'threads'])
+else
+  test('model', python, args: files('model.py'), protocol: 'tap', suite: 'deep', timeout: 60)
+endif
+if get_option('mutants')
+  test('mutants', python, args: files('mutants.py'), depends: program_sim, protocol: 'tap', suite: ['mutants', 'deep'], timeout: 60)
+endif
+
+long_test = {'protocol': 'tap', 'suite': 'long', 'depends': programs, 'is_parallel': false}
+test('analyzer', python, args: [files('lint.py'), 'analyzer'], kwargs: long_test)
+foreach name : ['coverage', 'filesystems', 'foreign']
+  test(name, python, args: files(name + '.py'), kwargs: long_test)
+endforeach
+test('debian_13', find_program('debian.sh'), args: ['trixie', meson.project_build_root() / 'trixie'],
+  kwargs: long_test + {'protocol': 'exitcode'})
