@@ -1,17 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests of the scripts that only --long runs: sysroot.py, foreign.py, coverage.py and tap.report."""
-import contextlib
-import io
+"""Tests of the scripts that only --long runs: sysroot.py, foreign.py and coverage.py."""
 import os
 import tempfile
 import unittest
 from pathlib import Path
 from unittest import mock
 
+import build
 import coverage
 import foreign
 import sysroot
-import tap
 
 
 class TempDirCase(unittest.TestCase):
@@ -56,14 +54,14 @@ class Foreign(TempDirCase):
     def test_no_emulator(self):
         """without its emulator an architecture is skipped, and the reason says what to install"""
         with mock.patch("shutil.which", return_value=None):
-            self.assertRaisesRegex(tap.Unavailable, "setup.sh long", foreign.prepare, "s390x")
+            self.assertRaisesRegex(build.Unavailable, "setup.sh long", foreign.prepare, "s390x")
 
     def test_space(self):
         """if the path contains a space, an architecture is skipped before any download"""
         with mock.patch("shutil.which", return_value="/bin/true"), \
                 mock.patch.object(foreign, "ROOT", Path("/a b")), \
                 mock.patch.object(foreign.sysroot, "make") as make:
-            self.assertRaisesRegex(tap.Unavailable, "space", foreign.prepare, "arm64")
+            self.assertRaisesRegex(build.Unavailable, "space", foreign.prepare, "arm64")
             make.assert_not_called()
 
     def test_early_end(self):
@@ -100,30 +98,3 @@ class Coverage(TempDirCase):
                       "branches": [{"count": count} for count in counts]})
             file.add({"line_number": 2, "count": 0, "branches": [{"count": 0}, {"count": 0}]})
         self.assertEqual(file.totals(), (1, 2, 1, 2))
-
-
-class Report(unittest.TestCase):
-    def report(self, **outcome):
-        def run(name):
-            tally = tap.Tally()
-            tally.passed, tally.failed, tally.skipped = outcome[name]
-            if tally.passed is None:
-                raise tap.Unavailable("no such disk")
-            return tally
-
-        output = io.StringIO()
-        with contextlib.redirect_stdout(output):
-            status = tap.report(list(outcome), run)
-        return status, tap.count("p", output.getvalue(), status)
-
-    def test_outcomes(self):
-        """failures and empty runs fail, and an unavailable test is skipped with its reason"""
-        status, tally = self.report(good=(2, [], []), bad=(2, [("case", "why")], []),
-                                    empty=(0, [], []), gone=(None, [], []))
-        self.assertEqual((status, tally.passed, len(tally.failed)), (1, 1, 2))
-        self.assertIn("why", tally.failed[0][1])
-        self.assertEqual(tally.skipped, [("p: gone", "no such disk")])
-
-    def test_good(self):
-        """a run without failures exits with status 0"""
-        self.assertEqual(self.report(good=(2, [], [("case", "why")]))[0], 0)

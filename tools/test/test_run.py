@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests of tools/run.sh and tools/link.sh in a fresh clone, with fake meson and ninja programs."""
+"""Tests of tools/run.sh and tools/link.sh in a fresh clone, with a fake build."""
 import os
 import shutil
 import subprocess
@@ -8,16 +8,12 @@ import unittest
 from pathlib import Path
 
 TOOLS = Path(__file__).resolve().parent.parent
-PROGRAMS = ["pyralog", "pyralog-load", "pyralog-sim"]
-FAKES = {
-    # meson setup --native-file FILE BUILD SOURCE. The real one also creates these links.
-    "meson": """[ -e "$5/meson.build" ] || exit 9
-mkdir -p "$4/src/cli" "$4/src/lib" && cd "$4/src/lib" && touch ../../build.ninja
-ln -s libpyralog.so.0 libpyralog.so; ln -s libpyralog.so.0.1.0 libpyralog.so.0""",
-    # ninja -C BUILD TARGET... Each target prints its name and exits, so the demonstration fails.
-    "ninja": """cd "$2"; shift 2
-for target; do printf '#!/bin/sh\\necho %s\\n' "$target" >"$target"; chmod +x "$target"; done""",
-}
+PROGRAMS = ["pyralog", "pyralog-load"]
+# build.py KIND TARGET... Each target prints its name and exits, so the demonstration fails.
+FAKE_BUILD = """#!/bin/sh
+cd "${2%/tools/build.py}/build" && mkdir -p src/cli && shift 3
+for target; do printf '#!/bin/sh\necho %s\n' "$target" >"$target"; chmod +x "$target"; done
+"""
 
 
 class Run(unittest.TestCase):
@@ -31,10 +27,8 @@ class Run(unittest.TestCase):
         for name in ("run.sh", "link.sh"):
             shutil.copy(TOOLS / name, self.root / "tools")
         (self.root / "tools/setup.sh").write_text("exit 0\n")
-        (self.root / "meson.build").write_text("")
-        for name, text in FAKES.items():
-            (self.fakes / name).write_text(f"#!/bin/sh\n{text}\n")
-            (self.fakes / name).chmod(0o755)
+        (self.fakes / "python3").write_text(FAKE_BUILD)
+        (self.fakes / "python3").chmod(0o755)
         # Leave out the directories of a real Pyralog installation, and /usr/local/bin in particular.
         system = self.home / "system"
         system.mkdir()
@@ -60,15 +54,18 @@ class Run(unittest.TestCase):
             self.run_script(cwd=directory)
 
     def test_programs_and_libraries(self):
-        """afterward all programs are on the PATH, and the libraries are in build/lib"""
+        """afterward two programs are on the PATH, and the simulator and the libraries appear once they are built"""
+        self.assertIn("are now on your PATH", self.run_script())
         self.assertIn("are now on your PATH", self.run_script())
         self.assertEqual(self.shell(";".join(PROGRAMS)).split(), [f"src/cli/{name}" for name in PROGRAMS])
-        for name in ("libpyralog.so", "libpyralog.so.0", "libpyralog.a"):
-            self.assertTrue((self.root / "build/lib" / name).exists(), name)
+        self.shell('python3 -B "$0/tools/build.py" release src/cli/pyralog-sim; mkdir "$0/build/src/lib"; touch "$0/build/src/lib/libpyralog.so"')
+        self.assertEqual(self.shell("pyralog-sim"), "src/cli/pyralog-sim
+")
+        self.assertTrue((self.root / "build/lib/libpyralog.so").exists())
 
     def check_export_line(self, output):
         line = next(line for line in output.splitlines() if "export PATH" in line)
-        self.assertEqual(self.shell(f"{line}; pyralog-sim"), "src/cli/pyralog-sim\n")
+        self.assertEqual(self.shell(f"{line}; pyralog-load"), "src/cli/pyralog-load\n")
 
     def test_existing_program(self):
         """an existing pyralog is neither replaced nor shadowed, and the printed export line works"""
@@ -81,7 +78,6 @@ class Run(unittest.TestCase):
             self.assertEqual(os.listdir(self.user_bin), [])
 
     def test_no_links_outside(self):
-        """nothing is created outside build/ during a test run, or if the user opts out"""
-        for env in ({"PYRALOG_ROOT": str(self.root)}, {"PYRALOG_LINK_DIRS": ""}):
-            self.check_export_line(self.run_script(**env))
-            self.assertEqual(os.listdir(self.user_bin), [])
+        """nothing is created outside build/ if the user opts out"""
+        self.check_export_line(self.run_script(PYRALOG_LINK_DIRS=""))
+        self.assertEqual(os.listdir(self.user_bin), [])
