@@ -15,7 +15,7 @@ ROOT_FILES = {
     "meson_options.txt", ".clang-format", ".clang-tidy", ".gitignore", ".git",
 }
 ROOT_DIRECTORIES = {
-    ".ci", ".git", "bench", "bindings", "build", "configs", "docs", "examples", "include",
+    ".ci", ".git", ".github", "bench", "bindings", "build", "configs", "docs", "examples", "include",
     "packaging", "src", "test", "tools",
 }
 SCRIPT_SUFFIXES = {".py", ".sh", ".build", ".ini"}

@@ -1,0 +1,42 @@
+# SPDX-License-Identifier: Apache-2.0
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      image: debian:12
+      # The tests use io_uring, loop devices and namespaces, which Docker blocks by default. --init reaps killed processes.
+      options: --privileged --init --shm-size=10g --volume /dev:/dev
+    steps:
+      - name: Install git, so that the checkout is a repository
+        run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
+      - uses: actions/checkout@v4
+      - name: Let ThreadSanitizer and AddressSanitizer of Debian 12 run on this kernel
+        run: echo 28 >/proc/sys/vm/mmap_rnd_bits
+      - name: Build and test
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          .ci/run
+      - name: Keep the logs
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs
+          path: |
+            build/meson-logs
+            build/*/meson-logs
+            build/fuzz/found
