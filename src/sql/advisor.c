@@ -61,7 +61,7 @@ void sql_advisor_plan(struct sql_vtab *vtab, sqlite3_index_info *info)
         const struct sql_column *column = &vtab->columns[number];
         struct sql_plan plan = {.column = number};
         if (!column->index && advisor->count < SQL_CANDIDATES_MAX &&
-            sql_plan_add_column(&plan, info, number) &&
+            sql_plan_add_column(vtab, &plan, info, number) &&
             query_name_bytes(column->name) == strlen(column->name) &&
             strlen(column->name) <= FIELD_BYTES_MAX) {
             add_candidate(vtab, &plan, info->idxNum);

@@ -547,6 +547,8 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
     *statement = (struct pyr_sql_statement){.sql = sql};
     sql->catalog.advisor = &statement->advisor;
     sql->saw_volatile = false;
+    /* This lasts for the session, because a view or a TEMP table keeps its collation. */
+    sql->catalog.lacks_collations &= sqlite3_strlike("%COLLATE%", text, 0) != 0;
     enum pyr_err err = sql_discover_in_subqueries(&sql->catalog, query, reterr);
     if (err == PYR_OK) {
         err = compile(sql, query, &statement->query, reterr);
@@ -646,6 +648,7 @@ enum pyr_err pyr_sql_open(struct pyr_client *client,
         return err;
     }
     sql->catalog.options = &sql->options;
+    sql->catalog.lacks_collations = true;
     sql->catalog.join_bytes_max = sql->options.result_bytes_max;
     (void)sqlite3_set_authorizer(sql->catalog.db, authorize, sql);
     sqlite3_progress_handler(sql->catalog.db, PROGRESS_INSTRUCTIONS,

@@ -161,7 +161,8 @@ static struct sql_plan table_plan(struct sql_vtab *vtab, sqlite3_index_info *inf
     for (int column = KEY; column < vtab->column_count; column++) {
         const struct pyr_kv_index *index = vtab->columns[column].index;
         struct sql_plan plan = {.column = column, .method = "index scan"};
-        bool is_bounded = (column == KEY || index) && sql_plan_add_column(&plan, info, column);
+        bool is_bounded =
+            (column == KEY || index) && sql_plan_add_column(vtab, &plan, info, column);
         if (column == KEY && may_equal_text(&plan)) {
             plan.method = "key lookup";
             plan.rows = 1;

@@ -118,7 +118,7 @@ static struct sql_plan topic_plan(struct sql_vtab *vtab, sqlite3_index_info *inf
     struct interval bounds[KEY];
 
     for (int column = 0; column < KEY; column++) {
-        (void)sql_plan_add_column(&plan, info, column);
+        (void)sql_plan_add_column(vtab, &plan, info, column);
     }
     read_bounds(vtab, &plan, bounds);
     plan.rows = topic_estimate(vtab, &plan);

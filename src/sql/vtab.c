@@ -696,8 +696,25 @@ static const struct {
     [SQL_EQ] = {SQLITE_INDEX_CONSTRAINT_EQ, "="},
 };
 
+/* Return whether the constraint @index of @info is certain to compare texts byte by byte. */
+static bool is_binary(const struct sql_vtab *vtab, sqlite3_index_info *info, int index)
+{
+    enum { IN_FLAGS_MAX = 32 }; /* SQLite does not tell whether later constraints are an IN. */
+
+    const struct sql_catalog *catalog = vtab->catalog;
+    const bool may_be_in = index >= IN_FLAGS_MAX || sqlite3_vtab_in(info, index, -1);
+    const bool may_hold_text =
+        vtab->kv != NULL; /* Topics are read only by their integer columns. */
+
+    if (may_be_in && may_hold_text && catalog->has_collation_bug && !catalog->lacks_collations) {
+        return false;
+    }
+    return sqlite3_stricmp(sqlite3_vtab_collation(info, index), "BINARY") == 0;
+}
+
 /* Put a usable constraint with the operator @code on @column (-1 for any) into @slot. */
-static bool fill_slot(struct sql_plan *plan,
+static bool fill_slot(const struct sql_vtab *vtab,
+                      struct sql_plan *plan,
                       sqlite3_index_info *info,
                       int slot,
                       int column,
@@ -706,8 +723,7 @@ static bool fill_slot(struct sql_plan *plan,
     for (int index = 0; index < info->nConstraint; index++) {
         const struct sqlite3_index_constraint *constraint = &info->aConstraint[index];
         if (constraint->usable && constraint->op == code &&
-            (column < 0 || (constraint->iColumn == column &&
-                            sqlite3_stricmp(sqlite3_vtab_collation(info, index), "BINARY") == 0))) {
+            (column < 0 || (constraint->iColumn == column && is_binary(vtab, info, index)))) {
             plan->terms[slot] = constraint;
             (void)sqlite3_vtab_rhs_value(info, index, &plan->values[slot]);
             return true;
@@ -716,13 +732,16 @@ static bool fill_slot(struct sql_plan *plan,
     return false;
 }
 
-bool sql_plan_add_column(struct sql_plan *plan, sqlite3_index_info *info, int column)
+bool sql_plan_add_column(const struct sql_vtab *vtab,
+                         struct sql_plan *plan,
+                         sqlite3_index_info *info,
+                         int column)
 {
     int first = (column - plan->column) * SQL_COMPARISONS;
     bool has_any = false;
 
     for (int slot = 0; slot < SQL_COMPARISONS; slot++) {
-        has_any |= fill_slot(plan, info, first + slot, column, operators[slot].code);
+        has_any |= fill_slot(vtab, plan, info, first + slot, column, operators[slot].code);
     }
     return has_any;
 }
@@ -737,8 +756,8 @@ static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
     struct sql_plan plan = vtab->source->plan(vtab, info);
 
     if ((plan.is_sorted || info->nOrderBy == 0) &&
-        fill_slot(&plan, info, SQL_LIMIT, -1, SQLITE_INDEX_CONSTRAINT_LIMIT)) {
-        (void)fill_slot(&plan, info, SQL_OFFSET, -1, SQLITE_INDEX_CONSTRAINT_OFFSET);
+        fill_slot(vtab, &plan, info, SQL_LIMIT, -1, SQLITE_INDEX_CONSTRAINT_LIMIT)) {
+        (void)fill_slot(vtab, &plan, info, SQL_OFFSET, -1, SQLITE_INDEX_CONSTRAINT_OFFSET);
     }
     info->estimatedRows = (int64_t)plan.rows + (plan.rows > 0 && plan.rows < 1);
     info->estimatedCost = plan.cost;
@@ -860,6 +879,21 @@ enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct pyr_error *
     return err;
 }
 
+/* Try the bug out, because distributions may fix it without a new version number. */
+static bool has_collation_bug(sqlite3 *db)
+{
+    static const char setup[] =
+        "CREATE TABLE t(a); CREATE INDEX i ON t(a); INSERT INTO t VALUES ('A')";
+    static const char query[] = "SELECT a FROM t WHERE a = 'b' OR a = 'a' COLLATE NOCASE";
+    sqlite3_stmt *statement = NULL;
+
+    bool finds_row = sqlite3_exec(db, setup, NULL, NULL, NULL) == SQLITE_OK &&
+                     sqlite3_prepare_v2(db, query, -1, &statement, NULL) == SQLITE_OK &&
+                     sqlite3_step(statement) == SQLITE_ROW;
+    (void)sqlite3_finalize(statement);
+    return !finds_row;
+}
+
 enum pyr_err sql_catalog_init(struct sql_catalog *catalog, sqlite3 *db, struct pyr_error *reterr)
 {
     static const char field[] = "SELECT iif(?2, json_extract(?1, '$'), ?1)";
@@ -877,6 +911,7 @@ enum pyr_err sql_catalog_init(struct sql_catalog *catalog, sqlite3 *db, struct p
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot use the JSON functions of SQLite: %s",
                        sqlite3_errmsg(catalog->json_db));
     }
+    catalog->has_collation_bug = has_collation_bug(catalog->json_db);
     return PYR_OK;
 }
 

@@ -137,7 +137,11 @@ struct sql_catalog {
     uint64_t join_bytes; /* The memory of all hash joins. */
     uint64_t join_bytes_max;
     const struct pyr_sql_options *options; /* NULL in the extension. */
-    uint64_t generation; /* Incremented when a virtual table is closed or replaced. */
+    /* SQLite 3.40 turns `a = x OR a = y COLLATE NOCASE` into `a IN (x, y)`, and loses the
+     * collation. With this bug, IN is safe only as long as no statement names a collation. */
+    bool has_collation_bug;
+    bool lacks_collations; /* Always false in the extension, which does not see the statements. */
+    uint64_t generation;   /* Incremented when a virtual table is closed or replaced. */
     /* The remaining fields describe the current statement. The extension does not use them. */
     enum pyr_err err;   /* The code of the latest error in a virtual table. */
     uint8_t plan_count; /* Makes the IDs of otherwise equal plans differ. */
@@ -242,7 +246,10 @@ MUST_CHECK enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct 
 MUST_CHECK enum pyr_err sql_vtab_check(struct sql_vtab *vtab, struct pyr_error *reterr);
 
 /** Put the usable comparisons on @column into the slots of @plan. Returns whether there are any. */
-bool sql_plan_add_column(struct sql_plan *plan, sqlite3_index_info *info, int column);
+bool sql_plan_add_column(const struct sql_vtab *vtab,
+                         struct sql_plan *plan,
+                         sqlite3_index_info *info,
+                         int column);
 
 /** Return the note on @field of @table. If there is none, add it if @creates and it fits, and
  * otherwise return NULL. */

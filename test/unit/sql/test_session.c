@@ -130,6 +130,28 @@ TEST(sql, chooses_the_cheapest_plan)
     fixture_close(&fixture);
 }
 
+/* SQLite 3.40 offers these conditions to a virtual table as IN lists without a collation. */
+TEST(sql, keeps_the_collation_of_an_alternative)
+{
+    struct fixture fixture;
+    fixture_open(&fixture, NULL);
+    check_plan(&fixture, "age FROM users WHERE key IN ('u001', 'u002')", "key lookup for key = ?",
+               2);
+
+    CHECK_TEXT(
+        run(&fixture,
+            "SELECT count(*) FROM users WHERE city = 'Bern' OR city = 'oslo' COLLATE NOCASE"),
+        "10|");
+    CHECK_TEXT(
+        run(&fixture, "SELECT age FROM users WHERE key = 'u001' OR key = 'u002 ' collate RTRIM"),
+        "1|2|");
+    CHECK_TEXT(run(&fixture, "CREATE TEMP VIEW two AS SELECT age FROM users WHERE key = 'u001' OR "
+                             "key = 'U002' COLLATE NOCASE"),
+               "");
+    CHECK_TEXT(run(&fixture, "SELECT * FROM two"), "1|2|");
+    fixture_close(&fixture);
+}
+
 TEST(sql, continues_past_a_limit_when_rows_are_rejected)
 {
     struct fixture fixture;
