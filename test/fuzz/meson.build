@@ -6,6 +6,7 @@ fuzz_targets = {
   'batch': record_dep,
   'config': config_dep,
   'index': segment_dep,
+  'jwt': jwt_dep,
   'kafka': kafka_codec_dep,
   # These sources instead of the HTTP library, which would add the whole client to the fuzz build.
   'login': declare_dependency(dependencies: [metadata_dep, io_dep, dep_cjson], sources: files(
@@ -20,7 +21,7 @@ fuzz_targets = {
   'wire': wire_dep,
 }
 # Mutations of each file, for the targets that are too slow for the default.
-fuzz_mutations = {'tls': ['5']}
+fuzz_mutations = {'jwt': ['20'], 'tls': ['5']}
 # CI runs libFuzzer only on these, because the others would need one more build of the whole program. It replays all under ASan.
 fuzzed_in_ci = ['batch', 'config', 'index', 'kafka', 'login', 'replica', 'segment', 'table', 'tls', 'wal', 'wire']
 ci_fuzzers = []
