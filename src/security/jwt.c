@@ -44,20 +44,40 @@ static const char *text_of(const cJSON *object, const char *name)
 
 /* -- Keys -- */
 
+/* Return whether the number @name of the key @item is safe to decode. cjose aborts if the padding
+ * of base64 follows the first digit of a group. */
+static bool has_number(const cJSON *item, const char *name)
+{
+    size_t digits = strcspn(text_of(item, name), "=");
+    return digits > 0 && digits % 4 != 1;
+}
+
+/* Give cjose only the fields of a public key, because it decodes those of a private key too. */
+static cjose_jwk_t *import_key(const cJSON *item)
+{
+    static const char *const names[] = {"kty", "n", "e", "crv", "x", "y"};
+    cJSON *copy = cJSON_CreateObject();
+
+    for (size_t index = 0; index < COUNT_OF(names); index++) {
+        (void)cJSON_AddStringToObject(copy, names[index], text_of(item, names[index]));
+    }
+    char *text = cJSON_PrintUnformatted(copy);
+    cjose_jwk_t *jwk = text ? cjose_jwk_import(text, strlen(text), NULL) : NULL;
+    cJSON_free(text);
+    cJSON_Delete(copy);
+    return jwk;
+}
+
 static void add_key(struct jwt_keys *keys, const cJSON *item)
 {
     struct key key = {.id = text_of(item, "kid"),
                       .algorithm = text_of(item, "alg"),
                       .is_rsa = strcmp(text_of(item, "kty"), "RSA") == 0};
-    bool is_complete = key.is_rsa ? text_of(item, "n")[0] && text_of(item, "e")[0]
+    bool is_complete = key.is_rsa ? has_number(item, "n") && has_number(item, "e")
                                   : strcmp(text_of(item, "kty"), "EC") == 0 &&
-                                        text_of(item, "x")[0] && text_of(item, "y")[0];
-    char *text = is_complete && strcmp(text_of(item, "use"), "enc") != 0
-                     ? cJSON_PrintUnformatted(item)
-                     : NULL;
+                                        has_number(item, "x") && has_number(item, "y");
 
-    key.jwk = text ? cjose_jwk_import(text, strlen(text), NULL) : NULL;
-    cJSON_free(text);
+    key.jwk = is_complete && strcmp(text_of(item, "use"), "enc") != 0 ? import_key(item) : NULL;
     if (!key.jwk) {
         return;
     }
