@@ -11,6 +11,7 @@ fuzz_targets = {
   # These sources instead of the HTTP library, which would add the whole client to the fuzz build.
   'login': declare_dependency(dependencies: [metadata_dep, io_dep, dep_cjson], sources: files(
     '../../src/protocol/http/authorization.c', '../../src/protocol/http/body.c', '../../src/protocol/http/route.c')),
+  'regex': [group_dep, sim_dep, dep_pcre2],
   'replica': [partition_dep, sim_dep],
   'segment': [segment_dep, sim_dep],
   'table': kv_dep,
@@ -21,7 +22,7 @@ fuzz_targets = {
   'wire': wire_dep,
 }
 # Mutations of each file, for the targets that are too slow for the default.
-fuzz_mutations = {'jwt': ['20'], 'tls': ['5']}
+fuzz_mutations = {'jwt': ['20'], 'regex': ['200'], 'tls': ['5']}
 # CI runs libFuzzer only on these, because the others would need one more build of the whole program. It replays all under ASan.
 fuzzed_in_ci = ['batch', 'config', 'index', 'kafka', 'login', 'replica', 'segment', 'table', 'tls', 'wal', 'wire']
 ci_fuzzers = []
