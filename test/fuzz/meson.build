@@ -13,6 +13,7 @@ fuzz_targets = {
     '../../src/protocol/http/authorization.c', '../../src/protocol/http/body.c', '../../src/protocol/http/route.c')),
   'regex': [group_dep, sim_dep, dep_pcre2],
   'replica': [partition_dep, sim_dep],
+  's3': [store_dep, sim_dep],
   'segment': [segment_dep, sim_dep],
   'sql': sql_dep,
   'table': kv_dep,
@@ -23,7 +24,7 @@ fuzz_targets = {
   'wire': wire_dep,
 }
 # Mutations of each file, for the targets that are too slow for the default.
-fuzz_mutations = {'jwt': ['20'], 'regex': ['200'], 'sql': ['5'], 'tls': ['5']}
+fuzz_mutations = {'jwt': ['20'], 'regex': ['200'], 's3': ['50'], 'sql': ['5'], 'tls': ['5']}
 # CI runs libFuzzer only on these, because the others would need one more build of the whole program. It replays all under ASan.
 fuzzed_in_ci = ['batch', 'config', 'index', 'kafka', 'login', 'replica', 'segment', 'table', 'tls', 'wal', 'wire']
 ci_fuzzers = []
