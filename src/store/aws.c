@@ -175,6 +175,13 @@ static enum pyr_err fetch_role(struct loader *loader,
     return PYR_OK;
 }
 
+/* Copy the first word after @tag in @xml, for the same reason as copy_word. */
+static void copy_xml_word(const char *xml, const char *tag, char *ret_word, size_t bytes_max)
+{
+    (void)aws_xml_get(xml, tag, ret_word, bytes_max);
+    ret_word[strcspn(ret_word, " \t\r\n")] = '\0';
+}
+
 static enum pyr_err load_web_identity(struct loader *loader, struct pyr_error *reterr)
 {
     char sts[2 * AWS_NAME_BYTES];
@@ -192,9 +199,9 @@ static enum pyr_err load_web_identity(struct loader *loader, struct pyr_error *r
                              .body = bytes_of_text(form.data),
                              .timeout_ms = STS_TIMEOUT_MS};
     TRY(fetch(loader, &call, aws_variable("AWS_ENDPOINT_URL_STS", sts), "/", reterr));
-    (void)aws_xml_get(loader->response, "<AccessKeyId>", keys->id, sizeof keys->id);
-    (void)aws_xml_get(loader->response, "<SecretAccessKey>", keys->secret, sizeof keys->secret);
-    (void)aws_xml_get(loader->response, "<SessionToken>", keys->token, sizeof keys->token);
+    copy_xml_word(loader->response, "<AccessKeyId>", keys->id, sizeof keys->id);
+    copy_xml_word(loader->response, "<SecretAccessKey>", keys->secret, sizeof keys->secret);
+    copy_xml_word(loader->response, "<SessionToken>", keys->token, sizeof keys->token);
     return PYR_OK;
 }
 
