@@ -2,9 +2,11 @@
 # A target is fuzz_<name>.c, with its corpus in corpus/<name>. Add a line to the table for a new one.
 # Every build replays the corpus with seeded changes; -Dfuzz=true (clang, tools/meson/fuzz.ini) also builds fuzz_<name>
 # with libFuzzer: `fuzz_batch -max_total_time=10 test/fuzz/corpus/batch`.
+subdir('fake')
 fuzz_targets = {
   'batch': record_dep,
   'config': config_dep,
+  'http': [http_dep, embed_dep, fake_cluster_dep],
   'index': segment_dep,
   'jwt': jwt_dep,
   'kafka': kafka_codec_dep,
@@ -24,7 +26,7 @@ fuzz_targets = {
   'wire': wire_dep,
 }
 # Mutations of each file, for the targets that are too slow for the default.
-fuzz_mutations = {'jwt': ['20'], 'regex': ['200'], 's3': ['50'], 'sql': ['5'], 'tls': ['5']}
+fuzz_mutations = {'http': ['20'], 'jwt': ['20'], 'regex': ['200'], 's3': ['50'], 'sql': ['5'], 'tls': ['5']}
 # CI runs libFuzzer only on these, because the others would need one more build of the whole program. It replays all under ASan.
 fuzzed_in_ci = ['batch', 'config', 'index', 'kafka', 'login', 'replica', 'segment', 'table', 'tls', 'wal', 'wire']
 ci_fuzzers = []
