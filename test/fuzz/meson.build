@@ -4,6 +4,7 @@
 # with libFuzzer: `fuzz_batch -max_total_time=10 test/fuzz/corpus/batch`.
 subdir('fake')
 fuzz_targets = {
+  'backup': fake_command_dep,
   'batch': record_dep,
   'config': config_dep,
   'http': [http_dep, embed_dep, fake_cluster_dep],
@@ -26,7 +27,7 @@ fuzz_targets = {
   'wire': wire_dep,
 }
 # Mutations of each file, for the targets that are too slow for the default.
-fuzz_mutations = {'http': ['20'], 'jwt': ['20'], 'regex': ['200'], 's3': ['50'], 'sql': ['5'], 'tls': ['5']}
+fuzz_mutations = {'backup': ['20'], 'http': ['20'], 'jwt': ['20'], 'regex': ['200'], 's3': ['50'], 'sql': ['5'], 'tls': ['5']}
 # CI runs libFuzzer only on these, because the others would need one more build of the whole program. It replays all under ASan.
 fuzzed_in_ci = ['batch', 'config', 'index', 'kafka', 'login', 'replica', 'segment', 'table', 'tls', 'wal', 'wire']
 ci_fuzzers = []
