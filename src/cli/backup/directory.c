@@ -149,6 +149,18 @@ struct wire_settings manifest_settings(const cJSON *topic)
     return settings;
 }
 
+/* The commands use the counters of @manifest in arithmetic, and as the sizes of arrays. */
+static bool has_valid_structure(const cJSON *manifest)
+{
+    static const char *const counters[] = {"run", "keep", "next_file"};
+    bool is_valid = cJSON_IsObject(manifest_get(manifest, "topics"));
+    for (size_t index = 0; index < COUNT_OF(counters); index++) {
+        int64_t value = manifest_number(manifest, counters[index]);
+        is_valid &= value >= 0 && value <= EXACT_NUMBER_MAX;
+    }
+    return is_valid;
+}
+
 enum pyr_err manifest_load(const struct backup *backup,
                            const char *name,
                            cJSON **ret_manifest,
@@ -168,8 +180,7 @@ enum pyr_err manifest_load(const struct backup *backup,
     }
     io_free(backup->session->io, data.data);
     int64_t format = manifest_number(manifest, "format");
-    if (!manifest ||
-        (format == BACKUP_FORMAT && !cJSON_IsObject(manifest_get(manifest, "topics")))) {
+    if (!manifest || (format == BACKUP_FORMAT && !has_valid_structure(manifest))) {
         cJSON_Delete(manifest);
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s/%s' is damaged: its checksum or structure is wrong", backup->store->url,
