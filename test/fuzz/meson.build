@@ -20,6 +20,8 @@ fuzz_targets = {
   'segment': [segment_dep, sim_dep],
   'sql': sql_dep,
   'table': kv_dep,
+  'tier': declare_dependency(dependencies: fake_command_dep,
+    link_args: '-Wl,--wrap=hosted_find,--wrap=hosted_wake,--wrap=hosted_wake_at,--wrap=health_on_job'),
   # Two sources instead of the transport's library, which the fuzz build would otherwise not need.
   'tls': declare_dependency(dependencies: [io_dep, security_dep],
     sources: files('../../src/transport/socket_address.c', '../../src/transport/tls_stream.c')),
@@ -27,7 +29,7 @@ fuzz_targets = {
   'wire': wire_dep,
 }
 # Mutations of each file, for the targets that are too slow for the default.
-fuzz_mutations = {'backup': ['20'], 'http': ['20'], 'jwt': ['20'], 'regex': ['200'], 's3': ['50'], 'sql': ['5'], 'tls': ['5']}
+fuzz_mutations = {'backup': ['20'], 'http': ['20'], 'jwt': ['20'], 'regex': ['200'], 's3': ['50'], 'sql': ['5'], 'tier': ['20'], 'tls': ['5']}
 # CI runs libFuzzer only on these, because the others would need one more build of the whole program. It replays all under ASan.
 fuzzed_in_ci = ['batch', 'config', 'index', 'kafka', 'login', 'replica', 'segment', 'table', 'tls', 'wal', 'wire']
 ci_fuzzers = []
