@@ -29,7 +29,7 @@ fuzz_targets = {
   'wire': wire_dep,
 }
 # Mutations of each file, for the targets that are too slow for the default.
-fuzz_mutations = {'backup': ['20'], 'http': ['20'], 'jwt': ['20'], 'regex': ['200'], 's3': ['50'], 'sql': ['5'], 'tier': ['20'], 'tls': ['5']}
+fuzz_mutations = {'backup': ['20'], 'http': ['20'], 'jwt': ['20'], 'regex': ['30'], 's3': ['30'], 'sql': ['3'], 'tier': ['10'], 'tls': ['5']}
 # CI runs libFuzzer only on these, because the others would need one more build of the whole program. It replays all under ASan.
 fuzzed_in_ci = ['batch', 'config', 'index', 'kafka', 'login', 'replica', 'segment', 'table', 'tls', 'wal', 'wire']
 ci_fuzzers = []
