@@ -82,7 +82,7 @@ static void try_index(struct bytes data)
         return;
     }
     struct tier_entry *entries = calloc((size_t)index.count + 1, sizeof *entries);
-    uint8_t *again = malloc(data.count);
+    uint8_t *again = malloc(data.count + 1);
     ASSERT(entries && again);
     for (uint32_t number = 0; number < index.count; number++) {
         entries[number] = tier_index_entry(&index, number);
