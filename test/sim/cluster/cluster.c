@@ -43,7 +43,12 @@ static void peer_send(void *ctx,
     const struct cluster_sim_broker *from = ctx;
     struct cluster_sim *cluster = from->node->cluster;
     (void)priority;
-    ASSERT(to.value > 0 && to.value <= cluster->options.nodes);
+    ASSERT(epoch_node_is_valid(to)); /* As in the real transport. */
+    if (to.value > cluster->options.nodes) {
+        ASSERT(cluster->has_forged_frames);
+        free(space->handle);
+        return;
+    }
     if (space->payload.count > 0) {
         memcpy(space->bytes.data + space->bytes.count - space->payload.count, space->payload.data,
                space->payload.count);
@@ -57,6 +62,13 @@ static void peer_send(void *ctx,
     }
     cluster->costs.messages++;
     cluster->costs.message_bytes += space->bytes.count;
+    const struct cluster_sim_options *options = &cluster->options;
+    if (options->on_peer_frame &&
+        !options->on_peer_frame(options->ctx, from->node->number, to.value - 1,
+                                (struct bytes){space->bytes.data, space->bytes.count})) {
+        free(space->handle);
+        return;
+    }
     links_send(cluster, from->node->number, to.value - 1, space->handle, space->bytes.count);
 }
 
@@ -72,9 +84,13 @@ static enum pyr_err peer_set(void *ctx,
                              struct pyr_error *reterr)
 {
     struct cluster_sim_node *node = ((const struct cluster_sim_broker *)ctx)->node;
-    int32_t other = peer.value - 1;
     (void)reterr;
-    ASSERT(other < node->cluster->options.nodes);
+    ASSERT(epoch_node_is_valid(peer));
+    if (peer.value > node->cluster->options.nodes) {
+        ASSERT(node->cluster->has_forged_frames);
+        return PYR_OK;
+    }
+    int32_t other = peer.value - 1;
     bool is_new = address[0] && !node->knows[other];
     node->knows[other] = address[0] != '\0';
     if (is_new) {

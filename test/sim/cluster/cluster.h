@@ -65,6 +65,9 @@ struct cluster_sim_options {
     void (*on_log)(void *ctx, int32_t number, const char *event, const char *text);
     /** Reports that node @number has exited because of a disk error. If NULL, that aborts. */
     void (*on_exit)(void *ctx, int32_t number, const struct pyr_error *error);
+    /** Receives each frame that a node sends to another, except for handshakes. Returns false to
+     * drop the frame. May be NULL. Must not run the simulation. */
+    bool (*on_peer_frame)(void *ctx, int32_t from, int32_t to, struct bytes frame);
     /** Called between events, every 10 ms of virtual time. May be NULL. */
     void (*on_tick)(void *ctx);
     void *ctx;
@@ -126,6 +129,9 @@ bool cluster_sim_has_formed(const struct cluster_sim *cluster, int32_t number);
 
 /** Cut or restore the links between nodes @left and @right. */
 void cluster_sim_cut(struct cluster_sim *cluster, int32_t left, int32_t right, bool is_cut);
+
+/** Send a copy of @frame to node @to on the link from node @from, which knows nothing of it. */
+void cluster_sim_inject(struct cluster_sim *cluster, int32_t from, int32_t to, struct bytes frame);
 
 /** Add @ns of latency to frames from and to node @number. */
 void cluster_sim_slow(struct cluster_sim *cluster, int32_t number, uint64_t ns);

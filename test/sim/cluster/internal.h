@@ -106,6 +106,7 @@ struct cluster_sim {
     struct seed_node seats[CLUSTER_SIM_NODES_MAX];
     bool is_cut[CLUSTER_SIM_NODES_MAX][CLUSTER_SIM_NODES_MAX];
 
+    bool has_forged_frames; /* A test has called cluster_sim_inject(). */
     size_t frame_count;
     struct cluster_sim_frame *frames[CLUSTER_SIM_FRAMES_MAX]; /* A binary heap, by time. */
     uint64_t frame_order;

@@ -148,6 +148,14 @@ void links_send(struct cluster_sim *cluster, int32_t from, int32_t to, uint8_t *
     links_send_on(cluster, NULL, from, to, (struct bytes_mut){data, count});
 }
 
+void cluster_sim_inject(struct cluster_sim *cluster, int32_t from, int32_t to, struct bytes frame)
+{
+    uint8_t *copy = malloc(frame.count);
+    ASSERT(copy);
+    cluster->has_forged_frames = true;
+    links_send(cluster, from, to, memcpy(copy, frame.data, frame.count), frame.count);
+}
+
 void cluster_sim_set_version(struct cluster_sim *cluster, int32_t number, uint8_t version)
 {
     ASSERT(!cluster->nodes[number].is_up);
@@ -344,7 +352,7 @@ void links_deliver(struct cluster_sim *cluster)
     ASSERT(err == PYR_OK);
     if (header.kind == WIRE_NODE_HEARTBEAT) {
         err = node_heartbeat_split(data, deliver_heartbeat, node, NULL);
-        ASSERT(err == PYR_OK);
+        ASSERT(err == PYR_OK || cluster->has_forged_frames);
         links_frame_free(frame);
         return;
     }
