@@ -11,5 +11,16 @@
 #include <stdint.h>
 
 /** Run the target on @data. Returns 0, or aborts if a check fails. */
-/* NOLINTNEXTLINE(readability-identifier-naming): libFuzzer's name. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count);
+
+/** Optional: mutate the @count bytes at @data, and return their new number, at most @count_max. */
+size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t count, size_t count_max, unsigned int seed);
+
+/** Optional: combine the inputs @left and @right in @out, and return the size of the result. */
+size_t LLVMFuzzerCustomCrossOver(const uint8_t *left,
+                                 size_t left_count,
+                                 const uint8_t *right,
+                                 size_t right_count,
+                                 uint8_t *out,
+                                 size_t count_max,
+                                 unsigned int seed);

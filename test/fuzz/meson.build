@@ -3,11 +3,14 @@
 # Every build replays the corpus with seeded changes; -Dfuzz=true (clang, tools/meson/fuzz.ini) also builds fuzz_<name>
 # with libFuzzer: `fuzz_batch -max_total_time=10 test/fuzz/corpus/batch`.
 subdir('fake')
+script_dep = declare_dependency(dependencies: cluster_sim_dep, link_with: static_library('fuzz_script',
+  'script.c', 'script_cluster.c', 'snapshot.c', '../unit/protocol/generate.c', dependencies: cluster_sim_dep))
 fuzz_targets = {
   'backup': fake_command_dep,
   'batch': record_dep,
   'config': config_dep,
   'http': [http_dep, embed_dep, fake_cluster_dep],
+  'handlers': script_dep,
   'index': segment_dep,
   'jwt': jwt_dep,
   'kafka': kafka_codec_dep,
@@ -29,7 +32,7 @@ fuzz_targets = {
   'wire': wire_dep,
 }
 # Mutations of each file, for the targets that are too slow for the default.
-fuzz_mutations = {'backup': ['20'], 'http': ['20'], 'jwt': ['20'], 'regex': ['30'], 's3': ['30'], 'sql': ['3'], 'tier': ['10'], 'tls': ['5']}
+fuzz_mutations = {'backup': ['20'], 'handlers': ['1'], 'http': ['20'], 'jwt': ['20'], 'regex': ['30'], 's3': ['30'], 'sql': ['3'], 'tier': ['10'], 'tls': ['5']}
 # CI runs libFuzzer only on these, because the others would need one more build of the whole program. It replays all under ASan.
 fuzzed_in_ci = ['batch', 'config', 'index', 'kafka', 'login', 'replica', 'segment', 'table', 'tls', 'wal', 'wire']
 ci_fuzzers = []

@@ -42,9 +42,9 @@ static struct bytes random_text(const struct kafka_generator *generator)
     return (struct bytes){data, count};
 }
 
-static void fill_value(const struct kafka_generator *generator,
-                       const struct kafka_field *field,
-                       void *value)
+static void fill_random(const struct kafka_generator *generator,
+                        const struct kafka_field *field,
+                        void *value)
 {
     if (field->type <= KAFKA_TYPE_INT64) {
         kafka_number_set(field, value, random_number(generator->prng, field));
@@ -59,19 +59,33 @@ static void fill_value(const struct kafka_generator *generator,
     } else {
         *(struct bytes *)value = random_text(generator);
     }
+}
+
+static void fill_value(const struct kafka_generator *generator,
+                       const struct kafka_field *field,
+                       void *value)
+{
+    if (generator->prng) {
+        fill_random(generator, field, value);
+    }
     if (generator->adjust) {
         generator->adjust(generator->ctx, field, value);
     }
+}
+
+static uint32_t random_count(const struct kafka_generator *generator)
+{
+    static const uint32_t usual[] = {0, 1, 1, 1, 2, 3};
+    return is_extreme(generator)
+               ? (uint32_t)prng_below(generator->prng, 300)
+               : usual[prng_below(generator->prng, sizeof usual / sizeof usual[0])];
 }
 
 static void fill_array(const struct kafka_generator *generator,
                        const struct kafka_field *field,
                        void *value)
 {
-    static const uint32_t usual[] = {0, 1, 1, 1, 2, 3};
-    uint32_t count = is_extreme(generator)
-                         ? (uint32_t)prng_below(generator->prng, 300)
-                         : usual[prng_below(generator->prng, sizeof usual / sizeof usual[0])];
+    uint32_t count = generator->prng ? random_count(generator) : 1;
     count = generator->is_simple || field->is_single ? 1 : count;
     bool has_rows = field->type == KAFKA_TYPE_ROW;
     uint8_t *elements = has_rows ? kafka_rows_create(generator->region, field->row, count)
@@ -87,7 +101,7 @@ static void fill_tagged(const struct kafka_generator *generator,
                         const struct kafka_field *field,
                         uint8_t *row)
 {
-    if (prng_chance(generator->prng, 1, 2)) {
+    if (generator->prng && prng_chance(generator->prng, 1, 2)) {
         uint32_t count = field->is_single ? 1 : (uint32_t)prng_below(generator->prng, 20);
         void *elements = field->type == KAFKA_TYPE_ROW
                              ? kafka_rows_create(generator->region, field->row, count)
@@ -110,7 +124,8 @@ void kafka_generate(const struct kafka_generator *generator,
         for (uint32_t index = 0; index < walk.tagged_count; index++) {
             fill_tagged(generator, &walk.tagged[index], walk.value);
         }
-        if (!field || (kafka_is_nullable(field, version) && prng_chance(generator->prng, 1, 5))) {
+        if (!field || (generator->prng && kafka_is_nullable(field, version) &&
+                       prng_chance(generator->prng, 1, 5))) {
             continue;
         }
         (field->is_array ? fill_array : fill_value)(generator, field, walk.value);

@@ -8,6 +8,8 @@
 #include "protocol/kafka/codec.h"
 
 struct kafka_generator {
+    /* If NULL, nothing is random: `adjust` gets the default of each value, and every array that is
+     * not tagged has one element. */
     struct prng *prng;
     struct region *region; /* Must not run out. */
     /** May replace the random @value of @field, or of one of its elements. May be NULL. */
