@@ -18,6 +18,7 @@ fuzz_targets = {
   'login': declare_dependency(dependencies: [metadata_dep, io_dep, dep_cjson], sources: files(
     '../../src/protocol/http/authorization.c', '../../src/protocol/http/body.c', '../../src/protocol/http/route.c')),
   'regex': [group_dep, sim_dep, dep_pcre2],
+  'peers': script_dep,
   'replica': [partition_dep, sim_dep],
   's3': [store_dep, sim_dep],
   'segment': [segment_dep, sim_dep],
@@ -32,7 +33,7 @@ fuzz_targets = {
   'wire': wire_dep,
 }
 # Mutations of each file, for the targets that are too slow for the default.
-fuzz_mutations = {'backup': ['20'], 'handlers': ['1'], 'http': ['20'], 'jwt': ['20'], 'regex': ['30'], 's3': ['30'], 'sql': ['3'], 'tier': ['10'], 'tls': ['5']}
+fuzz_mutations = {'backup': ['20'], 'handlers': ['1'], 'http': ['20'], 'jwt': ['20'], 'peers': ['1'], 'regex': ['30'], 's3': ['30'], 'sql': ['3'], 'tier': ['10'], 'tls': ['5']}
 # CI runs libFuzzer only on these, because the others would need one more build of the whole program. It replays all under ASan.
 fuzzed_in_ci = ['batch', 'config', 'index', 'kafka', 'login', 'replica', 'segment', 'table', 'tls', 'wal', 'wire']
 ci_fuzzers = []

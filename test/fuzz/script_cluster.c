@@ -77,7 +77,7 @@ struct bytes_mut script_cluster_batch(struct script_step *step,
 {
     struct script_setting *keys = script_find(step, NULL, "batch.key");
     struct script_setting *values = script_find(step, NULL, "batch.value");
-    size_t capacity = keys || values ? 4 * RECORD_BYTES_MAX : 2 * KIB;
+    size_t capacity = keys || values ? (size_t)4 * RECORD_BYTES_MAX : 2048;
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){region_alloc(region, capacity, 1), capacity});
     uint32_t count = script_below(step, "batch.count", 1, ELEMENTS_MAX);
