@@ -242,6 +242,12 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
     struct wire_message message;
     broker->now_ns = io_now_mono_ns(broker->io);
     bool is_decoded = broker_decode(broker, frame, &message) && wire_is_peer(message.kind);
+    /* Without TLS, nothing has checked the sender, and a response would be addressed to it. */
+    if (is_decoded && message.kind != WIRE_HELLO && !epoch_node_is_valid(message.sender.node)) {
+        broker_log(broker, "frame_refused", "%s message has the invalid sender id %d",
+                   wire_kind_name(message.kind), message.sender.node.value);
+        is_decoded = false;
+    }
     if (is_decoded && is_replication(message.kind)) {
         rpc_receive(broker, &message, frame);
         return;
