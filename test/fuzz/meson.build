@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # A target is fuzz_<name>.c, with its corpus in corpus/<name>. Add a line to the table for a new one.
-# Every build replays the corpus with seeded changes; -Dfuzz=true (clang, tools/meson/fuzz.ini) also builds fuzz_<name>
-# with libFuzzer: `fuzz_batch -max_total_time=10 test/fuzz/corpus/batch`.
+# Every build replays the corpus with seeded mutations. -Dfuzz=true (tools/meson/fuzz.ini) also builds fuzz_<name> with libFuzzer.
 subdir('fake')
 script_dep = declare_dependency(dependencies: cluster_sim_dep, link_with: static_library('fuzz_script',
   'script.c', 'script_cluster.c', 'snapshot.c', '../unit/protocol/generate.c', dependencies: cluster_sim_dep))
@@ -9,16 +8,16 @@ fuzz_targets = {
   'backup': fake_command_dep,
   'batch': record_dep,
   'config': config_dep,
-  'http': [http_dep, embed_dep, fake_cluster_dep],
   'handlers': script_dep,
+  'http': [http_dep, embed_dep, fake_cluster_dep],
   'index': segment_dep,
   'jwt': jwt_dep,
   'kafka': kafka_codec_dep,
   # These sources instead of the HTTP library, which would add the whole client to the fuzz build.
   'login': declare_dependency(dependencies: [metadata_dep, io_dep, dep_cjson], sources: files(
     '../../src/protocol/http/authorization.c', '../../src/protocol/http/body.c', '../../src/protocol/http/route.c')),
-  'regex': [group_dep, sim_dep, dep_pcre2],
   'peers': script_dep,
+  'regex': [group_dep, sim_dep, dep_pcre2],
   'replica': [partition_dep, sim_dep],
   's3': [store_dep, sim_dep],
   'segment': [segment_dep, sim_dep],
@@ -32,8 +31,8 @@ fuzz_targets = {
   'wal': [wal_dep, sim_dep],
   'wire': wire_dep,
 }
-# Mutations of each file, for the targets that are too slow for the default.
-fuzz_mutations = {'backup': ['20'], 'handlers': ['1'], 'http': ['20'], 'jwt': ['20'], 'peers': ['1'], 'regex': ['30'], 's3': ['30'], 'sql': ['3'], 'tier': ['10'], 'tls': ['5']}
+# Mutations of each file in a full run, for the targets that are too slow for replay.c's default.
+fuzz_mutations = {'backup': 50, 'handlers': 5, 'http': 50, 'jwt': 50, 'peers': 5, 'regex': 100, 's3': 100, 'sql': 10, 'tier': 30, 'tls': 10}
 # CI runs libFuzzer only on these, because the others would need one more build of the whole program. It replays all under ASan.
 fuzzed_in_ci = ['batch', 'config', 'index', 'kafka', 'login', 'replica', 'segment', 'table', 'tls', 'wal', 'wire']
 ci_fuzzers = []
@@ -44,12 +43,12 @@ endif
 fuzz_includes = include_directories('..')
 replay_lib = static_library('replay', 'replay.c', include_directories: fuzz_includes, dependencies: base_dep)
 foreach name, dependency : fuzz_targets
-  test('fuzz_' + name, executable('replay_' + name, 'fuzz_' + name + '.c', link_whole: replay_lib,
+  test('fuzz_' + name, executable('replay_' + name, 'fuzz_' + name + '.c', link_whole: replay_lib, link_args: fast_linker,
     include_directories: fuzz_includes, implicit_include_directories: false, dependencies: [base_dep, dependency]),
-    args: [meson.current_source_dir() / 'corpus' / name] + fuzz_mutations.get(name, []),
+    args: [meson.current_source_dir() / 'corpus' / name] + (name in fuzz_mutations ? [fuzz_mutations[name].to_string()] : []),
     protocol: 'tap', suite: 'fuzz')
   if get_option('fuzz')
-    fuzzer = executable('fuzz_' + name, 'fuzz_' + name + '.c', c_args: fuzz_args, link_args: fuzz_args,
+    fuzzer = executable('fuzz_' + name, 'fuzz_' + name + '.c', c_args: fuzz_args, link_args: fuzz_args + fast_linker,
       include_directories: fuzz_includes, implicit_include_directories: false, dependencies: [base_dep, dependency])
     ci_fuzzers += name in fuzzed_in_ci ? [fuzzer] : []
   endif

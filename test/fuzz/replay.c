@@ -5,8 +5,8 @@
  *   replay_batch DIR [MUTATIONS [SEED]]
  *
  * The target runs on each file in DIR and on MUTATIONS random mutations of it. The output is TAP,
- * with one test per file. The same seed gives the same inputs. The default number of mutations is
- * scaled by $PYRALOG_TEST_PERCENT, like the iterations of other randomized tests.
+ * with one test per file. The same seed gives the same inputs. The number of mutations is scaled
+ * by $PYRALOG_TEST_PERCENT, like the iterations of other randomized tests.
  */
 #include <dirent.h>
 #include <stdio.h>
@@ -137,9 +137,8 @@ int main(int argument_count, char **arguments)
         return 2;
     }
     const char *percent = getenv("PYRALOG_TEST_PERCENT");
-    uint64_t changes = argument_count > 2 ? strtoull(arguments[2], NULL, 10)
-                       : percent          ? CHANGES_DEFAULT * strtoull(percent, NULL, 10) / 100
-                                          : CHANGES_DEFAULT;
+    uint64_t changes = argument_count > 2 ? strtoull(arguments[2], NULL, 10) : CHANGES_DEFAULT;
+    changes = percent ? changes * strtoull(percent, NULL, 10) / 100 : changes;
     uint64_t seed = argument_count > 3 ? strtoull(arguments[3], NULL, 10) : 1;
     static char *names[FILES_MAX];
     size_t count = dir_list(arguments[1], names);

@@ -6,10 +6,11 @@ fixture_dep = declare_dependency(include_directories: [includes, include_directo
 unoptimized_dep = declare_dependency(dependencies: fixture_dep,
   compile_args: ['-O0', '-U_FORTIFY_SOURCE'] + cc.get_supported_arguments('-Wframe-larger-than=262144'))
 
+fast_linker = meson.is_cross_build() ? [] : cc.get_supported_link_arguments('-fuse-ld=mold')
+
 # For a test program. One whose own loops are hot, or that measures itself, uses optimized_case_dep.
 case_lib = static_library('case', 'case.c', dependencies: fixture_dep)
-optimized_case_dep = declare_dependency(link_whole: case_lib, dependencies: fixture_dep,
-  link_args: meson.is_cross_build() ? [] : cc.get_supported_link_arguments('-fuse-ld=mold'))
+optimized_case_dep = declare_dependency(link_whole: case_lib, dependencies: fixture_dep, link_args: fast_linker)
 case_dep = declare_dependency(dependencies: [optimized_case_dep, unoptimized_dep])
 
 # A test that does not need a real disk keeps its files in memory if possible (test/harness/wrapper.py).
