@@ -59,7 +59,7 @@ def execute(command, env, seconds_max):
     directory = build.directory_under_test()
     env = os.environ | {"PYRALOG_BUILD": str(directory), "PYRALOG_PROGRAMS": str(directory / "src/cli"), "PYRALOG_SOURCE": str(ROOT),
                         "PYRALOG_TEST_LENGTH": "full", "PYRALOG_TEST_PERCENT": "10", "PYTHONHASHSEED": "0"} | env
-    with subprocess.Popen([sys.executable, ROOT / "test/harness/wrapper.py", *command], env=env, cwd=directory, text=True,
+    with subprocess.Popen([sys.executable, "-IS", ROOT / "test/harness/wrapper.py", *command], env=env, cwd=directory, text=True,
                           errors="replace", stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
         try:
             output, _ = process.communicate(timeout=seconds_max)

@@ -4,7 +4,6 @@
 # Install the packages that the tests need, then build and run the tests. See --help for the options.
 set -u
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd) || exit 1
-export PYTHONPYCACHEPREFIX=$root/build/cache/python
 
 # suite.py installs the other packages, once it knows which tests will run.
 if ! command -v python3 >/dev/null && ! bash "$root/tools/setup.sh" run </dev/null; then
@@ -14,4 +13,4 @@ fi
 # Debian's Python is optimized, and starts several times faster than a version manager's wrapper.
 python=python3
 [ ! -e /etc/debian_version ] || [ ! -x /usr/bin/python3 ] || python=/usr/bin/python3
-exec "$python" "$root/tools/suite.py" "$@" </dev/null
+exec "$python" -B "$root/tools/suite.py" "$@" </dev/null

@@ -2,7 +2,7 @@
 """Build bindings/python with Debian's Python packages, without a network, and run its tests."""
 import os
 
-from shared import ROOT, Case
+from shared import BUILD, ROOT, Case
 
 PACKAGE = ROOT / "bindings" / "python"
 PYTHON = "/usr/bin/python3"  # Another python3 on the PATH would not find Debian's packages.
@@ -12,8 +12,8 @@ class Python(Case):
     def test_pytest(self):
         """python: the package builds from the current headers and passes its tests"""
         library = self.directory / "library"
-        env = dict(os.environ, PYTHONPATH=str(library), PYTHONDONTWRITEBYTECODE="1", PYTEST_DISABLE_PLUGIN_AUTOLOAD="1",
-                   CFLAGS="-O0 -g0")  # The C part only forwards calls, and optimizing it takes seconds.
+        env = dict(os.environ, PYTHONPATH=str(library), PYTEST_DISABLE_PLUGIN_AUTOLOAD="1",
+                   PYTHONPYCACHEPREFIX=str(BUILD / "cache" / "python"), CFLAGS="-O0 -g0")  # The C part only forwards calls, and optimizing it takes seconds.
         tests = PACKAGE / "tests" / "test_client.py" if os.environ.get("PYRALOG_TEST_LENGTH") == "short" else PACKAGE
         self.run_program([PYTHON, "setup.py", "build", f"--build-lib={library}", f"--build-temp={self.directory}"],
                          cwd=PACKAGE, env=env, timeout=600)
