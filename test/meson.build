@@ -15,6 +15,8 @@ test_env = {
   'PYRALOG_BUILD': meson.project_build_root(),
   'PYRALOG_PROGRAMS': meson.project_build_root() / 'src' / 'cli',
   'PYRALOG_SOURCE': meson.project_source_root(),
+  # Without this cache, each Python test would spend half a second on compiling the standard library.
+  'PYTHONDONTWRITEBYTECODE': '',
   'PYTHONPYCACHEPREFIX': meson.project_build_root() / 'cache' / 'python',
   # Nothing may differ between two runs. Meson would choose a random MALLOC_PERTURB_, and tools/build.py tunes glibc for the compiler.
   'PYTHONHASHSEED': '0',
@@ -36,13 +38,13 @@ optional_suites = ['lint', 'deep', 'web', 'clients', 'interop', 'long']
 #
 #              length   percent  time limit, as a multiple of 30 s
 setups = {
-  'default':  ['short', '10',    20],
+  'default':  ['short', '5',     20],
   'sampled':  ['full',  '10',    40],
   'full':     ['full',  '100',   40],
   'long':     ['long',  '1000',  400],
   'emulated': ['full',  '1',     200],
 }
-wrapper = [python.full_path(), meson.current_source_dir() / 'harness' / 'wrapper.py']
+wrapper = [python.full_path(), '-IS', meson.current_source_dir() / 'harness' / 'wrapper.py']
 foreach name, row : setups
   add_test_setup(name, is_default: name == 'default', exe_wrapper: wrapper,
     env: test_env + {'PYRALOG_TEST_LENGTH': row[0], 'PYRALOG_TEST_PERCENT': row[1]}, timeout_multiplier: row[2],

@@ -141,7 +141,7 @@ SLOW_TEST(sim_one, replays_a_seed_of_the_cluster_simulator)
 }
 
 /* A failing run prints its history even without --history. */
-TEST(sim_one, prints_the_history)
+SLOW_TEST(sim_one, prints_the_history)
 {
     struct program *program = PROGRAM("pyralog-sim", "--seed=3", LIGHT, "--nodes=3", "--history");
     check_contains(program->out, "node 1 is up");

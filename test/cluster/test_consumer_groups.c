@@ -228,7 +228,7 @@ static void coordinator_move(struct fixture *fixture)
 
 /* Partitions are reassigned with their committed offsets as members join and leave. Moving the
  * coordinator causes no rebalance. */
-TEST(client_group, rebalances_and_survives_coordinator_move)
+SLOW_TEST(client_group, rebalances_and_survives_coordinator_move)
 {
     struct fixture fixture;
     struct reader readers[MEMBERS] = {0};

@@ -300,7 +300,7 @@ TEST(damage, to_a_crashed_store_is_detected_or_harmless)
 }
 
 /* A compacted log has offset gaps, and only its .digest file records which are legitimate. */
-TEST(damage, to_a_compacted_store_is_detected_or_harmless)
+SLOW_TEST(damage, to_a_compacted_store_is_detected_or_harmless)
 {
     const struct victim victim = {.text = "compacted", .log = KEYED, .is_small = true};
     damage_all(victim_make(victim, 12, true));

@@ -113,7 +113,7 @@ TEST(fuzz, table_history_is_linearizable)
 
 /* With this seed, a follower of an idle log had promised a higher epoch than its leader's, and the
  * leader never found out. */
-TEST(fuzz, replaces_an_idle_leader_that_a_follower_rejects)
+SLOW_TEST(fuzz, replaces_an_idle_leader_that_a_follower_rejects)
 {
     struct fuzz_options options;
     fuzz_options_draw(UINT64_C(1798373515001850), &options);

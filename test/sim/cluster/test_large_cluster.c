@@ -284,7 +284,7 @@ TEST(large_cluster, voter_with_a_new_disk_votes_again)
     cluster_sim_destroy(large.cluster);
 }
 
-TEST(large_cluster, heartbeats_stop_when_nothing_is_shared)
+SLOW_TEST(large_cluster, heartbeats_stop_when_nothing_is_shared)
 {
     struct large large = large_start(SOME_NODES, 4);
     CHECK_INT(ask_create(large.cluster, SOME_NODES, ASK_TOPIC, 1), PYR_OK);

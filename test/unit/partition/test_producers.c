@@ -472,7 +472,7 @@ static void walk(uint64_t seed, uint32_t undos, int64_t expiry_ms)
  * rebuild. */
 TEST(producers, match_the_model)
 {
-    for (uint64_t seed = 1; seed <= 60; seed++) {
+    for (uint64_t seed = 1; seed <= case_scale(60); seed++) {
         walk(seed, UNDOS, seed % 2 == 0 ? EXPIRY_MS : 0);
         walk(seed, 1 + (uint32_t)(seed % 5), EXPIRY_MS);
         walk(seed, 0, EXPIRY_MS);

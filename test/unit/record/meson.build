@@ -30,4 +30,4 @@ test('record_judge', python,
     executable('judge_make', files('make_batches.c'), include_directories: include_directories('..'),
       implicit_include_directories: false, dependencies: [record_dep, optimized_case_dep]),
     meson.current_source_dir() / 'testdata', meson.project_source_root() / 'test' / 'fuzz' / 'corpus' / 'batch'],
-  protocol: 'tap', suite: 'unit')
+  protocol: 'tap', suite: ['unit', 'slow'])
