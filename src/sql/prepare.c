@@ -285,3 +285,85 @@ enum pyr_err sql_discover_in_subqueries(struct sql_catalog *catalog,
     }
     return PYR_OK;
 }
+
+/* -- Table names -- */
+
+/* Return the start of the first token at or after @at that is not blank. */
+static const char *skip_blanks(const char *at)
+{
+    const char *token = at;
+    while (at[0] && query_skip_token(&at) == QUERY_BLANK) {
+        token = at;
+    }
+    return token;
+}
+
+/* Refuse the table name at @text if it has several parts. */
+static enum pyr_err check_table_name(const char *text, struct pyr_error *reterr)
+{
+    char buffer[NAME_BYTES / 4];
+    struct strbuf name = strbuf_of(buffer, sizeof buffer);
+    int part_count = 0;
+
+    for (bool has_part = true; has_part && text[0]; part_count++) {
+        const char *part = text;
+        (void)query_skip_token(&text);
+        const int quotes = text - part >= 2 && strchr("\"`['", part[0]);
+        strbuf_format(&name, "%s%.*s", part_count > 0 ? "." : "", (int)(text - part) - 2 * quotes,
+                      part + quotes);
+        text = skip_blanks(text);
+        has_part = text[0] == '.';
+        text = skip_blanks(text + has_part);
+    }
+    if (part_count > 1) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a table or topic name with a dot needs quotes: write \"%s\"", buffer);
+    }
+    return PYR_OK;
+}
+
+static bool ends_from_clause(const char *token, const char *end)
+{
+    static const char *const words[] = {"WHERE",  "GROUP",  "HAVING", "WINDOW",    "ORDER", "LIMIT",
+                                        "SELECT", "VALUES", "WITH",   "RETURNING", "SET"};
+
+    for (size_t index = 0; index < COUNT_OF(words); index++) {
+        if (is_keyword(token, end, words[index])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+enum pyr_err sql_check_table_names(const char *text, struct pyr_error *reterr)
+{
+    bool is_in_from[DEPTH_MAX + 1] = {false}; /* For each level of parentheses. */
+    bool expects_table = false;
+    bool follows_in = false;       /* `x IN name` reads a table, but `x IN (a.b)` does not. */
+    bool follows_distinct = false; /* `x IS DISTINCT FROM y` starts no clause. */
+    int depth = 0;
+
+    for (const char *token = skip_blanks(text), *end = token; token[0];
+         token = end = skip_blanks(end)) {
+        (void)query_skip_token(&end);
+        if (token[0] == '(' && depth == DEPTH_MAX) {
+            break; /* sql_discover_in_subqueries refuses the statement. */
+        }
+        if (token[0] == '(') {
+            is_in_from[++depth] = expects_table;
+        } else if (token[0] == ')') {
+            depth -= depth > 0;
+        } else if (ends_from_clause(token, end)) {
+            is_in_from[depth] = false;
+        } else if (expects_table || follows_in) {
+            TRY(check_table_name(token, reterr));
+        }
+        const bool starts_from = is_keyword(token, end, "FROM") && !follows_distinct;
+        is_in_from[depth] |= starts_from;
+        expects_table = is_in_from[depth] &&
+                        (starts_from || strchr("(,", token[0]) || is_keyword(token, end, "JOIN"));
+        follows_in = is_keyword(token, end, "IN");
+        follows_distinct = is_keyword(token, end, "DISTINCT");
+    }
+    return PYR_OK;
+}

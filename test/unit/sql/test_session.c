@@ -11,6 +11,7 @@
 
 #include "pyralog.h"
 
+#include "base/macros.h"
 #include "base/strbuf.h"
 #include "lib/case.h"
 
@@ -149,6 +150,36 @@ TEST(sql, keeps_the_collation_of_an_alternative)
                              "key = 'U002' COLLATE NOCASE"),
                "");
     CHECK_TEXT(run(&fixture, "SELECT * FROM two"), "1|2|");
+    fixture_close(&fixture);
+}
+
+TEST(sql, refuses_a_dotted_table_name_without_quotes)
+{
+    static const char *const sources[] = {
+        "shop.users",
+        "\"shop\" /* */ . [users]",
+        "users a, shop.users",
+        "users a JOIN shop.users ON 1",
+        "(users a, (shop.users))",
+        "users a JOIN users b ON (a.age, 1) = (b.age, 1), shop.users",
+        "users WHERE 1 IN shop.users",
+        "(SELECT 1 FROM shop.users)"};
+    struct fixture fixture;
+    char query[128];
+    fixture_open(&fixture, NULL);
+
+    for (size_t index = 0; index < COUNT_OF(sources); index++) {
+        (void)snprintf(query, sizeof query, "SELECT count(*) FROM %s", sources[index]);
+        CHECK_TEXT(
+            run(&fixture, query),
+            "PYR_ERR_INVALID: a table or topic name with a dot needs quotes: write \"shop.users\"");
+    }
+    CHECK_INT(pyr_sql_add_table(fixture.sql, "shop.users", fixture.kv, NULL), PYR_OK);
+    CHECK_TEXT(
+        run(&fixture,
+            "SELECT a.age, b.age IS DISTINCT FROM a.age, a.age FROM \"shop.users\" a JOIN (SELECT "
+            "0, c.age FROM users c) b ON a.age IN (b.age, b.age) ORDER BY a.age, b.age LIMIT 1"),
+        "0|0|0|");
     fixture_close(&fixture);
 }
 
