@@ -34,6 +34,7 @@ void sql_join_plan(struct sql_plan *plan,
     bool is_lookup = false;
 
     join->is_sorted = plan->is_sorted;
+    join->has_list = plan->has_list;
     for (int slot = 0; slot < SQL_SLOTS; slot++) {
         arguments += plan->terms[slot] != NULL;
         join->literal_slots |= (uint32_t)(slot < SQL_LIMIT && plan->values[slot]) << slot;
@@ -48,7 +49,7 @@ void sql_join_plan(struct sql_plan *plan,
             constraint->iColumn == key_column + 1 ||
             sqlite3_vtab_rhs_value(info, index, &literal) == SQLITE_OK ||
             sqlite3_stricmp(sqlite3_vtab_collation(info, index), "BINARY") != 0 ||
-            (!*argument && sqlite3_vtab_in(info, index, -1))) {
+            ((!*argument || plan->has_list) && sqlite3_vtab_in(info, index, -1))) {
             continue;
         }
         is_lookup |= *argument != 0;
@@ -62,6 +63,13 @@ void sql_join_plan(struct sql_plan *plan,
         info->estimatedCost -= plan->rows * __builtin_clzll((uint64_t)plan->rows | 1) / 64;
         info->estimatedRows = info->estimatedRows / 100 + 1;
     }
+}
+
+struct sql_join_plan sql_join_plan_of(const char *description)
+{
+    struct sql_join_plan plan;
+    memcpy(&plan, description + strlen(description) + 1, sizeof plan);
+    return plan;
 }
 
 /* Add @value to @hash. A text such as '12' is hashed as a number, since SQLite may convert it for a
@@ -170,6 +178,7 @@ static enum pyr_err build_if_cheaper(struct sql_cursor *cursor,
     for (int slot = 0; slot < SQL_SLOTS; slot++) {
         all.values[slot] = join->plan.literal_slots >> slot & 1 ? all.values[slot] : NULL;
     }
+    all.has_list = false;
     all.column = join->plan.literal_slots || join->plan.is_sorted ? all.column : 0;
     if (join->rows_estimated == 0) {
         join->rows_estimated = (uint64_t)cursor->vtab->source->estimate(cursor->vtab, &all) + 1;
@@ -201,10 +210,11 @@ enum pyr_err sql_join_start(struct sql_cursor *cursor,
             return sql_no_memory(reterr);
         }
         *join = (struct sql_join){.next = cursor->joins, .description = description};
-        memcpy(&join->plan, description + strlen(description) + 1, sizeof join->plan);
+        join->plan = sql_join_plan_of(description);
         cursor->joins = join;
     }
     cursor->join = join;
+    cursor->plan.has_list = join->plan.has_list;
     if ((join->plan.count > 0 || !join->plan.has_variable_bound) && !join->was_tried &&
         join->cost > 2ULL * START_COST) {
         TRY(build_if_cheaper(cursor, join, reterr));

@@ -5,6 +5,9 @@
  *
  * SQL compares values of any types, so that "x" > 30. An index scan therefore first returns the
  * rows whose field does not have the index's type, and leaves it to SQLite to filter them.
+ *
+ * A scan goes through the values of an IN itself. If SQLite did, it would compare each row with the
+ * current value without the conversions that IN makes, and would lose '12' IN (SELECT integers).
  */
 #include <math.h>
 
@@ -24,7 +27,16 @@ struct bounds {
     char end[SQL_BOUND_BYTES_MAX + 1];
 };
 
+/* Copies of the values of an IN. */
+struct value_list {
+    sqlite3_value **values;
+    size_t count;
+    size_t count_max;
+    size_t next;
+};
+
 struct table_scan {
+    struct value_list list;
     struct pyr_kv_reader *reader;
     char label[256];
     char others_name[OTHERS_NAME_BYTES];
@@ -154,6 +166,20 @@ static bool may_equal_text(const struct sql_plan *plan)
            (!plan->values[SQL_EQ] || sqlite3_value_type(plan->values[SQL_EQ]) == SQLITE_TEXT);
 }
 
+/* If the equality of @plan is an IN, ask SQLite for its whole list, and use no other constraint. */
+static void plan_list(struct sql_plan *plan, sqlite3_index_info *info)
+{
+    const struct sqlite3_index_constraint *equality = plan->terms[SQL_EQ];
+
+    plan->has_list = equality && sqlite3_vtab_in(info, (int)(equality - info->aConstraint), 1);
+    if (plan->has_list) {
+        memset(plan->terms, 0, sizeof plan->terms);
+        memset(plan->values, 0, sizeof plan->values);
+        plan->terms[SQL_EQ] = equality;
+        plan->is_sorted = plan->is_backward = false;
+    }
+}
+
 static struct sql_plan table_plan(struct sql_vtab *vtab, sqlite3_index_info *info)
 {
     struct sql_plan best = {.cost = INFINITY};
@@ -184,6 +210,7 @@ static struct sql_plan table_plan(struct sql_vtab *vtab, sqlite3_index_info *inf
         plan.is_backward = plan.is_sorted && info->aOrderBy[0].desc;
         best = plan.cost < best.cost && check_types(vtab, &plan) ? plan : best;
     }
+    plan_list(&best, info);
     best.is_keys_only =
         best.cost > SQL_REQUEST_COST && !(info->colUsed & ~(1ULL << KEY | 1ULL << VERSION));
     return best;
@@ -199,18 +226,97 @@ static const char *running_statement(sqlite3 *db)
     return sqlite3_sql(statement);
 }
 
-static enum pyr_err table_start(struct sql_cursor *cursor, struct pyr_error *reterr)
+static void list_clear(struct value_list *list)
+{
+    for (size_t index = 0; index < list->count; index++) {
+        sqlite3_value_free(list->values[index]);
+    }
+    sqlite3_free(list->values);
+    *list = (struct value_list){.count = 0};
+}
+
+/* Add a copy of @value to @list. Returns false if memory runs out. */
+static bool list_add(struct value_list *list, sqlite3_value *value)
+{
+    if (list->count == list->count_max) {
+        size_t count_max = 2 * list->count_max + 8;
+        sqlite3_value **values =
+            sqlite3_realloc64(list->values, count_max * sizeof(sqlite3_value *));
+        if (!values) {
+            return false;
+        }
+        list->values = values;
+        list->count_max = count_max;
+    }
+    list->values[list->count] = sqlite3_value_dup(value);
+    return list->values[list->count++] != NULL;
+}
+
+/* Return whether the rows for @value can be read by themselves: make_bound turns it into a range, and that range does not
+ * overlap those of @earlier. SQLite passes the values of a list in ascending order. */
+static bool has_own_range(sqlite3_value *value, bool is_numeric, const struct value_list *earlier)
+{
+    const int type = sqlite3_value_type(value);
+
+    if (!is_numeric) {
+        const char *text = type == SQLITE_TEXT ? (const char *)sqlite3_value_text(value) : NULL;
+        const size_t bytes = text ? (size_t)sqlite3_value_bytes(value) : 0;
+        return text && bytes <= SQL_BOUND_BYTES_MAX && strlen(text) == bytes;
+    }
+    if (type != SQLITE_INTEGER && type != SQLITE_FLOAT) {
+        return false;
+    }
+    const double number = sqlite3_value_double(value);
+    const double previous =
+        earlier->count > 0 ? sqlite3_value_double(earlier->values[earlier->count - 1]) : -1e300;
+    return fabs(number) < 1e300 && number - previous > fabs(number) * 1e-12 + 1e-290;
+}
+
+/* Copy the list of the cursor's IN. Leave the copy empty if one scan of all rows is needed or cheaper. */
+static enum pyr_err read_list(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    enum { SHORT_LIST_MAX = 16 };
+
+    struct sql_vtab *vtab = cursor->vtab;
+    struct value_list *list = &((struct table_scan *)cursor->state)->list;
+    const struct pyr_kv_index *index = vtab->columns[cursor->plan.column].index;
+    sqlite3_value *source = cursor->plan.values[SQL_EQ];
+    sqlite3_value *value = NULL;
+
+    cursor->plan.values[SQL_EQ] = NULL;
+    int status = sqlite3_vtab_in_first(source, &value);
+    for (; status == SQLITE_OK; status = sqlite3_vtab_in_next(source, &value)) {
+        if (sqlite3_value_type(value) == SQLITE_NULL) {
+            continue;
+        }
+        if (!has_own_range(value, index && index->kind == PYR_KV_INDEX_NUMBER, list)) {
+            list_clear(list);
+            return PYR_OK;
+        }
+        if (!list_add(list, value)) {
+            return sql_no_memory(reterr);
+        }
+    }
+    if (status != SQLITE_DONE) {
+        return sql_no_memory(reterr);
+    }
+    cursor->is_end = list->count == 0;
+    if (vtab->topic && list->count > SHORT_LIST_MAX &&
+        (double)list->count * SQL_REQUEST_COST > estimate_rows(vtab, &cursor->plan)) {
+        list_clear(list);
+    }
+    return PYR_OK;
+}
+
+/* Start the lookup or the scan for the cursor's plan, with the next value of its list if it has one. */
+static enum pyr_err start_read(struct sql_cursor *cursor, struct pyr_error *reterr)
 {
     struct table_scan *scan = cursor->state;
-    sqlite3_value *key = cursor->plan.column == KEY ? cursor->plan.values[SQL_EQ] : NULL;
 
-    if (!scan->reader) {
-        /* Another statement's text could be freed while this cursor is open, so copy it. */
-        const char *text = running_statement(cursor->vtab->catalog->db);
-        query_remove_literals(text ? text : "", true, scan->label, sizeof scan->label);
-        TRY(open_reader(cursor->vtab, scan->label, &scan->reader, reterr));
+    if (scan->list.next < scan->list.count) {
+        cursor->plan.values[SQL_EQ] = scan->list.values[scan->list.next++];
     }
-    scan->is_in_others = cursor->plan.column != KEY && !cursor->join->has_one_type;
+    sqlite3_value *key = cursor->plan.column == KEY ? cursor->plan.values[SQL_EQ] : NULL;
     scan->is_lookup = key && sqlite3_value_type(key) == SQLITE_TEXT;
     if (scan->is_lookup) {
         const void *text = sqlite3_value_text(key);
@@ -225,6 +331,24 @@ static enum pyr_err table_start(struct sql_cursor *cursor, struct pyr_error *ret
         scan->is_in_others ? others_range(scan->bounds.range.index, scan->others_name)
                            : scan->bounds.range;
     return pyr_kv_scan(scan->reader, &range, reterr);
+}
+
+static enum pyr_err table_start(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    struct table_scan *scan = cursor->state;
+
+    if (!scan->reader) {
+        /* Another statement's text could be freed while this cursor is open, so copy it. */
+        const char *text = running_statement(cursor->vtab->catalog->db);
+        query_remove_literals(text ? text : "", true, scan->label, sizeof scan->label);
+        TRY(open_reader(cursor->vtab, scan->label, &scan->reader, reterr));
+    }
+    list_clear(&scan->list);
+    if (cursor->plan.has_list) {
+        TRY(read_list(cursor, reterr));
+    }
+    scan->is_in_others = cursor->plan.column != KEY && !cursor->join->has_one_type;
+    return cursor->is_end ? PYR_OK : start_read(cursor, reterr);
 }
 
 /* Read the next row of another type. After the last, start the scan of the bounds. */
@@ -265,7 +389,7 @@ static enum pyr_err resume_scan(struct table_scan *scan, struct pyr_error *reter
     return pyr_kv_scan(scan->reader, &scan->bounds.range, reterr);
 }
 
-static enum pyr_err table_next(struct sql_cursor *cursor, struct pyr_error *reterr)
+static enum pyr_err read_row(struct sql_cursor *cursor, struct pyr_error *reterr)
 {
     struct table_scan *scan = cursor->state;
     struct pyr_kv_entry *entry = &scan->entry;
@@ -289,11 +413,26 @@ static enum pyr_err table_next(struct sql_cursor *cursor, struct pyr_error *rete
     return PYR_OK;
 }
 
+static enum pyr_err table_next(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    const struct table_scan *scan = cursor->state;
+
+    TRY(read_row(cursor, reterr));
+    while (cursor->is_end && scan->list.next < scan->list.count) {
+        TRY(sql_report_progress(cursor->vtab->catalog, scan->list.next, scan->list.count, reterr));
+        cursor->is_end = false;
+        TRY(start_read(cursor, reterr));
+        TRY(read_row(cursor, reterr));
+    }
+    return PYR_OK;
+}
+
 static void table_end(struct sql_cursor *cursor)
 {
     struct table_scan *scan = cursor->state;
     pyr_kv_reader_close(scan->reader);
     sqlite3_free(scan->after);
+    list_clear(&scan->list);
 }
 
 static bool table_version(struct sql_vtab *vtab, uint64_t *ret_sum)

@@ -242,7 +242,9 @@ static int cursor_filter(sqlite3_vtab_cursor *base,
         }
     }
     for (int index = 0; index < count; index++) {
-        has_null = has_null || sqlite3_value_type(values[index]) == SQLITE_NULL;
+        /* The list of an IN, which comes first, has the type NULL too. */
+        bool is_list = index == 0 && sql_join_plan_of(description).has_list;
+        has_null = has_null || (!is_list && sqlite3_value_type(values[index]) == SQLITE_NULL);
     }
     for (int slot = SQL_LIMIT; slot < SQL_SLOTS && plan->values[slot]; slot++) {
         uint64_t rows = (uint64_t)sqlite3_value_int64(plan->values[slot]);
@@ -706,7 +708,8 @@ static bool is_binary(const struct sql_vtab *vtab, sqlite3_index_info *info, int
     const bool may_hold_text =
         vtab->kv != NULL; /* Topics are read only by their integer columns. */
 
-    if (may_be_in && may_hold_text && catalog->has_collation_bug && !catalog->lacks_collations) {
+    if (may_be_in && may_hold_text &&
+        (index >= IN_FLAGS_MAX || (catalog->has_collation_bug && !catalog->lacks_collations))) {
         return false;
     }
     return sqlite3_stricmp(sqlite3_vtab_collation(info, index), "BINARY") == 0;
@@ -755,7 +758,7 @@ static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
     }
     struct sql_plan plan = vtab->source->plan(vtab, info);
 
-    if ((plan.is_sorted || info->nOrderBy == 0) &&
+    if ((plan.is_sorted || info->nOrderBy == 0) && !plan.has_list &&
         fill_slot(vtab, &plan, info, SQL_LIMIT, -1, SQLITE_INDEX_CONSTRAINT_LIMIT)) {
         (void)fill_slot(vtab, &plan, info, SQL_OFFSET, -1, SQLITE_INDEX_CONSTRAINT_OFFSET);
     }

@@ -54,6 +54,7 @@ struct sql_plan {
     int column; /* The first constrained column. For a table, this selects the index. */
     bool is_backward;
     bool is_keys_only;
+    bool has_list; /* The value in the slot SQL_EQ is the whole list of an IN. */
     /* The value in each slot, or NULL. During planning, only those of literals are known. */
     sqlite3_value *values[SQL_SLOTS];
     /* The remaining fields are set only during planning. */
@@ -73,6 +74,7 @@ struct sql_join_plan {
     uint32_t literal_slots;              /* A bit for each slot whose value never changes. */
     bool has_variable_bound;
     bool is_sorted;
+    bool has_list; /* As in struct sql_plan. */
 };
 
 /* The repeated scans of one plan (join.c). A cursor has one for each branch of an OR. */
@@ -278,6 +280,9 @@ void sql_join_plan(struct sql_plan *plan,
                    sqlite3_index_info *info,
                    int key_column,
                    struct sql_join_plan *join);
+
+/** Return the plan that follows the @description which xFilter receives. */
+struct sql_join_plan sql_join_plan_of(const char *description);
 
 /** Set cursor->join for the arguments of xFilter, and decide whether to probe a hash table. */
 MUST_CHECK enum pyr_err sql_join_start(struct sql_cursor *cursor,

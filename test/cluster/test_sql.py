@@ -60,6 +60,7 @@ def random_condition(rng, table):
     return f"a.{column} " + rng.choice([
         *(f"{operator} {value()}" for operator in ("=", "=", "<", "<=", ">", ">=", ">", "!=", "IS")),
         f"BETWEEN {value()} AND {value()}", f"IN ({value()}, {value()}, {value()})",
+        f"IN (SELECT {rng.choice(['offset FROM events', 'user FROM events', 'key FROM orders', 'total FROM orders'])})",
         rng.choice(["GLOB 'u1*'", "GLOB 'O*'", "LIKE 'u1%'", "IS NULL", "> x'00'", "< x'00'"])])
 
 

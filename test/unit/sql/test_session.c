@@ -183,6 +183,34 @@ TEST(sql, refuses_a_dotted_table_name_without_quotes)
     fixture_close(&fixture);
 }
 
+TEST(sql, compares_with_a_list_as_sqlite_does)
+{
+    struct fixture fixture;
+    fixture_open(&fixture, NULL);
+    put(&fixture, "012", "{\"city\":\"12\",\"age\":\"12\"}");
+    put(&fixture, "big", "{\"age\":9007199254740993}");
+    CHECK_TEXT(run(&fixture, "CREATE TEMP TABLE ids(id INTEGER)"), "");
+    CHECK_TEXT(run(&fixture, "INSERT INTO ids VALUES (12), (13), (NULL)"), "");
+
+    /* An INTEGER column converts the texts that it is compared with. A plain list does not. */
+    CHECK_TEXT(run(&fixture, "SELECT key FROM users WHERE city IN (SELECT id FROM ids)"), "012|");
+    CHECK_TEXT(run(&fixture, "SELECT key FROM users WHERE key IN (SELECT id FROM ids)"), "012|");
+    CHECK_TEXT(
+        run(&fixture, "SELECT key FROM users WHERE age IN (SELECT id FROM ids) ORDER BY key"),
+        "012|u012|u013|");
+    CHECK_TEXT(run(&fixture, "SELECT key FROM users WHERE age IN (13, 12) ORDER BY age DESC"),
+               "u013|u012|");
+    CHECK_TEXT(run(&fixture, "SELECT key FROM users WHERE city IN (12, 13)"), "");
+
+    CHECK_TEXT(
+        run(&fixture, "SELECT key FROM users WHERE age IN (9007199254740992, 9007199254740993)"),
+        "big|");
+    CHECK_TEXT(run(&fixture, "SELECT key FROM users WHERE key IN (SELECT NULL)"), "");
+    check_plan(&fixture, "* FROM users WHERE city IN ('Bern', 'Oslo', '12') LIMIT 20",
+               "index scan for city = ?", 11);
+    fixture_close(&fixture);
+}
+
 TEST(sql, continues_past_a_limit_when_rows_are_rejected)
 {
     struct fixture fixture;
