@@ -62,7 +62,8 @@ function editor(page) {
     fill(output, waiting);
     const result = await query(prefix + text.value, [], current.signal)
       .finally(() => waiting.remove());
-    fill(output, resultTable(result), card("Plan", planOf(result.profile)));
+    fill(output, result.note && card(null, h("strong.warn", `Note: ${result.note}`)),
+      resultTable(result), card("Plan", planOf(result.profile)));
   });
   return [card(null, text, h("footer",
     h("span.muted", "Tables and topics are SQL tables, and JSON fields are columns. ",

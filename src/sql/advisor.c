@@ -135,7 +135,8 @@ void sql_advisor_finish(const struct sql_catalog *catalog, struct pyr_sql_profil
         const struct sql_scan *scan = &catalog->scans[index];
         profile->rows_read += scan->rows;
         strbuf_format(&plan, "%s%s%s%s (%s in %s)", index > 0 ? "\n" : "", scan->step,
-                      scan->then ? scan->then : "", scan->is_held_back ? QUERY_HELD_BACK : "",
+                      scan->then ? scan->then : "",
+                      scan->is_held_back ? ", stopped at an open transaction" : "",
                       plural(scan->rows, "row").text, plural(scan->starts, "scan").text);
     }
     for (size_t index = 0; index < catalog->advisor->count; index++) {

@@ -32,6 +32,7 @@ struct result {
     size_t column_count;
     uint64_t generation;
     struct sql_versions versions;
+    char note[256];
 };
 
 struct pyr_sql {
@@ -137,7 +138,8 @@ static struct pyr_sql_result result_finish(struct result *result, bool is_cached
                                    .column_count = result->column_count,
                                    .values = values + result->column_count,
                                    .row_count = count / result->column_count - 1,
-                                   .is_cached = is_cached};
+                                   .is_cached = is_cached,
+                                   .note = result->note[0] ? result->note : NULL};
 }
 
 /* -- The result cache -- */
@@ -394,6 +396,29 @@ static enum pyr_err explain(struct pyr_sql_statement *statement,
     return status == SQLITE_DONE ? PYR_OK : sql_error(&sql->catalog, status, reterr);
 }
 
+/* Write the note of the @result that the statement @text has just produced. */
+static void write_note(const struct sql_catalog *catalog, const char *text, struct result *result)
+{
+    for (size_t index = 0; index < catalog->scan_count; index++) {
+        if (catalog->scans[index].is_held_back) {
+            sqlite3_snprintf(sizeof result->note, result->note,
+                             "an open transaction holds back later records; see pyralog txn list");
+            return;
+        }
+    }
+    for (int column = 0; column < SQL_BUILT_INS_MAX; column++) {
+        const char *field = catalog->hidden_fields[column];
+        char path[SQL_BUILT_IN_NAME_BYTES + 8];
+        if (field[0] && !strstr(text, sqlite3_snprintf(sizeof path, path, "$.%s", field))) {
+            sqlite3_snprintf(sizeof result->note, result->note,
+                             "the column %s is the record's own, and hides the JSON field of that "
+                             "name; to read the field, write value ->> '%s'",
+                             field, path);
+            return;
+        }
+    }
+}
+
 /* Run @statement, whose parameters are bound, and fill @result. */
 static enum pyr_err run_statement(struct pyr_sql_statement *statement,
                                   struct result *result,
@@ -412,6 +437,7 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
         catalog->generation++;
     }
     catalog->scan_count = 0;
+    memset(catalog->hidden_fields, 0, sizeof catalog->hidden_fields);
     catalog->is_timed = statement->plan != NULL;
     catalog->versions = (struct sql_versions){
         .is_complete = sql->options.cache_bytes_max > 0 && catalog->level != PYR_LEVEL_LOCAL &&
@@ -429,6 +455,7 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
         err = sql_no_memory(reterr);
     }
     sql->profile.execution_ns = elapsed_ns(sql, start_ns);
+    write_note(catalog, sqlite3_sql(statement->query), result);
     sql_advisor_finish(catalog, &sql->profile);
     catalog->advisor = NULL;
     /* In a definition, such as that of a view, a word in double quotes can still be a value. */

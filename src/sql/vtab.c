@@ -398,6 +398,10 @@ static int cursor_column(sqlite3_vtab_cursor *base, sqlite3_context *context, in
     if (cursor->vtab->columns[column].is_field) {
         return read_field(cursor, context, column);
     }
+    const char *hidden_field = cursor->vtab->columns[column].hidden_field;
+    if (hidden_field[0]) {
+        memcpy(cursor->vtab->catalog->hidden_fields[column], hidden_field, SQL_BUILT_IN_NAME_BYTES);
+    }
     if (column != key_column && column != key_column + 1) {
         sqlite3_result_int64(context, cursor->integers[column]);
     } else if (!bytes.data) {
@@ -421,6 +425,9 @@ static bool add_field(struct sql_vtab *vtab, const char *field, bool is_provisio
     for (; column < vtab->columns + vtab->column_count; column++) {
         if (sqlite3_stricmp(column->name, field) != 0) {
             continue;
+        }
+        if (!column->is_field) {
+            sqlite3_snprintf(sizeof column->hidden_field, column->hidden_field, "%s", field);
         }
         if (column->is_provisional && !is_provisional) {
             memcpy(column->name, field, strlen(field) + 1);
@@ -624,6 +631,7 @@ static enum pyr_err define_columns(struct sql_vtab *vtab,
 
     vtab->source = vtab->kv ? &sql_table_source : &sql_topic_source;
     for (const char *const *name = vtab->source->columns; *name; name++) {
+        ASSERT(vtab->column_count < SQL_BUILT_INS_MAX);
         vtab->columns[vtab->column_count++].name = bytes_unconst(*name);
     }
     if (vtab->kv) {

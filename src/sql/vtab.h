@@ -28,6 +28,8 @@ static const sqlite3_destructor_type sql_copy = SQLITE_TRANSIENT;
 
 enum {
     SQL_COLUMNS_MAX = 512,
+    SQL_BUILT_INS_MAX = 5,
+    SQL_BUILT_IN_NAME_BYTES = 16,
     SQL_JOIN_COLUMNS_MAX = 4,
     SQL_SCANS_MAX = 64,         /* EXPLAIN measures this many scans of a statement. */
     SQL_VERSIONS_MAX = 16,      /* A result that depends on more tables is not cached. */
@@ -151,6 +153,8 @@ struct sql_catalog {
     size_t scan_count;
     struct sql_scan scans[SQL_SCANS_MAX];
     struct sql_versions versions;
+    /* By column: the field that is hidden by a built-in column which the statement has read, or "". */
+    char hidden_fields[SQL_BUILT_INS_MAX][SQL_BUILT_IN_NAME_BYTES];
     struct sql_advisor *advisor; /* NULL between statements. */
 };
 
@@ -160,6 +164,8 @@ struct sql_column {
     bool is_hidden;                   /* `SELECT *` leaves the field out. */
     bool is_provisional;              /* Only an index has named the field so far. */
     const struct pyr_kv_index *index; /* The secondary index on the field, or NULL. */
+    char hidden_field
+        [SQL_BUILT_IN_NAME_BYTES]; /* A field with this built-in column's name, or "". */
 };
 
 struct sql_vtab {

@@ -16,9 +16,6 @@ enum { QUERY_LOG_MAX = 128, QUERY_LOG_USER_MAX = 64 };
 /* The start of the advice for a served table. The index and the table follow. */
 #define QUERY_ADVICE_COMMAND "pyralog kv add-index --index="
 
-/* Follows a scan in the plan of a profile if it could not read a partition to its end. */
-#define QUERY_HELD_BACK ", stopped at an open transaction"
-
 enum query_token { QUERY_BLANK, QUERY_LITERAL, QUERY_OTHER };
 
 /* A log whose count is 0 is empty. */

@@ -18,7 +18,6 @@
 #include "cli/common/terminal.h"
 #include "client/api.h"
 #include "io/io.h"
-#include "wire/query_log.h"
 
 enum { STATEMENT_BYTES_MAX = 1 << 20, PADDING_MAX = 60, PROGRESS_MS = 250 };
 
@@ -352,11 +351,9 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
         (void)printf("(%s in %s%s)\n", plural(result.row_count, "row").text,
                      format_duration(duration_ns).text, result.is_cached ? ", cached" : "");
     }
-    if (err == PYR_OK && result.column_count > 0 && !result.is_cached &&
-        strstr(pyr_sql_last_profile(shell->sql)->plan, QUERY_HELD_BACK)) {
+    if (err == PYR_OK && result.note) {
         (void)fflush(stdout);
-        (void)fputs("note: an open transaction holds back later records; see pyralog txn list\n",
-                    stderr);
+        (void)fprintf(stderr, "note: %s\n", result.note);
     }
     pyr_sql_finalize(statement);
     return err;

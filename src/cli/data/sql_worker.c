@@ -171,6 +171,9 @@ void sql_worker_run(void)
                           result->column_count);
         }
         json_end(&json);
+        if (result->note) {
+            json_put_text(&json, "note", result->note);
+        }
         query_put_json(&json, "profile", pyr_sql_last_profile(worker.sql));
         json_finish(&json);
     }

@@ -211,6 +211,21 @@ TEST(sql, compares_with_a_list_as_sqlite_does)
     fixture_close(&fixture);
 }
 
+TEST(sql, notes_a_field_that_a_built_in_column_hides)
+{
+    struct fixture fixture;
+    fixture_open(&fixture, NULL);
+    put(&fixture, "a", "{\"Value\":5}");
+
+    (void)run(&fixture, "SELECT sum(value) FROM users");
+    CHECK(strstr(fixture.result.note, "write value ->> '$.Value'"));
+    CHECK_TEXT(run(&fixture, "SELECT sum(value ->> '$.Value') FROM users"), "5|");
+    CHECK(!fixture.result.note);
+    CHECK_TEXT(run(&fixture, "SELECT max(age) FROM users"), "999|");
+    CHECK(!fixture.result.note);
+    fixture_close(&fixture);
+}
+
 TEST(sql, continues_past_a_limit_when_rows_are_rejected)
 {
     struct fixture fixture;
