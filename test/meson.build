@@ -18,10 +18,9 @@ test_env = {
   # Without this cache, each Python test would spend half a second on compiling the standard library.
   'PYTHONDONTWRITEBYTECODE': '',
   'PYTHONPYCACHEPREFIX': meson.project_build_root() / 'cache' / 'python',
-  # Nothing may differ between two runs. Meson would choose a random MALLOC_PERTURB_, and tools/build.py tunes glibc for the compiler.
+  # Nothing may differ between two runs. Meson would choose a random MALLOC_PERTURB_.
   'PYTHONHASHSEED': '0',
   'MALLOC_PERTURB_': '0',
-  'GLIBC_TUNABLES': '',
   # The last three options only save time: shorter allocation stacks in reports, and fewer page faults.
   'ASAN_OPTIONS': 'detect_stack_use_after_return=1:strict_string_checks=1:malloc_context_size=5:' +
     'clear_shadow_mmap_threshold=16777216:allocator_release_to_os_interval_ms=-1',

@@ -17,8 +17,6 @@ ROOT = Path(__file__).resolve().parent.parent
 KINDS = ["release", *sorted(path.stem for path in ROOT.glob("tools/meson/*.ini"))]
 # Cross builds run under an emulator, with the libraries that tools/sysroot.py downloads.
 EMULATORS = {"arm64": "qemu-aarch64-static", "s390x": "qemu-s390x-static"}
-# With huge pages, the compiler takes fewer page faults.
-COMPILER_ENV = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
 
 
 class Unavailable(Exception):
@@ -95,7 +93,7 @@ def configure(kind, with_tests=True):
 
 def compile_targets(kind, targets=()):
     """Compile the ninja @targets of the build @kind, by default all. Raises CalledProcessError."""
-    subprocess.run(["ninja", "-C", directory_of(kind), *targets], env=os.environ | COMPILER_ENV, stdout=sys.stdout, check=True)
+    subprocess.run(["ninja", "-C", directory_of(kind), *targets], stdout=sys.stdout, check=True)
 
 
 def main():

@@ -85,7 +85,7 @@ def run(kind, setup, arguments=(), log="testlog", env=None, niceness=0, output=N
         old.unlink()
     command = ["nice", f"-n{niceness}", "meson", "test", "-C", directory, f"--setup={setup}", f"--logbase={log}",
                f"--num-processes={TESTS_PER_CORE * len(os.sched_getaffinity(0))}", *arguments]
-    status = subprocess.run(command, env=os.environ | build.COMPILER_ENV | (env or {}), stdout=output, check=False).returncode
+    status = subprocess.run(command, env=os.environ | (env or {}), stdout=output, check=False).returncode
 
     stem = directory / "meson-logs" / f"{log}-{setup}"
     has_logs = stem.with_suffix(".junit.xml").exists()
