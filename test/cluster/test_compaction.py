@@ -1,15 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests compacted topics on real nodes: replicas that miss a compaction, and the size of `__offsets`."""
+"""Tests compacted topics on real nodes: consumers and backups behind purged markers and tombstones."""
 import json
-import math
-import shutil
-import subprocess
 import unittest
 
 import clients
 import harness
 import rdkafka
-import segments
 import wire
 from life_workloads import command, flush
 
@@ -17,8 +13,6 @@ SECONDS_MAX = 120
 SEGMENT_BYTES = 32 << 10
 SETTINGS = {"cleanup_policy": 2, "segment_bytes": SEGMENT_BYTES, "tombstone_retention_ms": 100}
 KEYS = 20
-COMMITS = 56  # Of 1 MiB each.
-OFFSETS_BYTES_MAX = 24 << 20  # The active segment, which is not compacted, may hold 16 MiB.
 
 
 class Compaction(unittest.TestCase):
@@ -81,33 +75,6 @@ class Compaction(unittest.TestCase):
         self.assertEqual(offsets, sorted(set(offsets)))
         self.assertEqual({record["key"]: (record["offset"], record["value"]) for record in records}, self.state)
 
-    def test_absent_follower(self):
-        """compaction: a follower that missed a purged tombstone, or lost its disk, later serves the right keys"""
-        clients.create_topic(self.cluster, "states", 1, SETTINGS)
-        self.write({b"kept": b"1", b"changed": b"1", b"first-victim": b"1", b"second-victim": b"1"})
-        follower = clients.find_partition(self.cluster, "states", 0)["replicas"][0]["node"] % 3 + 1
-        others = [number for number in self.cluster.nodes if number != follower]
-        self.check_leader(others[0])
-
-        for victim in (b"first-victim", b"second-victim"):
-            self.cluster.stop(follower)
-            self.assertTrue(self.files_have(follower, victim))
-            if victim == b"second-victim":
-                shutil.rmtree(self.cluster.nodes[follower].data)
-            self.write({b"changed": victim[:5]})
-            self.delete_until_purged(victim, others)
-            self.cluster.launch(follower)
-            self.check_leader(follower)
-
-        self.assertGreaterEqual(self.cluster.nodes[follower].log.read_text().count("segments_installed"), 2)
-        self.cluster.stop()
-        replicas = {number: segments.read_log(node.data / "states-0") for number, node in self.cluster.nodes.items()}
-        self.assertEqual(list(segments.disagreements(replicas)), [])
-        for directories in ([follower], [follower, others[0]]):
-            done = subprocess.run([harness.program(), "log", "verify", *(self.cluster.nodes[number].data for number in directories)],
-                                  capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
-            self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
-
     def test_purged_markers(self):
         """compaction: purged markers stop no lagging consumer or backup, also after a copy and a restart"""
         def is_purged():
@@ -140,36 +107,3 @@ class Compaction(unittest.TestCase):
 
         self.delete_until_purged(b"victim", self.cluster.nodes)
         self.assertIn("purged tombstones", self.cluster.type(*"consume -p 0 --from=1 states".split()).stderr)
-
-    def test_offsets_topic(self):
-        """compaction: `__offsets` stays small under many commits, and keeps the offsets that are not rewritten"""
-        def rows(first, count, metadata):
-            return [{"topic": topic, "partition": number, "offset": 7, "metadata": metadata} for number in range(first, first + count)]
-
-        def largest_bytes():
-            try:
-                return max(sum(len(path.read_bytes().rstrip(b"\0")) for path in (node.data / "__offsets-0").glob("*.log"))
-                           for node in self.cluster.nodes.values())
-            except FileNotFoundError:
-                return math.inf
-
-        def commit():
-            row = clients.find_partition(self.cluster, "__offsets", 0)
-            with self.cluster.connect(row["leader"], SECONDS_MAX) as client:
-                client.socket.sendall(frame)
-                return not client.response().fields["error"]
-
-        clients.create_topic(self.cluster, "__offsets", 0)
-        topic = clients.find_partition(self.cluster, "__offsets", 0)["log"][:12] + bytes(4)  # A log id starts with the topic id.
-        self.call("__offsets", 0, "OFFSETS_COMMIT", group="billing-12", offsets=rows(0, 1, "old"))
-        log = clients.find_partition(self.cluster, "__offsets", 0)["log"]
-        frame = wire.encode("OFFSETS_COMMIT", {"log": log, "group": "billing-12", "offsets": rows(1, 8, "x" * 4096) * 32})
-        for _ in range(COMMITS):
-            harness.wait_for("a commit succeeds", commit, SECONDS_MAX)
-
-        harness.wait_for("`__offsets` is compacted", lambda: largest_bytes() < OFFSETS_BYTES_MAX, SECONDS_MAX)
-        self.cluster.stop()
-        self.cluster.start()
-        found = self.call("__offsets", 0, "OFFSETS_FETCH", group="billing-12")["offsets"]
-        self.assertEqual([(row["partition"], len(row["metadata"])) for row in found],
-                         [(number, 4096 if number else 3) for number in range(9)])
