@@ -71,7 +71,7 @@ def read_logs(stem, prefix):
     for line in stem.with_suffix(".json").read_text().splitlines():
         run = json.loads(line)
         name = run["name"].rpartition(" / ")[2].rpartition(":")[2]
-        tally.add(count_program(prefix + name, run, cases.get(name, [])))
+        tally.add(count_program(prefix + name, run, cases.get(run["name"], [])))
     return tally
 
 

@@ -189,6 +189,7 @@ static void restore_output(int saved_fd)
 /* Return whether @line is part of cmocka's own TAP output. */
 static bool is_group_line(const char *line)
 {
+    line += strspn(line, "# "); /* Some versions of cmocka print the last line as a comment. */
     return strcmp(line, "1..1\n") == 0 || strncmp(line, "ok 1 ", 5) == 0 ||
            strncmp(line, "not ok 1 ", 9) == 0 || strcmp(line, "ok - case\n") == 0 ||
            strcmp(line, "not ok - case\n") == 0;

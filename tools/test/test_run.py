@@ -12,7 +12,7 @@ PROGRAMS = ["pyralog", "pyralog-load"]
 # build.py KIND TARGET... Each target prints its name and exits, so the demonstration fails.
 FAKE_BUILD = """#!/bin/sh
 cd "${2%/tools/build.py}/build" && mkdir -p src/cli && shift 3
-for target; do printf '#!/bin/sh\necho %s\n' "$target" >"$target"; chmod +x "$target"; done
+for target; do printf '#!/bin/sh\\necho %s\\n' "$target" >"$target"; chmod +x "$target"; done
 """
 
 
@@ -59,8 +59,7 @@ class Run(unittest.TestCase):
         self.assertIn("are now on your PATH", self.run_script())
         self.assertEqual(self.shell(";".join(PROGRAMS)).split(), [f"src/cli/{name}" for name in PROGRAMS])
         self.shell('python3 -B "$0/tools/build.py" release src/cli/pyralog-sim; mkdir "$0/build/src/lib"; touch "$0/build/src/lib/libpyralog.so"')
-        self.assertEqual(self.shell("pyralog-sim"), "src/cli/pyralog-sim
-")
+        self.assertEqual(self.shell("pyralog-sim"), "src/cli/pyralog-sim\n")
         self.assertTrue((self.root / "build/lib/libpyralog.so").exists())
 
     def check_export_line(self, output):
