@@ -141,6 +141,20 @@ struct client_link *links_next(struct client *client, uint32_t lane, uint64_t no
 
 /* -- Connecting -- */
 
+/* A send fails if the node has closed the connection. `last_error` may hold the reason that it gave. */
+static void explain_failed_send(const struct client *client,
+                                enum pyr_err err,
+                                struct pyr_error *reterr)
+{
+    if (client->last_error.code != PYR_OK) {
+        (void)err_set(reterr, client->last_error.code, "%s", client->last_error.message);
+    } else {
+        (void)err_set(
+            reterr, err,
+            "the node closed the connection before the client could send its handshake or login");
+    }
+}
+
 enum pyr_err link_send_urgent(struct client *client,
                               struct connection_id connection,
                               const struct wire_message *message,
@@ -156,6 +170,9 @@ enum pyr_err link_send_urgent(struct client *client,
     if (err == PYR_OK) {
         frame->count = (uint32_t)bytes;
         err = transport_send_on(client->transport, connection, TRANSPORT_URGENT, frame);
+        if (err != PYR_OK) {
+            explain_failed_send(client, err, reterr);
+        }
     }
     transport_buffer_release(frame);
     return err;
@@ -231,9 +248,7 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     } else {
         login_end(client, link);
         link_back_off(client, link);
-        /* If `error` is not set, the node closed the connection. In that case `last_error` already
-         * holds the reason that the node gave, so do not overwrite it. */
-        client->last_error = error.code != PYR_OK ? error : client->last_error;
+        client->last_error = error;
     }
     calls_relink(client);
 }

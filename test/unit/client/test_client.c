@@ -11,6 +11,7 @@
 
 #include "base/time_units.h"
 #include "client/consumer/fetcher.h"
+#include "client/internal.h"
 #include "client/producer/partition_producer.h"
 #include "lib/case.h"
 #include "partition/datadir/datadir.h"
@@ -49,6 +50,23 @@ static void fixture_close(struct fixture *fixture)
     client_close(fixture->client);
     fake_stop(fixture->cluster);
     free(fixture->cluster);
+}
+
+/* A login reports this error to the user. */
+TEST(client, explains_a_send_on_a_closed_connection)
+{
+    struct fixture fixture = fixture_open();
+    const struct wire_message ping = {.kind = WIRE_PING, .version = WIRE_VERSION_MIN};
+    struct pyr_error error = {.message = "not set"};
+
+    client_lock(fixture.client);
+    enum pyr_err err = link_send_urgent(
+        fixture.client, (struct connection_id){UINT64_C(99) << 32 | 1}, &ping, &error);
+    client_unlock(fixture.client);
+
+    CHECK(err != PYR_OK);
+    CHECK(strstr(error.message, "closed the connection"));
+    fixture_close(&fixture);
 }
 
 static struct client_producer *producer_open(struct fixture *fixture, bool is_plain)
