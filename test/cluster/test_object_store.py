@@ -40,6 +40,24 @@ class ObjectStore(unittest.TestCase):
         self.aws.objects = dict.fromkeys(["p/l/b/", "p/l/a/" + "x" * 1000, "p/l/.hidden", "p2/l/a"], b"")
         fake_aws.run_store_tests("s3://bucket/p", KEYS | {"AWS_ENDPOINT_URL": self.aws.endpoint})
 
+    def test_garbled_backup(self):
+        """store: a backup is not reported as damaged if each of its downloads is garbled once"""
+        def backup(action):
+            environment = fake_aws.environment(KEYS | {"AWS_ENDPOINT_URL": self.aws.endpoint})
+            words = ("backup", action, "s3://bucket/b")
+            return subprocess.run(cluster.command(*words) if action == "create" else [harness.program(), *words], env=environment,
+                                  capture_output=True, text=True, check=False)
+
+        cluster = self.stack.enter_context(harness.Cluster(1, with_proxy=False))
+        cluster.start()
+        cluster.type("topic", "create", "orders")
+        cluster.type("produce", "orders", lines="first\n")
+        self.assertEqual(backup("create").returncode, 0)
+        self.aws.garbled = set(self.aws.objects)
+        done = backup("verify")
+        self.assertEqual((done.returncode, done.stderr), (0, ""))
+        self.assertLessEqual(len(self.aws.garbled), len(self.aws.objects) - 2)
+
     def test_profile(self):
         """store: the keys and the region come from a profile in the shared files"""
         lines = "".join(f"{name.lower()} = {value}\r\n" for name, value in KEYS.items())

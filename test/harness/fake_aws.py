@@ -86,7 +86,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
             del objects[key]
             return 204, ""
         first, last = map(int, re.findall(r"\d+", self.headers["Range"]))
-        return (206, objects[key][first:last + 1]) if first < len(objects[key]) else error(416, "InvalidRange")
+        if first >= len(objects[key]):
+            return error(416, "InvalidRange")
+        data = objects[key][first:last + 1]
+        if key in self.server.garbled:
+            self.server.garbled.remove(key)
+            data = data[:-1] + bytes([data[-1] ^ 1])
+        return 206, data
 
     def listing(self, query):
         """Return a page of only one key, as S3 may."""
@@ -100,12 +106,14 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class Server(http.server.ThreadingHTTPServer):
-    """Serves s3://bucket, over TLS if given an SSL @context. `responses` maps a verb to the status and body that it gets instead."""
+    """Serves s3://bucket, over TLS if given an SSL @context. `responses` maps a verb to the status and body that it gets instead.
+    The next download of each key in `garbled` has a flipped bit."""
     request_queue_size = 64
 
     def __init__(self, context=None):
         super().__init__((harness.HOST, 0), Handler)
         self.objects, self.responses, self.requests, self.key_id, self.lock = {}, {}, [], KEY_ID, threading.Lock()
+        self.garbled = set()
         self.endpoint = f"{'https' if context else 'http'}://{harness.HOST}:{self.server_port}"
         if context:
             self.socket = context.wrap_socket(self.socket, server_side=True)

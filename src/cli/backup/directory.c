@@ -161,10 +161,10 @@ static bool has_valid_structure(const cJSON *manifest)
     return is_valid;
 }
 
-enum pyr_err manifest_load(const struct backup *backup,
-                           const char *name,
-                           cJSON **ret_manifest,
-                           struct pyr_error *reterr)
+static enum pyr_err manifest_download(const struct backup *backup,
+                                      const char *name,
+                                      cJSON **ret_manifest,
+                                      struct pyr_error *reterr)
 {
     struct object_request request = {.verb = OBJECT_GET};
     struct bytes_mut data = {0};
@@ -196,6 +196,16 @@ enum pyr_err manifest_load(const struct backup *backup,
     cJSON_DeleteItemFromObjectCaseSensitive(manifest, "checksum");
     *ret_manifest = manifest;
     return PYR_OK;
+}
+
+enum pyr_err manifest_load(const struct backup *backup,
+                           const char *name,
+                           cJSON **ret_manifest,
+                           struct pyr_error *reterr)
+{
+    enum pyr_err err = manifest_download(backup, name, ret_manifest, reterr);
+    /* The download may have been garbled, and not the file. */
+    return err == PYR_ERR_CORRUPT ? manifest_download(backup, name, ret_manifest, reterr) : err;
 }
 
 enum pyr_err manifest_save(const struct backup *backup,
@@ -296,10 +306,10 @@ enum pyr_err backup_file_write(struct backup *backup,
     return PYR_OK;
 }
 
-enum pyr_err backup_file_read(const struct backup *backup,
-                              const cJSON *file,
-                              struct bytes_mut *ret_batches,
-                              struct pyr_error *reterr)
+static enum pyr_err batches_download(const struct backup *backup,
+                                     const cJSON *file,
+                                     struct bytes_mut *ret_batches,
+                                     struct pyr_error *reterr)
 {
     struct object_request request =
         backup_request(OBJECT_GET, BACKUP_DATA, manifest_number(file, "number"));
@@ -323,6 +333,16 @@ enum pyr_err backup_file_read(const struct backup *backup,
     }
     *ret_batches = data;
     return PYR_OK;
+}
+
+enum pyr_err backup_file_read(const struct backup *backup,
+                              const cJSON *file,
+                              struct bytes_mut *ret_batches,
+                              struct pyr_error *reterr)
+{
+    enum pyr_err err = batches_download(backup, file, ret_batches, reterr);
+    /* As in manifest_load(). */
+    return err == PYR_ERR_CORRUPT ? batches_download(backup, file, ret_batches, reterr) : err;
 }
 
 /* -- Verification -- */

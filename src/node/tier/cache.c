@@ -249,7 +249,7 @@ static bool item_copy(struct item *item, struct bytes data)
     return copy != NULL;
 }
 
-/* Set the error of @item if its data is not what its entry describes. */
+/* Decode the index in @item, and set its error if its data is not what its entry describes. */
 static void item_verify(struct item *item)
 {
     const struct tier_entry *entry = &item->entry;
@@ -277,15 +277,13 @@ static void item_verify(struct item *item)
     }
 }
 
+/* Make @item available to readers. It has an error, or has been verified. */
 static void item_finish(struct item *item)
 {
     struct broker_shard *broker = item->pool->broker;
     struct object_request *request = &item->request;
     struct hosted_partition *hosted = hosted_find(broker, &item->log);
 
-    if (request->error.code == PYR_OK) {
-        item_verify(item);
-    }
     if (request->error.code != PYR_OK) {
         io_free(broker->io, request->data.data);
         request->data = (struct bytes_mut){0};
@@ -306,6 +304,7 @@ static void item_finish(struct item *item)
     }
 }
 
+static void item_load(struct item *item);
 static void pool_start_loads(struct pool *pool);
 
 static void on_loaded(struct object_request *request)
@@ -316,13 +315,19 @@ static void on_loaded(struct object_request *request)
     if (request->error.code != PYR_ERR_TIMEOUT) {
         health_on_job(broker, NULL, "remote_read_stalled", NULL);
     }
-    item->is_retrying = !item->is_retrying && request->error.code == PYR_ERR_IO;
-    if (item->is_retrying) { /* Single failures are routine on S3. */
-        object_store_start(broker->node->tier.store, broker->loop, request);
-        return;
-    }
     if (request->error.code == PYR_OK && item->entry.key_end < 0) { /* Its size was unknown. */
         (void)item_copy(item, (struct bytes){request->data.data, request->count});
+    }
+    if (request->error.code == PYR_OK) {
+        item_verify(item);
+    }
+    /* Single failures are routine on S3, and a download can be garbled on its way. */
+    item->is_retrying = !item->is_retrying && (request->error.code == PYR_ERR_IO ||
+                                               request->error.code == PYR_ERR_CORRUPT);
+    if (item->is_retrying) {
+        io_free(broker->io, request->data.data);
+        item_load(item);
+        return;
     }
     item_finish(item);
     pool_start_loads(item->pool);
@@ -497,6 +502,7 @@ void tier_cache_add_manifest(struct hosted_partition *hosted,
     struct item *item = item_get(hosted, &entry);
 
     if (item && item->state == ITEM_QUEUED && make_space(item) && item_copy(item, data)) {
+        item_verify(item);
         item_finish(item);
     }
 }

@@ -180,6 +180,18 @@ TEST(tier_read, names_a_damaged_or_missing_object)
     tiered_stop(fixture);
 }
 
+TEST(tier_read, downloads_a_garbled_object_again)
+{
+    struct tiered *fixture = start((struct cluster_sim_options){.nodes = 1}, 1);
+
+    for (int64_t offset = 0; offset < RECORDS / 2; offset += RECORDS / 8) {
+        fixture->store->garbled_count = 1;
+        CHECK_INT(tiered_fetch(fixture, 0, offset).as.fetch_response.error, PYR_OK);
+        CHECK(offset > 0 || fixture->store->garbled_count == 0);
+    }
+    tiered_stop(fixture);
+}
+
 TEST(tier_read, reports_a_hanging_store_until_it_responds)
 {
     struct tiered *fixture = start((struct cluster_sim_options){.nodes = 1}, 1);

@@ -140,6 +140,10 @@ static enum pyr_err apply(struct sim_store *store, struct object_request *reques
     } else if (request->position < object->data.count) {
         request->count = MIN(request->data.count, object->data.count - request->position);
         memcpy(request->data.data, object->data.data + request->position, request->count);
+        if (store->garbled_count > 0 && request->count > 0) {
+            store->garbled_count--;
+            request->data.data[request->count / 2] ^= 1;
+        }
     }
     return PYR_OK;
 }

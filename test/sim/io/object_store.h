@@ -45,10 +45,11 @@ struct sim_object {
     bool is_referenced; /* For checkers. */
 };
 
-/* Tests may read all fields, assign `fault` at any time, and damage the data of objects. */
+/* Tests may read all fields, assign the faults at any time, and damage the data of objects. */
 struct sim_store {
     struct object_store base;
     struct sim_store_fault fault;
+    uint32_t garbled_count;     /* This many of the next GET responses get a flipped bit. */
     struct sim_object *objects; /* Sorted by key. */
     size_t count;
     uint64_t change_count;
