@@ -24,6 +24,9 @@ void config_validate_node(struct config_target *target, struct config_problems *
 /** Return whether @address is reachable only from this machine. */
 bool config_is_local(const char *address);
 
+/** Return whether @address stands for all network interfaces. A client cannot connect to it. */
+bool config_is_wildcard(const char *address);
+
 /** Return whether @address is "host:port", with a port of at least @port_min. */
 bool config_is_host_port(const char *address, int64_t port_min);
 

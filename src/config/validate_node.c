@@ -113,9 +113,29 @@ bool config_is_host_port(const char *address, int64_t port_min)
     return colon && colon != address && parse_number(colon + 1, ports, &port, NULL) == PYR_OK;
 }
 
+bool config_is_wildcard(const char *address)
+{
+    return strncmp(address, "0.0.0.0:", 8) == 0 || strncmp(address, "[::]:", 5) == 0;
+}
+
+/* Clients are told the address @advertised or, if that is empty, the listener's @address. */
+static void check_advertised(const struct config_target *target,
+                             const char *path,
+                             const char *advertised,
+                             const char *address,
+                             struct config_problems *problems)
+{
+    if (config_is_wildcard(advertised[0] ? advertised : address)) {
+        config_report_invalid(target, path,
+                              "an address that clients can reach, with a host such as a.example; a "
+                              "listener on 0.0.0.0 or [::] needs one",
+                              problems);
+    }
+}
+
 /* The Kafka protocol describes a broker by a host and a port, so no other address will do. */
-static void check_kafka_advertised(const struct config_target *target,
-                                   struct config_problems *problems)
+static void check_kafka_host_port(const struct config_target *target,
+                                  struct config_problems *problems)
 {
     const struct config_node *node = &((const struct config *)target->values)->node;
     bool is_own = node->kafka_advertised_address[0] != '\0';
@@ -217,9 +237,14 @@ void config_validate_node(struct config_target *target, struct config_problems *
     check_named_listeners(target, problems);
     check_listener(target, "network.peer_address", config->node.peer_address, problems);
     check_listener(target, "network.client_address", config->node.client_address, problems);
+    check_advertised(target, "network.advertised_address", config->node.advertised_address,
+                     config->node.client_address, problems);
     if (config_has_kafka(&config->node)) {
         check_listener(target, "network.kafka_address", config->node.kafka_address, problems);
-        check_kafka_advertised(target, problems);
+        check_kafka_host_port(target, problems);
+        check_advertised(target, "network.kafka_advertised_address",
+                         config->node.kafka_advertised_address, config->node.kafka_address,
+                         problems);
     }
     check_listener(target, "network.http_address", config->node.http_address, problems);
     if (config->node.profile_url[0] && strncmp(config->node.profile_url, "http://", 7) != 0) {

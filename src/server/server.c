@@ -413,7 +413,7 @@ static enum pyr_err hold_http_port(struct server *server, struct pyr_error *rete
     const char *configured = server->options.config->node.http_address;
     TRY_WRAP(port_hold(configured, &server->http_port, reterr), reterr, "network.http_address");
     const char *port = address + strspn(address, "0.[:]");
-    bool is_wildcard = strncmp(address, "0.0.0.0:", 8) == 0 || strncmp(address, "[::]:", 5) == 0;
+    bool is_wildcard = config_is_wildcard(address);
     const char *host = server->node.client_address;
     const char *host_end = strrchr(host, ':');
     struct strbuf text = strbuf_of(server->http_advertised, sizeof server->http_advertised);

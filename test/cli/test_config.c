@@ -98,7 +98,7 @@ TEST(config_check, reports_all_errors_in_one_run)
     check_reported_keys("{\"log\": {\"level\": \"loud\"},"
                         " \"node\": {\"node_id\": 4, \"cluster_nodes\": [1, 2, 3]},"
                         " \"replication\": {\"quorum\": {\"write_quorum\": 5}},"
-                        " \"network\": {\"client_address\": \"0.0.0.0:9192\"}}",
+                        " \"network\": {\"client_address\": \"10.0.0.1:9192\"}}",
                         (const char *[]){"log.level: ", "write_quorum: ", "node.node_id: ",
                                          "client_address: ", NULL});
 }

@@ -88,10 +88,11 @@ TEST(config_validate_node, listens_on_its_cluster_address)
 
 TEST(config_validate_node, requires_allow_insecure_for_remote_access)
 {
-    (void)parse_and_validate("{\"network\": {\"client_address\": \"0.0.0.0:9192\"}}");
-    config_case_check(&one, "c.json:1:32: network.client_address: found \"0.0.0.0:9192\"; allowed: "
-                            "a loopback address such as 127.0.0.1:9193; or set "
-                            "network.allow_insecure to give anyone who can connect full access");
+    (void)parse_and_validate("{\"network\": {\"client_address\": \"10.0.0.1:9192\"}}");
+    config_case_check(&one,
+                      "c.json:1:32: network.client_address: found \"10.0.0.1:9192\"; allowed: "
+                      "a loopback address such as 127.0.0.1:9193; or set "
+                      "network.allow_insecure to give anyone who can connect full access");
     (void)parse_and_validate("{\"network\": {\"http_address\": \"127.example.com:9194\"}}");
     CHECK_INT(one.problems.count, 1);
     (void)parse_and_validate("{\"network\": {\"http_address\": \":9194\"}}");
@@ -110,13 +111,31 @@ TEST(config_validate_node, checks_the_kafka_listener)
 {
     CHECK(!config_has_kafka(parse_and_validate("{\"network\": {\"kafka_address\": \"off\"}}")));
     config_case_check(&one, NULL);
-    (void)parse_and_validate("{\"network\": {\"kafka_address\": \"0.0.0.0:9092\"}}");
+    (void)parse_and_validate("{\"network\": {\"kafka_address\": \"10.0.0.1:9092\"}}");
     CHECK_INT(one.problems.count, 1);
     (void)parse_and_validate("{\"network\": {\"kafka_address\": \"ipc://kafka\"}}");
     CHECK_INT(one.problems.count, 1);
     (void)parse_and_validate("{\"network\": {\"kafka_advertised_address\": \"a.example\"}}");
     config_case_check(&one, "c.json:1:42: network.kafka_advertised_address: found \"a.example\"; "
                             "allowed: a host and a port, such as a.example:9092");
+}
+
+TEST(config_validate_node, advertises_no_wildcard)
+{
+    static const char *const settings[] = {
+        "\"advertised_address\": \"0.0.0.0:1\"", "\"kafka_advertised_address\": \"[::]:1\"",
+        "\"client_address\": \"0.0.0.0:1\"", "\"kafka_address\": \"0.0.0.0:1\""};
+    char text[128];
+
+    for (size_t index = 0; index < COUNT_OF(settings); index++) {
+        (void)snprintf(text, sizeof text, "{\"network\": {\"allow_insecure\": true, %s}}",
+                       settings[index]);
+        (void)parse_and_validate(text);
+        CHECK_INT(one.problems.count, 1);
+    }
+    (void)parse_and_validate("{\"network\": {\"allow_insecure\": true, \"client_address\": "
+                             "\"0.0.0.0:1\", \"advertised_address\": \"a:1\"}}");
+    CHECK_INT(one.problems.count, 0);
 }
 
 TEST(config_validate_node, requires_plain_http_for_traces)
