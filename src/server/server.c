@@ -79,6 +79,7 @@ struct server {
     struct port http_port;
     struct named_listeners listeners;
     char http_advertised[ADDRESS_BYTES_MAX + 1];
+    char api_addresses[2 * (ADDRESS_BYTES_MAX + 1)];
     char *http_hosts;
     struct network network;
     struct socket_server *clients;
@@ -609,12 +610,31 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
     return PYR_OK;
 }
 
+/* Choose where the HTTP API's client reaches this node. The advertised address may work only from outside, as a mapped port does. With
+ * TLS it is tried first, because the certificate need not name the listener's own address. */
+static void choose_api_addresses(struct server *server)
+{
+    struct strbuf text = strbuf_of(server->api_addresses, sizeof server->api_addresses);
+    const char *listener = server->client_port.address;
+
+    if (server->tls && strcmp(server->node.client_address, listener) != 0) {
+        strbuf_format(&text, "%s,", server->node.client_address);
+    }
+    if (config_is_wildcard(listener)) {
+        strbuf_format(&text, "%s%s", listener[0] == '[' ? "[::1]" : "127.0.0.1",
+                      strrchr(listener, ':'));
+    } else {
+        strbuf_put(&text, listener);
+    }
+}
+
 static enum pyr_err start_api(struct server *server, struct pyr_error *reterr)
 {
     const struct access_control *access = &server->access.control;
     const struct http_logins_options options = {&server->api, access->audit, access->ctx};
     server->api.node = server->node.self.node;
-    server->api.client_address = server->node.client_address;
+    choose_api_addresses(server);
+    server->api.client_address = server->api_addresses;
     server->api.http_address = server->http_advertised;
     server->api.tls = server->tls;
     server->api.needs_login = access->is_enabled;

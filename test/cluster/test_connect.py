@@ -33,6 +33,14 @@ class Connect(unittest.TestCase):
             self.assertIn(f"'{port}' closed the connection during the handshake", done.stderr)
             self.assertEqual(run(f"{port},{node.client}", "topic", "list").returncode, 0)
 
+    def test_mapped_port(self):
+        """connect: the HTTP API works although the node cannot reach its own advertised address"""
+        with harness.Cluster(1, {"network.advertised_address": "127.0.0.1:1"}) as cluster:
+            cluster.start()
+            self.assertEqual(cluster.type("topic", "create", "orders").returncode, 0)
+            with cluster.nodes[1].get("/api/v1/topics/orders", HANG_SECONDS) as response:
+                self.assertEqual(json.load(response)["records"], 0)
+
     def test_closed_port(self):
         """connect: a closed port is reported as refused, even if the host name has no IPv6 address"""
         port = str(self.cluster(1).nodes[1].client).rsplit(":", 1)[1]

@@ -21,7 +21,7 @@ enum { HTTP_SQL_WORKERS_MAX = 4 };
 /* The context of the routes below. The caller sets all fields but the last three. */
 struct http_api {
     struct node_id node;        /* This node. */
-    const char *client_address; /* Where this node accepts clients. */
+    const char *client_address; /* One or two addresses at which this node reaches itself. */
     const char *http_address;   /* Where this node serves HTTP. */
     struct tls_context *tls;    /* The node's own; NULL without TLS. */
     struct tls_files tls_files; /* The files of `tls`. */
