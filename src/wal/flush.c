@@ -257,6 +257,7 @@ void wal_flush_close(struct wal *wal)
     wal->repeat_count = flush->state_count;
     wal->repeat_list = 1 - wal->repeat_list;
     wal->tail_end = wal->link.position;
+    wal->has_written = true;
     wal->is_last_empty = (flush->header.flags & WAL_FLUSH_EMPTY) != 0;
     wal->gathering = NULL;
     flush->state = WAL_FLUSH_STATE_QUEUED;
@@ -382,7 +383,7 @@ enum pyr_err wal_flush_append(struct wal *wal,
 bool wal_flush_empty(struct wal *wal, uint16_t flags)
 {
     ASSERT(!wal->gathering);
-    ASSERT(!wal->is_last_empty || wal->open); /* WAL-6 */
+    ASSERT(!wal->is_last_empty || wal->open || flags == WAL_FLUSH_CLEAN); /* WAL-6 */
 
     struct wal_flush *flush = NULL;
     if (wal_flush_begin(wal, 0, 0, WAL_CLASS_STATE, &flush, NULL) != PYR_OK) {

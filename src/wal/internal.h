@@ -174,6 +174,7 @@ struct wal {
     uint32_t bypass_running; /* The sum over all flushes. */
     /* True if the most recently closed WAL write has no new entries. It may hold repeated ones. */
     bool is_last_empty;
+    bool has_written; /* This run of the process has closed a WAL write. */
     /* Copies of the entries that change a log's state, such as truncations. The next WAL write
      * repeats them for redundancy. Holds two lists of WAL_STATE_ENTRIES_MAX entries, used
      * alternately. */

@@ -126,8 +126,8 @@ static void stop_advance(struct wal *wal)
     }
     if (!wal->is_clean_written) {
         wal->is_clean_written = true;
-        bool is_empty = wal->is_last_empty && !wal->open;
-        if (!is_empty && wal_flush_empty(wal, WAL_FLUSH_CLEAN)) {
+        bool is_unchanged = wal->is_last_empty && !wal->open && !wal->has_written;
+        if (!is_unchanged && wal_flush_empty(wal, WAL_FLUSH_CLEAN)) {
             wal_flush_submit(wal);
             return;
         }

@@ -51,7 +51,7 @@
  *   WAL-4  After the first failed write or sync, nothing is acknowledged or retried.
  *   WAL-5  A file is reused only after a checkpoint covers all its entries and the WAL entry that
  *          records this checkpoint is durable.
- *   WAL-6  An empty flush is never followed by another empty flush.
+ *   WAL-6  An empty flush is followed by another one only to mark a clean shutdown.
  *   WAL-7  Each start of the process increments a counter, the run number. The new number is
  *          durable before any flush (group-commit write to the WAL) that carries it is written.
  *   WAL-8  Two files stay reserved for truncations, epoch changes and checkpoint markers; data

@@ -241,7 +241,8 @@ TEST(wal_checkpoint, never_resumes_above_its_position)
     wal_case_deinit(&c);
 }
 
-/* Only one empty flush is written, however long the WAL is idle (WAL-6). */
+/* Only one empty flush is written, however long the WAL is idle (WAL-6). A stop after that is
+ * still marked as clean. */
 TEST(wal, writes_one_empty_flush_when_idle)
 {
     struct wal_case c;
@@ -259,6 +260,10 @@ TEST(wal, writes_one_empty_flush_when_idle)
 
     CHECK_INT(counters.flushes_empty, 1);
     CHECK_INT(counters.flushes, 2);
+
+    wal_case_stop(&c);
+    wal_case_start(&c);
+    CHECK(c.report.was_clean);
     wal_case_deinit(&c);
 }
 
