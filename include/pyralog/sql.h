@@ -58,7 +58,8 @@ struct pyr_sql_result {
     const struct pyr_sql_value *values; /* row_count * column_count values, row by row. */
     size_t row_count;
     bool is_cached; /* The result came from the result cache. */
-    /* Why the result may not be what the user expects, such as a hidden field; NULL if there is no reason. */
+    /* Why the result may not be what the user expects, such as a hidden field; NULL if there is no
+     * reason. */
     const char *note;
 };
 

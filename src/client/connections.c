@@ -141,7 +141,8 @@ struct client_link *links_next(struct client *client, uint32_t lane, uint64_t no
 
 /* -- Connecting -- */
 
-/* A send fails if the node has closed the connection. `last_error` may hold the reason that it gave. */
+/* A send fails if the node has closed the connection. `last_error` may hold the reason that it
+ * gave. */
 static void explain_failed_send(const struct client *client,
                                 enum pyr_err err,
                                 struct pyr_error *reterr)

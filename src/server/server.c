@@ -610,8 +610,9 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
     return PYR_OK;
 }
 
-/* Choose where the HTTP API's client reaches this node. The advertised address may work only from outside, as a mapped port does. With
- * TLS it is tried first, because the certificate need not name the listener's own address. */
+/* Choose where the HTTP API's client reaches this node. The advertised address may work only from
+ * outside, as a mapped port does. With TLS it is tried first, because the certificate need not name
+ * the listener's own address. */
 static void choose_api_addresses(struct server *server)
 {
     struct strbuf text = strbuf_of(server->api_addresses, sizeof server->api_addresses);

@@ -252,8 +252,9 @@ static bool list_add(struct value_list *list, sqlite3_value *value)
     return list->values[list->count++] != NULL;
 }
 
-/* Return whether the rows for @value can be read by themselves: make_bound turns it into a range, and that range does not
- * overlap those of @earlier. SQLite passes the values of a list in ascending order. */
+/* Return whether the rows for @value can be read by themselves: make_bound turns it into a range,
+ * and that range does not overlap those of @earlier. SQLite passes the values of a list in
+ * ascending order. */
 static bool has_own_range(sqlite3_value *value, bool is_numeric, const struct value_list *earlier)
 {
     const int type = sqlite3_value_type(value);
@@ -272,7 +273,8 @@ static bool has_own_range(sqlite3_value *value, bool is_numeric, const struct va
     return fabs(number) < 1e300 && number - previous > fabs(number) * 1e-12 + 1e-290;
 }
 
-/* Copy the list of the cursor's IN. Leave the copy empty if one scan of all rows is needed or cheaper. */
+/* Copy the list of the cursor's IN. Leave the copy empty if one scan of all rows is needed or
+ * cheaper. */
 static enum pyr_err read_list(struct sql_cursor *cursor, struct pyr_error *reterr)
 {
     enum { SHORT_LIST_MAX = 16 };
@@ -308,7 +310,8 @@ static enum pyr_err read_list(struct sql_cursor *cursor, struct pyr_error *reter
     return PYR_OK;
 }
 
-/* Start the lookup or the scan for the cursor's plan, with the next value of its list if it has one. */
+/* Start the lookup or the scan for the cursor's plan, with the next value of its list if it has
+ * one. */
 static enum pyr_err start_read(struct sql_cursor *cursor, struct pyr_error *reterr)
 {
     struct table_scan *scan = cursor->state;

@@ -153,7 +153,8 @@ struct sql_catalog {
     size_t scan_count;
     struct sql_scan scans[SQL_SCANS_MAX];
     struct sql_versions versions;
-    /* By column: the field that is hidden by a built-in column which the statement has read, or "". */
+    /* By column: the field that is hidden by a built-in column which the statement has read, or
+     * "". */
     char hidden_fields[SQL_BUILT_INS_MAX][SQL_BUILT_IN_NAME_BYTES];
     struct sql_advisor *advisor; /* NULL between statements. */
 };
