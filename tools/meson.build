@@ -10,7 +10,7 @@ test('regressions', python, args: [files('hunt.py'), '--regressions'], depends: 
 test('tidy', python, args: [files('tidy.py'), '--tap'], protocol: 'tap', suite: 'lint')
 foreach check : ['clang-tidy', 'cppcheck', 'format', 'headers', 'symbols']
   test(check, python, args: [files('lint.py'), check], depends: [programs, pyralog_shared, pyralog_static, sql_extension],
-    protocol: 'tap', suite: 'lint', timeout: 60)
+    protocol: 'tap', suite: 'lint')
 endforeach
 
 # Each kind of build checks that its own instrumentation works.
@@ -21,10 +21,10 @@ elif has_sanitizer
   test('canary', python, args: [files('canary.py'), get_option('b_sanitize'), program_canary], protocol: 'tap',
     suite: ['unit', 'threads'])
 else
-  test('model', python, args: files('model.py'), protocol: 'tap', suite: 'deep', timeout: 60)
+  test('model', python, args: [files('model.py'), '--if-changed'], depends: program_sim, protocol: 'tap', suite: 'deep')
 endif
 if get_option('mutants')
-  test('mutants', python, args: files('mutants.py'), depends: program_sim, protocol: 'tap', suite: ['mutants', 'deep'], timeout: 60)
+  test('mutants', python, args: files('mutants.py'), depends: program_sim, protocol: 'tap', suite: ['mutants', 'deep'])
 endif
 
 long_test = {'protocol': 'tap', 'suite': 'long', 'depends': programs, 'is_parallel': false}

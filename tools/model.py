@@ -3,6 +3,7 @@
 """Check the election and commit model exhaustively with Spin. Prints one TAP case per search.
 
     tools/model.py [CASE]...         default: all cases; PYRALOG_TEST_LENGTH=long adds larger bounds
+    tools/model.py --if-changed      likewise, unless these searches have already passed for this model
     tools/model.py --trace CASE      print the shortest counterexample of a case
 
 There are three kinds of case:
@@ -11,9 +12,11 @@ There are three kinds of case:
     mistake   breaks one protocol rule on purpose, and must find a counterexample.
     reach     must reach a given state, which shows that the model is not trivially safe.
 
+A complete run that passes is recorded in test/model/verified.txt. Commit that file with the model.
 docs/internals/model.md describes the model.
 """
 import argparse
+import hashlib
 import os
 import re
 import subprocess
@@ -25,6 +28,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 MODEL = ROOT / "test" / "model" / "election.pml"
+VERIFIED = MODEL.with_name("verified.txt")
 # One model step is three Spin steps: choose an action, run it, normalize the state.
 SPIN_STEPS = 3
 DEPTH_MAX = 100000
@@ -193,9 +197,18 @@ def trace(case):
     return 0
 
 
+def record_of(searches):
+    """Return the text of verified.txt for @searches. Their results depend only on their arguments and on the model."""
+    lines = ["# tools/model.py writes this file when these searches have passed. Do not edit it.",
+             f"{MODEL.name} {hashlib.sha256(MODEL.read_bytes()).hexdigest()}",
+             *(f"{case.name} {' '.join(case.arguments())}" for case in searches)]
+    return "\n".join(lines) + "\n"
+
+
 def main():
     parser = argparse.ArgumentParser(prog="tools/model.py")
     parser.add_argument("--trace", metavar="CASE")
+    parser.add_argument("--if-changed", action="store_true")
     parser.add_argument("case", nargs="*")
     options = parser.parse_args()
     known = cases("long" if options.case else os.environ.get("PYRALOG_TEST_LENGTH"))
@@ -207,6 +220,9 @@ def main():
     chosen = [case for case in known if not options.case or case.name in options.case]
     if {case.name for case in chosen} < set(options.case):
         parser.error("the cases are: " + " ".join(case.name for case in known))
+    if options.if_changed and VERIFIED.exists() and VERIFIED.read_text() == record_of(chosen):
+        print(f"1..1\nok 1 - the model has not changed since its {len(chosen)} searches passed")
+        return 0
     print(f"1..{len(chosen)}")
     is_bad = False
     # At most two searches at a time, because each may use almost 4 GiB.
@@ -216,6 +232,8 @@ def main():
                 print(f"# {text}")
             print(f"{'not ' if problem else ''}ok {number} - {line}", flush=True)
             is_bad |= bool(problem)
+    if not is_bad and not options.if_changed and record_of(chosen) == record_of(cases("full")):
+        VERIFIED.write_text(record_of(chosen))
     return 1 if is_bad else 0
 
 

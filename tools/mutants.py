@@ -58,8 +58,8 @@ def read_tests():
 
 @functools.cache
 def read_passes():
-    """Return {program: time} for the test programs that have passed with all their cases, according to meson's logs."""
-    runs = [json.loads(line) for log in BUILD.glob("meson-logs/*-sampled.json") for line in log.read_text().splitlines()]
+    """Return {program: time} for the test programs that have passed, according to meson's logs."""
+    runs = [json.loads(line) for log in BUILD.glob("meson-logs/*.json") for line in log.read_text().splitlines()]
     return {run["command"][-1]: run["starttime"] for run in runs if run["result"] == "OK"}
 
 

@@ -28,15 +28,16 @@ SKIPS_FILE = "test/skips.txt"
 
 # One call of `meson test`. Without suites, the setup decides what runs.
 Step = collections.namedtuple("Step", "kind setup suites niceness", defaults=("", 0))
-COMPUTING = "unit fault sim fuzz"
 # Work that only computes yields to the tests on real nodes, which depend on timers.
 BACKGROUND = 10
 
 
-def deep_lanes(setup, sanitizer_setup, more_suites):
-    return [[Step("release", setup, f"cluster tools {more_suites}"), Step("tsan", sanitizer_setup, "threads")],
-            [Step("release", setup, f"{COMPUTING} seeds lint deep", BACKGROUND), Step("fuzz", setup, "deep", BACKGROUND)],
-            [Step("asan", sanitizer_setup, COMPUTING, BACKGROUND), Step("asan", "sampled", "mutants", BACKGROUND)]]
+def deep_lanes(setup, sanitizer_setup, simulator_setup):
+    """Return the lanes of --ci or --long. Under AddressSanitizer, a simulated cluster runs ten times as long, so it has its own setup."""
+    return [[Step("release", setup, "cluster tools web clients"), Step("tsan", sanitizer_setup, "threads")],
+            [Step("release", setup, "unit fault sim fuzz scale lint deep", BACKGROUND), Step("fuzz", setup, "deep", BACKGROUND)],
+            [Step("asan", sanitizer_setup, "unit fault fuzz", BACKGROUND), Step("asan", simulator_setup, "sim", BACKGROUND),
+             Step("asan", "sampled", "mutants", BACKGROUND)]]
 
 
 # For each mode: the levels of tools/setup.sh, and the phases. The lanes of a phase run at the same time, and the steps of a
@@ -44,9 +45,9 @@ def deep_lanes(setup, sanitizer_setup, more_suites):
 MODES = {
     "default": (["test"], [[[Step("release", "default")]]]),
     "lint": (["deep"], [[[Step("release", "full", "lint")]]]),
-    "ci": (["deep", "ci"], [deep_lanes("full", "sampled", "web clients")]),
+    "ci": (["deep", "ci"], [deep_lanes("full", "sampled", "default")]),
     "interop": (["interop"], [[[Step("release", "full", "interop")]]]),
-    "long": (["long"], [deep_lanes("long", "full", "web clients"), [[Step("release", "long", "interop long")]]]),
+    "long": (["long"], [deep_lanes("long", "full", "full"), [[Step("release", "long", "interop long")]]]),
 }
 # The level of tools/setup.sh that a build or a suite needs, if that is not `test`.
 PACKAGE_LEVELS = {"fuzz build": "deep", "lint": "deep", "deep": "deep", "web": "deep", "clients": "ci", "interop": "interop",

@@ -7,7 +7,7 @@ test('commands', executable('test_commands', 'test_commands.c', 'test_compare.c'
 test('kill9', executable('test_kill9', 'test_kill9.c', link_with: program_lib, dependencies: [base_dep, case_dep]),
   depends: programs, suite: ['cluster', 'random'], kwargs: cluster_test)
 test('seeds', executable('test_seeds', 'test_sim_sweep.c', link_with: program_lib, dependencies: [base_dep, case_dep]),
-  depends: program_sim, env: fast_malloc, protocol: 'tap', suite: ['seeds', 'slow'])
+  depends: program_sim, env: fast_malloc, protocol: 'tap', suite: ['scale', 'slow'])
 
 # As in test/cluster, the lists are the cases that the default suite runs.
 foreach name, cases : {
