@@ -95,6 +95,10 @@ subdir('docs/man')
 if dep_cmocka.found()
   subdir('test')
   subdir('tools')
+elif not get_option('tests').disabled()
+  # Without a test, `meson test` would report success.
+  test('needs_cmocka', find_program('sh'), args: ['-c',
+    'echo "The tests need cmocka. Run tools/setup.sh, and then: meson setup --reconfigure -Dtests=enabled BUILD"; exit 1'])
 endif
 subdir('bench')
 
