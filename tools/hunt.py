@@ -216,7 +216,8 @@ def hunt(seconds):
 def replay_regressions():
     """Run each line of test/regressions.txt whose program this run of meson has built. Return the exit status."""
     tests = {test["name"]: test for test in build.introspect(build.directory_under_test(), "tests")}
-    is_full = int(os.environ.get("PYRALOG_TEST_PERCENT", 100)) >= 100
+    # Only a full run of the release build has built all programs for the tests on real nodes.
+    is_full = int(os.environ.get("PYRALOG_TEST_PERCENT", 100)) >= 100 and build.directory_under_test() == build.directory_of("release")
     rows = [words for line in REGRESSIONS.read_text().splitlines() if (words := line.partition("#")[0].split())]
     rows = [row for row in rows if is_full or row[0] == SIMULATOR or not build.suites_of(tests[row[0]]) & {"cluster", "slow"}]
     print(f"1..{len(rows)}")

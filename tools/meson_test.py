@@ -22,11 +22,13 @@ class Tally:
     def __init__(self, passed=0, failed=(), skipped=()):
         self.passed, self.failed, self.skipped = passed, list(failed), list(skipped)
         self.cpu_seconds = {}  # By program.
+        self.failed_setups = {}  # The meson setup in which each program failed.
 
     def add(self, other):
         self.passed += other.passed
         self.failed += other.failed
         self.skipped += other.skipped
+        self.failed_setups |= other.failed_setups
         for program, seconds in other.cpu_seconds.items():
             self.cpu_seconds[program] = self.cpu_seconds.get(program, 0) + seconds
 
@@ -54,8 +56,11 @@ def count_program(name, run, cases):
         else:
             tally.passed += 1
 
-    if run["result"] == "OK":
-        tally.passed = tally.passed or 1  # A program that does not print TAP is one case.
+    # Meson accepts output without a plan, and a wrong plan if all cases were skipped.
+    if cases and run["result"] in ("OK", "SKIP") and not re.search(rf"^1\.\.{len(cases)}$", run["stdout"], re.M):
+        tally.failed.append((f"{name}: ended early, after {len(cases)} cases", excerpt(run)))
+    elif run["result"] == "OK":
+        tally.passed += not cases  # A program that does not print TAP is one case.
     elif run["result"] == "SKIP" and not cases:
         tally.failed.append((f"{name}: ran no test cases", excerpt(run)))
     elif run["result"] != "SKIP" and not tally.failed:
@@ -90,6 +95,7 @@ def run(kind, setup, arguments=(), log="testlog", env=None, niceness=0, output=N
     stem = directory / "meson-logs" / f"{log}-{setup}"
     has_logs = stem.with_suffix(".junit.xml").exists()
     tally = read_logs(stem, "" if kind == "release" else f"{kind}/") if has_logs else Tally()
+    tally.failed_setups = {name.partition(":")[0]: setup for name, _ in tally.failed}
     if not tally.failed and (status != 0 or not has_logs):
         problem = "was interrupted" if has_logs else "ran no test, because the build failed or no test matches"
         tally.failed.append((f"meson test in {directory.relative_to(build.ROOT)} {problem}", ""))

@@ -34,7 +34,8 @@ HANG_SECONDS_MIN = 60
 NO_SUCH_CASE = 2
 # The ordinary tests of this build look for memory errors. Here, the sanitizer's expensive features would only cost time.
 ASAN_OPTIONS = "detect_leaks=0:quarantine_size_mb=0:malloc_context_size=0:detect_stack_use_after_return=0"
-# Tests in these meson suites are deterministic and slow, so an earlier pass serves as their baseline.
+# Tests in these meson suites are deterministic and slow, so an earlier pass serves as their baseline. That pass may have
+# been shorter, but the release build runs all of their cases and seeds.
 DETERMINISTIC_SUITES = {"pyralog:fault", "pyralog:sim"}
 
 

@@ -32,11 +32,11 @@ Step = collections.namedtuple("Step", "kind setup suites niceness", defaults=(""
 BACKGROUND = 10
 
 
-def deep_lanes(setup, sanitizer_setup, simulator_setup):
-    """Return the lanes of --ci or --long. Under AddressSanitizer, a simulated cluster runs ten times as long, so it has its own setup."""
+def deep_lanes(setup, sanitizer_setup, simulator_setup, simulator_suites):
+    """Return the lanes of --ci or --long. Under AddressSanitizer, the simulators run ten times as long, so they have their own step."""
     return [[Step("release", setup, "cluster tools web clients"), Step("tsan", sanitizer_setup, "threads")],
             [Step("release", setup, "unit fault sim fuzz scale lint deep", BACKGROUND), Step("fuzz", setup, "deep", BACKGROUND)],
-            [Step("asan", sanitizer_setup, "unit fault fuzz", BACKGROUND), Step("asan", simulator_setup, "sim", BACKGROUND),
+            [Step("asan", sanitizer_setup, "unit fault fuzz", BACKGROUND), Step("asan", simulator_setup, simulator_suites, BACKGROUND),
              Step("asan", "sampled", "mutants", BACKGROUND)]]
 
 
@@ -45,9 +45,9 @@ def deep_lanes(setup, sanitizer_setup, simulator_setup):
 MODES = {
     "default": (["test"], [[[Step("release", "default")]]]),
     "lint": (["deep"], [[[Step("release", "full", "lint")]]]),
-    "ci": (["deep", "ci"], [deep_lanes("full", "sampled", "default")]),
+    "ci": (["deep", "ci"], [deep_lanes("full", "sampled", "default", "sim")]),
     "interop": (["interop"], [[[Step("release", "full", "interop")]]]),
-    "long": (["long"], [deep_lanes("long", "full", "full"), [[Step("release", "long", "interop long")]]]),
+    "long": (["long"], [deep_lanes("long", "full", "full", "sim scale"), [[Step("release", "long", "interop long")]]]),
 }
 # The level of tools/setup.sh that a build or a suite needs, if that is not `test`.
 PACKAGE_LEVELS = {"fuzz build": "deep", "lint": "deep", "deep": "deep", "web": "deep", "clients": "ci", "interop": "interop",
@@ -114,7 +114,7 @@ def run_selected(options):
     arguments = [*(f"--suite={suite}" for suite in suites), *(test["name"] for test in tests)]
     if options.case:
         arguments.append(f"--test-args={options.case}")
-    setup = "default" if options.module else "full" if options.full else "sampled"
+    setup = "default" if options.module else options.setup or "sampled"
     return meson_test.run(kind, setup, arguments, env={"PYRALOG_SEED": str(options.seed)})
 
 
@@ -154,9 +154,8 @@ def print_results(tally, seconds):
         print(f"skipped: {name}: {reason}")
     for name, details in tally.failed:
         print(f"FAILED: {name}", *(f"    {line}" for line in details.splitlines()), sep="\n")
-    for program in dict.fromkeys(name.partition(":")[0] for name, _ in tally.failed):
-        if program in tally.cpu_seconds:
-            print(f"To run it again: ./tools/test.sh --test {program}")
+    for program, setup in tally.failed_setups.items():
+        print(f"To run it again: ./tools/test.sh --test {program} --setup {setup}")
 
 
 def parse_arguments():
@@ -166,7 +165,7 @@ def parse_arguments():
     for mode, text in (("lint", "run only the style checks and linters"),
                        ("ci", "run all tests at full length, with the linters, sanitizers, model checker, mutants and some Kafka clients"),
                        ("interop", "run third-party Kafka clients, tools and test suites, and test the packages"),
-                       ("long", "run everything, with ten times the iterations of --ci (takes hours)")):
+                       ("long", "run --ci with ten times the iterations, --interop, and other file systems and architectures (takes hours)")):
         what.add_argument(f"--{mode}", dest="mode", action="store_const", const=mode, help=text)
     what.add_argument("--hunt", metavar="TIME", type=hunt.parse_duration,
                       help="search for new bugs with new seeds and with fuzzers for this long, such as 90s, 20m or 1h")
@@ -175,11 +174,12 @@ def parse_arguments():
     one = parser.add_argument_group("with --test")
     one.add_argument("--case", metavar="TEXT", help="run only the cases whose name contains TEXT")
     one.add_argument("--seed", metavar="N", type=int, default=0, help="use other seeds than the fixed ones")
-    one.add_argument("--full", action="store_true", help="run all iterations, as --ci does, instead of a tenth")
+    one.add_argument("--setup", choices=("default", "sampled", "full", "long"),
+                     help="how much to run: as the default suite does, or all cases with 10%% (the default), 100%% or 1000%% of the iterations")
     parser.set_defaults(mode="default")
     options = parser.parse_args()
-    if not options.test and (options.case or options.seed or options.full):
-        parser.error("--case, --seed and --full require --test")
+    if not options.test and (options.case or options.seed or options.setup):
+        parser.error("--case, --seed and --setup require --test")
     return options
 
 

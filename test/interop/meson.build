@@ -1,33 +1,33 @@
 # SPDX-License-Identifier: Apache-2.0
 # Other people's clients, tools and test suites. Each script first downloads its programs. CI runs the suite `clients`.
-interop_test = {'protocol': 'tap', 'depends': program_pyralog, 'timeout': 90}
+interop_test = {'protocol': 'tap', 'depends': program_pyralog}
 
 test('librdkafka_quick', python, args: files('librdkafka_quick.py'), env: in_memory, suite: 'clients', kwargs: interop_test)
 foreach name : ['confluent_python', 'kafkajs']
   test(name, python, args: files(name + '.py'), env: in_memory, suite: ['clients', 'interop'], kwargs: interop_test)
 endforeach
 
-foreach name : ['differential', 'java', 'librdkafka_noautocreate', 'librdkafka_secure', 'otlp']
+foreach name : ['librdkafka_noautocreate', 'librdkafka_secure', 'otlp']
   test(name, python, args: files(name + '.py'), suite: 'interop', kwargs: interop_test)
 endforeach
-test('java_5x4', python, args: [files('java.py'), '--nodes=5', '--shards=4', 'tool', 'streams'], suite: 'interop', kwargs: interop_test)
-test('migrate_kafka', python, args: files('migrate.py'), suite: 'interop', kwargs: interop_test)
 test('message_layouts', python, args: [files('message_layouts.py'), kafka_pages], suite: 'interop', kwargs: interop_test)
 foreach name, helpers : {
   'porcupine': [program_sim, program_table_client, program_check_history],
   'pprof': [program_planted],
   's3_client': [store_tests]}
-  test(name, python, args: files(name + '.py'), depends: [program_pyralog] + helpers, protocol: 'tap', suite: 'interop', timeout: 90)
+  test(name, python, args: files(name + '.py'), depends: [program_pyralog] + helpers, protocol: 'tap', suite: 'interop')
 endforeach
-test('rolling_upgrade', python, args: files('../compat/rolling_upgrade.py'), suite: 'interop', kwargs: interop_test)
 
 # These measure time, or need the whole machine.
 exclusive_test = interop_test + {'suite': 'interop', 'is_parallel': false}
-foreach name : ['franz_go', 'librdkafka', 'librdkafka_kip848', 'librdkafka_timing']
+foreach name : ['differential', 'franz_go', 'java', 'librdkafka', 'librdkafka_kip848', 'librdkafka_timing']
   test(name, python, args: files(name + '.py'), kwargs: exclusive_test)
 endforeach
 test('librdkafka_share', python, args: files('librdkafka_share.py'), env: in_memory, kwargs: exclusive_test)
 test('franz_go_5x4', python, args: [files('franz_go.py'), '--nodes=5', '--shards=4'], kwargs: exclusive_test)
+test('java_5x4', python, args: [files('java.py'), '--nodes=5', '--shards=4', 'tool', 'streams'], kwargs: exclusive_test)
+test('migrate_kafka', python, args: files('migrate.py'), kwargs: exclusive_test)
+test('rolling_upgrade', python, args: files('../compat/rolling_upgrade.py'), kwargs: exclusive_test)
 test('s3_chaos', python, args: [files('../chaos/chaos.py'), '--store=s3', '--topics=orders,news,payments', '--pause-ms=5'],
   kwargs: exclusive_test + {'protocol': 'exitcode'})
 

@@ -31,13 +31,14 @@ class Suite(ProjectCase):
         output = self.check("2 passed, 1 failed, 1 skipped")
         self.assertRegex(output, r"skipped: bad: \w+: for a reason")
         self.assertRegex(output, r"(?s)FAILED: bad: fail_always_.*# run 4 - fail_always_crashes")
-        self.assertIn("./tools/test.sh --test bad", output)
+        self.assertIn("./tools/test.sh --test bad --setup default", output)
         self.assertRegex(output, r"\d\.\d good")
 
     def test_incomplete_programs(self):
         """an early exit, a bad exit status and a program without cases each fail"""
-        self.define(early="echo 1..2; echo ok 1", status=f"{PASS}; printf '# \\033[1m\\n'; exit 3", empty="true", crash="kill -SEGV $$")
-        output = self.check("2 passed, 4 failed, 0 skipped")
+        self.define(early="echo 1..2; echo ok 1", status=f"{PASS}; printf '# \\033[1m\\n'; exit 3", empty="true", crash="kill -SEGV $$",
+                    unplanned="echo ok 1")
+        output = self.check("3 passed, 5 failed, 0 skipped")
         self.assertIn("killed by SIGSEGV", output)
         self.assertIn("empty: ran no test cases", output)
 

@@ -3,7 +3,7 @@
  * Counts the work that clusters of several sizes do for a request and while they are idle, and
  * fails if a count has grown beyond its entry in costs.txt. That file explains the counts.
  *
- * To rewrite the file: PYRALOG_COSTS_WRITE=1 ./tools/test.sh --test costs --full
+ * To rewrite the file: PYRALOG_COSTS_WRITE=1 ./tools/test.sh --test costs --setup full
  */
 #include <stdio.h>
 
