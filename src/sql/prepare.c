@@ -286,6 +286,17 @@ enum pyr_err sql_discover_in_subqueries(struct sql_catalog *catalog,
     return PYR_OK;
 }
 
+bool sql_names_collation(const char *text)
+{
+    for (const char *token = text, *end = text; token[0]; token = end) {
+        (void)query_skip_token(&end);
+        if (is_keyword(token, end, "COLLATE")) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* -- Table names -- */
 
 /* Return the start of the first token at or after @at that is not blank. */
@@ -322,10 +333,11 @@ static enum pyr_err check_table_name(const char *text, struct pyr_error *reterr)
     return PYR_OK;
 }
 
+/* WINDOW and WITH are missing, because they can also be names. */
 static bool ends_from_clause(const char *token, const char *end)
 {
-    static const char *const words[] = {"WHERE",  "GROUP",  "HAVING", "WINDOW",    "ORDER", "LIMIT",
-                                        "SELECT", "VALUES", "WITH",   "RETURNING", "SET"};
+    static const char *const words[] = {"WHERE",  "GROUP",  "HAVING",    "ORDER", "LIMIT",
+                                        "SELECT", "VALUES", "RETURNING", "SET"};
 
     for (size_t index = 0; index < COUNT_OF(words); index++) {
         if (is_keyword(token, end, words[index])) {
@@ -353,11 +365,10 @@ enum pyr_err sql_check_table_names(const char *text, struct pyr_error *reterr)
             is_in_from[++depth] = expects_table;
         } else if (token[0] == ')') {
             depth -= depth > 0;
-        } else if (ends_from_clause(token, end)) {
-            is_in_from[depth] = false;
         } else if (expects_table || follows_in) {
             TRY(check_table_name(token, reterr));
         }
+        is_in_from[depth] &= !ends_from_clause(token, end);
         const bool starts_from = is_keyword(token, end, "FROM") && !follows_distinct;
         is_in_from[depth] |= starts_from;
         expects_table = is_in_from[depth] &&

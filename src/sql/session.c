@@ -577,7 +577,7 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
     sql->catalog.advisor = &statement->advisor;
     sql->saw_volatile = false;
     /* This lasts for the session, because a view or a TEMP table keeps its collation. */
-    sql->catalog.lacks_collations &= sqlite3_strlike("%COLLATE%", text, 0) != 0;
+    sql->catalog.lacks_collations &= !sql_names_collation(text);
     enum pyr_err err = sql_discover_in_subqueries(&sql->catalog, query, reterr);
     if (err == PYR_OK) {
         err = compile(sql, query, &statement->query, reterr);

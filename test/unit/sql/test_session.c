@@ -136,8 +136,8 @@ TEST(sql, keeps_the_collation_of_an_alternative)
 {
     struct fixture fixture;
     fixture_open(&fixture, NULL);
-    check_plan(&fixture, "age FROM users WHERE key IN ('u001', 'u002')", "key lookup for key = ?",
-               2);
+    check_plan(&fixture, "age FROM users WHERE key IN ('u001', 'u002', 'collate')",
+               "key lookup for key = ?", 2);
 
     CHECK_TEXT(
         run(&fixture,
@@ -159,6 +159,7 @@ TEST(sql, refuses_a_dotted_table_name_without_quotes)
         "shop.users",
         "\"shop\" /* */ . [users]",
         "users a, shop.users",
+        "users window, shop.users",
         "users a JOIN shop.users ON 1",
         "(users a, (shop.users))",
         "users a JOIN users b ON (a.age, 1) = (b.age, 1), shop.users",
