@@ -14,10 +14,10 @@
 #include "program.h"
 
 /* A short run: few batches and few faults. */
-#define LIGHT "--acknowledged-wanted=50", "--faults-wanted=2", "--fault-phase-max=2s"
+#define LIGHT "--acknowledged-wanted=50", "--faults-wanted=2", "--fault-phase-max=2s", "--quiet"
 
 /* A network slower than every timeout: no leader is ever elected, which is a violation. */
-#define HOPELESS "--link-min=20s", "--link-max=20s", "--fault-phase-max=1s"
+#define HOPELESS "--link-min=20s", "--link-max=20s", "--fault-phase-max=1s", "--quiet"
 
 enum { WORDS_MAX = 128 };
 
@@ -163,8 +163,9 @@ SLOW_TEST(sim_one, prints_the_history)
 
 TEST(sim_one, enforces_the_seed_timeout)
 {
-    struct program *program = PROGRAM("pyralog-sim", "--seeds=1-1", "--seed-timeout=300ms",
-                                      "--acknowledged-wanted=1000000", "--fault-phase-max=1000h");
+    struct program *program =
+        PROGRAM("pyralog-sim", "--seeds=1-1", "--seed-timeout=300ms", "--quiet",
+                "--acknowledged-wanted=1000000", "--fault-phase-max=1000h");
 
     check_contains(program->out, "seed 1: the run exceeded --seed-timeout\n");
     check_last(program->out, "1 of 1 seed violated: 1");
@@ -221,7 +222,7 @@ SLOW_TEST(sim_sweep, runs_both_simulators)
 
 TEST(sim_sweep, stops_after_its_duration)
 {
-    struct program *program = PROGRAM("pyralog-sim", "--duration=100ms", "--quiet", LIGHT);
+    struct program *program = PROGRAM("pyralog-sim", "--duration=100ms", LIGHT);
 
     check_contains(program->out, "000000 and up ");
     check_contains(program->out, " counted, no violation\n");
@@ -261,8 +262,7 @@ static long done_of(const char *path)
 /* Start a long sweep with --resume, send it the signal @number, and return its exit status. */
 static int sweep_end_by(int number)
 {
-    const char *const words[] = {"pyralog-sim",   "--seeds=1-1000000", LIGHT,
-                                 "--resume=kept", "--quiet",           NULL};
+    const char *const words[] = {"pyralog-sim", "--seeds=1-1000000", LIGHT, "--resume=kept", NULL};
     int fd = -1;
     pid_t child = program_start(words, &fd);
     char text[256];

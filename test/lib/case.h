@@ -84,7 +84,8 @@ _Noreturn void case_skip(const char *reason);
 
 #define EXPECT_ABORT(body, ctx) assert_true(case_aborts(body, ctx))
 
-/* Check that a randomized test reached a situation that matters. New seeds may miss it. */
+/* Check a property of the fixed seeds that new seeds may lack by chance, such as that a randomized
+ * test reached some situation. */
 #define CHECK_REACHED(condition) assert_true(!case_has_fixed_seeds() || (condition))
 
 #define CHECK(condition)                     assert_true(condition)

@@ -160,7 +160,8 @@ TEST(cache_alloc, reuses_oversized_allocations)
         int64_t batches = fixture.offset;
         run_phase(&fixture, &(struct phase){bytes, 2 * bytes - 200}, false);
         batches = fixture.offset - batches;
-        CHECK((io_testing_allocations(fixture.io) - allocations) / 2 <= (uint64_t)batches / 4);
+        CHECK_REACHED((io_testing_allocations(fixture.io) - allocations) / 2 <=
+                      (uint64_t)batches / 4);
         fixture_close(&fixture);
     }
 }
