@@ -253,7 +253,11 @@ static bool run_case(const struct case_entry *entry, size_t number, int memory_f
     const struct elapsed start = elapsed_read();
     has_printed_seed = false;
     report_fd = capture_output(memory_fd);
+    const pid_t runner = getpid();
     int failed = _cmocka_run_group_tests("case", &test, 1, NULL, NULL);
+    if (getpid() != runner) {
+        _exit(1); /* A check or a skip in a forked child. It must not run the remaining tests. */
+    }
     restore_output(report_fd);
 
     bool is_skipped = print_captured(memory_fd, reason, sizeof reason);

@@ -346,6 +346,7 @@ TEST(file_posix, takes_a_file_size_limit_for_a_full_disk)
     if (!BACKEND_CAN_FORK) {
         case_skip("the thread sanitizer has no threads after fork");
     }
+    io_destroy(backend_create(&(struct backend_options){0})); /* Only the parent can skip. */
     pid_t child = fork();
     CHECK(child >= 0);
     if (child == 0) {
