@@ -171,7 +171,7 @@ TEST(host_process, tolerates_interrupted_system_calls)
 /* Checks the umask, resource limits, working directory and locale. */
 TEST(host_process, does_not_change_process_wide_state)
 {
-    const mode_t mask = 0123;
+    const mode_t mask = 0023;
     mode_t mask_before = umask(mask);
     struct rlimit limits[LIMITS];
     for (int which = 0; which < LIMITS; which++) {
