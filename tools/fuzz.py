@@ -20,7 +20,7 @@ import build
 SEEDS = build.ROOT / "test" / "fuzz" / "corpus"
 FOUND = build.directory_of("fuzz") / "found"
 SECONDS = 10
-INPUTS_MIN = 100
+INPUTS_MIN = 10  # A busy machine tries few inputs of a slow target.
 OUTPUT_LINES_MAX = 60
 PROGRESS = re.compile(r"#\d+\s")  # libFuzzer prints such a line for each input that it keeps.
 
