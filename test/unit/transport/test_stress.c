@@ -276,12 +276,16 @@ TEST(stress, unresponsive_port_does_not_block)
     }
 }
 
-/* Send up to @count_max frames to node 2, stopping when the connection is lost. */
-static void send_until_cut(struct endpoint *endpoint, uint64_t count_max)
+/* Send up to @count_max frames to node 2, stopping when connection number @connection is lost.
+ * The link can reconnect between two sends, and then no send fails. */
+static void send_until_cut(struct endpoint *endpoint, uint64_t connection, uint64_t count_max)
 {
     enum pyr_err err = PYR_OK;
 
     for (uint64_t i = 1; i <= count_max && err != PYR_ERR_CLOSED; i++) {
+        if (endpoint_count(endpoint, ENDPOINT_OPENED) > connection) {
+            return;
+        }
         struct transport_buffer *frame =
             endpoint_frame(endpoint, 16 + i * 7919 % 40000, TRANSPORT_BULK, i);
         do {
@@ -312,11 +316,11 @@ TEST(stress, cut_connections_deliver_only_whole_frames)
 
     for (uint64_t cut = 1; cut <= relay.cuts; cut++) {
         endpoint_wait(one, ENDPOINT_OPENED, cut);
-        send_until_cut(one, UINT64_MAX);
+        send_until_cut(one, cut, UINT64_MAX);
     }
     endpoint_wait(one, ENDPOINT_OPENED, relay.cuts + 1);
     uint64_t before = endpoint_count(two, ENDPOINT_FRAMES);
-    send_until_cut(one, 100);
+    send_until_cut(one, relay.cuts + 1, 100);
     endpoint_wait(two, ENDPOINT_FRAMES, before + 100);
 
     endpoint_destroy(one);
