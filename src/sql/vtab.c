@@ -890,7 +890,8 @@ enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct pyr_error *
     return err;
 }
 
-/* Try the bug out, because distributions may fix it without a new version number. */
+/* Return whether this SQLite ignores COLLATE in an OR of comparisons. Run a query to find out,
+ * because distributions may fix the bug without changing the version number. */
 static bool has_collation_bug(sqlite3 *db)
 {
     static const char setup[] =

@@ -175,7 +175,8 @@ static enum pyr_err fetch_role(struct loader *loader,
     return PYR_OK;
 }
 
-/* Copy the first word after @tag in @xml, for the same reason as copy_word. */
+/* Copy the first word after @tag in @xml. The value goes into HTTP headers, where a line break
+ * would inject another header. */
 static void copy_xml_word(const char *xml, const char *tag, char *ret_word, size_t bytes_max)
 {
     (void)aws_xml_get(xml, tag, ret_word, bytes_max);

@@ -151,7 +151,7 @@ static void remind_leader(struct groups *groups,
         !share_runs_check(record.start, record.runs, &has_archiving) || !has_archiving) {
         return;
     }
-    /* Search again also if the topic is deleted, because it may be restored. */
+    /* Repeat the search for dead letters even if the topic is deleted: it may be restored. */
     if (!(is_deleted && MUTANT(dead_letter_search_ends))) {
         groups->shares.clean_end = 0;
     }
