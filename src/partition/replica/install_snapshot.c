@@ -173,7 +173,7 @@ enum pyr_err install_snapshot_apply(struct replica *replica,
     replica->quarantined_end = 0;
     ASSERT(replica->membership.is_known);
     ASSERT(info.position.end >= partition->offset_end);
-    membership_reset(&replica->membership, info.has_members ? &info.members : NULL,
-                     info.position.end);
+    config_history_reset(&replica->membership, info.has_members ? &info.members : NULL,
+                         info.position.end);
     return PYR_OK;
 }

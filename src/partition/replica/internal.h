@@ -90,8 +90,8 @@ struct replica {
     int32_t peers_max;
     /* Segment reads that were started for followers that have since been removed. */
     struct peer_read *orphaned_reads;
-    struct quorum_config config;  /* The initial configuration. */
-    struct membership membership; /* The configurations found in the log. */
+    struct quorum_config config;      /* The initial configuration. */
+    struct config_history membership; /* The configurations found in the log. */
     /* The configuration change count (membership.changes) last reported to the core. */
     uint64_t configured;
     int64_t catch_up_end; /* The offset that learners must reach to become voters. */
@@ -293,7 +293,7 @@ void config_finish_change(struct replica *replica);
 
 /** Allocate what adopting the configuration @row needs. Returns PYR_ERR_BUSY if out of memory. */
 MUST_CHECK enum pyr_err config_reserve(struct replica *replica,
-                                       const struct membership_row *row,
+                                       const struct config_history_row *row,
                                        struct pyr_error *reterr);
 
 /* -- effects.c -- */

@@ -22,7 +22,7 @@
 
 /* -- Allocation -- */
 
-static int32_t peer_count_of(const struct membership_row *row)
+static int32_t peer_count_of(const struct config_history_row *row)
 {
     struct quorum_set set;
     const struct quorum_config *newest = row->is_joint ? &row->next : &row->config;
@@ -61,13 +61,13 @@ static enum pyr_err peers_reserve(struct replica *replica, int32_t count)
 }
 
 enum pyr_err config_reserve(struct replica *replica,
-                            const struct membership_row *row,
+                            const struct config_history_row *row,
                             struct pyr_error *reterr)
 {
     ASSERT(replica->membership.is_known);
 
     if (peers_reserve(replica, peer_count_of(row)) != PYR_OK ||
-        membership_reserve(&replica->membership, 1) != PYR_OK) {
+        config_history_reserve(&replica->membership, 1) != PYR_OK) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "log '%s': out of memory for its replica configuration",
                        replica->partition->name);
@@ -83,14 +83,14 @@ enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct 
 
     struct batch_iter iter = {.rest = batches};
     while (has_memory && batch_iter_next(&iter)) { /* MEM-3 */
-        struct membership_row row;
+        struct config_history_row row;
         if (batch_is_control(&iter.header) &&
-            membership_read_batch(iter.data, &iter.header, &row)) {
+            config_history_read_batch(iter.data, &iter.header, &row)) {
             rows++;
             has_memory = peers_reserve(replica, peer_count_of(&row)) == PYR_OK;
         }
     }
-    if (!has_memory || membership_reserve(&replica->membership, rows) != PYR_OK) {
+    if (!has_memory || config_history_reserve(&replica->membership, rows) != PYR_OK) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "log '%s': out of memory for its replica configuration",
                        replica->partition->name);
@@ -103,13 +103,13 @@ enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct 
 /* Return the joint (old plus new) Raft configuration that precedes @row, the newest configuration,
  * if a voter that @row removed may still be the leader. Otherwise return NULL. A removed voter can
  * keep leading until @row is committed and one of the remaining voters has taken over. */
-static const struct membership_row *unsettled_joint_config(const struct replica *replica,
-                                                           const struct membership_row *row)
+static const struct config_history_row *unsettled_joint_config(const struct replica *replica,
+                                                               const struct config_history_row *row)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(row == membership_newest(&replica->membership));
+    ASSERT(row == config_history_newest(&replica->membership));
 
-    const struct membership_row *joint = row - 1;
+    const struct config_history_row *joint = row - 1;
     if (row == replica->membership.rows || row->is_joint || !joint->is_joint) {
         return NULL;
     }
@@ -147,7 +147,7 @@ static bool is_misplaced(const struct replica *replica)
 
     bool is_misplaced = assigns_storage_to_other(&replica->config, self);
     for (uint32_t index = 0; index < replica->membership.count; index++) {
-        const struct membership_row *row = &replica->membership.rows[index];
+        const struct config_history_row *row = &replica->membership.rows[index];
         is_misplaced |= assigns_storage_to_other(&row->config, self) ||
                         (row->is_joint && assigns_storage_to_other(&row->next, self));
     }
@@ -166,7 +166,7 @@ bool config_has_changed(const struct replica *replica)
 
 struct consensus_event config_event(struct replica *replica)
 {
-    const struct membership_row *row = membership_newest(&replica->membership);
+    const struct config_history_row *row = config_history_newest(&replica->membership);
     ASSERT(config_has_changed(replica));
     ASSERT(!row || peer_count_of(row) <= replica->peers_max);
 
@@ -180,9 +180,9 @@ struct consensus_event config_event(struct replica *replica)
         event.config_next = row->is_joint ? &row->next : NULL;
         event.offset_end = row->offset_end;
     }
-    const struct membership_row *left = row && replica->consensus.rollback.is_checking
-                                            ? unsettled_joint_config(replica, row)
-                                            : NULL;
+    const struct config_history_row *left = row && replica->consensus.rollback.is_checking
+                                                ? unsettled_joint_config(replica, row)
+                                                : NULL;
     if (left) {
         event.config = &left->config;
         event.config_next = &row->config;
@@ -198,7 +198,7 @@ enum { POLLS_PER_TIMEOUT = 8 };
 
 enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
 {
-    struct membership *membership = &replica->membership;
+    struct config_history *membership = &replica->membership;
     ASSERT(!membership->is_known);
 
     /* If the saved snapshot is ahead of the log, the replica uses the snapshot's configuration at
@@ -273,7 +273,7 @@ enum pyr_err replica_force_reconfigure(struct replica *replica,
 /* Append the replica configuration @row to the log. Returns PYR_ERR_BUSY if the caller must
  * retry. */
 static enum pyr_err row_append(struct replica *replica,
-                               const struct membership_row *row,
+                               const struct config_history_row *row,
                                struct pyr_error *reterr)
 {
     struct partition *partition = replica->partition;
@@ -286,7 +286,7 @@ static enum pyr_err row_append(struct replica *replica,
     uint8_t text[CONTROL_CONFIG_BYTES_MAX];
     const struct control control = {
         .type = CONTROL_CONFIG,
-        .as.config = {text, membership_write(row, (struct bytes_mut){text, sizeof text})}};
+        .as.config = {text, config_history_write(row, (struct bytes_mut){text, sizeof text})}};
     struct bytes_mut space;
     TRY(partition_reserve(partition, CONTROL_CONFIG_BATCH_BYTES_MAX, &space, reterr));
     int64_t offset = 0;
@@ -303,13 +303,13 @@ static enum pyr_err row_append(struct replica *replica,
 
 void config_finish_change(struct replica *replica)
 {
-    const struct membership_row *joint = membership_newest(&replica->membership);
+    const struct config_history_row *joint = config_history_newest(&replica->membership);
     ASSERT(joint && joint->is_joint);
     ASSERT(replica->configured == replica->membership.changes);
 
-    const struct membership_row row = {.config = joint->next};
+    const struct config_history_row row = {.config = joint->next};
     enum pyr_err err = row_append(replica, &row, NULL);
-    ASSERT(err == PYR_OK || joint == membership_newest(&replica->membership));
+    ASSERT(err == PYR_OK || joint == config_history_newest(&replica->membership));
 }
 
 static bool is_among(const struct replica_id *member,
@@ -356,11 +356,11 @@ static bool same_learners(const struct quorum_config *left, const struct quorum_
  * whether that changes the configuration. */
 static bool learners_admit(const struct quorum_config *now,
                            const struct quorum_config *wanted,
-                           struct membership_row *ret_row)
+                           struct config_history_row *ret_row)
 {
     bool is_other = false;
 
-    *ret_row = (struct membership_row){.config = *now};
+    *ret_row = (struct config_history_row){.config = *now};
     struct quorum_config *config = &ret_row->config;
     config->learner_count = 0;
     /* Drop learners that are no longer wanted. */
@@ -452,11 +452,11 @@ static enum pyr_err change_step(struct replica *replica,
                                 const struct quorum_config *wanted,
                                 struct pyr_error *reterr)
 {
-    struct membership_row row = {.config = *wanted};
+    struct config_history_row row = {.config = *wanted};
     ASSERT(consensus_can_reconfigure(&replica->consensus)); /* RPL-9 */
 
     if (!same_voters(now, wanted) && !learners_admit(now, wanted, &row)) {
-        row = (struct membership_row){.is_joint = true, .config = *now, .next = *wanted};
+        row = (struct config_history_row){.is_joint = true, .config = *now, .next = *wanted};
         row.config.learner_count = 0;
         TRY(catch_up_check(replica, wanted, reterr));
     }
@@ -469,7 +469,7 @@ static enum pyr_err change_step(struct replica *replica,
 
 void replica_config(const struct replica *replica, struct replica_config *ret_config)
 {
-    const struct membership_row *row = membership_newest(&replica->membership);
+    const struct config_history_row *row = config_history_newest(&replica->membership);
     ASSERT(replica->membership.is_known);
 
     *ret_config = (struct replica_config){.config = row ? row->config : replica->config,

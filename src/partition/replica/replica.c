@@ -143,7 +143,7 @@ static void replica_free(struct replica *replica)
     io_free(io, replica->rows);
     io_free(io, replica->progress);
     io_free(io, replica->streams);
-    membership_deinit(&replica->membership);
+    config_history_deinit(&replica->membership);
     io_free(io, replica);
 }
 
@@ -232,7 +232,7 @@ enum pyr_err replica_open_start(struct partition *partition,
     replica->start_retry_ns = UINT64_MAX;
     replica->damage = -1;
     core_init(replica, rows);
-    membership_init(&replica->membership, io);
+    config_history_init(&replica->membership, io);
     partition_state_init(&replica->state, io);
     replica->state.membership = &replica->membership;
     *ret_replica = replica;

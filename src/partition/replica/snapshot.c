@@ -88,14 +88,14 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
     if (!is_ahead) {
         return PYR_ERR_CORRUPT;
     }
-    struct membership *membership = &replica->membership;
+    struct config_history *membership = &replica->membership;
     if (!membership->is_known) {
         /* The snapshot is ahead of the local log, so membership changes in the log may be stale.
          * Track only those after both the snapshot's offset and the current log end. */
         int64_t end = MAX(info.position.end, replica->consensus.epochs.offset_end);
         bool has_members = info.has_members && !MUTANT(unknown_config_uses_initial); /* BLD-1 */
-        TRY(membership_start(membership, has_members ? &info.members : NULL, end,
-                             info.position.end));
+        TRY(config_history_start(membership, has_members ? &info.members : NULL, end,
+                                 info.position.end));
     }
     replica_snapshot_await(replica, info.position);
     return PYR_ERR_BUSY;
@@ -153,7 +153,7 @@ static enum pyr_err segment_read(struct io_task *task, struct pyr_error *reterr)
     return log_reader_read(&build->reader, &build->view, build->want, reterr);
 }
 
-static void read_done(struct io_task *task)
+static void on_snapshot_read(struct io_task *task)
 {
     struct state_build *build = task->job.ctx;
     struct replica *replica = build->replica;
@@ -171,8 +171,9 @@ static void read_start(struct replica *replica,
                        enum pyr_err (*read)(struct io_task *task, struct pyr_error *reterr))
 {
     struct state_build *build = replica->build;
-    build->task =
-        (struct io_task){.job = {.ctx = build, .is_urgent = true}, .run = read, .done = read_done};
+    build->task = (struct io_task){.job = {.ctx = build, .is_urgent = true},
+                                   .run = read,
+                                   .done = on_snapshot_read};
     replica->reads++;
     io_task_start(replica->partition->shard->loop, &build->task);
 }
@@ -281,7 +282,7 @@ bool replica_state_build(struct replica *replica)
     enum pyr_err err = build_start(replica);
     while (err == PYR_OK && !replica->state.is_known) {
         if (replica->build->task.is_running) {
-            replica->state_retry_ns = UINT64_MAX; /* Until read_done(). */
+            replica->state_retry_ns = UINT64_MAX; /* Until on_snapshot_read(). */
             return false;
         }
         err = build_continue(replica);
@@ -330,7 +331,7 @@ static bool has_reached_snapshot(const struct replica *replica)
 
 /* -- Saving -- */
 
-static void write_done(struct io_task *task)
+static void on_snapshot_written(struct io_task *task)
 {
     struct replica *replica = task->job.ctx;
     if (replica->is_config_unknown) { /* Build the state from the new snapshot. */
@@ -349,7 +350,7 @@ enum pyr_err replica_snapshot_write(struct replica *replica,
     const struct file_write_options options = {.loop = shard->loop,
                                                .dir = dir,
                                                .name = SNAPSHOT_FILE_NAME,
-                                               .done = write_done,
+                                               .done = on_snapshot_written,
                                                .ctx = replica};
     return file_write_poll(&replica->write, &options, snapshot, reterr);
 }

@@ -83,7 +83,7 @@ struct condition_response conditions_validate(const struct conditions *condition
     return response;
 }
 
-static void undo_drop_oldest(struct conditions *conditions)
+static void drop_oldest_condition_undo(struct conditions *conditions)
 {
     conditions->undo_start = conditions->undos[conditions->undo_first].offset_end;
     conditions->undo_first = (conditions->undo_first + 1) % conditions->undo_count_max;
@@ -102,7 +102,7 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
     } else {
         ASSERT(conditions->undo_count_max > 0);
         if (conditions->undo_count == conditions->undo_count_max) {
-            undo_drop_oldest(conditions);
+            drop_oldest_condition_undo(conditions);
         }
         uint32_t place =
             (conditions->undo_first + conditions->undo_count) % conditions->undo_count_max;
@@ -153,7 +153,7 @@ void conditions_commit(struct conditions *conditions, int64_t offset_end)
     conditions->committed = offset_end;
     while (conditions->undo_count > 0 && !MUTANT(undo_kept) &&
            conditions->undos[conditions->undo_first].offset_end <= offset_end) {
-        undo_drop_oldest(conditions);
+        drop_oldest_condition_undo(conditions);
     }
 }
 

@@ -9,42 +9,44 @@
 #include "io/grow.h"
 
 enum {
-    ROWS_FIRST = 2,
+    CONFIG_ROWS_FIRST = 2,
     FLAG_UNCLEAN = 1,
-    HEAD_BYTES = 5,
+    CONFIG_HEAD_BYTES = 5,
     MEMBER_BYTES = 2 + STORAGE_ID_BYTES,
 };
 
 ASSERT_STATIC(1 + QUORUM_CONFIGURATIONS_MAX *
-                          (HEAD_BYTES + (QUORUM_VOTERS_MAX + QUORUM_LEARNERS_MAX) * MEMBER_BYTES) <=
+                          (CONFIG_HEAD_BYTES +
+                           (QUORUM_VOTERS_MAX + QUORUM_LEARNERS_MAX) * MEMBER_BYTES) <=
                   CONTROL_CONFIG_BYTES_MAX,
               "the largest configuration fits");
 
 /* -- Rows -- */
 
-void membership_init(struct membership *membership, struct io *io)
+void config_history_init(struct config_history *membership, struct io *io)
 {
-    *membership = (struct membership){.io = io};
+    *membership = (struct config_history){.io = io};
 }
 
-void membership_deinit(struct membership *membership)
+void config_history_deinit(struct config_history *membership)
 {
     ASSERT(membership->io || !membership->rows);
 
     if (membership->io) {
         io_free(membership->io, membership->rows);
     }
-    *membership = (struct membership){.io = membership->io};
+    *membership = (struct config_history){.io = membership->io};
 }
 
-const struct membership_row *membership_newest(const struct membership *membership)
+const struct config_history_row *config_history_newest(const struct config_history *membership)
 {
     ASSERT(membership->rows || membership->count == 0);
 
     return membership->count > 0 ? &membership->rows[membership->count - 1] : NULL;
 }
 
-const struct membership_row *membership_at(const struct membership *membership, int64_t offset)
+const struct config_history_row *config_history_at(const struct config_history *membership,
+                                                   int64_t offset)
 {
     uint32_t count = membership->count;
     while (count > 0 && membership->rows[count - 1].offset_end > offset) {
@@ -53,7 +55,7 @@ const struct membership_row *membership_at(const struct membership *membership, 
     return count > 0 ? &membership->rows[count - 1] : NULL;
 }
 
-enum pyr_err membership_reserve(struct membership *membership, uint32_t count)
+enum pyr_err config_history_reserve(struct config_history *membership, uint32_t count)
 {
     ASSERT(membership->io);
     ASSERT(membership->count <= membership->count_max);
@@ -61,7 +63,7 @@ enum pyr_err membership_reserve(struct membership *membership, uint32_t count)
     if (membership->count_max - membership->count >= count) {
         return PYR_OK;
     }
-    uint32_t wanted = membership->count + MAX(count, ROWS_FIRST);
+    uint32_t wanted = membership->count + MAX(count, CONFIG_ROWS_FIRST);
     if (!IO_RESIZE(membership->io, &membership->rows, membership->count, wanted)) {
         return PYR_ERR_NO_MEMORY;
     }
@@ -70,7 +72,7 @@ enum pyr_err membership_reserve(struct membership *membership, uint32_t count)
 }
 
 /* Drop the configurations before the newest committed one. */
-static void drop_superseded_rows(struct membership *membership)
+static void drop_superseded_rows(struct config_history *membership)
 {
     uint32_t old = 0;
     while (old + 1 < membership->count &&
@@ -84,25 +86,25 @@ static void drop_superseded_rows(struct membership *membership)
     }
 }
 
-enum pyr_err membership_start(struct membership *membership,
-                              const struct membership_row *row,
-                              int64_t offset,
-                              int64_t committed)
+enum pyr_err config_history_start(struct config_history *membership,
+                                  const struct config_history_row *row,
+                                  int64_t offset,
+                                  int64_t committed)
 {
     ASSERT(!membership->is_known);
 
     membership->count = 0;
     if (row) {
-        TRY(membership_reserve(membership, 1));
+        TRY(config_history_reserve(membership, 1));
     }
-    membership_reset(membership, row, offset);
+    config_history_reset(membership, row, offset);
     membership->committed = committed;
     return PYR_OK;
 }
 
-void membership_reset(struct membership *membership,
-                      const struct membership_row *row,
-                      int64_t offset)
+void config_history_reset(struct config_history *membership,
+                          const struct config_history_row *row,
+                          int64_t offset)
 {
     ASSERT(membership->count_max > 0 || !row);
     ASSERT(!row || row->offset_end <= offset);
@@ -116,11 +118,11 @@ void membership_reset(struct membership *membership,
     membership->changes++;
 }
 
-enum pyr_err membership_append(struct membership *membership,
-                               struct bytes batch,
-                               const struct batch_header *header)
+enum pyr_err config_history_append(struct config_history *membership,
+                                   struct bytes batch,
+                                   const struct batch_header *header)
 {
-    struct membership_row row;
+    struct config_history_row row;
     ASSERT(header->bytes <= batch.count);
     ASSERT(header->base_offset <= membership->offset_end);
 
@@ -129,9 +131,9 @@ enum pyr_err membership_append(struct membership *membership,
         membership->offset_end = MAX(end, membership->offset_end);
         return PYR_OK;
     }
-    if (batch_is_control(header) && membership_read_batch(batch, header, &row)) {
+    if (batch_is_control(header) && config_history_read_batch(batch, header, &row)) {
         drop_superseded_rows(membership);
-        TRY(membership_reserve(membership, 1));
+        TRY(config_history_reserve(membership, 1));
         membership->rows[membership->count++] = row;
         membership->changes++;
     }
@@ -139,7 +141,7 @@ enum pyr_err membership_append(struct membership *membership,
     return PYR_OK;
 }
 
-void membership_truncate(struct membership *membership, int64_t offset)
+void config_history_truncate(struct config_history *membership, int64_t offset)
 {
     ASSERT(offset >= 0);
 
@@ -158,7 +160,7 @@ void membership_truncate(struct membership *membership, int64_t offset)
     }
 }
 
-void membership_commit(struct membership *membership, int64_t offset)
+void config_history_commit(struct config_history *membership, int64_t offset)
 {
     ASSERT(offset >= 0);
 
@@ -170,7 +172,7 @@ void membership_commit(struct membership *membership, int64_t offset)
 
 /* -- Encoding -- */
 
-static uint8_t *members_put(uint8_t *to, const struct replica_id *members, int32_t count)
+static uint8_t *replica_ids_put(uint8_t *to, const struct replica_id *members, int32_t count)
 {
     ASSERT(count <= QUORUM_VOTERS_MAX);
 
@@ -190,11 +192,11 @@ static uint8_t *config_put(uint8_t *to, const struct quorum_config *config)
     to[2] = (uint8_t)config->rules.read_quorum;
     to[3] = config->rules.unclean_election ? FLAG_UNCLEAN : 0;
     to[4] = (uint8_t)config->learner_count;
-    to = members_put(to + HEAD_BYTES, config->voters, config->rules.voter_count);
-    return members_put(to, config->learners, config->learner_count);
+    to = replica_ids_put(to + CONFIG_HEAD_BYTES, config->voters, config->rules.voter_count);
+    return replica_ids_put(to, config->learners, config->learner_count);
 }
 
-size_t membership_write(const struct membership_row *row, struct bytes_mut out)
+size_t config_history_write(const struct config_history_row *row, struct bytes_mut out)
 {
     ASSERT(out.count >= CONTROL_CONFIG_BYTES_MAX);
 
@@ -207,7 +209,7 @@ size_t membership_write(const struct membership_row *row, struct bytes_mut out)
     return (size_t)(end - out.data);
 }
 
-static void members_get(const uint8_t *from, struct replica_id *members, int32_t count)
+static void replica_ids_get(const uint8_t *from, struct replica_id *members, int32_t count)
 {
     ASSERT(count <= QUORUM_VOTERS_MAX);
 
@@ -223,7 +225,7 @@ static bool config_get(struct bytes *from, struct quorum_config *ret_config)
     ASSERT(from->data || from->count == 0);
     ASSERT_STATIC(QUORUM_LEARNERS_MAX == QUORUM_VOTERS_MAX, "one bound for both lists");
 
-    if (from->count < HEAD_BYTES || from->data[0] > QUORUM_VOTERS_MAX ||
+    if (from->count < CONFIG_HEAD_BYTES || from->data[0] > QUORUM_VOTERS_MAX ||
         from->data[4] > QUORUM_LEARNERS_MAX || from->data[3] > FLAG_UNCLEAN) {
         return false;
     }
@@ -233,25 +235,26 @@ static bool config_get(struct bytes *from, struct quorum_config *ret_config)
                                              .unclean_election = from->data[3] == FLAG_UNCLEAN},
                                    .learner_count = from->data[4]};
     size_t voters_bytes = (size_t)config.rules.voter_count * MEMBER_BYTES;
-    size_t bytes = HEAD_BYTES + voters_bytes + (size_t)config.learner_count * MEMBER_BYTES;
+    size_t bytes = CONFIG_HEAD_BYTES + voters_bytes + (size_t)config.learner_count * MEMBER_BYTES;
     if (from->count < bytes) {
         return false;
     }
-    members_get(from->data + HEAD_BYTES, config.voters, config.rules.voter_count);
-    members_get(from->data + HEAD_BYTES + voters_bytes, config.learners, config.learner_count);
+    replica_ids_get(from->data + CONFIG_HEAD_BYTES, config.voters, config.rules.voter_count);
+    replica_ids_get(from->data + CONFIG_HEAD_BYTES + voters_bytes, config.learners,
+                    config.learner_count);
     *from = bytes_after(*from, bytes);
     *ret_config = config;
     return quorum_config_check(&config, NULL) == PYR_OK; /* MBS-2 */
 }
 
-bool membership_read(struct bytes from, struct membership_row *ret_row)
+bool config_history_read(struct bytes from, struct config_history_row *ret_row)
 {
     ASSERT(from.data || from.count == 0);
 
     if (from.count == 0 || from.data[0] < 1 || from.data[0] > QUORUM_CONFIGURATIONS_MAX) {
         return false;
     }
-    struct membership_row row = {.is_joint = from.data[0] > 1};
+    struct config_history_row row = {.is_joint = from.data[0] > 1};
     from = bytes_after(from, 1);
     bool is_read =
         config_get(&from, &row.config) && (!row.is_joint || config_get(&from, &row.next));
@@ -262,15 +265,15 @@ bool membership_read(struct bytes from, struct membership_row *ret_row)
     return true;
 }
 
-bool membership_read_batch(struct bytes batch,
-                           const struct batch_header *header,
-                           struct membership_row *ret_row)
+bool config_history_read_batch(struct bytes batch,
+                               const struct batch_header *header,
+                               struct config_history_row *ret_row)
 {
     struct control control;
     ASSERT(header->bytes <= batch.count);
 
     bool is_config = control_read(batch, header, &control) && control.type == CONTROL_CONFIG &&
-                     membership_read(control.as.config, ret_row);
+                     config_history_read(control.as.config, ret_row);
     if (is_config) {
         ret_row->offset_end = batch_offset_end(header);
     }

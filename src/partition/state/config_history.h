@@ -36,17 +36,17 @@
 #include "record/control.h"
 
 /* One configuration of the log. */
-struct membership_row {
+struct config_history_row {
     int64_t offset_end; /* End offset of the batch that holds this configuration. */
     bool is_joint;      /* Joint consensus of `config` and `next`. */
     struct quorum_config config;
     struct quorum_config next; /* The target configuration; used only if is_joint is set. */
 };
 
-struct membership {
+struct config_history {
     struct io *io;
     /* The membership configurations, oldest first. All after the first are uncommitted. */
-    struct membership_row *rows;
+    struct config_history_row *rows;
     uint32_t count;
     uint32_t count_max;
     int64_t offset_end; /* All batches below this offset have been applied. */
@@ -58,58 +58,59 @@ struct membership {
 };
 
 /** Initialize an empty @membership. */
-void membership_init(struct membership *membership, struct io *io);
+void config_history_init(struct config_history *membership, struct io *io);
 
 /** Free the memory of @membership. Accepts a zeroed struct. */
-void membership_deinit(struct membership *membership);
+void config_history_deinit(struct config_history *membership);
 
 /** Forget all recorded membership configurations, and start tracking them from log offset @offset.
  * @row is the configuration in effect there, or NULL. The log will never be truncated below
  * @committed. Can fail, with PYR_ERR_NO_MEMORY, only if @row is not NULL. */
-MUST_CHECK enum pyr_err membership_start(struct membership *membership,
-                                         const struct membership_row *row,
-                                         int64_t offset,
-                                         int64_t committed);
+MUST_CHECK enum pyr_err config_history_start(struct config_history *membership,
+                                             const struct config_history_row *row,
+                                             int64_t offset,
+                                             int64_t committed);
 
 /** Call when the log has been emptied to continue at @offset. Replace all recorded membership
- * configurations with @row (may be NULL), the one committed at @offset. Call membership_reserve()
- * first. From then on, batches below @offset are ignored. */
-void membership_reset(struct membership *membership,
-                      const struct membership_row *row,
-                      int64_t offset);
+ * configurations with @row (may be NULL), the one committed at @offset. Call
+ * config_history_reserve() first. From then on, batches below @offset are ignored. */
+void config_history_reset(struct config_history *membership,
+                          const struct config_history_row *row,
+                          int64_t offset);
 
 /** Return the newest configuration, or NULL. Valid until the history next changes. */
-const struct membership_row *membership_newest(const struct membership *membership);
+const struct config_history_row *config_history_newest(const struct config_history *membership);
 
 /** Return the configuration in effect at @offset, or NULL. Valid until the history next changes. */
-const struct membership_row *membership_at(const struct membership *membership, int64_t offset);
+const struct config_history_row *config_history_at(const struct config_history *membership,
+                                                   int64_t offset);
 
 /** Reserve space for @count more configurations. Returns PYR_ERR_NO_MEMORY on failure. */
-MUST_CHECK enum pyr_err membership_reserve(struct membership *membership, uint32_t count);
+MUST_CHECK enum pyr_err config_history_reserve(struct config_history *membership, uint32_t count);
 
 /** Apply the log's next @batch, ignoring one that was already applied. Can fail with
  * PYR_ERR_NO_MEMORY for a configuration batch, unless space was reserved. */
-MUST_CHECK enum pyr_err membership_append(struct membership *membership,
-                                          struct bytes batch,
-                                          const struct batch_header *header);
+MUST_CHECK enum pyr_err config_history_append(struct config_history *membership,
+                                              struct bytes batch,
+                                              const struct batch_header *header);
 
 /** Drop the configurations from batches at or past @offset. */
-void membership_truncate(struct membership *membership, int64_t offset);
+void config_history_truncate(struct config_history *membership, int64_t offset);
 
 /** Advance the commit offset to @offset. */
-void membership_commit(struct membership *membership, int64_t offset);
+void config_history_commit(struct config_history *membership, int64_t offset);
 
 /* -- Encoding -- */
 
 /** Encode the membership configuration @row into @out, which must hold CONTROL_CONFIG_BYTES_MAX
  * bytes. Returns the encoded size. */
-size_t membership_write(const struct membership_row *row, struct bytes_mut out);
+size_t config_history_write(const struct config_history_row *row, struct bytes_mut out);
 
 /** Decode the untrusted @from into @ret_row, except for its offset. Returns false if it is not a
  * valid configuration (MBS-2). */
-bool membership_read(struct bytes from, struct membership_row *ret_row);
+bool config_history_read(struct bytes from, struct config_history_row *ret_row);
 
 /** Return whether @batch is a configuration batch, and if so decode it into @ret_row. */
-bool membership_read_batch(struct bytes batch,
-                           const struct batch_header *header,
-                           struct membership_row *ret_row);
+bool config_history_read_batch(struct bytes batch,
+                               const struct batch_header *header,
+                               struct config_history_row *ret_row);

@@ -6,10 +6,10 @@
 #include "partition/state/producers_internal.h"
 
 enum {
-    STATE_VERSION = 1,
+    PRODUCERS_VERSION = 1,
     STATE_VERSION_TXNS = 2,
     STATE_TXN_BYTES = 48,
-    STATE_HEADER_BYTES = 56,
+    PRODUCERS_HEADER_BYTES = 56,
     STATE_ROW_BYTES = 24,
     STATE_ENTRY_BYTES = 40,
     REFUSAL_MAX = 2,
@@ -17,7 +17,7 @@ enum {
 
 int32_t producers_encoded_rows(struct bytes data)
 {
-    if (data.count < STATE_HEADER_BYTES) {
+    if (data.count < PRODUCERS_HEADER_BYTES) {
         return -1;
     }
     uint64_t count = get_le32(data.data + 4);
@@ -33,7 +33,7 @@ static size_t row_bytes(const struct producers *producers, size_t entry_count)
 
 size_t producers_encoded_bytes(const struct producers *producers)
 {
-    size_t bytes = STATE_HEADER_BYTES;
+    size_t bytes = PRODUCERS_HEADER_BYTES;
     for (int32_t row = 0; row < producers->row_count; row++) {
         const struct producer_row *counted = &producers->rows[row];
         if (counted->id != PRODUCER_NO_ID) {
@@ -84,7 +84,7 @@ void producers_encode(const struct producers *producers, struct bytes_mut data)
     ASSERT(data.count == producers_encoded_bytes(producers));
 
     uint32_t count = 0;
-    uint8_t *to = data.data + STATE_HEADER_BYTES;
+    uint8_t *to = data.data + PRODUCERS_HEADER_BYTES;
     for (int32_t row = 0; row < producers->row_count; row++) {
         if (producers->rows[row].id != PRODUCER_NO_ID) {
             to = row_encode(&producers->rows[row], to);
@@ -93,8 +93,8 @@ void producers_encode(const struct producers *producers, struct bytes_mut data)
         }
     }
     ASSERT(to == data.data + data.count);
-    memset(data.data, 0, STATE_HEADER_BYTES);
-    put_le32(data.data, producers->txns.is_used ? STATE_VERSION_TXNS : STATE_VERSION);
+    memset(data.data, 0, PRODUCERS_HEADER_BYTES);
+    put_le32(data.data, producers->txns.is_used ? STATE_VERSION_TXNS : PRODUCERS_VERSION);
     put_le32(data.data + 4, count);
     put_le64(data.data + 8, (uint64_t)producers->offset_end);
     put_le64(data.data + 16, (uint64_t)producers->clock.stamp_ms);
@@ -108,8 +108,8 @@ static enum pyr_err header_decode(struct producers *producers, const uint8_t *fr
 {
     const struct producer_txns txns = {.is_used = get_le32(from) == STATE_VERSION_TXNS,
                                        .forgotten_id = (int64_t)get_le64(from + 48)};
-    if (get_le32(from) != STATE_VERSION && !txns.is_used) {
-        return get_le32(from) > STATE_VERSION ? PYR_ERR_VERSION : PYR_ERR_CORRUPT;
+    if (get_le32(from) != PRODUCERS_VERSION && !txns.is_used) {
+        return get_le32(from) > PRODUCERS_VERSION ? PYR_ERR_VERSION : PYR_ERR_CORRUPT;
     }
     if (get_le32(from + 4) > (uint32_t)producers->row_count) {
         return PYR_ERR_TOO_LARGE;
@@ -223,12 +223,12 @@ static size_t row_decode(struct producers *producers, int32_t index, struct byte
 
 static enum pyr_err table_decode(struct producers *producers, struct bytes data)
 {
-    if (data.count < STATE_HEADER_BYTES) {
+    if (data.count < PRODUCERS_HEADER_BYTES) {
         return PYR_ERR_CORRUPT;
     }
     TRY(header_decode(producers, data.data));
     int32_t count = (int32_t)get_le32(data.data + 4);
-    data = bytes_after(data, STATE_HEADER_BYTES);
+    data = bytes_after(data, PRODUCERS_HEADER_BYTES);
     for (int32_t row = 0; row < count; row++) {
         size_t bytes = row_decode(producers, row, data);
         if (bytes == 0) {

@@ -35,14 +35,15 @@ size_t partition_state_encoded_bytes_max(void)
 
 /* Encode the configuration in effect at @offset to @to, and return its size. @membership may be
  * NULL. */
-static size_t members_put(const struct membership *membership, int64_t offset, uint8_t *to)
+static size_t members_put(const struct config_history *membership, int64_t offset, uint8_t *to)
 {
-    const struct membership_row *row = membership ? membership_at(membership, offset) : NULL;
+    const struct config_history_row *row =
+        membership ? config_history_at(membership, offset) : NULL;
     if (!row) {
         return 0;
     }
     put_le64(to, (uint64_t)row->offset_end);
-    return 8 + membership_write(row, (struct bytes_mut){to + 8, CONTROL_CONFIG_BYTES_MAX});
+    return 8 + config_history_write(row, (struct bytes_mut){to + 8, CONTROL_CONFIG_BYTES_MAX});
 }
 
 /* Allocate a snapshot and encode @producers, @conditions and the rest of @state into it. The
@@ -152,9 +153,9 @@ static enum pyr_err header_check(struct bytes data, const struct log_id *log)
 
 /* Decode the membership configuration from @data, part of a snapshot taken at log offset
  * @offset. */
-static bool members_get(struct bytes data, int64_t offset, struct membership_row *ret_row)
+static bool members_get(struct bytes data, int64_t offset, struct config_history_row *ret_row)
 {
-    bool is_read = data.count > 8 && membership_read(bytes_after(data, 8), ret_row);
+    bool is_read = data.count > 8 && config_history_read(bytes_after(data, 8), ret_row);
     ret_row->offset_end = is_read ? (int64_t)get_le64(data.data) : 0;
     return is_read && ret_row->offset_end > 0 && ret_row->offset_end <= offset;
 }
@@ -201,7 +202,7 @@ static enum pyr_err load_config(struct partition_state *state,
                                 int64_t offset,
                                 int64_t committed)
 {
-    struct membership_row row;
+    struct config_history_row row;
 
     if (data.count == 0 || !state->membership || state->membership->is_known) {
         return PYR_OK;
@@ -209,7 +210,7 @@ static enum pyr_err load_config(struct partition_state *state,
     if (!members_get(data, offset, &row)) {
         return PYR_ERR_CORRUPT;
     }
-    return membership_start(state->membership, &row, offset, committed);
+    return config_history_start(state->membership, &row, offset, committed);
 }
 
 enum pyr_err partition_state_decode(struct partition_state *state,

@@ -39,7 +39,7 @@ void partition_state_start(struct partition_state *state, int64_t offset_start, 
     state->conditions.committed = committed;
     state->is_known = true;
     if (state->membership && !state->membership->is_known) {
-        enum pyr_err err = membership_start(state->membership, NULL, offset_start, committed);
+        enum pyr_err err = config_history_start(state->membership, NULL, offset_start, committed);
         ASSERT(err == PYR_OK);
     }
 }
@@ -226,7 +226,7 @@ void partition_state_append(struct partition_state *state,
 {
     ASSERT(header->bytes <= batch.count);
 
-    if (state->membership && membership_append(state->membership, batch, header) != PYR_OK) {
+    if (state->membership && config_history_append(state->membership, batch, header) != PYR_OK) {
         /* Allocation can fail only while the list of membership configurations is being rebuilt. At
          * other times, config_admit() has reserved the memory in advance. */
         ASSERT(!state->membership->is_known);
@@ -272,7 +272,7 @@ void partition_state_truncate(struct partition_state *state, int64_t offset)
     ASSERT(state->producers.offset_end <= state->conditions.offset_end);
 
     if (state->membership) {
-        membership_truncate(state->membership, offset);
+        config_history_truncate(state->membership, offset);
     }
     if (!state->is_known || offset >= state->conditions.offset_end) {
         return;
@@ -296,7 +296,7 @@ void partition_state_commit(struct partition_state *state, int64_t offset)
     ASSERT(offset >= 0);
 
     if (state->membership) {
-        membership_commit(state->membership, offset);
+        config_history_commit(state->membership, offset);
     }
     if (!state->is_known) {
         return;

@@ -69,7 +69,7 @@ struct partition_state {
     struct io *io;
     /* History of the partition's membership changes, or NULL. It is updated and saved with the rest
      * of this struct, but stays valid when the other fields have to be rebuilt from the log. */
-    struct membership *membership;
+    struct config_history *membership;
     bool is_known;                 /* If false, the fields below are invalid and must be rebuilt. */
     uint64_t bytes_since_snapshot; /* Bytes applied since the last snapshot. */
     struct producers producers;
@@ -139,7 +139,7 @@ struct snapshot_info {
     /* The log's newest clock record when the snapshot was taken, or 0. */
     int64_t clock_ms;
     bool has_members; /* `members` is set. */
-    struct membership_row members;
+    struct config_history_row members;
 };
 
 /** Validate the untrusted @data as a snapshot of @log and describe it in @ret_info. Errors:

@@ -25,8 +25,8 @@ void members_on_commit(struct world *world,
                        const struct batch_header *header,
                        struct bytes batch)
 {
-    struct membership_row row;
-    if (membership_read_batch(batch, header, &row)) {
+    struct config_history_row row;
+    if (config_history_read_batch(batch, header, &row)) {
         world->logs[index].config = row;
         world_count(world, WORLD_COUNT_configurations);
     }
@@ -56,7 +56,7 @@ int32_t members_missing(const struct world *world,
                         const struct world_holders *holders)
 {
     /* The new configuration takes effect once it is in the leader's log, before it is committed. */
-    const struct membership_row *row = &world->logs[index].config;
+    const struct config_history_row *row = &world->logs[index].config;
     bool is_behind = row->is_joint && offset_end > row->offset_end;
     const struct quorum_config *config = is_behind ? &row->next : &row->config;
     return config->rules.write_quorum - count_replicas(world, config, holders);
@@ -142,7 +142,7 @@ static bool has_all_disks(const struct world *world, const struct quorum_config 
  * a quorum of that one too. */
 static bool is_changing(const struct world *world, uint32_t index)
 {
-    const struct membership_row *row = &world->logs[index].config;
+    const struct config_history_row *row = &world->logs[index].config;
     bool is_changing = row->is_joint;
     for (int32_t number = 0; number < world->options->nodes; number++) {
         const struct world_replica *replica = &world->nodes[number].replicas[index];
@@ -165,7 +165,7 @@ bool members_may_lose(const struct world *world)
 {
     bool may_lose = world->lost_count < LOST_MAX;
     for (uint32_t index = 0; index < world->options->logs; index++) {
-        const struct membership_row *row = &world->logs[index].config;
+        const struct config_history_row *row = &world->logs[index].config;
         const struct quorum_rules *rules = &row->config.rules;
         may_lose = may_lose && !is_changing(world, index) && rules->write_quorum >= 2 &&
                    quorum_election(rules) >= 2 && has_all_disks(world, &row->config);
@@ -258,7 +258,7 @@ void members_begin(struct world *world)
                          weights[WORLD_FAULT_misdirected_write] > 0;
     world->next_ns[ACTOR_MEMBERS] = world->has_changes ? world->now_ns : NEVER;
     for (uint32_t index = 0; index < world->options->logs; index++) {
-        world->logs[index].config = (struct membership_row){.config = world->config};
+        world->logs[index].config = (struct config_history_row){.config = world->config};
         world->logs[index].wanted = world->config;
         world->logs[index].is_settled = true;
     }

@@ -172,7 +172,7 @@ struct world_log {
     struct world_producer producers[WORLD_PRODUCERS_MAX];
     struct world_state state;
 
-    struct membership_row config; /* Newest committed configuration. */
+    struct config_history_row config; /* Newest committed configuration. */
     struct quorum_config wanted;
     bool is_settled; /* The configuration equals `wanted`. */
 };

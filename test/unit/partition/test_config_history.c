@@ -9,17 +9,17 @@
 
 static struct io *io;
 
-static void begin(struct membership *membership)
+static void begin(struct config_history *membership)
 {
     io = case_io();
-    membership_init(membership, io);
-    assert_int_equal(membership_start(membership, NULL, 0, 0), PYR_OK);
+    config_history_init(membership, io);
+    assert_int_equal(config_history_start(membership, NULL, 0, 0), PYR_OK);
     membership->is_known = true;
 }
 
-static void end(struct membership *membership)
+static void end(struct config_history *membership)
 {
-    membership_deinit(membership);
+    config_history_deinit(membership);
     CHECK_INT(io_testing_allocations_live(io), 0);
     io_destroy(io);
 }
@@ -43,33 +43,33 @@ static struct quorum_config config_of(int32_t first, int32_t voters, int32_t lea
 }
 
 /* Append a configuration whose voters start at node @first. */
-static void append(struct membership *membership, int32_t first)
+static void append(struct config_history *membership, int32_t first)
 {
-    const struct membership_row row = {.config = config_of(first, 3, 0)};
+    const struct config_history_row row = {.config = config_of(first, 3, 0)};
     uint8_t text[CONTROL_CONFIG_BYTES_MAX];
     uint8_t memory[CONTROL_CONFIG_BATCH_BYTES_MAX];
     const struct control control = {
         .type = CONTROL_CONFIG,
-        .as.config = {text, membership_write(&row, (struct bytes_mut){text, sizeof text})}};
+        .as.config = {text, config_history_write(&row, (struct bytes_mut){text, sizeof text})}};
     struct bytes_mut batch = control_build((struct bytes_mut){memory, sizeof memory}, &control, 1);
     struct bytes whole = {batch.data, batch.count};
     struct batch_header header;
     batch_set_offset_and_epoch(batch, membership->offset_end, 1025);
     assert_int_equal(batch_header_read(whole, &header, NULL), PYR_OK);
     assert_int_equal(batch_verify(whole, &header, NULL), PYR_OK);
-    assert_int_equal(membership_append(membership, whole, &header), PYR_OK);
+    assert_int_equal(config_history_append(membership, whole, &header), PYR_OK);
 }
 
-static int32_t newest(const struct membership *membership)
+static int32_t newest(const struct config_history *membership)
 {
-    const struct membership_row *row = membership_newest(membership);
+    const struct config_history_row *row = config_history_newest(membership);
     return row ? row->config.voters[0].node.value : 0;
 }
 
 /* Round-trips the largest joint configuration, and checks a small one against golden bytes. */
 TEST(membership, round_trips)
 {
-    const struct membership_row rows[] = {
+    const struct config_history_row rows[] = {
         {.is_joint = true, .config = config_of(1, 9, 0), .next = config_of(5, 9, 9)},
         {.config = config_of(7, 1, 1)}};
     static const uint8_t golden[] = {
@@ -77,28 +77,28 @@ TEST(membership, round_trips)
         0, 7, 7, 0xee, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,  /* The voter. */
         0, 8, 8, 0xee, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}; /* The learner. */
     uint8_t text[CONTROL_CONFIG_BYTES_MAX];
-    struct membership_row read;
+    struct config_history_row read;
 
     for (size_t row = 0; row < 2; row++) {
-        size_t bytes = membership_write(&rows[row], (struct bytes_mut){text, sizeof text});
-        read = (struct membership_row){0};
-        CHECK(membership_read((struct bytes){text, bytes}, &read));
+        size_t bytes = config_history_write(&rows[row], (struct bytes_mut){text, sizeof text});
+        read = (struct config_history_row){0};
+        CHECK(config_history_read((struct bytes){text, bytes}, &read));
         CHECK_BYTES(&read.config, &rows[row].config, sizeof read.config);
         CHECK_BYTES(&read.next, &rows[row].next, sizeof read.next);
-        CHECK(!membership_read((struct bytes){text, bytes - 1}, &read));
-        CHECK(!membership_read((struct bytes){text, bytes + 1}, &read));
+        CHECK(!config_history_read((struct bytes){text, bytes - 1}, &read));
+        CHECK(!config_history_read((struct bytes){text, bytes + 1}, &read));
     }
 
     CHECK_BYTES(text, golden, sizeof golden);
     text[2] = 2; /* W of 2 with one voter (MBS-2). */
-    CHECK(!membership_read((struct bytes){text, sizeof golden}, &read));
+    CHECK(!config_history_read((struct bytes){text, sizeof golden}, &read));
 }
 
 /* MBS-1: truncation restores earlier configurations, and rows before the committed one are
  * dropped. */
 TEST(membership, follows_appends_and_truncations)
 {
-    struct membership membership;
+    struct config_history membership;
     begin(&membership);
 
     for (int32_t first = 1; first <= 5; first++) {
@@ -106,14 +106,14 @@ TEST(membership, follows_appends_and_truncations)
     }
 
     CHECK_INT(newest(&membership), 5);
-    membership_truncate(&membership, 3);
+    config_history_truncate(&membership, 3);
     CHECK_INT(newest(&membership), 3);
     append(&membership, 9);
     CHECK_INT(newest(&membership), 9);
-    membership_commit(&membership, 3);
+    config_history_commit(&membership, 3);
     CHECK_INT(membership.count, 2);
-    CHECK_INT(membership_at(&membership, 3)->config.voters[0].node.value, 3);
-    membership_truncate(&membership, 3);
+    CHECK_INT(config_history_at(&membership, 3)->config.voters[0].node.value, 3);
+    config_history_truncate(&membership, 3);
     CHECK_INT(newest(&membership), 3);
     end(&membership);
 }
@@ -121,12 +121,12 @@ TEST(membership, follows_appends_and_truncations)
 /* The log then falls back to its initial configuration. */
 TEST(membership, is_empty_after_truncating_everything)
 {
-    struct membership membership;
+    struct config_history membership;
     begin(&membership);
     uint64_t changes = membership.changes;
     append(&membership, 1);
 
-    membership_truncate(&membership, 0);
+    config_history_truncate(&membership, 0);
 
     CHECK_INT(newest(&membership), 0);
     CHECK_INT(membership.changes, changes + 2);
