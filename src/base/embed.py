@@ -1,14 +1,14 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Usage: embed.py OUTPUT NAME FILE... Write a C file that defines the files as the array NAME (see embedded.h)."""
+"""Usage: embed.py OUTPUT HEADER NAME FILE... Write a C file that defines the files as the array NAME, which HEADER declares."""
 import sys
 from pathlib import Path
 
 BYTES_PER_LINE = 32
 
 
-def main(output, name, *files):
-    lines, rows = ['#include "base/embedded.h"', f"extern const struct embedded_file {name}[];"], []
+def main(output, header, name, *files):
+    lines, rows = [f'#include "{header}"'], []
     for index, path in enumerate(map(Path, files)):
         data = path.read_bytes()
         lines.append(f"static const uint8_t file_{index}[] = {{")

@@ -3,10 +3,6 @@
 
 #include <string.h>
 
-#include "base/embedded.h"
-
-extern const struct embedded_file console_files[];
-
 /* The console loads nothing external, and runs no inline script or style. With Trusted Types, the
  * browser also refuses to parse a string as markup (see chart.js). */
 #define CONSOLE_POLICY                                                                             \

@@ -16,7 +16,7 @@ console_files = custom_target('console-files', output: 'console_files.c',
     'form.js', 'format.js', 'groups.js', 'health.js', 'history.js', 'login.js', 'main.js', 'nodes.js', 'overview.js',
     'page.js', 'payload.js', 'profiler.js', 'records.js', 'settings.js', 'slow.js', 'table.js', 'tables.js', 'topics.js',
     'sql.js', 'transactions.js', 'users.js'],
-  command: [python, embed_script, '@OUTPUT@', 'console_files', '@INPUT@'])
+  command: [python, embed_script, '@OUTPUT@', 'console/assets.h', 'console_files', '@INPUT@'])
 console_lib = static_library('console', 'assets.c', console_files, implicit_include_directories: false,
   dependencies: base_dep, gnu_symbol_visibility: 'hidden')
 console_dep = declare_dependency(link_with: console_lib, dependencies: base_dep)

@@ -10,7 +10,6 @@
 #include "admin/http_auth.h"
 #include "admin/transactions.h"
 #include "base/assert.h"
-#include "base/embedded.h"
 #include "base/json.h"
 #include "client/admin/topics.h"
 #include "client/api.h"
@@ -26,8 +25,6 @@ enum {
     LAG_MS = 1000,      /* The list of groups has their lag only as far as this time allows. */
     TRANSACTIONS_LISTED_MAX = 10000,
 };
-
-extern const struct embedded_file http_api_files[];
 
 /* -- The client -- */
 

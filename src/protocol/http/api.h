@@ -10,11 +10,15 @@
 
 #include <pthread.h>
 
+#include "base/embedded.h"
 #include "base/node_id.h"
 #include "protocol/http/route.h"
 #include "security/tls_context.h"
 
 struct client_login;
+
+/* The only entry is the OpenAPI description. */
+extern const struct embedded_file http_api_files[];
 
 enum { HTTP_SQL_WORKERS_MAX = 4 };
 
