@@ -7,7 +7,7 @@
 #include "metadata/leader_balance.h"
 #include "node/peer/heartbeat.h"
 
-enum { ROWS_MAX = 256 };
+enum { LEADERSHIP_ROWS_MAX = 256 };
 
 #define CHECK_INTERVAL_NS UINT64_C(1000000000)
 #define SETTLE_NS         UINT64_C(10000000000)
@@ -87,7 +87,7 @@ void leader_request_start(struct broker_shard *broker, struct op *op)
 
 /* Return whether voter @number has probably deleted its replica: a reassignment is removing it, and
  * it does not respond. */
-static bool has_left(const struct hosted_partition *hosted, int32_t number)
+static bool has_replica_left(const struct hosted_partition *hosted, int32_t number)
 {
     bool has =
         hosted->has_target && (replica_elections(hosted->replica).unresponsive >> number & 1) != 0;
@@ -110,7 +110,7 @@ static uint32_t voters_alive(const struct hosted_partition *hosted)
         const struct peer *peer = broker_find_peer(hosted->broker, voter->node);
         bool is_there = peer && peer_is_alive(peer) &&
                         storage_id_same_disk(&peer->member.storage, &voter->storage);
-        alive |= (uint32_t)(is_there && !has_left(hosted, number)) << number;
+        alive |= (uint32_t)(is_there && !has_replica_left(hosted, number)) << number;
     }
     return alive;
 }
@@ -232,7 +232,7 @@ static void check_full_disk(struct broker_shard *broker)
 {
     bool is_full = disk_space_state(broker, broker->node->self.node) == DISK_FULL;
     struct hosted_partition *one = is_full || broker->was_disk_full ? broker->all : NULL;
-    for (size_t count = 0; one && count < ROWS_MAX; one = one->all_next) {
+    for (size_t count = 0; one && count < LEADERSHIP_ROWS_MAX; one = one->all_next) {
         if (is_full) {
             count += transfer_from_full_disk(one);
         } else {
@@ -244,7 +244,7 @@ static void check_full_disk(struct broker_shard *broker)
 
 void leadership_step(struct broker_shard *broker)
 {
-    struct balance_candidate rows[ROWS_MAX];
+    struct balance_candidate rows[LEADERSHIP_ROWS_MAX];
     struct balance *balance = broker->balance;
     size_t count = 0;
     size_t chosen[BALANCE_ROUND_MAX];
@@ -264,12 +264,14 @@ void leadership_step(struct broker_shard *broker)
             peer_is_alive(peer) && disk_space_state(broker, peer->member.node) != DISK_FULL;
         balance_set_node_alive(balance, peer->member.node, can_lead, broker->now_ns);
     }
-    for (struct hosted_partition *one = broker->all; one && count < ROWS_MAX; one = one->all_next) {
+    for (struct hosted_partition *one = broker->all; one && count < LEADERSHIP_ROWS_MAX;
+         one = one->all_next) {
         count += get_balance_candidate(one, &rows[count]);
     }
     size_t chosen_count = balance_choose(balance, rows, count, broker->now_ns, chosen);
     for (size_t index = 0; index < chosen_count; index++) {
         struct hosted_partition *hosted = hosted_find(broker, &rows[chosen[index]].log);
+        ASSERT(hosted);
         int32_t number = voter_find(hosted, hosted->preferred);
         replica_transfer_leadership(hosted->replica, replica_peer(hosted->replica, number).id);
     }

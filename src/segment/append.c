@@ -317,7 +317,7 @@ static void apply_result(struct segment_log *log, struct segment_append *job)
         job->new_segment = NULL;
     }
     struct segment *open = segment_log_last(log);
-    ASSERT(open->state == SEGMENT_STATE_OPEN);
+    ASSERT(open && open->state == SEGMENT_STATE_OPEN);
     ASSERT(job->info.end.offset >= open->info.end.offset);
     open->info = job->info;
     log->was_buffered = !job->data.direct;
