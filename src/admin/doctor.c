@@ -13,7 +13,7 @@
 #include "security/credential.h"
 #include "security/tls_context.h"
 
-enum { MEASURES_MAX = 5, TEXT_BYTES = 512, PAGE_BYTES_MAX = 32 << 20 };
+enum { MEASURES_MAX = 5, TEXT_BYTES = 512, READING_BYTES_MAX = 32 << 20 };
 
 #define UPTIME "\npyralog_uptime_seconds "
 
@@ -148,7 +148,7 @@ static void read_file(struct doctor_node *node, const char *path, FILE *reading)
         (void)err_set_errno(&node->error, errno, "cannot open '%s'", path);
         return;
     }
-    for (size_t bytes = 1; bytes > 0 && ftell(reading) < PAGE_BYTES_MAX;) {
+    for (size_t bytes = 1; bytes > 0 && ftell(reading) < READING_BYTES_MAX;) {
         bytes = fread(chunk, 1, sizeof chunk, file);
         bytes = fwrite(chunk, 1, bytes, reading);
     }
@@ -308,10 +308,10 @@ static void put_value(char *text, enum unit unit, double value)
 }
 
 /* Append @pattern to @text, with its {fields} replaced; see doctor_rules.def. */
-static void put_text(char *text,
-                     const char *pattern,
-                     const struct rule *rule,
-                     const struct outcome *outcome)
+static void expand_pattern(char *text,
+                           const char *pattern,
+                           const struct rule *rule,
+                           const struct outcome *outcome)
 {
     for (const char *open = strchr(pattern, '{'); open; open = strchr(pattern, '{')) {
         char label[TEXT_BYTES];
@@ -348,7 +348,7 @@ static void apply_rule(struct doctor *doctor,
     char *const texts[] = {finding->what, finding->why, finding->next, finding->effect};
     for (size_t index = 0; index < COUNT_OF(texts); index++) {
         if (rule->texts[index]) {
-            put_text(texts[index], rule->texts[index], rule, &outcome);
+            expand_pattern(texts[index], rule->texts[index], rule, &outcome);
         } else {
             finding_say(texts[index], "%s",
                         is_unreachable ? node->error.message : node->store_error);

@@ -63,7 +63,7 @@ static void put_schema(struct json *json, enum topic_config key)
     json_end(json);
 }
 
-static void put_group(struct json *json, enum topic_config_group group)
+static void put_config_group(struct json *json, enum topic_config_group group)
 {
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         if (topic_config_info(key)->group == group && !topic_config_info(key)->is_internal) {
@@ -76,7 +76,7 @@ void topic_put_schemas(struct json *json)
 {
     json_begin_object(json, NULL);
     for (enum topic_config_group group = 0; group <= TOPIC_CONFIG_GROUP_NO_EFFECT; group++) {
-        put_group(json, group);
+        put_config_group(json, group);
     }
     json_end(json);
 }

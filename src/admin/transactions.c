@@ -150,7 +150,7 @@ void transactions_release(struct transaction_list *list)
     free(list->rows);
 }
 
-static const struct listing_column columns[] = {
+static const struct listing_column txn_columns[] = {
     {"transactional_id", "TRANSACTIONAL ID", -32, CELL_TEXT},
     {"state", "STATE", -14, CELL_TEXT},
     {"age_ms", "OPEN FOR", 9, CELL_NUMBER},
@@ -178,7 +178,7 @@ void transactions_print(FILE *out, bool is_json, const struct transaction_list *
 {
     struct json json = is_json ? json_start(out) : (struct json){0};
     const struct listing listing =
-        listing_begin(out, is_json ? &json : NULL, "transactions", columns);
+        listing_begin(out, is_json ? &json : NULL, "transactions", txn_columns);
 
     for (size_t index = 0; index < list->count; index++) {
         put_row(&listing, list->rows[index]);
@@ -333,7 +333,7 @@ static void put_description(FILE *out,
         json_put_int(&json, "producer_id", row->producer);
         json_put_int(&json, "producer_epoch", row->epoch);
     } else {
-        listing = listing_begin(out, NULL, NULL, columns);
+        listing = listing_begin(out, NULL, NULL, txn_columns);
         put_row(&listing, row);
         (void)fprintf(out, "\nproducer id %" PRId64 ", epoch %" PRId32 "\n%s", row->producer,
                       row->epoch, row->partition_count > 0 ? "\n" : "");

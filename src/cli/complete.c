@@ -206,3 +206,5 @@ const struct args_command completion_command = {
         LINES("source <(pyralog completion)", "pyralog completion --shell=zsh > ~/.zfunc/_pyralog"),
     .run = completion_run,
 };
+
+#undef FIELD

@@ -34,7 +34,7 @@ static enum pyr_err check_store(const struct config_node *node, struct pyr_error
     return err;
 }
 
-static enum pyr_err check_run(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err run_config_check(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct config_options *options = session->options;
     struct settings *settings = NULL;
@@ -109,7 +109,7 @@ const struct args_command config_check_command = {
     .is_operand_optional = true,
     .examples = LINES("pyralog config check node1.json",
                       "pyralog config check --set=node.node_id=2 node1.json"),
-    .run = check_run,
+    .run = run_config_check,
 };
 
 const struct args_command config_print_command = {
@@ -135,3 +135,5 @@ const struct args_command config_schema_command = {
     .examples = LINES("pyralog config schema > pyralog.schema.json"),
     .run = schema_run,
 };
+
+#undef FIELD

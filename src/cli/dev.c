@@ -313,3 +313,5 @@ const struct args_command dev_command = {
                       "pyralog dev --config=configs/durability.json"),
     .run = dev_run,
 };
+
+#undef FIELD

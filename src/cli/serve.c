@@ -221,3 +221,5 @@ const struct args_command serve_command = {
                       "pyralog serve --set=node.data_dir=./data --set=log.level=debug"),
     .run = serve_run,
 };
+
+#undef FIELD

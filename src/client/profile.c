@@ -24,8 +24,9 @@ enum key {
     KEY_COUNT
 };
 
-static const char *const keys[KEY_COUNT] = {"servers",    "user",    "mechanism", "password_file",
-                                            "token_file", "ca_file", "cert_file", "key_file"};
+static const char *const key_names[KEY_COUNT] = {"servers",       "user",       "mechanism",
+                                                 "password_file", "token_file", "ca_file",
+                                                 "cert_file",     "key_file"};
 
 struct parser {
     char *at; /* In the file's text, whose strings are decoded in place. */
@@ -72,7 +73,7 @@ static enum pyr_err parse_value(struct parser *parser,
                                 struct pyr_error *reterr)
 {
     for (size_t key = is_in_tls ? KEY_CA : 0; key < (is_in_tls ? KEY_COUNT : KEY_CA); key++) {
-        if (strcmp(name, keys[key]) != 0) {
+        if (strcmp(name, key_names[key]) != 0) {
             continue;
         }
         bool is_repeated = parser->values[key] != NULL;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "config/errors.h"
 
-enum { BLANK = 0x20, DELETE = 0x7F, UTF8_CONT_MASK = 0xC0, UTF8_CONT = 0x80 };
+enum { PRINTABLE_MIN = 0x20, DELETE = 0x7F, CONTINUATION_MASK = 0xC0, CONTINUATION_BITS = 0x80 };
 
 void config_problem_add(struct config_problems *problems, const struct strbuf *message)
 {
@@ -36,12 +36,12 @@ void config_put_sanitized(struct strbuf *text, struct bytes bytes)
     size_t end = bytes.count;
     if (end > CONFIG_SHOWN_BYTES_MAX) {
         end = CONFIG_SHOWN_BYTES_MAX;
-        while (end > 0 && (bytes.data[end] & UTF8_CONT_MASK) == UTF8_CONT) {
+        while (end > 0 && (bytes.data[end] & CONTINUATION_MASK) == CONTINUATION_BITS) {
             end--;
         }
     }
     for (size_t at = 0; at < end; at++) {
-        bool is_control = bytes.data[at] < BLANK || bytes.data[at] == DELETE;
+        bool is_control = bytes.data[at] < PRINTABLE_MIN || bytes.data[at] == DELETE;
         uint8_t shown = is_control ? '?' : bytes.data[at];
         strbuf_put_bytes(text, (struct bytes){.data = &shown, .count = 1});
     }

@@ -15,14 +15,14 @@
         CONFIG_FROM(0, CONFIG_TEXT_BYTES_MAX - 1)                                                  \
     }
 
-static const struct config_key fields[] = {
+static const struct config_key listener_fields[] = {
     FIELD(name),       FIELD(address),     FIELD(advertised_address), FIELD(security_protocol),
     FIELD(mechanisms), FIELD(client_auth), FIELD(cert_file),          FIELD(key_file),
     FIELD(ca_file)};
 
 const struct config_table *config_listener_table(void)
 {
-    static const struct config_table table = {fields, COUNT_OF(fields)};
+    static const struct config_table table = {listener_fields, COUNT_OF(listener_fields)};
     return &table;
 }
 
@@ -37,7 +37,7 @@ static bool read_listener(const cJSON *object, struct config_listener *listener)
         is_valid = cJSON_IsString(item) &&
                    cJSON_GetObjectItemCaseSensitive(object, item->string) == item &&
                    config_find(config_listener_table(), bytes_of_text(item->string), &index) &&
-                   config_set_string(&fields[index], listener, item->valuestring);
+                   config_set_string(&listener_fields[index], listener, item->valuestring);
     }
     return is_valid;
 }
@@ -73,10 +73,10 @@ bool config_parse_listeners(const struct config_key *key, void *values, const ch
 static void put_listener(const struct config_listener *listener, struct json *json)
 {
     json_begin_object(json, NULL);
-    for (size_t index = 0; index < COUNT_OF(fields); index++) {
-        const char *text = (const char *)listener + fields[index].offset;
+    for (size_t index = 0; index < COUNT_OF(listener_fields); index++) {
+        const char *text = (const char *)listener + listener_fields[index].offset;
         if (text[0]) {
-            json_put_text(json, fields[index].path, text);
+            json_put_text(json, listener_fields[index].path, text);
         }
     }
     json_end(json);

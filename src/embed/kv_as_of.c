@@ -116,7 +116,9 @@ static enum pyr_err replay_batches(struct pyr_kv *view,
     return kv_engine_replay(&view->engine, batches, replay->version, &replay->offset_end, reterr);
 }
 
-static enum pyr_err replay_log(struct pyr_kv *view, struct replay *replay, struct pyr_error *reterr)
+static enum pyr_err replay_into_view(struct pyr_kv *view,
+                                     struct replay *replay,
+                                     struct pyr_error *reterr)
 {
     struct pyr_reader *reader = NULL;
     enum pyr_err err = pyr_reader_open(view->log, 0, &reader, reterr);
@@ -235,7 +237,7 @@ static enum pyr_err view_fill(struct pyr_kv *view, struct replay *replay, struct
             replay->version, before.start, before.visible_end);
     }
     if (view->log) {
-        TRY(replay_log(view, replay, reterr));
+        TRY(replay_into_view(view, replay, reterr));
     } else {
         TRY(replay_served(view, replay, reterr));
     }

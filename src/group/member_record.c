@@ -6,14 +6,14 @@
 #include "base/macros.h"
 
 enum {
-    VERSION = 1,
+    MEMBER_VERSION = 1,
     AT_AWAY = 1,
     AT_ASSIGNOR = 2,
     AT_EPOCH = 3,
     AT_PREVIOUS_EPOCH = 7,
     AT_REBALANCE = 11,
     AT_METADATA_END = 15,
-    HEAD_BYTES = 23,
+    MEMBER_RECORD_HEAD_BYTES = 23,
 };
 
 size_t member_names_put(const struct bytes *names, size_t count, uint8_t *data)
@@ -51,7 +51,7 @@ size_t member_record_put(const struct member_record *record, uint8_t *data)
                                   record->assigned, record->revoking};
 
     if (data) {
-        data[0] = VERSION;
+        data[0] = MEMBER_VERSION;
         data[AT_AWAY] = record->is_away;
         data[AT_ASSIGNOR] = (uint8_t)record->assignor;
         put_le32(data + AT_EPOCH, (uint32_t)record->epoch);
@@ -59,7 +59,8 @@ size_t member_record_put(const struct member_record *record, uint8_t *data)
         put_le32(data + AT_REBALANCE, (uint32_t)record->rebalance_ms);
         put_le64(data + AT_METADATA_END, (uint64_t)record->metadata_end);
     }
-    return HEAD_BYTES + member_names_put(texts, COUNT_OF(texts), data ? data + HEAD_BYTES : NULL);
+    return MEMBER_RECORD_HEAD_BYTES +
+           member_names_put(texts, COUNT_OF(texts), data ? data + MEMBER_RECORD_HEAD_BYTES : NULL);
 }
 
 static int compare_partitions(const void *left, const void *right)
@@ -67,7 +68,7 @@ static int compare_partitions(const void *left, const void *right)
     return memcmp(left, right, offsetof(struct member_partition, epoch));
 }
 
-static int compare_topics(const void *left, const void *right)
+static int compare_recorded_topics(const void *left, const void *right)
 {
     return memcmp(left, right, sizeof(struct topic_id));
 }
@@ -91,22 +92,22 @@ enum pyr_err member_record_get(struct bytes value,
                                struct member_record *ret_record,
                                struct pyr_error *reterr)
 {
-    if (value.count > 0 && value.data[0] > VERSION) {
+    if (value.count > 0 && value.data[0] > MEMBER_VERSION) {
         return err_set(reterr, PYR_ERR_VERSION,
                        "group member record has version %d, but this build supports only up to %d; "
                        "upgrade this node",
-                       value.data[0], VERSION);
+                       value.data[0], MEMBER_VERSION);
     }
     struct member_record record = {0};
-    bool is_valid = value.count >= HEAD_BYTES && value.data[0] == VERSION &&
+    bool is_valid = value.count >= MEMBER_RECORD_HEAD_BYTES && value.data[0] == MEMBER_VERSION &&
                     value.data[AT_ASSIGNOR] <= ASSIGNOR_RANGE;
-    struct bytes rest = is_valid ? bytes_after(value, HEAD_BYTES) : value;
+    struct bytes rest = is_valid ? bytes_after(value, MEMBER_RECORD_HEAD_BYTES) : value;
 
     is_valid = is_valid && member_name_next(&rest, &record.instance) &&
                member_name_next(&rest, &record.rack) && member_name_next(&rest, &record.client) &&
                member_name_next(&rest, &record.host) && member_name_next(&rest, &record.regex) &&
                member_name_next(&rest, &record.names);
-    if (!is_valid || !take_set(&rest, compare_topics, &record.topics) ||
+    if (!is_valid || !take_set(&rest, compare_recorded_topics, &record.topics) ||
         !take_set(&rest, compare_partitions, &record.target) ||
         !take_set(&rest, compare_partitions, &record.assigned) ||
         !take_set(&rest, compare_partitions, &record.revoking) || rest.count > 0) {
@@ -158,5 +159,5 @@ const struct member_partition *member_set_find_topic(struct bytes set, const str
 {
     return set.count == 0 ? NULL
                           : bsearch(topic, set.data, member_set_count(set),
-                                    sizeof(struct member_partition), compare_topics);
+                                    sizeof(struct member_partition), compare_recorded_topics);
 }

@@ -142,10 +142,10 @@ static enum group_result reserve(struct membership *group,
 }
 
 /* Give @member, which may be NULL, @id and @record. Return it, or NULL if memory runs out. */
-static struct membership_member *store(struct membership *group,
-                                       struct membership_member *member,
-                                       struct bytes id,
-                                       const struct member_record *record)
+static struct membership_member *store_member(struct membership *group,
+                                              struct membership_member *member,
+                                              struct bytes id,
+                                              const struct member_record *record)
 {
     if (member && bytes_equal(member->id, id)) {
         return membership_update(group, member, record) ? member : NULL;
@@ -176,7 +176,7 @@ static enum group_result subscribe(struct membership *group,
     if (result != GROUP_OK) {
         return result;
     }
-    struct membership_member *stored = store(group, *member, request->id, &record);
+    struct membership_member *stored = store_member(group, *member, request->id, &record);
     if (!stored) {
         return GROUP_PENDING;
     }

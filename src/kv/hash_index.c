@@ -229,7 +229,7 @@ static bool redistribute(const struct kv_bucket *subtable,
 
 /* Replace the subtable of @hash with @halves in the directory. The old subtable is freed once no
  * reader can be using it. */
-static void install(struct kv_index *index, uint64_t hash, struct kv_bucket *halves[2])
+static void install_halves(struct kv_index *index, uint64_t hash, struct kv_bucket *halves[2])
 {
     struct kv_directory *directory = atomic_load_explicit(&index->directory, memory_order_relaxed);
     uint32_t number = (uint32_t)(hash >> directory->shift);
@@ -264,7 +264,7 @@ static bool split_subtable(struct kv_index *index, uint64_t hash)
         kv_pool_free(index->pool, halves[1]);
         return false;
     }
-    install(index, hash, halves);
+    install_halves(index, hash, halves);
     return true;
 }
 

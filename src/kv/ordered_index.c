@@ -276,10 +276,10 @@ static void *update_alloc(struct update *update, size_t bytes)
     return allocated;
 }
 
-static struct kv_order_node *make_node(struct update *update,
-                                       const struct content *content,
-                                       uint32_t first,
-                                       uint32_t end)
+static struct kv_order_node *make_order_node(struct update *update,
+                                             const struct content *content,
+                                             uint32_t first,
+                                             uint32_t end)
 {
     ASSERT(end - first <= ROWS);
     size_t bytes = sizeof(struct kv_order_node);
@@ -329,7 +329,7 @@ static void build_or_split(struct update *update, const struct content *content,
 {
     update->second = NULL;
     if (content->count <= ROWS) {
-        update->first = make_node(update, content, 0, content->count);
+        update->first = make_order_node(update, content, 0, content->count);
         return;
     }
     uint32_t half = row == ROWS ? ROWS : content->count / 2;
@@ -339,8 +339,8 @@ static void build_or_split(struct update *update, const struct content *content,
         update->separator = make_separator(update, kv_entry_key(content->rows[half - 1]),
                                            kv_entry_key(content->rows[half]));
     }
-    update->first = make_node(update, content, 0, half);
-    update->second = make_node(update, content, half, content->count);
+    update->first = make_order_node(update, content, 0, half);
+    update->second = make_order_node(update, content, half, content->count);
 }
 
 /* Copy the non-NULL entry pointers of @leaf to @content, inserting @entry before position @row.
@@ -427,7 +427,7 @@ bool kv_order_add(struct kv_order *order, struct kv_entry *entry)
         content.rows[0] = update.first;
         content.rows[1] = update.second;
         content.separators[1] = update.separator;
-        update.first = make_node(&update, &content, 0, 2);
+        update.first = make_order_node(&update, &content, 0, 2);
         update.second = NULL;
     }
     if (update.has_failed || update.second) {
@@ -447,7 +447,7 @@ bool kv_order_init(struct kv_order *order, struct kv_pool *pool, struct kv_epoch
     *order = (struct kv_order){.pool = pool, .epochs = epochs};
     struct update update = {.order = order};
     const struct content content = {.count = 0};
-    atomic_init(&order->root, make_node(&update, &content, 0, 0));
+    atomic_init(&order->root, make_order_node(&update, &content, 0, 0));
     return !update.has_failed;
 }
 
@@ -497,7 +497,7 @@ static void drop_leaf(struct kv_order *order, const struct path *path)
             content.count++;
         }
     }
-    struct kv_order_node *copy = make_node(&update, &content, 0, content.count);
+    struct kv_order_node *copy = make_order_node(&update, &content, 0, content.count);
     if (copy) {
         install(order, path, depth, copy);
         struct separator *separator =

@@ -11,13 +11,13 @@
 #include "kv/internal.h"
 #include "kv/snapshot_format.h"
 
-static const uint8_t magic[4] = {'P', 'T', 'A', 'B'};
+static const uint8_t expected_magic[4] = {'P', 'T', 'A', 'B'};
 
 /* -- Decoding -- */
 
 enum pyr_err kv_snapshot_header_decode(const uint8_t *data, struct kv_snapshot_header *ret_header)
 {
-    if (memcmp(data, magic, sizeof magic) != 0) {
+    if (memcmp(data, expected_magic, sizeof expected_magic) != 0) {
         return PYR_ERR_CORRUPT;
     }
     if (get_le16(data + 4) > 1) {

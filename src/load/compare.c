@@ -85,7 +85,7 @@ struct figure {
     bool can_fail; /* KPT-1 */
 };
 
-static const struct figure figures[] = {
+static const struct figure compared_figures[] = {
     {"records/s", "records_per_second", FIGURE_RATE, true},
     {"bytes/s", "bytes_per_second", FIGURE_BYTES, false},
     {"p50", "p50", FIGURE_TIME, true},
@@ -116,7 +116,7 @@ double saved_result_score(const struct saved_result *result, bool is_latency)
     const struct figure p99 = {.field = "p99", .kind = FIGURE_TIME};
     const char *role = cJSON_HasObjectItem(result->root, "read") ? "read" : "append";
     role = cJSON_HasObjectItem(result->root, "table") ? "table" : role;
-    double value = figure_value(result, role, is_latency ? &p99 : &figures[0]);
+    double value = figure_value(result, role, is_latency ? &p99 : &compared_figures[0]);
     return is_latency && value > 0 ? 1 / value : fmax(value, 0);
 }
 
@@ -157,8 +157,8 @@ static void compare_role(const struct saved_result *before,
                          FILE *out)
 {
     (void)fprintf(out, "%-12s %16s %16s %10s\n", role, "A", "B", "CHANGE");
-    for (size_t index = 0; index < COUNT_OF(figures); index++) {
-        const struct figure *figure = &figures[index];
+    for (size_t index = 0; index < COUNT_OF(compared_figures); index++) {
+        const struct figure *figure = &compared_figures[index];
         double values[] = {figure_value(before, role, figure), figure_value(now, role, figure)};
         if (values[0] <= 0 || values[1] < 0) {
             continue;
@@ -239,7 +239,8 @@ static int add_regressions(const struct saved_result *before,
                            struct strbuf *worse)
 {
     int count = 0;
-    for (const struct figure *figure = figures; figure < figures + COUNT_OF(figures); figure++) {
+    for (const struct figure *figure = compared_figures;
+         figure < compared_figures + COUNT_OF(compared_figures); figure++) {
         double old = figure_value(before, role, figure);
         double new = figure_value(now, role, figure);
         double change = figure->can_fail && old > 0 && new >= 0 ? change_percent(old, new) : 0;

@@ -46,7 +46,7 @@ static const char *const level_names[] = {"leader", "local", "quorum"};
 
 #define FIELD(name) .field = offsetof(struct load_options, name)
 
-static const struct args_option load_table[] = {
+static const struct args_option load_option_table[] = {
     {"embedded", "DIR", NULL, "use an embedded store in this directory, creating it if needed",
      ARGS_TEXT, FIELD(dir)},
     {"cluster", "ADDRESS", NULL,
@@ -206,7 +206,7 @@ const struct args_command load_command = {
         "Latency is the time from an append (with --batch, a batch) to its acknowledgement.",
         "Mixed mode also reports end-to-end latency, from the append to a reader. Write sizes as",
         "100B, 64KiB or 1MiB, and times as 500us, 5ms, 10s or 1m."),
-    OPTIONS(load_table, struct load_options),
+    OPTIONS(load_option_table, struct load_options),
     .operand = "A.json",
     .is_operand_optional = true,
     .operands_max = 2,

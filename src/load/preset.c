@@ -120,13 +120,15 @@ static enum pyr_err put_all(struct preset *preset, const cJSON *tree, struct pyr
     return PYR_OK;
 }
 
-struct reading {
+struct preset_file {
     uint8_t text[CONFIG_FILE_BYTES_MAX];
     struct config_scan scan;
 };
 
 /* Read the file at @path and strip its comments. */
-static enum pyr_err scan_file(const char *path, struct reading *reading, struct pyr_error *reterr)
+static enum pyr_err scan_file(const char *path,
+                              struct preset_file *reading,
+                              struct pyr_error *reterr)
 {
     FILE *file = fopen(path, "re");
     if (!file) {
@@ -149,7 +151,7 @@ enum pyr_err load_preset_read(const char *path,
                               struct pyr_kv_options *table,
                               struct pyr_error *reterr)
 {
-    struct reading *reading = calloc(1, sizeof *reading);
+    struct preset_file *reading = calloc(1, sizeof *reading);
     if (!reading) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", path);
     }

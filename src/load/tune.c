@@ -119,7 +119,9 @@ static const char *result_path(struct tuner *tuner, int slot, int run)
     return tuner->paths[slot];
 }
 
-static double measure(struct tune_search *search, const struct config *config, const char *text)
+static double measure_config(struct tune_search *search,
+                             const struct config *config,
+                             const char *text)
 {
     struct tuner *tuner = search->ctx;
     const struct load_options *options = tuner->options;
@@ -244,7 +246,7 @@ static enum pyr_err tune(struct tuner *tuner, FILE *output, struct pyr_error *re
     search->is_table = options->table > 0;
     search->only = options->only;
     search->ctx = tuner;
-    search->measure = measure;
+    search->measure = measure_config;
     search->tried = print_row;
     TRY(prepare(tuner, reterr));
     (void)printf("tuning %s for up to %s in %s\n\n%-51sGAIN  PAIRS WON  RESULT\n",

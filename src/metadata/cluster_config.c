@@ -198,10 +198,10 @@ struct cluster_topic cluster_default_topic(const struct controller_ctx *ctx)
 }
 
 /* Apply @change to @config, and add its record to @result. */
-static enum pyr_err apply_change(struct cluster_config *config,
-                                 const struct wire_config_change *change,
-                                 struct controller_result *result,
-                                 struct pyr_error *reterr)
+static enum pyr_err apply_cluster_change(struct cluster_config *config,
+                                         const struct wire_config_change *change,
+                                         struct controller_result *result,
+                                         struct pyr_error *reterr)
 {
     enum cluster_config_key key = 0;
     TRY(find_key(change->name, &key, reterr));
@@ -262,11 +262,11 @@ enum pyr_err cluster_config_alter(const struct controller_ctx *ctx,
         if (changes.replaces_all && config.is_set[key]) {
             const struct wire_config_change reset =
                 topic_config_pair(cluster_config_name(key, false), NULL);
-            TRY(apply_change(&config, &reset, ret_result, reterr));
+            TRY(apply_cluster_change(&config, &reset, ret_result, reterr));
         }
     }
     for (uint32_t index = 0; index < changes.count; index++) {
-        TRY(apply_change(&config, &changes.items[index], ret_result, reterr));
+        TRY(apply_cluster_change(&config, &changes.items[index], ret_result, reterr));
     }
     TRY(check_topic_defaults(ctx, &config, reterr));
     TRY(cluster_expire_requests(ctx, ret_result, reterr));

@@ -84,10 +84,10 @@ struct drain {
 };
 
 /* Return how many replicas of @partition, other than the one on @from, are in the rack of @node. */
-static int32_t count_in_rack(const struct metadata_image *meta,
-                             const struct cluster_partition *partition,
-                             struct node_id from,
-                             const struct cluster_node *node)
+static int32_t count_replicas_in_rack(const struct metadata_image *meta,
+                                      const struct cluster_partition *partition,
+                                      struct node_id from,
+                                      const struct cluster_node *node)
 {
     int32_t count = 0;
 
@@ -126,7 +126,7 @@ static struct node_id choose_replacement(const struct drain *drain,
         bool is_obsolete = false;
         bool has_data = cluster_partition_replica_on(partition, node.id, &is_obsolete) &&
                         !is_obsolete && from.value > 0;
-        int32_t cost = 2 * count_in_rack(ctx->meta, partition, from, &node) + !has_data;
+        int32_t cost = 2 * count_replicas_in_rack(ctx->meta, partition, from, &node) + !has_data;
         uint32_t load =
             metadata_image_node_load(ctx->meta, node.id).replicas + drain->assigned[node.id.value];
         if (best.value == 0 || cost < best_cost || (cost == best_cost && load < best_load)) {

@@ -10,7 +10,7 @@
 /* The maximum length of a value, except the name of a topic. */
 enum { VALUE_BYTES_MAX = 48 };
 
-struct setting_row {
+struct group_setting_row {
     const char *name;
     size_t at; /* The offset of the field in struct group_config. */
     int64_t standard;
@@ -27,7 +27,7 @@ struct setting_row {
 #define BOOLEAN             .words = {"false", "true"}, .type = TOPIC_CONFIG_TYPE_BOOLEAN
 
 /* The metadata log stores the positions, so add new rows at the end. */
-static const struct setting_row rows[GROUP_CONFIG_COUNT] = {
+static const struct group_setting_row rows[GROUP_CONFIG_COUNT] = {
     {"consumer.session.timeout.ms", AT(consumer_session_ms), 45000,
      TIME(GROUP_SESSION_MS_MIN, CONSUMER_SESSION_MS)},
     {"consumer.heartbeat.interval.ms", AT(consumer_heartbeat_ms), 5000,
@@ -76,16 +76,16 @@ static int64_t parse_iso_duration(const char *text)
     return !*text && ends_with_part && total_ms < 1e15 ? (int64_t)total_ms : -1;
 }
 
-static int64_t *number_of(struct group_config *config, const struct setting_row *row)
+static int64_t *number_of(struct group_config *config, const struct group_setting_row *row)
 {
     return (int64_t *)(void *)((char *)config + row->at);
 }
 
 /* Check @text as the value of @row, and store it in @config. */
-static enum pyr_err parse_into(struct group_config *config,
-                               const struct setting_row *row,
-                               const char *text,
-                               struct pyr_error *reterr)
+static enum pyr_err parse_group_setting(struct group_config *config,
+                                        const struct group_setting_row *row,
+                                        const char *text,
+                                        struct pyr_error *reterr)
 {
     static const char prefix[] = "by_duration:";
     bool is_reset = row->at == AT(reset_ms);
@@ -115,7 +115,7 @@ static enum pyr_err parse_into(struct group_config *config,
 }
 
 /* Return the value of @key in @overrides, or NULL. */
-static const char *find_override(struct bytes overrides, uint32_t key)
+static const char *find_group_override(struct bytes overrides, uint32_t key)
 {
     for (size_t at = 0; at + 1 < overrides.count;) {
         const char *text = (const char *)overrides.data + at + 1;
@@ -134,8 +134,8 @@ struct group_config group_config_resolve(struct bytes overrides,
     struct group_config config = {0};
 
     for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
-        const struct setting_row *row = &rows[key];
-        const char *text = find_override(overrides, key);
+        const struct group_setting_row *row = &rows[key];
+        const char *text = find_group_override(overrides, key);
         if (row->default_key != 0) {
             int64_t own = cluster_config_or(node, row->default_key, row->standard);
             *number_of(&config, row) = cluster_config_or(cluster, row->default_key, own);
@@ -143,7 +143,7 @@ struct group_config group_config_resolve(struct bytes overrides,
             *number_of(&config, row) = row->standard;
         }
         if (text) { /* A value that only a newer version understands is ignored. */
-            (void)parse_into(&config, row, text, NULL);
+            (void)parse_group_setting(&config, row, text, NULL);
         }
     }
     /* A timeout and its interval can come from different places, so no change can check both. */
@@ -157,8 +157,8 @@ struct group_setting group_config_describe(const struct group_config *config,
                                            struct bytes overrides,
                                            uint32_t key)
 {
-    const struct setting_row *row = &rows[key];
-    const char *given = find_override(overrides, key);
+    const struct group_setting_row *row = &rows[key];
+    const char *given = find_group_override(overrides, key);
     struct group_setting setting = {.name = row->name, .type = row->type, .is_set = given != NULL};
     struct strbuf text = strbuf_of(setting.value.text, sizeof setting.value.text);
 
@@ -175,9 +175,9 @@ struct group_setting group_config_describe(const struct group_config *config,
 /* -- Changes -- */
 
 /* Apply @change to @values, which has each key's override, or null. */
-static enum pyr_err apply_change(struct bytes values[GROUP_CONFIG_COUNT],
-                                 const struct wire_config_change *change,
-                                 struct pyr_error *reterr)
+static enum pyr_err apply_group_change(struct bytes values[GROUP_CONFIG_COUNT],
+                                       const struct wire_config_change *change,
+                                       struct pyr_error *reterr)
 {
     uint32_t key = 0;
     while (!bytes_equal(change->name, bytes_of_text(rows[key].name))) {
@@ -188,7 +188,7 @@ static enum pyr_err apply_change(struct bytes values[GROUP_CONFIG_COUNT],
                            topic_config_text(change->name).text);
         }
     }
-    const struct setting_row *row = &rows[key];
+    const struct group_setting_row *row = &rows[key];
     const struct topic_config_value value = topic_config_text(change->value);
     size_t bytes_max = row->at == AT(dead_letter_topic) ? TOPIC_NAME_BYTES_MAX : VALUE_BYTES_MAX;
 
@@ -205,8 +205,8 @@ static enum pyr_err apply_change(struct bytes values[GROUP_CONFIG_COUNT],
                        bytes_max);
     }
     values[key] = change->value;
-    TRY_WRAP(parse_into(&(struct group_config){0}, row, value.text, reterr), reterr, "invalid %s",
-             row->name);
+    TRY_WRAP(parse_group_setting(&(struct group_config){0}, row, value.text, reterr), reterr,
+             "invalid %s", row->name);
     return PYR_OK;
 }
 
@@ -260,11 +260,11 @@ enum pyr_err group_config_alter(const struct controller_ctx *ctx,
     struct bytes values[GROUP_CONFIG_COUNT];
 
     for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
-        const char *text = changes.replaces_all ? NULL : find_override(old, key);
+        const char *text = changes.replaces_all ? NULL : find_group_override(old, key);
         values[key] = text ? bytes_of_text(text) : (struct bytes){0};
     }
     for (uint32_t index = 0; index < changes.count; index++) {
-        TRY(apply_change(values, &changes.items[index], reterr));
+        TRY(apply_group_change(values, &changes.items[index], reterr));
     }
     TRY(add_record(ctx->meta, group, values, ret_result, reterr));
     TRY(cluster_expire_requests(ctx, ret_result, reterr));

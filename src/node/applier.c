@@ -12,7 +12,7 @@ void applier_fail(struct applier *applier, const struct pyr_error *error)
     hosted_wake_at(applier->hosted, applier->retry_ns);
 }
 
-static void on_segment_read(struct hosted_partition *hosted, struct log_read *read)
+static void on_applier_read(struct hosted_partition *hosted, struct log_read *read)
 {
     struct applier *applier = read->ctx;
     ASSERT(applier->is_reading);
@@ -39,7 +39,7 @@ static void segment_read(struct applier *applier, const struct partition_view *v
                                            .bytes_max = applier->bytes_max}};
 
     applier->is_reading = true; /* Set first: the read may complete inline. */
-    if (hosted_read(applier->hosted, &read, on_segment_read, &error) != PYR_OK) {
+    if (hosted_read(applier->hosted, &read, on_applier_read, &error) != PYR_OK) {
         applier->is_reading = false;
         applier_fail(applier, &error);
     }

@@ -18,7 +18,7 @@
 #define BALLAST_BYTES_MIN  (512 * KIB)
 #define BALLAST_BYTES_KEPT (64 * KIB) /* Left for the next start of the node. */
 #define SAMPLE_NS          (30 * NS_PER_S)
-#define QUIET_NS           (10 * NS_PER_S)
+#define DISK_QUIET_NS      (10 * NS_PER_S)
 #define WARN_AHEAD_NS      (3600 * NS_PER_S)
 #define WARN_INTERVAL_NS   (300 * NS_PER_S)
 
@@ -126,7 +126,7 @@ static void forecast(struct disk_space *space, uint64_t now_ns)
     const struct disk_sample now = {now_ns, bytes};
     if (imaxabs(bytes - space->last_change.free_bytes) > space->reserve_bytes / 64) {
         space->last_change = now;
-    } else if (now_ns >= space->last_change.time_ns + QUIET_NS &&
+    } else if (now_ns >= space->last_change.time_ns + DISK_QUIET_NS &&
                samples[0].time_ns < space->last_change.time_ns) {
         samples[0] = space->last_change; /* A burst that has ended predicts nothing. */
     }

@@ -124,7 +124,7 @@ struct row {
     double values[6];      /* For the other columns. */
 };
 
-static void put_number(FILE *out, double value, enum unit unit)
+static void print_number(FILE *out, double value, enum unit unit)
 {
     static const char *const names[][4] = {[PERCENT] = {"%"},
                                            [BYTES] = {"B", "KiB", "MiB", "GiB"},
@@ -186,7 +186,7 @@ static void put_row(struct run *run, const struct row *row)
         if (at->unit == LABEL) {
             (void)fprintf(out, at[1].key ? "%-13s" : "  %s", *labels++);
         } else {
-            put_number(out, *values++, at->unit);
+            print_number(out, *values++, at->unit);
         }
     }
     (void)fputc('\n', out);

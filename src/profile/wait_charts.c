@@ -7,7 +7,7 @@
 #include "io/usage.h"
 #include "profile/resources.h"
 
-enum { LEFT = 110, TOP = 60, CELL_WIDTH = 40, CELL_HEIGHT = 28 };
+enum { LEFT = 110, CHART_TOP = 60, CELL_WIDTH = 40, CELL_HEIGHT = 28 };
 
 static void put_cell(FILE *out, int x, int y, uint64_t count)
 {
@@ -40,15 +40,15 @@ void profile_write_heat_map(const struct usage *before, const struct usage *afte
                   "<rect width='100%%' height='100%%' fill='white'/>\n"
                   "<text x='%d' y='24' font-size='16'>Number of waits for locks and in queues, by "
                   "duration</text>\n",
-                  width, TOP + USAGE_SITE_COUNT * CELL_HEIGHT + 20, width / 2);
+                  width, CHART_TOP + USAGE_SITE_COUNT * CELL_HEIGHT + 20, width / 2);
     for (int bucket = 0; bucket < USAGE_BUCKETS - 1; bucket += 2) {
         const double units[] = {1, 1e3, 1e6};
         (void)fprintf(out, "<text x='%d' y='%d'>%.0f %s</text>\n", LEFT + (bucket + 1) * CELL_WIDTH,
-                      TOP - 8, (1 << bucket) / units[bucket / 10],
+                      CHART_TOP - 8, (1 << bucket) / units[bucket / 10],
                       (const char *[]){"&#181;s", "ms", "s"}[bucket / 10]);
     }
     for (int site = 0; site < USAGE_SITE_COUNT; site++) {
-        int y = TOP + site * CELL_HEIGHT;
+        int y = CHART_TOP + site * CELL_HEIGHT;
         (void)fprintf(out, "<text x='%d' y='%d' text-anchor='end'>%s%s</text>\n", LEFT - 8, y + 18,
                       usage_site_name((size_t)site), site < USAGE_SITE_JOB_QUEUE ? " lock" : "");
         for (int bucket = 0; bucket < USAGE_BUCKETS; bucket++) {

@@ -6,7 +6,7 @@
 
 enum {
     CONTROL_VERSION = 0,
-    KEY_BYTES = 4,
+    RECORD_KEY_BYTES = 4,
     VERSION_BYTES = 2,
 };
 
@@ -180,7 +180,8 @@ bool control_read(struct bytes batch,
     struct record_iter iter;
     struct record_view view;
     record_iter_init(&iter, header, batch_records(batch, header));
-    if (!record_iter_next(&iter, &view) || view.key.count != KEY_BYTES || view.value.count < 2) {
+    if (!record_iter_next(&iter, &view) || view.key.count != RECORD_KEY_BYTES ||
+        view.value.count < 2) {
         return false;
     }
     uint16_t type = get_be16(view.key.data + 2);

@@ -70,7 +70,7 @@ static int compare_rows(const void *left, const void *right)
     return (one->raw_first > two->raw_marker) - (one->raw_marker < two->raw_first);
 }
 
-static void drop_view(struct abort_search *search, struct segment_log *log)
+static void drop_search_view(struct abort_search *search, struct segment_log *log)
 {
     if (search->view.segment) {
         segment_log_view_release(log, &search->view);
@@ -83,7 +83,7 @@ bool abort_search_next(struct abort_search *search, struct segment_log *log)
         segment_view_is_stale(&search->view)) {
         (void)err_recode(&search->error, PYR_ERR_BUSY);
     }
-    drop_view(search, log);
+    drop_search_view(search, log);
     if (search->offset < search->offset_end && log->is_installing) {
         (void)err_set(&search->error, PYR_ERR_BUSY, "the segments of '%s' are being replaced",
                       log->dir);
@@ -161,7 +161,7 @@ bool abort_search_contains(const struct abort_search *search, int64_t producer_i
 
 void abort_search_deinit(struct abort_search *search, struct segment_log *log)
 {
-    drop_view(search, log);
+    drop_search_view(search, log);
     if (search->io) {
         io_free(search->io, search->rows);
         io_free(search->io, search->buffer.data);

@@ -91,11 +91,11 @@ static uint64_t dropped_count(const struct segment_compact *compact)
 /* -- Reading, any thread -- */
 
 /* Read verified batches from @offset, growing the buffer if one does not fit. */
-static enum pyr_err read_run(struct segment_compact *compact,
-                             struct segment_view *view,
-                             int64_t offset,
-                             struct segment_cursor *cursor,
-                             struct segment_run *ret_run)
+static enum pyr_err read_input_run(struct segment_compact *compact,
+                                   struct segment_view *view,
+                                   int64_t offset,
+                                   struct segment_cursor *cursor,
+                                   struct segment_run *ret_run)
 {
     ASSERT(view->io == compact->io);
     ASSERT(offset < view->info.end.offset);
@@ -155,7 +155,7 @@ static enum pyr_err build_map(struct segment_compact *compact)
     int64_t end = compact->view.info.end.offset;
     while (has_budget(compact) && compact->mapped_end < end && !compact->is_full) {
         struct segment_run run = {0};
-        TRY(read_run(compact, &compact->view, compact->mapped_end, &compact->cursor, &run));
+        TRY(read_input_run(compact, &compact->view, compact->mapped_end, &compact->cursor, &run));
         enum pyr_err err = map_run(compact, &run);
         segment_handle_release(run.handle);
         TRY(err);
@@ -189,7 +189,7 @@ struct history_visit {
     enum pyr_err err;
 };
 
-static void visit_history(struct digest_visitor *visit, const struct digest_entry *point)
+static void visit_digest_point(struct digest_visitor *visit, const struct digest_entry *point)
 {
     struct history_visit *history = container_of(visit, struct history_visit, visit);
     uint16_t kind = point->kind & (DIGEST_ENTRY_EPOCH | DIGEST_ENTRY_STRIDE);
@@ -202,7 +202,7 @@ static void visit_history(struct digest_visitor *visit, const struct digest_entr
 static enum pyr_err collect_history(struct segment_compact *compact,
                                     const struct segment_view *view)
 {
-    struct history_visit history = {.visit.on_entry = visit_history, .compact = compact};
+    struct history_visit history = {.visit.on_entry = visit_digest_point, .compact = compact};
     struct segment_info start =
         segment_info_after(&view->info.identity.log, &view->info.start, view->info.start.clock_ms);
     struct digest_index points = {.io = compact->io,
@@ -214,7 +214,7 @@ static enum pyr_err collect_history(struct segment_compact *compact,
         return err_set(&compact->error, PYR_ERR_CORRUPT, "'%s': a .digest file is corrupt",
                        compact->dir);
     }
-    visit_history(&history.visit, &restored.end);
+    visit_digest_point(&history.visit, &restored.end);
     return history.err;
 }
 
@@ -222,7 +222,7 @@ static enum pyr_err collect_history(struct segment_compact *compact,
  * the hash at the segment's end. Replicas use these hashes to compare their logs. */
 static enum pyr_err copy_history(struct segment_compact *compact, const struct segment_view *view)
 {
-    struct history_visit history = {.visit.on_entry = visit_history, .compact = compact};
+    struct history_visit history = {.visit.on_entry = visit_digest_point, .compact = compact};
     for (uint32_t slot = 0; slot < view->info.history_count; slot++) {
         struct digest_entry point;
         int errnum = digest_entry_read(compact->io, view->handle->digest, &view->info.identity,
@@ -233,7 +233,7 @@ static enum pyr_err copy_history(struct segment_compact *compact, const struct s
         }
         TRY(err_check_errno(&compact->error, errnum, "cannot read a .digest file in '%s'",
                             compact->dir));
-        visit_history(&history.visit, &point);
+        visit_digest_point(&history.visit, &point);
     }
     return history.err;
 }
@@ -292,7 +292,7 @@ static enum pyr_err start_output(struct segment_compact *compact)
                                   &compact->error);
 }
 
-static enum pyr_err write_run(struct segment_compact *compact, struct segment_run *run)
+static enum pyr_err write_output_run(struct segment_compact *compact, struct segment_run *run)
 {
     struct group *group = &compact->group;
     while (run->data.count > 0 && has_budget(compact)) {
@@ -395,8 +395,8 @@ static enum pyr_err write_inputs(struct segment_compact *compact, struct group *
             continue;
         }
         struct segment_run run = {0};
-        TRY(read_run(compact, view, group->offset, &group->cursor, &run));
-        enum pyr_err err = write_run(compact, &run);
+        TRY(read_input_run(compact, view, group->offset, &group->cursor, &run));
+        enum pyr_err err = write_output_run(compact, &run);
         segment_handle_release(run.handle);
         TRY(err);
     }

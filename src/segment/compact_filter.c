@@ -197,10 +197,10 @@ static enum pyr_err build(struct segment_rewrite *rewrite,
 /* Finish the rebuilt batch, compressing it with the original batch's codec. If the compressed batch
  * would exceed BATCH_BYTES_MAX, leave it uncompressed. That can happen because our compressor may
  * do worse than the producer's. */
-static enum pyr_err seal(struct segment_rewrite *rewrite,
-                         const struct batch_header *header,
-                         struct builder *builder,
-                         struct bytes *ret_data)
+static enum pyr_err seal_batch(struct segment_rewrite *rewrite,
+                               const struct batch_header *header,
+                               struct builder *builder,
+                               struct bytes *ret_data)
 {
     ASSERT(builder->record_count < header->record_count || header->record_count == 0);
 
@@ -271,7 +271,7 @@ static enum pyr_err filter_records(struct segment_rewrite *rewrite,
         *ret_data = (struct bytes){0};
         return PYR_OK;
     }
-    return seal(rewrite, &header, &builder, ret_data);
+    return seal_batch(rewrite, &header, &builder, ret_data);
 }
 
 enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,

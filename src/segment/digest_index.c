@@ -315,7 +315,7 @@ enum pyr_err digest_index_ceiling(const struct digest_index *points,
 /* -- Restoring segment metadata -- */
 
 /* State of a sequential scan of a segment's sparse index (its .digest file). */
-struct pass {
+struct digest_pass {
     /* The segment metadata, built from all index entries read so far except the newest, `last`. */
     struct segment_info info;
     struct digest_entry last;
@@ -323,7 +323,7 @@ struct pass {
     struct segment_restored *restored;
 };
 
-static bool is_in_order(const struct pass *pass, const struct digest_entry *point)
+static bool is_in_order(const struct digest_pass *pass, const struct digest_entry *point)
 {
     const struct digest_entry *before = pass->has_last ? &pass->last : &pass->info.start;
     return point->offset >= before->offset && point->position >= before->position &&
@@ -332,7 +332,7 @@ static bool is_in_order(const struct pass *pass, const struct digest_entry *poin
 }
 
 /* Accept @point, or return false if the scan ends at it. */
-static bool scan_entry(struct pass *pass,
+static bool scan_entry(struct digest_pass *pass,
                        const struct digest_entry *point,
                        int64_t offset_limit,
                        struct digest_visitor *visit)
@@ -376,7 +376,7 @@ enum pyr_err digest_index_restore(const struct digest_index *points,
                         (long long)points->info->identity.offset_base));
     struct segment_restored restored = {.info = *points->info, .is_valid = true};
     restored.slots = digest_entry_slots(bytes);
-    struct pass pass = {.info = *points->info, .restored = &restored};
+    struct digest_pass pass = {.info = *points->info, .restored = &restored};
     pass.info.end = pass.info.start;
     pass.info.history_digest = pass.info.is_cleaned ? 0 : pass.info.start.digest;
     pass.info.entry_count = pass.info.history_count + 1;

@@ -82,10 +82,10 @@ bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, ui
 /* -- Run -- */
 
 /* Verify up to @bytes_max bytes, but at least one batch. */
-static enum pyr_err verify_batches(struct segment_scrub *scrub,
-                                   size_t bytes_max,
-                                   bool *ret_is_finished,
-                                   struct pyr_error *reterr)
+static enum pyr_err scrub_batches(struct segment_scrub *scrub,
+                                  size_t bytes_max,
+                                  bool *ret_is_finished,
+                                  struct pyr_error *reterr)
 {
     ASSERT(scrub->offset < scrub->offset_end);
 
@@ -130,8 +130,7 @@ static enum pyr_err step(struct segment_scrub *scrub, struct pyr_error *reterr)
     uint64_t bytes_max = scrub->direct_reader.buffer.count;
     while (!is_finished && scrub->bytes < scrub->bytes_max) {
         uint64_t left = scrub->bytes_max - scrub->bytes;
-        enum pyr_err err =
-            verify_batches(scrub, (size_t)MIN(left, bytes_max), &is_finished, reterr);
+        enum pyr_err err = scrub_batches(scrub, (size_t)MIN(left, bytes_max), &is_finished, reterr);
         if (err == PYR_ERR_CORRUPT && bytes_max > 1) {
             /* Reread batch by batch, to rule out a memory error and to locate the corruption. */
             bytes_max = 1;

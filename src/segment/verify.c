@@ -125,7 +125,7 @@ static enum pyr_err verify_batches(struct pass *pass, struct segment_view *view)
 }
 
 /* Check that the segment continues from the end of the previous one. */
-static void check_continuity(struct pass *pass, const struct segment_info *info)
+static void report_discontinuity(struct pass *pass, const struct segment_info *info)
 {
     char text[128];
     if (!pass->has_end) {
@@ -257,7 +257,7 @@ static enum pyr_err verify_segment(struct pass *pass, size_t index, struct pyr_e
     TRY(segment_probe(pass->io, pass->dir, &identity, &status, &info, reterr));
     pass->result->segments++;
     if (info.start.kind & DIGEST_ENTRY_START) {
-        check_continuity(pass, &info);
+        report_discontinuity(pass, &info);
     }
     const struct digest_entry start = pass->has_end ? pass->end : info.start;
     if (status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD) {
@@ -269,7 +269,7 @@ static enum pyr_err verify_segment(struct pass *pass, size_t index, struct pyr_e
 }
 
 /* Check that the log covers the expected range. */
-static void check_ends(struct pass *pass, int64_t offset_start, int64_t offset_end)
+static void report_wrong_ends(struct pass *pass, int64_t offset_start, int64_t offset_end)
 {
     char text[PATH_BYTES_MAX + 128];
     const struct segment_verify_result *result = pass->result;
@@ -318,7 +318,7 @@ enum pyr_err segment_verify_dir(struct io *io,
     ret_result->offset_end = has_end ? pass.end.offset : ret_result->offset_start;
     ret_result->digest = pass.end.digest;
     if (err == PYR_OK) {
-        check_ends(&pass, expected->offset_start, expected->offset_end);
+        report_wrong_ends(&pass, expected->offset_start, expected->offset_end);
     }
     io_free(io, pass.buffer.data);
     io_free(io, pass.bases);

@@ -142,10 +142,10 @@ void channel_wake(struct channel *channel)
 
 /* -- Closing -- */
 
-static void log_event(const struct channel *channel,
-                      enum logger_level level,
-                      const char *event,
-                      const char *reason)
+static void log_channel_event(const struct channel *channel,
+                              enum logger_level level,
+                              const char *event,
+                              const char *reason)
 {
     LOG(channel->processor->server->options.logger, level, event,
         LOGGER_STRING("address", channel->address),
@@ -175,7 +175,7 @@ static void begin_ending(struct channel *channel, enum channel_state state, uint
 void channel_finish(struct channel *channel, uint32_t within_ms, const char *reason)
 {
     ASSERT(channel->state == CHANNEL_OPEN);
-    log_event(channel, LOGGER_DEBUG, "client_disconnected", reason);
+    log_channel_event(channel, LOGGER_DEBUG, "client_disconnected", reason);
     begin_ending(channel, CHANNEL_FINISHING, within_ms);
 }
 
@@ -183,7 +183,7 @@ static void host_disconnect(void *connection, const char *reason)
 {
     struct channel *channel = connection;
     if (channel->state <= CHANNEL_FINISHING) {
-        log_event(channel, LOGGER_WARNING, "client_dropped", reason);
+        log_channel_event(channel, LOGGER_WARNING, "client_dropped", reason);
         begin_ending(channel, CHANNEL_REJECTING, CHANNEL_ENDING_MS);
     }
 }
@@ -423,7 +423,7 @@ static struct working_memory host_charge(void *connection, int64_t bytes)
     return processor_charge(((struct channel *)connection)->processor, bytes);
 }
 
-static const struct protocol_host host = {
+static const struct protocol_host channel_host = {
     .send = host_send,
     .frame_release = host_frame_release,
     .disconnect = host_disconnect,
@@ -783,7 +783,8 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
     LOG(processor->server->options.logger, LOGGER_DEBUG, "client_connected",
         LOGGER_STRING("address", channel->address),
         LOGGER_STRING("protocol", channel->protocol->name));
-    channel->session = channel->protocol->open(processor->broker, &host, channel, channel->address);
+    channel->session =
+        channel->protocol->open(processor->broker, &channel_host, channel, channel->address);
     if (!channel->session) {
         host_disconnect(channel, "the node is out of memory");
     } else if (channel->protocol->service_session) {

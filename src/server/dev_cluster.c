@@ -333,7 +333,7 @@ bool dev_cluster_stop(struct dev_cluster *dev_cluster)
     return true;
 }
 
-static enum pyr_err start_all(struct dev_cluster *dev_cluster, struct pyr_error *reterr)
+static enum pyr_err start_dev_nodes(struct dev_cluster *dev_cluster, struct pyr_error *reterr)
 {
     const char *dir = dev_cluster->options.dir;
     if (mkdir(dir, S_IRWXU) != 0 && errno != EEXIST) {
@@ -372,7 +372,7 @@ enum pyr_err dev_cluster_start(const struct dev_cluster_options *options,
         free(dev_cluster);
         return err;
     }
-    err = start_all(dev_cluster, reterr);
+    err = start_dev_nodes(dev_cluster, reterr);
     if (err != PYR_OK) {
         (void)!dev_cluster_stop(dev_cluster); /* On failure the process exits anyway. */
         return err;

@@ -27,7 +27,7 @@ enum { SLOW_MS = 2000, MEMORY_WAIT_MS = 5000, MEMORY_POLL_MS = 20 };
 /* Decompressed batches of up to SMALL_BATCH_BYTES may exceed their limit by a reserve. */
 enum { SMALL_BATCH_BYTES = 2 * MIB, BATCH_RESERVE_BYTES = 16 * MIB };
 
-enum pool { POOL_BODIES, POOL_BATCHES, POOL_COUNT };
+enum http_pool { POOL_BODIES, POOL_BATCHES, POOL_COUNT };
 
 enum grant { GRANT_OK, GRANT_LATER, GRANT_REFUSED };
 
@@ -214,7 +214,7 @@ static void exchange_dismiss(struct exchange *exchange, struct MHD_Connection *c
 
 /* Try to bring the use of @pool down to @bytes_max for @exchange, by disconnecting the slow client
  * that holds the most. Return whether waiting may help. The caller must hold the lock. */
-static bool memory_reclaim(const struct exchange *exchange, enum pool pool, size_t bytes_max)
+static bool memory_reclaim(const struct exchange *exchange, enum http_pool pool, size_t bytes_max)
 {
     uint64_t now_ns = io_now_mono_ns(exchange->http->options.io);
     const struct exchange *victim = NULL;
@@ -242,7 +242,7 @@ static bool memory_reclaim(const struct exchange *exchange, enum pool pool, size
 
 /* Count @bytes of @pool for @exchange, unless the pool would then exceed @bytes_max. */
 static enum grant memory_take(struct exchange *exchange,
-                              enum pool pool,
+                              enum http_pool pool,
                               size_t bytes,
                               size_t bytes_max)
 {
@@ -263,7 +263,7 @@ static enum grant memory_take(struct exchange *exchange,
     return grant;
 }
 
-static void memory_release(struct exchange *exchange, enum pool pool, size_t bytes)
+static void memory_release(struct exchange *exchange, enum http_pool pool, size_t bytes)
 {
     (void)pthread_mutex_lock(&exchange->http->lock);
     exchange->held_bytes[pool] -= bytes;

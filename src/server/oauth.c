@@ -10,12 +10,12 @@
 #include "security/tls_context.h"
 #include "transport/http_client.h"
 
-#define REFRESH_NS (300 * NS_PER_S)
-#define RETRY_NS   (10 * NS_PER_S)
+#define REFRESH_NS     (300 * NS_PER_S)
+#define OAUTH_RETRY_NS (10 * NS_PER_S)
 /* The shortest pause between two fetches. Any client can ask for one with a forged token. */
 #define PAUSE_NS NS_PER_S
 
-enum { TIMEOUT_MS = 5000, DOCUMENT_BYTES_MAX = 256 << 10, STATUS_OK = 200 };
+enum { OAUTH_TIMEOUT_MS = 5000, DOCUMENT_BYTES_MAX = 256 << 10, HTTP_STATUS_OK = 200 };
 
 ASSERT_STATIC(JWT_USER_BYTES == WIRE_USER_BYTES_MAX + 1, "the user of a token fits in a login");
 
@@ -54,7 +54,7 @@ static enum pyr_err fetch_keys(struct oauth *oauth,
     }
     struct http_call call = {.tls = oauth->tls,
                              .url = url,
-                             .timeout_ms = TIMEOUT_MS,
+                             .timeout_ms = OAUTH_TIMEOUT_MS,
                              .out = file,
                              .out_bytes_max = DOCUMENT_BYTES_MAX,
                              .is_canceled = is_stopping,
@@ -64,7 +64,7 @@ static enum pyr_err fetch_keys(struct oauth *oauth,
         is_file ? fread(oauth->document, 1, DOCUMENT_BYTES_MAX, file) : (size_t)ftell(file);
     (void)fclose(file);
     TRY(err);
-    if (!is_file && call.status != STATUS_OK) {
+    if (!is_file && call.status != HTTP_STATUS_OK) {
         return err_set(reterr, PYR_ERR_IO, "%s: HTTP status %u", url, call.status);
     }
     return jwt_keys_parse((struct bytes){oauth->document, MIN(bytes, DOCUMENT_BYTES_MAX)}, ret_keys,
@@ -91,7 +91,7 @@ static void *refresh_run(void *ctx)
         }
         has_succeeded = keys != NULL;
         uint64_t end_ns = io_now_mono_ns(oauth->io);
-        uint64_t delay_ns = keys ? REFRESH_NS : RETRY_NS;
+        uint64_t delay_ns = keys ? REFRESH_NS : OAUTH_RETRY_NS;
         (void)pthread_mutex_lock(&oauth->lock);
         if (keys) {
             jwt_keys_free(oauth->keys);

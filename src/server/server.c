@@ -120,7 +120,7 @@ const char *server_health(const struct server *server)
 /* The HTTP health check. Unlike the check for the systemd watchdog, it also fails when network
  * buffer memory runs out. The watchdog must ignore that condition, or a client could get the node
  * killed by filling the buffers. */
-static const char *get_health(void *ctx)
+static const char *health_text(void *ctx)
 {
     const struct server *server = ctx;
     const char *problem = server_health(server);
@@ -665,7 +665,7 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
                                    .data_dir = config->data_dir,
                                    .ctx = server,
                                    .get_info = get_info,
-                                   .health = get_health,
+                                   .health = health_text,
                                    .lock = PTHREAD_MUTEX_INITIALIZER};
     TRY(start_api(server, reterr));
     const struct http_options options = {

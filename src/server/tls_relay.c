@@ -140,7 +140,7 @@ static bool connection_start(struct tls_relay *relay, int fd, const struct socke
 }
 
 /* Return false if accepting should pause. */
-static bool accept_one(struct tls_relay *relay, uint64_t now_ns)
+static bool accept_relayed(struct tls_relay *relay, uint64_t now_ns)
 {
     struct socket_address remote = {.bytes = sizeof remote.storage};
     char address[ADDRESS_BYTES];
@@ -290,7 +290,7 @@ static void *relay_run(void *ctx)
         bool can_accept = relay->watched[2 * relay->count].revents != 0;
         serve_all(relay, now_ns);
         relay->accept_ns = now_ns < relay->accept_ns ? relay->accept_ns : 0;
-        if (can_accept && !accept_one(relay, now_ns)) {
+        if (can_accept && !accept_relayed(relay, now_ns)) {
             relay->accept_ns = now_ns + TICK_MS * NS_PER_MS;
         }
     }

@@ -4,7 +4,7 @@
 #include "base/time_units.h"
 #include "io/process.h"
 
-#define STALL_NS         (250 * NS_PER_MS)
+#define SLOW_TURN_NS     (250 * NS_PER_MS)
 #define LINE_INTERVAL_NS (10 * NS_PER_S)
 #define WINDOW_NS        (60 * NS_PER_S)  /* The metric covers this window and the previous one. */
 #define CPU_INTERVAL_NS  (10 * NS_PER_MS) /* Reading the CPU time takes a system call. */
@@ -45,7 +45,7 @@ void turn_monitor_end(struct turn_monitor *monitor, const struct io_turn *turn)
     monitor->window_max_ns = MAX(monitor->window_max_ns, duration_ns);
     counters->turn_max_ns = MAX(counters->turn_max_ns, duration_ns);
     counters->blocking_calls += turn->blocking_count;
-    if (duration_ns >= STALL_NS && turn->end_ns >= monitor->next_stall_line_ns) {
+    if (duration_ns >= SLOW_TURN_NS && turn->end_ns >= monitor->next_stall_line_ns) {
         monitor->next_stall_line_ns = turn->end_ns + LINE_INTERVAL_NS;
         log_stall(monitor, turn);
     }

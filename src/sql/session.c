@@ -536,10 +536,10 @@ static const char *skip_keyword(const char *text, const char *word)
                : NULL;
 }
 
-static enum pyr_err compile(struct pyr_sql *sql,
-                            const char *text,
-                            sqlite3_stmt **ret_query,
-                            struct pyr_error *reterr)
+static enum pyr_err compile_statement(struct pyr_sql *sql,
+                                      const char *text,
+                                      sqlite3_stmt **ret_query,
+                                      struct pyr_error *reterr)
 {
     struct sql_catalog *catalog = &sql->catalog;
     sqlite3_stmt *second = NULL;
@@ -580,7 +580,7 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
     sql->catalog.lacks_collations &= !sql_names_collation(text);
     enum pyr_err err = sql_discover_in_subqueries(&sql->catalog, query, reterr);
     if (err == PYR_OK) {
-        err = compile(sql, query, &statement->query, reterr);
+        err = compile_statement(sql, query, &statement->query, reterr);
     }
     statement->is_volatile = sql->saw_volatile;
     statement->planning_ns = elapsed_ns(sql, start_ns);
@@ -592,7 +592,7 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
     if (err == PYR_OK && is_explain) {
         char *plan = sqlite3_mprintf("EXPLAIN QUERY PLAN %s", query);
         if (plan) {
-            err = compile(sql, plan, &statement->plan, reterr);
+            err = compile_statement(sql, plan, &statement->plan, reterr);
         } else {
             err = sql_no_memory(reterr);
         }

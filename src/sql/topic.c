@@ -15,7 +15,7 @@
 #include "io/io.h"
 #include "sql/vtab.h"
 
-enum { PARTITION, OFFSET, TIMESTAMP, KEY };
+enum { PARTITION, OFFSET, TIMESTAMP, RECORD_KEY };
 
 enum { SHORT_SCAN_ROWS = 1000, SHORT_FETCH_BYTES = 64 << 10 };
 
@@ -27,7 +27,7 @@ struct interval {
 
 struct topic_scan {
     /* Indexed by column. bounds[PARTITION].first is the next partition to read. */
-    struct interval bounds[KEY];
+    struct interval bounds[RECORD_KEY];
     struct pyr_consumer *consumer;
     int64_t offset_last; /* The last offset to read in the current partition. */
     bool has_more;       /* The current partition has records beyond `batch`. */
@@ -98,7 +98,7 @@ static enum pyr_err find_offsets(struct sql_vtab *vtab,
 
 static double topic_estimate(struct sql_vtab *vtab, const struct sql_plan *plan)
 {
-    struct interval bounds[KEY];
+    struct interval bounds[RECORD_KEY];
     double rows = 0;
 
     read_bounds(vtab, plan, bounds);
@@ -115,9 +115,9 @@ static double topic_estimate(struct sql_vtab *vtab, const struct sql_plan *plan)
 static struct sql_plan topic_plan(struct sql_vtab *vtab, sqlite3_index_info *info)
 {
     struct sql_plan plan = {.method = "topic scan"};
-    struct interval bounds[KEY];
+    struct interval bounds[RECORD_KEY];
 
-    for (int column = 0; column < KEY; column++) {
+    for (int column = 0; column < RECORD_KEY; column++) {
         (void)sql_plan_add_column(vtab, &plan, info, column);
     }
     read_bounds(vtab, &plan, bounds);
@@ -297,7 +297,7 @@ static void topic_end(struct sql_cursor *cursor)
 static bool topic_version(struct sql_vtab *vtab, uint64_t *ret_sum)
 {
     bool is_known = !vtab->is_compacted; /* Compaction removes records but changes no offset. */
-    struct interval bounds[KEY];
+    struct interval bounds[RECORD_KEY];
 
     read_bounds(vtab, &(struct sql_plan){.column = 0}, bounds);
     *ret_sum = 0;
@@ -311,7 +311,7 @@ static bool topic_version(struct sql_vtab *vtab, uint64_t *ret_sum)
 
 const struct sql_source sql_topic_source = {
     .columns = (const char *const[]){"partition", "offset", "timestamp", "key", "value", NULL},
-    .key_column = KEY,
+    .key_column = RECORD_KEY,
     .primary_key = "\"partition\", \"offset\"",
     .state_bytes = sizeof(struct topic_scan),
     .plan = topic_plan,

@@ -6,10 +6,10 @@
 #include "base/assert.h"
 #include "base/time_units.h"
 
-#define NODE(member)    offsetof(struct stats_node, member), true
-#define SHARD(member)   offsetof(struct stats_counters, member), false
-#define PRODUCE(member) SHARD(requests[STATS_REQUEST_PRODUCE].member)
-#define FETCH(member)   SHARD(requests[STATS_REQUEST_FETCH].member)
+#define NODE_FIELD(member)    offsetof(struct stats_node, member), true
+#define SHARD(member)         offsetof(struct stats_counters, member), false
+#define PRODUCE_FIELD(member) SHARD(requests[STATS_REQUEST_PRODUCE].member)
+#define FETCH_FIELD(member)   SHARD(requests[STATS_REQUEST_FETCH].member)
 
 enum column_kind {
     COLUMN_SUM, /* The sum over the shards. */
@@ -28,20 +28,20 @@ static const struct column {
     bool is_of_node;
     enum column_kind kind;
 } columns[] = {
-    {"writes_per_s", PRODUCE(done_count), COLUMN_RATE},
-    {"write_errors_per_s", PRODUCE(failed_count), COLUMN_RATE},
-    {"written_records_per_s", PRODUCE(records), COLUMN_RATE},
-    {"written_bytes_per_s", PRODUCE(bytes), COLUMN_RATE},
-    {"reads_per_s", FETCH(done_count), COLUMN_RATE},
-    {"read_bytes_per_s", FETCH(bytes), COLUMN_RATE},
-    {"network_received_bytes_per_s", NODE(bytes_received), COLUMN_RATE},
-    {"network_sent_bytes_per_s", NODE(bytes_sent), COLUMN_RATE},
-    {"write_p50_ns", PRODUCE(latency_ns), COLUMN_P50},
-    {"write_p99_ns", PRODUCE(latency_ns), COLUMN_P99},
-    {"write_p999_ns", PRODUCE(latency_ns), COLUMN_P999},
-    {"read_p50_ns", FETCH(latency_ns), COLUMN_P50},
-    {"read_p99_ns", FETCH(latency_ns), COLUMN_P99},
-    {"read_p999_ns", FETCH(latency_ns), COLUMN_P999},
+    {"writes_per_s", PRODUCE_FIELD(done_count), COLUMN_RATE},
+    {"write_errors_per_s", PRODUCE_FIELD(failed_count), COLUMN_RATE},
+    {"written_records_per_s", PRODUCE_FIELD(records), COLUMN_RATE},
+    {"written_bytes_per_s", PRODUCE_FIELD(bytes), COLUMN_RATE},
+    {"reads_per_s", FETCH_FIELD(done_count), COLUMN_RATE},
+    {"read_bytes_per_s", FETCH_FIELD(bytes), COLUMN_RATE},
+    {"network_received_bytes_per_s", NODE_FIELD(bytes_received), COLUMN_RATE},
+    {"network_sent_bytes_per_s", NODE_FIELD(bytes_sent), COLUMN_RATE},
+    {"write_p50_ns", PRODUCE_FIELD(latency_ns), COLUMN_P50},
+    {"write_p99_ns", PRODUCE_FIELD(latency_ns), COLUMN_P99},
+    {"write_p999_ns", PRODUCE_FIELD(latency_ns), COLUMN_P999},
+    {"read_p50_ns", FETCH_FIELD(latency_ns), COLUMN_P50},
+    {"read_p99_ns", FETCH_FIELD(latency_ns), COLUMN_P99},
+    {"read_p999_ns", FETCH_FIELD(latency_ns), COLUMN_P999},
     {"fsync_p50_ns", SHARD(flush_ns), COLUMN_P50},
     {"fsync_p99_ns", SHARD(flush_ns), COLUMN_P99},
     {"fsync_p999_ns", SHARD(flush_ns), COLUMN_P999},
@@ -49,9 +49,9 @@ static const struct column {
     {"replication_lag_ns", SHARD(summary.replication_lag_ns), COLUMN_MAX},
     {"under_replicated_partitions", SHARD(summary.under_replicated), COLUMN_SUM},
     {"offline_partitions", SHARD(summary.offline), COLUMN_SUM},
-    {"cpu_cores", NODE(process.cpu_ns), COLUMN_SHARE},
-    {"memory_bytes", NODE(process.resident_bytes), COLUMN_SUM},
-    {"disk_free_bytes", NODE(process.disk_free_bytes), COLUMN_SUM},
+    {"cpu_cores", NODE_FIELD(process.cpu_ns), COLUMN_SHARE},
+    {"memory_bytes", NODE_FIELD(process.resident_bytes), COLUMN_SUM},
+    {"disk_free_bytes", NODE_FIELD(process.disk_free_bytes), COLUMN_SUM},
 };
 
 ASSERT_STATIC(COUNT_OF(columns) == HISTORY_COLUMNS, "a sample holds every column");

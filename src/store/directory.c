@@ -121,7 +121,7 @@ static bool list_entry(const struct object_path *path,
     return is_dir;
 }
 
-static int list(struct object_path *path, struct object_request *request)
+static int list_directory(struct object_path *path, struct object_request *request)
 {
     struct level {
         struct io_entries entries;
@@ -166,7 +166,7 @@ enum pyr_err directory_run(const struct store_client *client, struct object_requ
     TRY(check_root(client, &request->error));
     int error = verb == OBJECT_PUT      ? put(&path, request)
                 : verb == OBJECT_DELETE ? remove_file(&path)
-                : verb == OBJECT_LIST   ? list(&path, request)
+                : verb == OBJECT_LIST   ? list_directory(&path, request)
                                         : io_path_read(path.io, path.text, request->data,
                                                        (int64_t)request->position, &request->count);
     TRY(check_root(client, &request->error));

@@ -151,7 +151,7 @@ static void write_head(struct json *json,
     json_end(json);
 }
 
-static void write_request(struct json *json, struct io *io, const struct trace *trace)
+static void write_slow_request(struct json *json, struct io *io, const struct trace *trace)
 {
     const struct trace_timer *timer = &trace->timer;
     const uint64_t *id = trace->context.trace_id;
@@ -207,7 +207,7 @@ enum pyr_err slow_log_write(struct slow_log *log, FILE *out, struct pyr_error *r
     json_put_uint(&json, "count", copy->count);
     json_begin_array(&json, "latest");
     for (uint64_t age = 0; age < copy->count && age < LATEST_MAX; age++) {
-        write_request(&json, log->io, &copy->latest[(copy->count - 1 - age) % LATEST_MAX]);
+        write_slow_request(&json, log->io, &copy->latest[(copy->count - 1 - age) % LATEST_MAX]);
     }
     json_end(&json);
     json_begin_array(&json, "top");

@@ -14,9 +14,9 @@
 #include "base/assert.h"
 #include "transport/transport.h"
 
-#define IPC      "ipc://"
-#define ABSTRACT "abstract://"
-#define TCP6     "tcp6://" /* Same length as "tcp4://". */
+#define IPC_PREFIX "ipc://"
+#define ABSTRACT   "abstract://"
+#define TCP6       "tcp6://" /* Same length as "tcp4://". */
 
 static bool url_is(const char *url, const char *scheme)
 {
@@ -25,7 +25,7 @@ static bool url_is(const char *url, const char *scheme)
 
 const char *socket_path(const char *url)
 {
-    return url_is(url, IPC) ? url + strlen(IPC) : NULL;
+    return url_is(url, IPC_PREFIX) ? url + strlen(IPC_PREFIX) : NULL;
 }
 
 /* Build the Unix socket address for @name. */
@@ -75,7 +75,7 @@ int socket_resolve_tcp(const char *text, int family, struct socket_addresses *re
 int socket_addresses_resolve(const char *url, struct socket_addresses *ret_addresses)
 {
     bool is_abstract = url_is(url, ABSTRACT);
-    if (is_abstract || url_is(url, IPC)) {
+    if (is_abstract || url_is(url, IPC_PREFIX)) {
         const char *name = is_abstract ? url + strlen(ABSTRACT) : socket_path(url);
         ret_addresses->count = 1;
         return local_address(name, is_abstract, &ret_addresses->addresses[0]);

@@ -34,7 +34,7 @@ static bool accept_payload(void *ctx, const struct wal_replay_entry *entry)
 }
 
 /* Mark the files that replay needs as USED and the others as FREE, as wal_open() does. */
-static void files_classify(struct wal_inspect *inspect)
+static void classify_inspected_files(struct wal_inspect *inspect)
 {
     uint64_t generation =
         wal_generation_of(&inspect->files.identity, inspect->checkpoint.resume.position);
@@ -71,7 +71,7 @@ static enum pyr_err inspect_read(struct wal_inspect *inspect, struct pyr_error *
                            .is_read_only = true,
                        },
                        reterr));
-    files_classify(inspect);
+    classify_inspected_files(inspect);
     return PYR_OK;
 }
 

@@ -28,7 +28,7 @@ static void path_put(const struct wire_walk *walk,
 /* -- Formatting -- */
 
 /* Append the @value of @field to @text. For an array, that is the number of its elements. */
-static void value_put(const struct wire_field *field, const void *value, struct strbuf *text)
+static void format_value(const struct wire_field *field, const void *value, struct strbuf *text)
 {
     switch (field->type) {
     case WIRE_TYPE_TEXT:
@@ -83,7 +83,7 @@ void wire_format_fields(enum wire_kind kind,
         strbuf_put(text, " ");
         path_put(&walk, field, text);
         strbuf_put(text, "=");
-        value_put(field, value, text);
+        format_value(field, value, text);
         if (field->type == WIRE_TYPE_ROWS) {
             struct wire_variable array = wire_variable_get(field, value);
             wire_walk_enter(&walk, field, array.rows, (uint32_t)array.count);
@@ -121,10 +121,10 @@ static void value_put_json(const struct wire_field *field, const void *value, st
     } else if (field->type == WIRE_TYPE_FLAG) {
         json_put_bool(json, field->name, *(const bool *)value);
     } else if (field->type == WIRE_TYPE_ERROR || field->bytes == ID_BYTES) {
-        value_put(field, value, &text);
+        format_value(field, value, &text);
         json_put_text(json, field->name, data);
     } else {
-        value_put(field, value, &text);
+        format_value(field, value, &text);
         json_put_raw(json, field->name, data);
     }
 }

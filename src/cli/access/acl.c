@@ -297,3 +297,5 @@ const struct args_command acl_list_command = {
     .examples = LINES("pyralog acl list alice", "pyralog acl list --topic=orders"),
     ACL_COMMAND(CHANGE_OPTION_COUNT, 0),
 };
+
+#undef FIELD

@@ -16,7 +16,7 @@ struct user_options {
     int64_t quotas[QUOTA_TYPE_COUNT]; /* -1 if the option was not given. */
 };
 
-static const struct user_options initial_options = {.quotas = {-1, -1, -1}};
+static const struct user_options initial_user_options = {.quotas = {-1, -1, -1}};
 
 /* Print that @user has been changed: as {"@key":"@user"}, or after @text. */
 static void print_done(const struct cli_session *session,
@@ -143,7 +143,7 @@ static enum pyr_err quota_run(struct cli_session *session, struct pyr_error *ret
     return PYR_OK;
 }
 
-static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err run_user_delete(struct cli_session *session, struct pyr_error *reterr)
 {
     TRY(cli_connect(session, reterr));
     TRY(users_delete(session->client, session->args.operands[0], NULL, reterr));
@@ -197,7 +197,7 @@ static void print_user(struct access_table user)
                  logins.count > 0 ? data : "-");
 }
 
-static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err run_user_list(struct cli_session *session, struct pyr_error *reterr)
 {
     struct access_table table;
     TRY(cli_connect(session, reterr));
@@ -228,8 +228,8 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
 /* -- Tables -- */
 
 #define FIELD(name) .field = offsetof(struct user_options, name)
-#define USER_COMMAND(table, placeholder, function)                           \
-    OPTIONS(table, struct user_options), .initial_values = &initial_options, \
+#define USER_COMMAND(table, placeholder, function)                                \
+    OPTIONS(table, struct user_options), .initial_values = &initial_user_options, \
                                          .operand = (placeholder), .run = (function)
 
 static const struct args_option user_table[] = {CONNECT_ROWS("print JSON")};
@@ -283,7 +283,7 @@ const struct args_command user_delete_command = {
         LINES("Deletes a user's password, tokens, quotas and ACLs. This does not revoke a client",
               "certificate, which keeps what the ACLs of the user * allow."),
     .examples = LINES("pyralog user delete alice"),
-    USER_COMMAND(user_table, "USER", delete_run),
+    USER_COMMAND(user_table, "USER", run_user_delete),
 };
 
 const struct args_command user_list_command = {
@@ -293,7 +293,7 @@ const struct args_command user_list_command = {
     .about =
         LINES("Lists every user that has a password, a token, a quota or an ACL in the cluster."),
     .examples = LINES("pyralog user list"),
-    USER_COMMAND(user_table, NULL, list_run),
+    USER_COMMAND(user_table, NULL, run_user_list),
 };
 
 const struct args_command user_quota_command = {
@@ -320,3 +320,5 @@ const struct args_command user_token_command = {
                       "pyralog user token delete alice ci"),
     USER_COMMAND(user_table, "ACTION USER NAME", token_run),
 };
+
+#undef FIELD

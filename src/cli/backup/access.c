@@ -11,9 +11,9 @@
 #include "io/io.h"
 #include "security/access.h"
 
-static void report(const struct backup *backup,
-                   const char *verb,
-                   const struct wire_access_response *list)
+static void report_access(const struct backup *backup,
+                          const char *verb,
+                          const struct wire_access_response *list)
 {
     uint64_t counts[ACCESS_ACL + 1] = {0};
     for (uint32_t index = 0; index < list->row_count; index++) {
@@ -32,9 +32,9 @@ static void report(const struct backup *backup,
     }
 }
 
-static enum pyr_err save(struct backup *backup,
-                         const struct wire_access_response *list,
-                         struct pyr_error *reterr)
+static enum pyr_err save_access(struct backup *backup,
+                                const struct wire_access_response *list,
+                                struct pyr_error *reterr)
 {
     const struct wire_message message = {
         .kind = WIRE_ACCESS_LIST_RESPONSE,
@@ -54,7 +54,7 @@ static enum pyr_err save(struct backup *backup,
     }
     free(frame);
     TRY(err);
-    report(backup, "copied", list);
+    report_access(backup, "copied", list);
     return PYR_OK;
 }
 
@@ -70,7 +70,7 @@ enum pyr_err backup_access_copy(struct backup *backup, struct pyr_error *reterr)
         backup->session->client, (struct wire_access_list){.with_secrets = true}, &call, reterr);
     if (err == PYR_OK) {
         backup->is_superuser = true;
-        err = save(backup, &call.response.as.access_response, reterr);
+        err = save_access(backup, &call.response.as.access_response, reterr);
     } else if (err == PYR_ERR_DENIED) {
         (void)err_set(reterr, err,
                       "warning: users, quotas and ACLs are left out, because only a superuser may "
@@ -109,7 +109,7 @@ enum pyr_err backup_access_load(struct backup *backup,
     if (err != PYR_OK) {
         err_wrap(reterr, "users, quotas and ACLs");
     } else if (reports) {
-        report(backup, restores ? "restored" : "verified", list);
+        report_access(backup, restores ? "restored" : "verified", list);
     }
     free(arena.data);
     io_free(backup->session->io, data.data);

@@ -12,7 +12,7 @@
 #include "io/io.h"
 #include "metadata/topics.h"
 
-enum { PROGRESS_MS = 200, BAR_COLUMNS = 20 };
+enum { BACKUP_PROGRESS_MS = 200, BACKUP_BAR_COLUMNS = 20 };
 
 enum pyr_err backup_fetch(struct backup *backup,
                           struct client_partition *partition,
@@ -41,12 +41,12 @@ void backup_progress(struct backup *backup, const char *verb, const char *topic,
     uint64_t now_ns = io_now_mono_ns(backup->session->io);
     backup->progress_done += done;
     if (now_ns >= backup->progress_due_ns && terminal_can_redraw(stderr)) {
-        backup->progress_due_ns = now_ns + (PROGRESS_MS * NS_PER_MS);
-        (void)fprintf(
-            stderr, "\r%s %.32s: %s [%-*s]\x1b[K", verb, topic,
-            format_bytes(backup->totals.bytes).text, BAR_COLUMNS,
-            format_bar((double)backup->progress_done, (double)backup->progress_total, BAR_COLUMNS)
-                .text);
+        backup->progress_due_ns = now_ns + (BACKUP_PROGRESS_MS * NS_PER_MS);
+        (void)fprintf(stderr, "\r%s %.32s: %s [%-*s]\x1b[K", verb, topic,
+                      format_bytes(backup->totals.bytes).text, BACKUP_BAR_COLUMNS,
+                      format_bar((double)backup->progress_done, (double)backup->progress_total,
+                                 BACKUP_BAR_COLUMNS)
+                          .text);
     }
 }
 
@@ -191,20 +191,21 @@ const struct args_command backup_create_command = {
     .run = backup_run,
 };
 
-static const struct args_option list_table[] = {STORE_ROWS, JSON_ROW("print one JSON object")};
+static const struct args_option backup_list_table[] = {STORE_ROWS,
+                                                       JSON_ROW("print one JSON object")};
 
 const struct args_command backup_list_command = {
     .words = "pyralog backup list",
     .summary = "list the runs that a backup keeps",
     .usage = LINES("pyralog backup list [options] DIR"),
     .about = LINES("Lists the runs of pyralog backup create that can be restored with --run."),
-    OPTIONS(list_table, struct backup_options),
+    OPTIONS(backup_list_table, struct backup_options),
     .operand = "DIR",
     .examples = LINES("pyralog backup list s3://backups/prod"),
     .run = backup_run,
 };
 
-static const struct args_option verify_table[] = {
+static const struct args_option backup_verify_table[] = {
     {"topic", "TOPIC", NULL, "verify only this topic or table; may be repeated", ARGS_LIST,
      FIELD(topics), .short_name = 't'},
     RUN_ROW("verify only this run"),
@@ -219,7 +220,7 @@ const struct args_command backup_verify_command = {
     .about =
         LINES("Reads a whole backup, checks its checksums, and names each damaged or missing file.",
               "It needs no cluster."),
-    OPTIONS(verify_table, struct backup_options),
+    OPTIONS(backup_verify_table, struct backup_options),
     .operand = "DIR",
     .examples = LINES("pyralog backup verify /mnt/backup"),
     .run = backup_run,
@@ -266,3 +267,5 @@ const struct args_command backup_restore_command = {
                       "pyralog backup restore -t orders --until=2026-12-22T17:00:00Z /mnt/backup"),
     .run = backup_run,
 };
+
+#undef FIELD

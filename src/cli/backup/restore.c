@@ -25,7 +25,7 @@ enum {
     WIRE_ACKS_RESTORE = 3,
     WIRE_COMPRESSION_NONE = 1,
     CONFIGS_MAX = 2 * TOPIC_CONFIG_COUNT, /* A newer version may have more settings. */
-    WINDOW_BATCHES_MAX = 128,
+    RESTORE_BATCHES_MAX = 128,
     WINDOW_BYTES_MAX = 4 << 20,
     RETRY_PAUSE_NS = 20000000,
 };
@@ -40,9 +40,9 @@ struct writer {
     bool has_reached_time; /* A batch was newer than --until. */
     uint32_t count;
     size_t bytes;
-    struct bytes batches[WINDOW_BATCHES_MAX];
-    uint8_t gaps[WINDOW_BATCHES_MAX][BATCH_HEADER_BYTES];
-    struct client_request requests[WINDOW_BATCHES_MAX];
+    struct bytes batches[RESTORE_BATCHES_MAX];
+    uint8_t gaps[RESTORE_BATCHES_MAX][BATCH_HEADER_BYTES];
+    struct client_request requests[RESTORE_BATCHES_MAX];
 };
 
 /* -- Appending -- */
@@ -99,7 +99,9 @@ struct client_request backup_append_request(struct client *client,
 }
 
 /* Send the window from batch *@first on, and advance *@first past the batches that succeed. */
-static enum pyr_err window_send(struct writer *writer, uint32_t *first, struct pyr_error *reterr)
+static enum pyr_err send_restored_batches(struct writer *writer,
+                                          uint32_t *first,
+                                          struct pyr_error *reterr)
 {
     struct client *client = writer->backup->session->client;
     struct client_stream stream = {0};
@@ -151,7 +153,7 @@ static enum pyr_err window_flush(struct writer *writer, struct pyr_error *reterr
 
     for (uint32_t first = 0; first < writer->count && err == PYR_OK;) {
         uint32_t before = first;
-        err = window_send(writer, &first, reterr);
+        err = send_restored_batches(writer, &first, reterr);
         bool may_retry = err == PYR_ERR_CONDITION || err == PYR_ERR_TIMEOUT ||
                          err == PYR_ERR_BUSY || err == PYR_ERR_NOT_LEADER ||
                          err == PYR_ERR_DISK_FULL; /* Uploads of a tiered topic free space. */
@@ -186,7 +188,7 @@ static enum pyr_err writer_add(struct writer *writer, struct bytes batch, struct
     writer->backup->totals.bytes += batch.count;
     writer->batches[writer->count++] = batch;
     writer->bytes += batch.count;
-    if (writer->count == WINDOW_BATCHES_MAX || writer->bytes >= WINDOW_BYTES_MAX) {
+    if (writer->count == RESTORE_BATCHES_MAX || writer->bytes >= WINDOW_BYTES_MAX) {
         TRY(window_flush(writer, reterr));
     }
     return PYR_OK;

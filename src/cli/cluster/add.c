@@ -14,7 +14,7 @@
 #include "config/validate.h"
 #include "transport/address.h"
 
-#define POLL_US 300000
+#define ADD_POLL_US 300000
 
 struct add_options {
     bool is_async;
@@ -128,7 +128,7 @@ static enum pyr_err await_join(struct cli_session *session,
                                struct pyr_error *reterr)
 {
     for (bool has_joined = false; !has_joined;) {
-        (void)usleep(POLL_US);
+        (void)usleep(ADD_POLL_US);
         TRY(cli_get_metadata(session, NULL, reterr));
         for (uint32_t index = 0; index < session->metadata->node_count; index++) {
             has_joined |= node_id_equal(session->metadata->nodes[index].node, node);
@@ -247,3 +247,5 @@ const struct args_command cluster_set_address_command = {
     .examples = LINES("pyralog cluster set-address 3 f.example:9193"),
     .run = set_address_run,
 };
+
+#undef FIELD

@@ -472,7 +472,7 @@ static enum pyr_err verify(struct attach *attach,
 
 /* Verify the selected topics. This must precede all writes: attaching writes an empty manifest for
  * a missing partition, which would hide the real one if the operator copies it in later. */
-static enum pyr_err verify_all(struct attach *attach, struct pyr_error *reterr)
+static enum pyr_err verify_all_objects(struct attach *attach, struct pyr_error *reterr)
 {
     for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
         for (int32_t number = 0; topic->target && number < topic->manifest_count; number++) {
@@ -485,10 +485,10 @@ static enum pyr_err verify_all(struct attach *attach, struct pyr_error *reterr)
 }
 
 /* Print what @index has saved of partition @number, and return its highest leader epoch. */
-static int32_t report(bool is_json,
-                      const char *name,
-                      int32_t number,
-                      const struct tier_index *index)
+static int32_t report_attached(bool is_json,
+                               const char *name,
+                               int32_t number,
+                               const struct tier_index *index)
 {
     struct tier_entry last = {.timestamp_max = -1};
     int64_t end = MAX(index->start, index->end);
@@ -573,7 +573,7 @@ static enum pyr_err attach_topic(struct attach *attach,
     for (int32_t number = 0; number < count; number++) {
         struct tier_index index = {0};
         TRY(read_manifest(attach, topic, number, &index, reterr));
-        int32_t last = report(session->is_json, name, number, &index);
+        int32_t last = report_attached(session->is_json, name, number, &index);
         epoch = MAX(last, epoch);
         if (creates && index.stamp.generation < attach->generation) {
             TRY(copy_manifest(attach, index, reterr));
@@ -592,7 +592,7 @@ static enum pyr_err attach_topic(struct attach *attach,
 
 /* A claim cannot be undone, so check first that the cluster will be able to use the store. The dry
  * run of an upgrade needs the same permission as attaching. */
-static enum pyr_err check_cluster(struct attach *attach, struct pyr_error *reterr)
+static enum pyr_err check_target_cluster(struct attach *attach, struct pyr_error *reterr)
 {
     struct cli_session *session = attach->session;
     const struct wire_metadata_response *cluster = session->view->response;
@@ -620,12 +620,12 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
 {
     struct object_request claim = {.data = {(uint8_t *)attach->id, ID_BYTES}};
 
-    TRY(check_cluster(attach, reterr));
+    TRY(check_target_cluster(attach, reterr));
     TRY(read_owners(attach, reterr));
     enum pyr_err err = plan(attach, false, reterr);
     const struct pyr_error refusal = *reterr;
     TRY(attach->options->is_confirmed ? err : PYR_OK); /* A preview still shows the other topics. */
-    TRY(attach->options->verifies ? verify_all(attach, reterr) : PYR_OK);
+    TRY(attach->options->verifies ? verify_all_objects(attach, reterr) : PYR_OK);
     if (attach->options->is_confirmed && !attach->is_owner) {
         (void)snprintf(claim.key, sizeof claim.key, TIER_OWNER_KEY, attach->generation);
         TRY(put_once(attach, &claim, reterr));
@@ -706,3 +706,5 @@ const struct args_command cluster_attach_command = {
                       "pyralog cluster attach --yes s3://logs/prod"),
     .run = attach_run,
 };
+
+#undef FIELD

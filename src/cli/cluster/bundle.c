@@ -17,7 +17,7 @@ enum { TAR_BLOCK_BYTES = 512, TAR_NAME_BYTES = 100 };
 static const struct {
     const char *name;
     const char *path;
-} pages[] = {
+} bundled_pages[] = {
     {"config.json", "/debug/config"},
     {"host.json", "/debug/host"},
     {"metrics.txt", "/metrics"},
@@ -58,14 +58,14 @@ static void tar_put(gzFile archive, const char *name, const char *data, size_t b
 
 static void put_node(gzFile archive, const struct doctor_node *node)
 {
-    for (size_t index = 0; index < COUNT_OF(pages); index++) {
+    for (size_t index = 0; index < COUNT_OF(bundled_pages); index++) {
         char name[TAR_NAME_BYTES / 2];
         struct pyr_error error;
         struct http_page page = {0};
         enum pyr_err err =
-            http_port_get(&node->port, pages[index].path, DOCTOR_TIMEOUT_MS, &page, &error);
-        (void)snprintf(name, sizeof name, "node%" PRId32 "/%s%s", node->id, pages[index].name,
-                       err == PYR_OK ? "" : ".error");
+            http_port_get(&node->port, bundled_pages[index].path, DOCTOR_TIMEOUT_MS, &page, &error);
+        (void)snprintf(name, sizeof name, "node%" PRId32 "/%s%s", node->id,
+                       bundled_pages[index].name, err == PYR_OK ? "" : ".error");
         if (err == PYR_OK) {
             tar_put(archive, name, page.text, page.bytes);
         } else {

@@ -63,7 +63,7 @@ static void reason_print(const struct stop_check *stop_check,
     }
 }
 
-static void print_result(const struct view_node *node, const struct stop_check *stop_check)
+static void print_stop_check(const struct view_node *node, const struct stop_check *stop_check)
 {
     int32_t id = node->row->node.value;
     if (is_safe_to_stop(stop_check)) {
@@ -117,7 +117,7 @@ static int check_print(const struct diagnosis *diagnosis, struct node_id node, s
         if (json) {
             put_result(json, one, &stop_check);
         } else {
-            print_result(one, &stop_check);
+            print_stop_check(one, &stop_check);
         }
     }
     if (!json && status != 0) {

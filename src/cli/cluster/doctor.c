@@ -86,9 +86,9 @@ static enum pyr_err find_nodes(struct cli_session *session,
 }
 
 /* Take both readings from the files that --metrics names. */
-static enum pyr_err read_files(struct cli_session *session,
-                               struct doctor *doctor,
-                               struct pyr_error *reterr)
+static enum pyr_err read_metrics_files(struct cli_session *session,
+                                       struct doctor *doctor,
+                                       struct pyr_error *reterr)
 {
     struct doctor_options *options = session->options;
     struct doctor_node *node = &doctor->nodes[doctor->count++];
@@ -117,7 +117,7 @@ static enum pyr_err examine(struct cli_session *session,
     char name[64];
     struct tm utc;
     if (options->files.count > 0) {
-        TRY(read_files(session, doctor, reterr));
+        TRY(read_metrics_files(session, doctor, reterr));
     } else {
         TRY(find_nodes(session, doctor, reterr));
         doctor_read(doctor);
@@ -192,3 +192,5 @@ const struct args_command doctor_command = {
                       "4  there are findings"),
     .run = doctor_run,
 };
+
+#undef FIELD

@@ -236,3 +236,5 @@ const struct args_command cluster_elect_command = {
                       "pyralog cluster elect --without=2,3 --accept-loss"),
     .run = elect_run,
 };
+
+#undef FIELD

@@ -301,3 +301,5 @@ const struct args_command cluster_init_command = {
                       "pyralog cluster init --dir=trial localhost localhost localhost"),
     .run = init_run,
 };
+
+#undef FIELD

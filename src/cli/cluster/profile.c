@@ -179,3 +179,5 @@ const struct args_command profile_command = {
                       "pyralog profile locks -o locks.svg"),
     .run = profile_run,
 };
+
+#undef FIELD

@@ -22,7 +22,7 @@
 #include "io/io.h"
 #include "partition/datadir/datadir.h"
 
-#define POLL_US 300000
+#define REBALANCE_POLL_US 300000
 
 /* How long to retry a reassignment that the controller rejects as busy. */
 #define BUSY_NS UINT64_C(60000000000)
@@ -77,9 +77,9 @@ static void request_reassignment(struct cli_session *session,
 }
 
 /* Hand @partition to its preferred leader now. The nodes would wait for half a minute. */
-static void request_transfer(struct cli_session *session,
-                             struct plan_row *row,
-                             const struct wire_partition *partition)
+static void request_planned_transfer(struct cli_session *session,
+                                     struct plan_row *row,
+                                     const struct wire_partition *partition)
 {
     uint64_t now_ns = io_now_mono_ns(session->io);
     struct pyr_error error;
@@ -122,7 +122,7 @@ static bool row_step(struct cli_session *session,
             row->is_requested = false;
             (void)err_set(&row->error, PYR_ERR_CONDITION, "the move was canceled or redirected");
         } else if (row->can_lead && !node_id_equal(partition->leader, row->nodes[0])) {
-            request_transfer(session, row, partition);
+            request_planned_transfer(session, row, partition);
         } else {
             row->is_done = true;
         }
@@ -220,7 +220,7 @@ static enum pyr_err plan_run(struct cli_session *session,
         progress_show(plan, over);
         if (over < plan->count) {
             view_report_wait(session->client, "replicas and leaders to move", &report_ns);
-            (void)usleep(POLL_US);
+            (void)usleep(REBALANCE_POLL_US);
         }
     }
     return PYR_OK;
@@ -303,7 +303,7 @@ static void plan_put(const struct plan *plan)
 }
 
 /* Print the outcome of @plan. Return whether every reassignment succeeded. */
-static bool outcome_print(const struct plan *plan, bool is_json)
+static bool print_rebalance_outcome(const struct plan *plan, bool is_json)
 {
     uint32_t done = 0;
     for (uint32_t index = 0; index < plan->count; index++) {
@@ -349,7 +349,7 @@ static enum pyr_err rebalance_run(struct cli_session *session, struct pyr_error 
     } else {
         share_bandwidth(&plan, options);
         err = plan_run(session, &plan, options, reterr);
-        if (err == PYR_OK && (!outcome_print(&plan, is_json) || plan.omitted > 0)) {
+        if (err == PYR_OK && (!print_rebalance_outcome(&plan, is_json) || plan.omitted > 0)) {
             session->status = 1;
         }
     }
@@ -385,3 +385,5 @@ const struct args_command cluster_rebalance_command = {
         LINES("pyralog cluster rebalance --dry-run", "pyralog cluster rebalance --bandwidth=50MiB"),
     .run = rebalance_run,
 };
+
+#undef FIELD

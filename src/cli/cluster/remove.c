@@ -15,7 +15,7 @@
 #include "cli/commands.h"
 #include "cli/common/terminal.h"
 
-#define POLL_US 300000
+#define REMOVE_POLL_US 300000
 
 struct remove_options {
     bool is_cancel;
@@ -84,7 +84,7 @@ static enum pyr_err await_decommission(struct cli_session *session,
                           format_bar(most - left, most, 20).text, left,
                           plural(most, "partition").text);
         }
-        (void)usleep(POLL_US);
+        (void)usleep(REMOVE_POLL_US);
         err = count_remaining(session, node, ret_remaining, reterr);
     }
     if (is_live && most > 0) {
@@ -102,7 +102,7 @@ static enum pyr_err await_loss_of_vote(struct client *client,
     for (bool may_vote = true; may_vote;) {
         struct view *view = NULL;
         view_report_wait(client, "the node to leave the metadata quorum", &report_ns);
-        (void)usleep(POLL_US);
+        (void)usleep(REMOVE_POLL_US);
         TRY(view_open(client, NULL, &view, reterr));
         may_vote = view_may_vote(view, node);
         view_close(client, view);
@@ -110,9 +110,9 @@ static enum pyr_err await_loss_of_vote(struct client *client,
     return PYR_OK;
 }
 
-static void outcome_print(struct node_id node,
-                          const struct remaining *remaining,
-                          const struct cli_session *session)
+static void print_removal_outcome(struct node_id node,
+                                  const struct remaining *remaining,
+                                  const struct cli_session *session)
 {
     const struct remove_options *options = session->options;
     ASSERT(remaining->deleted <= remaining->held);
@@ -159,7 +159,7 @@ static enum pyr_err remove_run(struct cli_session *session, struct pyr_error *re
         TRY(await_decommission(session, node, &remaining, reterr));
         TRY(await_loss_of_vote(session->client, node, reterr));
     }
-    outcome_print(node, &remaining, session);
+    print_removal_outcome(node, &remaining, session);
     return PYR_OK;
 }
 
@@ -187,3 +187,5 @@ const struct args_command cluster_remove_command = {
     .examples = LINES("pyralog cluster remove 3", "pyralog cluster remove --cancel 3"),
     .run = remove_run,
 };
+
+#undef FIELD

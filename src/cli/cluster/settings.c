@@ -50,12 +50,12 @@ static enum pyr_err alter_and_list(struct cli_session *session,
     return PYR_OK;
 }
 
-static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err run_settings_list(struct cli_session *session, struct pyr_error *reterr)
 {
     return alter_and_list(session, NULL, reterr);
 }
 
-static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err run_settings_alter(struct cli_session *session, struct pyr_error *reterr)
 {
     struct wire_config_change changes[ARGS_OPERANDS_MAX];
     struct wire_message alter = {.kind = WIRE_CONFIG_ALTER,
@@ -91,7 +91,7 @@ const struct args_command config_list_command = {
               "each node uses its own configuration, and the controller's value is shown."),
     COMMON_OPTIONS(settings_table),
     .examples = LINES("pyralog config list"),
-    .run = list_run,
+    .run = run_settings_list,
 };
 
 const struct args_command config_set_command = {
@@ -105,7 +105,7 @@ const struct args_command config_set_command = {
     .operands_max = ARGS_OPERANDS_MAX,
     .examples = LINES("pyralog config set log.level=debug",
                       "pyralog config set topics.defaults.retention_ms=7d"),
-    .run = alter_run,
+    .run = run_settings_alter,
 };
 
 const struct args_command config_unset_command = {
@@ -117,5 +117,5 @@ const struct args_command config_unset_command = {
     .operand = "SETTING",
     .operands_max = ARGS_OPERANDS_MAX,
     .examples = LINES("pyralog config unset log.level"),
-    .run = alter_run,
+    .run = run_settings_alter,
 };

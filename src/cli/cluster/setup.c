@@ -19,7 +19,7 @@
 enum { CA_DAYS = 3650, PEM_BYTES = 8192, FILE_BYTES = 65536 };
 
 /* After the first error, all steps do nothing. */
-struct writer {
+struct setup_writer {
     const struct setup *setup;
     struct io *io;
     struct pyr_error error;
@@ -81,7 +81,7 @@ static struct setup_text listener(const struct setup *setup, size_t index, enum 
     return join_address(setup_is_local(host) ? host : any, port_of(setup, index, port));
 }
 
-static void put_servers(struct writer *writer, enum setup_port port)
+static void put_servers(struct setup_writer *writer, enum setup_port port)
 {
     for (size_t index = 0; index < writer->setup->host_count; index++) {
         strbuf_format(&writer->text, "%s%s", index > 0 ? "," : "",
@@ -92,7 +92,7 @@ static void put_servers(struct writer *writer, enum setup_port port)
 /* -- Files -- */
 
 /* Begin the file @name. Return whether it must be written. */
-static bool file_begin(struct writer *writer, const char *name)
+static bool file_begin(struct setup_writer *writer, const char *name)
 {
     struct io_stat stat;
     (void)snprintf(writer->path, sizeof writer->path, "%s/%s", writer->dir, name);
@@ -100,7 +100,7 @@ static bool file_begin(struct writer *writer, const char *name)
     return writer->error.code == PYR_OK && io_stat(writer->io, writer->path, &stat) != 0;
 }
 
-static int write_durably(const struct writer *writer, struct io_file **ret_file)
+static int write_durably(const struct setup_writer *writer, struct io_file **ret_file)
 {
     TRY_ERRNO(io_open(writer->io, writer->path, IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_EXCLUSIVE,
                       ret_file));
@@ -109,7 +109,7 @@ static int write_durably(const struct writer *writer, struct io_file **ret_file)
     return io_sync_dir(writer->io, writer->dir);
 }
 
-static void file_end(struct writer *writer)
+static void file_end(struct setup_writer *writer)
 {
     struct io_file *file = NULL;
     if (writer->error.code != PYR_OK) {
@@ -125,7 +125,7 @@ static void file_end(struct writer *writer)
     io_close(writer->io, file);
 }
 
-static void file_write(struct writer *writer,
+static void file_write(struct setup_writer *writer,
                        const char *name,
                        const char *contents,
                        const char *end)
@@ -136,7 +136,7 @@ static void file_write(struct writer *writer,
     }
 }
 
-static void pem_read(struct writer *writer, const char *name, char pem[PEM_BYTES])
+static void pem_read(struct setup_writer *writer, const char *name, char pem[PEM_BYTES])
 {
     size_t bytes = 0;
     (void)file_begin(writer, name);
@@ -149,7 +149,7 @@ static void pem_read(struct writer *writer, const char *name, char pem[PEM_BYTES
 }
 
 /* Write the certificate @name for @request, and first its key @key_name, which may exist. */
-static void write_certificate(struct writer *writer,
+static void write_certificate(struct setup_writer *writer,
                               const char *name,
                               const char *key_name,
                               struct certificate_request request)
@@ -171,7 +171,7 @@ static void write_certificate(struct writer *writer,
 
 /* -- Parts -- */
 
-static void write_authority(struct writer *writer)
+static void write_authority(struct setup_writer *writer)
 {
     write_certificate(writer, "ca.crt", "ca.key",
                       (struct certificate_request){.subject = "Pyralog CA", .days = CA_DAYS});
@@ -184,7 +184,7 @@ static void write_authority(struct writer *writer)
     }
 }
 
-static void write_profile(struct writer *writer)
+static void write_profile(struct setup_writer *writer)
 {
     if (file_begin(writer, "profile.json")) {
         struct json json = {.text = &writer->text, .indented_levels = 1};
@@ -202,7 +202,7 @@ static void write_profile(struct writer *writer)
     }
 }
 
-static void write_kafka_client(struct writer *writer, bool is_java)
+static void write_kafka_client(struct setup_writer *writer, bool is_java)
 {
     if (!file_begin(writer, is_java ? "kafka.properties" : "kcat.conf")) {
         return;
@@ -222,7 +222,7 @@ static void write_kafka_client(struct writer *writer, bool is_java)
 
 /* Every certificate also names the loopback interface, for tools on the node's own machine and for
  * forwarded ports. */
-static void write_node_secrets(struct writer *writer, size_t index)
+static void write_node_secrets(struct setup_writer *writer, size_t index)
 {
     const struct setup *setup = writer->setup;
     const char *host = setup->hosts[index];
@@ -259,7 +259,7 @@ struct setup_text setup_path(const char *pattern, size_t id)
     return path;
 }
 
-static void write_config(struct writer *writer, size_t index)
+static void write_config(struct setup_writer *writer, size_t index)
 {
     const struct setup *setup = writer->setup;
     const struct setup_text dir = setup_path(setup->config_dir, index + 1);
@@ -310,7 +310,7 @@ static void write_config(struct writer *writer, size_t index)
     }
 }
 
-static void write_parts(struct writer *writer, uint32_t parts)
+static void write_parts(struct setup_writer *writer, uint32_t parts)
 {
     (void)snprintf(writer->dir, sizeof writer->dir, "%s", writer->root);
     if (parts & SETUP_AUTHORITY) {
@@ -351,7 +351,7 @@ static void write_parts(struct writer *writer, uint32_t parts)
 enum pyr_err setup_write(const struct setup *setup, uint32_t parts, struct pyr_error *reterr)
 {
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
-    struct writer *writer = calloc(1, sizeof *writer);
+    struct setup_writer *writer = calloc(1, sizeof *writer);
     if (!writer || !realpath(setup->dir, writer->root)) {
         enum pyr_err err =
             err_set_errno(reterr, errno, "cannot use the directory '%s'", setup->dir);

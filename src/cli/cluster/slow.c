@@ -190,3 +190,5 @@ const struct args_command slow_command = {
     .examples = LINES("pyralog slow", "pyralog slow --count=100 --json"),
     .run = slow_run,
 };
+
+#undef FIELD

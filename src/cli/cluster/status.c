@@ -68,7 +68,7 @@ static void verdict_print(const struct findings *findings)
     }
 }
 
-static void status_text(const struct diagnosis *diagnosis, const struct findings *findings)
+static void print_status(const struct diagnosis *diagnosis, const struct findings *findings)
 {
     const struct view *view = diagnosis->now;
     const struct wire_metadata_response *response = view->response;
@@ -116,7 +116,7 @@ static enum pyr_err status_run(struct cli_session *session, struct pyr_error *re
     if (session->is_json) {
         status_json(cli_json(session), diagnosis->now, diagnosis->findings);
     } else {
-        status_text(diagnosis, diagnosis->findings);
+        print_status(diagnosis, diagnosis->findings);
     }
     return PYR_OK;
 }

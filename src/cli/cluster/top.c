@@ -203,3 +203,5 @@ const struct args_command top_command = {
         LINES("pyralog top", "pyralog top --once --interval=10s", "pyralog top --json | jq .nodes"),
     .run = top_run,
 };
+
+#undef FIELD

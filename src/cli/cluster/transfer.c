@@ -26,7 +26,7 @@ struct transfer_options {
 };
 
 /* One leadership transfer. */
-struct move {
+struct leader_move {
     char name[LOG_NAME_BYTES_MAX];
     struct node_id from;
     struct node_id to;
@@ -36,7 +36,7 @@ struct move {
 };
 
 struct moves {
-    struct move *rows;
+    struct leader_move *rows;
     uint32_t count;
 };
 
@@ -76,8 +76,8 @@ static void move_add(const struct view *view,
     if (!is_selected || (to.value > 0 && node_id_equal(partition->leader, to))) {
         return;
     }
-    struct move *move = &moves->rows[moves->count++];
-    *move = (struct move){.from = partition->leader};
+    struct leader_move *move = &moves->rows[moves->count++];
+    *move = (struct leader_move){.from = partition->leader};
     (void)snprintf(move->name, sizeof move->name, "%s", partition->name);
     if (partition->leader.value == 0) {
         (void)err_set(&move->error, PYR_ERR_CONDITION,
@@ -106,7 +106,7 @@ static void move_add(const struct view *view,
 /* Send @move to the partition's current leader. */
 static void request_transfer(struct cli_session *session,
                              const struct view *view,
-                             struct move *move)
+                             struct leader_move *move)
 {
     const struct snapshot_partition *partition = view_find_partition(view, move->name);
     struct pyr_error error;
@@ -134,7 +134,7 @@ static bool poll_transfers(struct cli_session *session,
     bool are_done = true;
 
     for (uint32_t index = 0; index < moves->count; index++) {
-        struct move *move = &moves->rows[index];
+        struct leader_move *move = &moves->rows[index];
         const struct snapshot_partition *partition = view_find_partition(view, move->name);
         if (move->is_done || move->error.code != PYR_OK) {
             continue;
@@ -164,7 +164,7 @@ static void moves_run(struct cli_session *session, const struct view *view, stru
         }
     }
     for (uint32_t index = 0; index < moves->count; index++) {
-        struct move *move = &moves->rows[index];
+        struct leader_move *move = &moves->rows[index];
         if (!move->is_done && move->error.code == PYR_OK) {
             (void)err_set(&move->error, PYR_ERR_TIMEOUT, "timed out waiting for the new leader");
         }
@@ -181,7 +181,7 @@ static void moves_print(const struct moves *moves, struct json *json)
         (void)printf("nothing to do\n");
     }
     for (uint32_t index = 0; index < moves->count; index++) {
-        const struct move *move = &moves->rows[index];
+        const struct leader_move *move = &moves->rows[index];
         const char *error = move->is_done ? "" : move->error.message;
         if (json) {
             json_begin_object(json, NULL);
@@ -263,3 +263,5 @@ const struct args_command cluster_transfer_command = {
         LINES("pyralog cluster transfer --to=2 orders-0", "pyralog cluster transfer --from=3"),
     .run = transfer_run,
 };
+
+#undef FIELD

@@ -360,7 +360,7 @@ static enum pyr_err select_listed(struct consume *consume,
 }
 
 /* Print records as they arrive. Without --partition, also read new partitions from their start. */
-static enum pyr_err follow(struct consume *consume, struct pyr_error *reterr)
+static enum pyr_err follow_topic(struct consume *consume, struct pyr_error *reterr)
 {
     while (consume->left > 0) {
         TRY(print_next(consume, reterr));
@@ -395,7 +395,7 @@ static enum pyr_err consume_partitions(struct consume *consume, struct pyr_error
         }
     }
     if (is_following) {
-        return follow(consume, reterr);
+        return follow_topic(consume, reterr);
     }
     return PYR_OK;
 }
@@ -522,3 +522,5 @@ const struct args_command consume_command = {
                       "pyralog consume --group=billing --follow orders"),
     .run = consume_run,
 };
+
+#undef FIELD

@@ -56,7 +56,7 @@ static void groups_print(const struct pyr_groups *groups, struct json *json)
     }
 }
 
-static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err run_group_list(struct cli_session *session, struct pyr_error *reterr)
 {
     struct pyr_groups *groups = NULL;
     TRY(cli_connect(session, reterr));
@@ -66,7 +66,7 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
     return PYR_OK;
 }
 
-static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err run_group_describe(struct cli_session *session, struct pyr_error *reterr)
 {
     const char *name = session->args.operands[0];
     struct pyr_group *group = NULL;
@@ -210,7 +210,7 @@ static enum pyr_err reset_run(struct cli_session *session, struct pyr_error *ret
     return with_hint(session, err, reterr);
 }
 
-static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err run_group_delete(struct cli_session *session, struct pyr_error *reterr)
 {
     const char *name = session->args.operands[0];
     TRY(cli_connect(session, reterr));
@@ -235,7 +235,7 @@ const struct args_command group_list_command = {
         LINES("Lists the groups. Their type is classic, consumer (KIP-848) or share (a queue)."),
     COMMON_OPTIONS(group_table),
     .examples = LINES("pyralog group list"),
-    .run = list_run,
+    .run = run_group_list,
 };
 
 const struct args_command group_describe_command = {
@@ -246,10 +246,10 @@ const struct args_command group_describe_command = {
     COMMON_OPTIONS(group_table),
     .operand = "GROUP",
     .examples = LINES("pyralog group describe billing"),
-    .run = describe_run,
+    .run = run_group_describe,
 };
 
-static const struct args_option settings_table[] = {
+static const struct args_option group_settings_table[] = {
     {"set", "NAME=VALUE", NULL, "change a setting; may be repeated", ARGS_LIST, FIELD(sets)},
     {"unset", "NAME", NULL, "return a setting to its default; may be repeated", ARGS_LIST,
      FIELD(unsets)},
@@ -263,7 +263,7 @@ const struct args_command group_config_command = {
     .about =
         LINES("Makes all of the changes or none, and shows the settings that the group overrides.",
               "The group need not exist. See docs/reference/group-configuration.md."),
-    OPTIONS(settings_table, struct group_options),
+    OPTIONS(group_settings_table, struct group_options),
     .operand = "GROUP",
     .examples = LINES("pyralog group config --set=share.auto.offset.reset=earliest workers"),
     .run = config_run,
@@ -300,5 +300,7 @@ const struct args_command group_delete_command = {
     COMMON_OPTIONS(group_table),
     .operand = "GROUP",
     .examples = LINES("pyralog group delete billing"),
-    .run = delete_run,
+    .run = run_group_delete,
 };
+
+#undef FIELD

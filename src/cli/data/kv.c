@@ -24,8 +24,8 @@
 #include "record/iterator.h"
 
 enum {
-    BAR_COLUMNS = 20,
-    PROGRESS_MS = 200,
+    KV_BAR_COLUMNS = 20,
+    KV_PROGRESS_MS = 200,
     WATCH_WAIT_MS = 100, /* `kv watch` checks for Ctrl-C this often. */
     /* Batches are small because a node reads a whole batch from disk to get one evicted value. */
     IMPORT_BATCH_BYTES = 16 * 1024,
@@ -124,7 +124,7 @@ static enum pyr_err print_entry(const struct kv_cli *cli,
     return has_value ? print_value(cli, entry, reterr) : PYR_OK;
 }
 
-static enum pyr_err describe_table(struct kv_cli *cli, struct pyr_error *reterr)
+static enum pyr_err describe_kv_table(struct kv_cli *cli, struct pyr_error *reterr)
 {
     static const struct listing_column columns[] = {
         {"partition", "PARTITION", 9, CELL_NUMBER},
@@ -332,10 +332,10 @@ static enum pyr_err scan_table(struct kv_cli *cli, struct pyr_error *reterr)
         count++;
         total = MAX(total, count);
         if (shows_progress && io_now_mono_ns(cli->client->io) >= due_ns) {
-            due_ns = io_now_mono_ns(cli->client->io) + PROGRESS_MS * NS_PER_MS;
+            due_ns = io_now_mono_ns(cli->client->io) + KV_PROGRESS_MS * NS_PER_MS;
             (void)fprintf(stderr, "\r%s of about %s keys [%-*s]\x1b[K", format_count(count).text,
-                          format_count(total).text, BAR_COLUMNS,
-                          format_bar((double)count, (double)total, BAR_COLUMNS).text);
+                          format_count(total).text, KV_BAR_COLUMNS,
+                          format_bar((double)count, (double)total, KV_BAR_COLUMNS).text);
         }
     }
     (void)fputs(shows_progress ? "\r\x1b[K" : "", stderr);
@@ -584,7 +584,7 @@ static const char *const levels[] =
         .operands_max = (most), .run = verb##_run, __VA_ARGS__}
 
 static const struct args_option describe_rows[] = {CONNECT_ROWS("print one JSON object")};
-KV_COMMAND(describe, describe_table, "TABLE", 1,
+KV_COMMAND(describe, describe_kv_table, "TABLE", 1,
     .summary = "show a table's settings, key counts and memory use",
     .usage = LINES("pyralog kv describe [options] TABLE"),
     .about = LINES("Shows a table's settings, and the statistics of each partition's leader."),
@@ -703,3 +703,5 @@ KV_COMMAND(export, export_table, "TABLE", 1,
                    "in base64. An export is not a snapshot, and does not include expiry times."),
     .examples = LINES("pyralog kv export users > users.jsonl"));
 /* clang-format on */
+
+#undef FIELD

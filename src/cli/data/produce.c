@@ -48,7 +48,7 @@ struct produce_options {
 };
 
 /* The receipt of one batch, or the offset range and the lowest replica counts of several. */
-struct tally {
+struct delivery_tally {
     struct pyr_receipt receipt;
     uint64_t records;
 };
@@ -61,16 +61,17 @@ struct produce {
     struct pyr_producer *producer;
     struct input input;
 
-    pthread_mutex_t lock;                     /* Guards the fields below, which on_delivery sets. */
-    struct tally totals[WIRE_PARTITIONS_MAX]; /* By partition. */
-    struct tally *unprinted; /* For --receipts: I/O threads must not block on the output. */
+    pthread_mutex_t lock; /* Guards the fields below, which on_delivery sets. */
+    struct delivery_tally totals[WIRE_PARTITIONS_MAX]; /* By partition. */
+    struct delivery_tally
+        *unprinted; /* For --receipts: I/O threads must not block on the output. */
     size_t unprinted_count;
     struct pyr_delivery failure; /* The failed batch with the earliest line. */
 };
 
 /* -- Results -- */
 
-static void tally_add(struct tally *total, const struct pyr_delivery *delivery)
+static void count_delivery(struct delivery_tally *total, const struct pyr_delivery *delivery)
 {
     const struct pyr_receipt *receipt = &delivery->receipt;
     struct pyr_receipt *sum = &total->receipt;
@@ -85,7 +86,7 @@ static void tally_add(struct tally *total, const struct pyr_delivery *delivery)
     total->records += delivery->record_count;
 }
 
-static void tally_print(const struct cli_session *session, const struct tally *tally)
+static void tally_print(const struct cli_session *session, const struct delivery_tally *tally)
 {
     const struct pyr_receipt *receipt = &tally->receipt;
     const char *topic = session->args.operands[0];
@@ -114,16 +115,16 @@ static bool on_delivery(void *ctx, const struct pyr_delivery *delivery)
     bool is_appended = delivery->error.code == PYR_OK;
     (void)pthread_mutex_lock(&produce->lock);
     if (is_appended) {
-        tally_add(&produce->totals[delivery->receipt.partition], delivery);
+        count_delivery(&produce->totals[delivery->receipt.partition], delivery);
     } else if (delivery->record_first < produce->failure.record_first) {
         produce->failure = *delivery;
     }
     if (is_appended && produce->options->has_receipts) {
-        struct tally *list =
+        struct delivery_tally *list =
             realloc(produce->unprinted, (produce->unprinted_count + 1) * sizeof *list);
         ASSERT(list);
         list[produce->unprinted_count++] =
-            (struct tally){delivery->receipt, delivery->record_count};
+            (struct delivery_tally){delivery->receipt, delivery->record_count};
         produce->unprinted = list;
     }
     (void)pthread_mutex_unlock(&produce->lock);
@@ -138,7 +139,7 @@ static enum pyr_err collect_results(struct produce *produce, bool flushes, struc
     }
     (void)pthread_mutex_lock(&produce->lock);
     const struct pyr_delivery failure = produce->failure;
-    struct tally *list = produce->unprinted;
+    struct delivery_tally *list = produce->unprinted;
     size_t count = produce->unprinted_count;
     produce->unprinted = NULL;
     produce->unprinted_count = 0;
@@ -171,7 +172,7 @@ static enum pyr_err finish(struct produce *produce, struct pyr_error *reterr)
     struct client *client = produce->session->client;
     enum pyr_err err = collect_results(produce, true, reterr);
     for (uint32_t number = 0; number < pyr_producer_partitions(produce->producer); number++) {
-        const struct tally *total = &produce->totals[number];
+        const struct delivery_tally *total = &produce->totals[number];
         int64_t end = 0;
         if (total->records > 0 && !produce->options->has_receipts) {
             tally_print(produce->session, total);
@@ -403,3 +404,5 @@ const struct args_command produce_command = {
     .initial_values = &(const struct produce_options){.partition = PYR_PARTITION_ANY},
     .run = produce_run,
 };
+
+#undef FIELD

@@ -19,7 +19,7 @@
 #include "client/api.h"
 #include "io/io.h"
 
-enum { STATEMENT_BYTES_MAX = 1 << 20, PADDING_MAX = 60, PROGRESS_MS = 250 };
+enum { STATEMENT_BYTES_MAX = 1 << 20, PADDING_MAX = 60, SQL_PROGRESS_MS = 250 };
 
 enum format { FORMAT_TABLE, FORMAT_CSV, FORMAT_JSON };
 
@@ -205,9 +205,9 @@ static void put_row(const struct pyr_sql_result *result,
     }
 }
 
-static enum pyr_err put_result(const struct pyr_sql_result *result,
-                               enum format format,
-                               struct pyr_error *reterr)
+static enum pyr_err put_query_result(const struct pyr_sql_result *result,
+                                     enum format format,
+                                     struct pyr_error *reterr)
 {
     size_t count = result->column_count;
     struct layout *layouts = calloc(count + 1, sizeof *layouts);
@@ -290,7 +290,7 @@ static bool on_progress(void *ctx, uint64_t rows, uint64_t rows_estimated)
     if (now_ns < shell->progress_ns) {
         return true;
     }
-    shell->progress_ns = now_ns + PROGRESS_MS * NS_PER_MS;
+    shell->progress_ns = now_ns + SQL_PROGRESS_MS * NS_PER_MS;
     if (terminal_can_redraw(stderr)) {
         (void)fprintf(stderr, "\r\x1b[K%s of about %s rows %s", format_count(rows).text,
                       format_count(rows_estimated).text,
@@ -331,7 +331,7 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
     for (size_t index = 0; index < given->count; index++) {
         parameters[index] = parse_parameter(given->texts[index]);
     }
-    shell->progress_ns = start_ns + PROGRESS_MS * NS_PER_MS;
+    shell->progress_ns = start_ns + SQL_PROGRESS_MS * NS_PER_MS;
     (void)pthread_sigmask(SIG_BLOCK, &shell->interrupt, NULL);
     defer_exit(shell);
     enum pyr_err err = pyr_sql_prepare(shell->sql, text, &statement, reterr);
@@ -345,7 +345,7 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
     (void)fputs(terminal_can_redraw(stderr) ? "\r\x1b[K" : "",
                 stderr); /* Erase the progress bar. */
     if (err == PYR_OK) {
-        err = put_result(&result, (enum format)shell->options.format, reterr);
+        err = put_query_result(&result, (enum format)shell->options.format, reterr);
     }
     if (err == PYR_OK && shell->is_interactive && result.column_count > 0) {
         (void)printf("(%s in %s%s)\n", plural(result.row_count, "row").text,
@@ -535,3 +535,5 @@ const struct args_command sql_command = {
                       "pyralog sql -f csv -p 30 'SELECT * FROM users WHERE age > ?'"),
     .run = sql_run,
 };
+
+#undef FIELD

@@ -30,7 +30,7 @@ struct worker {
     struct pyr_sql_result result;
 };
 
-static bool on_progress(void *ctx, uint64_t rows, uint64_t rows_estimated)
+static bool on_worker_progress(void *ctx, uint64_t rows, uint64_t rows_estimated)
 {
     const struct worker *worker = ctx;
 
@@ -82,7 +82,7 @@ static enum pyr_err open_session(struct worker *worker, struct pyr_error *reterr
                                        texts[SQL_JOB_CALLER]};
     const struct tls_files files = {texts[SQL_JOB_CA], texts[SQL_JOB_CERT], texts[SQL_JOB_KEY]};
     const struct pyr_sql_options limits = {.result_bytes_max = RESULT_MIB << 20,
-                                           .on_progress = on_progress,
+                                           .on_progress = on_worker_progress,
                                            .ctx = worker};
     struct pyr_client_options options;
     struct tls_context *tls = NULL;
@@ -140,7 +140,7 @@ static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
         err = pyr_sql_execute(statement, parameters, count, &worker->result, reterr);
     }
     pyr_sql_finalize(statement);
-    if (err == PYR_ERR_CLOSED && !on_progress(worker, 0, 0)) {
+    if (err == PYR_ERR_CLOSED && !on_worker_progress(worker, 0, 0)) {
         return err_set(reterr, PYR_ERR_TIMEOUT, SQL_TIMEOUT_TEXT, (int)worker->job->timeout_ms);
     }
     if (err == PYR_ERR_NO_MEMORY || err == PYR_ERR_TOO_LARGE) {

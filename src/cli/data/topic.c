@@ -447,3 +447,5 @@ const struct args_command topic_restore_command = {
     .examples = LINES("pyralog topic restore orders"),
     .run = restore_run,
 };
+
+#undef FIELD

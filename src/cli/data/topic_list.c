@@ -113,7 +113,7 @@ static void describe_text(const struct view *view)
     }
 }
 
-static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err run_topic_describe(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct describe_options *options = session->options;
     TRY(cli_open_view(session, session->args.operands[0], reterr));
@@ -172,5 +172,5 @@ const struct args_command topic_describe_command = {
     OPTIONS(describe_table, struct describe_options),
     .operand = "TOPIC",
     .examples = LINES("pyralog topic describe orders"),
-    .run = describe_run,
+    .run = run_topic_describe,
 };

@@ -79,3 +79,5 @@ const struct args_command topic_trim_command = {
                       "pyralog topic trim --before=4000 orders-0"),
     .run = trim_run,
 };
+
+#undef FIELD

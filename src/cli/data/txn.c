@@ -11,7 +11,7 @@ struct txn_options {
     bool lists_all;
 };
 
-static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err run_txn_list(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct txn_options *options = session->options;
     const struct transaction_query query = {.filter.only_open = !options->lists_all,
@@ -37,7 +37,7 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
     return err;
 }
 
-static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *reterr)
+static enum pyr_err run_txn_describe(struct cli_session *session, struct pyr_error *reterr)
 {
     TRY(cli_connect(session, reterr));
     return transaction_describe(session->client, session->args.operands[0], stdout,
@@ -58,7 +58,7 @@ static enum pyr_err abort_run(struct cli_session *session, struct pyr_error *ret
     return PYR_OK;
 }
 
-static const struct args_option list_table[] = {
+static const struct args_option txn_list_table[] = {
     {"all", NULL, NULL, "also list the transactional ids that have no open transaction", ARGS_FLAG,
      .field = offsetof(struct txn_options, lists_all)},
     CONNECT_ROWS("print JSON"),
@@ -69,9 +69,9 @@ const struct args_command txn_list_command = {
     .summary = "list open Kafka transactions",
     .usage = LINES("pyralog txn list [--all]"),
     .about = LINES("Lists the open Kafka transactions with their clients, oldest first."),
-    OPTIONS(list_table, struct txn_options),
+    OPTIONS(txn_list_table, struct txn_options),
     .examples = LINES("pyralog txn list", "pyralog txn list --all --json"),
-    .run = list_run,
+    .run = run_txn_list,
 };
 
 static const struct args_option txn_table[] = {CONNECT_ROWS("print JSON")};
@@ -85,7 +85,7 @@ const struct args_command txn_describe_command = {
     COMMON_OPTIONS(txn_table),
     .operand = "ID",
     .examples = LINES("pyralog txn describe billing-1"),
-    .run = describe_run,
+    .run = run_txn_describe,
 };
 
 const struct args_command txn_abort_command = {

@@ -29,7 +29,7 @@
 
 enum {
     SIDES = 2,
-    FINDINGS_MAX = 8, /* Per log. */
+    DIFFERENCES_MAX = 8, /* Per log. */
 };
 
 /* One of the two replicas of a log. */
@@ -43,7 +43,7 @@ struct side {
 
 /* Result for one log. */
 struct result {
-    char findings[FINDINGS_MAX][2 * PATH_BYTES_MAX + 256];
+    char findings[DIFFERENCES_MAX][2 * PATH_BYTES_MAX + 256];
     size_t finding_count;
     uint64_t same;     /* Number of identical batches. */
     int64_t undecided; /* First offset at which uncommitted data diverges; -1 if none. */
@@ -62,14 +62,14 @@ struct comparison {
 };
 
 /* Return the buffer for the next finding. When full, the last buffer is reused. */
-static char *finding_add(struct result *result)
+static char *add_difference(struct result *result)
 {
-    result->finding_count = MIN(result->finding_count + 1, FINDINGS_MAX);
+    result->finding_count = MIN(result->finding_count + 1, DIFFERENCES_MAX);
     return result->findings[result->finding_count - 1];
 }
 
 #define FINDING(verdict, ...) \
-    ((void)snprintf(finding_add(verdict), sizeof(verdict)->findings[0], __VA_ARGS__))
+    ((void)snprintf(add_difference(verdict), sizeof(verdict)->findings[0], __VA_ARGS__))
 
 /* -- Comparison -- */
 
@@ -218,7 +218,7 @@ static void pairs_compare(struct comparison *comparison)
     side_step(comparison, one);
     side_step(comparison, two);
     while (is_going && one->has_batch && two->has_batch &&
-           comparison->result.finding_count < FINDINGS_MAX) {
+           comparison->result.finding_count < DIFFERENCES_MAX) {
         if (one->batch.end <= two->batch.offset) {
             side_step(comparison, one);
         } else if (two->batch.end <= one->batch.offset) {
@@ -295,7 +295,7 @@ static void range_print(const struct side *side, char *text, size_t text_bytes)
     }
 }
 
-static void print_result(const struct comparison *comparison, const char *name)
+static void print_comparison(const struct comparison *comparison, const char *name)
 {
     const struct result *result = &comparison->result;
     char ranges[SIDES][48];
@@ -316,7 +316,7 @@ static void print_result(const struct comparison *comparison, const char *name)
     (void)printf("%s\n", result->finding_count > 0 ? "  DIFFERENT" : "");
 }
 
-static void summary_print(struct comparison *comparison)
+static void print_comparison_summary(struct comparison *comparison)
 {
     bool is_passed = comparison->different == 0;
     if (comparison->is_json) {
@@ -382,7 +382,7 @@ static enum pyr_err log_compare(struct comparison *comparison,
     if (comparison->is_json) {
         print_result_json(comparison, one->name);
     } else {
-        print_result(comparison, one->name);
+        print_comparison(comparison, one->name);
     }
     return PYR_OK;
 }
@@ -433,7 +433,7 @@ static enum pyr_err directories_compare(struct comparison *comparison,
         json_begin_array(&comparison->json, "logs");
     }
     enum pyr_err err = logs_compare(comparison, reterr);
-    summary_print(comparison);
+    print_comparison_summary(comparison);
     return err;
 }
 

@@ -264,7 +264,7 @@ static enum pyr_err read_shard_wal(struct offline *offline,
     return PYR_OK;
 }
 
-static int log_compare(const void *left, const void *right)
+static int compare_log_entries(const void *left, const void *right)
 {
     const struct offline_log *one = left;
     const struct offline_log *two = right;
@@ -323,7 +323,7 @@ static enum pyr_err offline_read(struct offline *offline, struct pyr_error *rete
         }
     } while (find_missing_batches(offline));
     if (offline->log_count > 0) {
-        qsort(offline->logs, offline->log_count, sizeof *offline->logs, log_compare);
+        qsort(offline->logs, offline->log_count, sizeof *offline->logs, compare_log_entries);
     }
     return PYR_OK;
 }

@@ -464,3 +464,5 @@ const struct args_command log_dump_command = {
                       "pyralog log dump --wal ./data"),
     .run = dump_run,
 };
+
+#undef FIELD

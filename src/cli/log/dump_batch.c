@@ -68,7 +68,7 @@ static void record_json(const char *log, const struct record_view *view)
     json_finish(&json);
 }
 
-static void record_print(const struct record_view *view)
+static void print_dumped_record(const struct record_view *view)
 {
     (void)printf("    %12" PRId64 "  %s  ", view->offset, format_time(view->timestamp).text);
     field_print(view->key);
@@ -138,7 +138,7 @@ static enum pyr_err records_print(struct dump *dump,
         if (dump->options->is_json) {
             record_json(log, &view);
         } else {
-            record_print(&view);
+            print_dumped_record(&view);
         }
     }
     return dump_is_full(dump) ? PYR_OK : record_iter_end(&walk, reterr);

@@ -354,3 +354,5 @@ const struct args_command log_repair_command = {
     .examples = LINES("pyralog log repair ./data", "pyralog log repair --yes ./data"),
     .run = repair_run,
 };
+
+#undef FIELD

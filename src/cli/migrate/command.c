@@ -35,7 +35,7 @@ static enum pyr_err check_and_run(struct cli_session *session, struct pyr_error 
 
 #define FIELD(name) .field = offsetof(struct migrate_options, name)
 
-static const struct args_option table[] = {
+static const struct args_option migrate_table[] = {
     {"from", "ADDRESS", NULL, "comma-separated host:port of the source's Kafka listeners",
      ARGS_TEXT, FIELD(from)},
     {"from-config", "FILE", NULL, "librdkafka properties for the source, such as TLS and SASL",
@@ -74,8 +74,10 @@ const struct args_command migrate_command = {
         "cluster,",
         "and follows it until you stop the command. Run it again to resume. It never writes to the",
         "source. The copies refuse other producers until --cutover or --promote."),
-    OPTIONS(table, struct migrate_options),
+    OPTIONS(migrate_table, struct migrate_options),
     .examples =
         LINES("pyralog migrate --from=kafka1:9092", "pyralog migrate --from=kafka1:9092 --cutover"),
     .run = check_and_run,
 };
+
+#undef FIELD

@@ -57,7 +57,7 @@ static enum pyr_err load_library(struct librdkafka *rd, struct pyr_error *reterr
     return PYR_OK;
 }
 
-static char *trim(char *text)
+static char *trim_spaces(char *text)
 {
     for (size_t count = strlen(text); count > 0 && isspace((uint8_t)text[count - 1]); count--) {
         text[count - 1] = '\0';
@@ -91,9 +91,9 @@ static enum pyr_err read_properties(const struct source *source,
     }
     for (int number = 1; err == PYR_OK && getline(&line, &capacity, file) >= 0; number++) {
         char *value = line;
-        const char *name = trim(strsep(&value, "="));
+        const char *name = trim_spaces(strsep(&value, "="));
         if (name[0] && name[0] != '#') {
-            err = value ? set_property(source, name, trim(value), reterr)
+            err = value ? set_property(source, name, trim_spaces(value), reterr)
                         : err_set(reterr, PYR_ERR_INVALID, "expected NAME=VALUE");
         }
         if (err != PYR_OK) {

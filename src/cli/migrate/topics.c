@@ -13,7 +13,7 @@
 enum { RELEASE_POLL_NS = 10000000 };
 
 /* One pass over the source's topics. */
-struct listing {
+struct topic_listing {
     char *cluster_id;
     const struct rd_kafka_metadata *metadata;
     uint32_t node_count; /* Of this cluster. */
@@ -156,7 +156,7 @@ static bool is_copied(enum topic_config key, rd_kafka_ConfigSource_t origin)
 }
 
 /* The settings that the source reports. A value of NULL stands for this cluster's default. */
-struct settings {
+struct copied_settings {
     bool is_known[TOPIC_CONFIG_COUNT];
     const char *values[TOPIC_CONFIG_COUNT];
 };
@@ -164,7 +164,7 @@ struct settings {
 static void read_setting(struct migration *migration,
                          const char *topic,
                          const rd_kafka_ConfigEntry_t *entry,
-                         struct settings *settings)
+                         struct copied_settings *settings)
 {
     const struct librdkafka *rd = &migration->source.rd;
     const char *name = rd->ConfigEntry_name(entry);
@@ -202,7 +202,7 @@ static uint64_t plan_settings(struct migration *migration,
                               bool keeps_replicas,
                               struct client_topic_change *change)
 {
-    struct settings settings = {0};
+    struct copied_settings settings = {0};
     uint64_t hash = 0;
     size_t count = 0;
     const rd_kafka_ConfigEntry_t **entries =
@@ -232,7 +232,7 @@ static uint64_t plan_settings(struct migration *migration,
 /* -- Following the source -- */
 
 static enum pyr_err update_topic(struct migration *migration,
-                                 const struct listing *listing,
+                                 const struct topic_listing *listing,
                                  struct copy_topic *topic,
                                  const rd_kafka_ConfigResource_t *resource,
                                  struct pyr_error *reterr)
@@ -283,7 +283,7 @@ static enum pyr_err update_topic(struct migration *migration,
 }
 
 static enum pyr_err update_or_keep_local(struct migration *migration,
-                                         const struct listing *listing,
+                                         const struct topic_listing *listing,
                                          struct copy_topic *topic,
                                          const rd_kafka_ConfigResource_t *resource,
                                          struct pyr_error *reterr)
@@ -299,7 +299,7 @@ static enum pyr_err update_or_keep_local(struct migration *migration,
 
 /* Update the topics that have an `original`. */
 static enum pyr_err update_topics(struct migration *migration,
-                                  const struct listing *listing,
+                                  const struct topic_listing *listing,
                                   struct pyr_error *reterr)
 {
     struct source *source = &migration->source;
@@ -380,7 +380,7 @@ static enum pyr_err skip_foreign(struct migration *migration,
 
 /* Set the `original` of the topics to copy, and close the others. */
 static enum pyr_err choose_topics(struct migration *migration,
-                                  const struct listing *listing,
+                                  const struct topic_listing *listing,
                                   struct pyr_error *reterr)
 {
     bool has_finished = false;
@@ -422,7 +422,7 @@ static enum pyr_err choose_topics(struct migration *migration,
 enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reterr)
 {
     struct source *source = &migration->source;
-    struct listing listing = {0};
+    struct topic_listing listing = {0};
 
     TRY(list_copies(migration, reterr));
     for (uint32_t index = 0; index < migration->session->metadata->node_count; index++) {

@@ -15,22 +15,22 @@
 /* -- List -- */
 
 /* One page of a coordinator's group list. */
-struct page {
+struct group_page {
     struct client_call call;
-    struct page *next;
+    struct group_page *next;
 };
 
 /* Fetch the groups that @partition stores, and prepend the pages to *@pages. */
 static enum pyr_err pages_fetch(struct client *client,
                                 struct client_partition *partition,
-                                struct page **pages,
+                                struct group_page **pages,
                                 struct pyr_error *reterr)
 {
     const struct client_route route = {.partition = partition};
     struct wire_message message = {.kind = WIRE_GROUP_LIST, .as.group_list.after = {0}};
 
     for (;;) {
-        struct page *page = calloc(1, sizeof *page);
+        struct group_page *page = calloc(1, sizeof *page);
         if (!page) {
             return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group list");
         }
@@ -53,13 +53,13 @@ static int entries_compare(const void *left, const void *right)
 }
 
 /* Copy @pages into one sorted result. */
-static enum pyr_err copy_groups(const struct page *pages,
+static enum pyr_err copy_groups(const struct group_page *pages,
                                 struct pyr_groups **ret_groups,
                                 struct pyr_error *reterr)
 {
     size_t bytes = sizeof(struct pyr_groups);
     size_t count = 0;
-    for (const struct page *page = pages; page; page = page->next) {
+    for (const struct group_page *page = pages; page; page = page->next) {
         const struct wire_group_list_response *response =
             &page->call.response.as.group_list_response;
         for (uint32_t index = 0; index < response->group_count; index++, count++) {
@@ -74,7 +74,7 @@ static enum pyr_err copy_groups(const struct page *pages,
     struct pyr_groups *groups = result_arena_alloc(&arena, 1, sizeof *groups);
     struct pyr_group_entry *entries = result_arena_alloc(&arena, count, sizeof *entries);
     *groups = (struct pyr_groups){.groups = entries, .group_count = count};
-    for (const struct page *page = pages; page; page = page->next) {
+    for (const struct group_page *page = pages; page; page = page->next) {
         const struct wire_group_list_response *response =
             &page->call.response.as.group_list_response;
         for (uint32_t index = 0; index < response->group_count; index++) {
@@ -106,7 +106,7 @@ enum pyr_err pyr_groups_read(struct pyr_client *client,
 {
     struct client *core = client->client;
     struct client_topic *topic = NULL;
-    struct page *pages = NULL;
+    struct group_page *pages = NULL;
     enum pyr_err err = PYR_OK;
 
     TRY(groups_topic_open(client, &topic, reterr));
@@ -119,7 +119,7 @@ enum pyr_err pyr_groups_read(struct pyr_client *client,
     err = copy_groups(pages, ret_groups, reterr);
 done:
     while (pages) {
-        struct page *page = pages;
+        struct group_page *page = pages;
         pages = page->next;
         client_call_release(core, &page->call);
         free(page);

@@ -35,10 +35,10 @@ static struct wire_message message_of(const struct client_group *group,
                                                 .generation = who.generation}};
 }
 
-static enum pyr_err fetch_page(struct client_group *group,
-                               struct client_assignment *assignments,
-                               uint32_t count,
-                               struct pyr_error *reterr)
+static enum pyr_err fetch_offsets_page(struct client_group *group,
+                                       struct client_assignment *assignments,
+                                       uint32_t count,
+                                       struct pyr_error *reterr)
 {
     struct client_call call;
     struct wire_group_offset *rows = CLIENT_NEW(group->io, struct wire_group_offset, count);
@@ -72,7 +72,7 @@ enum pyr_err group_fetch_offsets(struct client_group *group,
     enum { PAGE_MAX = 2048 }; /* This many offsets fit in a response, whatever their metadata. */
 
     for (uint32_t first = 0; first < count; first += PAGE_MAX) {
-        TRY(fetch_page(group, &assignments[first], MIN(count - first, PAGE_MAX), reterr));
+        TRY(fetch_offsets_page(group, &assignments[first], MIN(count - first, PAGE_MAX), reterr));
     }
     return PYR_OK;
 }
@@ -97,7 +97,7 @@ static void commit_end(struct client_commit *commit)
     (void)pthread_mutex_unlock(&group->lock);
 }
 
-static void commit_done(struct client_call *call)
+static void on_commit_response(struct client_call *call)
 {
     struct client_commit *commit = call->ctx;
     struct client_group *group = commit->group;
@@ -134,9 +134,9 @@ static bool commit_acquire(struct client_group *group,
 
 /* Convert the offsets to commit, @rows, to a newly allocated array in the request's format. Return
  * NULL if out of memory. */
-static struct wire_group_offset *rows_make(struct client_group *group,
-                                           const struct client_commit_offset *rows,
-                                           uint32_t count)
+static struct wire_group_offset *make_wire_offsets(struct client_group *group,
+                                                   const struct client_commit_offset *rows,
+                                                   uint32_t count)
 {
     struct wire_group_offset *wire_rows = CLIENT_NEW(group->io, struct wire_group_offset, count);
     for (uint32_t index = 0; index < count && wire_rows; index++) {
@@ -153,7 +153,7 @@ enum pyr_err client_group_commit_start(struct client_group *group,
                                        struct client_commit *commit,
                                        struct pyr_error *reterr)
 {
-    struct wire_group_offset *wire_rows = rows_make(group, rows, count);
+    struct wire_group_offset *wire_rows = make_wire_offsets(group, rows, count);
     if (!wire_rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
     }
@@ -162,7 +162,7 @@ enum pyr_err client_group_commit_start(struct client_group *group,
                              .partition = group->coordinator.partition,
                              .is_idempotent = true,
                              .deadline_ns = client_deadline_ns(group->client, commit->timeout_ms),
-                             .done = commit_done,
+                             .done = on_commit_response,
                              .ctx = commit};
     if (!commit_acquire(group, commit, false)) {
         io_free(group->io, wire_rows);
@@ -186,7 +186,7 @@ enum pyr_err client_group_commit(struct client_group *group,
                                  struct pyr_error *reterr)
 {
     struct client_commit commit = {0};
-    struct wire_group_offset *wire_rows = rows_make(group, rows, count);
+    struct wire_group_offset *wire_rows = make_wire_offsets(group, rows, count);
     if (!wire_rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
     }

@@ -54,7 +54,7 @@ static uint32_t topic_lower_bound(const struct table *table, struct bytes name)
 }
 
 /* Return the index of topic @name, or CLIENT_GROUP_TOPICS_MAX if it has no subscriber. */
-static uint32_t topic_find(const struct table *table, struct bytes name)
+static uint32_t find_topic_index(const struct table *table, struct bytes name)
 {
     uint32_t place = topic_lower_bound(table, name);
     bool is_there =
@@ -118,7 +118,7 @@ static void member_fill(struct table *table, uint32_t member, const struct wire_
     table->assign.members[member].subscribes = subscribes;
     subscription_begin(&walk, row->metadata);
     while (subscription_topic(&walk, &name)) {
-        uint32_t topic = topic_find(table, name);
+        uint32_t topic = find_topic_index(table, name);
         if (topic < table->assign.topic_count) {
             subscribes[topic] = true;
         }
@@ -131,7 +131,7 @@ static void member_fill(struct table *table, uint32_t member, const struct wire_
     int32_t generation = subscription_generation(&ahead);
     subscription_parts(&walk);
     while (subscription_part(&walk, &part)) {
-        uint32_t topic = topic_find(table, part.topic);
+        uint32_t topic = find_topic_index(table, part.topic);
         if (topic == CLIENT_GROUP_TOPICS_MAX || part.number >= table->topics[topic].count) {
             continue;
         }

@@ -203,8 +203,8 @@ static enum pyr_err group_init(struct client_group *group,
     return PYR_OK;
 }
 
-static enum pyr_err options_check(const struct client_group_options *options,
-                                  struct pyr_error *reterr)
+static enum pyr_err check_group_options(const struct client_group_options *options,
+                                        struct pyr_error *reterr)
 {
     size_t bytes = strlen(options->name);
     if (bytes == 0 || bytes > GROUP_NAME_BYTES_MAX) {
@@ -256,7 +256,7 @@ enum pyr_err client_group_open(struct client *client,
                                struct pyr_error *reterr)
 {
     struct io *io = client_io(client);
-    TRY(options_check(options, reterr));
+    TRY(check_group_options(options, reterr));
     struct client_group *group = io_alloc(io, sizeof *group, _Alignof(struct client_group));
     if (!group) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a group member");

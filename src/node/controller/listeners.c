@@ -11,7 +11,7 @@
 #include "base/time_units.h"
 #include "node/controller/metadata_manager.h"
 
-#define CHECK_NS (100 * NS_PER_MS)
+#define LISTENERS_CHECK_NS (100 * NS_PER_MS)
 
 static const char *own_listeners(const struct broker_shard *broker)
 {
@@ -74,7 +74,7 @@ void listeners_step(struct metadata_manager *manager)
     if (manager->listeners_ns > broker->now_ns || !service_metadata(broker)->is_current) {
         return;
     }
-    manager->listeners_ns = broker->now_ns + CHECK_NS;
+    manager->listeners_ns = broker->now_ns + LISTENERS_CHECK_NS;
     warn_of_missing(broker);
     if (is_registered(manager->meta, broker->node->self.node, own_listeners(broker))) {
         return;

@@ -17,14 +17,14 @@
 enum {
     ACTS_MAX = 256, /* Partitions examined per step. */
     /* Maximum bytes of the metadata log applied per step: a few dozen records. */
-    READ_BYTES_MAX = 8 << 10
+    METADATA_READ_BYTES_MAX = 8 << 10
 };
 
 /* -- Reading -- */
 
 /* Apply @batches to the in-memory metadata. After a failure, that metadata is rebuilt at the next
  * startup. */
-static void apply_batches(void *ctx, struct bytes batches)
+static void apply_metadata_batches(void *ctx, struct bytes batches)
 {
     struct metadata_manager *manager = ctx;
 
@@ -35,7 +35,7 @@ static void apply_batches(void *ctx, struct bytes batches)
     }
 }
 
-static int64_t applied_end(void *ctx)
+static int64_t metadata_applied_end(void *ctx)
 {
     const struct metadata_manager *manager = ctx;
 
@@ -441,10 +441,10 @@ static void log_open(struct metadata_manager *manager)
         hosted_open(broker, METADATA_LOG_NAME, &options, &config, &manager->log, &error);
     manager->applier = (struct applier){.hosted = manager->log,
                                         .error_event = "metadata_unreadable",
-                                        .bytes_max = READ_BYTES_MAX,
+                                        .bytes_max = METADATA_READ_BYTES_MAX,
                                         .ctx = manager,
-                                        .end = applied_end,
-                                        .apply = apply_batches,
+                                        .end = metadata_applied_end,
+                                        .apply = apply_metadata_batches,
                                         .reset = reset_image};
     if (err != PYR_OK && err != PYR_ERR_BUSY) {
         broker_log(broker, "metadata_unreadable", "%s", error.message);

@@ -9,8 +9,8 @@
 #include "node/controller/metadata_manager.h"
 #include "segment/file_write.h"
 
-#define FILE_NAME "pyralog.peers"
-#define REPEAT_NS UINT64_C(500000000)
+#define PEERS_FILE_NAME     "pyralog.peers"
+#define NODE_LIST_REPEAT_NS UINT64_C(500000000)
 
 /* A drained node of the configuration is removed once it has been down for this long. */
 #define REMOVE_AFTER_NS (120 * NS_PER_S)
@@ -77,7 +77,7 @@ enum pyr_err node_list_open(struct metadata_manager *manager, struct pyr_error *
         memcpy(entry->address, self->seeds[seed].address, sizeof entry->address);
     }
     count_nodes(manager);
-    dir_path(self->dir, FILE_NAME, path);
+    dir_path(self->dir, PEERS_FILE_NAME, path);
     int error = io_path_read(broker->io, path, (struct bytes_mut){broker->rows, BROKER_ROWS_BYTES},
                              0, &count);
     if (error != 0) {
@@ -110,9 +110,9 @@ static const char *address_of(const struct broker_shard *broker, struct node_id 
 }
 
 /* Tell the host about the nodes in @message, and write it to the file. */
-static enum pyr_err save(struct broker_shard *broker,
-                         const struct wire_message *message,
-                         struct pyr_error *reterr)
+static enum pyr_err save_node_list(struct broker_shard *broker,
+                                   const struct wire_message *message,
+                                   struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
     size_t bytes = 0;
@@ -130,7 +130,7 @@ static enum pyr_err save(struct broker_shard *broker,
                     reterr));
     const struct file_write_options options = {.loop = broker->loop,
                                                .dir = broker->node->dir->path,
-                                               .name = FILE_NAME};
+                                               .name = PEERS_FILE_NAME};
     return file_write_poll(&broker->manager->node_list.write, &options,
                            (struct bytes){broker->scratch, bytes}, reterr);
 }
@@ -173,9 +173,10 @@ void node_list_step(struct metadata_manager *manager)
         file_write_is_running(list->write)) {
         return;
     }
-    list->next_ns = broker->now_ns + REPEAT_NS;
+    list->next_ns = broker->now_ns + NODE_LIST_REPEAT_NS;
     struct wire_message message = make_message(manager);
-    if (list->saved_version == list->version || save(broker, &message, &error) == PYR_OK) {
+    if (list->saved_version == list->version ||
+        save_node_list(broker, &message, &error) == PYR_OK) {
         list->saved_version = list->version;
     } else if (file_write_is_running(list->write)) {
         list->next_ns = 0;

@@ -16,7 +16,7 @@
 #include "node/service/metadata_view.h"
 
 /* How long a node waits for a block of producer ids before asking the controller again. */
-#define RETRY_NS (100 * NS_PER_MS)
+#define ID_BLOCK_RETRY_NS (100 * NS_PER_MS)
 
 enum { CALL_TIMEOUT_MS = 1000 };
 
@@ -41,7 +41,7 @@ enum pyr_err producer_ids_allocate(struct metadata_manager *manager,
                                          reterr);
 }
 
-static void on_call_done(struct op *call)
+static void on_id_block_received(struct op *call)
 {
     *(bool *)call->ctx = false;
 }
@@ -58,7 +58,7 @@ void producer_ids_request(struct metadata_manager *manager, struct node_id node,
         is_calling[node.value] = true;
         call->args.producer_block = (struct wire_producer_block){.nonce = nonce, .node = node};
         call->op.timeout_ms = CALL_TIMEOUT_MS;
-        call->op.done = on_call_done;
+        call->op.done = on_id_block_received;
         call->op.ctx = &is_calling[node.value];
         leader_call_start(call);
     }
@@ -86,7 +86,7 @@ void producer_ids_step(struct metadata_manager *manager)
     if (controller.value == 0 || ids->retry_ns > broker->now_ns) {
         return;
     }
-    ids->retry_ns = broker->now_ns + RETRY_NS;
+    ids->retry_ns = broker->now_ns + ID_BLOCK_RETRY_NS;
     const struct peer *peer = broker_find_peer(broker, controller);
     if (!peer || peer->version >= WIRE_VERSION_QUEUES) {
         producer_ids_request(manager, self, nonce);

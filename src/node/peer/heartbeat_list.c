@@ -27,7 +27,7 @@
 /* Initial capacity; doubles as needed. */
 #define ROWS_FIRST 16U
 
-static struct bytes key_of(const struct log_id *log)
+static struct bytes list_key_of(const struct log_id *log)
 {
     return (struct bytes){.data = log->value, .count = LOG_ID_BYTES};
 }
@@ -36,7 +36,7 @@ static struct bytes key_of(const struct log_id *log)
 static uint32_t find(const struct heartbeats_out *out, const struct log_id *log)
 {
     struct kv_view view;
-    if (!kv_map_get(&out->row_index, key_of(log), &view)) {
+    if (!kv_map_get(&out->row_index, list_key_of(log), &view)) {
         return 0;
     }
     uint32_t number = get_le32(view.value.data);
@@ -67,7 +67,7 @@ static void chain_last(struct heartbeats_out *out, uint32_t number)
 static void free_row(struct heartbeats_out *out, uint32_t number)
 {
     unchain(out, number);
-    bool was_there = kv_map_delete(&out->row_index, key_of(&out->rows[number].led.log));
+    bool was_there = kv_map_delete(&out->row_index, list_key_of(&out->rows[number].led.log));
     ASSERT(was_there);
     out->rows[number] = (struct heartbeats_out_row){.next = out->free_first};
     out->free_first = number;
@@ -137,7 +137,8 @@ static enum pyr_err add_row(struct heartbeats_out *out,
     uint32_t number = out->free_first != 0 ? out->free_first : out->row_count;
     uint8_t value[sizeof number];
     put_le32(value, number);
-    TRY(kv_map_put(&out->row_index, key_of(log), (struct bytes){value, sizeof value}, 0, reterr));
+    TRY(kv_map_put(&out->row_index, list_key_of(log), (struct bytes){value, sizeof value}, 0,
+                   reterr));
     if (out->free_first != 0) {
         out->free_first = out->rows[number].next;
     } else {
@@ -348,7 +349,7 @@ static bool in_find(const struct heartbeats_in *in,
                     struct heartbeats_in_row *ret_row)
 {
     struct kv_view view;
-    if (!kv_map_get(&in->rows, key_of(log), &view)) {
+    if (!kv_map_get(&in->rows, list_key_of(log), &view)) {
         return false;
     }
     ASSERT(view.value.count == sizeof *ret_row);
@@ -362,7 +363,7 @@ static enum pyr_err put(struct heartbeats_in *in,
 {
     ASSERT(row->is_followed || row->exception_index < in->exception_count);
     struct bytes value = {.data = (const uint8_t *)row, .count = sizeof *row};
-    return kv_map_put(&in->rows, key_of(&row->led.log), value, 0, reterr);
+    return kv_map_put(&in->rows, list_key_of(&row->led.log), value, 0, reterr);
 }
 
 /* Store the updated @row. This cannot fail, because the map already has an entry for its log. */
@@ -440,7 +441,7 @@ static void remove_row(struct heartbeats_in *in, const struct log_id *log)
         if (!row.is_followed) {
             end_exception(in, &row);
         }
-        bool was_there = kv_map_delete(&in->rows, key_of(log));
+        bool was_there = kv_map_delete(&in->rows, list_key_of(log));
         ASSERT(was_there);
     }
 }

@@ -5,9 +5,9 @@
 #include "node/controller/forwarder.h"
 #include "node/service/metadata_view.h"
 
-#define RESEND_NS (500 * NS_PER_MS) /* Without a response. */
-#define RETRY_NS  (40 * NS_PER_MS)  /* After a transient failure. */
-#define SWEEP_NS  (20 * NS_PER_MS)
+#define RESEND_NS     (500 * NS_PER_MS) /* Without a response. */
+#define CALL_RETRY_NS (40 * NS_PER_MS)  /* After a transient failure. */
+#define CALL_SWEEP_NS (20 * NS_PER_MS)
 
 enum {
     STEP_CALLS_MAX = 1024,
@@ -39,7 +39,7 @@ static const char *const status_names[STATUS_COUNT] = {
 #undef STATUS
 };
 
-static struct request_entry *find_entry(struct list *table, const struct wire_uuid *id)
+static struct request_entry *find_request_entry(struct list *table, const struct wire_uuid *id)
 {
     LIST_FOREACH (link, &table[id->value[0]]) {
         struct request_entry *entry = container_of(link, struct request_entry, link);
@@ -88,12 +88,12 @@ static void end_call(struct call *call, enum status status)
 }
 
 /* Handle the @response to request @id. For an ADMIN_RESPONSE, @status is STATUS_OK. */
-static void on_response(struct broker_shard *broker,
-                        const struct wire_uuid *id,
-                        enum status status,
-                        struct wire_message response)
+static void on_call_response(struct broker_shard *broker,
+                             const struct wire_uuid *id,
+                             enum status status,
+                             struct wire_message response)
 {
-    struct request_entry *entry = find_entry(broker->calls.waiting, id);
+    struct request_entry *entry = find_request_entry(broker->calls.waiting, id);
     struct call *call = entry ? container_of(entry, struct call, entry) : NULL;
     enum pyr_err err = response.as.outcome.error;
     char text[WIRE_MESSAGE_BYTES_MAX + 1];
@@ -102,7 +102,7 @@ static void on_response(struct broker_shard *broker,
         return;
     }
     if (err == PYR_ERR_NOT_LEADER || err == PYR_ERR_TIMEOUT || status == STATUS_BUSY) {
-        call->resend_ns = MIN(call->resend_ns, broker->now_ns + RETRY_NS);
+        call->resend_ns = MIN(call->resend_ns, broker->now_ns + CALL_RETRY_NS);
         return;
     }
     if (err != PYR_OK) {
@@ -129,7 +129,7 @@ static void on_nested_response(struct broker_shard *broker,
         status++;
     }
     status = status < STATUS_COUNT ? status : status_of(response.as.outcome.error);
-    on_response(broker, &body->request, status, response);
+    on_call_response(broker, &body->request, status, response);
 }
 
 /* -- The leader's node -- */
@@ -148,7 +148,9 @@ static struct wire_message response_of(const struct op *op, enum status status)
     return response;
 }
 
-static void respond(struct broker_shard *broker, const struct request_entry *entry, struct op *op)
+static void respond_to_call(struct broker_shard *broker,
+                            const struct request_entry *entry,
+                            struct op *op)
 {
     struct metadata_encoded_record memory;
     enum status status = op->status;
@@ -162,7 +164,7 @@ static void respond(struct broker_shard *broker, const struct request_entry *ent
         response = response_of(op, status);
     }
     if (node_id_equal(entry->peer, broker->node->self.node)) {
-        on_response(broker, &entry->id, status, response);
+        on_call_response(broker, &entry->id, status, response);
         return;
     }
     if (response.kind != WIRE_ADMIN_RESPONSE) {
@@ -182,7 +184,7 @@ static void on_served(struct op *op)
     struct request_entry *entry = op->ctx;
 
     if (!broker->is_halted) {
-        respond(broker, entry, op);
+        respond_to_call(broker, entry, op);
     }
     list_remove(&entry->link);
     broker->calls.served_count--;
@@ -212,14 +214,14 @@ static bool copy_request(struct op *op, struct wire_message request)
 
 /* Submit the @request of node @from, unless it is running already. If that is not possible now, the
  * caller sends it again. */
-static void serve(struct broker_shard *broker,
-                  struct node_id from,
-                  const struct wire_leader_call *header,
-                  const struct wire_message *request)
+static void serve_call(struct broker_shard *broker,
+                       struct node_id from,
+                       const struct wire_leader_call *header,
+                       const struct wire_message *request)
 {
     struct leader_calls *calls = &broker->calls;
     bool can_start = !broker->is_stopping && calls->served_count < LEADER_CALLS_MAX &&
-                     !find_entry(calls->served, &header->request);
+                     !find_request_entry(calls->served, &header->request);
     struct op *op = can_start ? service_op_create(broker) : NULL;
     if (!op) {
         return;
@@ -253,20 +255,20 @@ void leader_calls_on_message(struct broker_shard *broker, const struct wire_mess
         const struct wire_leader_call header = {.request = body->admin.request,
                                                 .log = body->admin.log,
                                                 .timeout_ms = body->admin.timeout_ms};
-        serve(broker, message->sender.node, &header, message);
+        serve_call(broker, message->sender.node, &header, message);
     } else if (message->kind == WIRE_ADMIN_RESPONSE) {
-        on_response(broker, &body->admin_response.request, STATUS_OK, *message);
+        on_call_response(broker, &body->admin_response.request, STATUS_OK, *message);
     } else if (message->kind == WIRE_LEADER_CALL_RESPONSE) {
         on_nested_response(broker, &body->leader_call_response);
     } else if (broker_decode(broker, &(struct broker_frame){.bytes = body->leader_call.frame},
                              &request)) {
-        serve(broker, message->sender.node, &body->leader_call, &request);
+        serve_call(broker, message->sender.node, &body->leader_call, &request);
     }
 }
 
 /* -- The caller -- */
 
-static struct wire_message request_of(const struct message_op *op)
+static struct wire_message call_request_of(const struct message_op *op)
 {
     return (struct wire_message){.kind = request_kind(&op->op),
                                  .version = WIRE_VERSION,
@@ -277,7 +279,7 @@ static void send_call(struct broker_shard *broker, struct call *call, uint32_t s
 {
     const struct op *op = &call->base.op;
     struct node_id to = call->entry.peer;
-    struct wire_message request = request_of(&call->base);
+    struct wire_message request = call_request_of(&call->base);
     struct wire_leader_call header = {
         .request = call->entry.id,
         .caller_shard = broker->index,
@@ -289,7 +291,7 @@ static void send_call(struct broker_shard *broker, struct call *call, uint32_t s
         request.as.admin.timeout_ms = header.timeout_ms;
     }
     if (node_id_equal(to, broker->node->self.node)) {
-        serve(broker, to, &header, &request);
+        serve_call(broker, to, &header, &request);
         return;
     }
     struct bytes_mut out = {broker->rows, wire_head_bytes(&request)};
@@ -358,7 +360,7 @@ void leader_call_start(struct message_op *op)
     struct call *call = (struct call *)op;
     struct broker_shard *broker = op->op.origin;
     struct leader_calls *calls = &broker->calls;
-    struct wire_message request = request_of(op);
+    struct wire_message request = call_request_of(op);
 
     if (request.kind == WIRE_ADMIN) {
         call->entry.id = op->args.admin.request;
@@ -372,7 +374,7 @@ void leader_call_start(struct message_op *op)
     /* The next step sends the call, so that a local handler never runs inside its caller. */
     queue_push(&calls->due, &op->op);
     broker->service.needs_step = true;
-    calls->sweep_ns = MIN(calls->sweep_ns, broker->now_ns + SWEEP_NS);
+    calls->sweep_ns = MIN(calls->sweep_ns, broker->now_ns + CALL_SWEEP_NS);
     if (op->op.results.has_failed || wire_check_limits(&request, NULL) != PYR_OK) {
         end_call(call, STATUS_TOO_LARGE);
     }
@@ -438,7 +440,7 @@ static void sweep(struct broker_shard *broker)
 {
     struct leader_calls *calls = &broker->calls;
 
-    calls->sweep_ns = calls->call_count > 0 ? broker->now_ns + SWEEP_NS : UINT64_MAX;
+    calls->sweep_ns = calls->call_count > 0 ? broker->now_ns + CALL_SWEEP_NS : UINT64_MAX;
     for (int bucket = 0; calls->call_count > 0 && bucket < LEADER_CALL_BUCKETS; bucket++) {
         LIST_FOREACH (link, &calls->waiting[bucket]) {
             advance_call(broker, container_of(link, struct call, entry.link));

@@ -15,7 +15,7 @@ static enum pyr_err apply_offsets(struct coordinator_host *host,
     return offsets_apply(((struct groups *)host)->offsets, batches, reterr);
 }
 
-static int64_t applied_end(const struct coordinator_host *host)
+static int64_t groups_applied_end(const struct coordinator_host *host)
 {
     return offsets_end(((const struct groups *)host)->offsets);
 }
@@ -54,7 +54,7 @@ static void close_groups(struct coordinator_host *host)
 
 /* -- Leadership -- */
 
-static void resign(struct coordinator_host *host, enum status status, const char *message)
+static void resign_groups(struct coordinator_host *host, enum status status, const char *message)
 {
     struct groups *groups = (struct groups *)host;
     struct hosted_partition *hosted = groups->hosted;
@@ -280,7 +280,7 @@ static void poll_waiting(struct groups *groups)
     }
 }
 
-static void begin_step(struct coordinator_host *host)
+static void begin_groups_step(struct coordinator_host *host)
 {
     struct groups *groups = (struct groups *)host;
 
@@ -293,7 +293,7 @@ static void begin_step(struct coordinator_host *host)
 /* An offset commit never overtakes a waiting group deletion, because the deletion could starve. Nor
  * does it overtake an older commit, because the older offsets would then overwrite the newer
  * ones. */
-static bool process(struct coordinator_host *host, struct op *op)
+static bool process_group_op(struct coordinator_host *host, struct op *op)
 {
     struct groups *groups = (struct groups *)host;
     bool is_commit =
@@ -330,13 +330,13 @@ static bool end_step(struct coordinator_host *host)
     return has_work || groups->save_count > 0 || groups->unsaved || groups->pause_ns != 0;
 }
 
-static enum replica_commit_status commit_status(const struct coordinator_host *host,
-                                                const struct op *op)
+static enum replica_commit_status groups_commit_status(const struct coordinator_host *host,
+                                                       const struct op *op)
 {
     return replica_response_status(host->hosted->replica, &((const struct group_op *)op)->response);
 }
 
-static void respond(struct coordinator_host *host, struct op *op)
+static void respond_to_group_op(struct coordinator_host *host, struct op *op)
 {
     group_respond((struct groups *)host, (struct group_op *)op);
 }
@@ -350,14 +350,14 @@ const struct coordinator_kind group_coordinator = {
     .bytes = sizeof(struct groups),
     .open = open_groups,
     .close = close_groups,
-    .end = applied_end,
+    .end = groups_applied_end,
     .apply = apply_offsets,
     .reset = reset_offsets,
     .load = load_groups,
-    .resign = resign,
-    .begin_step = begin_step,
-    .process = process,
+    .resign = resign_groups,
+    .begin_step = begin_groups_step,
+    .process = process_group_op,
     .end_step = end_step,
-    .commit_status = commit_status,
-    .respond = respond,
+    .commit_status = groups_commit_status,
+    .respond = respond_to_group_op,
 };

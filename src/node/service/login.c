@@ -137,7 +137,7 @@ bool session_is_logged_in(const struct session *session)
 
 /* -- Outcomes -- */
 
-static struct login_bucket *bucket_of(const struct session *session)
+static struct login_bucket *login_bucket_of(const struct session *session)
 {
     uint32_t hash = checksum_crc32c(0, session_host(session));
     return &session->broker->service.logins[hash % LOGIN_HOSTS];
@@ -146,7 +146,8 @@ static struct login_bucket *bucket_of(const struct session *session)
 static bool is_guessing(const struct session *session)
 {
     uint32_t count = 0;
-    for (const struct op *other = bucket_of(session)->failed.first; other; other = other->next) {
+    for (const struct op *other = login_bucket_of(session)->failed.first; other;
+         other = other->next) {
         count += bytes_equal(session_host(other->session), session_host(session));
     }
     return count >= FAILURES_MAX;
@@ -188,13 +189,13 @@ static void fail(struct login_op *login, const char *reason)
         service_metadata(session->broker)->is_current; /* See session_check. */
     uint64_t now_ns = io_now_mono_ns(session->broker->io);
     if (session->exchange->credential.type != CREDENTIAL_TOKEN) {
-        queue_push(&bucket_of(session)->failed, &login->op);
+        queue_push(&login_bucket_of(session)->failed, &login->op);
     }
     login->delay = (struct io_timer){.fire = on_delay_end, .ctx = login};
     io_timer_start(session->broker->loop, &login->delay, now_ns + FAILURE_DELAY_NS);
 }
 
-static void finish(struct login_op *login, bool is_verified, const char *method)
+static void finish_login(struct login_op *login, bool is_verified, const char *method)
 {
     struct session *session = login->op.session;
     const struct scram *exchange = session->exchange;
@@ -264,7 +265,7 @@ static bool find_password(struct session *session, enum credential_type type)
     return view_is_ready(view);
 }
 
-static void refuse(struct login_op *login, enum status status, const char *message)
+static void refuse_login(struct login_op *login, enum status status, const char *message)
 {
     login->op.session->login = LOGIN_FAILED;
     op_fail_as(login->op.origin, &login->op, status, message);
@@ -272,13 +273,14 @@ static void refuse(struct login_op *login, enum status status, const char *messa
 
 static void refuse_busy(struct login_op *login)
 {
-    refuse(login, STATUS_BUSY, "too many failed or pending logins from this address; retry later");
+    refuse_login(login, STATUS_BUSY,
+                 "too many failed or pending logins from this address; retry later");
 }
 
 static void refuse_not_ready(struct login_op *login)
 {
     const char *reason = service_metadata(login->op.origin)->not_ready;
-    refuse(login, STATUS_BUSY, reason ? reason : status_text(STATUS_BUSY));
+    refuse_login(login, STATUS_BUSY, reason ? reason : status_text(STATUS_BUSY));
 }
 
 static void begin_scram(struct login_op *login, enum credential_type type)
@@ -341,7 +343,7 @@ static void verify_next(struct login_bucket *bucket)
         if (is_refused) {
             refuse_busy(login);
         } else {
-            finish(login, check->is_verified, "PLAIN");
+            finish_login(login, check->is_verified, "PLAIN");
         }
     }
 }
@@ -352,7 +354,7 @@ static void verify_done(struct io_job *job)
     struct service *service = &login->op.origin->service;
     service->checks[service->check_next++ % LOGIN_CHECKS] = login->check;
     service->needs_step = true;
-    verify_next(bucket_of(login->op.session));
+    verify_next(login_bucket_of(login->op.session));
 }
 
 /* The message of PLAIN is: the user to act as (may be empty), NUL, the user, NUL, the password. */
@@ -379,7 +381,7 @@ static void begin_plain(struct login_op *login)
         refuse_not_ready(login);
         return;
     }
-    struct login_bucket *bucket = bucket_of(session);
+    struct login_bucket *bucket = login_bucket_of(session);
     uint8_t hash[WIRE_HASH_BYTES_MAX];
     if (bucket->plain_count == PLAIN_WAITING_MAX ||
         !credential_fingerprint(&session->exchange->credential, parts[2], hash)) {
@@ -416,7 +418,7 @@ static void begin_token(struct login_op *login)
             string_copy(entry->user, exchange->user, sizeof exchange->user);
         }
     }
-    finish(login, session->has_found_credential, "TOKEN");
+    finish_login(login, session->has_found_credential, "TOKEN");
 }
 
 static void token_run(struct io_job *job)
@@ -431,7 +433,7 @@ static void token_run(struct io_job *job)
 static void on_key_poll(struct io_timer *timer)
 {
     struct login_op *login = timer->ctx;
-    bucket_of(login->op.session)->key_wait_count--;
+    login_bucket_of(login->op.session)->key_wait_count--;
     io_job_start(login->op.origin->loop, &login->job);
 }
 
@@ -466,7 +468,7 @@ static void token_done(struct io_job *job)
 {
     struct login_op *login = job->ctx;
     struct broker_shard *broker = login->op.origin;
-    struct login_bucket *bucket = bucket_of(login->op.session);
+    struct login_bucket *bucket = login_bucket_of(login->op.session);
     struct jwt_verdict *verdict = &login->verdict;
     struct bytes message = login->args.login.message;
     uint64_t now_ns = io_now_mono_ns(broker->io);
@@ -477,7 +479,7 @@ static void token_done(struct io_job *job)
             check_token_user(login->op.session->exchange->user, next_field(&message));
     }
     if (!verdict->problem) {
-        finish(login, true, mechanisms[OAUTHBEARER]);
+        finish_login(login, true, mechanisms[OAUTHBEARER]);
     } else if (!verdict->lacks_key) {
         fail(login, verdict->problem);
     } else if (broker->is_stopping || now_ns > login->op.since_ns + KEY_WAIT_NS ||
@@ -487,7 +489,7 @@ static void token_done(struct io_job *job)
         if (now_ns > login->op.since_ns + KEY_WAIT_NS) {
             health_on_refusal(broker, "login", reason);
         }
-        refuse(login, STATUS_BUSY, reason);
+        refuse_login(login, STATUS_BUSY, reason);
     } else {
         bucket->key_wait_count++;
         login->delay = (struct io_timer){.fire = on_key_poll, .ctx = login};
@@ -520,11 +522,12 @@ static void begin(struct login_op *login)
         mechanism++;
     }
     if (!*mechanism) {
-        refuse(login, STATUS_UNSUPPORTED,
-               *session_mechanisms(session)
-                   ? "unsupported SASL mechanism: use SCRAM-SHA-256 or SCRAM-SHA-512; PLAIN and "
-                     "tokens need TLS"
-                   : "this node does not use authentication; connect without a user or a token");
+        refuse_login(
+            login, STATUS_UNSUPPORTED,
+            *session_mechanisms(session)
+                ? "unsupported SASL mechanism: use SCRAM-SHA-256 or SCRAM-SHA-512; PLAIN and "
+                  "tokens need TLS"
+                : "this node does not use authentication; connect without a user or a token");
         return;
     }
     if (session->login != LOGIN_DONE) {
@@ -534,7 +537,7 @@ static void begin(struct login_op *login)
     session->has_found_credential = false;
     session->exchange = io_alloc(session->broker->io, sizeof(struct scram), alignof(struct scram));
     if (!session->exchange) {
-        refuse(login, STATUS_BUSY, status_text(STATUS_NO_MEMORY));
+        refuse_login(login, STATUS_BUSY, status_text(STATUS_NO_MEMORY));
     } else if (uses(login, OAUTHBEARER)) {
         begin_oauth(login);
     } else if (uses(login, TOKEN)) {
@@ -578,15 +581,15 @@ void login_start(struct broker_shard *broker, struct op *op)
     } else if (login->args.login.caller.count > 0 && !session->is_node) {
         const char *reason = "only a node may log in on behalf of another address";
         session_audit(session, "login_failed", reason);
-        refuse(login, STATUS_CLUSTER_DENIED, reason);
+        refuse_login(login, STATUS_CLUSTER_DENIED, reason);
     } else if (login->args.login.caller.count > 0 && session->login == LOGIN_NONE &&
                !adopt_caller(session, login->args.login.caller)) {
-        refuse(login, STATUS_BUSY, status_text(STATUS_NO_MEMORY));
+        refuse_login(login, STATUS_BUSY, status_text(STATUS_NO_MEMORY));
     } else if (!is_token && is_guessing(session)) {
         refuse_busy(login);
     } else if (session->login == LOGIN_CHALLENGED) {
-        finish(login, scram_server_finish(session->exchange, login->args.login.message),
-               credential_names[session->exchange->credential.type]);
+        finish_login(login, scram_server_finish(session->exchange, login->args.login.message),
+                     credential_names[session->exchange->credential.type]);
     } else {
         begin(login);
     }

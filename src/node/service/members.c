@@ -31,9 +31,9 @@ static void set_timing(struct groups *groups,
     request->now_ns = groups->hosted->broker->now_ns;
 }
 
-static struct membership *load(struct groups *groups,
-                               const struct group_commit *commit,
-                               enum group_kind kind)
+static struct membership *load_group(struct groups *groups,
+                                     const struct group_commit *commit,
+                                     enum group_kind kind)
 {
     struct member_request timing = {0};
 
@@ -57,12 +57,12 @@ bool members_load(struct groups *groups, struct bytes name)
     }
     const struct group_commit commit = {.group = name,
                                         .owner = offsets_owner(groups->offsets, name)};
-    return load(groups, &commit, head.kind) != NULL;
+    return load_group(groups, &commit, head.kind) != NULL;
 }
 
 /* -- Saving -- */
 
-static void save(struct groups *groups, struct membership *group)
+static void save_group(struct groups *groups, struct membership *group)
 {
     struct hosted_partition *hosted = groups->hosted;
     struct bytes_mut memory = {io_alloc_raw(hosted->broker->io, group->bytes, 1), group->bytes};
@@ -98,7 +98,7 @@ static void respond_when_saved(struct groups *groups, struct group_op *op)
     }
 }
 
-static bool finish(struct groups *groups, struct group_op *op, enum group_result result)
+static bool finish_group_op(struct groups *groups, struct group_op *op, enum group_result result)
 {
     if (result == GROUP_PENDING) {
         op_complete(groups->hosted->broker, &op->op, STATUS_NO_MEMORY);
@@ -120,7 +120,7 @@ bool members_step(struct groups *groups)
         struct membership *group = container_of(node, struct membership, active);
         /* An empty group is always saved, because its deletion may be waiting for that. */
         if (group->is_dirty && (!groups->holds_members || group->member_count == 0)) {
-            save(groups, group);
+            save_group(groups, group);
         } else if (!group->is_dirty && offsets_end(groups->offsets) >= group->saved_end) {
             membership_unload(group);
         }
@@ -319,7 +319,9 @@ static void warn_ignored(struct broker_shard *broker,
     }
 }
 
-static bool serve(struct groups *groups, struct membership *group, struct member_heartbeat_op *op)
+static bool serve_heartbeat(struct groups *groups,
+                            struct membership *group,
+                            struct member_heartbeat_op *op)
 {
     struct broker_shard *broker = groups->hosted->broker;
     int64_t metadata_end = service_metadata(broker)->applied_end;
@@ -327,7 +329,7 @@ static bool serve(struct groups *groups, struct membership *group, struct member
     struct membership_member *member = NULL;
     enum group_result result = membership_identify(group, request, &member);
     if (result != GROUP_OK) {
-        return finish(groups, &op->base, result);
+        return finish_group_op(groups, &op->base, result);
     }
     struct resolution work = {.broker = broker,
                               .group = group,
@@ -364,16 +366,16 @@ static bool serve(struct groups *groups, struct membership *group, struct member
         op->response.interval_ms = MIN(op->response.interval_ms, MEMBER_HURRY_MS);
     }
     region_clear(&work.scratch);
-    return finish(groups, &op->base, result);
+    return finish_group_op(groups, &op->base, result);
 }
 
-static bool refuse(struct groups *groups,
-                   struct group_op *op,
-                   enum group_result result,
-                   const char *message)
+static bool refuse_heartbeat(struct groups *groups,
+                             struct group_op *op,
+                             enum group_result result,
+                             const char *message)
 {
     op->op.message = message;
-    return finish(groups, op, result);
+    return finish_group_op(groups, op, result);
 }
 
 /* Serve a heartbeat for a group that is not loaded, and so has no members of this protocol. */
@@ -385,8 +387,8 @@ static bool serve_first(struct groups *groups, struct member_heartbeat_op *op)
     int64_t applied_end = offsets_end(groups->offsets);
 
     if (op->request.given.epoch != MEMBER_EPOCH_JOIN) {
-        return finish(groups, base,
-                      presence.kind == op->kind ? GROUP_UNKNOWN_MEMBER : GROUP_NOT_FOUND);
+        return finish_group_op(groups, base,
+                               presence.kind == op->kind ? GROUP_UNKNOWN_MEMBER : GROUP_NOT_FOUND);
     }
     if (!presence.exists && op->kind == GROUP_KIND_SHARE && applied_end < groups->growth_end) {
         groups->holds_commits = true; /* A commit in flight may create a classic group. */
@@ -397,10 +399,11 @@ static bool serve_first(struct groups *groups, struct member_heartbeat_op *op)
         return false;
     }
     if (!presence.exists && offsets_check_space(groups->offsets, &commit, 0, NULL) != PYR_OK) {
-        return finish(groups, base, GROUP_FULL);
+        return finish_group_op(groups, base, GROUP_FULL);
     }
-    struct membership *group = load(groups, &commit, op->kind);
-    return group ? serve(groups, group, op) : finish(groups, base, GROUP_PENDING);
+    struct membership *group = load_group(groups, &commit, op->kind);
+    return group ? serve_heartbeat(groups, group, op)
+                 : finish_group_op(groups, base, GROUP_PENDING);
 }
 
 bool members_heartbeat(struct groups *groups, struct group_op *op)
@@ -417,18 +420,20 @@ bool members_heartbeat(struct groups *groups, struct group_op *op)
     }
     if (!service_has_feature(broker, FEATURE_LEVEL_QUEUES)) {
         return service_metadata(broker)->is_current &&
-               refuse(groups, op, GROUP_UNSUPPORTED,
-                      "this kind of group is not enabled in this cluster yet; upgrade all nodes, "
-                      "and then run 'pyralog cluster upgrade'");
+               refuse_heartbeat(
+                   groups, op, GROUP_UNSUPPORTED,
+                   "this kind of group is not enabled in this cluster yet; upgrade all nodes, "
+                   "and then run 'pyralog cluster upgrade'");
     }
     if (presence.exists &&
         (presence.kind == GROUP_KIND_SHARE) != (heartbeat->kind == GROUP_KIND_SHARE)) {
-        return refuse(groups, op, GROUP_WRONG_KIND, GROUP_ID_TAKEN);
+        return refuse_heartbeat(groups, op, GROUP_WRONG_KIND, GROUP_ID_TAKEN);
     }
     if (presence.kind == GROUP_KIND_CLASSIC && presence.member_count > 0) {
-        return refuse(groups, op, GROUP_WRONG_KIND,
-                      "the group has members that use the classic protocol; stop them all before "
-                      "you change group.protocol");
+        return refuse_heartbeat(
+            groups, op, GROUP_WRONG_KIND,
+            "the group has members that use the classic protocol; stop them all before "
+            "you change group.protocol");
     }
     request->given.client = group_shorten(request->given.client, GROUP_ID_BYTES_MAX);
     request->given.host = group_shorten(session_host(op->op.session), GROUP_ID_BYTES_MAX);
@@ -438,9 +443,9 @@ bool members_heartbeat(struct groups *groups, struct group_op *op)
     }
     request->id = op->member;
     if (op->op.results.has_failed) {
-        return finish(groups, op, GROUP_PENDING);
+        return finish_group_op(groups, op, GROUP_PENDING);
     }
-    return group ? serve(groups, group, heartbeat) : serve_first(groups, heartbeat);
+    return group ? serve_heartbeat(groups, group, heartbeat) : serve_first(groups, heartbeat);
 }
 
 bool members_evict(struct groups *groups, struct membership *group, struct group_op *op)
@@ -448,11 +453,11 @@ bool members_evict(struct groups *groups, struct membership *group, struct group
     struct membership_member *member = membership_member(group, op->member, op->instance);
 
     if (!member || (op->member.count > 0 && !bytes_equal(member->id, op->member))) {
-        return finish(groups, op, member ? GROUP_FENCED : GROUP_UNKNOWN_MEMBER);
+        return finish_group_op(groups, op, member ? GROUP_FENCED : GROUP_UNKNOWN_MEMBER);
     }
     membership_remove(group, member);
     membership_raise_epoch(group);
-    return finish(groups, op, GROUP_OK);
+    return finish_group_op(groups, op, GROUP_OK);
 }
 
 /* -- Describing -- */

@@ -122,7 +122,7 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
 }
 
 /* Respond to completed appends in order (NOD-2). */
-static void respond_to_committed(struct hosted_partition *hosted)
+static void respond_to_committed_appends(struct hosted_partition *hosted)
 {
     struct op_queue *queue = &hosted->awaiting_commit;
     while (queue->first) {
@@ -522,7 +522,7 @@ static enum status check_batch(const struct hosted_partition *hosted,
     return validator_status(err);
 }
 
-static void enqueue(struct hosted_partition *hosted, struct op *op)
+static void enqueue_produce(struct hosted_partition *hosted, struct op *op)
 {
     queue_push(&hosted->awaiting_space, op);
     if (hosted->awaiting_space.first == op) {
@@ -573,9 +573,9 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
     if (is_transactional) {
         produce->txn.producer_id = header->producer_id;
         produce->txn.producer_epoch = header->producer_epoch;
-        txn_verify(hosted, op, &produce->txn, enqueue);
+        txn_verify(hosted, op, &produce->txn, enqueue_produce);
     } else {
-        enqueue(hosted, op);
+        enqueue_produce(hosted, op);
     }
 }
 
@@ -588,7 +588,7 @@ bool produce_poll(struct hosted_partition *hosted)
     }
     txn_append_markers(hosted);
     append_queued(hosted);
-    respond_to_committed(hosted);
+    respond_to_committed_appends(hosted);
     respond_to_trims(hosted);
     return txn_partition_poll(hosted) || hosted->awaiting_space.first ||
            hosted->awaiting_commit.first || hosted->awaiting_trim.first;

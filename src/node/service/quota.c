@@ -49,9 +49,9 @@ static uint64_t excess_ns(uint64_t value_ns, uint64_t limit_ns)
 }
 
 /* Return the most specific quota of @type that @user has for the client id of @session, or NULL. */
-static const struct wire_access *find_entry(const struct session *session,
-                                            const char *user,
-                                            enum quota_type type)
+static const struct wire_access *find_quota_entry(const struct session *session,
+                                                  const char *user,
+                                                  enum quota_type type)
 {
     const struct access_table table =
         access_of_user(service_metadata(session->broker)->access, bytes_of_text(user));
@@ -101,11 +101,11 @@ static struct quota quota_of(const struct session *session, enum quota_type type
     }
     bool has_defaults = !(access->is_enabled && session->is_trusted);
     const struct wire_access *entry =
-        session->user ? find_entry(session, session->user, type) : NULL;
+        session->user ? find_quota_entry(session, session->user, type) : NULL;
     if (!entry && has_defaults) {
-        entry = find_entry(session, ACCESS_ANY, type);
+        entry = find_quota_entry(session, ACCESS_ANY, type);
     }
-    entry = entry ? entry : find_entry(session, "", type);
+    entry = entry ? entry : find_quota_entry(session, "", type);
     if (!entry || (!has_defaults && entry->user.count == 0 &&
                    bytes_equal(entry->name, bytes_of_text(ACCESS_ANY)))) {
         return (struct quota){0};

@@ -29,7 +29,7 @@
 static const struct {
     enum pyr_err err;
     const char *text;
-} statuses[STATUS_COUNT] = {
+} status_rows[STATUS_COUNT] = {
 
 #define STATUS(name, err, kafka, text) {err, text},
 #include "node/service/status.def"
@@ -38,18 +38,18 @@ static const struct {
 
 enum pyr_err status_error(enum status status)
 {
-    return statuses[status].err;
+    return status_rows[status].err;
 }
 
 const char *status_text(enum status status)
 {
-    return statuses[status].text;
+    return status_rows[status].text;
 }
 
 enum status status_of(enum pyr_err err)
 {
     for (int status = 0; status < STATUS_COUNT; status++) {
-        if (statuses[status].err == err) {
+        if (status_rows[status].err == err) {
             return (enum status)status;
         }
     }

@@ -66,10 +66,10 @@ static void select_batches(const struct share_fetch_op *op,
 
         int64_t first = (int64_t)get_be64(head.data);
         uint32_t count = get_be32(body.data + BATCH_LAST_OFFSET_DELTA_POSITION - HEAD) + 1;
-        bool has_records =
+        bool has_records_to_acquire =
             get_be32(body.data + BATCH_RECORD_COUNT_POSITION - HEAD) > 0 &&
             !(get_be16(body.data + BATCH_ATTRIBUTES_POSITION - HEAD) & BATCH_ATTRIBUTE_CONTROL);
-        if (has_records && share_acquisition_add(acquisition, first, first + count)) {
+        if (has_records_to_acquire && share_acquisition_add(acquisition, first, first + count)) {
             select_piece(selection, head);
             select_piece(selection, body);
             op->share->batch_bytes = (uint32_t)(HEAD + body.count);
@@ -176,7 +176,7 @@ static bool reads_committed(const struct hosted_share *share)
 }
 
 /* Return whether a read could find records to deliver. */
-static bool has_records(struct hosted_share *share)
+static bool has_records_to_acquire(struct hosted_share *share)
 {
     const struct record_bounds bounds = hosted_bounds(share->hosted);
     struct offset_pair end = {.record = bounds.committed};
@@ -213,13 +213,13 @@ static void start_read(struct hosted_share *share, struct share_fetch_op *op, in
 
 /* Start the read of the waiting @op, or complete it if its time is up. Return whether it must be
  * tried again soon. */
-static bool serve(struct hosted_share *share, struct share_fetch_op *op, bool may_read)
+static bool serve_share_fetch(struct hosted_share *share, struct share_fetch_op *op, bool may_read)
 {
     struct broker_shard *broker = share->hosted->broker;
     struct op *base = &op->fetch.op;
     int32_t records_left = atomic_load(op->records_left);
     bool is_confirmed = op->joined_ns <= share->confirmed_ns || MUTANT(share_reset_unnoticed);
-    bool is_ready = is_confirmed && has_records(share); /* SHR-6 */
+    bool is_ready = is_confirmed && has_records_to_acquire(share); /* SHR-6 */
     bool has_memory = fetch_memory_available(broker, base) > 0;
     /* A fetch for which there are records waits for its turn, even after its timeout, unless
      * the current read waits for the object store. */
@@ -246,10 +246,10 @@ bool share_fetch_poll(struct hosted_share *share)
 
     for (struct op *op = share->fetches.first, *next = NULL; op; op = next) {
         bool is_first = !next;
-        bool may_read =
-            is_first || (has_records(share) && !backlog_slice_is_over(share->hosted->broker));
+        bool may_read = is_first || (has_records_to_acquire(share) &&
+                                     !backlog_slice_is_over(share->hosted->broker));
         next = op->next;
-        needs_poll |= serve(share, (struct share_fetch_op *)op, may_read);
+        needs_poll |= serve_share_fetch(share, (struct share_fetch_op *)op, may_read);
     }
     return needs_poll;
 }
@@ -269,7 +269,8 @@ void share_fetch_start(struct hosted_partition *hosted, struct op *op)
     share->wanted_ns = MAX(share->wanted_ns, is_due && !share->call ? now_ns : 0);
     share->wanted_ns = MAX(share->wanted_ns, fetch->joined_ns);
     queue_push(&share->fetches, op);
-    (void)serve(share, fetch, share->fetches.first == op); /* The next poll retries it anyway. */
+    (void)serve_share_fetch(share, fetch,
+                            share->fetches.first == op); /* The next poll retries it anyway. */
 }
 
 void share_fetch_cancel(struct hosted_partition *hosted, struct op *op)

@@ -422,7 +422,7 @@ static void apply_log(struct table_host *table)
     } while (table->run && !table->run->is_produced && log_run_continue(table));
 }
 
-static int64_t applied_end(void *ctx)
+static int64_t table_applied_end(void *ctx)
 {
     const struct table_host *table = ctx;
 
@@ -718,7 +718,7 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
                                           .error_event = "table_stalled",
                                           .bytes_max = RUN_BYTES,
                                           .ctx = table,
-                                          .end = applied_end,
+                                          .end = table_applied_end,
                                           .apply = on_committed_batches,
                                           .reset = restart_at};
         hosted->table = table;

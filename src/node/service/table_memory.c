@@ -2,7 +2,7 @@
 #include "node/service/table_memory.h"
 
 /* Change a replica's part *@own of *@total to @bytes, and return the part of the other replicas. */
-static uint64_t report(_Atomic uint64_t *total, uint64_t *own, uint64_t bytes)
+static uint64_t update_total(_Atomic uint64_t *total, uint64_t *own, uint64_t bytes)
 {
     if (bytes != *own) {
         atomic_fetch_add_explicit(total, bytes - *own, memory_order_relaxed);
@@ -28,8 +28,8 @@ void table_memory_update(struct table_memory *memory, struct kv_table *keys)
     }
     uint64_t key_bytes = stat.bytes - stat.cache_bytes;
     uint64_t uncounted = MIN(key_bytes, memory->empty_bytes);
-    uint64_t others = report(&pool->bytes, &memory->bytes, stat.bytes - uncounted);
-    uint64_t other_keys = report(&pool->key_bytes, &memory->key_bytes, key_bytes - uncounted);
+    uint64_t others = update_total(&pool->bytes, &memory->bytes, stat.bytes - uncounted);
+    uint64_t other_keys = update_total(&pool->key_bytes, &memory->key_bytes, key_bytes - uncounted);
 
     memory->bytes_max = share(pool->bytes_max, other_keys);
     if (memory->topic_bytes_max > 0) {

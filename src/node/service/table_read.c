@@ -92,7 +92,7 @@ static void read_page(struct table_host *table, struct table_read_op *read, stru
     result->rows = (const void *)region_copy(region, page).data;
 }
 
-static struct pyr_kv_key key_of(struct bytes bytes)
+static struct pyr_kv_key kv_key_of(struct bytes bytes)
 {
     return (struct pyr_kv_key){bytes.count > 0 ? (const void *)bytes.data : "", bytes.count};
 }
@@ -104,10 +104,10 @@ static enum pyr_err read_range(struct table_host *table,
     const struct wire_table_scan *args = &read->args.scan;
     char index[WIRE_NAME_BYTES_MAX + 1];
     struct kv_scan scan = {0};
-    const struct pyr_kv_range range = {.prefix = key_of(args->prefix),
-                                       .first = key_of(args->first),
-                                       .end = key_of(args->end),
-                                       .after = args->has_after ? key_of(args->after)
+    const struct pyr_kv_range range = {.prefix = kv_key_of(args->prefix),
+                                       .first = kv_key_of(args->first),
+                                       .end = kv_key_of(args->end),
+                                       .after = args->has_after ? kv_key_of(args->after)
                                                                 : (struct pyr_kv_key){0},
                                        .is_backward = args->is_backward,
                                        .index = args->index.count > 0 ? index : NULL};

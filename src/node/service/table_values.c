@@ -135,7 +135,7 @@ static void extract_values(struct hosted_partition *hosted,
     io_job_start(hosted->broker->loop, &work->job);
 }
 
-static void on_segment_read(struct hosted_partition *hosted, struct log_read *log)
+static void on_value_read(struct hosted_partition *hosted, struct log_read *log)
 {
     struct table_read_op *read = log->ctx;
     struct table_loads *loads = read->loads;
@@ -175,7 +175,7 @@ static void read_batch(struct hosted_partition *hosted, struct table_read_op *re
                                              .offset_end = view.offset_end,
                                              .bytes_max = READ_BYTES}};
     loads->is_reading = true; /* Set first: the read may complete inline. */
-    if (hosted_read(hosted, &wanted, on_segment_read, &loads->error) != PYR_OK) {
+    if (hosted_read(hosted, &wanted, on_value_read, &loads->error) != PYR_OK) {
         loads->is_reading = false;
     }
 }

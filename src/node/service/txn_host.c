@@ -56,7 +56,7 @@ static void request_spare_producer(struct txn_host *txns)
 
 /* -- Changes -- */
 
-static enum pyr_err append_batch(void *ctx, struct bytes_mut batch, int64_t *ret_end)
+static enum pyr_err append_txn_batch(void *ctx, struct bytes_mut batch, int64_t *ret_end)
 {
     struct replica_response response;
 
@@ -92,8 +92,8 @@ static enum status store_decision(struct txn_host *txns,
     if (!txn_table_has_space(&txns->table, txn, &decision->next)) {
         return STATUS_TXN_FULL;
     }
-    enum pyr_err err =
-        txn_table_write(&txns->table, &decision->next, wall_ms, append_batch, txns->host.hosted);
+    enum pyr_err err = txn_table_write(&txns->table, &decision->next, wall_ms, append_txn_batch,
+                                       txns->host.hosted);
     if (err != PYR_OK) {
         return err == PYR_ERR_TOO_LARGE ? STATUS_TXN_TOO_LARGE : status_of(err);
     }
@@ -234,8 +234,8 @@ static enum status run_op(struct txn_host *txns, struct message_op *op)
     return run_request(txns, &request, &op->result.txn_response);
 }
 
-static enum replica_commit_status commit_status(const struct coordinator_host *host,
-                                                const struct op *op)
+static enum replica_commit_status txn_commit_status(const struct coordinator_host *host,
+                                                    const struct op *op)
 {
     int64_t end = ((const struct message_op *)op)->result.txn_response.state_end;
 
@@ -243,10 +243,10 @@ static enum replica_commit_status commit_status(const struct coordinator_host *h
     return is_applied ? COMMIT_STATUS_COMMITTED : COMMIT_STATUS_PENDING;
 }
 
-static void respond(struct coordinator_host *host, struct op *op)
+static void respond_to_txn_op(struct coordinator_host *host, struct op *op)
 {
     struct broker_shard *broker = host->hosted->broker;
-    ASSERT(commit_status(host, op) == COMMIT_STATUS_COMMITTED); /* TXC-3 */
+    ASSERT(txn_commit_status(host, op) == COMMIT_STATUS_COMMITTED); /* TXC-3 */
 
     if (broker->counters && (op->status == STATUS_TXN_FULL || op->status == STATUS_TXN_TOO_LARGE)) {
         broker->counters->txn_refused++;
@@ -270,8 +270,8 @@ static bool serve_change(struct txn_host *txns, struct message_op *op)
     }
     trace_enter(&op->op.timer, op->op.kind == OP_TXN_END ? TRACE_PREPARE : TRACE_EXECUTE, now_ns);
     op->op.status = status;
-    if (commit_status(&txns->host, &op->op) == COMMIT_STATUS_COMMITTED) {
-        respond(&txns->host, &op->op);
+    if (txn_commit_status(&txns->host, &op->op) == COMMIT_STATUS_COMMITTED) {
+        respond_to_txn_op(&txns->host, &op->op);
     } else {
         queue_push(&txns->host.committing, &op->op);
     }
@@ -393,7 +393,7 @@ static enum pyr_err check_id(const struct message_op *op, struct pyr_error *rete
     return PYR_OK;
 }
 
-static bool process(struct coordinator_host *host, struct op *op)
+static bool process_txn_op(struct coordinator_host *host, struct op *op)
 {
     struct txn_host *txns = (struct txn_host *)host;
     struct message_op *message = (struct message_op *)op;
@@ -417,7 +417,7 @@ static bool process(struct coordinator_host *host, struct op *op)
     return true;
 }
 
-static void begin_step(struct coordinator_host *host)
+static void begin_txn_step(struct coordinator_host *host)
 {
     struct txn_host *txns = (struct txn_host *)host;
 
@@ -428,7 +428,7 @@ static void begin_step(struct coordinator_host *host)
     save_clock(txns);
 }
 
-static bool load(struct coordinator_host *host)
+static bool load_transactions(struct coordinator_host *host)
 {
     struct txn_table *table = &((struct txn_host *)host)->table;
 
@@ -440,7 +440,9 @@ static bool load(struct coordinator_host *host)
     return txn_table_is_current(table);
 }
 
-static void resign(struct coordinator_host *host, enum status status, const char *message)
+static void resign_transactions(struct coordinator_host *host,
+                                enum status status,
+                                const char *message)
 {
     struct txn_host *txns = (struct txn_host *)host;
 
@@ -451,7 +453,7 @@ static void resign(struct coordinator_host *host, enum status status, const char
                    hosted_leader(host->hosted));
 }
 
-static int64_t applied_end(const struct coordinator_host *host)
+static int64_t txn_applied_end(const struct coordinator_host *host)
 {
     return ((const struct txn_host *)host)->table.offset_end;
 }
@@ -499,13 +501,13 @@ const struct coordinator_kind txn_coordinator = {
     .bytes = sizeof(struct txn_host),
     .open = open_host,
     .close = close_host,
-    .end = applied_end,
+    .end = txn_applied_end,
     .apply = apply,
     .reset = reset,
-    .load = load,
-    .resign = resign,
-    .begin_step = begin_step,
-    .process = process,
-    .commit_status = commit_status,
-    .respond = respond,
+    .load = load_transactions,
+    .resign = resign_transactions,
+    .begin_step = begin_txn_step,
+    .process = process_txn_op,
+    .commit_status = txn_commit_status,
+    .respond = respond_to_txn_op,
 };

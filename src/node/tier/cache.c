@@ -7,10 +7,10 @@
 #include "io/object_store.h"
 #include "node/internal.h"
 
-#define RETRY_NS NS_PER_S        /* A failed request is not repeated for this long. */
-#define HOLD_NS  (2 * NS_PER_S)  /* How long an item waits for the reader that asked for it. */
-#define IDLE_NS  (10 * NS_PER_S) /* A reader that has paused for this long seems to be gone. */
-#define PAUSE_NS (NS_PER_S / 4)  /* A reader at full speed returns to its block within this time. */
+#define CACHE_RETRY_NS NS_PER_S       /* A failed request is not repeated for this long. */
+#define HOLD_NS        (2 * NS_PER_S) /* How long an item waits for the reader that asked for it. */
+#define CACHE_IDLE_NS  (10 * NS_PER_S) /* A reader that pauses this long seems to be gone. */
+#define PAUSE_NS       (NS_PER_S / 4)  /* A reader at full speed returns within this time. */
 
 /* How long a failure waits for its reader. This is Kafka's default max.poll.interval.ms. */
 #define UNSEEN_NS (300 * NS_PER_S)
@@ -141,8 +141,8 @@ static struct item *item_get(struct hosted_partition *hosted, const struct tier_
 
 static bool is_reserved(const struct item *item)
 {
-    return item->reader &&
-           (item->state == ITEM_LOADING || item->pool->broker->now_ns < item->used_ns + IDLE_NS);
+    return item->reader && (item->state == ITEM_LOADING ||
+                            item->pool->broker->now_ns < item->used_ns + CACHE_IDLE_NS);
 }
 
 /* Return whether @reader must finish a block before it gets @wanted. The last quarter of the pool
@@ -367,7 +367,7 @@ static void pool_start_loads(struct pool *pool)
 
     LIST_FOREACH (link, &pool->items[ITEM_QUEUED]) {
         struct item *item = container_of(link, struct item, link);
-        if (pool->broker->now_ns > item->since_ns + (item->reader ? IDLE_NS : HOLD_NS) ||
+        if (pool->broker->now_ns > item->since_ns + (item->reader ? CACHE_IDLE_NS : HOLD_NS) ||
             !hosted_find(pool->broker, &item->log)) {
             item_free(item);
         } else if ((skipped && item->reader == skipped) || is_over_quota(item, item->reader)) {
@@ -406,8 +406,8 @@ static enum pyr_err item_read(struct hosted_partition *hosted,
             item->is_awaited = false; /* A reader that cannot wait must see the failure too. */
             item->since_ns = broker->now_ns;
         }
-        if (broker->now_ns < item->since_ns + RETRY_NS) {
-            hosted_wake_at(hosted, item->since_ns + RETRY_NS);
+        if (broker->now_ns < item->since_ns + CACHE_RETRY_NS) {
+            hosted_wake_at(hosted, item->since_ns + CACHE_RETRY_NS);
             return err_set(reterr, error->code, "%s", error->message);
         }
         item_move(item, ITEM_QUEUED, false);
@@ -551,7 +551,7 @@ void tier_cache_release(struct hosted_partition *hosted,
         item->reader = fetch ? fetch->session : NULL;
     }
     item->used_ns = hosted->broker->now_ns;
-    item->idle_ns = is_finished ? 0 : hosted->broker->now_ns + IDLE_NS;
+    item->idle_ns = is_finished ? 0 : hosted->broker->now_ns + CACHE_IDLE_NS;
     item_move(item, ITEM_DONE, is_finished);
     pool_start_loads(item->pool);
 }
@@ -575,7 +575,7 @@ void tier_read_ahead(struct hosted_partition *hosted,
         if (!item || (item->state == ITEM_QUEUED && item->is_awaited)) {
             return;
         }
-        item->idle_ns = hosted->broker->now_ns + IDLE_NS;
+        item->idle_ns = hosted->broker->now_ns + CACHE_IDLE_NS;
         if (item->state == ITEM_QUEUED && !make_space(item)) {
             item_free(item);
             return;

@@ -9,7 +9,7 @@
 enum { BLOCKS_PER_OBJECT = 8, STEP_BYTES = 512 << 10 };
 
 /* Make space for @bytes more. The first allocation nearly always suffices. */
-static enum pyr_err reserve(struct object_builder *builder, size_t bytes)
+static enum pyr_err reserve_object_bytes(struct object_builder *builder, size_t bytes)
 {
     const struct broker_shard *broker = builder->hosted->broker;
     if (builder->bytes + bytes <= builder->buffer.count) {
@@ -48,7 +48,8 @@ static void add_batch(struct object_builder *builder,
                         (has_records && header->epoch != block->epoch);
 
     builder->raw_next = batch_offset_end(header);
-    if ((starts_block && !has_records) || reserve(builder, iter->data.count) != PYR_OK) {
+    if ((starts_block && !has_records) ||
+        reserve_object_bytes(builder, iter->data.count) != PYR_OK) {
         return;
     }
     if (starts_block) {
@@ -96,7 +97,7 @@ static void read_end(struct object_builder *builder)
     hosted_wake(builder->hosted);
 }
 
-static void on_segment_read(struct hosted_partition *hosted, struct log_read *read)
+static void on_builder_read(struct hosted_partition *hosted, struct log_read *read)
 {
     struct object_builder *builder = read->ctx;
     const struct segment_run *run = &read->reader.run;
@@ -136,7 +137,7 @@ static enum pyr_err read_batches(struct object_builder *builder, struct pyr_erro
                                            .offset_end = builder->raw_limit,
                                            .bytes_max = STEP_BYTES}};
     builder->is_reading = true;
-    enum pyr_err err = hosted_read(builder->hosted, &read, on_segment_read, reterr);
+    enum pyr_err err = hosted_read(builder->hosted, &read, on_builder_read, reterr);
     builder->is_reading &= err == PYR_OK;
     return err == PYR_OK ? PYR_ERR_BUSY : err;
 }
@@ -171,7 +172,7 @@ enum pyr_err object_builder_poll(struct object_builder *builder, struct pyr_erro
         tier_index_bytes(builder->count, builder->aborts.count * TIER_ABORTED_BYTES);
     ASSERT(!builder->is_reading);
 
-    if (builder->error.code != PYR_OK || reserve(builder, index_bytes) != PYR_OK) {
+    if (builder->error.code != PYR_OK || reserve_object_bytes(builder, index_bytes) != PYR_OK) {
         return err_set(reterr, PYR_ERR_IO, "%s", builder->error.message);
     }
     if (builder->raw_next < builder->raw_limit) {

@@ -12,8 +12,8 @@
 
 enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, LIST_KEYS = 64 };
 
-#define RECENT_NS (10 * (uint64_t)NS_PER_S)
-#define RETRY_NS  (250 * NS_PER_MS)
+#define RECENT_NS      (10 * (uint64_t)NS_PER_S)
+#define OWNER_RETRY_NS (250 * NS_PER_MS)
 
 /* A check lists owner/ and reads the last claim. It starts over after it has added a key. */
 struct tier_owner {
@@ -68,7 +68,7 @@ static enum pyr_err send_request(struct broker_shard *broker,
 }
 
 /* Succeed if this node has registered in the object store. Otherwise start to register it. */
-static enum pyr_err register_node(struct broker_shard *broker)
+static enum pyr_err register_in_store(struct broker_shard *broker)
 {
     const struct replica_id *self = &broker->node->self;
     char key[OBJECT_KEY_BYTES];
@@ -116,7 +116,7 @@ static enum pyr_err read_listing(struct broker_shard *broker, struct pyr_error *
             reterr, PYR_ERR_FOREIGN,
             "this node cannot claim the object store until it has caught up with the controller");
     }
-    TRY(register_node(broker));
+    TRY(register_in_store(broker));
     return 2 * count > view->node_count
                ? send_request(broker, OBJECT_LIST, "topics/")
                : err_set(reterr, PYR_ERR_FOREIGN,
@@ -134,7 +134,7 @@ static enum pyr_err continue_check(struct broker_shard *broker, struct pyr_error
 
     if (request->verb == OBJECT_GET) {
         return request->count == ID_BYTES && memcmp(owner->found_id, owner->own_id, ID_BYTES) == 0
-                   ? register_node(broker)
+                   ? register_in_store(broker)
                    : err_set(reterr, PYR_ERR_FOREIGN,
                              "%s belongs to another cluster (see its key %s), so this cluster "
                              "does not write to it; give each cluster its own storage.remote.url",
@@ -157,7 +157,7 @@ static enum pyr_err continue_check(struct broker_shard *broker, struct pyr_error
                          url);
 }
 
-static void on_response(struct object_request *request)
+static void on_owner_response(struct object_request *request)
 {
     struct broker_shard *broker = request->ctx;
     struct tier_owner *owner = broker->tier_owner;
@@ -204,7 +204,7 @@ enum pyr_err tier_owner_confirm(struct broker_shard *broker,
         return PYR_OK;
     }
     if (owner->confirmed_ns == 0 && owner->ended_ns > 0 &&
-        owner->ended_ns + RETRY_NS > broker->now_ns) {
+        owner->ended_ns + OWNER_RETRY_NS > broker->now_ns) {
         return err_set(reterr, owner->error.code, "%s", owner->error.message);
     }
     if (owner->started_ns == 0 && broker->now_ns > since_ns && !broker->is_halted) {
@@ -214,7 +214,7 @@ enum pyr_err tier_owner_confirm(struct broker_shard *broker,
         }
         owner->started_ns = broker->now_ns;
         owner->listed = 0;
-        owner->request = (struct object_request){.done = on_response, .ctx = broker};
+        owner->request = (struct object_request){.done = on_owner_response, .ctx = broker};
         memset(owner->is_listed, 0, sizeof owner->is_listed);
         (void)send_request(broker, OBJECT_LIST, "owner/");
     }

@@ -14,9 +14,9 @@
 #include "node/tier/round.h"
 #include "partition/replica/tier.h"
 
-#define RETRY_NS   (125 * NS_PER_MS)
-#define REFRESH_NS (10 * NS_PER_S) /* Between manifests that add no objects. */
-#define CHECK_NS   (60 * NS_PER_S)
+#define TIER_RETRY_NS (125 * NS_PER_MS)
+#define REFRESH_NS    (10 * NS_PER_S) /* Between manifests that add no objects. */
+#define TIER_CHECK_NS (60 * NS_PER_S)
 
 enum {
     RETRY_DOUBLINGS = 6,
@@ -38,7 +38,7 @@ static void report_error(struct tier_leader *leader, const struct pyr_error *err
 
     leader->error = *error;
     if (broker->now_ns >= broker->tier_uploads->log_ns) {
-        broker->tier_uploads->log_ns = broker->now_ns + CHECK_NS;
+        broker->tier_uploads->log_ns = broker->now_ns + TIER_CHECK_NS;
         broker_log(broker, "upload_delayed",
                    "tiering of log '%s' is delayed and will be retried: %s", leader->hosted->name,
                    error->message);
@@ -75,7 +75,7 @@ static enum pyr_err apply_retention(struct tier_leader *leader,
     struct hosted_partition *hosted = leader->hosted;
     const struct partition_options *options = replica_status(hosted->replica).options;
     struct record_offset start = {mark->start};
-    uint64_t wait_ms = CHECK_NS / NS_PER_MS;
+    uint64_t wait_ms = TIER_CHECK_NS / NS_PER_MS;
 
     if (leader->oldest.end <= mark->start) {
         const struct tier_query query = {.from = mark->start, .level = TIER_OBJECT};
@@ -201,7 +201,7 @@ static bool round_is_due(struct tier_leader *leader, const struct tier_mark *mar
         return true;
     }
     if (leader->settings_ns <= hosted->broker->now_ns) {
-        leader->settings_ns = hosted->broker->now_ns + CHECK_NS;
+        leader->settings_ns = hosted->broker->now_ns + TIER_CHECK_NS;
         leader->has_new_settings =
             checksum_crc32c(0, tier_settings_text(hosted)) != published->settings_crc;
     }
@@ -227,7 +227,7 @@ static void note_result(struct tier_leader *leader, enum pyr_err err, const stru
     }
     leader->failure_count = MIN(leader->failure_count + 1, RETRY_DOUBLINGS);
     leader->retry_ns =
-        leader->hosted->broker->now_ns + ((uint64_t)RETRY_NS << leader->failure_count);
+        leader->hosted->broker->now_ns + ((uint64_t)TIER_RETRY_NS << leader->failure_count);
     if (leader->failure_count > TIER_BRIEF_FAILURES || err == PYR_ERR_TIMEOUT) {
         report_error(leader, error);
     }
@@ -248,7 +248,7 @@ static bool lead(struct tier_leader *leader)
         return true;
     }
     if (replica_tier_delete_local(hosted->replica, is_low) != PYR_OK) {
-        hosted_wake_at(hosted, hosted->broker->now_ns + RETRY_NS);
+        hosted_wake_at(hosted, hosted->broker->now_ns + TIER_RETRY_NS);
     }
     if (hosted->tier.phase != mark.phase) { /* A lower phase means that the settings are stale. */
         leader->oldest.end = 0;
@@ -297,7 +297,7 @@ void tier_poll(struct hosted_partition *hosted)
     }
     leader = leader_of(hosted, (uint32_t)status.epoch);
     if (!leader || !replica_tier_is_settled(hosted->replica) || !lead(leader)) {
-        hosted_wake_at(hosted, hosted->broker->now_ns + RETRY_NS);
+        hosted_wake_at(hosted, hosted->broker->now_ns + TIER_RETRY_NS);
     }
 }
 

@@ -19,15 +19,15 @@
 #include "partition/cleanup/trash.h"
 #include "segment/writer.h"
 
-static const uint8_t magic[4] = {'P', 'N', 'O', 'T'};
+static const uint8_t progress_magic[4] = {'P', 'N', 'O', 'T'};
 
 enum {
     PROGRESS_FILE_VERSION = 1,
-    HEAD_BYTES = 4 + 2 + 2 + 4,
+    PROGRESS_HEAD_BYTES = 4 + 2 + 2 + 4,
     POSITION_BYTES = LOG_ID_BYTES + 8,
-    ROW_BYTES = LOG_ID_BYTES + 8,
-    CRC_BYTES = 4,
-    FILE_BYTES_MIN = HEAD_BYTES + POSITION_BYTES + CRC_BYTES,
+    PROGRESS_ROW_BYTES = LOG_ID_BYTES + 8,
+    PROGRESS_CRC_BYTES = 4,
+    FILE_BYTES_MIN = PROGRESS_HEAD_BYTES + POSITION_BYTES + PROGRESS_CRC_BYTES,
 };
 
 static void progress_file_dir(const struct shard *shard, char *ret_path)
@@ -45,7 +45,7 @@ static void progress_file_decode(struct shard *shard, struct bytes body)
     ASSERT(!shard->scrub.is_in_pass);
 
     struct shard_progress_file *progress_file = &shard->progress_file;
-    const uint8_t *at = body.data + HEAD_BYTES;
+    const uint8_t *at = body.data + PROGRESS_HEAD_BYTES;
     struct scrub_position position = {.offset = (int64_t)get_le64(at + LOG_ID_BYTES)};
     memcpy(position.log.value, at, LOG_ID_BYTES);
     if (get_le16(body.data + 6) == 1 && position.offset >= 0) {
@@ -60,19 +60,20 @@ static void progress_file_decode(struct shard *shard, struct bytes body)
         uint64_t waited_ms = get_le64(at + LOG_ID_BYTES);
         waited_ms = MIN(waited_ms, (uint64_t)TIMEOUT_MS_MAX);
         progress_file->may_list_live_logs |= !deleted_set_waited(shard, &id, waited_ms * 1000000);
-        at += ROW_BYTES;
+        at += PROGRESS_ROW_BYTES;
     }
 }
 
 static bool body_is_valid(struct bytes body)
 {
-    if (body.count < FILE_BYTES_MIN || memcmp(body.data, magic, sizeof magic) != 0 ||
+    if (body.count < FILE_BYTES_MIN ||
+        memcmp(body.data, progress_magic, sizeof progress_magic) != 0 ||
         get_le16(body.data + 4) != PROGRESS_FILE_VERSION) {
         return false;
     }
     uint64_t rows = get_le32(body.data + 8);
-    struct bytes checked = {body.data, body.count - CRC_BYTES};
-    return body.count == FILE_BYTES_MIN + rows * ROW_BYTES &&
+    struct bytes checked = {body.data, body.count - PROGRESS_CRC_BYTES};
+    return body.count == FILE_BYTES_MIN + rows * PROGRESS_ROW_BYTES &&
            get_le32(body.data + checked.count) == checksum_crc32c(0, checked);
 }
 
@@ -87,13 +88,13 @@ void progress_file_load(struct shard *shard)
     struct bytes_mut body = {0};
     progress_file_dir(shard, dir);
     segment_path_join(path, dir, PROGRESS_FILE_NAME);
-    int error =
-        io_path_load(io, path, FILE_BYTES_MIN + (int64_t)PROGRESS_FILE_ROWS_MAX * ROW_BYTES, &body);
+    int error = io_path_load(
+        io, path, FILE_BYTES_MIN + (int64_t)PROGRESS_FILE_ROWS_MAX * PROGRESS_ROW_BYTES, &body);
     shard->progress_file.may_exist = error != ENOENT;
     /* NTE-1: until the file is read, assume that it lists a log that has since been restored. */
     shard->progress_file.may_list_live_logs = shard->progress_file.may_exist;
     if (body.count >= FILE_BYTES_MIN && body_is_valid((struct bytes){body.data, body.count})) {
-        progress_file_decode(shard, (struct bytes){body.data, body.count - CRC_BYTES});
+        progress_file_decode(shard, (struct bytes){body.data, body.count - PROGRESS_CRC_BYTES});
     }
     io_free(io, body.data);
 }
@@ -105,16 +106,16 @@ static uint8_t *progress_file_encode(struct shard *shard, size_t *ret_count)
 {
     /* A log that is left out merely waits longer for its removal after a restart. */
     uint32_t rows = MIN(shard->deleted_count, PROGRESS_FILE_ROWS_MAX);
-    size_t count = FILE_BYTES_MIN + (size_t)rows * ROW_BYTES;
+    size_t count = FILE_BYTES_MIN + (size_t)rows * PROGRESS_ROW_BYTES;
     uint8_t *data = io_alloc(shard->io, count, 1);
     if (!data) {
         return NULL;
     }
-    memcpy(data, magic, sizeof magic);
+    memcpy(data, progress_magic, sizeof progress_magic);
     put_le16(data + 4, PROGRESS_FILE_VERSION);
     put_le16(data + 6, shard->scrub.has_position ? 1 : 0);
     put_le32(data + 8, rows);
-    uint8_t *at = data + HEAD_BYTES;
+    uint8_t *at = data + PROGRESS_HEAD_BYTES;
     memcpy(at, shard->scrub.position.log.value, LOG_ID_BYTES);
     put_le64(at + LOG_ID_BYTES, (uint64_t)shard->scrub.position.offset);
     at += POSITION_BYTES;
@@ -124,11 +125,11 @@ static uint8_t *progress_file_encode(struct shard *shard, size_t *ret_count)
         ASSERT(deleted);
         memcpy(at, deleted->id.value, LOG_ID_BYTES);
         put_le64(at + LOG_ID_BYTES, deleted_waited_ns(deleted, now_ns) / 1000000);
-        at += ROW_BYTES;
+        at += PROGRESS_ROW_BYTES;
         deleted = deleted->next;
     }
-    ASSERT(at == data + count - CRC_BYTES);
-    put_le32(at, checksum_crc32c(0, (struct bytes){data, count - CRC_BYTES}));
+    ASSERT(at == data + count - PROGRESS_CRC_BYTES);
+    put_le32(at, checksum_crc32c(0, (struct bytes){data, count - PROGRESS_CRC_BYTES}));
     *ret_count = count;
     return data;
 }

@@ -26,7 +26,7 @@ enum {
     SUFFIX_BYTES = sizeof DELETED_SUFFIX - 1,
     /* Length of what follows the log name in a deleted log's directory name. */
     TAIL_BYTES = 1 + ID_DIGITS + SUFFIX_BYTES,
-    CRC_BYTES = 4,
+    TRASH_CRC_BYTES = 4,
     SHORT_NAME_BYTES = 200, /* Max bytes of a log's name kept in its trash directory name. */
     KEY_DIGITS = 8,
 };
@@ -97,7 +97,7 @@ struct bytes_mut deleted_state_encode(const struct partition *partition)
     struct log_state state;
     checkpoint_entry_fill(partition, &state);
     size_t bytes = checkpoint_header_bytes() + checkpoint_entry_bytes(&state);
-    uint8_t *data = io_alloc(io, bytes + CRC_BYTES, 1);
+    uint8_t *data = io_alloc(io, bytes + TRASH_CRC_BYTES, 1);
     if (!data) {
         return (struct bytes_mut){0};
     }
@@ -106,14 +106,15 @@ struct bytes_mut deleted_state_encode(const struct partition *partition)
                   checkpoint_entry_write(partition, &state, data + checkpoint_header_bytes());
     ASSERT(used == bytes);
     put_le32(data + bytes, checksum_crc32c(0, (struct bytes){data, bytes}));
-    return (struct bytes_mut){data, bytes + CRC_BYTES};
+    return (struct bytes_mut){data, bytes + TRASH_CRC_BYTES};
 }
 
 static enum pyr_err state_decode(struct bytes body,
                                  const struct log_id *id,
                                  struct log_state *ret_state)
 {
-    struct bytes rows = {body.data, body.count >= CRC_BYTES ? body.count - CRC_BYTES : 0};
+    struct bytes rows = {body.data,
+                         body.count >= TRASH_CRC_BYTES ? body.count - TRASH_CRC_BYTES : 0};
     if (rows.count == 0 || get_le32(body.data + rows.count) != checksum_crc32c(0, rows)) {
         return PYR_ERR_CORRUPT;
     }

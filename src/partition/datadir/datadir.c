@@ -298,7 +298,7 @@ static enum pyr_err marker_parse(struct dir *dir,
     return PYR_OK;
 }
 
-static enum pyr_err marker_read(struct dir *dir, struct pyr_error *reterr)
+static enum pyr_err read_marker_file(struct dir *dir, struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
     dir_path(dir, DIR_MARKER_NAME, path);
@@ -341,7 +341,7 @@ static enum pyr_err open_locked(struct dir *dir, uint32_t shards, struct pyr_err
     enum dir_content content = CONTENT_FOREIGN;
     TRY(content_read(dir, &content, reterr));
     if (content == CONTENT_STORE) {
-        TRY(marker_read(dir, reterr));
+        TRY(read_marker_file(dir, reterr));
     } else {
         TRY(dir_init_store(dir, shards, reterr));
     }

@@ -421,7 +421,7 @@ static enum pyr_err err_propagate(enum pyr_err err,
     return err;
 }
 
-static void job_run(struct io_job *job)
+static void load_job_run(struct io_job *job)
 {
     struct log_load *load = job->ctx;
     log_load_run(load);
@@ -430,7 +430,7 @@ static void job_run(struct io_job *job)
     }
 }
 
-static void job_done(struct io_job *job)
+static void load_job_done(struct io_job *job)
 {
     struct log_load *load = job->ctx;
     ASSERT(load->is_running);
@@ -443,8 +443,8 @@ void log_load_start(struct log_load *load)
 
     load->is_running = true;
     /* A log without files needs no fsync, and must not wait behind those of other logs. */
-    load->job = (struct io_job){.run = job_run,
-                                .done = job_done,
+    load->job = (struct io_job){.run = load_job_run,
+                                .done = load_job_done,
                                 .ctx = load,
                                 .is_urgent = load->state.is_inline};
     io_job_start(load->shard->loop, &load->job);

@@ -30,7 +30,7 @@
 #include "partition/replica/internal.h"
 #include "segment/install.h"
 
-enum { REQUESTS_PER_PEER = 3, POLLS_PER_TIMEOUT = 8 };
+enum { INSTALL_REQUESTS_PER_PEER = 3, INSTALL_POLLS_PER_TIMEOUT = 8 };
 
 /* In the states marked "job", a background job is running or has just finished. */
 enum install_state {
@@ -97,7 +97,7 @@ static enum pyr_err run_state(struct replica_install *install)
     return segment_install_forget(install->io, install->dir, NULL);
 }
 
-static void job_run(struct io_job *job)
+static void install_job_run(struct io_job *job)
 {
     struct replica_install *install = job->ctx;
     install->err = run_state(install);
@@ -111,7 +111,7 @@ static void task_start(struct replica_install *install, struct io_task task)
     io_task_start(install->replica->partition->shard->loop, &install->task);
 }
 
-static void job_done(struct io_job *job)
+static void install_job_done(struct io_job *job)
 {
     struct replica_install *install = job->ctx;
 
@@ -132,7 +132,8 @@ static void job_start(struct replica_install *install, enum install_state state)
     install->state = state;
     install->is_running = true;
     install->replica->reads++;
-    install->job = (struct io_job){.run = job_run, .done = job_done, .ctx = install};
+    install->job =
+        (struct io_job){.run = install_job_run, .done = install_job_done, .ctx = install};
     io_job_start(install->replica->partition->shard->loop, &install->job);
 }
 
@@ -320,7 +321,7 @@ static void request_retry(struct replica_install *install)
     uint32_t sources = (uint32_t)install->replica->consensus.peer_count + 1;
 
     install->source++;
-    if (++install->failures < REQUESTS_PER_PEER * sources) {
+    if (++install->failures < INSTALL_REQUESTS_PER_PEER * sources) {
         request_send(install);
     } else {
         install_abandon(install);
@@ -608,7 +609,7 @@ void install_step(struct replica *replica)
     }
     install = replica->install;
     if (install && (install->due_ns <= now_ns || install->state == INSTALL_COMMITTED)) {
-        install->due_ns = now_ns + replica->consensus.timeout_ns / POLLS_PER_TIMEOUT;
+        install->due_ns = now_ns + replica->consensus.timeout_ns / INSTALL_POLLS_PER_TIMEOUT;
     }
 }
 

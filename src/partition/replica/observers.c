@@ -18,7 +18,9 @@
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
 
-enum { SEND_BYTES_MAX = 256 << 10 }; /* Maximum message size, unless a single batch is larger. */
+enum {
+    OBSERVER_SEND_BYTES_MAX = 256 << 10
+}; /* Maximum message size, unless a single batch is larger. */
 
 bool observer_is_served(const struct replica *replica, const struct replica_id *id)
 {
@@ -53,7 +55,7 @@ void observer_send(struct replica *replica, const struct replica_id *to, int64_t
     struct bytes batches =
         cache_chunk_slice(chunk, next, wanted->offset_end, &(struct cache_cursor){0});
     if (batches.count > 0) {
-        wanted->offset_end = batches_limit(&batches, SEND_BYTES_MAX);
+        wanted->offset_end = batches_limit(&batches, OBSERVER_SEND_BYTES_MAX);
         replica_send_to(replica, to, &message, batches);
     }
     cache_chunk_release(chunk);

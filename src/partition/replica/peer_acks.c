@@ -22,9 +22,9 @@
 #include "partition/replica/internal.h"
 
 enum {
-    HEAD_BYTES = 8,
-    ROW_BYTES = 32,
-    PEER_ACKS_BYTES_MAX = HEAD_BYTES + CONSENSUS_PEERS_MAX * ROW_BYTES,
+    ACKS_HEAD_BYTES = 8,
+    ACKS_ROW_BYTES = 32,
+    PEER_ACKS_BYTES_MAX = ACKS_HEAD_BYTES + CONSENSUS_PEERS_MAX * ACKS_ROW_BYTES,
 };
 
 void peer_acks_store(struct partition *partition, struct bytes peer_acks)
@@ -57,7 +57,7 @@ void peer_acks_collect(struct replica *replica)
     }
     const struct consensus *consensus = &replica->consensus;
     uint8_t peer_acks[PEER_ACKS_BYTES_MAX];
-    size_t bytes = HEAD_BYTES;
+    size_t bytes = ACKS_HEAD_BYTES;
     put_le64(peer_acks, (uint64_t)consensus->config_end);
     for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
         struct quorum_position seen = consensus_peer_reported(consensus, peer);
@@ -70,7 +70,7 @@ void peer_acks_collect(struct replica *replica)
         put_le32(row + 4, (uint32_t)seen.epoch);
         put_le64(row + 8, (uint64_t)seen.end);
         memcpy(row + 16, peer_id->storage.value, sizeof peer_id->storage.value);
-        bytes += ROW_BYTES;
+        bytes += ACKS_ROW_BYTES;
     }
     ASSERT(bytes <= sizeof peer_acks);
     peer_acks_store(partition, (struct bytes){peer_acks, bytes});
@@ -80,7 +80,7 @@ void peer_acks_restore(struct replica *replica)
 {
     const struct partition *partition = replica->partition;
     struct consensus *consensus = &replica->consensus;
-    bool is_ours = partition->peer_acks_bytes >= HEAD_BYTES &&
+    bool is_ours = partition->peer_acks_bytes >= ACKS_HEAD_BYTES &&
                    (int64_t)get_le64(partition->peer_acks) == consensus->config_end;
     ASSERT(!replica->is_config_unknown);
     ASSERT(partition->peer_acks_bytes <= PEER_ACKS_BYTES_MAX);
@@ -88,7 +88,8 @@ void peer_acks_restore(struct replica *replica)
     if (!is_ours || MUTANT(peer_acks_not_persisted)) {
         return;
     }
-    for (size_t at = HEAD_BYTES; at + ROW_BYTES <= partition->peer_acks_bytes; at += ROW_BYTES) {
+    for (size_t at = ACKS_HEAD_BYTES; at + ACKS_ROW_BYTES <= partition->peer_acks_bytes;
+         at += ACKS_ROW_BYTES) {
         const uint8_t *row = partition->peer_acks + at;
         struct replica_id peer_id = {.node = {(int32_t)get_le32(row)}};
         memcpy(peer_id.storage.value, row + 16, sizeof peer_id.storage.value);

@@ -302,7 +302,7 @@ static void repair_seek(struct replica *replica, int64_t offset)
 }
 
 /* Return whether nothing can write to the log, so that its last block may be repaired too. */
-static bool is_quiescent(const struct replica *replica)
+static bool is_repair_quiescent(const struct replica *replica)
 {
     const struct partition *partition = replica->partition;
 
@@ -371,7 +371,7 @@ static void repair_on_seek_done(struct replica *replica)
         repair->view.segment->state == SEGMENT_STATE_OPEN || replica->partition->works[WORK_APPEND];
     repair->is_written =
         is_open && repair->view.info.identity.offset_base == segment_log_synced(segments).segment &&
-        !is_quiescent(replica);
+        !is_repair_quiescent(replica);
     if (err == PYR_ERR_IO &&
         (repair->view.segment->state == SEGMENT_STATE_OPEN || repair->is_compacted)) {
         /* Neither roll nor replace segments, because an I/O error in that stops the node. */

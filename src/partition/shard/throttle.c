@@ -11,7 +11,7 @@ enum {
     /* A very slow commit counts as several, but at most this many, so that one disk stall does not
      * throttle followers for long. */
     LATE_COMMITS_MAX = 8,
-    STEPS_MAX = STEP_PARTS / 2,
+    THROTTLE_STEPS_MAX = STEP_PARTS / 2,
     /* The estimate of normal commit latency adapts slowly: it changes in steps of
      * 1/(BASELINE_SLOWDOWN * STEP_PARTS) of its value. */
     BASELINE_SLOWDOWN = 4,
@@ -74,7 +74,7 @@ void throttle_on_commit(struct throttle *throttle, uint64_t spent_ns, uint64_t n
     ASSERT(now_ns >= throttle->commit_ns);
     ASSERT(spent_ns <= now_ns);
 
-    uint64_t steps = clamp_to((now_ns - throttle->commit_ns) / STEP_NS, 1, STEPS_MAX);
+    uint64_t steps = clamp_to((now_ns - throttle->commit_ns) / STEP_NS, 1, THROTTLE_STEPS_MAX);
     throttle->commit_ns = now_ns;
     if (throttle->baseline_ns == 0) {
         throttle->baseline_ns = 2 * spent_ns + STEP_NS;

@@ -21,7 +21,7 @@ enum {
     RUN_MS_DEFAULT = 30000,
     RUN_MS_MAX = 300000,
     GRACE_MS = 2000, /* For a worker to start, or to report its statement and exit. */
-    POLL_MS = 50,
+    WORKER_POLL_MS = 50,
 };
 
 struct worker {
@@ -95,7 +95,7 @@ static enum pyr_err worker_start(struct worker *worker, struct pyr_error *reterr
 /* Wait briefly for output of @worker, and copy it to @out. Return false at its end. */
 static bool worker_read(struct worker *worker, FILE *out)
 {
-    if (poll(&(struct pollfd){.fd = worker->socket, .events = POLLIN}, 1, POLL_MS) <= 0) {
+    if (poll(&(struct pollfd){.fd = worker->socket, .events = POLLIN}, 1, WORKER_POLL_MS) <= 0) {
         return true;
     }
     ssize_t bytes = recv(worker->socket, worker->buffer, sizeof worker->buffer, 0);

@@ -15,8 +15,8 @@
 #include "protocol/http/records.h"
 
 enum {
-    ENTRIES_MAX = 1000, /* In one batch of changes, one multi-get, or one page of a scan. */
-    PAGE_BYTES = MIB,   /* A page ends after the entry that exceeds this. */
+    ENTRIES_MAX = 1000,    /* In one batch of changes, one multi-get, or one page of a scan. */
+    SCAN_PAGE_BYTES = MIB, /* A page ends after the entry that exceeds this. */
     EVENTS_BYTES = 32 * KIB,
     WATCH_POLL_MS = 500,
     WATCH_PARTITIONS_MAX = 128, /* Each one keeps a request pending on the node's shared client. */
@@ -238,7 +238,7 @@ static enum pyr_err scan_keys(struct http_request *request, struct pyr_error *re
                         !is_keys_only);
         bytes += entry.key_bytes + entry.value_bytes;
         count++;
-        is_full = count == limit || bytes >= PAGE_BYTES;
+        is_full = count == limit || bytes >= SCAN_PAGE_BYTES;
     }
     json_end(&json);
     if (is_full) {

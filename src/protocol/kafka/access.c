@@ -12,7 +12,7 @@
 /* Values that only a filter has. */
 enum { FILTER_ANY = 1, PATTERN_MATCH = 2 };
 
-enum { ITEMS_MAX = 1024, ALTER_TIMEOUT_MS = 25000 };
+enum { ITEMS_MAX = 1024, ACCESS_TIMEOUT_MS = 25000 };
 
 #define USER_PREFIX "User:"
 
@@ -25,10 +25,10 @@ struct changes {
 
 /* Return whether the client may perform @operation on the cluster with a request of @count items.
  * If not, set @outcome. */
-static bool may_start(struct kafka_call *call,
-                      enum acl_operation operation,
-                      uint32_t count,
-                      struct kafka_outcome outcome)
+static bool may_start_access_change(struct kafka_call *call,
+                                    enum acl_operation operation,
+                                    uint32_t count,
+                                    struct kafka_outcome outcome)
 {
     if (!kafka_check(call, (struct acl_action){operation, ACL_CLUSTER, {0}}, outcome)) {
         return false;
@@ -66,7 +66,7 @@ static void changes_add(struct kafka_call *call,
     changes->outcomes[changes->count++] = outcome;
 }
 
-static void on_altered(struct kafka_call *call, struct op *op, void *ctx)
+static void on_access_altered(struct kafka_call *call, struct op *op, void *ctx)
 {
     const struct changes *changes = ctx;
     (void)call;
@@ -88,10 +88,10 @@ static void changes_submit(struct kafka_call *call, struct changes *changes)
     changes->count = count;
     if (count > 0) {
         struct topic_op *op =
-            kafka_topic_op(call, OP_ACCESS_ALTER, (struct bytes){0}, ALTER_TIMEOUT_MS);
+            kafka_topic_op(call, OP_ACCESS_ALTER, (struct bytes){0}, ACCESS_TIMEOUT_MS);
         op->args.changes = changes->entries;
         op->args.change_count = count;
-        kafka_submit(call, &op->op, on_altered, changes);
+        kafka_submit(call, &op->op, on_access_altered, changes);
     }
 }
 
@@ -107,7 +107,7 @@ static bool has_acls(struct kafka_call *call, struct kafka_outcome outcome)
 }
 
 /* Return the user in @principal, or nothing if it is of another type. */
-static struct bytes user_of(struct bytes principal)
+static struct bytes user_of_principal(struct bytes principal)
 {
     size_t count = strlen(USER_PREFIX);
     bool is_user = principal.count > count && memcmp(principal.data, USER_PREFIX, count) == 0;
@@ -137,7 +137,7 @@ static bool matches(const struct kafka_describe_acls_request *filter, const stru
            is_any_or(filter->permission_type, acl->permission) &&
            (!filter->host_filter.data || bytes_equal(filter->host_filter, acl->host)) &&
            (!filter->principal_filter.data ||
-            bytes_equal(user_of(filter->principal_filter), acl->user));
+            bytes_equal(user_of_principal(filter->principal_filter), acl->user));
 }
 
 /* Return copies of the ACLs that match @filter. */
@@ -166,7 +166,7 @@ static void describe_acls(struct kafka_call *call)
 {
     struct kafka_describe_acls_response *response = &call->response.describe_acls;
     if (!has_acls(call, KAFKA_OUTCOME(response)) ||
-        !may_start(call, ACL_DESCRIBE, 0, KAFKA_OUTCOME(response))) {
+        !may_start_access_change(call, ACL_DESCRIBE, 0, KAFKA_OUTCOME(response))) {
         return;
     }
     const struct access_table found = find_acls(call, &call->request.describe_acls);
@@ -196,7 +196,7 @@ void kafka_handle_create_acls(struct kafka_call *call)
     for (uint32_t index = 0; index < request->creations_count; index++) {
         const struct kafka_acl_creation *wanted = &request->creations[index];
         const struct wire_access acl = {.kind = ACCESS_ACL,
-                                        .user = user_of(wanted->principal),
+                                        .user = user_of_principal(wanted->principal),
                                         .type = (uint8_t)wanted->resource_type,
                                         .name = wanted->resource_name,
                                         .pattern = (uint8_t)wanted->resource_pattern_type,
@@ -205,7 +205,7 @@ void kafka_handle_create_acls(struct kafka_call *call)
                                         .host = wanted->host};
         struct kafka_outcome outcome = KAFKA_OUTCOME(&rows[index]);
         if (has_acls(call, outcome) &&
-            may_start(call, ACL_ALTER, request->creations_count, outcome) &&
+            may_start_access_change(call, ACL_ALTER, request->creations_count, outcome) &&
             (acl.user.data || kafka_reject(outcome, KAFKA_INVALID_REQUEST,
                                            "a principal must have the form User:NAME"))) {
             changes_add(call, changes, acl, outcome, KAFKA_INVALID_REQUEST);
@@ -251,7 +251,7 @@ static void delete_acls(struct kafka_call *call)
     for (uint32_t index = 0; index < request->filters_count; index++) {
         struct kafka_outcome outcome = KAFKA_OUTCOME(&rows[index]);
         if (has_acls(call, outcome) &&
-            may_start(call, ACL_ALTER, request->filters_count, outcome)) {
+            may_start_access_change(call, ACL_ALTER, request->filters_count, outcome)) {
             changes = changes ? changes : changes_create(call, WIRE_ACCESS_CHANGES_MAX);
             delete_matching(call, &request->filters[index], &rows[index], changes);
         }
@@ -300,7 +300,8 @@ static void describe_users(struct kafka_call *call)
     const struct kafka_describe_scram_request *request = &call->request.describe_scram;
     struct kafka_describe_scram_response *response = &call->response.describe_scram;
     const struct access_table all = service_metadata(call->broker)->access;
-    if (!may_start(call, ACL_DESCRIBE, request->users_count, KAFKA_OUTCOME(response))) {
+    if (!may_start_access_change(call, ACL_DESCRIBE, request->users_count,
+                                 KAFKA_OUTCOME(response))) {
         return;
     }
     bool is_all = request->users_count == 0;
@@ -346,7 +347,7 @@ static bool may_change(struct kafka_call *call,
     response->results[at].user = entry.user;
     *ret_outcome = KAFKA_OUTCOME(&response->results[at]);
 
-    if (!may_start(call, ACL_ALTER, count, *ret_outcome)) {
+    if (!may_start_access_change(call, ACL_ALTER, count, *ret_outcome)) {
         return false;
     }
     for (uint32_t index = 0; index < changes->count; index++) {
@@ -480,8 +481,8 @@ static void describe_quotas(struct kafka_call *call)
     const struct kafka_describe_quotas_request *request = &call->request.describe_quotas;
     struct kafka_describe_quotas_response *response = &call->response.describe_quotas;
     const struct access_table all = service_metadata(call->broker)->access;
-    if (!may_start(call, ACL_DESCRIBE_CONFIGS, request->components_count,
-                   KAFKA_OUTCOME(response))) {
+    if (!may_start_access_change(call, ACL_DESCRIBE_CONFIGS, request->components_count,
+                                 KAFKA_OUTCOME(response))) {
         return;
     }
     const struct wire_access **found = KAFKA_NEW(call, const struct wire_access *, all.count);
@@ -553,7 +554,7 @@ void kafka_handle_alter_quotas(struct kafka_call *call)
         struct kafka_outcome outcome = KAFKA_OUTCOME(&rows[index]);
         rows[index].entity = request->entries[index].entity;
         rows[index].entity_count = request->entries[index].entity_count;
-        if (may_start(call, ACL_ALTER_CONFIGS, request->entries_count, outcome)) {
+        if (may_start_access_change(call, ACL_ALTER_CONFIGS, request->entries_count, outcome)) {
             changes =
                 changes ? changes : changes_create(call, request->entries_count * QUOTA_TYPE_COUNT);
             add_quotas(call, &request->entries[index], changes, outcome);

@@ -27,7 +27,7 @@
 #include "protocol/kafka/fetch_session.h"
 #include "record/batch.h"
 
-enum { VERSION_STORAGE_ERROR = 6 };
+enum { FETCH_VERSION_STORAGE_ERROR = 6 };
 
 /* A Fetch that is short of min_bytes reads again as each new batch arrives, and each read takes
  * memory. After this many extra reads, a read waits for all the missing bytes instead, so that tiny
@@ -80,8 +80,8 @@ static int16_t fetch_error(const struct kafka_call *call, enum status status)
     case KAFKA_TOPIC_AUTHORIZATION_FAILED:
         return code;
     case KAFKA_KAFKA_STORAGE_ERROR:
-        return call->version >= VERSION_STORAGE_ERROR ? KAFKA_KAFKA_STORAGE_ERROR
-                                                      : KAFKA_NOT_LEADER_OR_FOLLOWER;
+        return call->version >= FETCH_VERSION_STORAGE_ERROR ? KAFKA_KAFKA_STORAGE_ERROR
+                                                            : KAFKA_NOT_LEADER_OR_FOLLOWER;
     default:
         return KAFKA_NOT_LEADER_OR_FOLLOWER;
     }

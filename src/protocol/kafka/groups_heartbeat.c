@@ -223,7 +223,7 @@ void kafka_handle_share_group_heartbeat(struct kafka_call *call)
 /* -- Describing -- */
 
 /* The state of one request. */
-struct description {
+struct group_description {
     enum group_kind kind;
     struct kafka_consumer_group_describe_response response;
 };
@@ -262,7 +262,7 @@ static void describe_member(struct kafka_call *call,
                             struct kafka_consumer_group_member *row,
                             int16_t *error)
 {
-    const struct description *description = call->state;
+    const struct group_description *description = call->state;
     struct member_record record = {0};
     enum pyr_err err = member_record_get(kafka_copy(call, member->metadata), &record, NULL);
     ASSERT(err == PYR_OK);
@@ -286,9 +286,9 @@ static void describe_member(struct kafka_call *call,
     describe_set(call, record.target, KAFKA_ROWS(call, row, target_assignment, 1), error);
 }
 
-static void on_described(struct kafka_call *call, struct op *op, void *ctx)
+static void on_members_described(struct kafka_call *call, struct op *op, void *ctx)
 {
-    const struct description *description = call->state;
+    const struct group_description *description = call->state;
     const struct group_op *describe = (const struct group_op *)op;
     struct kafka_consumer_group *result = ctx;
 
@@ -317,13 +317,13 @@ static void on_described(struct kafka_call *call, struct op *op, void *ctx)
     service_release(op);
 }
 
-static struct description *submit_describes(struct kafka_call *call,
-                                            enum group_kind kind,
-                                            const struct bytes *names,
-                                            uint32_t count,
-                                            bool includes_operations)
+static struct group_description *submit_describes(struct kafka_call *call,
+                                                  enum group_kind kind,
+                                                  const struct bytes *names,
+                                                  uint32_t count,
+                                                  bool includes_operations)
 {
-    struct description *description = KAFKA_NEW(call, struct description, 1);
+    struct group_description *description = KAFKA_NEW(call, struct group_description, 1);
     struct kafka_consumer_group *results = KAFKA_ROWS(call, &description->response, groups, count);
 
     description->kind = kind;
@@ -339,7 +339,7 @@ static struct description *submit_describes(struct kafka_call *call,
         }
         if (describe) {
             describe->wants_records = true;
-            kafka_submit(call, &describe->op, on_described, result);
+            kafka_submit(call, &describe->op, on_members_described, result);
         }
     }
     return description;
@@ -349,7 +349,7 @@ void kafka_handle_consumer_group_describe(struct kafka_call *call)
 {
     const struct kafka_consumer_group_describe_request *request =
         &call->request.consumer_group_describe;
-    const struct description *description =
+    const struct group_description *description =
         submit_describes(call, GROUP_KIND_CONSUMER, request->group_ids, request->group_ids_count,
                          request->include_authorized_operations);
 
@@ -358,7 +358,7 @@ void kafka_handle_consumer_group_describe(struct kafka_call *call)
 
 static void convert_to_share_groups(struct kafka_call *call)
 {
-    const struct description *description = call->state;
+    const struct group_description *description = call->state;
     struct kafka_share_group *groups = KAFKA_ROWS(call, &call->response.share_group_describe,
                                                   groups, description->response.groups_count);
 

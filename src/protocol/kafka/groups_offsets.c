@@ -13,7 +13,7 @@
 /* How long OffsetFetch waits for the controller to confirm this node's metadata. */
 enum { CONFIRM_MS = 2000 };
 
-enum { VERSION_TXN_V2 = 5, VERSION_TOPIC_IDS = 10 };
+enum { OFFSETS_VERSION_TXN_V2 = 5, OFFSETS_VERSION_TOPIC_IDS = 10 };
 
 /* -- OffsetCommit, TxnOffsetCommit and OffsetDelete -- */
 
@@ -83,8 +83,9 @@ static uint32_t add_commits(struct kafka_call *call,
         KAFKA_ROWS(call, result, partitions, wanted->partitions_count);
     uint32_t count = 0;
 
-    result->name = call->version >= VERSION_TOPIC_IDS ? kafka_name_of_id(call, wanted->topic_id)
-                                                      : wanted->name;
+    result->name = call->version >= OFFSETS_VERSION_TOPIC_IDS
+                       ? kafka_name_of_id(call, wanted->topic_id)
+                       : wanted->name;
     result->topic_id = wanted->topic_id;
     for (uint32_t index = 0; index < wanted->partitions_count; index++) {
         const struct kafka_offset_commit_request_partition *given = &wanted->partitions[index];
@@ -152,7 +153,7 @@ void kafka_handle_txn_offset_commit(struct kafka_call *call)
     const struct txn_write txn = {.id = request->transactional_id,
                                   .producer_id = request->producer_id,
                                   .producer_epoch = request->producer_epoch,
-                                  .adds_partition = call->version >= VERSION_TXN_V2};
+                                  .adds_partition = call->version >= OFFSETS_VERSION_TXN_V2};
     struct kafka_offset_commit_request plain = {.group_id = request->group_id,
                                                 .generation_id_or_member_epoch =
                                                     request->generation_id,
@@ -367,7 +368,7 @@ static bool resolve_topics(struct kafka_call *call, struct group_fetch *group)
 
     for (uint32_t at = 0; at < group->wanted->topics_count; at++) {
         struct kafka_offset_fetch_request_topic *named = &group->wanted->topics[at];
-        if (call->version >= VERSION_TOPIC_IDS) {
+        if (call->version >= OFFSETS_VERSION_TOPIC_IDS) {
             named->name = kafka_name_of_id(call, named->topic_id);
         }
         const struct view_topic *topic =

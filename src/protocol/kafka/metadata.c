@@ -29,7 +29,7 @@ enum {
     FIRST_VERSION_WITH_LISTENER_ERROR = 6,
     ENDPOINT_BROKER = 1,
     ENDPOINT_CONTROLLER = 2,
-    POLL_MS = 5,
+    CREATION_POLL_MS = 5,
     PAGE_PARTITIONS_MAX = 2000, /* For DescribeTopicPartitions, as in Kafka. */
 };
 
@@ -354,14 +354,14 @@ static void await_leaders(struct kafka_call *call)
         const struct wanted *wanted = &lookup->topics[lookup->awaited];
         if (wanted->is_new && !has_leaders(view_topic_by_name(view, wanted->name)) &&
             kafka_remaining_ms(call, KAFKA_AUTO_CREATE_MS) > 0) {
-            kafka_sleep(call, POLL_MS, await_leaders);
+            kafka_sleep(call, CREATION_POLL_MS, await_leaders);
             return;
         }
     }
     kafka_run_large(call, respond);
 }
 
-static void on_created(struct kafka_call *call, struct op *op, void *ctx)
+static void on_auto_created(struct kafka_call *call, struct op *op, void *ctx)
 {
     struct wanted *wanted = ctx;
     enum pyr_err err = status_error(op->status);
@@ -398,7 +398,7 @@ static void create_missing(struct kafka_call *call, const struct metadata_view *
         create->args.name = wanted->name;
         create->args.partition_count =
             (int32_t)service_setting(call->broker, CLUSTER_CONFIG_PARTITIONS);
-        kafka_submit(call, &create->op, on_created, wanted);
+        kafka_submit(call, &create->op, on_auto_created, wanted);
     }
 }
 

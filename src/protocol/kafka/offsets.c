@@ -165,7 +165,7 @@ void kafka_handle_offset_for_leader_epoch(struct kafka_call *call)
  * wait for a log write even then. */
 enum { DELETE_RECORDS_MS_MIN = 5000 };
 
-static void on_deleted(struct kafka_call *call, struct op *op, void *ctx)
+static void on_records_deleted(struct kafka_call *call, struct op *op, void *ctx)
 {
     struct kafka_delete_records_response_partition *row = ctx;
 
@@ -191,7 +191,7 @@ static void delete_records(struct kafka_call *call,
     deletion->op.kind = OP_DELETE_RECORDS;
     deletion->op.timeout_ms = kafka_remaining_ms(call, MAX(timeout_ms, DELETE_RECORDS_MS_MIN));
     deletion->delete_before.value = before;
-    kafka_submit(call, &deletion->op, on_deleted, row);
+    kafka_submit(call, &deletion->op, on_records_deleted, row);
 }
 
 void kafka_handle_delete_records(struct kafka_call *call)

@@ -50,7 +50,7 @@ static void read_more(struct kafka_call *call);
 /* -- Partitions -- */
 
 /* Like kafka_route, for a topic id. */
-static int16_t route(struct kafka_call *call, struct op *op, const struct share_slot *slot)
+static int16_t route_share_op(struct kafka_call *call, struct op *op, const struct share_slot *slot)
 {
     const struct metadata_view *view = service_metadata(call->broker);
     const struct view_topic *topic = view_topic_by_id(view, &slot->topic);
@@ -114,7 +114,7 @@ static void acknowledge(struct kafka_call *call, struct share_part *part)
     ack->ack_count = count;
     ack->may_renew = share->request->is_renew_ack;
     ack->releases_rest = is_closing;
-    part->row.acknowledge_error_code = route(call, &ack->op, &part->slot);
+    part->row.acknowledge_error_code = route_share_op(call, &ack->op, &part->slot);
     if (part->row.acknowledge_error_code == KAFKA_NONE) {
         kafka_submit(call, &ack->op, on_acknowledged, part);
     }
@@ -122,7 +122,7 @@ static void acknowledge(struct kafka_call *call, struct share_part *part)
 
 /* -- Reading -- */
 
-static void on_read(struct kafka_call *call, struct op *op, void *ctx)
+static void on_share_read(struct kafka_call *call, struct op *op, void *ctx)
 {
     const struct share_fetch_op *read = (const struct share_fetch_op *)op;
     struct share_call *share = call->state;
@@ -159,7 +159,7 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
     read_more(call);
 }
 
-static void start_read(struct kafka_call *call, struct share_part *part, uint32_t wait_ms)
+static void start_share_read(struct kafka_call *call, struct share_part *part, uint32_t wait_ms)
 {
     struct share_call *share = call->state;
 
@@ -168,9 +168,10 @@ static void start_read(struct kafka_call *call, struct share_part *part, uint32_
     }
     struct share_fetch_op *read = KAFKA_NEW(call, struct share_fetch_op, 1);
     part->row.error_message = (struct bytes){0};
-    part->row.error_code = route(call, &read->fetch.op, &part->slot);
+    part->row.error_code = route_share_op(call, &read->fetch.op, &part->slot);
     if (part->row.error_code != KAFKA_NONE) {
-        share->is_ready |= !share->is_last_round; /* There, on_read must still cancel the rest. */
+        share->is_ready |=
+            !share->is_last_round; /* There, on_share_read must still cancel the rest. */
         return;
     }
     read->fetch.op.kind = OP_SHARE_FETCH;
@@ -184,10 +185,10 @@ static void start_read(struct kafka_call *call, struct share_part *part, uint32_
     read->is_exact = share->request->share_acquire_mode == ACQUIRE_RECORD_LIMIT;
     read->joined_ns = part->slot.joined_ns;
     share->pending_count++;
-    kafka_submit(call, &read->fetch.op, on_read, part);
+    kafka_submit(call, &read->fetch.op, on_share_read, part);
 }
 
-static uint32_t wait_left_ms(const struct kafka_call *call)
+static uint32_t share_wait_left_ms(const struct kafka_call *call)
 {
     const struct share_call *share = call->state;
     int32_t wait_ms = MIN(share->request->max_wait_ms, REQUEST_MS_MAX);
@@ -208,11 +209,11 @@ static void read_more(struct kafka_call *call)
         share->tried_count = MIN(2 * from + 1, count);
         share->is_last_round = from == count || count == 1;
         if (share->is_last_round && !share->is_ready) {
-            wait_ms = wait_left_ms(call);
+            wait_ms = share_wait_left_ms(call);
             from = wait_ms > 0 ? 0 : from;
         }
         for (uint32_t index = from; index < share->tried_count; index++) {
-            start_read(call, &share->parts[(share->session.first + index) % count], wait_ms);
+            start_share_read(call, &share->parts[(share->session.first + index) % count], wait_ms);
         }
     }
 }
@@ -251,7 +252,7 @@ static void refuse_session(struct kafka_call *call, enum status status, const ch
     }
     kafka_reject(KAFKA_OUTCOME(share->response), code, message);
     if (code == KAFKA_SHARE_SESSION_LIMIT_REACHED) { /* Clients retry without a delay. */
-        kafka_sleep(call, wait_left_ms(call), share->finish);
+        kafka_sleep(call, share_wait_left_ms(call), share->finish);
     }
 }
 
@@ -286,7 +287,8 @@ static struct share_slot slot_of(const struct kafka_uuid *topic, int32_t number)
 }
 
 /* Return why @request is invalid, or NULL. Add the number of its partitions to *@count. */
-static const char *check_request(const struct kafka_share_fetch_request *request, uint32_t *count)
+static const char *check_share_request(const struct kafka_share_fetch_request *request,
+                                       uint32_t *count)
 {
     bool has_acks = false;
 
@@ -319,7 +321,7 @@ static bool begin(struct kafka_call *call, struct share_call *share)
 {
     const struct kafka_share_fetch_request *request = share->request;
     uint32_t count = 0;
-    const char *problem = check_request(request, &count);
+    const char *problem = check_share_request(request, &count);
 
     call->state = share;
     kafka_then(call, share->finish);
@@ -342,7 +344,7 @@ static bool begin(struct kafka_call *call, struct share_call *share)
 }
 
 /* List the partitions that the request names, and those with records or an error. */
-static void finish_fetch(struct kafka_call *call)
+static void finish_share_fetch(struct kafka_call *call)
 {
     const struct share_call *share = call->state;
     struct kafka_share_fetch_response *response = share->response;
@@ -402,7 +404,7 @@ void kafka_handle_share_fetch(struct kafka_call *call)
 
     share->request = &call->request.share_fetch;
     share->response = &call->response.share_fetch;
-    share->finish = finish_fetch;
+    share->finish = finish_share_fetch;
     if (!begin(call, share)) {
         return;
     }
@@ -427,7 +429,7 @@ static void finish_acknowledge(struct kafka_call *call)
     const struct kafka_share_fetch_response *from = ((struct share_call *)call->state)->response;
     struct kafka_share_acknowledge_response *response = &call->response.share_acknowledge;
 
-    finish_fetch(call);
+    finish_share_fetch(call);
     response->error_code = from->error_code;
     response->error_message = from->error_message;
     response->acquisition_lock_timeout_ms = from->acquisition_lock_timeout_ms;

@@ -14,10 +14,10 @@ struct named_topic {
 };
 
 /* Look up the topic @name, on which the client needs @operation. Copy its id to @ret_id. */
-static struct named_topic find_topic(struct kafka_call *call,
-                                     enum acl_operation operation,
-                                     struct bytes name,
-                                     struct kafka_uuid *ret_id)
+static struct named_topic find_named_topic(struct kafka_call *call,
+                                           enum acl_operation operation,
+                                           struct bytes name,
+                                           struct kafka_uuid *ret_id)
 {
     struct named_topic topic = {.refusal = kafka_authorize(call, operation, ACL_TOPIC, name)};
 
@@ -45,10 +45,10 @@ static bool check_partition(const struct named_topic *topic,
 }
 
 /* Set @outcome from the completed @op. After a failure, the response lists no topics. */
-static void report(struct kafka_call *call,
-                   const struct op *op,
-                   struct kafka_outcome outcome,
-                   uint32_t *topic_count)
+static void report_share_error(struct kafka_call *call,
+                               const struct op *op,
+                               struct kafka_outcome outcome,
+                               uint32_t *topic_count)
 {
     *outcome.code = kafka_group_error(op);
     *outcome.message = kafka_copy(call, kafka_message_of(op));
@@ -58,10 +58,10 @@ static void report(struct kafka_call *call,
 /* -- DescribeShareGroupOffsets -- */
 
 /* Add a partition to @result for each row of @found, which is sorted by topic. */
-static void list_all(struct kafka_call *call,
-                     const struct wire_offsets_response *found,
-                     struct kafka_share_offsets_partition *partitions,
-                     struct kafka_share_offsets_group *result)
+static void list_all_share_offsets(struct kafka_call *call,
+                                   const struct wire_offsets_response *found,
+                                   struct kafka_share_offsets_partition *partitions,
+                                   struct kafka_share_offsets_group *result)
 {
     const struct view_topic *previous = NULL;
 
@@ -84,17 +84,17 @@ static void list_all(struct kafka_call *call,
     }
 }
 
-static void on_described(struct kafka_call *call, struct op *op, void *ctx)
+static void on_share_offsets_described(struct kafka_call *call, struct op *op, void *ctx)
 {
     const struct share_describe_op *describe = (const struct share_describe_op *)op;
     const struct wire_offsets_response *found = &describe->base.result.offsets_response;
     struct kafka_share_offsets_group *result = ctx;
     struct kafka_share_offsets_partition *partitions = NULL;
 
-    report(call, op, KAFKA_OUTCOME(result), &result->topics_count);
+    report_share_error(call, op, KAFKA_OUTCOME(result), &result->topics_count);
     if (op->status == STATUS_OK && !result->topics) {
         partitions = KAFKA_NEW(call, struct kafka_share_offsets_partition, found->offset_count);
-        list_all(call, found, partitions, result);
+        list_all_share_offsets(call, found, partitions, result);
     } else if (op->status == STATUS_OK && describe->base.args.offsets.offset_count > 0) {
         partitions = result->topics[0].partitions;
     }
@@ -107,10 +107,10 @@ static void on_described(struct kafka_call *call, struct op *op, void *ctx)
 }
 
 /* Add the partitions of @wanted to @args and to @result, where all topics share one array. */
-static void list_requested(struct kafka_call *call,
-                           const struct kafka_share_offsets_request_group *wanted,
-                           struct wire_offsets *args,
-                           struct kafka_share_offsets_group *result)
+static void list_requested_share_offsets(struct kafka_call *call,
+                                         const struct kafka_share_offsets_request_group *wanted,
+                                         struct wire_offsets *args,
+                                         struct kafka_share_offsets_group *result)
 {
     for (uint32_t at = 0; at < wanted->topics_count; at++) {
         args->offset_count += wanted->topics[at].partitions_count;
@@ -125,7 +125,7 @@ static void list_requested(struct kafka_call *call,
         const struct kafka_share_offsets_request_topic *given = &wanted->topics[at];
         struct kafka_share_offsets_topic *listed = &result->topics[at];
         const struct named_topic topic =
-            find_topic(call, ACL_DESCRIBE, given->topic_name, &listed->topic_id);
+            find_named_topic(call, ACL_DESCRIBE, given->topic_name, &listed->topic_id);
         listed->topic_name = given->topic_name;
         listed->partitions = partition;
         listed->partitions_count = given->partitions_count;
@@ -157,9 +157,10 @@ static void describe_offsets(struct kafka_call *call)
         struct share_describe_op *describe = KAFKA_NEW(call, struct share_describe_op, 1);
         describe->base = *base;
         if (wanted->topics) {
-            list_requested(call, wanted, &describe->base.args.offsets, &results[index]);
+            list_requested_share_offsets(call, wanted, &describe->base.args.offsets,
+                                         &results[index]);
         }
-        kafka_submit(call, &describe->base.op, on_described, &results[index]);
+        kafka_submit(call, &describe->base.op, on_share_offsets_described, &results[index]);
     }
 }
 
@@ -174,7 +175,7 @@ static void on_reset(struct kafka_call *call, struct op *op, void *ctx)
 {
     struct kafka_alter_share_group_offsets_response *response = ctx;
 
-    report(call, op, KAFKA_OUTCOME(response), &response->responses_count);
+    report_share_error(call, op, KAFKA_OUTCOME(response), &response->responses_count);
 }
 
 /* Fill in @result, and store the valid offsets of @given in @rows. Return their number. */
@@ -184,7 +185,7 @@ static uint32_t add_resets(struct kafka_call *call,
                            struct wire_group_offset *rows)
 {
     const struct named_topic topic =
-        find_topic(call, ACL_READ, given->topic_name, &result->topic_id);
+        find_named_topic(call, ACL_READ, given->topic_name, &result->topic_id);
     uint32_t count = 0;
 
     result->topic_name = given->topic_name;
@@ -236,13 +237,13 @@ void kafka_handle_alter_share_group_offsets(struct kafka_call *call)
 
 /* -- DeleteShareGroupOffsets -- */
 
-static void on_deleted(struct kafka_call *call, struct op *op, void *ctx)
+static void on_share_offsets_deleted(struct kafka_call *call, struct op *op, void *ctx)
 {
     const struct wire_offsets_response *found = &((struct group_op *)op)->result.offsets_response;
     struct kafka_delete_share_group_offsets_response *response = ctx;
     uint32_t next = 0; /* The topics in `found` have the order of the request. */
 
-    report(call, op, KAFKA_OUTCOME(response), &response->responses_count);
+    report_share_error(call, op, KAFKA_OUTCOME(response), &response->responses_count);
     for (uint32_t index = 0; index < response->responses_count; index++) {
         struct kafka_share_delete_topic *topic = &response->responses[index];
         if (next < found->offset_count &&
@@ -277,11 +278,11 @@ void kafka_handle_delete_share_group_offsets(struct kafka_call *call)
         struct kafka_share_delete_topic *result = &response->responses[index];
         result->topic_name = request->topics[index].topic_name;
         const struct named_topic topic =
-            find_topic(call, ACL_READ, result->topic_name, &result->topic_id);
+            find_named_topic(call, ACL_READ, result->topic_name, &result->topic_id);
         if (check_partition(&topic, 0, KAFKA_OUTCOME(result)) &&
             kafka_partition_set_add(seen, view_partition(topic.known, 0))) {
             rows[deletion->args.offsets.offset_count++].topic = topic.id;
         }
     }
-    kafka_submit(call, &deletion->op, on_deleted, response);
+    kafka_submit(call, &deletion->op, on_share_offsets_deleted, response);
 }

@@ -53,9 +53,9 @@ static void list_row(struct kafka_call *call, const struct wire_txn_row *row)
                                           bytes_of_text(txn_state_name(row->state))};
 }
 
-static struct message_op *page_create(struct kafka_call *call,
-                                      struct log_id log,
-                                      uint32_t shard_key)
+static struct message_op *txn_page_create(struct kafka_call *call,
+                                          struct log_id log,
+                                          uint32_t shard_key)
 {
     struct message_op *page = KAFKA_NEW(call, struct message_op, 1);
 
@@ -65,7 +65,7 @@ static struct message_op *page_create(struct kafka_call *call,
     return page;
 }
 
-static void on_page(struct kafka_call *call, struct op *op, void *ctx)
+static void on_txn_page(struct kafka_call *call, struct op *op, void *ctx)
 {
     const struct wire_txn_rows *page = ctx;
 
@@ -73,9 +73,9 @@ static void on_page(struct kafka_call *call, struct op *op, void *ctx)
         list_row(call, &page->rows[index]);
     }
     if (op->status == STATUS_OK && page->resume.count > 0) {
-        struct message_op *next = page_create(call, op->log, op->shard_key);
+        struct message_op *next = txn_page_create(call, op->log, op->shard_key);
         next->args.txn_list.after = kafka_copy(call, page->resume);
-        kafka_submit(call, &next->op, on_page, &next->result.txn_rows);
+        kafka_submit(call, &next->op, on_txn_page, &next->result.txn_rows);
     } else if (op->status == STATUS_BUSY || op->status == STATUS_TIMEOUT ||
                op->status == STATUS_NO_MEMORY) {
         /* Any other failure means that this node is not the coordinator. */
@@ -163,8 +163,8 @@ void kafka_handle_list_transactions(struct kafka_call *call)
           sizeof(int64_t), compare_producers);
     for (int32_t number = 0; topic && number < topic->topic.partition_count; number++) {
         const struct view_partition *partition = &topic->partitions[number];
-        struct message_op *page = page_create(call, partition->log, partition->shard_key);
-        kafka_submit(call, &page->op, on_page, &page->result.txn_rows);
+        struct message_op *page = txn_page_create(call, partition->log, partition->shard_key);
+        kafka_submit(call, &page->op, on_txn_page, &page->result.txn_rows);
     }
 }
 
@@ -196,7 +196,7 @@ static void list_partitions(struct kafka_call *call,
     }
 }
 
-static void on_described(struct kafka_call *call, struct op *op, void *ctx)
+static void on_transaction_described(struct kafka_call *call, struct op *op, void *ctx)
 {
     const struct wire_txn_row *row = ((struct message_op *)op)->result.txn_rows.rows;
     struct kafka_described_transaction *result = ctx;
@@ -225,7 +225,7 @@ void kafka_handle_describe_transactions(struct kafka_call *call)
         struct message_op *describe =
             kafka_txn_op(call, OP_TXN_DESCRIBE, result->transactional_id, &result->error_code);
         if (describe) {
-            kafka_submit(call, &describe->op, on_described, result);
+            kafka_submit(call, &describe->op, on_transaction_described, result);
         }
     }
 }

@@ -98,7 +98,7 @@ struct world_tables {
 
 /* -- The model -- */
 
-static void history_add(struct history *history, const struct change *change)
+static void add_kv_change(struct history *history, const struct change *change)
 {
     if (history->count == history->capacity) {
         history->capacity = history->capacity > 0 ? history->capacity * 2 : CHANGES_FIRST;
@@ -129,7 +129,7 @@ void tables_apply(struct world *world,
         newest->crc = newest->is_there ? checksum_crc32c(0, view.value) : 0;
         newest->number = (uint64_t)view.timestamp;
         newest->offset = view.offset;
-        history_add(history, &change);
+        add_kv_change(history, &change);
     }
 }
 

@@ -181,7 +181,7 @@ static void scan_skip_to(struct scan *scan, int64_t offset)
     }
 }
 
-static bool visit(void *ctx, const struct batch_header *header, struct bytes data)
+static bool visit_logged_batch(void *ctx, const struct batch_header *header, struct bytes data)
 {
     struct scan *scan = ctx;
     struct world *world = scan->world;
@@ -238,7 +238,8 @@ static bool visit(void *ctx, const struct batch_header *header, struct bytes dat
 /* Check the batches from @offset up to @offset_end. Returns false if the scan ended early. */
 static bool scan_run(struct scan *scan, int64_t offset, int64_t offset_end)
 {
-    bool is_good = read_walk(scan->world, scan->replica, offset, offset_end, visit, scan);
+    bool is_good =
+        read_walk(scan->world, scan->replica, offset, offset_end, visit_logged_batch, scan);
     if (is_good) {
         scan_skip_to(scan, offset_end);
     }

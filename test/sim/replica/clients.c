@@ -15,7 +15,7 @@ enum {
     VALUE_CAPACITY = 4096,
     BURST_ONE_IN = 8,
     BURST_MAX = 6,
-    MORE_WANTED = 2
+    CLIENT_MORE_WANTED = 2
 };
 
 /* Build the batch for @offer in @buffer, and return its size. */
@@ -156,7 +156,7 @@ static void delete_before(struct world *world, struct world_replica *replica)
 static bool has_enough(const struct world *world, const struct world_log *log)
 {
     return world->phase == PHASE_IDLE ||
-           (world->phase != PHASE_FAULTS && log->phase_acknowledged >= MORE_WANTED);
+           (world->phase != PHASE_FAULTS && log->phase_acknowledged >= CLIENT_MORE_WANTED);
 }
 
 static bool is_responsive(const struct world *world, int32_t number)

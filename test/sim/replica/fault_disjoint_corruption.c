@@ -21,7 +21,7 @@
 #include "segment/repair.h"
 #include "sim/replica/internal.h"
 
-enum { DRAWS_MAX = 8 };
+enum { CORRUPTION_DRAWS_MAX = 8 };
 
 /* The corruption of one log. */
 struct corruption {
@@ -101,8 +101,8 @@ static void corrupt_log(struct world *world, uint32_t index)
     for (int32_t number = 0; number < world->options->nodes; number++) {
         bool is_due = members_is_voter(world, index, number);
         voters += is_due;
-        for (int draw = 0;
-             is_due && draw < DRAWS_MAX && corruption.common.first < corruption.common.end;
+        for (int draw = 0; is_due && draw < CORRUPTION_DRAWS_MAX &&
+                           corruption.common.first < corruption.common.end;
              draw++) {
             int64_t offset = prng_between(&world->fault_prng, corruption.common.first,
                                           corruption.common.end - 1);

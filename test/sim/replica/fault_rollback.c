@@ -34,7 +34,7 @@
 enum {
     CALM_TIMEOUTS = 60,
     DETECT_TIMEOUTS = 60,
-    POLLS_PER_TIMEOUT = 8,
+    ROLLBACK_POLLS_PER_TIMEOUT = 8,
     POLLS_ON_REMOVAL = 64, /* A removed leader steps down within a quarter timeout. */
     FLIPS_MAX = 4,
     BAD_WRITE_TIMEOUTS = 6, /* The node crashes within this time. */
@@ -494,6 +494,6 @@ uint64_t rollback_next_ns(const struct world *world)
 {
     const struct world_rollback *rollback = &world->rollback;
     bool is_soon = rollback->state == ROLLBACK_WANTED && rollback->is_removal_requested;
-    uint64_t looks = is_soon ? POLLS_ON_REMOVAL : POLLS_PER_TIMEOUT;
+    uint64_t looks = is_soon ? POLLS_ON_REMOVAL : ROLLBACK_POLLS_PER_TIMEOUT;
     return rollback_is_on(world) ? world->now_ns + 1 + world->options->timeout_ns / looks : NEVER;
 }

@@ -19,7 +19,7 @@ enum {
     DRAWS_MAX = 4,
     QUICK_RESTART_DIVISOR = 40,
     LULL_TIMEOUTS = 3,
-    STALL_TIMEOUTS = 4,
+    FAULT_STALL_TIMEOUTS = 4,
     SWAP_TIMEOUTS = 16,
 };
 
@@ -185,7 +185,7 @@ static uint64_t end_draw(struct world *world, enum world_fault fault)
         return world->now_ns + prng_below(&world->fault_prng, SWAP_TIMEOUTS * timeout_ns);
     }
     if (fault == WORLD_FAULT_follower_stall) { /* Long enough to elect another leader. */
-        return world->now_ns + STALL_TIMEOUTS * timeout_ns;
+        return world->now_ns + FAULT_STALL_TIMEOUTS * timeout_ns;
     }
     return world->now_ns + world_around(&world->fault_prng, world->options->fault_life_ns);
 }
