@@ -39,6 +39,15 @@ if is_for_users and get_option('buildtype') == 'debugoptimized'
   add_project_arguments('-g1', '-pipe', language: 'c')
   off_data_path = ['optimization=1']
 endif
+
+# An optimized build compiles up to 16 files of a module as one unit, which takes half the time. File-scope names must therefore
+# be unique in their module. An unoptimized build compiles each file alone, and suits editors and quick rebuilds.
+unity = get_option('optimization') == '0' ? [] : ['unity=on', 'unity_size=16']
+module = {'gnu_symbol_visibility': 'hidden', 'override_options': unity}
+cold_module = module + {'override_options': unity + off_data_path}
+# A unit includes its files by absolute path, which must not end up in messages.
+add_project_arguments('-ffile-prefix-map=@0@/='.format(meson.project_build_root()), language: 'c')
+
 if is_hardened
   add_project_arguments(cc.get_supported_arguments(
     '-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=2', '-fstack-protector-strong',

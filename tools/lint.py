@@ -173,12 +173,19 @@ def tidy_group(paths, flags, nodes):
     return [run_clang_tidy(path, [*flags, *budget], checks) for path in paths]
 
 
+def compiled_files():
+    """Yield each compile command of the build with the project's C files that it compiles: one, or those of a unit."""
+    for row in json.loads((RELEASE / "compile_commands.json").read_text()):
+        path = Path(row["directory"]) / row["file"]
+        paths = map(Path, re.findall(r"#include<(.*)>", path.read_text())) if "-unity" in path.name else [path]
+        yield row, [path for path in map(Path.resolve, paths) if ROOT in path.parents and RELEASE not in path.parents]
+
+
 def check_clang_tidy(tap, nodes=TIDY_NODES):
     CACHE.mkdir(parents=True, exist_ok=True)
     commands = {}
-    for row in json.loads((RELEASE / "compile_commands.json").read_text()):
-        path = (Path(row["directory"]) / row["file"]).resolve()
-        if ROOT in path.parents and RELEASE not in path.parents:
+    for row, paths in compiled_files():
+        for path in paths:
             # Omit the compiler, the files, and the directory for each target's generated files unless it has any.
             flags = shlex.split(re.search(r" (-.*?) -MD ", row["command"])[1])
             flags = [flag for flag in flags if not flag.startswith("-mstringop-strategy")]  # Only gcc knows it.
@@ -264,14 +271,16 @@ STATE_ALLOWED = {
 
 def check_state(tap):
     """R39: no mutable state at file scope in src/."""
-    for row in json.loads((RELEASE / "compile_commands.json").read_text()):
-        path = (Path(row["directory"]) / row["file"]).resolve()
-        if (ROOT / "src") not in path.parents:
-            continue
-        names = mutable_symbols(RELEASE / row["output"]) - STATE_ALLOWED.get(str(name_of(path)), set())
-        tap.case(f"{name_of(path)} has no mutable state",
-                 f"{name_of(path)}:1: rule R39: mutable state at file scope: "
-                 f"{', '.join(sorted(names))}; pass a context instead" if names else "")
+    for row, paths in compiled_files():
+        paths = [path for path in paths if (ROOT / "src") in path.parents]
+        names = mutable_symbols(RELEASE / row["output"]) if paths else set()
+        for path in paths:
+            names -= STATE_ALLOWED.get(name_of(path), set())
+        # The object file of a unit does not say which source file defines a variable, so blame those that mention it.
+        for path in paths:
+            own = sorted(name for name in names if name in path.read_text())
+            tap.case(f"{name_of(path)} has no mutable state",
+                     f"{name_of(path)}:1: rule R39: mutable state at file scope: {', '.join(own)}; pass a context instead" if own else "")
 
 
 def check_exports(tap):
@@ -303,7 +312,7 @@ def check_mutants(tap):
         run(["objcopy", "--strip-all", path, stripped])
         text = stripped.read_bytes()
         stripped.unlink()
-        found = [name for name in names if re.search(rb"\b" + name.encode() + rb"\b", text)]
+        found = [name for name in names if name.encode() in text and re.search(rb"\b" + name.encode() + rb"\b", text)]
         tap.case(f"{path.name} contains no mutant name", ", ".join(found))
 
 

@@ -15,5 +15,5 @@ admin_lib = static_library('admin',
   'transactions.c',
   'users.c',
   include_directories: includes, implicit_include_directories: false,
-  dependencies: admin_deps, gnu_symbol_visibility: 'hidden', override_options: off_data_path)
+  dependencies: admin_deps, kwargs: cold_module)
 admin_dep = declare_dependency(link_with: admin_lib, include_directories: includes, dependencies: admin_deps)

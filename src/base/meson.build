@@ -19,8 +19,7 @@ hot_lib = static_library('base_hot', 'checksum.c', implicit_include_directories:
   gnu_symbol_visibility: 'hidden', override_options: ['optimization=3'])
 # Without this, <assert.h> of a system header would find base/assert.h.
 base_lib = static_library('base', base_sources, objects: hot_lib.extract_all_objects(recursive: false),
-  implicit_include_directories: false, include_directories: includes, dependencies: [dep_xxhash, dep_isal], pic: true,
-  gnu_symbol_visibility: 'hidden')
+  implicit_include_directories: false, include_directories: includes, dependencies: [dep_xxhash, dep_isal], kwargs: module)
 base_dep = declare_dependency(link_with: base_lib, include_directories: includes,
   dependencies: [dep_xxhash, dep_isal])
 embed_script = files('embed.py')

@@ -64,8 +64,7 @@ cli_lib = static_library('cli',
   dep_rdkafka.found() ? migrate_sources : [],
   c_args: dep_rdkafka.found() ? [] : '-DWITHOUT_RDKAFKA',
   # migrate/source.c loads librdkafka on first use.
-  dependencies: [cli_common_dep, sql_dep, dep_zlib, dep_rdkafka.partial_dependency(compile_args: true)],
-  gnu_symbol_visibility: 'hidden', override_options: off_data_path)
+  dependencies: [cli_common_dep, sql_dep, dep_zlib, dep_rdkafka.partial_dependency(compile_args: true)], kwargs: cold_module)
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_common_dep)
 
 # All three programs are linked here, so that one directory of the build holds them.

@@ -1,13 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
+client_deps = [record_dep, wire_dep, transport_dep, io_dep, kv_dep, dep_threads]
+
+# The fuzzers replace functions of these files at link time, so they must not be compiled in one unit with their callers.
+client_requests_lib = static_library('client_requests', 'metadata.c', 'request.c',
+  include_directories: includes, dependencies: client_deps, gnu_symbol_visibility: 'hidden')
+
 client_lib = static_library('client',
   'api.c',
   'client.c',
   'connections.c',
   'login.c',
-  'metadata.c',
   'pages.c',
   'profile.c',
-  'request.c',
   'response.c',
   'route.c',
   'admin/access.c',
@@ -34,7 +38,6 @@ client_lib = static_library('client',
   'table/served.c',
   'table/watch.c',
   'table/write.c',
-  include_directories: includes, dependencies: [record_dep, wire_dep, transport_dep, io_dep, dep_threads],
-  pic: true, gnu_symbol_visibility: 'hidden')
-client_dep = declare_dependency(link_with: client_lib, include_directories: includes,
-  dependencies: [record_dep, wire_dep, transport_dep, io_dep, dep_threads])
+  objects: client_requests_lib.extract_all_objects(recursive: false),
+  include_directories: includes, dependencies: client_deps, kwargs: module)
+client_dep = declare_dependency(link_with: client_lib, include_directories: includes, dependencies: client_deps)

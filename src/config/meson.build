@@ -11,6 +11,6 @@ config_lib = static_library('config', files(
   'validate.c',
   'validate_node.c',
   'value.c'), implicit_include_directories: false, include_directories: includes,
-  dependencies: [base_dep, dep_cjson], pic: true, gnu_symbol_visibility: 'hidden', override_options: off_data_path)
+  dependencies: [base_dep, dep_cjson], kwargs: cold_module)
 config_dep = declare_dependency(link_with: config_lib, include_directories: includes,
   dependencies: [base_dep, dep_cjson])

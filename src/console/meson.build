@@ -18,5 +18,5 @@ console_files = custom_target('console-files', output: 'console_files.c',
     'sql.js', 'transactions.js', 'users.js'],
   command: [python, embed_script, '@OUTPUT@', 'console/assets.h', 'console_files', '@INPUT@'])
 console_lib = static_library('console', 'assets.c', console_files, implicit_include_directories: false,
-  dependencies: base_dep, gnu_symbol_visibility: 'hidden')
+  dependencies: base_dep, kwargs: module)
 console_dep = declare_dependency(link_with: console_lib, dependencies: base_dep)

@@ -36,7 +36,6 @@ libraries += 'snappy ' + (dep_snappy.found() ? snappy_version : 'not built in')
 version_args = ['-DEMBED_COMPILER="@0@ @1@"'.format(cc.get_id(), cc.version()),
   '-DEMBED_LIBRARIES="@0@"'.format(', '.join(libraries))]
 embed_lib = static_library('embed', embed_sources, embed_commit, include_directories: includes,
-  c_args: version_args, dependencies: [partition_dep, kv_dep, client_dep, profile_dep, trace_dep, dep_threads], pic: true,
-  gnu_symbol_visibility: 'hidden')
+  c_args: version_args, dependencies: [partition_dep, kv_dep, client_dep, profile_dep, trace_dep, dep_threads], kwargs: module)
 embed_dep = declare_dependency(link_with: embed_lib, include_directories: includes,
   dependencies: [partition_dep, kv_dep, client_dep, profile_dep, trace_dep, dep_threads])

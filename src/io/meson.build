@@ -25,6 +25,6 @@ io_lib = static_library('io',
   'grow.c',
   'uring.c',
   implicit_include_directories: false, include_directories: includes,
-  dependencies: [base_dep, dep_threads, dep_uring], pic: true, gnu_symbol_visibility: 'hidden')
+  dependencies: [base_dep, dep_threads, dep_uring], kwargs: module)
 io_dep = declare_dependency(link_with: io_lib, include_directories: includes,
   dependencies: [base_dep, dep_threads, dep_uring])

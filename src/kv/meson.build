@@ -22,7 +22,5 @@ kv_lib = static_library('kv',
   'table.c',
   'time_search.c',
   'values.c',
-  include_directories: includes, implicit_include_directories: false, dependencies: [base_dep, record_dep, io_dep],
-  pic: true, gnu_symbol_visibility: 'hidden')
-kv_dep = declare_dependency(link_with: kv_lib, include_directories: includes,
-  dependencies: [base_dep, record_dep, io_dep])
+  include_directories: includes, implicit_include_directories: false, dependencies: partition_dep, kwargs: module)
+kv_dep = declare_dependency(link_with: kv_lib, include_directories: includes, dependencies: partition_dep)

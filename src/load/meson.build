@@ -27,6 +27,6 @@ load_lib = static_library('load', load_page,
   'verify.c',
   'workers.c',
   'writer.c',
-  implicit_include_directories: false, dependencies: cli_common_dep, gnu_symbol_visibility: 'hidden')
+  implicit_include_directories: false, dependencies: cli_common_dep, kwargs: module)
 load_dep = declare_dependency(link_with: load_lib, dependencies: cli_common_dep)
 load_main = files('main.c')

@@ -19,7 +19,7 @@ metadata_lib = static_library('metadata',
   'topic_settings.c',
   'topics.c',
   include_directories: includes, implicit_include_directories: false,
-  dependencies: [base_dep, record_dep, quorum_dep, wire_dep, config_dep, io_dep, replication_dep, partition_dep, kv_dep, security_dep], pic: true,
-  gnu_symbol_visibility: 'hidden')
+  dependencies: [base_dep, record_dep, quorum_dep, wire_dep, config_dep, io_dep, replication_dep, partition_dep, kv_dep, security_dep],
+  kwargs: module)
 metadata_dep = declare_dependency(link_with: metadata_lib, include_directories: includes,
   dependencies: [base_dep, record_dep, quorum_dep, wire_dep, config_dep, io_dep, replication_dep, partition_dep, kv_dep, security_dep])

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # A library of its own, so that the replica simulator can use it without the rest of a node.
 peer_codec_lib = static_library('peer_codec', 'peer/codec.c', include_directories: includes,
-  dependencies: [partition_dep, wire_dep], pic: true, gnu_symbol_visibility: 'hidden')
+  dependencies: [partition_dep, wire_dep], kwargs: module)
 peer_codec_dep = declare_dependency(link_with: peer_codec_lib, include_directories: includes,
   dependencies: [partition_dep, wire_dep])
 
@@ -78,6 +78,6 @@ node_lib = static_library('node',
   'tier/round.c',
   'tier/tier.c',
   include_directories: includes, dependencies: [partition_dep, peer_codec_dep, wire_dep, kv_dep, tier_dep, metadata_dep, group_dep, txn_dep, stats_dep, trace_dep],
-  pic: true, gnu_symbol_visibility: 'hidden')
+  kwargs: module)
 node_dep = declare_dependency(link_with: node_lib, include_directories: includes,
   dependencies: [partition_dep, peer_codec_dep, wire_dep, kv_dep, tier_dep, metadata_dep, group_dep, txn_dep, stats_dep, trace_dep])

@@ -73,6 +73,6 @@ partition_lib = static_library('partition',
   'state/snapshot_format.c',
   'state/state.c',
   include_directories: includes, dependencies: [base_dep, record_dep, io_dep, stats_dep, wal_dep, segment_dep, quorum_dep, replication_dep],
-  pic: true, gnu_symbol_visibility: 'hidden')
+  kwargs: module)
 partition_dep = declare_dependency(link_with: partition_lib, include_directories: includes,
   dependencies: [base_dep, record_dep, io_dep, stats_dep, wal_dep, segment_dep, quorum_dep, replication_dep])

@@ -10,6 +10,5 @@ profile_lib = static_library('profile',
   'stacks.c',
   'symbols.c',
   'wait_charts.c',
-  include_directories: includes, implicit_include_directories: false, dependencies: profile_deps, pic: true,
-  gnu_symbol_visibility: 'hidden')
+  include_directories: includes, implicit_include_directories: false, dependencies: profile_deps, kwargs: module)
 profile_dep = declare_dependency(link_with: profile_lib, include_directories: includes, dependencies: profile_deps)

@@ -8,6 +8,5 @@ quorum_lib = static_library('quorum',
   'sizes.c',
   'joint.c',
   'votes.c',
-  include_directories: includes, implicit_include_directories: false, dependencies: base_dep, pic: true,
-  gnu_symbol_visibility: 'hidden')
+  include_directories: includes, implicit_include_directories: false, dependencies: base_dep, kwargs: module)
 quorum_dep = declare_dependency(link_with: quorum_lib, include_directories: includes, dependencies: base_dep)

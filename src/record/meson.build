@@ -34,7 +34,6 @@ else
 endif
 
 record_lib = static_library('record', record_sources, include_directories: includes,
-  implicit_include_directories: false, dependencies: record_dependencies, pic: true,
-  gnu_symbol_visibility: 'hidden')
+  implicit_include_directories: false, dependencies: record_dependencies, kwargs: module)
 record_dep = declare_dependency(link_with: record_lib, include_directories: includes,
   dependencies: record_dependencies)

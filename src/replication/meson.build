@@ -14,7 +14,6 @@ replication_lib = static_library('replication',
   'step.c',
   'recovering.c',
   'voter.c',
-  include_directories: includes, dependencies: [base_dep, record_dep, quorum_dep], pic: true,
-  gnu_symbol_visibility: 'hidden')
+  include_directories: includes, dependencies: [base_dep, record_dep, quorum_dep], kwargs: module)
 replication_dep = declare_dependency(link_with: replication_lib, include_directories: includes,
   dependencies: [base_dep, record_dep, quorum_dep])

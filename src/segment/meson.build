@@ -31,7 +31,6 @@ segment_lib = static_library('segment',
   'tail.c',
   'verify.c',
   'writer.c',
-  include_directories: includes, dependencies: [base_dep, record_dep, io_dep], pic: true,
-  gnu_symbol_visibility: 'hidden')
+  include_directories: includes, dependencies: [base_dep, record_dep, io_dep], kwargs: module)
 segment_dep = declare_dependency(link_with: segment_lib, include_directories: includes,
   dependencies: [base_dep, record_dep, io_dep])

@@ -30,7 +30,7 @@ server_lib = static_library('server', files(
   'profiler.c',
   'shard_thread.c'),
   include_directories: includes, implicit_include_directories: false,
-  dependencies: server_deps, gnu_symbol_visibility: 'hidden')
+  dependencies: server_deps, kwargs: module)
 server_dep = declare_dependency(link_with: server_lib, include_directories: includes,
   dependencies: server_deps)
 # systemd also searches this directory under /usr/local.

@@ -16,14 +16,14 @@ transport_lib = static_library('transport',
   'tls_stream.c',
   'transport.c',
   implicit_include_directories: false, include_directories: includes,
-  dependencies: [base_dep, io_dep, security_dep, dep_threads], pic: true, gnu_symbol_visibility: 'hidden')
+  dependencies: [base_dep, io_dep, security_dep, dep_threads], kwargs: module)
 # A separate library, so that libpyralog can link nng_stub.c instead.
 transport_nng_lib = static_library('transport_nng', 'http_client.c', 'nng_stream.c',
   implicit_include_directories: false, include_directories: includes,
   dependencies: [base_dep, io_dep, security_dep, dep_nng, dep_curl],
-  link_with: transport_lib, pic: true, gnu_symbol_visibility: 'hidden')
+  link_with: transport_lib, kwargs: module)
 transport_no_nng_lib = static_library('transport_no_nng', 'nng_stub.c',
   implicit_include_directories: false, include_directories: includes,
-  dependencies: [base_dep, io_dep], pic: true, gnu_symbol_visibility: 'hidden')
+  dependencies: [base_dep, io_dep], kwargs: module)
 transport_dep = declare_dependency(link_with: [transport_lib, transport_nng_lib], include_directories: includes,
   dependencies: [base_dep, io_dep, security_dep, dep_threads, dep_nng])

@@ -15,7 +15,6 @@ wal_lib = static_library('wal',
   'dual_copy_file.c',
   'wal.c',
   'replay_reader.c',
-  include_directories: includes, dependencies: [base_dep, io_dep], pic: true,
-  gnu_symbol_visibility: 'hidden')
+  include_directories: includes, dependencies: [base_dep, io_dep], kwargs: module)
 wal_dep = declare_dependency(link_with: wal_lib, include_directories: includes,
   dependencies: [base_dep, io_dep])

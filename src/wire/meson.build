@@ -8,6 +8,5 @@ wire_lib = static_library('wire',
   'text.c',
   'topic_config.c',
   'topic_fields.c',
-  include_directories: includes, implicit_include_directories: false, dependencies: [base_dep, record_dep], pic: true,
-  gnu_symbol_visibility: 'hidden')
+  include_directories: includes, implicit_include_directories: false, dependencies: [base_dep, record_dep], kwargs: module)
 wire_dep = declare_dependency(link_with: wire_lib, include_directories: includes, dependencies: [base_dep, record_dep])

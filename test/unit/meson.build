@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # One runner program per directory of src/. Add a line here when a module gets its tests.
-foreach module : [
+foreach directory : [
   'base',
   'record',
   'quorum',
@@ -31,5 +31,5 @@ foreach module : [
   'cli',
   'load',
 ]
-  subdir(module)
+  subdir(directory)
 endforeach

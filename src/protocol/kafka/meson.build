@@ -1,21 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 # The codec is a library of its own, so that its tests and its fuzzer do not link a node.
 kafka_codec_lib = static_library('kafka_codec', 'decode.c', 'encode.c', 'layout.c',
-  include_directories: includes, implicit_include_directories: false, dependencies: [base_dep, io_dep],
-  gnu_symbol_visibility: 'hidden')
+  include_directories: includes, implicit_include_directories: false, dependencies: [base_dep, io_dep], kwargs: module)
 kafka_codec_dep = declare_dependency(link_with: kafka_codec_lib, include_directories: includes,
   dependencies: [base_dep, io_dep])
 
+# Connections. Their test links them without the handlers.
+kafka_session_lib = static_library('kafka_session', 'call.c', 'errors.c', 'handshake.c', 'sasl.c', 'session.c',
+  include_directories: includes, implicit_include_directories: false, dependencies: [kafka_codec_dep, node_dep], kwargs: module)
+
 kafka_lib = static_library('kafka',
-  # Connections.
-  'call.c',
-  'errors.c',
-  'handshake.c',
   'route.c',
-  'sasl.c',
-  'session.c',
-  'share_fetch.c',
-  'share_offsets.c',
+
   # Records.
   'fetch.c',
   'fetch_session.c',
@@ -33,6 +29,8 @@ kafka_lib = static_library('kafka',
   'groups_heartbeat.c',
   'groups_members.c',
   'groups_offsets.c',
+  'share_fetch.c',
+  'share_offsets.c',
 
   # Transactions.
   'transactions.c',
@@ -45,7 +43,7 @@ kafka_lib = static_library('kafka',
   'replicas.c',
   'topics.c',
 
-  include_directories: includes, implicit_include_directories: false, dependencies: [kafka_codec_dep, node_dep],
-  gnu_symbol_visibility: 'hidden')
+  objects: kafka_session_lib.extract_all_objects(recursive: false),
+  include_directories: includes, implicit_include_directories: false, dependencies: [kafka_codec_dep, node_dep], kwargs: module)
 kafka_dep = declare_dependency(link_with: kafka_lib, include_directories: includes,
   dependencies: [kafka_codec_dep, node_dep])

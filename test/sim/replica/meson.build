@@ -24,7 +24,7 @@ replica_sim_lib = static_library('replica_sim',
   'fault_rollback.c',
   'check_kv.c',
   'codec_roundtrip.c',
-  implicit_include_directories: false,
+  implicit_include_directories: false, override_options: unity,
   dependencies: [kv_dep, peer_codec_dep, partition_dep, replication_dep, sim_dep])
 replica_sim_dep = declare_dependency(link_with: replica_sim_lib,
   dependencies: [kv_dep, peer_codec_dep, partition_dep, replication_dep, sim_dep])

@@ -29,4 +29,5 @@ test('partition', executable('test_partition',
   'test_checkpoint_format.c',
   'test_backpressure.c',
   'test_prefault.c',
+  link_args: '-Wl,--allow-multiple-definition', # test_evict.c includes cache.c.
   dependencies: [peer_codec_dep, shard_case_dep]), protocol: 'tap', suite: 'unit')

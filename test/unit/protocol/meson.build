@@ -5,7 +5,7 @@ test('kafka_codec', executable('test_kafka_codec', 'test_kafka_codec.c', link_wi
 
 # The session, with stand-ins for the service and for most handlers.
 test('kafka_session', executable('test_kafka_session', 'test_kafka_session.c', link_with: kafka_generate_lib,
-  objects: kafka_lib.extract_objects('call.c', 'errors.c', 'handshake.c', 'sasl.c', 'session.c'),
+  objects: kafka_session_lib.extract_all_objects(recursive: false),
   implicit_include_directories: false, dependencies: [kafka_codec_dep, security_dep, sim_dep, wire_dep, case_dep]), protocol: 'tap', suite: 'unit')
 
 # Checks that the reference page is current.
