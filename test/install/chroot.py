@@ -4,6 +4,7 @@
 Every mount is made in a private mount namespace of one command, so none outlives that command or
 is visible when the directory is deleted.
 """
+import functools
 import os
 import shlex
 import shutil
@@ -32,8 +33,14 @@ def run(*words, **options):
     return done.stdout
 
 
+@functools.cache
+def build_packages():
+    subprocess.run([ROOT / "tools" / "package.sh"], stdin=subprocess.DEVNULL, stdout=sys.stderr, check=True)
+
+
 def package(name):
-    """Return the path of a package that tools/package.sh has built."""
+    """Return the path of a package, built from the current sources."""
+    build_packages()
     (path,) = (ROOT / "build" / "deb").glob(f"{name}_*.deb")
     return path
 

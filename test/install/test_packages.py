@@ -20,7 +20,7 @@ UNIT = "lib/systemd/system/pyralog.service"
 class Packages(Case):
     def test_lintian(self):
         """packages: lintian reports no error and no warning"""
-        self.run_program(["lintian", "--fail-on=error,warning", *(ROOT / "build" / "deb").glob("*.deb")], timeout=900)
+        self.run_program(["lintian", "--fail-on=error,warning", *map(package, NAMES)], timeout=900)
 
     def start_unit(self, chroot, network):
         unit = dict(re.findall(r"^(\w+)=(.*)$", (chroot.root / UNIT).read_text(), re.M))

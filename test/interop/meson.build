@@ -31,9 +31,8 @@ test('rolling_upgrade', python, args: files('../compat/rolling_upgrade.py'), kwa
 test('s3_chaos', python, args: [files('../chaos/chaos.py'), '--store=s3', '--topics=orders,news,payments', '--pause-ms=5'],
   kwargs: exclusive_test + {'protocol': 'exitcode'})
 
-# The packages. The chroot tests need root, download a minimal Debian 12, and use what build_packages has built.
+# The packages. The chroot tests need root, and download a minimal Debian 12.
 test('pip', python, args: [python_runner, 'pip'], suite: 'interop', kwargs: interop_test)
-test('build_packages', find_program('../../tools/package.sh'), kwargs: exclusive_test + {'protocol': 'exitcode'})
 foreach name : ['packages', 'containers']
   test(name, python, args: [python_runner, name], kwargs: exclusive_test)
 endforeach
