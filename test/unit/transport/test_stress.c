@@ -20,7 +20,8 @@
 
 #define THREADS 4
 
-static const struct transport_limits defaults = {0};
+/* No timeout expires, even if the test gets no CPU for minutes. */
+static const struct transport_limits defaults = {.idle_ms = 600 * 1000};
 
 /* Connect the plain socket @fd to @address, "127.0.0.1:port". */
 static void plain_connect_by(int fd, const char *address)

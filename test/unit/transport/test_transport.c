@@ -17,7 +17,8 @@
 #include "lib/case.h"
 #include "transport/internal.h"
 
-static const struct transport_limits defaults = {0};
+/* No timeout expires, even if the test gets no CPU for minutes. */
+static const struct transport_limits defaults = {.idle_ms = 600 * 1000};
 
 static const struct node_id node_two = {2};
 
