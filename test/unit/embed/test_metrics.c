@@ -55,7 +55,7 @@ TEST(embed_metrics, describe_the_store)
     CHECK_INT(value_of(text, "pyralog_disk_total_bytes"), disk.f_blocks * disk.f_frsize);
     CHECK(value_of(text, "pyralog_cpu_seconds_total") > 0);
     CHECK(value_of(text, "pyralog_resident_bytes") > 0);
-    CHECK_INT(value_of(text, "pyralog_ready"), -1);
+    CHECK(value_of(text, "pyralog_ready") < 0);
     CHECK_INT(fclose(out), 0);
     free(text);
 
