@@ -9,9 +9,11 @@
     tools/lint.py headers      each header compiles alone, and the public header also as C99 and C++
     tools/lint.py symbols      the release build has no mutable globals, stray exports or mutants
 
-clang-tidy is slow, so its results are cached in build/cache. The cache key covers the file, the
-project headers that it includes, the compile command and the enabled checks.
+clang-tidy and cppcheck are slow, so ~/.cache/pyralog/lint records the files that were clean, for all checkouts. The key covers
+the file, the project headers that it includes, the compiler flags, the linter's version and checks, and this script.
 """
+import contextlib
+import functools
 import hashlib
 import json
 import os
@@ -20,6 +22,7 @@ import shlex
 import subprocess
 import sys
 import tempfile
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -28,12 +31,15 @@ import build
 ROOT = build.ROOT
 C_DIRECTORIES = ("include", "src", "test", "bench", "examples")
 RELEASE = build.directory_under_test()
-CACHE = RELEASE / "cache" / "clang-tidy"
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "pyralog", "lint")
+CACHE_SECONDS = 14 * 24 * 3600  # An entry is removed once it has not been used for this long.
 CLANG_TIDY = "clang-tidy"
 CLANG_FORMAT = "clang-format"
 # Other versions lay out a few macros and casts differently, so a file that they would change is reported as skipped.
 FORMAT_VERSION = "version 14."
 TIDY_NODES = 20000  # The analyzer's budget of states per function. Its default is 225,000.
+# Only gcc knows the first of these flags. The others do not change any finding, and differ between checkouts.
+FLAGS_IGNORED = ("-mstringop-strategy", "-ffile-prefix-map", "-Werror")
 FORMAT_CHUNK = 20  # Files per clang-format call. Starting it takes as long as checking one file.
 
 
@@ -66,6 +72,10 @@ def name_of(path):
     return str(path.relative_to(ROOT))
 
 
+def is_in_src(path):
+    return (ROOT / "src") in path.parents
+
+
 def run(command, **options):
     done = subprocess.run([str(argument) for argument in command], stdin=subprocess.DEVNULL, cwd=ROOT,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
@@ -95,30 +105,28 @@ def check_format(tap):
             tap.case(name_of(path), advice if own_status != 0 else "")
 
 
-INCLUDE = re.compile(r'^\s*#\s*include\s*"([^"]+)"', re.M)
+INCLUDE = re.compile(r'^\s*#\s*include\s*["<]([^">]+)', re.M)
 
 
-def collect_sources(path, seen):
-    """Add the text of @path, and of all project headers that it includes, to the dict @seen."""
-    if path in seen:
-        return
-    text = path.read_text(errors="replace")
-    seen[path] = text
+@functools.cache
+def read_source(path):
+    """Return a hash of the name and text of @path, and the project headers that it includes."""
+    text, headers = path.read_text(errors="replace"), []
     for name in INCLUDE.findall(text):
-        for base in (path.parent, ROOT / "src", ROOT / "include", ROOT / "test", ROOT / "bench"):
-            if (base / name).is_file():
-                collect_sources((base / name).resolve(), seen)
-                break
+        bases = (path.parent, ROOT / "src", ROOT / "include", ROOT / "test", ROOT / "test" / "unit", ROOT / "bench")
+        headers += [(base / name).resolve() for base in bases if (base / name).is_file()][:1]
+    return hashlib.sha256(f"{name_of(path)}\0{text}".encode()).digest(), headers
 
 
-def tidy_key(path, settings):
+def cache_key(path, settings):
     """Return the cache key of @path. @settings has the tool's version, configuration and options."""
-    seen = {}
-    collect_sources(path, seen)
-    state = hashlib.sha256(settings.encode() + b"\0")
-    for header in sorted(seen):
-        state.update(name_of(header).encode() + b"\0" + seen[header].encode() + b"\0")
-    return state.hexdigest()
+    hashes, waiting = {}, [path]
+    while waiting:
+        source = waiting.pop()
+        if source not in hashes:
+            hashes[source], headers = read_source(source)
+            waiting += headers
+    return hashlib.sha256(b"".join([Path(__file__).read_bytes(), settings.encode(), *sorted(hashes.values())])).hexdigest()
 
 
 FILE_SCOPE_NAME = re.compile(r"^(?:static\b[^;={]*?(\w+) ?[(\[=;]|(?:struct|enum|union) (\w+) \{|#define (\w+)|int (main)\b)", re.M)
@@ -152,25 +160,53 @@ def run_clang_tidy(path, flags, checks):
     return "" if status == 0 else "\n".join(lines) or f"exit status {status}"
 
 
-def tidy_group(paths, flags, nodes):
-    """Return the findings in each of @paths.
+@contextlib.contextmanager
+def joined_file(paths):
+    """Yield the name of a temporary file that holds the text of all @paths.
 
-    The checks that match patterns spend most of their time in headers, so they first run on the concatenated files. Only if that
-    finds something do they run on each file.
+    The linters spend most of their time in headers, so they first check such a file. Only if they find something there do they
+    check each file alone.
     """
+    with tempfile.NamedTemporaryFile("w", suffix=".c", dir=RELEASE) as joined:
+        # An #undef makes readability-duplicate-include forget the previous file.
+        print(*(path.read_text() for path in paths), sep="#undef NEXT_FILE\n", file=joined, flush=True)
+        yield joined.name
+
+
+def tidy_group(paths, flags, nodes):
+    """Return clang-tidy's findings in each of @paths."""
     is_clean = False
     if len(paths) > 1:
-        with tempfile.NamedTemporaryFile("w", suffix=".c", dir=CACHE.parent) as joined:
-            # An #undef makes readability-duplicate-include forget the previous file.
-            print(*(path.read_text() for path in paths), sep="#undef NEXT_FILE\n", file=joined, flush=True)
+        with joined_file(paths) as joined:
             # gcc checks each file for shadowed names.
-            is_clean = not run_clang_tidy(joined.name, [*flags, "-Wno-shadow", f"-iquote{paths[0].parent}"], "-clang-analyzer-*")
+            is_clean = not run_clang_tidy(joined, [*flags, "-Wno-shadow", f"-iquote{paths[0].parent}"], "-clang-analyzer-*")
     # The analyzer is slow, so it skips test code. ASan and UBSan find the same bugs there.
-    if (ROOT / "src") not in paths[0].parents:
+    if not is_in_src(paths[0]):
         return ["" if is_clean else run_clang_tidy(path, flags, "-clang-analyzer-*") for path in paths]
     budget = ("-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={nodes}") if nodes else ()
     checks = "-bugprone-*,-cert-*,-misc-*,-performance-*,-readability-*" if is_clean else ""
     return [run_clang_tidy(path, [*flags, *budget], checks) for path in paths]
+
+
+def check_files(tap, commands, settings, check_group):
+    """Check those files of @commands, a dict of their compiler flags, that the cache does not know to be clean.
+
+    check_group(paths, flags) returns the findings in each path. @settings is the linter's version and configuration.
+    """
+    CACHE.mkdir(parents=True, exist_ok=True)
+    entries = {path: CACHE / cache_key(path, f"{settings} {flags}") for path, flags in sorted(commands.items())}
+    groups = group_files({path: commands[path] for path, entry in entries.items() if not entry.exists()})
+    problems = {}
+    for paths, found in zip(groups, parallel_map(lambda paths: check_group(paths, commands[paths[0]]), groups)):
+        problems.update(zip(paths, found))
+    for path, entry in entries.items():
+        tap.case(name_of(path), problems.get(path, ""))
+        if not problems.get(path):
+            entry.touch()
+    for entry in CACHE.iterdir():
+        with contextlib.suppress(FileNotFoundError):  # Another linter may be removing it.
+            if entry.stat().st_mtime < time.time() - CACHE_SECONDS:
+                entry.unlink()
 
 
 def compiled_files():
@@ -182,47 +218,39 @@ def compiled_files():
 
 
 def check_clang_tidy(tap, nodes=TIDY_NODES):
-    CACHE.mkdir(parents=True, exist_ok=True)
     commands = {}
     for row, paths in compiled_files():
+        # Omit the compiler, the files, and the directory for each target's generated files unless it has any.
+        flags = shlex.split(re.search(r" (-.*?) -MD ", row["command"])[1])
+        flags = [flag for flag in flags if not flag.startswith(FLAGS_IGNORED)]
         for path in paths:
-            # Omit the compiler, the files, and the directory for each target's generated files unless it has any.
-            flags = shlex.split(re.search(r" (-.*?) -MD ", row["command"])[1])
-            flags = [flag for flag in flags if not flag.startswith("-mstringop-strategy")]  # Only gcc knows it.
             commands.setdefault(path, flags if any((RELEASE / flags[0][2:]).glob("*.h")) else flags[1:])
-    settings = run([CLANG_TIDY, "--version"])[1] + (ROOT / ".clang-tidy").read_text()
-    entries = {path: CACHE / tidy_key(path, f"{settings} {flags} {nodes}") for path, flags in sorted(commands.items())}
-    groups = group_files({path: commands[path] for path, entry in entries.items() if not entry.exists()})
-    problems = {}
-    for paths, found in zip(groups, parallel_map(lambda paths: tidy_group(paths, commands[paths[0]], nodes), groups)):
-        problems.update(zip(paths, found))
-    for path, entry in entries.items():
-        tap.case(name_of(path), problems.get(path, ""))
-        if not problems.get(path):
-            entry.touch()  # Only clean results are cached.
-    for entry in set(CACHE.iterdir()) - set(entries.values()):
-        entry.unlink()
+    settings = run([CLANG_TIDY, "--version"])[1].partition("Host CPU")[0] + (ROOT / ".clang-tidy").read_text()
+    check_files(tap, commands, f"{settings} {nodes}", lambda paths, flags: tidy_group(paths, flags, nodes))
 
 
 def check_analyzer(tap):
     check_clang_tidy(tap, nodes=None)
 
 
-def check_cppcheck(tap):
-    def check(module):
-        status, output = run(["cppcheck", "--enable=warning,portability", "--inline-suppr",
-                              "--std=c11", "--quiet", "--error-exitcode=1", "-D_GNU_SOURCE",
-                              "--suppress=missingInclude", "--suppress=unknownMacro",
-                              # gcc and clang both define this as an arithmetic shift, as intended.
-                              "--suppress=shiftTooManyBitsSigned",
-                              # cppcheck does not know that ASSERT aborts. clang-tidy covers this.
-                              "--suppress=nullPointer",
-                              "-Iinclude", "-Isrc", module])
-        return output if status != 0 else ""
+def run_cppcheck(path):
+    status, output = run(["cppcheck", "--enable=warning,portability", "--inline-suppr",
+                          "--std=c11", "--quiet", "--error-exitcode=1", "-D_GNU_SOURCE",
+                          "--suppress=missingInclude", "--suppress=unknownMacro",
+                          # gcc and clang both define this as an arithmetic shift, as intended.
+                          "--suppress=shiftTooManyBitsSigned",
+                          # cppcheck does not know that ASSERT aborts. clang-tidy covers this.
+                          "--suppress=nullPointer",
+                          "-Iinclude", "-Isrc", path])
+    return output if status != 0 else ""
 
-    modules = sorted(path for path in (ROOT / "src").iterdir() if any(path.rglob("*.c")))
-    for module, problem in zip(modules, parallel_map(check, modules)):
-        tap.case(name_of(module), problem)
+
+def check_cppcheck(tap):
+    def check_group(paths, _):
+        with joined_file(paths) as joined:
+            return list(map(run_cppcheck, paths)) if run_cppcheck(joined) else [""] * len(paths)
+
+    check_files(tap, dict.fromkeys(files(".c", directories=["src"]), ()), run(["cppcheck", "--version"])[1], check_group)
 
 
 def check_headers(tap):
@@ -272,7 +300,7 @@ STATE_ALLOWED = {
 def check_state(tap):
     """R39: no mutable state at file scope in src/."""
     for row, paths in compiled_files():
-        paths = [path for path in paths if (ROOT / "src") in path.parents]
+        paths = list(filter(is_in_src, paths))
         names = mutable_symbols(RELEASE / row["output"]) if paths else set()
         for path in paths:
             names -= STATE_ALLOWED.get(name_of(path), set())

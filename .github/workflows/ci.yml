@@ -27,6 +27,12 @@ jobs:
       - uses: actions/checkout@v4
       - name: Let ThreadSanitizer and AddressSanitizer of Debian 12 run on this kernel
         run: echo 28 >/proc/sys/vm/mmap_rnd_bits
+      - name: Remember the files that the linters found clean
+        uses: actions/cache@v4
+        with:
+          path: ~/.cache/pyralog/lint
+          key: lint-${{ github.sha }}
+          restore-keys: lint-
       - name: Build and test
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
