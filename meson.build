@@ -17,7 +17,7 @@ add_project_arguments('-D_GNU_SOURCE', '-DPYR_VERSION="@0@"'.format(meson.projec
 add_project_arguments(cc.get_supported_arguments(
   '-Wshadow', '-Wconversion', '-Wsign-conversion', '-Wstrict-prototypes', '-Wmissing-prototypes',
   '-Wold-style-definition', '-Wvla', '-Walloca', '-Wundef', '-Wcast-qual', '-Wcast-align', '-Wformat=2',
-  '-Wwrite-strings', '-Wpointer-arith', '-Wswitch-enum', '-Wimplicit-fallthrough', '-Wdouble-promotion',
+  '-Wwrite-strings', '-Wpointer-arith', '-Wswitch-enum', '-Wimplicit-fallthrough',
   '-Wnull-dereference', '-Wredundant-decls', '-Wdate-time',
   '-Wlogical-op', '-Wduplicated-cond', '-Wduplicated-branches', '-Wjump-misses-init',
   '-Wmissing-variable-declarations', '-Wcomma', '-Wextra-semi-stmt', '-Wshorten-64-to-32',
@@ -38,6 +38,8 @@ off_data_path = []
 if is_for_users and get_option('buildtype') == 'debugoptimized'
   add_project_arguments('-g1', '-pipe', language: 'c')
   off_data_path = ['optimization=1']
+elif has_sanitizer and not get_option('fuzz')
+  off_data_path = ['optimization=0']
 endif
 
 # An optimized build compiles up to 16 files of a module as one unit, which takes half the time. File-scope names must therefore

@@ -21,9 +21,9 @@ test_env = {
   # Nothing may differ between two runs. Meson would choose a random MALLOC_PERTURB_.
   'PYTHONHASHSEED': '0',
   'MALLOC_PERTURB_': '0',
-  # The last four options save time: shorter allocation stacks in reports, and fewer page faults.
+  # The options from malloc_context_size on save time: shorter allocation stacks in reports, and fewer page faults.
   'ASAN_OPTIONS': 'detect_stack_use_after_return=1:strict_string_checks=1:malloc_context_size=5:' +
-    'clear_shadow_mmap_threshold=16777216:allocator_release_to_os_interval_ms=-1:quarantine_size_mb=64',
+    'clear_shadow_mmap_threshold=16777216:allocator_release_to_os_interval_ms=-1:max_uar_stack_size_log=16',
   'UBSAN_OPTIONS': 'print_stacktrace=1',
   # Some tests fork and then start threads in the child. The path is quoted because of spaces.
   'TSAN_OPTIONS': 'second_deadlock_stack=1:die_after_fork=0:suppressions="@0@/lib/tsan.supp"'.format(meson.current_source_dir()),

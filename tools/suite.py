@@ -32,12 +32,11 @@ Step = collections.namedtuple("Step", "kind setup suites niceness", defaults=(""
 BACKGROUND = 10
 
 
-def deep_lanes(setup, sanitizer_setup, simulator_setup, simulator_suites):
-    """Return the lanes of --ci or --long. Under AddressSanitizer, the simulators run ten times as long, so they have their own step."""
+def deep_lanes(setup, sanitizer_setup, sanitized_suites):
+    """Return the lanes of --ci or --long."""
     return [[Step("release", setup, "cluster tools web clients"), Step("tsan", sanitizer_setup, "threads")],
             [Step("release", setup, "unit fault sim fuzz scale lint deep", BACKGROUND), Step("fuzz", setup, "deep", BACKGROUND)],
-            [Step("asan", sanitizer_setup, "unit fault fuzz", BACKGROUND), Step("asan", simulator_setup, simulator_suites, BACKGROUND),
-             Step("asan", "sampled", "mutants", BACKGROUND)]]
+            [Step("asan", sanitizer_setup, sanitized_suites, BACKGROUND), Step("asan", "sampled", "mutants", BACKGROUND)]]
 
 
 # For each mode: the levels of tools/setup.sh, and the phases. The lanes of a phase run at the same time, and the steps of a
@@ -45,13 +44,13 @@ def deep_lanes(setup, sanitizer_setup, simulator_setup, simulator_suites):
 MODES = {
     "default": (["test"], [[[Step("release", "default")]]]),
     "lint": (["deep"], [[[Step("release", "full", "lint")]]]),
-    "ci": (["deep", "ci"], [deep_lanes("full", "sampled", "default", "sim")]),
+    "ci": (["deep", "ci"], [deep_lanes("full", "sampled", "unit fault fuzz sim")]),
     "interop": (["interop"], [[[Step("release", "full", "interop")]]]),
-    "long": (["long"], [deep_lanes("long", "full", "full", "sim scale"), [[Step("release", "long", "interop long")]]]),
+    "long": (["long"], [deep_lanes("long", "full", "unit fault fuzz sim scale"), [[Step("release", "long", "interop long")]]]),
 }
 # The level of tools/setup.sh that a build or a suite needs, if that is not `test`.
-PACKAGE_LEVELS = {"fuzz build": "deep", "lint": "deep", "deep": "deep", "web": "deep", "clients": "ci", "interop": "interop",
-                  "long": "long"}
+PACKAGE_LEVELS = {"asan build": "deep", "tsan build": "deep", "fuzz build": "deep", "lint": "deep", "deep": "deep", "web": "deep",
+                  "clients": "ci", "interop": "interop", "long": "long"}
 
 
 def install(levels):
