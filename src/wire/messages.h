@@ -65,7 +65,7 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 
 /* The protocol versions that a handshake can agree on. Release 0.1.0 has version 5. */
 #define WIRE_VERSION_MIN 5
-#define WIRE_VERSION     9
+#define WIRE_VERSION     10
 
 /* The versions from which METADATA lists all of a topic's settings by name, and TOPIC_CREATE
  * accepts them. Clients of 0.1.0 send both requests in version 4. */
