@@ -10,6 +10,10 @@
 /* The maximum length of a value, except the name of a topic. */
 enum { VALUE_BYTES_MAX = 48 };
 
+/* The key under which the overrides hold the author of the dead-letter settings. It is no setting,
+ * and version 0.2.0 skips it. */
+enum { AUTHOR_KEY = 255 };
+
 struct group_setting_row {
     const char *name;
     size_t at; /* The offset of the field in struct group_config. */
@@ -42,7 +46,7 @@ static const struct group_setting_row rows[GROUP_CONFIG_COUNT] = {
      WORDS("earliest", "latest")},
     {"share.isolation.level", AT(reads_committed), 0, WORDS("read_uncommitted", "read_committed")},
     {"share.renew.acknowledge.enable", AT(may_renew), true, BOOLEAN},
-    {"errors.deadletterqueue.copy.record.enable", AT(copies_dead_letters), false, BOOLEAN},
+    {GROUP_CONFIG_DEAD_LETTER_COPY, AT(copies_dead_letters), false, BOOLEAN},
     {GROUP_CONFIG_DEAD_LETTER_TOPIC, AT(dead_letter_topic), .type = TOPIC_CONFIG_TYPE_STRING},
 };
 
@@ -172,7 +176,27 @@ struct group_setting group_config_describe(const struct group_config *config,
     return setting;
 }
 
+struct bytes group_config_dead_letter_author(struct bytes overrides)
+{
+    const char *author = find_group_override(overrides, AUTHOR_KEY);
+
+    return author ? bytes_of_text(author) : (struct bytes){0};
+}
+
 /* -- Changes -- */
+
+/* The values that a group overrides. The others are null. */
+struct group_values {
+    struct bytes settings[GROUP_CONFIG_COUNT];
+    struct bytes author;
+};
+
+static bool sets_dead_letters(const struct wire_config_change *change)
+{
+    return change->action == TOPIC_CONFIG_ACTION_SET &&
+           (bytes_equal(change->name, bytes_of_text(GROUP_CONFIG_DEAD_LETTER_TOPIC)) ||
+            bytes_equal(change->name, bytes_of_text(GROUP_CONFIG_DEAD_LETTER_COPY)));
+}
 
 /* Apply @change to @values, which has each key's override, or null. */
 static enum pyr_err apply_group_change(struct bytes values[GROUP_CONFIG_COUNT],
@@ -210,24 +234,47 @@ static enum pyr_err apply_group_change(struct bytes values[GROUP_CONFIG_COUNT],
     return PYR_OK;
 }
 
+/* Append @value under @key to the @count bytes in @data, and return the new count. */
+static size_t put_group_override(struct bytes_mut data,
+                                 size_t count,
+                                 uint32_t key,
+                                 struct bytes value)
+{
+    ASSERT(count + value.count + 2 <= data.count);
+
+    data.data[count] = (uint8_t)key;
+    memcpy(data.data + count + 1, value.data, value.count);
+    data.data[count + 1 + value.count] = '\0';
+    return count + value.count + 2;
+}
+
 /* Add the record that gives @group the overrides @values to @result. */
 static enum pyr_err add_record(const struct metadata_image *meta,
                                struct bytes group,
-                               const struct bytes values[GROUP_CONFIG_COUNT],
+                               const struct group_values *values,
                                struct controller_result *result,
                                struct pyr_error *reterr)
 {
-    uint8_t data[GROUP_CONFIG_COUNT * (VALUE_BYTES_MAX + 2) + TOPIC_NAME_BYTES_MAX] = {0};
+    uint8_t data[CLUSTER_VALUE_BYTES_MAX - 1];
+    const struct bytes_mut space = {data, sizeof data};
     size_t count = 0;
-    ASSERT_STATIC(sizeof data < CLUSTER_VALUE_BYTES_MAX, "all overrides fit into one record");
+    ASSERT_STATIC(GROUP_CONFIG_COUNT * (VALUE_BYTES_MAX + 2) + TOPIC_NAME_BYTES_MAX <= sizeof data,
+                  "all settings fit into one record");
 
     for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
-        if (values[key].data) {
-            ASSERT(count + values[key].count + 2 <= sizeof data);
-            data[count] = (uint8_t)key;
-            memcpy(data + count + 1, values[key].data, values[key].count);
-            count += values[key].count + 2;
+        if (values->settings[key].data) {
+            count = put_group_override(space, count, key, values->settings[key]);
         }
+    }
+    if (count > 0 && values->author.count > 0) {
+        if (count + values->author.count + 2 > sizeof data ||
+            memchr(values->author.data, '\0', values->author.count)) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "cannot store the user's name with the group's settings: together they "
+                           "exceed %zu bytes, or the name contains a NUL",
+                           sizeof data);
+        }
+        count = put_group_override(space, count, AUTHOR_KEY, values->author);
     }
     if (count > 0 && metadata_image_counts(meta).group_configs >= WIRE_GROUP_CONFIGS_MAX &&
         metadata_image_group_overrides(meta, group).count == 0) {
@@ -244,8 +291,7 @@ static enum pyr_err add_record(const struct metadata_image *meta,
 
 enum pyr_err group_config_alter(const struct controller_ctx *ctx,
                                 const struct request_id *id,
-                                struct bytes group,
-                                struct topic_config_changes changes,
+                                const struct group_alteration *alteration,
                                 struct controller_result *ret_result,
                                 struct pyr_error *reterr)
 {
@@ -256,17 +302,23 @@ enum pyr_err group_config_alter(const struct controller_ctx *ctx,
     if (ret_result->is_retry) {
         return PYR_OK;
     }
-    struct bytes old = metadata_image_group_overrides(ctx->meta, group);
-    struct bytes values[GROUP_CONFIG_COUNT];
+    const struct topic_config_changes *changes = &alteration->changes;
+    struct bytes old = changes->replaces_all
+                           ? (struct bytes){0}
+                           : metadata_image_group_overrides(ctx->meta, alteration->group);
+    struct group_values values = {.author = group_config_dead_letter_author(old)};
 
     for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
-        const char *text = changes.replaces_all ? NULL : find_group_override(old, key);
-        values[key] = text ? bytes_of_text(text) : (struct bytes){0};
+        const char *text = find_group_override(old, key);
+        values.settings[key] = text ? bytes_of_text(text) : (struct bytes){0};
     }
-    for (uint32_t index = 0; index < changes.count; index++) {
-        TRY(apply_group_change(values, &changes.items[index], reterr));
+    for (uint32_t index = 0; index < changes->count; index++) {
+        TRY(apply_group_change(values.settings, &changes->items[index], reterr));
+        if (sets_dead_letters(&changes->items[index])) {
+            values.author = alteration->author;
+        }
     }
-    TRY(add_record(ctx->meta, group, values, ret_result, reterr));
+    TRY(add_record(ctx->meta, alteration->group, &values, ret_result, reterr));
     TRY(cluster_expire_requests(ctx, ret_result, reterr));
     controller_result_finish(ret_result);
     return PYR_OK;

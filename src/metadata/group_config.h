@@ -18,6 +18,7 @@ enum { SHARE_RESET_LATEST = -1, SHARE_RESET_EARLIEST = -2 };
 enum { GROUP_CONFIG_COUNT = 12 };
 
 #define GROUP_CONFIG_DEAD_LETTER_TOPIC "errors.deadletterqueue.topic.name"
+#define GROUP_CONFIG_DEAD_LETTER_COPY  "errors.deadletterqueue.copy.record.enable"
 
 #define GROUP_CONFIG_DISABLED                                                               \
     "group settings are not enabled yet: upgrade all nodes, and then run 'pyralog cluster " \
@@ -39,6 +40,13 @@ struct group_config {
     char dead_letter_topic[TOPIC_NAME_BYTES_MAX + 1]; /* Empty if there is none. */
 };
 
+/* A request to change the settings of one group. */
+struct group_alteration {
+    struct bytes group;
+    struct topic_config_changes changes;
+    struct bytes author; /* As "user@host:port"; empty if ACLs do not apply to that user. */
+};
+
 /* One setting of one group, as the administrative APIs show it. */
 struct group_setting {
     const char *name;
@@ -58,12 +66,15 @@ struct group_setting group_config_describe(const struct group_config *config,
                                            struct bytes overrides,
                                            uint32_t key);
 
-/** Make all of the untrusted @changes to the valid @group, or none. A retry of the request
- * @id changes nothing. Fails with PYR_ERR_INVALID, with PYR_ERR_TOO_LARGE if too many groups have
- * settings, or with PYR_ERR_UNSUPPORTED below FEATURE_LEVEL_QUEUES. */
+/** Return the author of the last request that set a dead-letter setting in @overrides. It points
+ * into @overrides, and is empty if that request had none, or version 0.2.0 stored it. */
+struct bytes group_config_dead_letter_author(struct bytes overrides);
+
+/** Make all of the untrusted changes of @alteration to its valid group, or none. A retry of the
+ * request @id changes nothing. Fails with PYR_ERR_INVALID, with PYR_ERR_TOO_LARGE if too many
+ * groups have settings, or with PYR_ERR_UNSUPPORTED below FEATURE_LEVEL_QUEUES. */
 MUST_CHECK enum pyr_err group_config_alter(const struct controller_ctx *ctx,
                                            const struct request_id *id,
-                                           struct bytes group,
-                                           struct topic_config_changes changes,
+                                           const struct group_alteration *alteration,
                                            struct controller_result *ret_result,
                                            struct pyr_error *reterr);

@@ -200,8 +200,9 @@ enum pyr_err controller_change_config(struct metadata_manager *manager,
                                                  args->replaces_configs};
     enum pyr_err err;
     if (op->kind == OP_GROUP_CONFIG_ALTER) {
+        const struct group_alteration alteration = {args->group, changes, args->author};
         TRY(offsets_group_check(args->group, reterr));
-        err = group_config_alter(ctx, &request, args->group, changes, &manager->change, reterr);
+        err = group_config_alter(ctx, &request, &alteration, &manager->change, reterr);
     } else {
         err = cluster_config_alter(ctx, &request, changes, &manager->change, reterr);
     }

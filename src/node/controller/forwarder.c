@@ -181,15 +181,19 @@ bool forwarder_step(struct broker_shard *broker, int64_t view_end)
 void forwarder_start(struct broker_shard *broker, struct op *op)
 {
     struct topic_op *topic = (struct topic_op *)op;
-    const struct wire_message message = {.kind = WIRE_ADMIN,
-                                         .version = WIRE_VERSION,
-                                         .as.admin = topic->args};
     struct pyr_error error;
 
+    if (op->kind == OP_GROUP_CONFIG_ALTER && !op_name_author(op, &topic->args.author)) {
+        op_complete(broker, op, STATUS_NO_MEMORY);
+        return;
+    }
     if (topic->is_direct) {
         controller_enqueue(broker, op);
         return;
     }
+    const struct wire_message message = {.kind = WIRE_ADMIN,
+                                         .version = WIRE_VERSION,
+                                         .as.admin = topic->args};
     op->deadline_ns = op_timeout_ns(op);
     if (wire_check_limits(&message, &error) != PYR_OK) {
         err_wrap(&error, "the change is too large for one request");

@@ -9,6 +9,8 @@
 #include "metadata/group_config.h"
 #include "node/service/coordinator_host.h"
 #include "node/service/group_ops.h"
+#include "node/service/settings.h"
+#include "node/service/share_ops.h"
 #include "wire/text.h"
 
 #define ON_CLUSTER(operation) ((struct acl_action){(operation), ACL_CLUSTER, {0}})
@@ -151,6 +153,43 @@ uint32_t session_operations(const struct session *session,
     return operations_on(session, session->broker, resource, name);
 }
 
+/* -- Work on a user's behalf -- */
+
+enum { AUTHOR_BYTES = WIRE_USER_BYTES_MAX + sizeof "@" + ADDRESS_BYTES_MAX };
+
+bool op_name_author(struct op *op, struct bytes *ret_author)
+{
+    char data[AUTHOR_BYTES];
+    struct strbuf text = strbuf_of(data, sizeof data);
+
+    if (op->session->is_trusted) {
+        return true;
+    }
+    strbuf_format(&text, "%s@%s", op->session->user, op->session->address);
+    *ret_author = region_copy(&op->results, bytes_of_text(data));
+    return !op->results.has_failed;
+}
+
+bool author_may(struct broker_shard *broker, struct bytes author, struct acl_action action)
+{
+    const struct access_control *access = broker->node->access;
+    char user[AUTHOR_BYTES];
+
+    if (author.count == 0 || !access || !access->is_enabled) {
+        return true;
+    }
+    string_copy(author, user, sizeof user);
+    char *separator = strrchr(user, '@');
+    if (!separator) {
+        return false;
+    }
+    *separator = '\0';
+    const struct session session = {.user = user,
+                                    .address = separator + 1,
+                                    .is_trusted = access_is_superuser(access, user)};
+    return session_may(&session, broker, action);
+}
+
 /* -- Operations -- */
 
 static bool is_topic_op(const struct op *op)
@@ -286,8 +325,8 @@ static enum status check_alter(const struct topic_op *alter,
     return status;
 }
 
-/* Nodes write dead letters with their own authority, so the user who chooses the topic must be
- * allowed to write to it. */
+/* Refuse at once a dead-letter topic that the user may not write to. Each dead letter is checked
+ * again when it is written (SHR-7). */
 static enum status check_group_config(const struct topic_op *alter,
                                       struct acl_action action,
                                       struct pyr_error *reterr)
@@ -301,6 +340,30 @@ static enum status check_group_config(const struct topic_op *alter,
             action = (struct acl_action){ACL_WRITE, ACL_TOPIC, change->value};
             status = session_check(alter->op.session, action, reterr);
         }
+    }
+    return status;
+}
+
+/* Check @op, a share fetch or an acknowledgement for @group. A consumer decides which records
+ * become dead letters, even by only letting their locks expire, so it writes to that topic. */
+static enum status check_share_consumer(const struct op *op,
+                                        struct bytes group,
+                                        struct acl_action action,
+                                        struct pyr_error *reterr)
+{
+    const struct group_config config = service_group_config(op->origin, group);
+    enum status status = op_check(op, action, reterr);
+
+    if (status != STATUS_OK || config.dead_letter_topic[0] == '\0') {
+        return status;
+    }
+    action = (struct acl_action){ACL_WRITE, ACL_TOPIC, bytes_of_text(config.dead_letter_topic)};
+    status = session_check(op->session, action, reterr);
+    if (status == STATUS_TOPIC_DENIED) { /* The user may not be allowed to see the name. */
+        (void)err_set(reterr, PYR_ERR_DENIED,
+                      "permission denied: user '%s' needs an ACL that allows 'write' on the "
+                      "group's dead-letter topic",
+                      op->session->user);
     }
     return status;
 }
@@ -340,6 +403,10 @@ static enum status check_arguments(const struct op *op,
         return check_group_config((const struct topic_op *)op, action, reterr);
     case OP_TOPIC_CREATE:
         return check_create(op, action, reterr);
+    case OP_SHARE_FETCH:
+        return check_share_consumer(op, ((const struct share_fetch_op *)op)->group, action, reterr);
+    case OP_SHARE_ACK:
+        return check_share_consumer(op, ((const struct share_ack_op *)op)->group, action, reterr);
     case OP_PRODUCER_ID:
         if (session_may(session, op->origin, (struct acl_action){ACL_WRITE, ACL_TOPIC, {0}})) {
             return STATUS_OK;

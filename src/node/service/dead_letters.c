@@ -298,6 +298,29 @@ static const char *target_fault(const struct view_topic *topic)
                : "the topic does not allow it; set its errors.deadletterqueue.group.enable to true";
 }
 
+/* Return which permission the author of the settings of @share lacks, or NULL (SHR-7). */
+static const char *permission_fault(const struct hosted_share *share, struct bytes source)
+{
+    struct broker_shard *broker = share->hosted->broker;
+    const struct metadata_view *view = service_metadata(broker);
+    const struct bytes author =
+        group_config_dead_letter_author(view_group_overrides(view, bytes_of_text(share->group)));
+    const struct bytes target = bytes_of_text(share->config.dead_letter_topic);
+
+    if (view->config_version != share->config_version) { /* The author may be another one. */
+        return "the group's settings are being reloaded";
+    }
+    if (!author_may(broker, author, (struct acl_action){ACL_WRITE, ACL_TOPIC, target})) {
+        return "the user who last set the group's dead-letter settings may not write to it";
+    }
+    /* Even without a copy, the headers show the topic's name and offsets. */
+    enum acl_operation operation = share->config.copies_dead_letters ? ACL_READ : ACL_DESCRIBE;
+    if (!author_may(broker, author, (struct acl_action){operation, ACL_TOPIC, source})) {
+        return "the user who last set the group's dead-letter settings may not read the record";
+    }
+    return NULL;
+}
+
 static void start_write(struct hosted_share *share, struct dead_letter_write *write)
 {
     struct hosted_partition *hosted = share->hosted;
@@ -308,6 +331,7 @@ static void start_write(struct hosted_share *share, struct dead_letter_write *wr
         view_topic_by_name(view, bytes_of_text(share->config.dead_letter_topic));
     const char *fault = source ? target_fault(target) : "the record's own topic is deleted";
 
+    fault = fault ? fault : permission_fault(share, source->name);
     if (fault) {
         end_write(write, PYR_ERR_INVALID, fault);
         return;

@@ -50,7 +50,7 @@ struct bytes session_host(const struct session *session)
 
 /* -- The user of a session -- */
 
-static bool is_super_user(const struct access_control *access, const char *user)
+bool access_is_superuser(const struct access_control *access, const char *user)
 {
     for (const char *at = access->super_users; at && *at;) {
         size_t count = strcspn(at, ";");
@@ -71,7 +71,7 @@ static bool set_user(struct session *session, const char *user, const char *meth
         return false;
     }
     memcpy(session->user, user, strlen(user) + 1);
-    session->is_trusted = session->is_trusted || is_super_user(access, user);
+    session->is_trusted = session->is_trusted || access_is_superuser(access, user);
     session_audit(session, "login", method);
     /* A client must not escape its quota by reconnecting. */
     session_charge(session, QUOTA_REQUESTS, 0);

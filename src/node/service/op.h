@@ -121,6 +121,17 @@ void queue_fail_all(struct broker_shard *broker,
 /** Decide whether the session of @op may run it. This is the only place that does so. */
 MUST_CHECK enum status op_authorize(const struct op *op, struct pyr_error *reterr);
 
+/** If ACLs apply to the user of @op, set @ret_author to "user@host:port", in the results of @op.
+ * Return false if out of memory. */
+bool op_name_author(struct op *op, struct bytes *ret_author);
+
+/** Return whether the ACLs allow @action now to @author, which op_name_author has made earlier. The
+ * node uses this for work that it does on a user's behalf. An empty @author may do anything. */
+bool author_may(struct broker_shard *broker, struct bytes author, struct acl_action action);
+
+/** Return whether the node's configuration makes @user a superuser. */
+bool access_is_superuser(const struct access_control *access, const char *user);
+
 /** Record the completed administrative change @op in the audit log. */
 void op_audit(const struct op *op);
 

@@ -23,6 +23,8 @@
  *          dead letter is written.
  *   SHR-5  With read_committed, no record of an aborted or open transaction is acquired.
  *   SHR-6  A share session that opens after a reset gets only records from the new state.
+ *   SHR-7  A dead letter is written only while the user who last set the group's dead-letter
+ *          settings may read the record and write to the dead-letter topic.
  *
  * Threads: the shard's thread only. See docs/internals/share-groups.md.
  */

@@ -33,11 +33,12 @@ static enum pyr_err set(struct fixture *cluster,
 {
     const struct controller_ctx ctx = fixture_controller_ctx(cluster);
     const struct wire_config_change change = topic_config_pair(name ? name : "", value);
-    const struct topic_config_changes changes = {&change, name != NULL, !name};
+    const struct group_alteration alteration = {.group = bytes_of_text(group),
+                                                .changes = {&change, name != NULL, !name}};
     const struct request_id id = {0};
     struct controller_result result;
 
-    TRY(group_config_alter(&ctx, &id, bytes_of_text(group), changes, &result, NULL));
+    TRY(group_config_alter(&ctx, &id, &alteration, &result, NULL));
     CHECK(fixture_commit(cluster, &result));
     return PYR_OK;
 }
