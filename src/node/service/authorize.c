@@ -84,6 +84,34 @@ bool session_sees_topic(const struct session *session,
            session_may(session, broker, ON_CLUSTER(ACL_DESCRIBE));
 }
 
+static bool has_host_acl(struct access_table table, const char *user)
+{
+    const struct access_table own = access_of_user(table, bytes_of_text(user));
+
+    for (uint32_t index = 0; index < own.count; index++) {
+        const struct wire_access *entry = &own.entries[index];
+        if (entry->kind == ACCESS_ACL && !bytes_equal(entry->host, bytes_of_text(ACCESS_ANY))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void session_name_rights(const struct session *session,
+                         struct broker_shard *broker,
+                         struct strbuf *text)
+{
+    const struct access_table table = service_metadata(broker)->access;
+
+    if (session->is_trusted) {
+        return;
+    }
+    strbuf_format(text, "%s@", session->user);
+    if (has_host_acl(table, session->user) || has_host_acl(table, ACCESS_ANY)) {
+        strbuf_put_bytes(text, session_host(session));
+    }
+}
+
 static enum status deny(const struct session *session,
                         enum acl_resource resource,
                         const char *needed,
@@ -155,11 +183,9 @@ uint32_t session_operations(const struct session *session,
 
 /* -- Work on a user's behalf -- */
 
-enum { AUTHOR_BYTES = WIRE_USER_BYTES_MAX + sizeof "@" + ADDRESS_BYTES_MAX };
-
 bool op_name_author(struct op *op, struct bytes *ret_author)
 {
-    char data[AUTHOR_BYTES];
+    char data[SESSION_NAME_BYTES];
     struct strbuf text = strbuf_of(data, sizeof data);
 
     if (op->session->is_trusted) {
@@ -173,7 +199,7 @@ bool op_name_author(struct op *op, struct bytes *ret_author)
 bool author_may(struct broker_shard *broker, struct bytes author, struct acl_action action)
 {
     const struct access_control *access = broker->node->access;
-    char user[AUTHOR_BYTES];
+    char user[SESSION_NAME_BYTES];
 
     if (author.count == 0 || !access || !access->is_enabled) {
         return true;

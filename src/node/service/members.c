@@ -134,10 +134,12 @@ bool members_step(struct groups *groups)
 
 /* -- Resolving subscriptions -- */
 
-/* The topics that a regular expression matches, whatever the ACLs say. A group keeps its latest
- * scan, so members with the same expression share the work. The expression and the ids follow. */
+/* The topics that a regular expression matches, of those that a member may describe. A group keeps
+ * its latest scan, so members with the same expression and the same rights share the work. The
+ * expression and the ids follow. */
 struct topic_scan {
-    int64_t metadata_end; /* Where the metadata log ended when the scan started. */
+    char rights[SESSION_NAME_BYTES]; /* See session_name_rights. */
+    int64_t metadata_end;            /* Where the metadata log ended when the scan started. */
     uint64_t used_ns;
     size_t regex_bytes;
     size_t id_count;
@@ -212,11 +214,9 @@ static enum pyr_err continue_scan(const struct resolution *work,
     for (; index < view->topic_count && io_now_mono_ns(broker->io) < end_ns; index++) {
         const struct view_topic *topic = view->topics[index];
         bool matches = false;
-        /* A long name that another user has chosen must not make the expression fail. */
         const struct bytes name = view_kafka_name(topic->name);
-        if (topic_regex_match(regex, name, &matches, reterr) != PYR_OK &&
-            may_describe(work, topic)) {
-            return PYR_ERR_INVALID;
+        if (may_describe(work, topic)) { /* The time that a match takes would reveal the name. */
+            TRY(topic_regex_match(regex, name, &matches, reterr));
         }
         if (matches && !coordinator_is_topic(name)) {
             TRY(grow_scan(group, scan->regex_bytes + ((scan->id_count + 1) * TOPIC_ID_BYTES),
@@ -237,11 +237,15 @@ static enum pyr_err match_regex(struct resolution *work, struct pyr_error *reter
     const struct bytes pattern = work->wanted.regex;
     int64_t metadata_end = service_metadata(work->broker)->applied_end;
     struct topic_regex *regex = NULL;
+    char rights[SESSION_NAME_BYTES] = "";
+    struct strbuf text = strbuf_of(rights, sizeof rights);
 
+    session_name_rights(work->op->base.op.session, work->broker, &text);
     TRY(topic_regex_compile(pattern, &work->scratch, &regex, reterr));
     TRY(grow_scan(work->group, pattern.count, reterr));
     struct topic_scan *scan = scan_of(work->group);
     bool is_same =
+        strcmp(rights, scan->rights) == 0 &&
         bytes_equal(pattern, (struct bytes){(const uint8_t *)(scan + 1), scan->regex_bytes});
     if (!is_same && scan->is_running && scan->used_ns + NS_PER_S > work->broker->now_ns) {
         return PYR_OK; /* Another member's scan must finish first. */
@@ -251,6 +255,7 @@ static enum pyr_err match_regex(struct resolution *work, struct pyr_error *reter
         *scan = (struct topic_scan){.metadata_end = metadata_end,
                                     .regex_bytes = pattern.count,
                                     .is_running = true};
+        memcpy(scan->rights, rights, sizeof rights);
         memcpy(scan + 1, pattern.data, pattern.count);
     }
     if (scan->is_running) {

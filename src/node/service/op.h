@@ -129,6 +129,15 @@ bool op_name_author(struct op *op, struct bytes *ret_author);
  * node uses this for work that it does on a user's behalf. An empty @author may do anything. */
 bool author_may(struct broker_shard *broker, struct bytes author, struct acl_action action);
 
+/* The size of a user's name with an address, as text. */
+enum { SESSION_NAME_BYTES = WIRE_USER_BYTES_MAX + sizeof "@" + ADDRESS_BYTES_MAX };
+
+/** Write to @text a name that two sessions share only if the ACLs in the metadata of @broker, which
+ * may be any shard, give them the same rights. It has at most SESSION_NAME_BYTES. */
+void session_name_rights(const struct session *session,
+                         struct broker_shard *broker,
+                         struct strbuf *text);
+
 /** Return whether the node's configuration makes @user a superuser. */
 bool access_is_superuser(const struct access_control *access, const char *user);
 

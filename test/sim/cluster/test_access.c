@@ -936,6 +936,32 @@ TEST(access, a_share_consumer_needs_to_write_to_the_dead_letter_topic)
     cluster_sim_destroy(world.cluster);
 }
 
+/* Subscribe to every topic, and return whether the coordinator has matched ASK_TOPIC. */
+static bool matches_topic_for(const char *user)
+{
+    struct member_heartbeat_op join = {
+        .base = {.op.kind = OP_MEMBER_HEARTBEAT,
+                 .group = bytes_of_text(GROUP),
+                 .member = bytes_of_text(user)},
+        .kind = GROUP_KIND_CONSUMER,
+        .request.given = {.rebalance_ms = 5000, .regex = bytes_of_text(".*")}};
+    CHECK_INT(run_on_leader(user, find_coordinator(), &join.base.op), STATUS_OK);
+    const struct membership *group =
+        membership_find(&leader_replica(find_coordinator())->groups->memberships, join.base.group);
+    return memmem(group->scan.data, group->scan.count, &world.topic, TOPIC_ID_BYTES) != NULL;
+}
+
+/* The time that a match takes would reveal the name. */
+TEST(access, a_regular_expression_is_not_matched_against_hidden_topics)
+{
+    world_open();
+    alter(allow(ACL_READ, ACL_GROUP, GROUP), 0);
+
+    CHECK(!matches_topic_for("ann"));
+    CHECK(matches_topic_for(ACCESS_ADMIN));
+    cluster_sim_destroy(world.cluster);
+}
+
 /* -- Logins -- */
 
 TEST(access, ends_the_login_of_a_deleted_credential)
