@@ -139,6 +139,12 @@ MUST_CHECK enum pyr_err kv_engine_stage(struct kv_engine *engine,
                                         const struct pyr_kv_write *change,
                                         struct pyr_error *reterr);
 
+/** Like kv_engine_stage, but deleting a missing key has a record too, so the offsets of the write
+ * do not show whether the key existed. */
+MUST_CHECK enum pyr_err kv_engine_stage_blind(struct kv_engine *engine,
+                                              const struct pyr_kv_write *change,
+                                              struct pyr_error *reterr);
+
 /**
  * Stage an increment by @amount of the counter at the key of @change, whose value is ignored. The
  * TTL of @change applies only to a new counter; an existing one keeps its expiry time.

@@ -29,7 +29,7 @@ enum {
 
 /* A staged change, and the memory that its record points to. */
 struct kv_staged {
-    struct kv_entry *entry; /* NULL for an event. */
+    struct kv_entry *entry; /* NULL if the record does not change the table. */
     struct pyr_header ttl;
     char ttl_text[TTL_TEXT_BYTES];
     uint8_t counter[sizeof(int64_t)];
@@ -314,6 +314,20 @@ static struct kv_staged *next_staged(const struct kv_engine *engine)
     return &engine->write.staged[engine->write.record_count];
 }
 
+/* Add the record of @change, without headers, to @write. */
+static struct pyr_record *append_record(struct kv_engine_write *write,
+                                        const struct pyr_kv_write *change)
+{
+    struct pyr_record *record = &write->records[write->record_count++];
+    *record = (struct pyr_record){.timestamp_ms = write->now_ms,
+                                  .key = change->key || change->is_event ? change->key : "",
+                                  .key_bytes = change->key_bytes,
+                                  .value = change->value,
+                                  .value_bytes = change->value_bytes};
+    write->bytes += RECORD_OVERHEAD_BYTES + change->key_bytes + change->value_bytes;
+    return record;
+}
+
 /* Stage the valid @change regardless of its condition, and add its record to the write. */
 static enum pyr_err stage_record(struct kv_engine *engine,
                                  const struct pyr_kv_write *change,
@@ -330,13 +344,7 @@ static enum pyr_err stage_record(struct kv_engine *engine,
     if (!change->is_event) {
         TRY(stage_change(engine, &wanted, staged, reterr));
     }
-    struct pyr_record *record = &write->records[write->record_count++];
-    *record = (struct pyr_record){.timestamp_ms = write->now_ms,
-                                  .key = change->key || change->is_event ? change->key : "",
-                                  .key_bytes = change->key_bytes,
-                                  .value = change->value,
-                                  .value_bytes = change->value_bytes};
-    write->bytes += RECORD_OVERHEAD_BYTES + change->key_bytes + change->value_bytes;
+    struct pyr_record *record = append_record(write, change);
     if (ttl_ms > 0) {
         int bytes = snprintf(staged->ttl_text, TTL_TEXT_BYTES, "%" PRId64, ttl_ms);
         staged->ttl = (struct pyr_header){.key = RECORD_TTL_HEADER,
@@ -360,6 +368,21 @@ enum pyr_err kv_engine_stage(struct kv_engine *engine,
         return PYR_OK;
     }
     return stage_record(engine, change, reterr);
+}
+
+enum pyr_err kv_engine_stage_blind(struct kv_engine *engine,
+                                   const struct pyr_kv_write *change,
+                                   struct pyr_error *reterr)
+{
+    struct kv_engine_write *write = &engine->write;
+    size_t count = write->record_count;
+
+    TRY(kv_engine_stage(engine, change, reterr));
+    if (write->record_count == count) {
+        next_staged(engine)->entry = NULL;
+        (void)append_record(write, change);
+    }
+    return PYR_OK;
 }
 
 enum pyr_err kv_engine_stage_add(struct kv_engine *engine,

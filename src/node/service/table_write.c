@@ -15,6 +15,7 @@
 #include "base/mutant.h"
 #include "base/time_units.h"
 #include "kv/replay.h"
+#include "node/service/metadata_view.h"
 #include "node/service/produce.h"
 #include "node/service/table_host.h"
 #include "record/public_record.h"
@@ -68,9 +69,21 @@ static const void *data_of(struct bytes bytes)
     return bytes.count > 0 ? (const void *)bytes.data : "";
 }
 
+/* Return whether the user of @op may find out which keys the table has. */
+static bool may_read_table(const struct table_host *table, const struct op *op)
+{
+    struct broker_shard *broker = table->hosted->broker;
+    int32_t partition = 0;
+    const struct topic_id id = cluster_log_topic(&op->log, &partition);
+    const struct view_topic *topic = view_topic_by_id(service_metadata(broker), &id);
+
+    return topic &&
+           session_may(op->session, broker, (struct acl_action){ACL_READ, ACL_TOPIC, topic->name});
+}
+
 static enum pyr_err stage_change(struct table_host *table,
+                                 struct table_write_op *write,
                                  const struct wire_table_change *row,
-                                 int64_t *ret_sum,
                                  struct pyr_error *reterr)
 {
     bool is_event = row->kind == WIRE_CHANGE_EVENT;
@@ -93,7 +106,9 @@ static enum pyr_err stage_change(struct table_host *table,
                                                  !is_event && row->kind != WIRE_CHANGE_DELETE);
     if (err == PYR_OK) {
         if (row->kind == WIRE_CHANGE_ADD) {
-            err = kv_engine_stage_add(&table->engine, &change, row->amount, ret_sum, reterr);
+            err = kv_engine_stage_add(&table->engine, &change, row->amount, &write->sum, reterr);
+        } else if (row->kind == WIRE_CHANGE_DELETE && !may_read_table(table, &write->produce.op)) {
+            err = kv_engine_stage_blind(&table->engine, &change, reterr);
         } else {
             err = kv_engine_stage(&table->engine, &change, reterr);
         }
@@ -152,7 +167,7 @@ static enum pyr_err evaluate(struct table_host *table,
     TRY(check_read_set(table, args, reterr));
 
     for (uint32_t index = 0; index < args->change_count; index++) {
-        TRY(stage_change(table, &args->changes[index], &write->sum, reterr));
+        TRY(stage_change(table, write, &args->changes[index], reterr));
     }
     if (table->engine.write.record_count > 0) {
         TRY(batch_build(table, &identity, ret_batch, reterr));

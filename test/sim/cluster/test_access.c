@@ -962,6 +962,43 @@ TEST(access, a_regular_expression_is_not_matched_against_hidden_topics)
     cluster_sim_destroy(world.cluster);
 }
 
+/* Delete a key that does not exist, and return the number of records in the receipt. */
+static int64_t delete_missing_key(int64_t producer)
+{
+    const struct wire_table_change change = {.kind = WIRE_CHANGE_DELETE, .key = bytes_of_text("k")};
+    const struct view_partition partition = *find_partition("stock", 0);
+    struct native *ann = connect_as(leader_of(&partition), "ann");
+    CHECK_INT(call(ann, (struct wire_message){.kind = WIRE_TABLE_WRITE,
+                                              .shard = partition.shard_key,
+                                              .as.table_write = {.log = partition.log,
+                                                                 .timeout_ms = 2000,
+                                                                 .producer = producer,
+                                                                 .changes = &change,
+                                                                 .change_count = 1}}),
+              PYR_OK);
+    const struct wire_table_write_response *receipt = &ann->response.as.table_write_response;
+    return receipt->offset_end - receipt->offset;
+}
+
+TEST(access, a_deletion_shows_only_a_reader_whether_the_key_existed)
+{
+    const struct wire_topic_create table = {
+        .name = bytes_of_text("stock"),
+        .partition_count = 1,
+        .settings = {.table = WIRE_TABLE_ON, .cleanup_policy = PYR_CLEANUP_COMPACT},
+        .timeout_ms = 5000};
+    world_open();
+    CHECK_INT(
+        administer((struct wire_message){.kind = WIRE_TOPIC_CREATE, .as.topic_create = table}),
+        PYR_OK);
+
+    alter(allow(ACL_WRITE, ACL_TOPIC, "stock"), 0);
+    CHECK_INT(delete_missing_key(1), 1);
+    alter(allow(ACL_READ, ACL_TOPIC, "stock"), 0);
+    CHECK_INT(delete_missing_key(2), 0);
+    cluster_sim_destroy(world.cluster);
+}
+
 /* -- Logins -- */
 
 TEST(access, ends_the_login_of_a_deleted_credential)
