@@ -24,7 +24,8 @@ static bool contains(const struct acl_list *list, const struct wire_access *acl)
     return list->count > 0 && bsearch(acl, list->entries, list->count, sizeof *acl, compare_acls);
 }
 
-static void add_acl(struct migration *migration,
+/* Add @binding to @list. Return false if it denies access, and cannot be copied. */
+static bool add_acl(struct migration *migration,
                     const rd_kafka_AclBinding_t *binding,
                     struct acl_list *list)
 {
@@ -49,12 +50,46 @@ static void add_acl(struct migration *migration,
     }
     if (access_check(&acl, &error) == PYR_OK) {
         list->entries[list->count++] = acl;
-    } else {
-        migrate_warn(migration, "an ACL that %s %s access to '%s' is not copied: %s",
-                     acl.permission == ACL_DENY ? "DENIES" : "gives", principal,
-                     rd->AclBinding_name(binding),
-                     is_user ? error.message : "the principal is not a user");
+        return true;
     }
+    migrate_warn(migration, "an ACL that %s %s access to '%s' is not copied: %s",
+                 acl.permission == ACL_ALLOW ? "gives" : "DENIES", principal,
+                 rd->AclBinding_name(binding),
+                 is_user ? error.message : "the principal is not a user");
+    return acl.permission == ACL_ALLOW;
+}
+
+static void keep_only_denials(struct acl_list *list)
+{
+    uint32_t count = 0;
+
+    for (uint32_t index = 0; index < list->count; index++) {
+        if (list->entries[index].permission == ACL_DENY) {
+            list->entries[count++] = list->entries[index];
+        }
+    }
+    list->count = count;
+}
+
+void migrate_acls_convert(struct migration *migration,
+                          const rd_kafka_AclBinding_t **bindings,
+                          size_t count,
+                          struct acl_list *list)
+{
+    bool has_all_denials = true;
+
+    list->entries = calloc(count + 1, sizeof *list->entries);
+    ASSERT(list->entries);
+    for (size_t index = 0; index < count; index++) {
+        has_all_denials &= add_acl(migration, bindings[index], list);
+    }
+    if (!has_all_denials) {
+        keep_only_denials(list);
+        migrate_warn(migration,
+                     "no ACL that allows access is copied, because one that denies access cannot "
+                     "be; replace that one in the source, or add the ACLs with 'pyralog acl add'");
+    }
+    qsort(list->entries, list->count, sizeof *list->entries, compare_acls);
 }
 
 static enum pyr_err read_acls(struct migration *migration,
@@ -76,13 +111,20 @@ static enum pyr_err read_acls(struct migration *migration,
         source->rd.event_destroy(list->event);
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "the source lists no ACLs");
     }
-    list->entries = calloc(count + 1, sizeof *list->entries);
-    ASSERT(list->entries);
-    for (size_t index = 0; index < count; index++) {
-        add_acl(migration, bindings[index], list);
-    }
-    qsort(list->entries, list->count, sizeof *list->entries, compare_acls);
+    migrate_acls_convert(migration, bindings, count, list);
     return PYR_OK;
+}
+
+static bool widens_access(const struct wire_access *change)
+{
+    return (change->permission == ACL_ALLOW) != change->is_deletion;
+}
+
+/* Many changes take several requests, any of which may fail. Those that restrict access go
+ * first. */
+static int compare_changes(const void *left, const void *right)
+{
+    return (int)widens_access(left) - (int)widens_access(right);
 }
 
 /* Store the ACLs that are new in @list, and delete those among @stored that have left it. */
@@ -111,9 +153,11 @@ static enum pyr_err store_acls(struct migration *migration,
             char memory[200];
             struct strbuf text = strbuf_of(memory, sizeof memory);
             access_format(acl, &text);
-            migrate_warn(migration, "keeping an ACL that the source lacks: %s", text.data);
+            migrate_warn(migration, "keeping an ACL that is not copied from the source: %s",
+                         text.data);
         }
     }
+    qsort(changes, count, sizeof *changes, compare_changes);
     enum pyr_err err = count > 0
                            ? client_access_alter(migration->session->client, changes, count, reterr)
                            : PYR_OK;

@@ -194,6 +194,13 @@ MUST_CHECK enum pyr_err migrate_groups(struct migration *migration, struct pyr_e
 /** After the cutover, warn of the group offsets in the active topics that the source lacks. */
 void migrate_warn_extra_offsets(struct migration *migration);
 
+/** Fill the empty @list with those of the source's @count @bindings that can be copied, and warn
+ * of the others. If one of the others denies access, leave out all that allow access. */
+void migrate_acls_convert(struct migration *migration,
+                          const rd_kafka_AclBinding_t **bindings,
+                          size_t count,
+                          struct acl_list *list);
+
 /** Add the source's ACLs, and delete those that the source has lost since the last call. */
 MUST_CHECK enum pyr_err migrate_acls(struct migration *migration, struct pyr_error *reterr);
 

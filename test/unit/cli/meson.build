@@ -5,4 +5,5 @@ test('cli', executable('test_cli',
   'test_listing.c',
   'test_format.c',
   'test_rebalance_plan.c',
-  dependencies: [cli_dep, case_dep]), protocol: 'tap', suite: 'unit')
+  dep_rdkafka.found() ? 'test_migrate_acls.c' : [],
+  dependencies: [cli_dep, case_dep, dep_rdkafka.partial_dependency(compile_args: true)]), protocol: 'tap', suite: 'unit')
