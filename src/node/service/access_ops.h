@@ -3,7 +3,9 @@
  * Access control in the service layer: logins, authorization, quotas and the audit log.
  *
  * service_submit authorizes every operation before it leaves the shard of its session. A front end
- * needs the checks below only where it answers from the metadata view without an operation.
+ * needs session_check only where it answers without submitting an operation, or must refuse before
+ * it reports another error. It then takes the permission from op_permission, so that wire/ops.def
+ * decides for all protocols.
  *
  * Invariants:
  *   ACC-1  With authentication on, no operation but OP_LOGIN runs for a session without a user.
@@ -122,6 +124,10 @@ bool session_is_logged_in(const struct session *session);
 void session_refuse(const struct session *session);
 
 /* -- Authorization -- */
+
+/** Return the permission that an operation of @kind needs on its resource @name, which is ignored
+ * for the cluster. Thread-safe. */
+struct acl_action op_permission(enum op_kind kind, struct bytes name);
 
 /** Return whether @session may perform @action. This is for listings, so it records nothing. It
  * reads the metadata of @broker, which may be any shard that runs an operation of @session. */

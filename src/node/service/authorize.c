@@ -378,8 +378,12 @@ static enum status check_share_consumer(const struct op *op,
                                         struct pyr_error *reterr)
 {
     const struct group_config config = service_group_config(op->origin, group);
-    enum status status = op_check(op, action, reterr);
+    const struct bytes name = group.data ? group : bytes_of_text("");
+    enum status status = op_check(op, op_permission(OP_SHARE_SESSION, name), reterr);
 
+    if (status == STATUS_OK) {
+        status = op_check(op, action, reterr);
+    }
     if (status != STATUS_OK || config.dead_letter_topic[0] == '\0') {
         return status;
     }
@@ -390,6 +394,26 @@ static enum status check_share_consumer(const struct op *op,
                       "permission denied: user '%s' needs an ACL that allows 'write' on the "
                       "group's dead-letter topic",
                       op->session->user);
+    }
+    return status;
+}
+
+/* Check @op, which adds partitions to a transaction. A group's offsets are checked when they are
+ * committed, because @op names only the partition of the coordinator. */
+static enum status check_txn_partitions(const struct op *op,
+                                        struct acl_action action,
+                                        struct pyr_error *reterr)
+{
+    const struct wire_txn *args = &((const struct message_op *)op)->args.txn;
+    enum status status = op_check(op, action, reterr);
+
+    for (uint32_t index = 0; index < args->partition_count && status == STATUS_OK; index++) {
+        int32_t number = 0;
+        const struct topic_id id = cluster_log_topic(&args->partitions[index].log, &number);
+        const struct view_topic *topic = view_topic_by_id(service_metadata(op->origin), &id);
+        if (topic && !coordinator_is_topic(topic->name)) {
+            status = op_check(op, op_permission(OP_PRODUCE, topic->name), reterr);
+        }
     }
     return status;
 }
@@ -433,6 +457,8 @@ static enum status check_arguments(const struct op *op,
         return check_share_consumer(op, ((const struct share_fetch_op *)op)->group, action, reterr);
     case OP_SHARE_ACK:
         return check_share_consumer(op, ((const struct share_ack_op *)op)->group, action, reterr);
+    case OP_TXN_ADD:
+        return check_txn_partitions(op, action, reterr);
     case OP_PRODUCER_ID:
         if (session_may(session, op->origin, (struct acl_action){ACL_WRITE, ACL_TOPIC, {0}})) {
             return STATUS_OK;
@@ -512,7 +538,7 @@ enum status op_authorize(const struct op *op, struct pyr_error *reterr)
     if (rule->operation == 0) { /* ACC-2 */
         return deny(session, ACL_CLUSTER, "to be a superuser", reterr);
     }
-    struct acl_action action = {rule->operation, rule->resource, {0}};
+    struct acl_action action = op_permission(op->kind, (struct bytes){0});
     if (rule->resource != ACL_CLUSTER) {
         action.name = resource_name(op);
     }

@@ -460,8 +460,7 @@ static bool next_visible_group(const struct groups *groups, const struct op *op,
         session_may(op->session, broker, (struct acl_action){ACL_DESCRIBE, ACL_CLUSTER, {0}});
 
     while (offsets_group_next(groups->offsets, name)) {
-        if (sees_all ||
-            session_may(op->session, broker, (struct acl_action){ACL_DESCRIBE, ACL_GROUP, *name})) {
+        if (sees_all || session_may(op->session, broker, op_permission(OP_GROUP_LIST, *name))) {
             return true;
         }
     }

@@ -52,7 +52,7 @@ struct op_rules {
     /* The permission that the operation needs; authorize.c has the exceptions. */
     enum acl_resource resource;
     enum acl_operation operation;
-    bool is_listing; /* Any user may run it, and sees only what the ACLs allow. */
+    bool is_listing; /* Any user may run it, and sees only the items that the ACLs allow. */
     bool is_audited; /* It is an administrative change, which the audit log records. */
 };
 

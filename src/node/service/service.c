@@ -87,6 +87,13 @@ static const struct op_rules rules[OP_KIND_COUNT] = {
 #include "wire/ops.def"
 };
 
+struct acl_action op_permission(enum op_kind kind, struct bytes name)
+{
+    ASSERT(kind < OP_KIND_COUNT && rules[kind].operation != 0);
+
+    return (struct acl_action){rules[kind].operation, rules[kind].resource, name};
+}
+
 const struct op_rules *op_rules_of(const struct op *op)
 {
     ASSERT(op->kind < OP_KIND_COUNT);

@@ -126,7 +126,7 @@ void group_settings_list_start(struct broker_shard *broker, struct op *op)
         region_alloc(&op->results, count * GROUP_CONFIG_COUNT, sizeof *rows);
     result->rows = rows;
     for (size_t index = 0; rows && index < count; index++) {
-        const struct acl_action action = {ACL_DESCRIBE_CONFIGS, ACL_GROUP, groups[index].group};
+        const struct acl_action action = op_permission(op->kind, groups[index].group);
         if (session_may(op->session, broker, action)) {
             result->row_count += list_overrides(op, &groups[index], rows + result->row_count);
         } else if (wanted.count > 0) {

@@ -23,8 +23,7 @@ static void add_report(struct broker_shard *broker, struct wire_query_profile ro
 static void list_entries(struct broker_shard *broker, struct op *op, const char *user)
 {
     const struct query_log *log = broker->query_log;
-    bool sees_all =
-        session_may(op->session, broker, (struct acl_action){ACL_DESCRIBE, ACL_CLUSTER, {0}});
+    bool sees_all = session_may(op->session, broker, op_permission(op->kind, (struct bytes){0}));
     struct wire_query_profile *rows = region_alloc(&op->results, log->count, sizeof *rows);
     struct wire_message response = {.kind = WIRE_QUERY_LOG_RESPONSE,
                                     .version = WIRE_VERSION,

@@ -189,7 +189,7 @@ void node_status_start(struct broker_shard *broker, struct op *op)
         op_fail(broker, op, &error, (struct node_id){0});
         return;
     }
-    const struct acl_action describe = {ACL_DESCRIBE, ACL_CLUSTER, {0}};
+    const struct acl_action describe = op_permission(op->kind, (struct bytes){0});
     struct json json = json_to_strbuf(&text);
     json_begin_object(&json, NULL);
     put_shard(broker, session_may(op->session, broker, describe), &json);

@@ -355,7 +355,7 @@ static enum status list_ids(const struct txn_host *txns, struct message_op *op)
     *page = (struct wire_txn_rows){.rows = rows};
     for (uint32_t count = 0; rows && count < limit && txn_table_next(&txns->table, &cursor);
          count++) {
-        const struct acl_action action = {ACL_DESCRIBE, ACL_TRANSACTIONAL_ID, txn->id};
+        const struct acl_action action = op_permission(OP_TXN_LIST, txn->id);
         bool is_visible = session_may(op->op.session, txns->host.hosted->broker, action);
         if (is_visible && !args->has_producer) {
             rows[page->row_count++] = make_row(txns, txn, &op->op);

@@ -23,14 +23,14 @@ struct changes {
     uint32_t count;
 };
 
-/* Return whether the client may perform @operation on the cluster with a request of @count items.
+/* Return whether the client may run an operation of @kind with a request of @count items.
  * If not, set @outcome. */
 static bool may_start_access_change(struct kafka_call *call,
-                                    enum acl_operation operation,
+                                    enum op_kind kind,
                                     uint32_t count,
                                     struct kafka_outcome outcome)
 {
-    if (!kafka_check(call, (struct acl_action){operation, ACL_CLUSTER, {0}}, outcome)) {
+    if (!kafka_check(call, op_permission(kind, (struct bytes){0}), outcome)) {
         return false;
     }
     if (!view_is_ready(service_metadata(call->broker))) {
@@ -166,7 +166,7 @@ static void describe_acls(struct kafka_call *call)
 {
     struct kafka_describe_acls_response *response = &call->response.describe_acls;
     if (!has_acls(call, KAFKA_OUTCOME(response)) ||
-        !may_start_access_change(call, ACL_DESCRIBE, 0, KAFKA_OUTCOME(response))) {
+        !may_start_access_change(call, OP_ACCESS_LIST, 0, KAFKA_OUTCOME(response))) {
         return;
     }
     const struct access_table found = find_acls(call, &call->request.describe_acls);
@@ -205,7 +205,7 @@ void kafka_handle_create_acls(struct kafka_call *call)
                                         .host = wanted->host};
         struct kafka_outcome outcome = KAFKA_OUTCOME(&rows[index]);
         if (has_acls(call, outcome) &&
-            may_start_access_change(call, ACL_ALTER, request->creations_count, outcome) &&
+            may_start_access_change(call, OP_ACCESS_ALTER, request->creations_count, outcome) &&
             (acl.user.data || kafka_reject(outcome, KAFKA_INVALID_REQUEST,
                                            "a principal must have the form User:NAME"))) {
             changes_add(call, changes, acl, outcome, KAFKA_INVALID_REQUEST);
@@ -251,7 +251,7 @@ static void delete_acls(struct kafka_call *call)
     for (uint32_t index = 0; index < request->filters_count; index++) {
         struct kafka_outcome outcome = KAFKA_OUTCOME(&rows[index]);
         if (has_acls(call, outcome) &&
-            may_start_access_change(call, ACL_ALTER, request->filters_count, outcome)) {
+            may_start_access_change(call, OP_ACCESS_ALTER, request->filters_count, outcome)) {
             changes = changes ? changes : changes_create(call, WIRE_ACCESS_CHANGES_MAX);
             delete_matching(call, &request->filters[index], &rows[index], changes);
         }
@@ -300,7 +300,7 @@ static void describe_users(struct kafka_call *call)
     const struct kafka_describe_scram_request *request = &call->request.describe_scram;
     struct kafka_describe_scram_response *response = &call->response.describe_scram;
     const struct access_table all = service_metadata(call->broker)->access;
-    if (!may_start_access_change(call, ACL_DESCRIBE, request->users_count,
+    if (!may_start_access_change(call, OP_ACCESS_LIST, request->users_count,
                                  KAFKA_OUTCOME(response))) {
         return;
     }
@@ -347,7 +347,7 @@ static bool may_change(struct kafka_call *call,
     response->results[at].user = entry.user;
     *ret_outcome = KAFKA_OUTCOME(&response->results[at]);
 
-    if (!may_start_access_change(call, ACL_ALTER, count, *ret_outcome)) {
+    if (!may_start_access_change(call, OP_ACCESS_ALTER, count, *ret_outcome)) {
         return false;
     }
     for (uint32_t index = 0; index < changes->count; index++) {
@@ -481,7 +481,7 @@ static void describe_quotas(struct kafka_call *call)
     const struct kafka_describe_quotas_request *request = &call->request.describe_quotas;
     struct kafka_describe_quotas_response *response = &call->response.describe_quotas;
     const struct access_table all = service_metadata(call->broker)->access;
-    if (!may_start_access_change(call, ACL_DESCRIBE_CONFIGS, request->components_count,
+    if (!may_start_access_change(call, OP_CONFIG_LIST, request->components_count,
                                  KAFKA_OUTCOME(response))) {
         return;
     }
@@ -554,7 +554,7 @@ void kafka_handle_alter_quotas(struct kafka_call *call)
         struct kafka_outcome outcome = KAFKA_OUTCOME(&rows[index]);
         rows[index].entity = request->entries[index].entity;
         rows[index].entity_count = request->entries[index].entity_count;
-        if (may_start_access_change(call, ACL_ALTER_CONFIGS, request->entries_count, outcome)) {
+        if (may_start_access_change(call, OP_CONFIG_ALTER, request->entries_count, outcome)) {
             changes =
                 changes ? changes : changes_create(call, request->entries_count * QUOTA_TYPE_COUNT);
             add_quotas(call, &request->entries[index], changes, outcome);

@@ -191,19 +191,13 @@ struct kafka_current_leader *kafka_leader_hint(struct kafka_call *call,
 
 /* -- Authorization, for what a handler answers without an operation -- */
 
-/** Return whether the client may perform @operation on the @resource called @name. Nothing is
+/** Return whether the client may run an operation of @kind on the resource @name. Nothing is
  * recorded, so this suits listings. */
-bool kafka_may(struct kafka_call *call,
-               enum acl_operation operation,
-               enum acl_resource resource,
-               struct bytes name);
+bool kafka_may(struct kafka_call *call, enum op_kind kind, struct bytes name);
 
-/** Return KAFKA_NONE if the client may perform @operation on the @resource called @name. Otherwise
+/** Return KAFKA_NONE if the client may run an operation of @kind on the resource @name. Otherwise
  * record the refusal, and return the error code. */
-int16_t kafka_authorize(struct kafka_call *call,
-                        enum acl_operation operation,
-                        enum acl_resource resource,
-                        struct bytes name);
+int16_t kafka_authorize(struct kafka_call *call, enum op_kind kind, struct bytes name);
 
 /* -- Errors -- */
 

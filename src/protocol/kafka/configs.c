@@ -240,7 +240,7 @@ static void describe_group(const struct description *description)
     struct bytes name = description->resource->resource_name;
     const struct group_config config = service_group_config(call->broker, name);
 
-    if (!kafka_check(call, (struct acl_action){ACL_DESCRIBE_CONFIGS, ACL_GROUP, name}, outcome)) {
+    if (!kafka_check(call, op_permission(OP_GROUP_CONFIG_LIST, name), outcome)) {
         return;
     }
     if (name.count == 0) {
@@ -277,8 +277,9 @@ static void describe_resource(const struct description *description)
         type == RESOURCE_TOPIC ? view_topic_by_name(service_metadata(call->broker), name) : NULL;
     bool is_broker = type == RESOURCE_BROKER && check_broker(call, name, outcome);
 
+    /* No operation has this permission, because native clients get the settings with a topic. */
     const struct acl_action on_topic = {ACL_DESCRIBE_CONFIGS, ACL_TOPIC, name};
-    const struct acl_action on_cluster = {ACL_DESCRIBE_CONFIGS, ACL_CLUSTER, {0}};
+    const struct acl_action on_cluster = op_permission(OP_CONFIG_LIST, name);
     if (!kafka_check(call, type == RESOURCE_TOPIC ? on_topic : on_cluster, outcome)) {
         return;
     }
@@ -345,8 +346,7 @@ static void list_resources(struct kafka_call *call)
     /* Each type is one bit. Version 0 lists only client metrics, which Pyralog does not have. */
     unsigned types = call->version > 0 && request->resource_types_count == 0 ? ALL_TYPES : 0;
 
-    response->error_code =
-        kafka_authorize(call, ACL_DESCRIBE_CONFIGS, ACL_CLUSTER, (struct bytes){0});
+    response->error_code = kafka_authorize(call, OP_CONFIG_LIST, (struct bytes){0});
     if (!view->is_current) {
         response->error_code = KAFKA_REQUEST_TIMED_OUT;
     }
@@ -425,7 +425,7 @@ static void alter_broker(struct kafka_call *call,
                          const struct topic_config_changes *changes,
                          struct kafka_outcome outcome)
 {
-    if (!kafka_check(call, (struct acl_action){ACL_ALTER_CONFIGS, ACL_CLUSTER, {0}}, outcome)) {
+    if (!kafka_check(call, op_permission(OP_CONFIG_ALTER, (struct bytes){0}), outcome)) {
         return;
     }
     for (uint32_t index = 0; index < changes->count; index++) {

@@ -143,7 +143,7 @@ static void check_idle_entries(struct kafka_call *call, struct fetch_session *se
         int32_t number = 0;
         const struct topic_id id = cluster_log_topic(&entry->watch.op.log, &number);
         const struct view_topic *topic = view_topic_by_id(view, &id);
-        if (!topic || !kafka_may(call, ACL_READ, ACL_TOPIC, topic->name)) {
+        if (!topic || !kafka_may(call, OP_FETCH, topic->name)) {
             activate(entry);
         }
     }

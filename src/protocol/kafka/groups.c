@@ -64,7 +64,7 @@ struct group_op *kafka_group_op(struct kafka_call *call,
         group = bytes_of_text(KAFKA_EMPTY_GROUP);
     }
     /* Every permission on a group implies this one. The service checks the operation's own. */
-    *ret_error = kafka_authorize(call, ACL_DESCRIBE, ACL_GROUP, group);
+    *ret_error = kafka_authorize(call, OP_GROUP_DESCRIBE, group);
     if (*ret_error != KAFKA_NONE) {
         return NULL;
     }
@@ -177,8 +177,8 @@ static void fill_coordinator(struct kafka_call *call, struct kafka_find_coordina
         result->error_code = KAFKA_INVALID_REQUEST;
         result->error_message =
             kafka_format(call, "Pyralog has no coordinators for key type %d", key_type);
-    } else if (kafka_authorize(call, ACL_DESCRIBE, is_txn ? ACL_TRANSACTIONAL_ID : ACL_GROUP,
-                               result->key) == kafka_error_of(denial)) {
+    } else if (kafka_authorize(call, is_txn ? OP_TXN_DESCRIBE : OP_GROUP_DESCRIBE, result->key) ==
+               kafka_error_of(denial)) {
         result->error_code = kafka_error_of(denial);
         result->error_message = bytes_of_text(status_text(denial));
     } else if (node) {

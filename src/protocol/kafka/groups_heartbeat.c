@@ -136,7 +136,7 @@ static void on_heartbeat(struct kafka_call *call, struct op *op, void *ctx)
 
 static int16_t authorize_topic(struct kafka_call *call, struct bytes name)
 {
-    int16_t error = kafka_authorize(call, ACL_DESCRIBE, ACL_TOPIC, name);
+    int16_t error = kafka_authorize(call, OP_METADATA, name);
 
     /* With any other error, this node's ACLs may be out of date. */
     return (int16_t)(error == KAFKA_NONE || error == KAFKA_TOPIC_AUTHORIZATION_FAILED

@@ -27,7 +27,7 @@ static int16_t row_init(struct kafka_call *call,
                         int32_t number)
 {
     const struct view_topic *topic = view_topic_by_name(service_metadata(call->broker), name);
-    int16_t refusal = (int16_t)(name.data ? kafka_authorize(call, ACL_READ, ACL_TOPIC, name)
+    int16_t refusal = (int16_t)(name.data ? kafka_authorize(call, OP_FETCH, name)
                                           : KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
 
     if (refusal != KAFKA_NONE) {
@@ -280,7 +280,7 @@ static void list_requested(struct kafka_call *call,
         if (error == KAFKA_NONE && !topic->name.data) {
             error = KAFKA_UNKNOWN_TOPIC_ID;
         } else if (error == KAFKA_NONE) {
-            error = kafka_authorize(call, ACL_DESCRIBE, ACL_TOPIC, topic->name);
+            error = kafka_authorize(call, OP_METADATA, topic->name);
         }
         if (error == KAFKA_NOT_LEADER_OR_FOLLOWER) { /* This node's ACLs may be out of date. */
             error = result->error_code = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
@@ -372,7 +372,7 @@ static bool resolve_topics(struct kafka_call *call, struct group_fetch *group)
             named->name = kafka_name_of_id(call, named->topic_id);
         }
         const struct view_topic *topic =
-            kafka_may(call, ACL_DESCRIBE, ACL_TOPIC, named->name)
+            kafka_may(call, OP_METADATA, named->name)
                 ? view_topic_by_name(service_metadata(call->broker), named->name)
                 : NULL;
         const struct topic_id id = topic ? topic->topic.id : (struct topic_id){0};

@@ -294,7 +294,7 @@ static void wanted_fill(struct kafka_call *call,
         wanted->name.data ? view_topic_by_name(view, wanted->name) : NULL;
     int16_t refusal = KAFKA_NONE;
     if (wanted->name.data) {
-        refusal = kafka_authorize(call, ACL_DESCRIBE, ACL_TOPIC, wanted->name);
+        refusal = kafka_authorize(call, OP_METADATA, wanted->name);
     }
     if (topic && refusal == KAFKA_NONE && bytes_equal(wanted->name, view_kafka_name(topic->name))) {
         topic_fill(call, view, topic, row);
@@ -323,7 +323,7 @@ static void respond(struct kafka_call *call)
         call, response, topics, lookup->is_all ? view->topic_count : lookup->topic_count);
     response->topics_count = lookup->topic_count;
     for (uint32_t index = 0; lookup->is_all && index < view->topic_count; index++) {
-        if (kafka_may(call, ACL_DESCRIBE, ACL_TOPIC, view->topics[index]->name)) {
+        if (kafka_may(call, OP_METADATA, view->topics[index]->name)) {
             topic_fill(call, view, view->topics[index], &rows[response->topics_count++]);
         }
     }
@@ -383,8 +383,7 @@ static void create_missing(struct kafka_call *call, const struct metadata_view *
     for (uint32_t index = 0; index < lookup->topic_count; index++) {
         struct wanted *wanted = &lookup->topics[index];
         if (!wanted->name.data || view_topic_by_name(view, wanted->name) ||
-            !is_creatable(wanted->name) ||
-            !kafka_may(call, ACL_DESCRIBE, ACL_TOPIC, wanted->name)) {
+            !is_creatable(wanted->name) || !kafka_may(call, OP_METADATA, wanted->name)) {
             continue;
         }
         if (count++ >= KAFKA_AUTO_CREATE_TOPICS_MAX) {
@@ -410,7 +409,7 @@ static void create_offsets_topic(struct kafka_call *call)
     for (uint32_t index = 0; index < lookup->topic_count; index++) {
         struct wanted *wanted = &lookup->topics[index];
         if (bytes_equal(wanted->name, bytes_of_text(OFFSETS_KAFKA_TOPIC)) &&
-            kafka_may(call, ACL_DESCRIBE, ACL_TOPIC, wanted->name)) {
+            kafka_may(call, OP_METADATA, wanted->name)) {
             wanted->is_new = kafka_create_internal_topic(call, OFFSETS_TOPIC) != NULL;
             return;
         }
@@ -461,7 +460,7 @@ static void resolve(struct kafka_call *call)
         struct topic_id id;
         memcpy(id.value, named->topic_id.value, TOPIC_ID_BYTES);
         const struct view_topic *topic = has_id(named) ? view_topic_by_id(view, &id) : NULL;
-        if (topic && kafka_may(call, ACL_DESCRIBE, ACL_TOPIC, topic->name)) {
+        if (topic && kafka_may(call, OP_METADATA, topic->name)) {
             topics[index].name = kafka_copy(call, view_kafka_name(topic->name));
         } else if (has_id(named)) {
             topics[index].error = topic ? KAFKA_TOPIC_AUTHORIZATION_FAILED : KAFKA_NONE;
@@ -524,7 +523,7 @@ static bool select_page(struct kafka_call *call,
                                            : request->topics[index].name;
         has_first |= bytes_equal(name, first);
         if (kv_compare(name, first) >= 0 &&
-            (!lookup->is_all || kafka_may(call, ACL_DESCRIBE, ACL_TOPIC, name))) {
+            (!lookup->is_all || kafka_may(call, OP_METADATA, name))) {
             lookup->topics[count++].name = kafka_copy(call, name);
         }
     }

@@ -194,7 +194,7 @@ void kafka_handle_alter_partition_reassignments(struct kafka_call *call)
 {
     call->response.alter_partition_reassignments.allow_replication_factor_change =
         call->request.alter_partition_reassignments.allow_replication_factor_change;
-    if (kafka_check(call, (struct acl_action){ACL_ALTER, ACL_CLUSTER, {0}},
+    if (kafka_check(call, op_permission(OP_REASSIGN, (struct bytes){0}),
                     KAFKA_OUTCOME(&call->response.alter_partition_reassignments))) {
         kafka_await_metadata(call, reassign_topics);
     }
@@ -266,7 +266,7 @@ static void list_reassignments(struct kafka_call *call)
 
 void kafka_handle_list_partition_reassignments(struct kafka_call *call)
 {
-    if (kafka_check(call, (struct acl_action){ACL_DESCRIBE, ACL_CLUSTER, {0}},
+    if (kafka_check(call, op_permission(OP_NODE_STATUS, (struct bytes){0}),
                     KAFKA_OUTCOME(&call->response.list_partition_reassignments))) {
         kafka_await_metadata(call, list_reassignments);
     }
@@ -401,7 +401,7 @@ void kafka_handle_elect_leaders(struct kafka_call *call)
     int8_t type = call->request.elect_leaders.election_type;
 
     call->response.elect_leaders.error_code =
-        kafka_authorize(call, ACL_ALTER, ACL_CLUSTER, (struct bytes){0});
+        kafka_authorize(call, OP_LEADER_REQUEST, (struct bytes){0});
     if (call->response.elect_leaders.error_code != KAFKA_NONE) {
         return;
     }
@@ -492,7 +492,7 @@ void kafka_handle_describe_log_dirs(struct kafka_call *call)
     struct log_usage_op *ops = KAFKA_NEW(call, struct log_usage_op, dir->shards);
 
     call->response.describe_log_dirs.error_code =
-        kafka_authorize(call, ACL_DESCRIBE, ACL_CLUSTER, (struct bytes){0});
+        kafka_authorize(call, OP_LOG_USAGE, (struct bytes){0});
     if (call->response.describe_log_dirs.error_code != KAFKA_NONE) {
         return;
     }
@@ -554,7 +554,7 @@ void kafka_handle_alter_replica_log_dirs(struct kafka_call *call)
 {
     const struct kafka_alter_replica_log_dirs_request *request =
         &call->request.alter_replica_log_dirs;
-    int16_t refusal = kafka_authorize(call, ACL_ALTER, ACL_CLUSTER, (struct bytes){0});
+    int16_t refusal = kafka_authorize(call, OP_REASSIGN, (struct bytes){0});
     size_t count = 0;
 
     for (uint32_t index = 0; index < request->dirs_count; index++) {

@@ -2,22 +2,16 @@
 #include "node/service/metadata_view.h"
 #include "protocol/kafka/call.h"
 
-bool kafka_may(struct kafka_call *call,
-               enum acl_operation operation,
-               enum acl_resource resource,
-               struct bytes name)
+bool kafka_may(struct kafka_call *call, enum op_kind kind, struct bytes name)
 {
-    return session_may(call->session, call->broker, (struct acl_action){operation, resource, name});
+    return session_may(call->session, call->broker, op_permission(kind, name));
 }
 
-int16_t kafka_authorize(struct kafka_call *call,
-                        enum acl_operation operation,
-                        enum acl_resource resource,
-                        struct bytes name)
+int16_t kafka_authorize(struct kafka_call *call, enum op_kind kind, struct bytes name)
 {
-    enum status status =
-        session_check(call->session, (struct acl_action){operation, resource, name}, NULL);
-    bool has_coordinator = resource == ACL_GROUP || resource == ACL_TRANSACTIONAL_ID;
+    const struct acl_action action = op_permission(kind, name);
+    enum status status = session_check(call->session, action, NULL);
+    bool has_coordinator = action.resource == ACL_GROUP || action.resource == ACL_TRANSACTIONAL_ID;
     return (int16_t)(status == STATUS_BUSY && has_coordinator ? KAFKA_NOT_COORDINATOR
                                                               : kafka_error_of(status));
 }
@@ -26,7 +20,7 @@ int16_t kafka_route(struct kafka_call *call, struct op *op, struct bytes topic, 
 {
     const struct metadata_view *view = service_metadata(call->broker);
     const struct view_partition *partition = view_partition(view_topic_by_name(view, topic), index);
-    int16_t refusal = kafka_authorize(call, ACL_DESCRIBE, ACL_TOPIC, topic);
+    int16_t refusal = kafka_authorize(call, OP_METADATA, topic);
     if (refusal != KAFKA_NONE) {
         return refusal;
     }

@@ -349,7 +349,7 @@ static void finish_share_fetch(struct kafka_call *call)
     const struct share_call *share = call->state;
     struct kafka_share_fetch_response *response = share->response;
     if (response->error_code == KAFKA_NONE && /* ACC-2: the request may have waited for long. */
-        !kafka_may(call, ACL_READ, ACL_GROUP, share->session.group)) {
+        !kafka_may(call, OP_SHARE_SESSION, share->session.group)) {
         response->error_code = KAFKA_GROUP_AUTHORIZATION_FAILED;
     }
     uint32_t count = response->error_code == KAFKA_NONE ? share->part_count : 0;

@@ -13,13 +13,14 @@ struct named_topic {
     int16_t refusal;
 };
 
-/* Look up the topic @name, on which the client needs @operation. Copy its id to @ret_id. */
+/* Look up the topic @name, on which the client must be allowed an operation of @kind. Copy its id
+ * to @ret_id. */
 static struct named_topic find_named_topic(struct kafka_call *call,
-                                           enum acl_operation operation,
+                                           enum op_kind kind,
                                            struct bytes name,
                                            struct kafka_uuid *ret_id)
 {
-    struct named_topic topic = {.refusal = kafka_authorize(call, operation, ACL_TOPIC, name)};
+    struct named_topic topic = {.refusal = kafka_authorize(call, kind, name)};
 
     if (topic.refusal == KAFKA_NONE) {
         topic.known = view_topic_by_name(service_metadata(call->broker), name);
@@ -125,7 +126,7 @@ static void list_requested_share_offsets(struct kafka_call *call,
         const struct kafka_share_offsets_request_topic *given = &wanted->topics[at];
         struct kafka_share_offsets_topic *listed = &result->topics[at];
         const struct named_topic topic =
-            find_named_topic(call, ACL_DESCRIBE, given->topic_name, &listed->topic_id);
+            find_named_topic(call, OP_METADATA, given->topic_name, &listed->topic_id);
         listed->topic_name = given->topic_name;
         listed->partitions = partition;
         listed->partitions_count = given->partitions_count;
@@ -185,7 +186,7 @@ static uint32_t add_resets(struct kafka_call *call,
                            struct wire_group_offset *rows)
 {
     const struct named_topic topic =
-        find_named_topic(call, ACL_READ, given->topic_name, &result->topic_id);
+        find_named_topic(call, OP_FETCH, given->topic_name, &result->topic_id);
     uint32_t count = 0;
 
     result->topic_name = given->topic_name;
@@ -278,7 +279,7 @@ void kafka_handle_delete_share_group_offsets(struct kafka_call *call)
         struct kafka_share_delete_topic *result = &response->responses[index];
         result->topic_name = request->topics[index].topic_name;
         const struct named_topic topic =
-            find_named_topic(call, ACL_READ, result->topic_name, &result->topic_id);
+            find_named_topic(call, OP_FETCH, result->topic_name, &result->topic_id);
         if (check_partition(&topic, 0, KAFKA_OUTCOME(result)) &&
             kafka_partition_set_add(seen, view_partition(topic.known, 0))) {
             rows[deletion->args.offsets.offset_count++].topic = topic.id;

@@ -26,8 +26,8 @@ struct message_op *kafka_txn_op(struct kafka_call *call,
     const struct metadata_view *view = service_metadata(call->broker);
     const struct view_partition *partition = kafka_coordinator_partition(view, TXN_TOPIC, id);
 
-    *ret_error = kafka_authorize(call, kind == OP_TXN_DESCRIBE ? ACL_DESCRIBE : ACL_WRITE,
-                                 ACL_TRANSACTIONAL_ID, id);
+    /* The permission of OP_TXN_VERIFY is on the cluster, and the caller has checked it. */
+    *ret_error = kafka_authorize(call, kind == OP_TXN_VERIFY ? OP_TXN_ADD : kind, id);
     if (*ret_error != KAFKA_NONE) {
         return NULL;
     }
@@ -140,7 +140,7 @@ static uint32_t find_logs(struct kafka_call *call,
 {
     const struct view_topic *known =
         view_topic_by_name(service_metadata(call->broker), topic->name);
-    int16_t refusal = kafka_authorize(call, ACL_WRITE, ACL_TOPIC, topic->name);
+    int16_t refusal = kafka_authorize(call, OP_PRODUCE, topic->name);
     uint32_t count = 0;
 
     if (cluster_topic_is_internal(topic->name)) {
@@ -208,8 +208,7 @@ void kafka_handle_add_partitions_to_txn(struct kafka_call *call)
     struct kafka_add_partitions_to_txn_response *response = &call->response.add_partitions_to_txn;
 
     if (call->version >= ADD_VERSION_BATCHED) { /* Kafka reserves these versions for brokers. */
-        response->error_code =
-            kafka_authorize(call, ACL_CLUSTER_ACTION, ACL_CLUSTER, (struct bytes){0});
+        response->error_code = kafka_authorize(call, OP_TXN_VERIFY, (struct bytes){0});
     } else {
         *KAFKA_ROWS(call, request, transactions, 1) = (struct kafka_txn_addition){
             request->transactional_id, request->producer_id, request->producer_epoch,
@@ -258,7 +257,7 @@ void kafka_handle_add_offsets_to_txn(struct kafka_call *call)
     if (!add) {
         return;
     }
-    *error = kafka_authorize(call, ACL_READ, ACL_GROUP, request->group_id);
+    *error = kafka_authorize(call, OP_OFFSETS_COMMIT, request->group_id);
     if (*error == KAFKA_NONE) {
         add->args.txn.producer = request->producer_id;
         add->args.txn.epoch = request->producer_epoch;

@@ -999,6 +999,24 @@ TEST(access, a_deletion_shows_only_a_reader_whether_the_key_existed)
     cluster_sim_destroy(world.cluster);
 }
 
+/* The Kafka front end checks these too, but only to choose its error codes. */
+TEST(access, an_operation_is_checked_for_every_resource_that_it_names)
+{
+    const struct wire_access id = allow(ACL_WRITE, ACL_TRANSACTIONAL_ID, "billing");
+    open_queue();
+    alter(allow(ACL_READ, ACL_TOPIC, ASK_TOPIC), 0);
+    alter(id, 0);
+    struct message_op add = {.op.kind = OP_TXN_ADD,
+                             .args.txn = {.id = id.name,
+                                          .partitions = &(struct wire_txn_partition){world.log},
+                                          .partition_count = 1}};
+
+    CHECK_INT(run_as("ann", 0, &add.op), STATUS_TOPIC_DENIED);
+    CHECK_INT(acquire_as("ann"), STATUS_GROUP_DENIED);
+    CHECK_INT(reject_as("ann"), STATUS_GROUP_DENIED);
+    cluster_sim_destroy(world.cluster);
+}
+
 /* -- Logins -- */
 
 TEST(access, ends_the_login_of_a_deleted_credential)
