@@ -15,6 +15,7 @@
 #include "base/assert.h"
 #include "base/parse.h"
 #include "base/time_units.h"
+#include "metadata/topics.h"
 #include "quorum/sizes.h"
 
 /* Maximum number of partitions that the report lists by name for one problem. */
@@ -38,6 +39,7 @@ static const struct {
     {"listener_missing", true},
     {"listeners_disabled", true},
     {"link_slow", true},
+    {"single_replica", true},
     {"transaction_open", true},
     {"upload_delayed", true},
     {"appends_stalled", false},
@@ -667,6 +669,39 @@ static void report_uploads(const struct diagnosis *diagnosis,
     }
 }
 
+/* Warn of the partitions that have one replica, although other nodes could hold more. */
+static void report_single_replicas(const struct diagnosis *diagnosis, struct findings *findings)
+{
+    const struct view *view = diagnosis->now;
+    struct group group = {.count = 0};
+    uint32_t node_count = 0;
+
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        node_count += !view->response->nodes[index].is_leaving;
+    }
+    for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
+        const struct snapshot_partition *partition = &view->partitions[index];
+        /* The cluster adds replicas to its internal topics by itself. */
+        if (partition->row->replica_count == 1 &&
+            !cluster_topic_is_internal(partition->topic->name)) {
+            group_add(&group, partition);
+        }
+    }
+    if (node_count < 2 || group.count == 0) {
+        return;
+    }
+    struct finding *finding = finding_add(findings, "single_replica");
+    put_group(&group, finding->what);
+    finding_say(finding->what,
+                " ha%s only one replica, although the cluster has %" PRIu32 " nodes.",
+                group.count == 1 ? "s" : "ve", node_count);
+    finding_say(finding->why, "Such a partition is unavailable while its node is down, and is lost "
+                              "with that node's disk.");
+    finding_say(finding->next,
+                "Unless that is intended, run pyralog topic alter --replicas=%" PRIu32 " TOPIC.",
+                MIN(node_count, 3));
+}
+
 static void collect_findings(const struct diagnosis *diagnosis, struct findings *findings)
 {
     const struct view *view = diagnosis->now;
@@ -691,6 +726,7 @@ static void collect_findings(const struct diagnosis *diagnosis, struct findings 
         report_failed_replicas(&view->partitions[index], findings);
         report_stalled_appends(diagnosis, &view->partitions[index], findings);
     }
+    report_single_replicas(diagnosis, findings);
 }
 
 static bool has_finding(const struct findings *findings, const char *kind)

@@ -122,6 +122,55 @@ TEST(diagnose, starts_with_the_backlog_that_fills_a_disk)
     check_full_disk(0, "disk_full", "pyralog doctor");
 }
 
+/* Return the findings for the topic @name with one replica, in a cluster of @node_count nodes. The
+ * caller must free them. */
+static struct findings *diagnose_single_replica(const char *name, uint32_t node_count)
+{
+    static const struct wire_node rows[] = {{.node = {1}}, {.node = {2}}};
+    static struct view_node nodes[] = {{.row = &rows[0], .is_up = true},
+                                       {.row = &rows[1], .is_up = true}};
+    const struct wire_partition row = {.replica_count = 1};
+    const struct wire_topic topic = {.name = bytes_of_text(name),
+                                     .settings = {.replication_factor = 1, .write_quorum = 1}};
+    struct view_replica replica = {.node = {1},
+                                   .has_response = true,
+                                   .status.role = REPORTED_LEADER};
+    struct snapshot_partition partition = {.topic = &topic,
+                                           .row = &row,
+                                           .name = "orders-0",
+                                           .leader = {1},
+                                           .replicas = &replica,
+                                           .all_replica_count = 1};
+    const struct wire_metadata_response response = {.nodes = rows, .node_count = node_count};
+    struct view view = {.response = &response,
+                        .nodes = nodes,
+                        .partitions = &partition,
+                        .partition_count = 1,
+                        .by_name = (uint32_t[2]){0}};
+    struct diagnosis diagnosis = {.before = &view, .now = &view, .count = 1};
+    replica.partition = &partition;
+
+    CHECK_INT(diagnose(NULL, &diagnosis, NULL, NULL), PYR_OK);
+    return diagnosis.findings;
+}
+
+TEST(diagnose, warns_of_a_single_replica_in_a_larger_cluster)
+{
+    struct findings *larger = diagnose_single_replica("orders", 2);
+    struct findings *alone = diagnose_single_replica("orders", 1);
+    struct findings *internal = diagnose_single_replica("__offsets", 2);
+
+    CHECK_INT(larger->problem_count, 0);
+    CHECK_INT(larger->count, 1);
+    CHECK_TEXT(larger->rows[0].what,
+               "orders-0 has only one replica, although the cluster has 2 nodes.");
+    CHECK_INT(alone->count, 0);
+    CHECK_INT(internal->count, 0);
+    free(larger);
+    free(alone);
+    free(internal);
+}
+
 /* The pages have the keys of version 0.1.0, which a rolling upgrade depends on. */
 TEST(node_status, merges_the_shards_of_an_old_node)
 {
