@@ -33,6 +33,7 @@ static const struct {
     {"cache_full", true},
     {"disk_slow", true},
     {"clients_throttled", true},
+    {"dead_letters_blocked", true},
     {"group_past_end", true},
     {"group_topics_ignored", true},
     {"share_group_blocked", true},

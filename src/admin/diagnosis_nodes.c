@@ -486,6 +486,9 @@ static const struct node_warning {
     {"clients_throttled", "delays clients that exceed a quota",
      "If that is not intended, find the quota with pyralog user list, and raise it with pyralog "
      "user quota."},
+    {"dead_letters_blocked", "cannot write the dead letters of a share group",
+     "Have the group's owner fix that cause, or name another topic with pyralog group config. "
+     "The dead letters are kept until then."},
     {"group_topics_ignored", "assigns no new topics or partitions to a group that is at a limit",
      "Subscribe to fewer topics, or simplify the regular expression. See the limits in "
      "docs/guides/groups.md."},

@@ -226,23 +226,33 @@ void health_on_event(struct broker_shard *broker, const char *event, const char 
     }
 }
 
-/* Report the first share group of @hosted that cannot store its state or write a dead letter. */
+/* Report the share groups of @hosted that cannot store their state or write a dead letter. The
+ * latter is only a warning: a group's owner chooses the topic, and a fault of the cluster in that
+ * topic has a report of its own. */
 static void check_share_groups(const struct hosted_partition *hosted)
 {
     static const char activity[] = "share groups";
+    struct broker_shard *broker = hosted->broker;
     struct share_status share = {0};
     struct pyr_error error;
+    bool is_failing = false;
 
     while (share_host_next(hosted, &share)) {
-        if (share.stall) {
-            (void)err_set(&error, PYR_ERR_FAILED, "share group '%.*s' %s",
-                          (int)MIN(share.group.count, 64), (const char *)share.group.data,
-                          share.stall);
-            record_failure(hosted->broker, &hosted->id, activity, FAILURE_EVENT, error.message);
-            return;
+        if (!share.stall) {
+            continue;
+        }
+        (void)err_set(&error, PYR_ERR_FAILED, "share group '%.*s' %s",
+                      (int)MIN(share.group.count, 64), (const char *)share.group.data, share.stall);
+        if (!share.is_dead_letter_stall) {
+            record_failure(broker, &hosted->id, activity, FAILURE_EVENT, error.message);
+            is_failing = true;
+        } else if (share.stalled_ns >= PROBLEM_NS) {
+            health_warn(broker, "dead_letters_blocked", error.message, broker->now_ns);
         }
     }
-    record_success(hosted->broker, &hosted->id, activity);
+    if (!is_failing) {
+        record_success(broker, &hosted->id, activity);
+    }
 }
 
 void health_step(struct broker_shard *broker)

@@ -645,6 +645,7 @@ bool share_host_next(const struct hosted_partition *hosted, struct share_status 
         .archiving = (uint32_t)state->archiving_count,
         .is_window_full = share->is_loaded && share_partition_is_full(state),
         .stalled_ns = is_failing ? hosted->broker->now_ns - retry->since_ns : 0,
-        .stall = is_failing ? retry->error.message : NULL};
+        .stall = is_failing ? retry->error.message : NULL,
+        .is_dead_letter_stall = is_failing && retry == &share->write_retry};
     return true;
 }

@@ -89,6 +89,7 @@ struct share_status {
     bool is_window_full;
     uint64_t stalled_ns; /* For how long `stall` has applied. */
     const char *stall;   /* Why loading, saving or a dead letter keeps failing, or NULL. */
+    bool is_dead_letter_stall;
 };
 
 /* -- share_host.c -- */

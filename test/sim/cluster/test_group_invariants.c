@@ -15,6 +15,7 @@
 
 #include "base/time_units.h"
 #include "lib/case.h"
+#include "node/internal.h"
 #include "node/node_limits.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/fuzz.h"
@@ -469,6 +470,29 @@ TEST(queues, keep_dead_letters_until_they_can_be_written)
 static void delete_or_restore(enum wire_kind kind, const char *topic, uint8_t request)
 {
     CHECK_INT(ask_delete_or_restore(fixture.cluster, NODES, kind, topic, request), PYR_OK);
+}
+
+TEST(queues, with_a_broken_dead_letter_topic_leave_the_cluster_healthy)
+{
+    bool has_warning = false;
+    start_queue();
+    delete_or_restore(WIRE_TOPIC_DELETE, "topic_dlq", 9);
+    run_ms(1000);
+    CHECK_TEXT(fetch(FIRST), "a1b1c1");
+    CHECK_INT(acknowledge(FIRST, 0, SHARE_REJECT), KAFKA_NONE);
+    run_ms(6000);
+
+    for (int32_t number = 0; number < NODES; number++) {
+        for (uint32_t index = 0; index < cluster_sim_shard_count(fixture.cluster, number);
+             index++) {
+            const struct broker_shard *broker = cluster_sim_broker(fixture.cluster, number, index);
+            CHECK_INT(health_problem_count(broker, false), 0);
+            has_warning |= broker->health.count == 1 &&
+                           strcmp(broker->health.series[0].activity, "dead_letters_blocked") == 0;
+        }
+    }
+    CHECK(has_warning);
+    stop();
 }
 
 /* Checks SHR-4. The coordinator searches for dead letters several times while their source is
