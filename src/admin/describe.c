@@ -102,6 +102,9 @@ static void put_partition(struct json *json, const struct snapshot_partition *pa
         json_put_int(json, "committed", leader->status.committed);
         json_put_uint(json, "bytes", leader->status.bytes);
     }
+    if (leader && leader->status.txn_age_ms > 0) {
+        json_put_uint(json, "open_transaction_ms", leader->status.txn_age_ms);
+    }
     if (leader && leader->status.is_tiered) {
         json_begin_object(json, "remote");
         json_put_int(json, "local_start", leader->status.local_start);

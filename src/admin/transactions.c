@@ -4,7 +4,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "admin/format.h"
 #include "admin/listing.h"
@@ -257,7 +256,7 @@ bool transactions_are_open(struct client *client, const char *name)
 
 void transactions_note(struct client *client, const char *name, const char *effect)
 {
-    if (isatty(STDERR_FILENO) && transactions_are_open(client, name)) {
+    if (transactions_are_open(client, name)) {
         (void)fflush(stdout);
         (void)fprintf(stderr, "note: an open transaction in '%s' %s; see pyralog txn list\n", name,
                       effect);

@@ -53,8 +53,7 @@ int64_t transactions_first_open(struct client *client, struct client_partition *
 /** Like transactions_first_open(), but return whether any partition of topic @name has one. */
 bool transactions_are_open(struct client *client, const char *name);
 
-/** If topic @name has an open transaction, print a note about its @effect to standard error. This
- * takes extra requests, so it does nothing unless standard error is a terminal. */
+/** If topic @name has an open transaction, print a note about its @effect to standard error. */
 void transactions_note(struct client *client, const char *name, const char *effect);
 
 /** Abort the ongoing transaction of @id, and fence its producer. PYR_ERR_NOT_FOUND: there is no

@@ -11,6 +11,7 @@ const BATCH_RECORDS = 50;
 const KEPT_RECORDS_MAX = 1000;
 const PARTITIONS_MAX = 64; // Searched at once.
 const SCAN_RECORDS = 200_000; // Searched by one statement, which has a time limit.
+const HELD_MS = 2000; // The live tail mentions a transaction that has been open this long.
 const MODES =
   [["newest", "Newest records"], ["oldest", "Oldest records"], ["offset", "From an offset"],
   ["time", "From a time"], ["key", "With a key"], ["text", "With a text in the value"]];
@@ -74,11 +75,20 @@ async function* merge(readers, sign) {
   }
 }
 
+const choose = (topic, partition) =>
+  topic.partitions.filter((row) => !partition || row.partition === +partition);
+
+/** Return a note if any of `partitions` has a transaction that has been open for over `ms`. */
+function transactionNote(partitions, ms) {
+  const count = partitions.filter((row) => row.open_transaction_ms > ms).length;
+  if (count === 0) return "";
+  return ` · an open transaction holds back later records of ${plural(count, "partition")}`;
+}
+
 /** Start the search that the form's `values` describe. Return its records, and a caveat. */
 async function search(name, values, signal) {
   const topic = await get(path("topics", name), {}, signal);
-  const all = topic.partitions;
-  const chosen = values.partition ? all.filter((row) => row.partition === +values.partition) : all;
+  const chosen = choose(topic, values.partition);
   if (chosen.length === 0) throw new Error(`Topic ${name} has no partition ${values.partition}.`);
   const filled = chosen.filter((row) => row.committed > Math.max(row.start, values.offset ?? 0));
   const readers = filled.slice(0, PARTITIONS_MAX).map((row) => {
@@ -91,7 +101,8 @@ async function search(name, values, signal) {
   const offline = chosen.filter((row) => row.committed == null).length;
   const omitted = values.text ? 0 : filled.length - readers.length;
   const caveat = (offline > 0 ? ` · skipped ${plural(offline, "offline partition")}` : "") +
-    (omitted > 0 ? ` · did not search ${plural(omitted, "more partition")}; choose one` : "");
+    (omitted > 0 ? ` · did not search ${plural(omitted, "more partition")}; choose one` : "") +
+    transactionNote(chosen, 0);
   if (values.text) return { results: readMatches(topic, filled, values.text, signal), caveat };
   return { results: merge(readers, values.mode === "newest" ? -1 : 1), caveat };
 }
@@ -161,13 +172,19 @@ export function records(page, content, name) {
   function tail() {
     const signal = stop("Connecting…");
     const rows = [];
-    const timer = setInterval(() => table.update(rows.toReversed()), 250);
-    signal.onabort = () => clearInterval(timer);
+    const { partition } = valuesOf(form);
+    const note = h("span");
+    async function updateNote() { // A failure is left to the tail itself to report.
+      const topic = await get(path("topics", name), {}, signal).catch(() => null);
+      if (topic) patch(note, transactionNote(choose(topic, partition), HELD_MS));
+    }
+    const timers = [setInterval(() => table.update(rows.toReversed()), 250),
+      setInterval(updateNote, HELD_MS)];
+    signal.onabort = () => timers.forEach(clearInterval);
     fill(live, "Stop tail").ariaPressed = "true";
     attempt(signal, async () => {
-      const { partition } = valuesOf(form);
       for await (const list of events(path("topics", name, "tail"), { partition }, signal)) {
-        patch(status, badge("Live", "good"));
+        if (!note.isConnected) fill(status, badge("Live", "good"), note);
         for (const data of list) {
           if (data.error) throw new Error(data.error.message);
           if ("value" in data) rows.push(data); // The other events report deleted records.

@@ -184,22 +184,21 @@ class Transactions(unittest.TestCase):
         self.assertEqual(self.read_natively(), ["new"])
 
     def test_notes(self):
-        """transactions: on a terminal, commands mention the open transaction that holds them up"""
+        """transactions: commands mention the open transaction that holds them up"""
         command(self.cluster, "kv create stock")
         producer = self.producer("billing")
         producer.begin()
         producer.produce("stock", b"1", key=b"bolts")
         flush(producer)
 
-        def terminal_output(line):
-            master, terminal = os.openpty()
-            with open(master, "rb", 0) as reader, open(terminal, "wb", 0) as writer:
-                subprocess.run(self.cluster.command(*line.split()), stderr=writer, timeout=harness.READY_SECONDS_MAX, check=False)
-                writer.write(b"\0")
-                return b"".join(iter(lambda: reader.read(1), b"\0"))
         # A command leaves out its note if a node is slow to respond.
-        harness.wait_for("the note of consume", lambda: b"holds back later records" in terminal_output("consume stock"))
-        harness.wait_for("the note of put", lambda: b"txn list" in terminal_output("kv put stock bolts 2 --timeout=2s"))
+        harness.wait_for("the note of consume", lambda: "holds back later records" in self.cluster.type("consume", "stock").stderr)
+        harness.wait_for("the note of put", lambda: "txn list" in self.cluster.type(*"kv put stock bolts 2 --timeout=2s".split()).stderr)
+        with tempfile.TemporaryFile() as errors, subprocess.Popen(self.cluster.command("consume", "--follow", "stock"), stderr=errors) as follower:
+            try:
+                harness.wait_for("the note of --follow", lambda: b"stock-0 at offset 0" in os.pread(errors.fileno(), 4096, 0))
+            finally:
+                follower.terminate()
 
     def test_readers(self):
         """transactions: the CLI, HTTP and backups read committed data, and get past an aborted tail"""

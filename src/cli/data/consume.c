@@ -25,6 +25,17 @@
 
 enum {
     IDLE_MS = 50, /* While no records arrive, check this often for signals and new partitions. */
+    /* With --follow, look for open transactions in all partitions this often, but leave at least
+     * PROBE_PAUSE_MS between two partitions. */
+    PROBE_ROUND_MS = 2000,
+    PROBE_PAUSE_MS = 100,
+};
+
+/* What --follow knows about the oldest open transaction of a partition. */
+struct open_transaction {
+    bool is_watched; /* The partition is being read. */
+    bool is_noted;
+    int64_t offset; /* At the last probe; -1 if there was none. */
 };
 
 struct consume {
@@ -37,6 +48,12 @@ struct consume {
     uint32_t unfinished; /* Assigned partitions that have not been read to their end. */
     bool is_selected[WIRE_PARTITIONS_MAX];
     int64_t ends[WIRE_PARTITIONS_MAX]; /* The offset to stop at in each partition. */
+
+    /* With --follow. */
+    struct open_transaction transactions[WIRE_PARTITIONS_MAX];
+    uint32_t watched_count;
+    uint32_t probed;   /* The partition of the last probe. */
+    uint64_t probe_ns; /* The time of the next probe. */
 
     /* With --group. */
     struct signals signals;
@@ -201,6 +218,10 @@ static enum pyr_err start_partition(struct consume *consume,
         TRY(ignore_rebalance(
             pyr_consumer_commit_offset(consume->consumer, consume->name, number, offset, reterr)));
     }
+    if (options->is_following && !options->reads_uncommitted) {
+        consume->watched_count += !consume->transactions[number].is_watched;
+        consume->transactions[number] = (struct open_transaction){.is_watched = true, .offset = -1};
+    }
     consume->ends[number] = options->is_following ? INT64_MAX : end;
     if (offset < consume->ends[number]) {
         consume->unfinished++;
@@ -269,6 +290,36 @@ static enum pyr_err print_batch(struct consume *consume,
     return PYR_OK;
 }
 
+/* Probe the next partition, if that is due. Print a note if the same transaction was open at the
+ * previous probe, so that short transactions go unmentioned. */
+static void probe_transactions(struct consume *consume)
+{
+    struct cli_session *session = consume->session;
+
+    if (consume->watched_count == 0 || io_now_mono_ns(session->io) < consume->probe_ns) {
+        return;
+    }
+    do {
+        consume->probed =
+            (consume->probed + 1) % client_topic_partitions(session->client, session->topic);
+    } while (!consume->transactions[consume->probed].is_watched);
+    struct open_transaction *open = &consume->transactions[consume->probed];
+    int64_t offset = transactions_first_open(
+        session->client, client_topic_partition(session->client, session->topic, consume->probed));
+
+    if (offset != open->offset) {
+        *open = (struct open_transaction){.is_watched = true, .offset = offset};
+    } else if (offset >= 0 && !open->is_noted) {
+        open->is_noted = true;
+        (void)fprintf(stderr,
+                      "note: an open transaction holds up %s-%" PRIu32 " at offset %" PRId64
+                      "; see pyralog txn list\n",
+                      consume->name, consume->probed, offset);
+    }
+    uint64_t pause_ms = MAX(PROBE_ROUND_MS / consume->watched_count, PROBE_PAUSE_MS);
+    consume->probe_ns = io_now_mono_ns(session->io) + (pause_ms * NS_PER_MS);
+}
+
 /* Print the next batch, if one arrives soon. The output is flushed before waiting. */
 static enum pyr_err print_next(struct consume *consume, struct pyr_error *reterr)
 {
@@ -278,9 +329,11 @@ static enum pyr_err print_next(struct consume *consume, struct pyr_error *reterr
         TRY(flush_output(reterr));
         err = pyr_consumer_poll(consume->consumer, IDLE_MS, &batch, reterr);
     }
-    if (err != PYR_OK) {
-        return err == PYR_ERR_TIMEOUT ? PYR_OK : err;
+    if (err == PYR_ERR_TIMEOUT) {
+        probe_transactions(consume);
+        return PYR_OK;
     }
+    TRY(err);
     return print_batch(consume, &batch, reterr);
 }
 
@@ -309,6 +362,8 @@ static void on_revoked(void *ctx, bool is_lost)
 {
     struct consume *consume = ctx;
     consume->unfinished = 0;
+    consume->watched_count = 0;
+    memset(consume->transactions, 0, sizeof consume->transactions);
     if (!is_lost && consume->error.code == PYR_OK) {
         consume->error.code = commit_printed(consume, &consume->error);
     }
