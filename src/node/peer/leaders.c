@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/time_units.h"
 #include "io/grow.h"
 #include "node/peer/cluster_clock.h"
 #include "node/peer/heartbeat.h"
@@ -23,6 +24,10 @@ enum { PAGE_ENTRIES_MAX = 8 * WIRE_LEADERS_MAX };
 /* A busy shard looks at all peers at most this often, instead of in every step. */
 #define SCAN_NS UINT64_C(1000000)
 
+/* Kafka clients are told about a silent node for this long, which is the default of Kafka's
+ * broker.session.timeout.ms. */
+#define LISTED_NS (9 * NS_PER_S)
+
 struct entry {
     struct leader_report report;
     /* How many times the peer had begun to list all partitions that it leads when `report` arrived.
@@ -42,6 +47,7 @@ struct link {
     uint64_t boot_id;
     bool is_alive;
     uint64_t alive_ns; /* When the peer was last not suspected. */
+    bool is_stopping;  /* The process with `boot_id` has announced its shutdown. */
 
     /* Receiving. */
     enum link_state state;
@@ -59,11 +65,13 @@ struct link {
 };
 
 struct leader_table {
-    struct kv_map entries;               /* Maps a log id to its struct entry. */
-    struct link *links;                  /* Indexed like broker->peers. */
-    uint8_t live_peers[EPOCH_NODES / 8]; /* link.is_alive, as one bit per node id. */
-    uint64_t scan_ns;                    /* The earliest time to look at all peers again. */
-    uint64_t prune_ns;                   /* The earliest time to remove obsolete entries. */
+    struct kv_map entries;                 /* Maps a log id to its struct entry. */
+    struct link *links;                    /* Indexed like broker->peers. */
+    uint8_t live_peers[EPOCH_NODES / 8];   /* link.is_alive, as one bit per node id. */
+    uint8_t listed_peers[EPOCH_NODES / 8]; /* See leaders_listed_peers. */
+    bool has_announced_stop;
+    uint64_t scan_ns;  /* The earliest time to look at all peers again. */
+    uint64_t prune_ns; /* The earliest time to remove obsolete entries. */
 
     /* The entries of the next LEADERS message, which tells peers who leads each partition. Between
      * event loop steps, they are the leadership changes that this node has not sent yet. */
@@ -222,6 +230,7 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
     link->disk_state = broker->node->disk->states[broker->node->self.node.value];
     body.disk_state = link->disk_state;
     body.wall_ms = io_now_wall_ms(broker->io);
+    body.is_stopping = broker->is_stopping;
     body.leaders = table->rows;
     body.leader_count = table->row_count;
     body.wants_list = link->is_alive && link->request_ns != 0 && link->request_ns <= broker->now_ns;
@@ -236,11 +245,14 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
 
 static void send_changes(struct broker_shard *broker)
 {
-    for (uint32_t index = 0; broker->leaders->row_count > 0 && index < broker->peer_count;
-         index++) {
+    struct leader_table *table = broker->leaders;
+    bool has_changes = table->row_count > 0 || table->has_announced_stop != broker->is_stopping;
+
+    for (uint32_t index = 0; has_changes && index < broker->peer_count; index++) {
         rows_send(broker, index, (struct wire_leaders){0});
     }
-    broker->leaders->row_count = 0;
+    table->row_count = 0;
+    table->has_announced_stop = broker->is_stopping;
 }
 
 static void send_page(struct broker_shard *broker, uint32_t index)
@@ -289,8 +301,16 @@ static void link_set_stale(struct broker_shard *broker, struct link *link)
     link->state = LINK_STALE;
 }
 
-/* Update whether the peer with @index is alive. If the peer has died or restarted, record that it
- * no longer leads any partition. */
+static void set_node_bit(uint8_t *bits, struct node_id node, bool is_set)
+{
+    uint8_t mask = (uint8_t)(1U << node.value % 8);
+
+    bits[node.value / 8] =
+        (uint8_t)(is_set ? bits[node.value / 8] | mask : bits[node.value / 8] & ~mask);
+}
+
+/* Update whether the peer with @index is alive and listed. If the peer has died or restarted,
+ * record that it no longer leads any partition. */
 static void link_update(struct broker_shard *broker, uint32_t index)
 {
     const struct peer *peer = &broker->peers[index];
@@ -308,9 +328,11 @@ static void link_update(struct broker_shard *broker, uint32_t index)
     }
     link->received = is_new ? 0 : link->received;
     link->boot_id = peer->boot_id;
-    int32_t id = peer->member.node.value;
-    broker->leaders->live_peers[id / 8] ^= (uint8_t)((is_alive != link->is_alive) << id % 8);
     link->is_alive = is_alive;
+    link->is_stopping = link->is_stopping && !is_new;
+    bool is_recent = is_alive || broker->now_ns < peer->heard_ns + LISTED_NS;
+    set_node_bit(broker->leaders->live_peers, peer->member.node, is_alive);
+    set_node_bit(broker->leaders->listed_peers, peer->member.node, is_recent && !link->is_stopping);
 }
 
 static void on_row(struct broker_shard *broker,
@@ -342,6 +364,10 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
     uint32_t number = (uint32_t)(link - broker->leaders->links);
     broker->peers[number].heard_ns = broker->now_ns;
     link_update(broker, number);
+    if (body->is_stopping && link->boot_id == message->sender.boot_id) {
+        link->is_stopping = true;
+        set_node_bit(broker->leaders->listed_peers, from, false);
+    }
     if (!link->is_alive || link->boot_id != message->sender.boot_id ||
         body->sequence <= link->received) {
         return;
@@ -387,6 +413,11 @@ bool leaders_node_is_up(struct broker_shard *broker, const struct peer *peer)
 const uint8_t *leaders_live_peers(const struct broker_shard *broker)
 {
     return broker->leaders->live_peers;
+}
+
+const uint8_t *leaders_listed_peers(const struct broker_shard *broker)
+{
+    return broker->leaders->listed_peers;
 }
 
 bool leaders_step(struct broker_shard *broker)

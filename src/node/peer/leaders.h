@@ -102,6 +102,10 @@ bool leaders_node_is_up(struct broker_shard *broker, const struct peer *peer);
  * clients reconnect. */
 const uint8_t *leaders_live_peers(const struct broker_shard *broker);
 
+/** Return the peers that Kafka clients are told about, in the same form. As in Kafka, a silent peer
+ * stays for nine seconds, and one that announces its shutdown goes at once. */
+const uint8_t *leaders_listed_peers(const struct broker_shard *broker);
+
 /* -- in_sync.c: the leader's reports -- */
 
 /** Tell shard 0 if @hosted has gained or lost the leadership, or its in-sync replicas have changed.

@@ -34,6 +34,7 @@ struct view_status {
     struct node_id controller;
     uint32_t is_current;
     uint8_t alive[EPOCH_NODES / 8];
+    uint8_t listed[EPOCH_NODES / 8];
     char not_ready[PYR_ERROR_MESSAGE_MAX];
 };
 
@@ -172,10 +173,24 @@ const struct cluster_node *view_node(const struct metadata_view *view, struct no
     return NULL;
 }
 
+static bool has_node_bit(const uint8_t *bits, struct node_id id)
+{
+    return epoch_node_is_valid(id) && (bits[id.value / 8] >> id.value % 8 & 1) != 0;
+}
+
 bool view_node_is_alive(const struct metadata_view *view, struct node_id id)
 {
-    const uint8_t *alive = ((const struct view_version *)view)->status.alive;
-    return epoch_node_is_valid(id) && (alive[id.value / 8] >> id.value % 8 & 1) != 0;
+    return has_node_bit(((const struct view_version *)view)->status.alive, id);
+}
+
+bool view_node_is_listed(const struct metadata_view *view, struct node_id id)
+{
+    return has_node_bit(((const struct view_version *)view)->status.listed, id);
+}
+
+bool view_node_is_serving(const struct metadata_view *view, struct node_id id)
+{
+    return view_node_is_alive(view, id) && view_node_is_listed(view, id);
 }
 
 /* -- Leaders -- */
@@ -620,6 +635,8 @@ static void status_read(struct broker_shard *broker, struct view_status *ret_sta
         (newest_of(broker)->status.is_current || manager_is_caught_up(manager));
     memcpy(ret_status->alive, leaders_live_peers(broker), sizeof ret_status->alive);
     ret_status->alive[node->self.node.value / 8] |= (uint8_t)(1U << node->self.node.value % 8);
+    memcpy(ret_status->listed, leaders_listed_peers(broker), sizeof ret_status->listed);
+    ret_status->listed[node->self.node.value / 8] |= (uint8_t)(1U << node->self.node.value % 8);
 }
 
 bool view_publish(struct broker_shard *broker, bool is_complete)

@@ -150,3 +150,10 @@ const struct cluster_node *view_node(const struct metadata_view *view, struct no
 
 /** Return whether @id is this node or a node that it has recently heard from. */
 bool view_node_is_alive(const struct metadata_view *view, struct node_id id);
+
+/** Return whether @id is this node, or a node that Kafka clients are told about. That includes a
+ * node that has been silent for some seconds, but not one that is stopping. */
+bool view_node_is_listed(const struct metadata_view *view, struct node_id id);
+
+/** Return whether a Kafka client may be sent to node @id, because it is alive and listed. */
+bool view_node_is_serving(const struct metadata_view *view, struct node_id id);

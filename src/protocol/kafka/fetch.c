@@ -453,7 +453,7 @@ static void choose_replica(struct kafka_call *call,
     }
     for (uint32_t at = 0; at < partition->replica_count && !is_in_rack(call, self, rack); at++) {
         struct node_id replica = partition->replicas[at];
-        if ((leader.in_sync >> at & 1) && view_node_is_alive(view, replica) &&
+        if ((leader.in_sync >> at & 1) && view_node_is_serving(view, replica) &&
             is_in_rack(call, replica, rack)) {
             /* This replica is in the client's rack, so redirect the client to it. The leader still
              * checks the fetch offset first; otherwise a client whose offset is out of range would

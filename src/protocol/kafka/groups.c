@@ -129,8 +129,8 @@ static const struct cluster_node *coordinator_of(struct kafka_call *call,
     const struct cluster_node *node =
         partition ? view_node(view, view_leader(partition).node) : NULL;
 
-    return node && kafka_node_is_listed(call, node) && view_node_is_alive(view, node->id) ? node
-                                                                                          : NULL;
+    return node && kafka_node_is_listed(call, node) && view_node_is_serving(view, node->id) ? node
+                                                                                            : NULL;
 }
 
 /* Return why the coordinator of @key in @topic is not available. */

@@ -88,7 +88,16 @@ static bool is_listed(struct kafka_call *call,
                       const struct cluster_node *node)
 {
     return kafka_node_is_listed(call, node) &&
-           (!view->is_current || view_node_is_alive(view, node->id));
+           (!view->is_current || view_node_is_listed(view, node->id));
+}
+
+/* Return whether a response may name @node as a leader or as the controller. */
+static bool is_serving(struct kafka_call *call,
+                       const struct metadata_view *view,
+                       const struct cluster_node *node)
+{
+    return kafka_node_is_listed(call, node) &&
+           (!view->is_current || view_node_is_serving(view, node->id));
 }
 
 static void broker_fill(struct kafka_call *call,
@@ -121,7 +130,7 @@ struct kafka_current_leader *kafka_leader_hint(struct kafka_call *call,
     bool is_useful = code == KAFKA_FENCED_LEADER_EPOCH
                          ? leader.epoch > op->leader_epoch
                          : !is_self && leader.epoch >= op->leader_epoch;
-    if (!is_useful || !is_listed(call, view, node)) {
+    if (!is_useful || !is_serving(call, view, node)) {
         return NULL;
     }
     struct kafka_current_leader *hint = KAFKA_NEW(call, struct kafka_current_leader, 1);
@@ -158,7 +167,7 @@ static void brokers_fill(struct kafka_call *call,
     }
     /* If no controller is listed, name this node. Every node forwards admin requests, and clients
      * send none without a controller. */
-    bool has_controller = is_listed(call, view, view_node(view, view->controller));
+    bool has_controller = is_serving(call, view, view_node(view, view->controller));
     response->controller_id =
         (has_controller ? view->controller : broker_node_of(call->broker)->self.node).value;
 }
@@ -224,7 +233,7 @@ static void partition_fill(struct kafka_call *call,
     row->isr_nodes = in_sync;
     row->offline_replicas = offline;
     row->leader_epoch = leader.epoch > 0 ? leader.epoch : -1;
-    if (is_listed(call, view, node)) {
+    if (is_serving(call, view, node)) {
         row->leader_id = leader.node.value;
         return;
     }

@@ -160,7 +160,7 @@ TEST(kafka_cluster, relays_to_the_controller_and_reports_fenced_nodes)
 
     cluster_sim_crash(world.cluster, old - 1);
     CHECK_TEXT(ASK(DescribeQuorum, "error_code", .describe_quorum = {{&log}, 1}), "0 0");
-    run_seconds(5);
+    run_seconds(10);
     (void)snprintf(text, sizeof text, "%d %d %d", old == 1, old == 2, old == 3);
     CHECK_TEXT(ASK(DescribeCluster, "is_fenced", .describe_cluster = {false, 1, true}), text);
     CHECK_TEXT(ASK(DescribeCluster, "is_fenced", .describe_cluster = {false, 1, false}), "0 0");

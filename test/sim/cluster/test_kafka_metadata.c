@@ -3,6 +3,7 @@
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/broker_shard.h"
+#include "node/service/metadata_view.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/kafka_client.h"
 
@@ -172,5 +173,46 @@ TEST(kafka_metadata, of_an_isolated_node_denies_no_topic_and_sends_the_client_aw
     CHECK(all.is_closed && !all.has_response);
     CHECK_INT(ask_for(cluster, 2, ASK_TOPIC, false).topics[0].leader, -1);
     CHECK_INT(ask_for(cluster, 0, "late", false).broker_count, NODES - 1);
+    cluster_sim_destroy(cluster);
+}
+
+/* Return a node that is not the controller, so that the others keep current metadata. */
+static int32_t node_after_controller(struct cluster_sim *cluster)
+{
+    return service_metadata(cluster_sim_broker(cluster, 0, 0))->controller.value % NODES;
+}
+
+TEST(kafka_metadata, lists_a_silent_node_for_nine_seconds)
+{
+    struct cluster_sim *cluster = start_cluster();
+    int32_t gone = node_after_controller(cluster);
+    int32_t asked = (gone + 1) % NODES;
+
+    cluster_sim_crash(cluster, gone);
+
+    cluster_sim_run(cluster, 8 * NS_PER_S);
+    const struct answer answer = ask_for(cluster, asked, ASK_TOPIC, false);
+    CHECK_INT(answer.broker_count, NODES);
+    CHECK(answer.topics[0].leader > 0 && answer.topics[0].leader != gone + 1);
+    cluster_sim_run(cluster, 2 * NS_PER_S);
+    CHECK_INT(ask_for(cluster, asked, ASK_TOPIC, false).broker_count, NODES - 1);
+    cluster_sim_destroy(cluster);
+}
+
+TEST(kafka_metadata, drops_a_stopping_node_at_once_and_lists_it_after_its_restart)
+{
+    struct cluster_sim *cluster = start_cluster();
+    int32_t gone = node_after_controller(cluster);
+    int32_t asked = (gone + 1) % NODES;
+
+    cluster_sim_stop(cluster, gone);
+
+    cluster_sim_run(cluster, 10 * NS_PER_MS);
+    CHECK_INT(ask_for(cluster, asked, ASK_TOPIC, false).broker_count, NODES - 1);
+    cluster_sim_run(cluster, 4 * NS_PER_S);
+    CHECK_INT(ask_for(cluster, asked, ASK_TOPIC, false).broker_count, NODES - 1);
+    cluster_sim_start(cluster, gone);
+    cluster_sim_run(cluster, NS_PER_S);
+    CHECK_INT(ask_for(cluster, asked, ASK_TOPIC, false).broker_count, NODES);
     cluster_sim_destroy(cluster);
 }
