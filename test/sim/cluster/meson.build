@@ -55,7 +55,7 @@ if dep_cmocka.found()
     dependencies: [cluster_clients_dep, optimized_case_dep]), kwargs: sim_test)
   test('admin', executable('test_admin', 'test_admin.c', 'test_feature_level.c', 'test_leader_call.c', 'test_kafka_admin.c',
     dependencies: [cluster_clients_dep, case_dep]), kwargs: sim_test)
-  test('access', executable('test_access', 'test_access.c',
+  test('access', executable('test_access', 'access_fixture.c', 'test_access.c', 'test_access_rights.c',
     dependencies: [cluster_clients_dep, case_dep]), kwargs: sim_test)
   test('service', executable('test_service', 'test_service.c', 'test_isolation.c', 'test_background.c', 'test_txn_host.c', 'test_txn_partition.c', dependencies: [cluster_clients_dep, case_dep]), kwargs: sim_test)
   test('table_host', executable('test_table_host', 'test_table_host.c', 'test_table_sharing.c', 'test_table_transactions.c',
