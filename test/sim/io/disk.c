@@ -473,6 +473,25 @@ static void write_land(struct node *node, const struct sim_write *write, size_t 
     pending_push(&node->pending, data);
 }
 
+static bool covers_bad_block(const struct node *node, int64_t position, size_t count)
+{
+    return position <= node->bad_block_end - BLOCK_BYTES &&
+           position + (int64_t)count >= node->bad_block_end;
+}
+
+bool disk_reads_bad_sector(const struct sim_disk *disk,
+                           uint32_t number,
+                           bool is_write,
+                           int64_t position,
+                           size_t count)
+{
+    const struct node *node = file_node(disk, number);
+    bool overlaps = count > 0 && position < node->bad_block_end &&
+                    position + (int64_t)count > node->bad_block_end - BLOCK_BYTES;
+
+    return overlaps && !(is_write && covers_bad_block(node, position, count));
+}
+
 void disk_write_end(struct sim_disk *disk, uint32_t number, struct sim_write *write, size_t count)
 {
     ASSERT(count <= write->count);
@@ -481,6 +500,9 @@ void disk_write_end(struct sim_disk *disk, uint32_t number, struct sim_write *wr
     pending_drop(&node->flights, 0, write);
     if (count > 0) {
         write_land(node, write, count);
+    }
+    if (covers_bad_block(node, write->position, count)) {
+        node->bad_block_end = 0;
     }
     record_event(disk, "end write %u %lld+%zu of %zu", number, (long long)write->position, count,
                  write->count);
@@ -537,6 +559,9 @@ void disk_set_bytes(struct sim_disk *disk, uint32_t number, int64_t bytes)
 {
     struct node *node = node_own(disk, number);
 
+    if (bytes <= node->bad_block_end - BLOCK_BYTES) {
+        node->bad_block_end = 0;
+    }
     if (content_bytes(node->cached) != bytes) {
         content_set_bytes(&node->cached, bytes);
         pending_push(&node->pending,
@@ -627,6 +652,18 @@ bool sim_disk_flip(struct sim_disk *disk, const char *path, int64_t position, ui
     }
     byte ^= (uint8_t)(1U << bit);
     return sim_disk_poke(disk, path, position, (struct bytes){&byte, 1});
+}
+
+bool sim_disk_break_sector(struct sim_disk *disk, const char *path, int64_t position)
+{
+    uint32_t number = 0;
+
+    if (disk_find(disk, path, &number) != 0 || disk_is_dir(disk, number) ||
+        position >= disk_bytes(disk, number)) {
+        return false;
+    }
+    node_own(disk, number)->bad_block_end = (position / BLOCK_BYTES + 1) * BLOCK_BYTES;
+    return true;
 }
 
 bool sim_disk_truncate(struct sim_disk *disk, const char *path, int64_t bytes)

@@ -77,6 +77,16 @@ bool sim_disk_truncate(struct sim_disk *disk, const char *path, int64_t bytes);
  * file. */
 bool sim_disk_poke(struct sim_disk *disk, const char *path, int64_t position, struct bytes span);
 
+/**
+ * Put a bad sector into the block at byte @position of @path. Return false if there is no such
+ * byte. A file has at most one bad sector, which survives crashes.
+ *
+ * Reading the block fails with EIO. So does writing a part of it or truncating the file within it,
+ * because a file system reads the block first. Writing the whole block heals it, as on a disk that
+ * remaps sectors. Mappings are not affected.
+ */
+bool sim_disk_break_sector(struct sim_disk *disk, const char *path, int64_t position);
+
 /** Return whether @path has changes that a crash may lose. */
 bool sim_disk_is_dirty(const struct sim_disk *disk, const char *path);
 
@@ -146,6 +156,13 @@ size_t disk_read_direct(const struct sim_disk *disk,
                         uint32_t number,
                         int64_t position,
                         struct bytes_mut span);
+
+/** Return whether a read or write of @count bytes at @position must read a bad sector. */
+bool disk_reads_bad_sector(const struct sim_disk *disk,
+                           uint32_t number,
+                           bool is_write,
+                           int64_t position,
+                           size_t count);
 
 /** Return how many of @count bytes at @position fit on the disk. */
 size_t disk_space(const struct sim_disk *disk, uint32_t number, int64_t position, size_t count);

@@ -62,6 +62,7 @@ struct node {
     struct pending *pending;
     struct pending *flights; /* Writes that have not completed. */
     uint64_t pending_count;  /* Total entries ever added. */
+    int64_t bad_block_end;   /* The end of the block with a bad sector, or 0. */
 
     /* For a directory. */
     struct names *names_durable;

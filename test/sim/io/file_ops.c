@@ -146,6 +146,9 @@ int sim_transfer_check(struct sim *sim,
     if ((file->flags & IO_OPEN_DIRECT) != 0 && !is_aligned) {
         return EINVAL;
     }
+    if (disk_reads_bad_sector(sim->disk, file->number, is_write, position, span.count)) {
+        return EIO;
+    }
     *ret_count = span.count;
     if (is_write && span.count > 0) {
         *ret_count = disk_space(sim->disk, file->number, position, span.count);
@@ -359,6 +362,10 @@ int sim_file_truncate(struct io *io, struct io_file *base, int64_t bytes)
         return error;
     }
 
+    bool zeroes_rest = bytes % BLOCK_BYTES != 0 && bytes < disk_bytes(sim->disk, file->number);
+    if (zeroes_rest && disk_reads_bad_sector(sim->disk, file->number, false, bytes, 1)) {
+        return EIO;
+    }
     disk_set_bytes(sim->disk, file->number, bytes);
     sim_mappings_refresh(sim, file->number, bytes, SIZE_MAX);
     return 0;

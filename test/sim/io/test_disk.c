@@ -457,6 +457,26 @@ TEST(sim_fault, fails_the_nth_write_of_the_named_file)
     fixture_destroy(&fixture);
 }
 
+TEST(sim_fault, only_a_write_of_the_whole_block_heals_a_bad_sector)
+{
+    static uint8_t data[2 * BLOCK_BYTES];
+    const struct bytes_mut byte = {data, 1};
+    struct fixture fixture = fixture_create();
+    struct io *io = fixture.io;
+    CHECK_INT(io_write_whole(io, fixture.file, (struct bytes){data, sizeof data}, 0, false), 0);
+
+    CHECK(sim_disk_break_sector(fixture.disk, "/a", BLOCK_BYTES + 1000));
+
+    CHECK_INT(io_read_exact(io, fixture.file, byte, BLOCK_BYTES - 1), 0);
+    CHECK_INT(io_read_exact(io, fixture.file, byte, BLOCK_BYTES), EIO);
+    CHECK_INT(io_truncate(io, fixture.file, BLOCK_BYTES + 1), EIO);
+    const struct bytes block = {data, BLOCK_BYTES};
+    CHECK_INT(io_write_whole(io, fixture.file, block, BLOCK_BYTES - 1, false), EIO);
+    CHECK_INT(io_write_whole(io, fixture.file, block, BLOCK_BYTES, false), 0);
+    CHECK_INT(io_read_exact(io, fixture.file, byte, BLOCK_BYTES), 0);
+    fixture_destroy(&fixture);
+}
+
 /* IO-10: a short write is resumed from a block boundary until it is complete. */
 TEST(sim_fault, short_writes_are_resumed_to_the_last_byte)
 {
