@@ -151,8 +151,8 @@ static void report_repairs(struct hosted_partition *hosted)
     if (counts->installs > hosted->installs) {
         hosted->installs = counts->installs;
         broker_log(hosted->broker, "segments_installed",
-                   "log '%s': copied compacted segments from other replicas, because the records "
-                   "that this replica lacked no longer exist in their original form",
+                   "log '%s': copied whole segments from other replicas, because the records that "
+                   "this replica lacked have been compacted, or could not be repaired in place",
                    name);
     }
     if (counts->repairs_failed > hosted->failed_repairs) {

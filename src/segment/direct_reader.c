@@ -27,6 +27,7 @@ enum pyr_err direct_reader_open(struct direct_reader *reader,
         reader->count = 0;
     }
     reader->position_end = view->info.end.position;
+    reader->has_bad_block = false;
     view->direct_reader = reader;
     return PYR_OK;
 }
@@ -35,6 +36,29 @@ void direct_reader_close(struct direct_reader *reader, struct io *io)
 {
     io_close(io, reader->file);
     reader->file = NULL;
+}
+
+/* After a read of @span at @position has failed, read it block by block, and end the file before
+ * the first block that fails. Returns EIO if none does. */
+static int read_until_bad_block(struct direct_reader *reader,
+                                struct io *io,
+                                struct bytes_mut span,
+                                int64_t position,
+                                size_t *ret_count)
+{
+    for (size_t done = 0; done < span.count; done += BLOCK_BYTES) {
+        const struct bytes_mut block = {span.data + done, BLOCK_BYTES};
+        size_t got = 0;
+        int errnum = io_read_whole(io, reader->file, block, position + (int64_t)done, &got);
+        if (errnum == EIO) {
+            reader->position_end = position + (int64_t)done;
+            reader->has_bad_block = true;
+            *ret_count = done;
+            return 0;
+        }
+        TRY_ERRNO(errnum);
+    }
+    return EIO;
 }
 
 /* Fill the buffer, starting at the block that contains @position. */
@@ -46,7 +70,11 @@ static int fill_buffer(struct direct_reader *reader, struct io *io, int64_t posi
     span.count = wanted < span.count ? (size_t)wanted : span.count;
     size_t got = 0;
     reader->count = 0;
-    TRY_ERRNO(io_read_whole(io, reader->file, span, (int64_t)first, &got));
+    int errnum = io_read_whole(io, reader->file, span, (int64_t)first, &got);
+    if (errnum == EIO) {
+        errnum = read_until_bad_block(reader, io, span, (int64_t)first, &got);
+    }
+    TRY_ERRNO(errnum);
     uint64_t true_bytes = (uint64_t)reader->position_end - first;
     reader->position = (int64_t)first;
     reader->count = got < true_bytes ? got : (size_t)true_bytes;

@@ -25,7 +25,9 @@ struct direct_reader {
     int64_t position;        /* File position of the buffered data. */
     size_t count;            /* Bytes buffered. */
     int64_t position_end;    /* Never read at or past this position. */
-    bool uses_page_cache;    /* Use the page cache for data that is already there. */
+    /* The disk cannot read the block at `position_end`, so the file appears to end there. */
+    bool has_bad_block;
+    bool uses_page_cache; /* Use the page cache for data that is already there. */
 };
 
 /** Open the .log file of the segment that @view refers to, and make reads of @view go through

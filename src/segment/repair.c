@@ -6,6 +6,7 @@
  */
 #include "segment/repair.h"
 
+#include <errno.h>
 #include <inttypes.h>
 
 #include "base/assert.h"
@@ -22,9 +23,46 @@
  * (.digest) to the end of a disk block. A larger range means that the index is corrupt. */
 #define RANGE_BYTES_MAX ((size_t)BATCH_BYTES_MAX + (size_t)4 * BLOCK_BYTES)
 
+/* Return whether a write that starts or ends at @position would have to read a bad sector. */
+static bool splits_bad_block(const struct segment_view *view, uint32_t position)
+{
+    uint8_t byte = 0;
+    size_t count = 0;
+
+    return position % BLOCK_BYTES != 0 &&
+           io_read_whole(view->io, view->handle->log, (struct bytes_mut){&byte, 1}, position - 1,
+                         &count) == EIO;
+}
+
+/* Move both ends of @repair out of unreadable blocks, but not past the segment's end. The steps
+ * double, because the page cache may fail all reads within megabytes of a bad sector, and a disk
+ * can take seconds for each. */
+static enum pyr_err widen_range(const struct segment_view *view,
+                                const struct digest_index *points,
+                                struct segment_repair *repair,
+                                struct pyr_error *reterr)
+{
+    uint32_t position_max = view->info.end.position;
+
+    for (int64_t step = 1; splits_bad_block(view, repair->before.position); step *= 2) {
+        struct digest_range range;
+        int64_t position = repair->before.position - (step - 1) * BLOCK_BYTES;
+        TRY(digest_index_floor(points, SEGMENT_KEY_POSITION, position, &range, reterr));
+        repair->before = range.before;
+    }
+    for (int64_t step = 1;
+         repair->after.position < position_max && splits_bad_block(view, repair->after.position);
+         step *= 2) {
+        int64_t position = repair->after.position + (step - 1) * BLOCK_BYTES + 1;
+        TRY(digest_index_ceiling(points, (uint32_t)MIN(position, position_max), &(uint32_t){0},
+                                 &repair->after, reterr));
+    }
+    return PYR_OK;
+}
+
 enum pyr_err segment_repair_find(struct segment_view *view,
                                  int64_t offset,
-                                 bool is_active,
+                                 enum segment_repair_end end,
                                  struct segment_repair *ret_repair,
                                  struct pyr_error *reterr)
 {
@@ -43,7 +81,12 @@ enum pyr_err segment_repair_find(struct segment_view *view,
         TRY(digest_index_ceiling(&points, repair.before.position + 1, &slot, &repair.after,
                                  reterr));
     }
-    uint32_t limit = is_active ? (uint32_t)align_down(info->end.position, BLOCK_BYTES) : UINT32_MAX;
+    TRY(widen_range(view, &points, &repair, reterr));
+    uint32_t last_block = (uint32_t)align_down(info->end.position, BLOCK_BYTES);
+    uint32_t limit = end == SEGMENT_REPAIR_END_GROWS ? last_block : UINT32_MAX;
+    repair.is_padded = end == SEGMENT_REPAIR_END_FINAL && repair.before.position <= last_block &&
+                       repair.after.position == info->end.position &&
+                       splits_bad_block(view, info->end.position);
     repair.position_end = MIN(repair.after.position, limit);
     bool has_any = MUTANT(repair_waits_for_appends) ? repair.after.position <= limit
                                                     : repair.before.position < repair.position_end;
@@ -85,6 +128,24 @@ static const char *verify_replacement(const struct segment_info *info,
     return why || is_match ? why : "digest mismatch";
 }
 
+/* Write @batches, which end with @file, so that the last write covers a whole block. */
+static int write_padded(struct io *io, struct io_file *file, struct bytes batches, int64_t position)
+{
+    uint8_t block[BLOCK_BYTES] = {0};
+    int64_t end = position + (int64_t)batches.count;
+    size_t used = (size_t)(end % BLOCK_BYTES);
+
+    batches.count -= used;
+    memcpy(block, batches.data + batches.count, used);
+    if (batches.count > 0) {
+        TRY_ERRNO(io_write_whole(io, file, batches, position, false));
+    }
+    TRY_ERRNO(
+        io_write_whole(io, file, (struct bytes){block, sizeof block}, end - (int64_t)used, false));
+    TRY_ERRNO(io_truncate(io, file, end));
+    return io_sync(io, file);
+}
+
 enum pyr_err segment_repair_write(struct segment_view *view,
                                   const struct segment_repair *repair,
                                   struct bytes batches,
@@ -108,7 +169,9 @@ enum pyr_err segment_repair_write(struct segment_view *view,
     if (error == 0) {
         size_t space = repair->position_end - repair->before.position;
         batches.count = MIN(batches.count, space);
-        error = io_write_whole(view->io, file, batches, repair->before.position, true);
+        error = repair->is_padded
+                    ? write_padded(view->io, file, batches, repair->before.position)
+                    : io_write_whole(view->io, file, batches, repair->before.position, true);
         io_close(view->io, file);
     }
     return err_check_errno(reterr, error, "repair '%s'", path);

@@ -6,6 +6,9 @@
  * ends of the range. So the other replica need not be trusted: its batches are written only if they
  * fill the range exactly and reproduce the hash stored for its end.
  *
+ * A disk heals a bad sector when it is overwritten. But a file system reads a block before it
+ * changes a part of it, which would fail. So a range never starts or ends in an unreadable block.
+ *
  * Compacted segments differ between replicas, so they are replaced instead (install.h). A repair
  * never overwrites the active segment's last, partly filled disk block. If the damage lies there,
  * the caller must roll the segment and repair it again. All calls block and may run on any thread.
@@ -28,13 +31,23 @@ struct segment_repair {
      * range, or earlier if the range reaches into the active segment's last, partly filled disk
      * block, which a repair must not overwrite. */
     uint32_t position_end;
+    /* The range ends with the file, in an unreadable block. The repair fills that block with zeros
+     * in order to write all of it, and then truncates the file again. */
+    bool is_padded;
 };
 
-/** Find the range to repair around @offset. @is_active is true for the active segment. Returns
+/* What may happen to the end of a segment while it is repaired. */
+enum segment_repair_end {
+    SEGMENT_REPAIR_END_GROWS,  /* Batches may be appended. */
+    SEGMENT_REPAIR_END_PAUSED, /* Batches may be appended later. */
+    SEGMENT_REPAIR_END_FINAL,  /* The segment is closed. */
+};
+
+/** Find the range to repair around @offset. Returns
  * PYR_ERR_UNSUPPORTED if it cannot be repaired; other errors as for segment_view_read. */
 MUST_CHECK enum pyr_err segment_repair_find(struct segment_view *view,
                                             int64_t offset,
-                                            bool is_active,
+                                            enum segment_repair_end end,
                                             struct segment_repair *ret_repair,
                                             struct pyr_error *reterr);
 

@@ -6,6 +6,7 @@
  */
 #include "segment/scrub.h"
 
+#include <errno.h>
 #include <inttypes.h>
 
 #include "base/assert.h"
@@ -136,6 +137,11 @@ static enum pyr_err step(struct segment_scrub *scrub, struct pyr_error *reterr)
             bytes_max = 1;
             scrub->direct_reader.count = 0;
             continue;
+        }
+        if (err == PYR_ERR_CORRUPT && scrub->direct_reader.has_bad_block) {
+            return err_set_errno(reterr, EIO, "read '%s/%020" PRId64 ".log' at position %" PRId64,
+                                 scrub->view.dir, scrub->segment,
+                                 scrub->direct_reader.position_end);
         }
         TRY(err);
     }

@@ -7,6 +7,7 @@ import threading
 import unittest
 import urllib.request
 
+import failing_disk
 import harness
 import preload
 
@@ -117,6 +118,45 @@ class DiskErrors(unittest.TestCase):
         self.assertRegex(node.log.read_text(), r"error.*log_damaged.*topic trim")
         self.assertEqual(cluster.type("topic", "trim", "--before=2", "sole").stderr, "")
         self.assertEqual(cluster.type("consume", "sole").stdout, "z" * 40000 + "\n")
+
+    def test_bad_sector(self):
+        """disk errors: a bad sector in a leader's files does not stop consumers, and is repaired"""
+        cluster = self.enterContext(harness.Cluster(3, {**SMALL, "storage.shards": 1}, with_proxy=False))
+        node = cluster.nodes[1]
+        try:
+            disk = cluster.disks[1] = failing_disk.FailingDisk(node.data, 128 << 20)
+        except (OSError, subprocess.CalledProcessError):
+            self.skipTest("a failing disk needs root, a loop device and FUSE")
+        (node.data / "lost+found").rmdir()
+        cluster.start()
+        cluster.type("topic", "create", "--segment-size=256KiB", "orders").check_returncode()
+        lines = [f"{number:0999}\n" for number in range(400)]
+        for first in range(0, len(lines), 50):
+            cluster.type("produce", "--compression=none", "orders", lines="".join(lines[first:first + 50])).check_returncode()
+        harness.wait_for("all records on node 1", lambda: len(lines) in [row["end"] for row in node.status()["partitions"]])
+        cluster.stop()  # Empties the write caches.
+        cluster.start()
+        sealed, newer, *_ = sorted(node.data.glob("orders-0/*.log"))
+
+        def consume_from_node():
+            harness.wait_for("the transfer", lambda: cluster.type("cluster", "transfer", "--to=1", "orders-0").returncode == 0)
+            done = cluster.type("consume", "orders")
+            self.assertEqual((done.stderr, done.stdout == "".join(lines)), ("", True))
+            return not disk.has_bad_sector()
+
+        for path, position in (sealed, 100000), (sealed, sealed.stat().st_size - 1), (newer, 10000):
+            with self.subTest(file=path.name, position=position):
+                original = path.read_bytes()
+                disk.break_sector(path, position)
+                harness.wait_for("the repair", consume_from_node)
+                self.assertTrue(path.read_bytes().startswith(original.rstrip(b"\0")))
+
+        cluster.stop(1)
+        disk.break_sector(sealed.with_suffix(".digest"), 0)
+        cluster.launch(1)
+        cluster.wait_ready(1)
+        consume_from_node()
+        self.assertEqual([path.suffix for path in node.data.glob("orders-0/quarantine/*")], [".digest"])
 
     def test_failed_sync(self):
         """disk errors: after a failed fsync a node stops acknowledging, logs the error and exits"""

@@ -455,7 +455,7 @@ TEST(replica_compaction, reports_damage)
     }
 }
 
-TEST(replica_compaction, reports_a_bad_sector)
+TEST(replica_compaction, replaces_a_segment_with_a_bad_sector)
 {
     struct written keys;
     int leader = begin(&keys);
@@ -464,15 +464,13 @@ TEST(replica_compaction, reports_a_bad_sector)
     put_cold_keys(&keys, leader, false);
     write_until_past(&keys, leader, &node->log->cleaned.end);
     TICK_UNTIL(!node->log->compaction.job);
-    /* The read of compaction fails, and so does the repair's scan. */
-    sim_fault_add(
-        node->fixture.sim,
-        &(struct sim_fault){.kind = SIM_READ, .name = "00000000000000000000.log", .times = 2});
+    CHECK(sim_disk_break_sector(node->disk, "/data/replica-0/00000000000000000000.log", 0));
 
     put_cold_keys(&keys, leader, true);
-    TICK_UNTIL(replica_counts(node->replica)->repairs_failed > 0);
+    TICK_UNTIL(replica_counts(node->replica)->repairs > 0);
 
-    CHECK_INT(replica_counts(node->replica)->installs, 0);
+    CHECK_INT(replica_counts(node->replica)->installs, 1);
+    check_replicas(&keys);
     trio_deinit();
 }
 

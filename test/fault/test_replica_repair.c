@@ -2,15 +2,19 @@
 /*
  * Tests repairing a corrupt segment with data from other replicas.
  *
- * Covers partition/replica/repair.c and segment/repair.c.
+ * Covers partition/replica/repair.c, segment/repair.c and segment/salvage.c.
  */
+#include "base/checksum.h"
 #include "fault/replica_case.h"
 #include "lib/case.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 #include "segment/read.h"
+#include "segment/salvage.h"
 
 enum { RECORDS = 150, SEGMENT_BYTES = 8192, DAMAGE = 5000, READ_BYTES = 64 << 10 };
+
+#define FIRST_SEGMENT "00000000000000000000"
 
 /* Start three replicas with segments of @segment_bytes, append to them, and return the leader. */
 static int begin_with(uint64_t segment_bytes)
@@ -138,6 +142,30 @@ TEST(replica_repair, source_reports_its_own_damage)
     trio_deinit();
 }
 
+/* Return a checksum of the batches of replica @number, without its internal entries. Copying whole
+ * segments replaces those with placeholders. */
+static uint32_t records_checksum(int number)
+{
+    size_t count = 0;
+    uint32_t checksum = 0;
+    uint8_t *data = trio_read(number, &count);
+    struct batch_header header;
+    for (size_t at = 0; at < count; at += header.bytes) {
+        CHECK_INT(batch_header_read((struct bytes){data + at, count - at}, &header, NULL), PYR_OK);
+        if (batch_internal_count(data + at) == 0) {
+            checksum = checksum_crc32c(checksum, (struct bytes){data + at, header.bytes});
+        }
+    }
+    free(data);
+    return checksum;
+}
+
+static void check_same_records(void)
+{
+    CHECK_INT(records_checksum(1), records_checksum(0));
+    CHECK_INT(records_checksum(2), records_checksum(0));
+}
+
 /* Make the next @times reads of a sector in replica @number's first segment fail with EIO. */
 static void break_sector(int number, uint64_t times)
 {
@@ -163,13 +191,16 @@ TEST(replica_repair, bad_sector_found_by_a_read_is_rewritten)
     trio_deinit();
 }
 
-/* Repeated failures are what makes the node report the problem. */
+/* A sector that rewriting does not heal is left behind with its file. Repeated failures are what
+ * makes the node report a problem that no other replica can help with. */
 TEST(replica_repair, bad_sector_found_by_the_scrub_is_retried_while_it_lasts)
 {
     (void)begin();
     struct shard *shard = trio.nodes[0].log->shard;
     const struct replica_counts *counts = replica_counts(trio.nodes[0].replica);
     break_sector(0, UINT64_MAX);
+    damage(1);
+    damage(2);
 
     shard->options.scrub_bytes_per_s = 1 << 20;
     shard->options.scrub_interval_ns = UINT64_MAX / 2;
@@ -178,8 +209,125 @@ TEST(replica_repair, bad_sector_found_by_the_scrub_is_retried_while_it_lasts)
     await_count(&counts->repairs_failed, 1);
     await_count(&counts->repairs_failed, 2);
     CHECK_INT(counts->repairs, 0);
+    damage(1); /* Flipping the bit again restores it. */
+    await_count(&counts->installs, 1);
     sim_faults_clear(trio.nodes[0].fixture.sim);
-    trio_check_equal();
+    await_repair(2);
+    check_same_records();
+    trio_deinit();
+}
+
+/* Put a bad sector at @position of replica @number's file @name, or at its end if that is -1. */
+static void break_file(int number, const char *name, int64_t position)
+{
+    struct test_replica *node = &trio.nodes[number];
+    char path[PATH_BYTES_MAX];
+    segment_path_join(path, "/data/replica-0", name);
+    for (size_t index = 0; position < 0; index++) {
+        char found[PATH_BYTES_MAX];
+        int64_t bytes =
+            sim_disk_file(node->disk, index, (struct bytes_mut){(uint8_t *)found, sizeof found});
+        position = strcmp(found, path) == 0 ? bytes - 1 : -1;
+    }
+    if (!sim_disk_break_sector(node->disk, path, position)) {
+        fail_msg("member %d has no byte %lld in %s", number, (long long)position, name);
+    }
+}
+
+/* Start three replicas, and return a follower whose segments are synced. */
+static int begin_synced(uint64_t segment_bytes)
+{
+    int one = (begin_with(segment_bytes) + 1) % REPLICAS;
+    trio_stop(one, false);
+    trio_start(one);
+    trio_await_sync();
+    return one;
+}
+
+/* Check that replica @number is intact, also after more appends and a restart. */
+static void check_healed(int number)
+{
+    trio_append_many(trio_await_leader(), RECORDS, 3);
+    trio_await_sync();
+    trio_stop(number, false);
+    trio_start(number);
+    trio_await_sync();
+    CHECK_INT(damage_find(number), -1);
+    check_same_records();
+    trio_deinit();
+}
+
+/* The sector is at the start, in the middle and at the end of a sealed and an active segment. */
+TEST(replica_repair, rewrites_a_bad_sector_without_reading_it)
+{
+    for (int round = 0; round < 6; round++) {
+        bool is_active = round >= 3;
+        int one = begin_synced(is_active ? 64 * SEGMENT_BYTES : 2 * SEGMENT_BYTES);
+        struct partition *log = trio.nodes[one].log;
+        const struct replica_counts *counts = replica_counts(log->replica);
+        int64_t last = is_active ? (int64_t)segment_log_end(log->segments).bytes - 1 : -1;
+        const int64_t positions[] = {0, DAMAGE, last};
+        break_file(one, FIRST_SEGMENT ".log", positions[round % 3]);
+
+        partition_report_damage(log, 0);
+
+        await_repair(one);
+        CHECK_INT(counts->repairs_failed + counts->installs, 0);
+        check_healed(one);
+    }
+}
+
+/* Without its index, a segment cannot be repaired in place. */
+TEST(replica_repair, replaces_a_segment_with_an_unreadable_index)
+{
+    int one = begin_synced(SEGMENT_BYTES);
+    break_file(one, FIRST_SEGMENT ".digest", -1);
+
+    partition_report_damage(trio.nodes[one].log, 0);
+
+    await_repair(one);
+    CHECK_INT(replica_counts(trio.nodes[one].replica)->installs, 1);
+    check_healed(one);
+}
+
+SLOW_TEST(replica_repair, starts_with_a_bad_sector_in_any_file)
+{
+    static const char *const names[] = {FIRST_SEGMENT ".log",       FIRST_SEGMENT ".digest",
+                                        FIRST_SEGMENT ".index",     FIRST_SEGMENT ".timeindex",
+                                        SEGMENT_METADATA_FILE_NAME, SEGMENT_EPOCH_FILE_NAME};
+
+    for (size_t round = 0; round < 4 * COUNT_OF(names); round++) {
+        bool is_active = round % 2 == 0;
+        int one = begin_synced(is_active ? 64 * SEGMENT_BYTES : 2 * SEGMENT_BYTES);
+        trio_stop(one, false);
+        break_file(one, names[round / 4], round % 4 < 2 ? 0 : -1);
+
+        trio_start(one);
+
+        trio_await_sync();
+        check_healed(one);
+    }
+}
+
+/* The data may be intact, so replacing the files with zeros would only do harm. */
+TEST(replica_repair, replaces_no_file_on_a_failed_device)
+{
+    static const char *const names[] = {"replica-0/", FIRST_SEGMENT ".log"};
+    int one = begin_synced(SEGMENT_BYTES);
+    struct shard_fixture *fixture = &trio.nodes[one].fixture;
+
+    for (size_t index = 0; index < COUNT_OF(names); index++) {
+        const struct sim_fault fault = {.kind = SIM_READ,
+                                        .name = names[index],
+                                        .times = UINT64_MAX};
+        sim_fault_add(fixture->sim, &fault);
+        CHECK(!segment_salvage(fixture->io, "/data/replica-0", 0));
+        sim_faults_clear(fixture->sim);
+    }
+
+    break_file(one, SEGMENT_METADATA_FILE_NAME, 0);
+    break_file(one, SEGMENT_EPOCH_FILE_NAME, 0);
+    CHECK(!segment_salvage(fixture->io, "/data/replica-0", 0));
     trio_deinit();
 }
 

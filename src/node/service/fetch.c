@@ -245,7 +245,8 @@ static void segment_read_finish(struct hosted_partition *hosted,
     struct fetch_op *fetch = read->ctx;
     bool has_result = read->err == PYR_OK &&
                       fetch_result_from_segment(hosted->broker, fetch, &read->reader, aborts);
-    bool may_heal = read->err == PYR_ERR_CORRUPT || read->err == PYR_ERR_TIMEOUT;
+    bool may_heal =
+        read->err == PYR_ERR_CORRUPT || read->err == PYR_ERR_IO || read->err == PYR_ERR_TIMEOUT;
 
     fetch_memory_charge(hosted->broker, fetch, -read_charge(fetch));
     budget_settle(fetch);

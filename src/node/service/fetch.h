@@ -7,7 +7,7 @@
  * leadership with a lease or a new round of heartbeats, and `quorum` queries a read quorum. Cached
  * batches are then returned immediately, and segments are read on the thread pool. If there are no
  * records, or no memory for them, the fetch waits until that changes or it times out. A fetch that
- * hits corruption waits briefly for a repair from another replica.
+ * hits corruption or a read error waits briefly for a repair from another replica.
  *
  * A fetch of committed data ends at the last stable offset instead, and looks up the aborted
  * transactions among its batches (segment/aborted.h). A replica that is rebuilding its state does

@@ -13,6 +13,7 @@
 #include "partition/replica/internal.h"
 #include "segment/install.h"
 #include "segment/repair.h"
+#include "segment/salvage.h"
 
 /* Add one log's recovery counts to @report. Omit truncated bytes, which WAL replay restores. */
 static void report_add(struct shard_report *report, const struct segment_report *found)
@@ -404,8 +405,16 @@ void log_load_run(struct log_load *load)
 {
     ASSERT(!load->partition); /* PAR-7 */
 
-    if (!load->prepare || load->prepare(load)) {
-        load->err = load_partition(load);
+    if (load->prepare && !load->prepare(load)) {
+        return;
+    }
+    load->err = load_partition(load);
+    if (load->err == PYR_ERR_IO && load->state.is_replicated) {
+        char dir[PATH_BYTES_MAX];
+        dir_path(load->shard->dir, load->state.name, dir);
+        if (segment_salvage(load->shard->io, dir, load->state.segment_base)) {
+            load->err = load_partition(load);
+        }
     }
 }
 

@@ -323,8 +323,11 @@ static void request_retry(struct replica_install *install)
     install->source++;
     if (++install->failures < INSTALL_REQUESTS_PER_PEER * sources) {
         request_send(install);
-    } else {
-        install_abandon(install);
+        return;
+    }
+    install_abandon(install);
+    if (install->is_repair) {
+        repair_record_failure(install->replica);
     }
 }
 

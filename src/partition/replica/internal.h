@@ -501,6 +501,9 @@ void repair_send_request(struct replica *replica,
  * corruption in that range no longer needs repair. */
 void repair_on_install(struct replica *replica, int64_t offset_end);
 
+/** Count a repair that has failed, and tell the replica's owner. */
+void repair_record_failure(struct replica *replica);
+
 /** Handle a peer's response with the batches for a damaged range. */
 void repair_on_response(struct replica *replica, const struct peer_msg *msg);
 

@@ -14,14 +14,15 @@
  * The repair then scans again from the start of the range. That verifies the write and finds the
  * next damaged range, since one lost write often damages many.
  *
- * An I/O error counts as damage if the scan gets one too. Rewriting may not cure a bad sector, but
- * then the repair keeps failing, which the node reports.
+ * An I/O error counts as damage if the scan gets one too. Most disks heal a bad sector when it is
+ * rewritten.
  *
  * The log stays available, except for reads of the damaged range. Segments hold only committed data
  * (PAR-9) and the digests prove a response correct, so any peer may respond, regardless of epoch.
  *
  * If the damaged segment is compacted, or the peers have compacted the range, the original batches
- * are gone. The replica then replaces whole segments instead (install_segments.c).
+ * are gone. The replica then replaces whole segments instead (install_segments.c). It also does so
+ * if the segment's index is unreadable, or if the disk cannot write the range or read it back.
  *
  * A replica repairs one range at a time, and serves one request per peer. If no peer supplies the
  * range, it retries later. If all peers have deleted the range, the replica waits until its own log
@@ -55,9 +56,9 @@ struct replica_repair {
     struct io_job job;
     struct replica *replica;
     enum repair_state state;
-    bool is_done;         /* The repair's current background job has finished. */
-    bool is_written;      /* The segment under repair may still be appended to. */
-    bool is_compacted;    /* This replica or a peer has compacted the damaged range. */
+    bool is_done;      /* The repair's current background job has finished. */
+    bool must_replace; /* The damage cannot be repaired in place. */
+    enum segment_repair_end end;
     int64_t offset;       /* Where the damage was found. */
     int64_t repaired_end; /* End of the last range repaired, or 0. */
     struct segment_scrub scrub;
@@ -203,7 +204,7 @@ static void repair_run(struct io_job *job)
     if (repair->state == REPAIR_SEEKING) {
         segment_scrub_run(&repair->scrub);
     } else if (repair->state == REPAIR_FINDING) {
-        repair->err = segment_repair_find(&repair->view, repair->offset, repair->is_written,
+        repair->err = segment_repair_find(&repair->view, repair->offset, repair->end,
                                           &repair->place, &repair->error);
     } else {
         const struct bytes batches = {repair->space.data, repair->count};
@@ -251,30 +252,44 @@ static void repair_release_buffers(struct replica *replica)
     replica->repair = NULL;
 }
 
-/* Stop trying to overwrite the corrupt batches with copies from peers. If the range was compacted,
- * try to replace whole segments instead. Failing that, schedule a retry and call the replica's
- * `changed` callback. */
+void repair_record_failure(struct replica *replica)
+{
+    replica->counts.repairs_failed++;
+    if (replica->options.changed) {
+        replica->options.changed(replica->options.ctx);
+    }
+}
+
+/* Stop trying to overwrite the corrupt batches with copies from peers. If that can never succeed,
+ * try to replace whole segments instead. Failing that, schedule a retry and report the failure. */
 static void repair_give_up(struct replica *replica)
 {
     const struct replica_repair *repair = replica->repair;
     ASSERT(replica->damage >= 0);
 
-    if (repair->is_written && !replica->partition->works[WORK_APPEND]) {
+    if (repair->end == SEGMENT_REPAIR_END_GROWS && !replica->partition->works[WORK_APPEND]) {
         /* The damage may be in the active segment's last disk block, which a repair does not
          * rewrite. Roll the segment, so that the next repair can rewrite that block. */
         (void)segment_log_close_at(replica->partition->segments, repair->offset);
     }
     bool is_replaced =
-        repair->is_compacted && !replica->is_config_unknown && install_start_repair(replica);
+        repair->must_replace && !replica->is_config_unknown && install_start_repair(replica);
     replica->damage = is_replaced ? repair->offset : replica->damage;
     repair_release_buffers(replica);
     replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
     if (!is_replaced) {
-        replica->counts.repairs_failed++;
+        repair_record_failure(replica);
     }
-    if (!is_replaced && replica->options.changed) {
-        replica->options.changed(replica->options.ctx);
-    }
+}
+
+/* Give up after @err from the local disk. If that is a lasting fault of the segment's files, new
+ * files avoid it, provided that there is another replica to copy from. */
+static void repair_give_up_after(struct replica *replica, enum pyr_err err)
+{
+    bool is_lasting = err == PYR_ERR_IO || err == PYR_ERR_CORRUPT;
+
+    replica->repair->must_replace |= is_lasting && replica->consensus.peer_count > 1;
+    repair_give_up(replica);
 }
 
 /* End the repair: the damage is fixed, or was transient. */
@@ -336,6 +351,19 @@ void repair_on_install(struct replica *replica, int64_t offset_end)
     }
 }
 
+static enum segment_repair_end repair_end_of(const struct replica *replica,
+                                             const struct segment_view *view)
+{
+    const struct partition *partition = replica->partition;
+    bool is_open = view->segment->state == SEGMENT_STATE_OPEN || partition->works[WORK_APPEND];
+
+    if (!is_open ||
+        view->info.identity.offset_base != segment_log_synced(partition->segments).segment) {
+        return SEGMENT_REPAIR_END_FINAL;
+    }
+    return is_repair_quiescent(replica) ? SEGMENT_REPAIR_END_PAUSED : SEGMENT_REPAIR_END_GROWS;
+}
+
 static void repair_on_seek_done(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
@@ -345,9 +373,10 @@ static void repair_on_seek_done(struct replica *replica)
     repair->offset = repair->scrub.offset_corrupt;
     bool is_found =
         (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) && repair->offset < repair->scrub.offset;
-    /* The range that was just rewritten is still damaged, so the repair has failed. */
+    /* The range that was just rewritten is still damaged, so the repair has failed. The next
+     * attempt may not lose its write, but a sector that is still unreadable does not heal. */
     if (is_found && repair->offset < repair->repaired_end) {
-        repair_give_up(replica);
+        repair_give_up_after(replica, err == PYR_ERR_IO ? err : PYR_OK);
         return;
     }
     if (repair->repaired_end > 0) {
@@ -356,7 +385,7 @@ static void repair_on_seek_done(struct replica *replica)
     if (!is_found && replica->partition->cleaned.is_index_damaged) {
         /* Compaction cannot wait for a restart to rebuild the index, so replace the segment. */
         repair->offset = replica->damage;
-        repair->is_compacted = true;
+        repair->must_replace = true;
         repair_give_up(replica);
         return;
     }
@@ -366,20 +395,14 @@ static void repair_on_seek_done(struct replica *replica)
         repair_finish(replica);
         return;
     }
-    repair->is_compacted = repair->view.info.is_cleaned;
-    bool is_open =
-        repair->view.segment->state == SEGMENT_STATE_OPEN || replica->partition->works[WORK_APPEND];
-    repair->is_written =
-        is_open && repair->view.info.identity.offset_base == segment_log_synced(segments).segment &&
-        !is_repair_quiescent(replica);
-    if (err == PYR_ERR_IO &&
-        (repair->view.segment->state == SEGMENT_STATE_OPEN || repair->is_compacted)) {
-        /* Neither roll nor replace segments, because an I/O error in that stops the node. */
-        repair->is_compacted = false;
-        repair->is_written = false;
-        repair_give_up(replica);
-        return;
+    if (err == PYR_ERR_IO && !replica->partition->works[WORK_APPEND]) {
+        /* The bad sector may be in the block that the next append would have to read. */
+        (void)segment_log_close_at(segments, repair->offset);
     }
+    /* A sole replica has no source for what it cannot read. */
+    repair->must_replace =
+        repair->view.info.is_cleaned && (err != PYR_ERR_IO || replica->consensus.peer_count > 1);
+    repair->end = repair_end_of(replica, &repair->view);
     repair_start_job(repair, REPAIR_FINDING);
 }
 
@@ -509,7 +532,8 @@ static void repair_on_find_done(struct replica *replica)
     } else if (replica->is_config_unknown) {
         repair_request_snapshot(replica, repair->offset);
     } else {
-        repair_give_up(replica);
+        /* Opening the files can fail for reasons that have nothing to do with the disk. */
+        repair_give_up_after(replica, repair->view.handle ? repair->err : PYR_OK);
     }
 }
 
@@ -524,7 +548,7 @@ static void repair_on_write_done(struct replica *replica)
         return;
     }
     if (repair->err != PYR_OK) {
-        repair_give_up(replica);
+        repair_give_up_after(replica, repair->err);
         return;
     }
     segment_log_view_release(partition->segments, &repair->view);
@@ -547,7 +571,7 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
     }
     bool is_ours = repair && repair->state == REPAIR_ASKING && response->offset == repair->next;
     if (is_ours && response->is_compacted) {
-        repair->is_compacted = true;
+        repair->must_replace = true;
         repair_request(replica);
         return;
     }
@@ -662,7 +686,8 @@ static bool source_is_ready(struct replica *replica, struct peer_read *read)
     if (read->message.kind != CONSENSUS_REPAIR || !read->message.as.repair.is_copy) {
         return true;
     }
-    if (read->log.err == PYR_ERR_CORRUPT && read->log.want.bytes_max > 1) {
+    bool is_damaged = read->log.err == PYR_ERR_CORRUPT || read->log.err == PYR_ERR_IO;
+    if (is_damaged && read->log.want.bytes_max > 1) {
         /* The read hit corrupt data. Retry with only the first batch, which may be intact. The
          * requester may be unable to get that batch elsewhere, because the other replicas may be
          * damaged near this offset too. */

@@ -219,7 +219,8 @@ static enum pyr_err build_continue(struct replica *replica)
         TRY(snapshot_load(replica, snapshot));
         return apply_log(replica, replica->state.conditions.offset_end);
     }
-    if (err == PYR_ERR_CORRUPT) {
+    /* A sole replica cannot repair a bad sector, and can only try again. */
+    if (err == PYR_ERR_CORRUPT || (err == PYR_ERR_IO && replica->config.rules.voter_count > 1)) {
         replica->damage =
             replica->damage < 0 ? build->want.offset : replica->damage; /* See repair.c. */
         return snapshot_await(replica, snapshot);

@@ -70,7 +70,8 @@ static bool corrupt_range(struct world *world,
     char path[PATH_BYTES_MAX];
     int64_t base = view.info.identity.offset_base;
     bool is_last = base == segment_log_synced(partition->segments).segment;
-    bool is_found = segment_repair_find(&view, offset, is_last, &place, NULL) == PYR_OK;
+    enum segment_repair_end end = is_last ? SEGMENT_REPAIR_END_GROWS : SEGMENT_REPAIR_END_FINAL;
+    bool is_found = segment_repair_find(&view, offset, end, &place, NULL) == PYR_OK;
     segment_log_path(path, view.dir, base);
     segment_log_view_release(partition->segments, &view);
     if (!is_found ||

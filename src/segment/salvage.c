@@ -1,0 +1,151 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "segment/salvage.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "io/by_path.h"
+#include "io/full_io.h"
+#include "segment/format.h"
+#include "segment/remove.h"
+
+enum { SALVAGE_CHUNK_BYTES = 64 * BLOCK_BYTES };
+
+struct salvage {
+    struct io *io;
+    const char *dir;
+    uint8_t *chunk;
+    /* The results of the last salvage_read_file(). */
+    int64_t file_bytes;
+    int64_t bad_bytes;
+};
+
+/* Read the first @count bytes of the chunk at @position, with zeros for its unreadable blocks. */
+static int salvage_read_chunk(struct salvage *salvage,
+                              struct io_file *file,
+                              int64_t position,
+                              size_t count)
+{
+    const struct bytes_mut whole = {salvage->chunk, (size_t)align_up(count, BLOCK_BYTES)};
+    size_t got = 0;
+
+    int errnum = io_read_whole(salvage->io, file, whole, position, &got);
+    if (errnum != EIO) {
+        return errnum;
+    }
+    for (size_t done = 0; done < count; done += BLOCK_BYTES) {
+        const struct bytes_mut block = {salvage->chunk + done, BLOCK_BYTES};
+        errnum = io_read_whole(salvage->io, file, block, position + (int64_t)done, &got);
+        TRY_ERRNO(errnum == EIO ? 0 : errnum);
+        if (errnum == EIO) {
+            memset(block.data, 0, block.count);
+            salvage->bad_bytes += BLOCK_BYTES;
+        }
+    }
+    return 0;
+}
+
+/* Read all of the file @name, and write it to @copy unless that is NULL. Direct I/O keeps a bad
+ * sector from failing the reads of the blocks that share its page. */
+static int salvage_read_file(struct salvage *salvage, const char *name, struct io_file *copy)
+{
+    struct io *io = salvage->io;
+    struct io_file *file = NULL;
+    char path[PATH_BYTES_MAX];
+
+    if (!segment_path_try_join(path, salvage->dir, name)) {
+        return ENAMETOOLONG;
+    }
+    int errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_DIRECT, &file);
+    TRY_ERRNO(errnum == EINVAL ? io_open(io, path, IO_OPEN_READ, &file) : errnum);
+    salvage->bad_bytes = 0;
+    errnum = io_bytes(io, file, &salvage->file_bytes);
+    for (int64_t at = 0; errnum == 0 && at < salvage->file_bytes; at += SALVAGE_CHUNK_BYTES) {
+        size_t count = (size_t)MIN(salvage->file_bytes - at, SALVAGE_CHUNK_BYTES);
+        errnum = salvage_read_chunk(salvage, file, at, count);
+        if (errnum == 0 && copy) {
+            errnum = io_write_whole(io, copy, (struct bytes){salvage->chunk, count}, at, false);
+        }
+    }
+    io_close(io, file);
+    return errnum;
+}
+
+/* Return whether the file that was read last looks like one on a device that has failed. */
+static bool salvage_read_nothing(const struct salvage *salvage)
+{
+    return salvage->file_bytes > BLOCK_BYTES && salvage->bad_bytes >= salvage->file_bytes;
+}
+
+static bool is_read_by_recovery(const struct io_entry *entry, int64_t active_base)
+{
+    int64_t base = 0;
+    enum segment_kind kind;
+    enum segment_suffix suffix;
+
+    if (!segment_name_parse(entry->name, &base, &kind, &suffix)) {
+        return entry->kind == IO_KIND_FILE && strcmp(entry->name, SEGMENT_PREPARED_FILE_NAME) != 0;
+    }
+    return suffix == SEGMENT_SUFFIX_NONE && (kind != SEGMENT_KIND_LOG || base == active_base);
+}
+
+/* Return the name of the only one of @entries that has bad sectors, or NULL. */
+static const char *salvage_find(struct salvage *salvage,
+                                const struct io_entries *entries,
+                                int64_t active_base)
+{
+    const char *found = NULL;
+
+    for (size_t index = 0; index < entries->count; index++) {
+        const struct io_entry *entry = &entries->rows[index];
+        if (!is_read_by_recovery(entry, active_base)) {
+            continue;
+        }
+        if (salvage_read_file(salvage, entry->name, NULL) != 0 || salvage_read_nothing(salvage) ||
+            (found && salvage->bad_bytes > 0)) {
+            return NULL;
+        }
+        found = salvage->bad_bytes > 0 ? entry->name : found;
+    }
+    return found;
+}
+
+/* The copy is written under the name of a preallocated segment, which recovery deletes. A crash
+ * between the two renames leaves the file missing, which recovery also treats as corruption. */
+static bool salvage_replace(struct salvage *salvage, const char *name)
+{
+    struct io *io = salvage->io;
+    struct io_file *copy = NULL;
+    char path[PATH_BYTES_MAX];
+    char path_new[PATH_BYTES_MAX];
+
+    segment_path_join(path, salvage->dir, name);
+    segment_path_join(path_new, salvage->dir, SEGMENT_PREPARED_FILE_NAME);
+    bool is_copied = io_open(io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &copy) == 0 &&
+                     io_truncate(io, copy, 0) == 0 && salvage_read_file(salvage, name, copy) == 0 &&
+                     !salvage_read_nothing(salvage) && io_sync(io, copy) == 0;
+    io_close(io, copy);
+    if (!is_copied) {
+        (void)!io_remove(io, path_new);
+        return false;
+    }
+    return segment_quarantine(io, salvage->dir, name, NULL) == PYR_OK &&
+           io_rename(io, path_new, path) == 0 && io_sync_dir(io, salvage->dir) == 0;
+}
+
+bool segment_salvage(struct io *io, const char *dir, int64_t active_base)
+{
+    struct salvage salvage = {.io = io,
+                              .dir = dir,
+                              .chunk = io_alloc(io, SALVAGE_CHUNK_BYTES, BLOCK_BYTES)};
+    struct io_entries entries = {0};
+    bool is_replaced = false;
+
+    if (salvage.chunk && io_dir_list(io, dir, &entries, NULL) == PYR_OK) {
+        const char *name = salvage_find(&salvage, &entries, active_base);
+        is_replaced = name && salvage_replace(&salvage, name);
+        io_entries_free(io, &entries);
+    }
+    io_free(io, salvage.chunk);
+    return is_replaced;
+}

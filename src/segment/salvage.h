@@ -1,0 +1,20 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Lets a replica start although a file that recovery reads has bad sectors.
+ *
+ * The file is replaced with a copy that has zeros in place of the unreadable blocks. That is
+ * ordinary corruption, which recovery and repair correct from the checkpoint, from the other files
+ * or from other replicas. The original moves to quarantine/. Nothing is destroyed that way, and the
+ * file system does not give the bad sectors to another file.
+ *
+ * If several files are unreadable, or all of a file that has several blocks, then the device or the
+ * connection to it has failed, and the data may still be intact. Nothing is replaced in that case.
+ */
+#pragma once
+
+#include "io/io.h"
+
+/** Look for bad sectors in the closed log @dir, and return whether a file was replaced. Of the .log
+ * files, only that of the segment at @active_base is searched, because recovery needs no other.
+ * Blocks. */
+bool segment_salvage(struct io *io, const char *dir, int64_t active_base);
