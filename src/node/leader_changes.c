@@ -14,6 +14,7 @@ static const char *step_down_reason(const struct hosted_partition *hosted)
         [CONSENSUS_STEP_DOWN_REMOVED] = "a reassignment removed this node's replica",
         [CONSENSUS_STEP_DOWN_SLOW_DISK] = "this node's disk has stalled",
         [CONSENSUS_STEP_DOWN_FULL_DISK] = "this node's disk is full",
+        [CONSENSUS_STEP_DOWN_DAMAGED] = "this node's replica is damaged and not yet repaired",
         [CONSENSUS_STEP_DOWN_REQUESTED] = "an operator or a reassignment requested a transfer",
     };
     const struct replica_elections elections = replica_elections(hosted->replica);

@@ -171,6 +171,33 @@ void hosted_transfer_leadership(struct hosted_partition *hosted)
     }
 }
 
+/* Return whether voter @number has all committed records, and can read them as far as is known. */
+static bool has_whole_log(const struct hosted_partition *hosted, int32_t number)
+{
+    return replica_peer(hosted->replica, number).is_caught_up &&
+           !replica_peer_is_damaged(hosted->replica, number);
+}
+
+/* Transfer the leadership of @hosted for @reason, to a voter in the bit mask @voters that has the
+ * whole log. Return whether there is one. */
+static bool transfer_to_any(struct hosted_partition *hosted,
+                            uint32_t voters,
+                            enum consensus_step_down reason)
+{
+    uint32_t count = (uint32_t)replica_status(hosted->replica).voters->member_count;
+
+    for (uint32_t index = 0; index < count; index++) {
+        /* Spread the leaderships. */
+        int32_t number = (int32_t)((hosted->key % count + index) % count);
+        if ((voters >> number & 1) != 0 && has_whole_log(hosted, number)) {
+            replica_step_down(hosted->replica, replica_peer(hosted->replica, number).id, reason);
+            hosted_wake(hosted);
+            return true;
+        }
+    }
+    return false;
+}
+
 /* If this node has led the log for LEADERSHIP_MIN_NS and another voter is the preferred leader,
  * fill @ret_row and return true. */
 static bool get_balance_candidate(struct hosted_partition *hosted,
@@ -193,8 +220,7 @@ static bool get_balance_candidate(struct hosted_partition *hosted,
     }
     *ret_row = (struct balance_candidate){.log = hosted->id,
                                           .preferred = hosted->preferred,
-                                          .is_caught_up =
-                                              replica_peer(hosted->replica, number).is_caught_up};
+                                          .is_caught_up = has_whole_log(hosted, number)};
     return true;
 }
 
@@ -202,7 +228,6 @@ static bool get_balance_candidate(struct hosted_partition *hosted,
  * quorum has space without this node, and return whether a transfer was started. */
 static bool transfer_from_full_disk(struct hosted_partition *hosted)
 {
-    const struct replica_status status = replica_status(hosted->replica);
     uint32_t voters = replica_leads(hosted->replica, NULL) ? disk_space_voters(hosted) : 0;
     if (voters == 0 || __builtin_popcount(voters) < hosted_write_quorum(hosted)) {
         hosted->full_disk_ns = 0;
@@ -214,18 +239,7 @@ static bool transfer_from_full_disk(struct hosted_partition *hosted)
     if (hosted->broker->now_ns < hosted->full_disk_ns) {
         return false;
     }
-    uint32_t count = (uint32_t)status.voters->member_count;
-    for (uint32_t index = 0; index < count; index++) {
-        /* Spread the leaderships. */
-        int32_t number = (int32_t)((hosted->key % count + index) % count);
-        if ((voters >> number & 1) != 0 && replica_peer(hosted->replica, number).is_caught_up) {
-            replica_transfer_from_full_disk(hosted->replica,
-                                            replica_peer(hosted->replica, number).id);
-            hosted_wake(hosted);
-            return true;
-        }
-    }
-    return false;
+    return transfer_to_any(hosted, voters, CONSENSUS_STEP_DOWN_FULL_DISK);
 }
 
 static void check_full_disk(struct broker_shard *broker)
@@ -240,6 +254,16 @@ static void check_full_disk(struct broker_shard *broker)
         }
     }
     broker->was_disk_full = is_full;
+}
+
+/* Give the logs that this shard cannot read in full to voters that can. */
+static void check_damaged_logs(struct broker_shard *broker)
+{
+    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        if (replica_is_damaged(one->replica) && replica_leads(one->replica, NULL)) {
+            (void)transfer_to_any(one, voters_alive(one), CONSENSUS_STEP_DOWN_DAMAGED);
+        }
+    }
 }
 
 void leadership_step(struct broker_shard *broker)
@@ -257,6 +281,7 @@ void leadership_step(struct broker_shard *broker)
     }
     broker->lead_ns = broker->now_ns + CHECK_INTERVAL_NS;
     check_full_disk(broker);
+    check_damaged_logs(broker);
     tier_check_disks(broker);
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         const struct peer *peer = &broker->peers[number];

@@ -6,6 +6,9 @@
  * Every second, logs are also returned to their preferred leader if it is alive and caught up
  * (metadata/leader_balance.h). That happens only after LEADERSHIP_MIN_NS of leadership, so a manual
  * transfer lasts at least that long.
+ *
+ * A leader whose log is damaged transfers the leadership to a voter that is not known to be
+ * damaged, and does not get it back until its log is repaired.
  */
 #pragma once
 

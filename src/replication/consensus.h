@@ -83,6 +83,7 @@ enum consensus_step_down {
     CONSENSUS_STEP_DOWN_REMOVED,
     CONSENSUS_STEP_DOWN_SLOW_DISK,
     CONSENSUS_STEP_DOWN_FULL_DISK,
+    CONSENSUS_STEP_DOWN_DAMAGED,
     CONSENSUS_STEP_DOWN_REQUESTED,
     CONSENSUS_STEP_DOWN_COUNT,
 };
@@ -186,9 +187,8 @@ struct consensus_event {
      * roles, it is not 0 on a shard with so many logs that timeouts are handled late, which the
      * rollback check allows for. */
     uint64_t grace_ns;
-    /* For CONSENSUS_EVENT_TRANSFER_LEADERSHIP: the reason is a full disk. */
-    bool is_disk_full;
-    bool postpones_election; /* TIME: restart the timer instead of campaigning. */
+    enum consensus_step_down step_down; /* TRANSFER_LEADERSHIP: the reason to report. */
+    bool postpones_election;            /* TIME: restart the timer instead of campaigning. */
     /* For CONSENSUS_EVENT_MESSAGE: the sender. Must stay valid until consensus_step() returns. */
     const struct consensus_envelope *from;
     const struct consensus_message *message;

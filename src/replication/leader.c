@@ -298,8 +298,7 @@ void leader_transfer_leadership(struct consensus *consensus, const struct consen
         consensus->leadership.epoch_start >= 0 && event->member >= 0 &&
         event->member < consensus->set.member_count && event->member != consensus->number;
     if (is_possible) {
-        consensus->leadership.step_down =
-            event->is_disk_full ? CONSENSUS_STEP_DOWN_FULL_DISK : CONSENSUS_STEP_DOWN_REQUESTED;
+        consensus->leadership.step_down = event->step_down;
         start_transfer(consensus, event->member, event->now_ns);
     }
 }

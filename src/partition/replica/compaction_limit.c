@@ -27,19 +27,17 @@
 #include "partition/replica/transactions.h"
 
 enum {
-    SILENT_TIMEOUTS = 8, /* A follower that is silent for this many election timeouts is down. */
     WAIT_DOUBLINGS_MAX = 8,
     QUERIES_PER_RETENTION = 4,
 };
 
 /* Return @limit, or the log end of the slowest follower that is up, if that is lower. */
-static int64_t slowest_follower_end(const struct replica *replica, int64_t limit, uint64_t now_ns)
+static int64_t slowest_follower_end(const struct replica *replica, int64_t limit)
 {
     const struct consensus *consensus = &replica->consensus;
 
     for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
-        uint64_t heard_ns = replica->streams[peer].heard_ns;
-        bool is_up = heard_ns > 0 && now_ns - heard_ns < SILENT_TIMEOUTS * consensus->timeout_ns;
+        bool is_up = replica_is_recent(replica, replica->streams[peer].heard_ns);
         int64_t end = MAX(consensus->matches[peer], 0);
         limit = is_up && end < limit ? end : limit;
     }
@@ -50,7 +48,7 @@ static int64_t slowest_follower_end(const struct replica *replica, int64_t limit
 static int64_t leader_limit(struct replica *replica, int64_t wanted)
 {
     uint64_t now_ns = replica_now_ns(replica);
-    int64_t limit = slowest_follower_end(replica, wanted, now_ns);
+    int64_t limit = slowest_follower_end(replica, wanted);
     if (limit == wanted) {
         replica->compaction_waits_ns = 0;
         replica->compaction_waits_expired = 0;

@@ -24,6 +24,13 @@ enum { REPLICA_DEFERRED_MAX = 8 };
 /* A REPAIR message for this offset asks only how far the receiver has compacted its log. */
 enum { REPAIR_PROGRESS_OFFSET = -1 };
 
+/* A REPAIR message for this offset only says that the sender's log is damaged. It has no response,
+ * and older nodes ignore it. */
+enum { REPAIR_NOTICE_OFFSET = -2 };
+
+/* What a peer has said about itself is out of date after this many election timeouts. */
+enum { SILENT_TIMEOUTS = 8 };
+
 /* Replication state for one follower; see replicator.c. */
 struct follower_stream {
     /* The follower that this state belongs to. Its index in the array of peers cannot identify it,
@@ -41,8 +48,9 @@ struct follower_stream {
     struct consensus_message next;
     uint64_t throttled_until_ns; /* The follower is throttled until this time; 0 if it is not. */
     struct throttle_debt debt;
-    uint64_t heard_ns; /* When the last message from the follower arrived, or 0. */
-    uint64_t copy_ns;  /* When the follower last asked for compacted batches, or 0. */
+    uint64_t heard_ns;   /* When the last message from the follower arrived, or 0. */
+    uint64_t copy_ns;    /* When the follower last asked for compacted batches, or 0. */
+    uint64_t damaged_ns; /* On any replica: when this peer last said that it is damaged, or 0. */
     /* On any replica: how far this peer has compacted its log, and how many queries for that offset
      * it has left unanswered in a row. */
     int64_t cleaned_to;
@@ -148,6 +156,8 @@ struct replica {
     struct replica_id presumed_leader;
     int64_t damage;     /* Offset of corrupt log data that needs repair, or -1. */
     uint64_t repair_ns; /* When to start fetching the damaged batches from a peer; see repair.c. */
+    /* When to tell the peers again that the log is damaged; 0 until a scan confirms the damage. */
+    uint64_t damage_notice_ns;
     struct replica_repair *repair;
     /* Local log reads for peers that asked for batches to repair their logs, and for
      * observers; one per peer. */
@@ -197,6 +207,13 @@ void replica_notify_owner(struct replica *replica);
 static inline uint64_t replica_now_ns(const struct replica *replica)
 {
     return io_now_mono_ns(replica->partition->shard->io);
+}
+
+/** Return whether @heard_ns, when a peer was heard or 0, is within SILENT_TIMEOUTS of now. */
+static inline bool replica_is_recent(const struct replica *replica, uint64_t heard_ns)
+{
+    return heard_ns > 0 &&
+           replica_now_ns(replica) < heard_ns + SILENT_TIMEOUTS * replica->consensus.timeout_ns;
 }
 
 /** Return whether effects are deferred, because they wait for cache or WAL space. */

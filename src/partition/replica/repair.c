@@ -24,6 +24,9 @@
  * are gone. The replica then replaces whole segments instead (install_segments.c). It also does so
  * if the segment's index is unreadable, or if the disk cannot write the range or read it back.
  *
+ * From when a scan confirms damage until all of it is repaired, the replica tells its peers so once
+ * per election timeout. The node keeps the leadership away from such a replica (node/leadership.h).
+ *
  * A replica repairs one range at a time, and serves one request per peer. If no peer supplies the
  * range, it retries later. If all peers have deleted the range, the replica waits until its own log
  * start offset passes the range. But if it needs the range to learn who the voters are, it cannot
@@ -297,6 +300,7 @@ static void repair_finish(struct replica *replica)
 {
     ASSERT(replica->damage >= 0);
     replica->damage = -1;
+    replica->damage_notice_ns = 0;
     repair_release_buffers(replica);
 }
 
@@ -347,6 +351,7 @@ void repair_on_install(struct replica *replica, int64_t offset_end)
 
     if (replica->damage >= 0 && replica->damage < offset_end) {
         replica->damage = -1;
+        replica->damage_notice_ns = 0;
         repair_record_success(replica);
     }
 }
@@ -395,6 +400,7 @@ static void repair_on_seek_done(struct replica *replica)
         repair_finish(replica);
         return;
     }
+    replica->damage_notice_ns = replica_now_ns(replica);
     if (err == PYR_ERR_IO && !replica->partition->works[WORK_APPEND]) {
         /* The bad sector may be in the block that the next append would have to read. */
         (void)segment_log_close_at(segments, repair->offset);
@@ -628,6 +634,13 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
 {
     const struct consensus_repair *wanted = &msg->message.as.repair;
 
+    if (wanted->offset == REPAIR_NOTICE_OFFSET) {
+        int32_t peer = consensus_find_member(&replica->consensus, &msg->envelope.from);
+        if (peer != QUORUM_NO_MEMBER) {
+            replica->streams[peer].damaged_ns = replica_now_ns(replica);
+        }
+        return;
+    }
     bool is_valid = wanted->offset >= 0 && wanted->offset_end > wanted->offset &&
                     wanted->offset_end <= replica->partition->offset_committed;
     if (wanted->offset >= 0 && send_snapshot_for_config(replica, msg)) {
@@ -723,6 +736,17 @@ static void sources_step(struct replica *replica)
 
 /* -- Stepping -- */
 
+static void send_damage_notices(struct replica *replica)
+{
+    const struct consensus *consensus = &replica->consensus;
+
+    replica->damage_notice_ns = replica_now_ns(replica) + consensus->timeout_ns;
+    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
+        repair_send_request(replica, consensus_peer(consensus, peer),
+                            (struct consensus_repair){.offset = REPAIR_NOTICE_OFFSET});
+    }
+}
+
 void repair_step(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
@@ -730,6 +754,9 @@ void repair_step(struct replica *replica)
     ASSERT(!replica->is_stopping);
 
     sources_step(replica);
+    if (replica->damage_notice_ns > 0 && replica_now_ns(replica) >= replica->damage_notice_ns) {
+        send_damage_notices(replica);
+    }
     if (!repair && replica->damage >= 0 && !install_is_copying(replica) &&
         replica_now_ns(replica) >= replica->repair_ns) {
         repair_start(replica);
@@ -755,6 +782,9 @@ uint64_t repair_due_ns(const struct replica *replica)
     uint64_t due_ns = is_waiting ? replica->repair_ns : UINT64_MAX;
     if (repair && repair->state == REPAIR_ASKING) {
         due_ns = repair->asked_ns + replica->consensus.timeout_ns;
+    }
+    if (replica->damage_notice_ns > 0) {
+        due_ns = MIN(replica->damage_notice_ns, due_ns);
     }
     for (const struct peer_read *read = replica->repair_sources; read; read = read->next) {
         due_ns = read->send_ns > 0 && read->send_ns < due_ns ? read->send_ns : due_ns;

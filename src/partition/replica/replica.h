@@ -469,8 +469,10 @@ void replica_on_heartbeat_confirmed(struct replica *replica,
 /** Transfer leadership to @to once it has caught up. */
 void replica_transfer_leadership(struct replica *replica, const struct replica_id *to);
 
-/** Like replica_transfer_leadership(), and record a full disk as the reason. */
-void replica_transfer_from_full_disk(struct replica *replica, const struct replica_id *to);
+/** Like replica_transfer_leadership(), for a @reason other than a request. */
+void replica_step_down(struct replica *replica,
+                       const struct replica_id *to,
+                       enum consensus_step_down reason);
 
 /** Return whether the leader's lease allows a linearizable read now. */
 bool replica_lease_holds(struct replica *replica);

@@ -265,14 +265,15 @@ void replica_on_heartbeat_rejected(struct replica *replica,
 
 void replica_transfer_leadership(struct replica *replica, const struct replica_id *to)
 {
-    const struct consensus_event event = {.kind = CONSENSUS_EVENT_TRANSFER_LEADERSHIP};
-    dispatch_for_peer(replica, to, event);
+    replica_step_down(replica, to, CONSENSUS_STEP_DOWN_REQUESTED);
 }
 
-void replica_transfer_from_full_disk(struct replica *replica, const struct replica_id *to)
+void replica_step_down(struct replica *replica,
+                       const struct replica_id *to,
+                       enum consensus_step_down reason)
 {
     const struct consensus_event event = {.kind = CONSENSUS_EVENT_TRANSFER_LEADERSHIP,
-                                          .is_disk_full = true};
+                                          .step_down = reason};
     dispatch_for_peer(replica, to, event);
 }
 

@@ -44,6 +44,18 @@ struct replica_peer replica_peer(const struct replica *replica, int32_t index)
                                  .ack_latency_ns = consensus->progress[index].ack_latency_ns};
 }
 
+bool replica_peer_is_damaged(const struct replica *replica, int32_t index)
+{
+    ASSERT(index >= 0 && index < replica->consensus.peer_count);
+
+    return replica_is_recent(replica, replica->streams[index].damaged_ns);
+}
+
+bool replica_is_damaged(const struct replica *replica)
+{
+    return replica->damage_notice_ns > 0;
+}
+
 struct replica_elections replica_elections(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;

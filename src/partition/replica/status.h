@@ -67,6 +67,12 @@ struct replica_status replica_status(const struct replica *replica);
 /** Return peer @index of @replica. */
 struct replica_peer replica_peer(const struct replica *replica, int32_t index);
 
+/** Return whether peer @index of @replica has said that it has damaged data to repair. */
+bool replica_peer_is_damaged(const struct replica *replica, int32_t index);
+
+/** Return whether @replica has damaged data that is not yet repaired. */
+bool replica_is_damaged(const struct replica *replica);
+
 /** Return the state of the elections of @replica. */
 struct replica_elections replica_elections(const struct replica *replica);
 
