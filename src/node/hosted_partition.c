@@ -256,6 +256,15 @@ bool hosted_is_unconfirmed(const struct hosted_partition *hosted)
            broker->node->identity->node_count > 1 && !hosted_is_metadata(hosted);
 }
 
+/* Implements replica_options.can_catch_up. */
+static bool can_catch_up(void *ctx, const struct replica_id *member)
+{
+    const struct hosted_partition *hosted = ctx;
+
+    return !heartbeats_have_stopped(ctx, member) &&
+           disk_space_state(hosted->broker, member->node) != DISK_FULL;
+}
+
 /* Implements replica_options.other_node with the replicas that the cluster metadata lists. */
 static struct node_id other_node(void *ctx, uint64_t turn)
 {
@@ -298,6 +307,7 @@ static enum pyr_err open_start(struct broker_shard *broker,
         .changed = on_replica_changed,
         .is_watched = heartbeats_are_watched,
         .is_down = heartbeats_have_stopped,
+        .can_catch_up = can_catch_up,
         .other_node = other_node,
     };
     struct hosted_partition *hosted =

@@ -31,15 +31,25 @@ enum {
     QUERIES_PER_RETENTION = 4,
 };
 
+/* A follower sends no messages while it waits for its disk or copies from another peer, and during
+ * a switch to copied segments it does not even confirm heartbeats. So ask about its node too. */
+static bool is_follower_up(const struct replica *replica, int32_t peer)
+{
+    const struct replica_options *options = &replica->options;
+
+    return replica_is_recent(replica, replica->streams[peer].heard_ns) ||
+           (options->can_catch_up &&
+            options->can_catch_up(options->ctx, consensus_peer(&replica->consensus, peer)));
+}
+
 /* Return @limit, or the log end of the slowest follower that is up, if that is lower. */
 static int64_t slowest_follower_end(const struct replica *replica, int64_t limit)
 {
     const struct consensus *consensus = &replica->consensus;
 
     for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
-        bool is_up = replica_is_recent(replica, replica->streams[peer].heard_ns);
         int64_t end = MAX(consensus->matches[peer], 0);
-        limit = is_up && end < limit ? end : limit;
+        limit = end < limit && is_follower_up(replica, peer) ? end : limit;
     }
     return limit;
 }

@@ -109,6 +109,8 @@ struct replica_options {
     /** Required with is_watched. Return true if the heartbeats of the node of @member have stopped.
      * The host must wake this replica when they resume. */
     bool (*is_down)(void *ctx, const struct replica_id *member);
+    /** Optional. Return whether the node of @member is up and has space for more records. */
+    bool (*can_catch_up)(void *ctx, const struct replica_id *member);
     /** Optional. Return another node that probably has a replica of this log, or node 0. Successive
      * values of @turn go through all such nodes. Used to repair an unreadable configuration. */
     struct node_id (*other_node)(void *ctx, uint64_t turn);

@@ -165,3 +165,25 @@ SLOW_TEST(healing, only_an_intact_replica_leads_until_the_others_are_repaired)
     CHECK(can_fetch(&fixture));
     cluster_sim_destroy(fixture.cluster);
 }
+
+/* The follower sends the leader nothing while it waits for its disk. */
+SLOW_TEST(healing, follower_with_a_slow_disk_copies_a_compacted_log_once)
+{
+    struct fixture fixture;
+    int32_t leader = start(&fixture, (struct wire_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
+                                                            .max_compaction_lag_ms = 3000});
+    int32_t slow = (leader + 1) % NODES;
+    cluster_sim_crash(fixture.cluster, slow);
+    produce(&fixture, leader, 100, 100 * NS_PER_MS);
+    CHECK(replica_compacted_end(replica_on(&fixture, leader)) > 0);
+
+    cluster_sim_start(fixture.cluster, slow);
+    cluster_sim_slow_disk(fixture.cluster, slow, 4 * NS_PER_S); /* A job makes up to ten syncs. */
+    produce(&fixture, leader, 600, 100 * NS_PER_MS);
+
+    const struct replica *follower = replica_on(&fixture, slow);
+    CHECK_INT(replica_counts(follower)->installs, 1);
+    CHECK_INT(replica_counts(follower)->installs_abandoned, 0);
+    CHECK(replica_status(follower).durable > fixture.record_count - 100);
+    cluster_sim_destroy(fixture.cluster);
+}
