@@ -58,6 +58,24 @@ class ObjectStore(unittest.TestCase):
         self.assertEqual((done.returncode, done.stderr), (0, ""))
         self.assertLessEqual(len(self.aws.garbled), len(self.aws.objects) - 2)
 
+    def test_garbled_attach(self):
+        """store: cluster attach gives the same result if each of its downloads is garbled once"""
+        def attach(*words):
+            return subprocess.run(new.command("cluster", "attach", "s3://bucket/p", "--verify", *words), text=True, check=False,
+                                  env=fake_aws.environment(KEYS | {"AWS_ENDPOINT_URL": self.aws.endpoint}), capture_output=True)
+
+        old = self.start(KEYS)
+        old.type("topic", "create", "--config=remote.storage.enable=true", "orders").check_returncode()
+        harness.wait_for("a manifest", lambda: any("/m/" in key for key in list(self.aws.objects)))
+        old.kill(1)
+        new = self.start(KEYS)
+        for _ in range(2):  # The second time, the store already belongs to the new cluster.
+            self.aws.garbled = set(self.aws.objects)
+            done = attach("--yes")
+            self.assertEqual(done.returncode, 0, done.stderr)
+            self.assertIn("orders-0: no records were saved", done.stdout)
+            self.assertEqual(sum("/owner/0" in key for key in list(self.aws.objects)), 2)
+
     def test_profile(self):
         """store: the keys and the region come from a profile in the shared files"""
         lines = "".join(f"{name.lower()} = {value}\r\n" for name, value in KEYS.items())

@@ -22,6 +22,10 @@
 
 enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, TAIL_BYTES_MAX = 2048, READ_ATTEMPTS = 5 };
 
+/* An object that fails its check is downloaded again, because the download may have been garbled,
+ * and not the object. */
+enum { DOWNLOAD_ATTEMPTS = 2 };
+
 struct attach_options {
     struct object_store_options store;
     struct args_list topics;
@@ -87,8 +91,11 @@ static enum pyr_err read_owners(struct attach *attach, struct pyr_error *reterr)
                            attach->store->url);
         }
         memcpy(get.key, attach->keys[index], OBJECT_KEY_BYTES);
-        TRY(object_store_call(attach->store, &get, reterr));
-        attach->is_owner = get.count == ID_BYTES && memcmp(attach->data, attach->id, ID_BYTES) == 0;
+        for (int attempt = 0; attempt < DOWNLOAD_ATTEMPTS && !attach->is_owner; attempt++) {
+            TRY(object_store_call(attach->store, &get, reterr));
+            attach->is_owner =
+                get.count == ID_BYTES && memcmp(attach->data, attach->id, ID_BYTES) == 0;
+        }
         attach->generation = generation + !attach->is_owner;
     }
     return PYR_OK;
@@ -164,15 +171,16 @@ static enum pyr_err read_manifest(struct attach *attach,
         *ret_index = (struct tier_index){.log = log, .tail = bytes_of_text("")};
         return PYR_OK;
     }
-    TRY(get_manifest(attach, &log, topic->manifests[number], &get, reterr));
-    enum pyr_err err = tier_index_decode((struct bytes){attach->data, get.count}, &log, ret_index);
-    if (err != PYR_OK || ret_index->tail.count > TAIL_BYTES_MAX - 2) {
-        return err_set(
-            reterr, PYR_ERR_CORRUPT,
-            "the manifest %s is damaged, or is from a newer version of pyralog; restore it",
-            get.key);
+    for (int attempt = 0; attempt < DOWNLOAD_ATTEMPTS; attempt++) {
+        TRY(get_manifest(attach, &log, topic->manifests[number], &get, reterr));
+        if (tier_index_decode((struct bytes){attach->data, get.count}, &log, ret_index) == PYR_OK &&
+            ret_index->tail.count <= TAIL_BYTES_MAX - 2) {
+            return PYR_OK;
+        }
     }
-    return PYR_OK;
+    return err_set(reterr, PYR_ERR_CORRUPT,
+                   "the manifest %s is damaged, or is from a newer version of pyralog; restore it",
+                   get.key);
 }
 
 /* Note the next @key of the sorted listing, and advance @after past it. */
@@ -441,6 +449,35 @@ static enum pyr_err copy_manifest(struct attach *attach,
     return put_once(attach, &put, reterr);
 }
 
+/* Download the page @entry of @log into *@ret_page. If @entry is an object, read its last byte. */
+static enum pyr_err verify_entry(struct attach *attach,
+                                 const struct log_id *log,
+                                 const struct tier_entry *entry,
+                                 struct tier_index *ret_page,
+                                 struct pyr_error *reterr)
+{
+    bool is_page = entry->level > TIER_OBJECT;
+    size_t bytes = is_page ? MIN(entry->bytes, sizeof attach->copy) : 1;
+    struct object_request get = {.verb = OBJECT_GET,
+                                 .data = {attach->copy, bytes},
+                                 .position = (uint64_t)entry->position + entry->bytes - bytes};
+
+    tier_key_data(get.key, log, entry->key_end, entry->stamp);
+    for (int attempt = 0; attempt < DOWNLOAD_ATTEMPTS; attempt++) {
+        TRY(object_store_call(attach->store, &get, reterr));
+        bool is_intact = get.count == bytes;
+        if (is_intact && is_page) {
+            is_intact =
+                tier_index_decode((struct bytes){attach->copy, bytes}, log, ret_page) == PYR_OK &&
+                tier_index_is_child(ret_page, entry);
+        }
+        if (is_intact) {
+            return PYR_OK;
+        }
+    }
+    return err_set(reterr, PYR_ERR_CORRUPT, "%s is damaged; copy it again", get.key);
+}
+
 /* Read the last byte of every object of @manifest, and the pages that lead to it. */
 static enum pyr_err verify(struct attach *attach,
                            const struct tier_index *manifest,
@@ -451,21 +488,9 @@ static enum pyr_err verify(struct attach *attach,
     struct tier_entry entry;
 
     while (tier_index_find(&index, query, &entry)) {
-        bool is_page = entry.level > TIER_OBJECT;
-        size_t bytes = is_page ? MIN(entry.bytes, sizeof attach->copy) : 1;
-        struct object_request get = {.verb = OBJECT_GET,
-                                     .data = {attach->copy, bytes},
-                                     .position = (uint64_t)entry.position + entry.bytes - bytes};
-        tier_key_data(get.key, &manifest->log, entry.key_end, entry.stamp);
-        TRY(object_store_call(attach->store, &get, reterr));
         index = *manifest;
-        if (get.count != bytes ||
-            (is_page && (tier_index_decode((struct bytes){attach->copy, bytes}, &manifest->log,
-                                           &index) != PYR_OK ||
-                         !tier_index_is_child(&index, &entry)))) {
-            return err_set(reterr, PYR_ERR_CORRUPT, "%s is damaged; copy it again", get.key);
-        }
-        query.from = is_page ? query.from : entry.end;
+        TRY(verify_entry(attach, &manifest->log, &entry, &index, reterr));
+        query.from = entry.level > TIER_OBJECT ? query.from : entry.end;
     }
     return PYR_OK;
 }
