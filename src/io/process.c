@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "io/process.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/eventfd.h>
 #include <sys/resource.h>
 #include <sys/statvfs.h>
 #include <time.h>
@@ -52,4 +54,18 @@ struct process_usage process_read_usage(const char *path)
 uint64_t process_thread_cpu_ns(void)
 {
     return clock_ns(CLOCK_THREAD_CPUTIME_ID);
+}
+
+bool process_lacks_files(uint32_t reserved)
+{
+    struct rlimit limit;
+    if (reserved == 0 || getrlimit(RLIMIT_NOFILE, &limit) != 0) {
+        return false;
+    }
+    int lowest_free = eventfd(0, EFD_CLOEXEC);
+    if (lowest_free < 0) {
+        return errno == EMFILE || errno == ENFILE;
+    }
+    (void)close(lowest_free);
+    return (rlim_t)lowest_free + reserved >= limit.rlim_cur;
 }

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The resources that this process uses, as the kernel reports them. These calls bypass struct io,
- * because only the metrics use them and nothing in the engine depends on their results.
+ * because nothing in the engine depends on their results.
  */
 #pragma once
 
+#include <stdbool.h>
 #include <stdint.h>
 
 /* A value that the kernel does not report is 0. */
@@ -23,3 +24,9 @@ struct process_usage process_read_usage(const char *path);
 
 /** Return the CPU time of the calling thread. */
 uint64_t process_thread_cpu_ns(void);
+
+/** Return whether the only free file descriptors, if any, are among the @reserved highest that the
+ * limit on open files allows. A listener then accepts no connection. The kernel always assigns the
+ * lowest free descriptor, so connections never occupy the reserved ones. Returns false if
+ * @reserved is 0. */
+bool process_lacks_files(uint32_t reserved);

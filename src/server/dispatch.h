@@ -64,6 +64,7 @@ struct network {
     struct transport *transport;
     struct worker *workers; /* One per shard. */
     uint32_t worker_count;
+    uint32_t files_reserved;   /* See process_lacks_files(). */
     void (*failed)(void *ctx); /* Called after a fatal error has been logged. */
     void *failed_ctx;
 

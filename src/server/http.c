@@ -14,6 +14,7 @@
 #include "client/consumer/fetcher.h"
 #include "config/config_limits.h"
 #include "io/memory.h"
+#include "io/process.h"
 #include "node/service/access_ops.h"
 #include "protocol/http/authorization.h"
 #include "protocol/http/login.h"
@@ -122,6 +123,19 @@ static void connections_touch(struct http *http, struct MHD_Connection *connecti
         (void)shutdown(info->connect_fd, SHUT_RDWR); /* libmicrohttpd sees the end and closes it. */
     }
     (void)connections_remove(http, http->connections[0]);
+}
+
+/* libmicrohttpd closes the new connection unless this returns MHD_YES. */
+static enum MHD_Result on_accept_policy(void *ctx, const struct sockaddr *address, socklen_t bytes)
+{
+    const struct http *http = ctx;
+    (void)address;
+    (void)bytes;
+    if (process_lacks_files(http->options.files_reserved)) {
+        report_refusal(http, "too many open files; close some connections, or raise ulimit -n");
+        return MHD_NO;
+    }
+    return MHD_YES;
 }
 
 static void on_connection(void *ctx,
@@ -712,17 +726,19 @@ enum pyr_err http_open(const struct http_options *options,
     http->daemon = MHD_start_daemon(
         MHD_USE_THREAD_PER_CONNECTION | MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC |
             (options->tls ? MHD_USE_NO_LISTEN_SOCKET : 0),
-        0, NULL, NULL, on_request, NULL, MHD_OPTION_CONNECTION_LIMIT, 2U * HTTP_CONNECTIONS_MAX,
-        MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)TIMEOUT_S, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
-        (size_t)HTTP_CONNECTION_BYTES_MAX, MHD_OPTION_NOTIFY_CONNECTION, on_connection, http,
-        MHD_OPTION_URI_LOG_CALLBACK, on_target, http, MHD_OPTION_NOTIFY_COMPLETED, on_completed,
-        NULL, options->tls ? MHD_OPTION_END : MHD_OPTION_LISTEN_SOCKET, file, MHD_OPTION_END);
+        0, on_accept_policy, http, on_request, NULL, MHD_OPTION_CONNECTION_LIMIT,
+        2U * HTTP_CONNECTIONS_MAX, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)TIMEOUT_S,
+        MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HTTP_CONNECTION_BYTES_MAX,
+        MHD_OPTION_NOTIFY_CONNECTION, on_connection, http, MHD_OPTION_URI_LOG_CALLBACK, on_target,
+        http, MHD_OPTION_NOTIFY_COMPLETED, on_completed, NULL,
+        options->tls ? MHD_OPTION_END : MHD_OPTION_LISTEN_SOCKET, file, MHD_OPTION_END);
     const struct tls_relay_options relay = {.io = options->io,
                                             .logger = options->logger,
                                             .tls = options->tls,
                                             .requires_cert = options->requires_cert,
                                             .accepts_cert = options->logins != NULL,
                                             .handshake_rate = options->handshake_rate,
+                                            .files_reserved = options->files_reserved,
                                             .listener = file,
                                             .on_accept = on_relayed,
                                             .ctx = http};

@@ -28,6 +28,7 @@ struct http_options {
     struct io *io;
     const char *address;     /* "host:port"; port 0 picks a free port. */
     const char *hosts;       /* The node's host names; see route_check_access. */
+    uint32_t files_reserved; /* See process_lacks_files(). */
     struct tls_context *tls; /* NULL: plaintext. The next three fields are used only with TLS. */
     bool requires_cert;
     uint32_t handshake_rate;

@@ -201,6 +201,17 @@ uint64_t host_raise_files(void)
     return is_raised ? limit.rlim_cur : before;
 }
 
+/* Return the descriptors that each of @shards has in any case. A quarter of that number is how many
+ * segments it can keep open with them. Under a low limit, the shards share three eighths of it,
+ * because clients get one half. */
+static uint32_t shard_files_min(const struct host *host, uint32_t shards)
+{
+    uint64_t files = host->files_max > 0 ? host->files_max / 8 * 3 / shards : UINT64_MAX;
+    return (uint32_t)MIN(files, SHARD_FILES_RESERVED);
+}
+
+ASSERT_STATIC(SHARD_FILES_RESERVED / 4 == SHARD_SEGMENT_HANDLES_MAX, "the default cache fits");
+
 uint32_t host_segments_open_max(const struct host *host, uint64_t connections, uint32_t shards)
 {
     uint64_t taken = connections + SERVER_FILES_RESERVED + (uint64_t)shards * SHARD_FILES_RESERVED;
@@ -208,7 +219,22 @@ uint32_t host_segments_open_max(const struct host *host, uint64_t connections, u
     /* An open segment takes two descriptors. A third, for direct I/O, comes from the other half. */
     uint64_t segments = files / shards / 2;
     segments = MIN(segments, SHARD_PARTITIONS_MAX);
-    return segments > SHARD_SEGMENT_HANDLES_MAX ? (uint32_t)segments : SHARD_SEGMENT_HANDLES_MAX;
+    uint32_t segments_min = MAX(shard_files_min(host, shards) / 4, 1);
+    return MAX((uint32_t)segments, segments_min);
+}
+
+struct host_file_reserves host_reserve_files(const struct host *host,
+                                             uint32_t segments_open_max,
+                                             uint32_t shards)
+{
+    uint32_t files_min = shard_files_min(host, shards);
+    uint32_t segments_extra = segments_open_max - MIN(segments_open_max, files_min / 4);
+    /* The reserve does not shrink as segments are opened. It therefore gets only the descriptor
+     * per segment that is still free when the cache and the connection limit are both reached. */
+    uint32_t storage = shards * (files_min + segments_extra);
+    uint32_t step = (uint32_t)MIN(host->files_max / 32, SERVER_FILES_RESERVED / 8);
+
+    return (struct host_file_reserves){storage, storage + step, storage + 2 * step};
 }
 
 const char *host_source_name(enum host_source source)

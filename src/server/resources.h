@@ -33,8 +33,22 @@ struct host host_detect(const char *root);
 uint64_t host_raise_files(void);
 
 /** Return how many segments each of @shards may keep open. They get half of the file descriptors
- * that remain after @connections and the node's reserve, and at least SHARD_SEGMENT_HANDLES_MAX. */
+ * that remain after @connections and the node's reserve, and at least as many as fit into that
+ * reserve. */
 uint32_t host_segments_open_max(const struct host *host, uint64_t connections, uint32_t shards);
+
+/* How many file descriptors each kind of incoming connection must leave free; see
+ * process_lacks_files(). Clients are refused first, then HTTP requests, and peers last. */
+struct host_file_reserves {
+    uint32_t from_peers; /* What the shards need for their files. */
+    uint32_t from_http;
+    uint32_t from_clients;
+};
+
+/** Return the reserves for @shards that keep up to @segments_open_max segments open each. */
+struct host_file_reserves host_reserve_files(const struct host *host,
+                                             uint32_t segments_open_max,
+                                             uint32_t shards);
 
 /** Return the default size of the write cache on @host. */
 uint64_t host_cache_bytes(const struct host *host);

@@ -226,11 +226,18 @@ static uint64_t peer_files(const struct server *server, uint32_t shards)
 static uint32_t segment_handles_max(const struct server *server, uint32_t shards)
 {
     const struct config_node *node = &server->options.config->node;
-    if (server->options.shares_process || node->use_mmap) {
-        return SHARD_SEGMENT_HANDLES_MAX;
-    }
     uint64_t connections = (uint64_t)node->connections_max + peer_files(server, shards);
-    return host_segments_open_max(&server->options.host, connections, shards);
+    uint32_t count = host_segments_open_max(&server->options.host, connections, shards);
+    if (server->options.shares_process || node->use_mmap) {
+        return MIN(count, SHARD_SEGMENT_HANDLES_MAX);
+    }
+    return count;
+}
+
+static struct host_file_reserves file_reserves(const struct server *server)
+{
+    uint32_t shards = server->dir.shards;
+    return host_reserve_files(&server->options.host, segment_handles_max(server, shards), shards);
 }
 
 /* Once a shard has this many logs, a new replica gets no directory until it needs one. */
@@ -450,6 +457,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
                                        .config = config,
                                        .node = &server->node,
                                        .tls = server->tls,
+                                       .files_reserved = file_reserves(server).from_peers,
                                        .failed = server->options.failed,
                                        .failed_ctx = server->options.ctx,
                                        .workers = server->workers,
@@ -464,6 +472,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
         .network_bytes = (uint64_t)config->network_bytes_max,
         .connections_max = connections_max(server, (uint64_t)config->connections_max),
         .host_connections_max = (uint32_t)config->host_connections_max,
+        .files_reserved = file_reserves(server).from_clients,
         .shard_count = shards,
         .is_overloaded = service_is_overloaded,
         .on_refusal = health_on_refusal,
@@ -672,6 +681,7 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
         .io = server->io,
         .address = server->http_port.address,
         .hosts = server->http_hosts,
+        .files_reserved = file_reserves(server).from_http,
         .tls = server->tls,
         .requires_cert = config->tls_require_client_cert,
         .handshake_rate = (uint32_t)config->host_handshake_rate,

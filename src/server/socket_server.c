@@ -125,7 +125,8 @@ static void accept_some(struct processor *acceptor, struct client_listener *list
     struct socket_server *server = acceptor->server;
     for (int count = 0; count < ACCEPTS_MAX && can_accept(listener); count++) {
         struct processor *processor = least_loaded(server);
-        int error = processor ? accept_one(listener, processor) : EMFILE;
+        bool has_space = processor && !process_lacks_files(server->options.files_reserved);
+        int error = has_space ? accept_one(listener, processor) : EMFILE;
         listener->stream.is_readable = error != EAGAIN;
         listener->has_failed = error != 0 && error != EAGAIN;
         if (listener->has_failed) {

@@ -44,6 +44,7 @@ struct socket_server_options {
     uint64_t network_bytes;
     _Atomic uint32_t connections_max;
     _Atomic uint32_t host_connections_max; /* The limit per IP address; 0 means no limit. */
+    uint32_t files_reserved;               /* See process_lacks_files(). */
     uint32_t shard_count;
     /** Return whether the shard @broker can take no more requests for now. */
     bool (*is_overloaded)(const struct broker_shard *broker);

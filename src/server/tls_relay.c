@@ -156,7 +156,7 @@ static bool accept_relayed(struct tls_relay *relay, uint64_t now_ns)
             LOGGER_STRING("address", address), LOGGER_STRING("protocol", "http"),
             LOGGER_STRING("reason", PACER_CLIENT_REASON));
     }
-    if (verdict.is_refused) {
+    if (verdict.is_refused || process_lacks_files(relay->options.files_reserved)) {
         (void)close(fd);
         return true;
     }

@@ -25,6 +25,7 @@ struct tls_relay_options {
     bool requires_cert;
     bool accepts_cert;
     uint32_t handshake_rate; /* Per second and address; 0 means no limit. */
+    uint32_t files_reserved; /* See process_lacks_files(). */
     int listener;            /* A nonblocking listening socket. */
     /** Take ownership of @fd, which carries the plaintext of a new connection from @remote. */
     void (*on_accept)(void *ctx, int fd, const struct socket_address *remote);

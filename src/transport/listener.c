@@ -11,6 +11,7 @@
  */
 #include "base/assert.h"
 #include "io/io.h"
+#include "io/process.h"
 #include "transport/internal.h"
 
 enum { HANDSHAKES_PER_SECOND = 2, BURST_S = 30 };
@@ -44,7 +45,8 @@ static void listener_on_accept(void *ctx, int error, struct stream_socket socket
     }
     transport->backend->accept(&listener->stream);
     (void)atomic_fetch_add(&transport->counters.accepted, 1);
-    if (transport->tls && !listener_admit(listener, &socket)) {
+    if (process_lacks_files(transport->limits.files_reserved) ||
+        (transport->tls && !listener_admit(listener, &socket))) {
         (void)atomic_fetch_add(&transport->counters.refused, 1);
         stream_socket_free(socket);
         return;

@@ -183,6 +183,7 @@ struct transport_limits {
     uint64_t pending_bytes_max;
     /* Limit on incoming connections. */
     uint32_t connections_max;
+    uint32_t files_reserved;  /* Not for incoming connections; see process_lacks_files(). */
     uint32_t frame_bytes_max; /* Maximum frame size, including the length prefix. */
     uint32_t idle_ms;         /* Idle timeout. */
     uint32_t retry_ms_min;    /* Initial reconnect backoff. */

@@ -338,6 +338,41 @@ class ErrorFrames(Case):
             self.assertIn("too many client connections: the limit is 1", done.stderr)
 
 
+class OpenFiles(Case):
+    def test_flood(self):
+        """network: connections to all ports leave a node the file descriptors that its logs need"""
+        raise_file_limit()
+        cluster = self.enterContext(harness.Cluster(2, SMALL | {"storage.shards": 1}, with_proxy=False))
+        node = cluster.nodes[1]
+        limited = node.directory / "limited"
+        limited.write_text(f'#!/bin/sh\nulimit -n 256 && exec "{harness.program()}" "$@"\n')
+        limited.chmod(0o700)
+        node.launch(limited)
+        cluster.launch(2)
+        cluster.wait_ready()
+        cluster.type("topic", "create", "--replicas=2", "--segment-size=64KiB", "orders").check_returncode()
+        producer = self.enterContext(subprocess.Popen(cluster.command("produce", "orders"), stdin=subprocess.PIPE,
+                                                      stdout=subprocess.DEVNULL, text=True))
+        print("first", file=producer.stdin, flush=True)
+        harness.wait_for("the first record", lambda: cluster.type("consume", "orders").stdout == "first\n")
+        lines = ("x" * 999 + "\n") * 3000
+
+        with contextlib.ExitStack() as flood:
+            for port in node.client, node.http, node.peer:
+                for _ in range(260):
+                    connection = flood.enter_context(socket.socket())
+                    connection.setblocking(False)
+                    connection.connect_ex((harness.HOST, port.number))
+            harness.wait_for("a refusal", lambda: "accept_failed" in node.log.read_text())
+            producer.communicate(lines, SECONDS_MAX)
+            self.assertEqual(producer.returncode, 0, node.log_tail())
+            harness.wait_for("new segments", lambda: node.must_run() or len(list(node.data.glob("orders-0/*.log"))) > 2)
+
+        harness.wait_for("a new connection", node.is_ready)
+        self.assertTrue(cluster.type("consume", "orders").stdout == "first\n" + lines)
+        cluster.stop(1)
+
+
 class Startup(Case):
     def test_handshake_after_joining(self):
         """network: a node that joined after its start sends the cluster id when it connects again (FRM-4)"""

@@ -103,6 +103,21 @@ TEST(host, sizes_the_segment_cache_from_the_file_limit)
     CHECK_INT(host_segments_open_max(&(struct host){.files_max = UINT64_MAX}, 1, 1), 65536);
 }
 
+TEST(host, file_reserves_leave_space_for_clients_beside_a_full_segment_cache)
+{
+    for (uint64_t files = 256; files <= 1 << 20; files *= 2) {
+        for (uint32_t shards = 1; shards <= 8; shards *= 2) {
+            const struct host host = {.files_max = files};
+            uint32_t segments = host_segments_open_max(&host, 100, shards);
+            struct host_file_reserves reserves = host_reserve_files(&host, segments, shards);
+            CHECK(reserves.from_peers > segments * shards);
+            CHECK(reserves.from_peers < reserves.from_http);
+            CHECK(reserves.from_http < reserves.from_clients);
+            CHECK(reserves.from_clients + 3 * segments * shards + MIN(100, files / 4) <= files);
+        }
+    }
+}
+
 TEST(host, sizes_the_cache_by_cores_and_memory)
 {
     CHECK_INT(host_cache_bytes(&(struct host){.cores = 2, .memory_bytes = 64 * GIB}), 256 * MIB);
