@@ -310,6 +310,23 @@ static enum pyr_err read_list(struct sql_cursor *cursor, struct pyr_error *reter
     return PYR_OK;
 }
 
+/* An upper bound may come from a numeric column that holds a text, such as a date. SQLite then
+ * turns texts like '99' into numbers, which are below every text. Extend @range to include all such
+ * texts: they start with a digit or a lower byte. Literals and parameters convert nothing. */
+static void include_numeric_texts(const struct sql_cursor *cursor, struct pyr_kv_range *range)
+{
+    const struct sql_plan *plan = &cursor->plan;
+    int slot = plan->values[SQL_LE] ? SQL_LE : SQL_LT;
+    sqlite3_value *bound = plan->values[SQL_EQ] ? NULL : plan->values[slot];
+
+    bool may_convert = bound && sqlite3_value_type(bound) == SQLITE_TEXT &&
+                       !sqlite3_value_frombind(bound) &&
+                       (cursor->join->plan.literal_slots >> slot & 1) == 0;
+    if (may_convert && range->end.bytes > 0 && *(const uint8_t *)range->end.data <= '9') {
+        range->end = (struct pyr_kv_key){":", 1}; /* The character after '9'. */
+    }
+}
+
 /* Start the lookup or the scan for the cursor's plan, with the next value of its list if it has
  * one. */
 static enum pyr_err start_read(struct sql_cursor *cursor, struct pyr_error *reterr)
@@ -328,6 +345,7 @@ static enum pyr_err start_read(struct sql_cursor *cursor, struct pyr_error *rete
         return pyr_kv_get_many(scan->reader, &wanted, !cursor->is_end, &scan->entry, reterr);
     }
     make_bounds(cursor->vtab, &cursor->plan, &scan->bounds);
+    include_numeric_texts(cursor, &scan->bounds.range);
     scan->bounds.range.limit = cursor->limit;
     scan->rows = 0;
     const struct pyr_kv_range range =

@@ -227,6 +227,22 @@ TEST(sql, notes_a_field_that_a_built_in_column_hides)
     fixture_close(&fixture);
 }
 
+/* A column of the type DATE is numeric. It turns '99' into a number, which is below every text. */
+TEST(sql, compares_with_a_text_in_a_numeric_column_as_sqlite_does)
+{
+    struct fixture fixture;
+    fixture_open(&fixture, NULL);
+    put(&fixture, "99", "{\"city\":\"99\"}");
+    CHECK_TEXT(run(&fixture, "CREATE TEMP TABLE days(day DATE)"), "");
+    CHECK_TEXT(run(&fixture, "INSERT INTO days VALUES ('2026-01-01')"), "");
+
+    CHECK_TEXT(run(&fixture, "SELECT key FROM days CROSS JOIN users WHERE key < day"), "99|");
+    CHECK_TEXT(run(&fixture, "SELECT key FROM days CROSS JOIN users WHERE city <= day"), "99|");
+    CHECK_TEXT(run(&fixture, "SELECT key FROM users WHERE key < (SELECT day FROM days)"), "99|");
+    check_plan(&fixture, "age FROM users WHERE key < '2026-01-01'", "key range for key < ?", 0);
+    fixture_close(&fixture);
+}
+
 TEST(sql, continues_past_a_limit_when_rows_are_rejected)
 {
     struct fixture fixture;
