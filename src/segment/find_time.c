@@ -39,7 +39,7 @@ static enum pyr_err scan_for_timestamp(struct segment_view *view,
             .cursor = cursor,
         };
         enum pyr_err err = segment_view_read_into(view, want, buffer, &run, reterr);
-        if (err == PYR_ERR_CORRUPT) {
+        if (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) {
             *ret_offset = offset;
         }
         TRY(err);

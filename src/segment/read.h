@@ -92,7 +92,7 @@ MUST_CHECK enum pyr_err segment_view_read(struct segment_view *view,
 
 /** Find the base offset of the first batch with a timestamp at or after @timestamp_ms. Blocks.
  * Returns PYR_ERR_OUT_OF_RANGE if there is none; other errors as for segment_view_read. If a batch
- * is corrupt, *@ret_offset tells the caller where to look for the damage. */
+ * is corrupt or unreadable, *@ret_offset tells the caller where to look for the damage. */
 MUST_CHECK enum pyr_err segment_view_find_time(struct segment_view *view,
                                                int64_t timestamp_ms,
                                                int64_t *ret_offset,

@@ -266,7 +266,8 @@ static void lookup_finish_search(struct time_lookups *lookups)
     } else if (!continues) {
         complete_with_offset(hosted, find, find->offset, find->timestamp_ms);
     }
-    if (search->error.code == PYR_ERR_CORRUPT && !lookups->block &&
+    bool is_damaged = search->error.code == PYR_ERR_CORRUPT || search->error.code == PYR_ERR_IO;
+    if (is_damaged && !lookups->block &&
         search->offset < replica_status(hosted->replica).committed) {
         partition_report_damage(hosted->partition, search->offset);
     }

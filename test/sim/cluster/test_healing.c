@@ -166,6 +166,25 @@ SLOW_TEST(healing, only_an_intact_replica_leads_until_the_others_are_repaired)
     cluster_sim_destroy(fixture.cluster);
 }
 
+SLOW_TEST(healing, lookup_by_time_starts_the_repair_of_a_bad_sector)
+{
+    struct fixture fixture;
+    produce(&fixture, start(&fixture, (struct wire_settings){0}), 20, 0);
+    restart_all(&fixture);
+    int32_t leader = leader_of(&fixture);
+    break_sector(&fixture, leader);
+    struct wire_message request = {.kind = WIRE_FIND_OFFSET,
+                                   .shard = ASK_SHARD,
+                                   .as.find_offset = {.log = fixture.log, .at = 2}};
+    struct wire_message response;
+
+    CHECK(cluster_sim_request(fixture.cluster, leader, &request, 9 * NS_PER_S, &response));
+    cluster_sim_run(fixture.cluster, NS_PER_S);
+
+    CHECK_INT(replica_counts(replica_on(&fixture, leader))->repairs, 1);
+    cluster_sim_destroy(fixture.cluster);
+}
+
 /* The follower sends the leader nothing while it waits for its disk. */
 SLOW_TEST(healing, follower_with_a_slow_disk_copies_a_compacted_log_once)
 {
