@@ -10,6 +10,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "segment/digest_index.h"
 #include "segment/internal.h"
 #include "segment/rebuild_index.h"
 
@@ -49,6 +50,7 @@ void segment_scrub_start(struct segment_scrub *scrub, const struct segment_log *
     ASSERT(offset >= 0);
     scrub->offset = offset;
     scrub->offset_target = segment_log_synced(log).offset;
+    scrub->rewind_bytes = 0;
     scrub->cursor = (struct segment_cursor){0};
     /* Invalidate the read buffer: it is tagged with a segment number, which another log may also
      * use. */
@@ -123,9 +125,28 @@ static enum pyr_err verify_indexes(struct segment_scrub *scrub, struct pyr_error
     return PYR_OK;
 }
 
+static enum pyr_err rewind_scrub(struct segment_scrub *scrub, struct pyr_error *reterr)
+{
+    const struct segment_view *view = &scrub->view;
+    const struct digest_index points = {.io = view->io,
+                                        .digest = view->handle->digest,
+                                        .info = &view->info};
+    struct digest_range range;
+
+    TRY(digest_index_floor(&points, SEGMENT_KEY_OFFSET, scrub->offset, &range, reterr));
+    int64_t position = (int64_t)range.before.position - scrub->rewind_bytes;
+    TRY(digest_index_floor(&points, SEGMENT_KEY_POSITION, position, &range, reterr));
+    scrub->offset = range.before.offset;
+    scrub->rewind_bytes = 0;
+    return PYR_OK;
+}
+
 static enum pyr_err step(struct segment_scrub *scrub, struct pyr_error *reterr)
 {
     TRY(segment_view_open(&scrub->view, reterr));
+    if (scrub->rewind_bytes > 0) {
+        TRY(rewind_scrub(scrub, reterr));
+    }
     TRY(direct_reader_open(&scrub->direct_reader, &scrub->view, reterr));
     bool is_finished = false;
     uint64_t bytes_max = scrub->direct_reader.buffer.count;

@@ -17,6 +17,8 @@
 struct segment_scrub {
     int64_t offset;        /* Next offset to check. */
     int64_t offset_target; /* End of the synced data when the scrub started. */
+    /* Set this after segment_scrub_start() to begin that many bytes earlier in the same segment. */
+    uint32_t rewind_bytes;
     struct segment_cursor cursor;
 
     /* The current step. */

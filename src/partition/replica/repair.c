@@ -48,6 +48,9 @@ enum {
     /* After a read finds corruption, scan this many bytes to locate it. This is more than any read
      * covers, so the scan includes all the data of the failed read. */
     SEEK_BYTES = 8 << 20,
+    /* The page cache reads and fails a folio as a whole, so a bad sector can lie this far before a
+     * read that failed. */
+    FOLIO_BYTES_MAX = 2 << 20,
     RESPONSE_BYTES = 256 * 1024, /* Maximum response size, unless a single batch is larger. */
 };
 
@@ -60,6 +63,7 @@ struct replica_repair {
     struct replica *replica;
     enum repair_state state;
     bool is_done;      /* The repair's current background job has finished. */
+    bool is_rewound;   /* The scan starts before the reported offset. */
     bool must_replace; /* The damage cannot be repaired in place. */
     enum segment_repair_end end;
     int64_t offset;       /* Where the damage was found. */
@@ -313,6 +317,8 @@ static void repair_seek(struct replica *replica, int64_t offset)
     ASSERT(!repair->space.data);
 
     segment_scrub_start(&repair->scrub, segments, offset);
+    repair->scrub.rewind_bytes =
+        repair->is_rewound && repair->repaired_end == 0 ? FOLIO_BYTES_MAX : 0;
     if (segment_scrub_plan(&repair->scrub, segments, SEEK_BYTES)) {
         repair_start_job(repair, REPAIR_SEEKING);
     } else {
@@ -386,6 +392,10 @@ static void repair_on_seek_done(struct replica *replica)
     }
     if (repair->repaired_end > 0) {
         repair_record_success(replica);
+    } else if (!is_found && !repair->is_rewound) {
+        repair->is_rewound = true;
+        repair_seek(replica, replica->damage);
+        return;
     }
     if (!is_found && replica->partition->cleaned.is_index_damaged) {
         /* Compaction cannot wait for a restart to rebuild the index, so replace the segment. */
