@@ -43,7 +43,7 @@ if dep_cmocka.found()
   test('leaders', executable('test_leaders', 'test_failover.c', 'test_leaders.c', 'test_node_heartbeat.c',
     dependencies: [cluster_clients_dep, case_dep]), kwargs: sim_test)
   test('healing', executable('test_healing', 'test_healing.c',
-    dependencies: [cluster_clients_dep, case_dep]), kwargs: sim_test)
+    dependencies: [cluster_clients_dep, case_dep]), kwargs: sim_test + {'suite': ['sim', 'slow']})
   test('many_partitions', executable('test_many_partitions', 'test_many_partitions.c',
     dependencies: [cluster_clients_dep, case_dep]), kwargs: sim_test + {'suite': ['scale', 'slow']})
   test('large_cluster', executable('test_large_cluster', 'test_add_nodes.c', 'test_large_cluster.c',
