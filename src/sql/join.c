@@ -25,9 +25,9 @@ struct sql_join_row {
     uint8_t data[];
 };
 
-void sql_join_plan(struct sql_plan *plan,
+void sql_join_plan(const struct sql_vtab *vtab,
+                   struct sql_plan *plan,
                    sqlite3_index_info *info,
-                   int key_column,
                    struct sql_join_plan *join)
 {
     int arguments = 0;
@@ -46,9 +46,9 @@ void sql_join_plan(struct sql_plan *plan,
         sqlite3_value *literal = NULL;
         /* Accepting an IN that the source cannot look up would turn one scan into several. */
         if (!constraint->usable || constraint->op != SQLITE_INDEX_CONSTRAINT_EQ ||
-            constraint->iColumn == key_column + 1 ||
+            constraint->iColumn == vtab->source->key_column + 1 ||
             sqlite3_vtab_rhs_value(info, index, &literal) == SQLITE_OK ||
-            sqlite3_stricmp(sqlite3_vtab_collation(info, index), "BINARY") != 0 ||
+            !sql_can_use_constraint(vtab, info, index) ||
             ((!*argument || plan->has_list) && sqlite3_vtab_in(info, index, -1))) {
             continue;
         }

@@ -297,6 +297,27 @@ bool sql_names_collation(const char *text)
     return false;
 }
 
+bool sql_has_row_value_in(const char *text)
+{
+    bool has_comma[DEPTH_MAX + 1] = {false}; /* For each level of parentheses. */
+    bool follows_row = false;
+    int depth = 0;
+
+    for (const char *token = text, *end = text; token[0]; token = end) {
+        if (query_skip_token(&end) == QUERY_BLANK) {
+            continue;
+        }
+        if ((follows_row && is_keyword(token, end, "IN")) || depth == DEPTH_MAX) {
+            return true;
+        }
+        /* A row value keeps its meaning in further parentheses. */
+        follows_row = token[0] == ')' && (has_comma[depth] || follows_row);
+        depth += (token[0] == '(') - (token[0] == ')' && depth > 0);
+        has_comma[depth] = token[0] == ',' || (has_comma[depth] && token[0] != '(');
+    }
+    return false;
+}
+
 /* -- Table names -- */
 
 /* Return the start of the first token at or after @at that is not blank. */

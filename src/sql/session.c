@@ -39,7 +39,8 @@ struct pyr_sql {
     struct sql_catalog catalog;
     struct pyr_sql_options options;
     bool saw_volatile; /* SQLite has compiled a call, such as random(), that must not be cached. */
-    struct result *results; /* The latest result, followed by the cached ones. */
+    bool has_row_value_view; /* A view may compare a row value with IN. */
+    struct result *results;  /* The latest result, followed by the cached ones. */
     uint64_t slow_ns;
     struct pyr_sql_profile profile; /* Of the latest statement. */
     struct query_log slow_log;
@@ -51,6 +52,7 @@ struct pyr_sql_statement {
     sqlite3_stmt *plan;  /* Only for EXPLAIN. */
     uint64_t planning_ns;
     bool is_volatile;
+    bool has_row_value_in;
     bool has_run;
     struct sql_advisor advisor;
 };
@@ -432,9 +434,11 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
         (struct pyr_sql_profile){.planning_ns = statement->has_run ? 0 : statement->planning_ns};
     statement->has_run = true;
     catalog->advisor = &statement->advisor;
+    catalog->may_have_row_value_in = statement->has_row_value_in || sql->has_row_value_view;
     /* Local views and tables have no versions, so a change to them empties the cache. */
     if (!sqlite3_stmt_readonly(statement->query) || sqlite3_column_count(statement->query) == 0) {
         catalog->generation++;
+        sql->has_row_value_view |= statement->has_row_value_in;
     }
     catalog->scan_count = 0;
     memset(catalog->hidden_fields, 0, sizeof catalog->hidden_fields);
@@ -573,7 +577,9 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
     if (!statement) {
         return sql_no_memory(reterr);
     }
-    *statement = (struct pyr_sql_statement){.sql = sql};
+    *statement =
+        (struct pyr_sql_statement){.sql = sql, .has_row_value_in = sql_has_row_value_in(text)};
+    sql->catalog.may_have_row_value_in = statement->has_row_value_in || sql->has_row_value_view;
     sql->catalog.advisor = &statement->advisor;
     sql->saw_volatile = false;
     /* This lasts for the session, because a view or a TEMP table keeps its collation. */

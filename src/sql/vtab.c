@@ -706,8 +706,7 @@ static const struct {
     [SQL_EQ] = {SQLITE_INDEX_CONSTRAINT_EQ, "="},
 };
 
-/* Return whether the constraint @index of @info is certain to compare texts byte by byte. */
-static bool is_binary(const struct sql_vtab *vtab, sqlite3_index_info *info, int index)
+bool sql_can_use_constraint(const struct sql_vtab *vtab, sqlite3_index_info *info, int index)
 {
     enum { IN_FLAGS_MAX = 32 }; /* SQLite does not tell whether later constraints are an IN. */
 
@@ -718,6 +717,12 @@ static bool is_binary(const struct sql_vtab *vtab, sqlite3_index_info *info, int
 
     if (may_be_in && may_hold_text &&
         (index >= IN_FLAGS_MAX || (catalog->has_collation_bug && !catalog->lacks_collations))) {
+        return false;
+    }
+    sqlite3_value *literal = NULL;
+    if (catalog->may_have_row_value_in &&
+        info->aConstraint[index].op == SQLITE_INDEX_CONSTRAINT_EQ &&
+        sqlite3_vtab_rhs_value(info, index, &literal) != SQLITE_OK) {
         return false;
     }
     return sqlite3_stricmp(sqlite3_vtab_collation(info, index), "BINARY") == 0;
@@ -734,7 +739,8 @@ static bool fill_slot(const struct sql_vtab *vtab,
     for (int index = 0; index < info->nConstraint; index++) {
         const struct sqlite3_index_constraint *constraint = &info->aConstraint[index];
         if (constraint->usable && constraint->op == code &&
-            (column < 0 || (constraint->iColumn == column && is_binary(vtab, info, index)))) {
+            (column < 0 ||
+             (constraint->iColumn == column && sql_can_use_constraint(vtab, info, index)))) {
             plan->terms[slot] = constraint;
             (void)sqlite3_vtab_rhs_value(info, index, &plan->values[slot]);
             return true;
@@ -795,7 +801,7 @@ static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
                         plan.is_keys_only ? ", keys only" : "",
                         plan.terms[SQL_LIMIT] ? ", limit" : "");
     struct sql_join_plan join = {.count = 0};
-    sql_join_plan(&plan, info, vtab->source->key_column, &join);
+    sql_join_plan(vtab, &plan, info, &join);
     sqlite3_str_appendchar(text, 1, '\0');
     sqlite3_str_append(text, (const char *)&join, sizeof join);
     info->idxStr = sqlite3_str_finish(text);

@@ -147,6 +147,9 @@ struct sql_catalog {
     bool lacks_collations; /* Always false in the extension, which does not see the statements. */
     uint64_t generation;   /* Incremented when a virtual table is closed or replaced. */
     /* The remaining fields describe the current statement. The extension does not use them. */
+    /* SQLite offers the parts of `(a, b) IN (SELECT ...)` as plain equalities. If a plan uses one,
+     * SQLite compares it without the subquery's affinity, and misses numeric texts. */
+    bool may_have_row_value_in;
     enum pyr_err err;   /* The code of the latest error in a virtual table. */
     uint8_t plan_count; /* Makes the IDs of otherwise equal plans differ. */
     bool is_timed;
@@ -254,6 +257,10 @@ MUST_CHECK enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct 
  * partitions. Returns PYR_ERR_CLOSED if @vtab is out of date. */
 MUST_CHECK enum pyr_err sql_vtab_check(struct sql_vtab *vtab, struct pyr_error *reterr);
 
+/** Return whether a plan may use the constraint @index of @info: it is certain to compare texts
+ * byte by byte, and SQLite's own comparison stays right if it is used. */
+bool sql_can_use_constraint(const struct sql_vtab *vtab, sqlite3_index_info *info, int index);
+
 /** Put the usable comparisons on @column into the slots of @plan. Returns whether there are any. */
 bool sql_plan_add_column(const struct sql_vtab *vtab,
                          struct sql_plan *plan,
@@ -283,9 +290,9 @@ MUST_CHECK enum pyr_err sql_cursor_read(struct sql_cursor *cursor,
 sqlite3_value *sql_cursor_value(struct sql_cursor *cursor, int column);
 
 /** Fill the zeroed @join, and request its values in @info after those of @plan. */
-void sql_join_plan(struct sql_plan *plan,
+void sql_join_plan(const struct sql_vtab *vtab,
+                   struct sql_plan *plan,
                    sqlite3_index_info *info,
-                   int key_column,
                    struct sql_join_plan *join);
 
 /** Return the plan that follows the @description which xFilter receives. */

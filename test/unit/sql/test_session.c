@@ -212,6 +212,26 @@ TEST(sql, compares_with_a_list_as_sqlite_does)
     fixture_close(&fixture);
 }
 
+TEST(sql, compares_a_row_value_with_a_subquery_as_sqlite_does)
+{
+    struct fixture fixture;
+    fixture_open(&fixture, NULL);
+    put(&fixture, "012", "{\"city\":\"012\",\"age\":5}");
+    CHECK_TEXT(run(&fixture, "CREATE TEMP TABLE ids(id INTEGER, years INTEGER)"), "");
+    CHECK_TEXT(run(&fixture, "INSERT INTO ids VALUES (12, 5)"), "");
+
+    CHECK_TEXT(run(&fixture, "SELECT key FROM users WHERE (city, age) IN (SELECT * FROM ids)"),
+               "012|");
+    CHECK_TEXT(run(&fixture, "SELECT key FROM users WHERE (key, abs(age)) IN ids"), "012|");
+
+    /* Other statements are not affected, unless they may read a view with such a comparison. */
+    check_plan(&fixture, "* FROM users WHERE key = (SELECT 'u001')", "key lookup for key = ?", 1);
+    CHECK_TEXT(run(&fixture, "CREATE TEMP VIEW v AS SELECT key FROM users WHERE (key, age) IN ids"),
+               "");
+    CHECK_TEXT(run(&fixture, "SELECT * FROM v"), "012|");
+    fixture_close(&fixture);
+}
+
 TEST(sql, notes_a_field_that_a_built_in_column_hides)
 {
     struct fixture fixture;
