@@ -567,10 +567,11 @@ void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
     }
 }
 
-/* Return an election round above the leader epochs of @topic, or 0 if none can be stored. */
+/* Return an election round above the leader epochs of @topic and above the floors of the deleted
+ * topics of its name, or 0 if none can be stored. */
 static int32_t floor_after(const struct controller_ctx *ctx, const struct cluster_topic *topic)
 {
-    int32_t round = topic->round_floor + 1;
+    int32_t round = MAX(topic->round_floor, inherited_floor(ctx->meta, topic->name)) + 1;
 
     if (metadata_image_counts(ctx->meta).feature_level < FEATURE_LEVEL_QUEUES) {
         return 0;

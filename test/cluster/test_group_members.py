@@ -119,7 +119,7 @@ class Members(test_auth.Case):
         return harness.wait_for("a leader", find)
 
     def test_recreated_topic(self):
-        """group members: an offset in a deleted topic is not stored for its successor, but other offsets with low epochs are"""
+        """group members: an offset in a deleted topic is not stored for its successor, but one in a restored topic is"""
         def commit(offset, epoch, *suffixes):
             """Return the offsets that the topics have afterward."""
             topics = [{"name": self.name + one, "partition_indexes": [0],
@@ -135,7 +135,11 @@ class Members(test_auth.Case):
             return before, self.leader_epoch(suffix, before)
 
         self.create("kept")
-        low, _ = recreate("kept")
+        low = self.leader_epoch("kept")
+        login = ["--user=admin", f"--password-file={self.authority.directory / 'admin.password'}"]
+        for action in "delete", "restore":
+            self.assertEqual(self.cluster.type("topic", action, self.name + "kept", *login).returncode, 0)
+        self.leader_epoch("kept")
         member = Member(self).expect("")
         self.assertEqual(commit(1, low, "kept"), [1])
         member.fields["subscribed_topic_names"].append(self.name + "kept")
@@ -146,7 +150,7 @@ class Members(test_auth.Case):
         self.assertEqual(commit(3, old, "", "kept"), [-1, 3])
         self.assertEqual([commit(4, new, ""), commit(5, -1, "")], [[4], [5]])
         member.expect("", "kept")
-        self.assertEqual(commit(6, old, ""), [6])
+        self.assertEqual(commit(6, old, ""), [5])
 
     def test_unknown_topic_id(self):
         """group members: a commit for an unknown topic id gets the error that lets Java's consumer finish a revocation"""

@@ -709,18 +709,21 @@ static const struct member_record *find_outdated_member(const struct groups *gro
     return NULL;
 }
 
-/* Return whether @row is the position of the member @outdated in a deleted topic that had the name
- * of @topic. Clients commit by name, and librdkafka would resume there in the new topic. A low
- * epoch alone proves nothing, because restored and attached topics have records below the floor. */
+/* Return whether @row is a position in a deleted topic that had the name of @topic. Clients commit
+ * by name, and librdkafka would resume there in the new topic. Restored and attached topics have
+ * records below their floor, so for them only the assignment of the member @outdated can tell. */
 static bool is_for_predecessor(const struct member_record *outdated,
                                const struct view_topic *topic,
                                const struct wire_group_offset *row)
 {
     int32_t round = epoch_round(row->epoch);
 
-    return outdated && round > 0 && round <= topic->topic.round_floor &&
-           !member_set_find_topic(outdated->assigned, &row->topic) &&
-           !member_set_find_topic(outdated->revoking, &row->topic);
+    if (round == 0 || round > topic->topic.round_floor) {
+        return false;
+    }
+    return topic->starts_above_floor ||
+           (outdated && !member_set_find_topic(outdated->assigned, &row->topic) &&
+            !member_set_find_topic(outdated->revoking, &row->topic));
 }
 
 bool groups_commit_existing(struct groups *groups,

@@ -8,6 +8,7 @@
 
 #include "group/offsets.h"
 #include "kv/entry.h"
+#include "metadata/topic_settings.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/leaders.h"
 #include "node/service/view_publisher.h"
@@ -377,6 +378,17 @@ static void partition_load(const struct draft *draft,
     leader_store(row, &report);
 }
 
+/* A restored topic does not match, because each deletion of a name stores a higher floor. */
+__attribute__((noinline)) static bool starts_above_floor(const struct metadata_image *meta,
+                                                         const struct cluster_topic *topic)
+{
+    struct cluster_topic deleted;
+
+    return topic->round_floor > 0 && topic_source(topic).generation == 0 &&
+           metadata_image_deleted_topic(meta, topic->name, &deleted) &&
+           deleted.round_floor == topic->round_floor;
+}
+
 /* Build the topic that @record describes. If @old, the topic's previous version, is not NULL, copy
  * the existing partitions from it. */
 static const struct view_topic *topic_build(struct draft *draft,
@@ -392,6 +404,7 @@ static const struct view_topic *topic_build(struct draft *draft,
     topic->topic = *record;
     topic->name = bytes_of_text(topic->topic.name);
     topic->partitions = (struct view_partition *)(void *)(topic + 1);
+    topic->starts_above_floor = starts_above_floor(draft->meta, record);
     if (old && old->topic.partition_count <= record->partition_count) {
         copied = old->topic.partition_count;
         memcpy(topic->partitions, old->partitions, (size_t)copied * sizeof *old->partitions);
@@ -449,6 +462,21 @@ static const struct view_topic *topic_update(struct draft *draft, const struct t
         draft_retire(draft, old);
     }
     return topic;
+}
+
+/* Update the topic that has taken the name of the deleted topic @id. In a compacted metadata log,
+ * the record of a purged topic can follow that of its successor. */
+static void successor_update(struct draft *draft, const struct topic_id *id)
+{
+    struct cluster_topic record;
+    const struct view_topic *successor =
+        metadata_image_topic(draft->meta, id, &record)
+            ? view_topic_by_name(&draft->next->view, bytes_of_text(record.name))
+            : NULL;
+
+    if (successor) {
+        (void)topic_update(draft, &successor->topic.id);
+    }
 }
 
 static int id_compare(const void *left, const void *right)
@@ -587,6 +615,8 @@ static void records_update(struct draft *draft, const struct view_version *old)
                                              : NULL;
         if (is_partition && view_partition(topic, change.partition)) {
             partition_load(draft, topic, change.partition);
+        } else if (change.kind == METADATA_RECORD_TOPIC && !topic) {
+            successor_update(draft, &change.topic);
         }
         has_access_changes |= change.kind == METADATA_RECORD_ACCESS;
         has_config_changes |= change.kind == METADATA_RECORD_SETTING;

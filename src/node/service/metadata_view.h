@@ -54,6 +54,9 @@ struct view_topic {
     struct cluster_topic topic;
     struct bytes name;                 /* Points to topic.name. */
     struct view_partition *partitions; /* topic.partition_count elements, indexed by number. */
+    /* The topic took its round_floor from a deleted topic of the same name, and started empty. So
+     * only that topic or its predecessors can have had a leader epoch up to the floor. */
+    bool starts_above_floor;
 };
 
 /* What this node knows about the leader of a partition. */

@@ -10,6 +10,7 @@
 
 #include "lib/case.h"
 #include "node/internal.h"
+#include "node/service/metadata_view.h"
 #include "partition/shard/internal.h"
 #include "record/builder.h"
 #include "sim/cluster/client.h"
@@ -539,5 +540,51 @@ TEST(groups, store_only_offsets_of_existing_partitions_and_list_them_in_pages)
 
     readers.group = "billing"; /* It belongs to another partition. */
     CHECK_INT(ask_offsets(&readers, WIRE_OFFSETS_COMMIT, commit).error, PYR_ERR_INVALID);
+    cluster_sim_destroy(cluster);
+}
+
+/* Commit @offset with the leader @epoch for ASK_TOPIC, and return the stored offset. */
+static int64_t commit_with_epoch(struct readers *readers, int64_t offset, int32_t epoch)
+{
+    cluster_sim_run(readers->cluster, 2 * S);
+    const struct view_topic *topic = view_topic_by_name(
+        service_metadata(cluster_sim_broker(readers->cluster, 0, 0)), ask_text(ASK_TOPIC));
+    const struct wire_group_offset row = {.topic = topic->topic.id,
+                                          .offset = offset,
+                                          .epoch = epoch};
+    const struct wire_offsets args = {.offsets = &row, .offset_count = 1};
+
+    CHECK_INT(ask_offsets(readers, WIRE_OFFSETS_COMMIT, args).error, PYR_OK);
+    return ask_offsets(readers, WIRE_OFFSETS_FETCH, args).offsets[0].offset;
+}
+
+/* Create ASK_TOPIC with the request id @request, and return its first leader epoch. */
+static int32_t create_and_elect(struct cluster_sim *cluster, uint8_t request)
+{
+    CHECK_INT(ask_create(cluster, 3, ASK_TOPIC, request), PYR_OK);
+    cluster_sim_run(cluster, 2 * S);
+    const struct view_topic *topic = view_topic_by_name(
+        service_metadata(cluster_sim_broker(cluster, 0, 0)), ask_text(ASK_TOPIC));
+    return view_leader(view_partition(topic, 0)).epoch;
+}
+
+/* Kafka's clients commit by topic name, and the next consumer would start at the old position. */
+TEST(groups, do_not_store_a_position_in_a_deleted_topic_for_its_successor)
+{
+    static struct readers readers;
+    struct cluster_sim *cluster = cluster_with_group(&readers, 9);
+    int32_t old_epoch = create_and_elect(cluster, 50);
+    CHECK_INT(ask_delete_or_restore(cluster, 3, WIRE_TOPIC_DELETE, ASK_TOPIC, 51), PYR_OK);
+    int32_t new_epoch = create_and_elect(cluster, 52);
+
+    CHECK_INT(commit_with_epoch(&readers, 100, old_epoch), -1);
+    CHECK_INT(commit_with_epoch(&readers, 1, new_epoch), 1);
+    CHECK_INT(commit_with_epoch(&readers, 100, old_epoch), 1);
+    CHECK_INT(commit_with_epoch(&readers, 2, EPOCH_NONE), 2);
+
+    /* The records of a restored topic are below its floor. */
+    CHECK_INT(ask_delete_or_restore(cluster, 3, WIRE_TOPIC_DELETE, ASK_TOPIC, 53), PYR_OK);
+    CHECK_INT(ask_delete_or_restore(cluster, 3, WIRE_TOPIC_RESTORE, ASK_TOPIC, 54), PYR_OK);
+    CHECK_INT(commit_with_epoch(&readers, 3, new_epoch), 3);
     cluster_sim_destroy(cluster);
 }

@@ -353,6 +353,35 @@ TEST(cluster_topic_delete, passes_the_epochs_to_the_next_topic)
     fixture_destroy(fixture);
 }
 
+/* A topic with the floor of a deleted one is taken for its successor. A restored one is not. */
+TEST(cluster_topic_delete, gives_each_deletion_of_a_name_a_higher_floor)
+{
+    static struct controller_result result;
+    struct fixture *fixture = fixture_create(1, 3, 0);
+    const struct controller_ctx ctx = fixture_controller_ctx(fixture);
+    const struct metadata_record record = {
+        .kind = METADATA_RECORD_CLUSTER,
+        .as.self = {.id = {{1}}, .name = "test", .feature_level = FEATURE_LEVEL_QUEUES}};
+    struct cluster_topic first;
+    struct cluster_topic second;
+    CHECK_INT(cluster_write_record(&ctx, &record, &result, NULL), PYR_OK);
+    CHECK(fixture_commit(fixture, &result));
+    CHECK_INT(fixture_create_topic(fixture, "orders", 3, 0, &first), PYR_OK);
+    CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 1), PYR_OK);
+    CHECK_INT(fixture_create_topic(fixture, "orders", 3, 0, &second), PYR_OK);
+    CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 2), PYR_OK);
+    const struct cluster_topic_selector selector = {.topic = first.id, .name = "orders"};
+    CHECK_INT(cluster_topic_restore(&ctx, &selector, &result, NULL), PYR_OK);
+    CHECK(fixture_commit(fixture, &result));
+
+    CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 3), PYR_OK);
+
+    CHECK(metadata_image_topic(fixture->meta, &first.id, &first));
+    CHECK(metadata_image_topic(fixture->meta, &second.id, &second));
+    CHECK(first.round_floor > second.round_floor);
+    fixture_destroy(fixture);
+}
+
 /* DCN-2: the most recently deleted topic of a name is restored, even if the clock has not
  * advanced. */
 TEST(cluster_topic_restore, picks_the_latest_with_a_stopped_clock)
