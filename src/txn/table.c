@@ -157,6 +157,13 @@ static struct bytes make_key(struct index_key *key,
     return (struct bytes){key->data, INDEX_HEAD_BYTES + id.count};
 }
 
+static struct bytes make_producer_key(struct index_key *key, const struct txn *txn)
+{
+    enum txn_order order = txn_is_remainder(txn->id) ? TXN_ORDER_REMAINDERS : TXN_ORDER_ALL;
+
+    return make_key(key, order, txn->producer, txn->id);
+}
+
 /* Return the key for the coordinator's next task for @txn, whose record is at @offset. */
 static struct bytes make_task_key(struct index_key *key, const struct txn *txn, int64_t offset)
 {
@@ -184,7 +191,7 @@ static void remove_id(struct txn_table *table, struct bytes id)
         group_shares_count(&table->shares, txn.owner, 0, counted_bytes(&txn));
         table->open_count -=
             kv_map_delete(&table->index, make_key(&key, TXN_ORDER_OPEN, txn.producer, id));
-        (void)kv_map_delete(&table->index, make_key(&key, TXN_ORDER_ALL, txn.producer, id));
+        (void)kv_map_delete(&table->index, make_producer_key(&key, &txn));
         (void)kv_map_delete(&table->index, make_task_key(&key, &txn, view.version));
         (void)kv_map_delete(&table->rows, id);
     }
@@ -214,13 +221,12 @@ static enum pyr_err apply_record(struct txn_table *table,
     }
     group_shares_count(&table->shares, txn.owner, counted_bytes(&txn), 0);
     TRY(kv_map_put(&table->rows, txn.id, record->value, record->offset, reterr));
-    if (txn_state_is_open(txn.state)) {
+    if (txn_state_is_open(txn.state) && !txn_is_remainder(txn.id)) {
         table->open_count++;
         TRY(kv_map_put(&table->index, make_key(&key, TXN_ORDER_OPEN, txn.producer, txn.id), none, 0,
                        reterr));
     }
-    TRY(kv_map_put(&table->index, make_key(&key, TXN_ORDER_ALL, txn.producer, txn.id), none, 0,
-                   reterr));
+    TRY(kv_map_put(&table->index, make_producer_key(&key, &txn), none, 0, reterr));
     return kv_map_put(&table->index, make_task_key(&key, &txn, record->offset), none, 0, reterr);
 }
 
@@ -286,6 +292,20 @@ bool txn_table_next(const struct txn_table *table, struct txn_cursor *cursor)
     cursor->position = (int64_t)get_be64(view.key.data + 1);
     cursor->txn = txn_table_committed(table, bytes_after(view.key, INDEX_HEAD_BYTES));
     return true;
+}
+
+bool txn_table_owes_marker(const struct txn_table *table,
+                           int64_t producer,
+                           const struct log_id *log)
+{
+    struct txn_cursor cursor = {.order = TXN_ORDER_REMAINDERS, .position = producer};
+
+    while (txn_table_next(table, &cursor) && cursor.position == producer) {
+        if (txn_has_partition(&cursor.txn, log)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* -- The leader's records in flight -- */

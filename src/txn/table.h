@@ -36,11 +36,12 @@ struct txn_table {
 
 /* The orders in which committed ids can be visited. Ties are ordered by id. */
 enum txn_order {
-    TXN_ORDER_ALL,      /* All ids, by producer id. */
-    TXN_ORDER_OPEN,     /* Ongoing and prepared transactions, by producer id. */
-    TXN_ORDER_PREPARED, /* Prepared transactions, by the offset of their record. */
-    TXN_ORDER_TIMEOUT,  /* Ongoing transactions, by their deadline. */
-    TXN_ORDER_EXPIRY,   /* Ids without an open transaction, by the time at which they expire. */
+    TXN_ORDER_ALL,        /* All ids, by producer id. */
+    TXN_ORDER_OPEN,       /* Ongoing and prepared transactions, by producer id. */
+    TXN_ORDER_PREPARED,   /* Prepared transactions, by the offset of their record. */
+    TXN_ORDER_TIMEOUT,    /* Ongoing transactions, by their deadline. */
+    TXN_ORDER_EXPIRY,     /* Ids without an open transaction, by the time at which they expire. */
+    TXN_ORDER_REMAINDERS, /* By producer id. Remainders are otherwise only in TXN_ORDER_PREPARED. */
 };
 
 /* Set `order`, and optionally the `position` at which to start. */
@@ -71,6 +72,11 @@ struct txn txn_table_committed(const struct txn_table *table, struct bytes id);
 
 /** Advance @cursor to the next committed id, and return whether there is one. */
 bool txn_table_next(const struct txn_table *table, struct txn_cursor *cursor);
+
+/** Return whether a committed remainder of @producer includes @log. */
+bool txn_table_owes_marker(const struct txn_table *table,
+                           int64_t producer,
+                           const struct log_id *log);
 
 /* -- For the leader -- */
 

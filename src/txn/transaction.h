@@ -8,10 +8,15 @@
  * txn_decide is a pure function from a state and a request to a result and the next state. The
  * caller stores that state, and acts on it only once it is committed.
  *
+ * A deleted topic takes no markers, but may be restored. So a commit that cannot reach some of its
+ * partitions leaves a remainder: a prepared transaction with only those partitions, under an id of
+ * its own. The producer goes on meanwhile, except in the partitions of its remainders.
+ *
  * Invariants:
  *   TXC-1  the outcome of a prepared transaction never changes, and the id's next transaction
- *          starts only after all of its markers are committed
+ *          starts only after all of its markers are committed, or their topics are deleted
  *   TXC-2  no producer is given the epoch 32767, which is reserved for markers
+ *   TXC-4  no transaction adds a partition while a remainder of its producer includes it
  *
  * Reference: docs/internals/transactions.md.
  */
@@ -105,6 +110,14 @@ struct txn_decision {
 
 /** Return the effect of @request on @txn. */
 struct txn_decision txn_decide(const struct txn *txn, const struct txn_request *request);
+
+enum { TXN_REMAINDER_ID_BYTES = 64 };
+
+/** Write the id for the remainder of transaction @number of @producer to @text, and return it. */
+struct bytes txn_remainder_id(int64_t producer, int64_t number, char text[TXN_REMAINDER_ID_BYTES]);
+
+/** Return whether @id is reserved for remainders. */
+bool txn_is_remainder(struct bytes id);
 
 /** Return whether the open transaction @txn includes @log. */
 bool txn_has_partition(const struct txn *txn, const struct log_id *log);

@@ -287,8 +287,8 @@ static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *ret
 static void warn_of_transaction(const char *name)
 {
     (void)fprintf(stderr,
-                  "warning: '%s' has an open transaction. A transaction that ends while a topic\n"
-                  "is deleted is aborted in that topic, even if it commits in others.\n",
+                  "warning: '%s' has an open transaction. If it aborts while the topic is\n"
+                  "deleted, it holds readers back for up to a minute after a restore.\n",
                   name);
 }
 

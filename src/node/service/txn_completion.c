@@ -5,9 +5,13 @@
  *
  * A transaction sends its missing markers in rounds, and waits for TXN_RETRY_NS between rounds.
  * Transactions take turns, so an offline partition does not delay those that do not include it.
+ *
+ * A remainder (txn/transaction.h) sends its markers once their topics are restored. It ends when it
+ * has sent them all, or when the topics can no longer be restored.
  */
 #include "base/mutant.h"
 #include "node/peer/leader_call.h"
+#include "node/service/settings.h"
 #include "node/service/txn_host.h"
 
 struct completion;
@@ -17,20 +21,23 @@ struct marker_target {
     struct log_id log;
     struct message_op *call; /* The marker in flight, or NULL. */
     bool is_done;
+    bool is_dropped; /* It is done only because its topic is deleted. */
 };
 
 struct completion {
     struct txn_host *txns;
     struct list_node all_link;
-    struct list_node queue_link; /* In `ready` or `delayed`, unless it only waits for responses. */
+    struct list_node queue_link; /* In one of the queues, unless it only waits for responses. */
     struct bytes id;             /* Stored after `targets`. */
     struct wire_txn_marker marker;
     uint64_t decided_ns;  /* When the prepared record was appended, to the millisecond. */
     uint64_t prepared_ns; /* When that record was applied. */
     uint64_t dropped_ns;  /* When a marker was last given up. */
+    uint64_t seen_ns; /* Of a remainder: its topics have been deleted since this time at least. */
     uint64_t retry_ns;
     struct log_id last_log; /* The partition whose marker was committed last. */
     bool has_dropped;       /* A marker was given up, because its topic is deleted. */
+    bool has_remainder;     /* The record of its remainder has been appended. */
     uint32_t call_count;
     uint32_t done_count;
     uint32_t next_target; /* The progress of the current round. */
@@ -61,6 +68,7 @@ static bool completion_start(struct txn_host *txns, const struct txn *txn)
                                                   .dropped_number = txn->dropped_number,
                                                   .is_commit = txn->state == TXN_PREPARE_COMMIT};
     completion->prepared_ns = broker->now_ns;
+    completion->seen_ns = broker->now_ns;
     completion->decided_ns = broker->now_ns - MIN((uint64_t)age_ms * NS_PER_MS, broker->now_ns);
     completion->target_count = txn->partition_count;
     for (uint32_t index = 0; index < txn->partition_count; index++) {
@@ -112,6 +120,16 @@ static void completion_report(const struct completion *completion)
     options->record(options->ctx, &trace);
 }
 
+/* Return whether @completion is a remainder whose deleted topics may still be restored. */
+static bool awaits_restore(const struct completion *completion)
+{
+    struct broker_shard *broker = completion->txns->host.hosted->broker;
+
+    return txn_is_remainder(completion->id) &&
+           (int64_t)((broker->now_ns - completion->seen_ns) / NS_PER_MS) <=
+               service_setting(broker, CLUSTER_CONFIG_DELETE_GRACE_MS);
+}
+
 static void on_marker_done(struct op *op)
 {
     struct marker_target *target = op->ctx;
@@ -121,9 +139,10 @@ static void on_marker_done(struct op *op)
     target->call = NULL;
     completion->call_count--;
     completions->call_count--;
-    bool is_deleted = op->status == STATUS_NOT_FOUND;
+    bool is_deleted = op->status == STATUS_NOT_FOUND && !awaits_restore(completion);
     if (op->status == STATUS_OK || is_deleted || MUTANT(txn_marker_given_up)) {
         target->is_done = true;
+        target->is_dropped = is_deleted;
         completion->done_count++;
         completion->has_dropped |= is_deleted;
         completion->last_log = target->log;
@@ -143,13 +162,18 @@ static void send_marker(struct marker_target *target)
     struct completion *completion = target->completion;
     struct txn_completions *completions = &completion->txns->completions;
     struct broker_shard *broker = completion->txns->host.hosted->broker;
+    const struct view_partition *partition =
+        view_partition_by_log(service_metadata(broker), &target->log);
 
-    if (completions->call_count >= TXN_MARKERS_MAX / 2) { /* Keep half for online partitions. */
-        const struct view_partition *partition =
-            view_partition_by_log(service_metadata(broker), &target->log);
-        if (partition && view_leader(partition).node.value == 0) {
-            return;
-        }
+    if (partition) {
+        completion->seen_ns = broker->now_ns;
+    } else if (awaits_restore(completion)) {
+        return;
+    }
+    /* Keep half of the calls for online partitions. */
+    if (completions->call_count >= TXN_MARKERS_MAX / 2 && partition &&
+        view_leader(partition).node.value == 0) {
+        return;
     }
     struct message_op *call = leader_call_create(broker, OP_TXN_MARKER, &target->log);
     if (call) {
@@ -163,6 +187,71 @@ static void send_marker(struct marker_target *target)
         completions->call_count++;
         leader_call_start(call);
     }
+}
+
+/* Append the remainder of @completion under @id. Return false if that must be retried. */
+static bool append_remainder(const struct completion *completion, struct bytes id)
+{
+    struct txn_host *txns = completion->txns;
+    struct io *io = txns->host.hosted->broker->io;
+    struct txn remainder = txn_table_committed(&txns->table, completion->id);
+    struct wire_txn_partition *partitions =
+        io_alloc_raw(io, completion->target_count * sizeof *partitions, 1);
+    if (!partitions) {
+        return false;
+    }
+    remainder.id = id;
+    remainder.partitions = partitions;
+    remainder.partition_count = 0;
+    for (uint32_t index = 0; index < completion->target_count; index++) {
+        if (completion->targets[index].is_dropped) {
+            partitions[remainder.partition_count++].log = completion->targets[index].log;
+        }
+    }
+    bool is_stored = txn_host_store(txns, &remainder);
+    io_free(io, partitions);
+    return is_stored;
+}
+
+/* Store the remainder of @completion, unless an earlier coordinator has. Return whether it is
+ * committed, so that the producer's next transaction finds it (TXC-4). */
+static bool store_remainder(struct completion *completion)
+{
+    const struct txn_table *table = &completion->txns->table;
+    char text[TXN_REMAINDER_ID_BYTES];
+    const struct bytes id =
+        txn_remainder_id(completion->marker.producer, completion->marker.number, text);
+
+    if (!completion->has_remainder && txn_table_is_current(table)) {
+        completion->has_remainder =
+            txn_table_latest(table, id).producer >= 0 || append_remainder(completion, id);
+    }
+    return completion->has_remainder && txn_table_pending_end(table, id) == 0;
+}
+
+/* Append the last record of @completion, whose targets are done. Return false if it must wait. */
+static bool completion_finish(struct completion *completion)
+{
+    struct txn_host *txns = completion->txns;
+
+    if (txn_is_remainder(completion->id)) {
+        return txn_host_store(txns, &(struct txn){.id = completion->id, .producer = -1});
+    }
+    if (completion->has_dropped && completion->marker.is_commit && !store_remainder(completion)) {
+        return false;
+    }
+    /* Until its lease ends, a leader that got no marker would add the next transaction to this. */
+    if (completion->has_dropped &&
+        txns->host.hosted->broker->now_ns < completion->dropped_ns + TXN_LEASE_WAIT_NS) {
+        return false;
+    }
+    enum txn_action action =
+        completion->has_dropped ? TXN_ACTION_COMPLETE_DROPPED : TXN_ACTION_COMPLETE;
+    if (!txn_host_run(txns, action, completion->id)) {
+        return false;
+    }
+    completion_report(completion);
+    return true;
 }
 
 /* Continue the round of @completion, which is in no queue. This may free it. */
@@ -183,21 +272,17 @@ static void completion_step(struct completion *completion)
     if (completion->call_count > 0) {
         return;
     }
-    enum txn_action action =
-        completion->has_dropped ? TXN_ACTION_COMPLETE_DROPPED : TXN_ACTION_COMPLETE;
-    /* Until its lease ends, a leader that got no marker would add the next transaction to this. */
-    uint64_t now_ns = txns->host.hosted->broker->now_ns;
-    bool awaits_leases =
-        completion->has_dropped && now_ns < completion->dropped_ns + TXN_LEASE_WAIT_NS;
     if (completion->done_count == completion->target_count && /* TXC-1 */
-        !awaits_leases && txn_host_run(txns, action, completion->id)) {
-        completion_report(completion);
+        completion_finish(completion)) {
         completion_free(completion);
         return;
     }
+    bool is_remainder = txn_is_remainder(completion->id);
     completion->next_target = 0;
-    completion->retry_ns = now_ns + TXN_RETRY_NS;
-    list_push_back(&completions->delayed, &completion->queue_link);
+    completion->retry_ns =
+        txns->host.hosted->broker->now_ns + (is_remainder ? TXN_RESTORE_CHECK_NS : TXN_RETRY_NS);
+    list_push_back(is_remainder ? &completions->remainders : &completions->delayed,
+                   &completion->queue_link);
 }
 
 /* Start completing the transactions that were prepared since the last call. */
@@ -215,6 +300,27 @@ static void start_prepared(struct txn_host *txns)
     }
 }
 
+/* Make the completions in @queue ready whose delay is over. */
+static void release_due(struct txn_host *txns, struct list *queue)
+{
+    struct completion *first;
+
+    while ((first = LIST_FRONT(queue, struct completion, queue_link)) &&
+           first->retry_ns <= txns->host.hosted->broker->now_ns) {
+        list_remove(&first->queue_link);
+        list_push_back(&txns->completions.ready, &first->queue_link);
+    }
+}
+
+static void wake_for_first(struct txn_host *txns, struct list *queue)
+{
+    const struct completion *first = LIST_FRONT(queue, struct completion, queue_link);
+
+    if (first) {
+        coordinator_host_wake_at(&txns->host, first->retry_ns);
+    }
+}
+
 void txn_completions_step(struct txn_host *txns)
 {
     struct txn_completions *completions = &txns->completions;
@@ -222,11 +328,8 @@ void txn_completions_step(struct txn_host *txns)
     struct completion *first;
 
     start_prepared(txns);
-    while ((first = LIST_FRONT(&completions->delayed, struct completion, queue_link)) &&
-           first->retry_ns <= broker->now_ns) {
-        list_remove(&first->queue_link);
-        list_push_back(&completions->ready, &first->queue_link);
-    }
+    release_due(txns, &completions->delayed);
+    release_due(txns, &completions->remainders);
     while (completions->call_count < TXN_MARKERS_MAX &&
            (first = LIST_FRONT(&completions->ready, struct completion, queue_link))) {
         list_remove(&first->queue_link);
@@ -236,10 +339,8 @@ void txn_completions_step(struct txn_host *txns)
             break;
         }
     }
-    first = LIST_FRONT(&completions->delayed, struct completion, queue_link);
-    if (first) {
-        coordinator_host_wake_at(&txns->host, first->retry_ns);
-    }
+    wake_for_first(txns, &completions->delayed);
+    wake_for_first(txns, &completions->remainders);
 }
 
 void txn_completions_clear(struct txn_host *txns)

@@ -65,6 +65,16 @@ static enum pyr_err append_txn_batch(void *ctx, struct bytes_mut batch, int64_t 
     return PYR_OK;
 }
 
+bool txn_host_store(struct txn_host *txns, const struct txn *txn)
+{
+    struct hosted_partition *hosted = txns->host.hosted;
+    struct txn next = *txn;
+
+    next.updated_ms = txn_table_now_ms(&txns->table, hosted->broker->now_ns);
+    return txn_table_write(&txns->table, &next, partition_now_ms(hosted->partition),
+                           append_txn_batch, hosted) == PYR_OK;
+}
+
 /* Append the next state of @txn if @decision changes it, and return the status of the request. */
 static enum status store_decision(struct txn_host *txns,
                                   const struct txn *txn,
@@ -101,6 +111,23 @@ static enum status store_decision(struct txn_host *txns,
     return statuses[decision->result];
 }
 
+/* Return whether @request adds a partition that must first get an earlier commit of @txn. */
+static bool awaits_remainder(const struct txn_host *txns,
+                             const struct txn *txn,
+                             const struct txn_request *request)
+{
+    const struct wire_txn *args = &request->args;
+    bool is_owed = false;
+
+    if (request->action != TXN_ACTION_ADD || txn->producer < 0) {
+        return false;
+    }
+    for (uint32_t index = 0; index < args->partition_count && !is_owed; index++) {
+        is_owed = txn_table_owes_marker(&txns->table, txn->producer, &args->partitions[index].log);
+    }
+    return is_owed;
+}
+
 /* Carry out @request. STATUS_BUSY means that nothing has happened yet. */
 static enum status run_request(struct txn_host *txns,
                                struct txn_request *request,
@@ -113,6 +140,9 @@ static enum status run_request(struct txn_host *txns,
         return STATUS_BUSY;
     }
     const struct txn txn = txn_table_latest(&txns->table, request->args.id);
+    if (awaits_remainder(txns, &txn, request)) { /* TXC-4 */
+        return STATUS_TXN_CONCURRENT;
+    }
     size_t count = (size_t)txn.partition_count + request->args.partition_count;
     if (request->action == TXN_ACTION_ADD && count > 0) {
         request->scratch = io_alloc_raw(broker->io, count * sizeof *request->scratch, 1);
@@ -370,6 +400,40 @@ static enum status list_ids(const struct txn_host *txns, struct message_op *op)
     return STATUS_OK;
 }
 
+/* Add the remainders of the producer to the list in @op, so that a partition's leader does not take
+ * their transactions for hanging ones. */
+static enum status list_remainders(const struct txn_host *txns, struct message_op *op)
+{
+    int64_t producer = op->args.txn_list.producer;
+    const struct txn_cursor first = {.order = TXN_ORDER_REMAINDERS, .position = producer};
+    struct wire_txn_rows *page = &op->result.txn_rows;
+    uint32_t count = page->row_count;
+
+    for (struct txn_cursor cursor = first;
+         txn_table_next(&txns->table, &cursor) && cursor.position == producer;) {
+        count++;
+    }
+    if (count == page->row_count) {
+        return STATUS_OK;
+    }
+    if (count > WIRE_TXN_ROWS_MAX) {
+        return STATUS_TOO_LARGE;
+    }
+    struct wire_txn_row *rows = region_alloc(&op->op.results, count, sizeof *rows);
+    if (!rows) {
+        return STATUS_NO_MEMORY;
+    }
+    for (uint32_t index = 0; index < page->row_count; index++) {
+        rows[index] = page->rows[index];
+    }
+    for (struct txn_cursor cursor = first;
+         page->row_count < count && txn_table_next(&txns->table, &cursor);) {
+        rows[page->row_count++] = make_full_row(txns, &cursor.txn, &op->op);
+    }
+    page->rows = rows;
+    return STATUS_OK;
+}
+
 /* -- The coordinator's life cycle -- */
 
 static enum pyr_err check_id(const struct message_op *op, struct pyr_error *reterr)
@@ -381,6 +445,10 @@ static enum pyr_err check_id(const struct message_op *op, struct pyr_error *rete
         return err_set(reterr, PYR_ERR_INVALID,
                        "a transactional id must have 1 to %d bytes, not %zu", WIRE_TXN_ID_BYTES_MAX,
                        id.count);
+    }
+    if (txn_is_remainder(id)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a transactional id must not start with the character U+10FFFF");
     }
     int32_t wanted = partitioner_partition(id, TXN_PARTITIONS);
     (void)cluster_log_topic(&op->op.log, &number);
@@ -406,7 +474,12 @@ static bool process_txn_op(struct coordinator_host *host, struct op *op)
             !replica_barrier_holds(host->hosted->replica, op->since_ns)) {
             return false;
         }
-        op_complete(broker, op, list_ids(txns, message));
+        enum status status = list_ids(txns, message);
+        if (status == STATUS_OK && op->session->is_internal &&
+            message->args.txn_list.has_producer) {
+            status = list_remainders(txns, message);
+        }
+        op_complete(broker, op, status);
     } else if (check_id(message, &error) != PYR_OK) {
         op_fail(broker, op, &error, (struct node_id){0});
     } else if (op->kind == OP_TXN_DESCRIBE) {

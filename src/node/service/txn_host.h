@@ -21,10 +21,11 @@
 /* The prepared transactions whose markers are being written. */
 struct txn_completions {
     struct list all;
-    struct list ready;   /* Those that have markers to send, or their last record to append. */
-    struct list delayed; /* Those that wait after a failure, oldest first. */
-    int64_t next_offset; /* All prepared records before this offset have been picked up. */
-    uint32_t call_count; /* Markers in flight. */
+    struct list ready;      /* Those that have markers to send, or their last record to append. */
+    struct list delayed;    /* Those that wait after a failure, oldest first. */
+    struct list remainders; /* Like `delayed`, with the longer delay of remainders. */
+    int64_t next_offset;    /* All prepared records before this offset have been picked up. */
+    uint32_t call_count;    /* Markers in flight. */
 };
 
 struct txn_host {
@@ -47,6 +48,9 @@ void txn_enqueue(struct hosted_partition *hosted, struct op *op);
 /** Append the record for the coordinator's own @action on @id. Return false if it must be
  * retried. */
 bool txn_host_run(struct txn_host *txns, enum txn_action action, struct bytes id);
+
+/** Append a record with the state @txn. Return false if it must be retried. */
+bool txn_host_store(struct txn_host *txns, const struct txn *txn);
 
 /* -- txn_completion.c -- */
 

@@ -9,6 +9,8 @@
 
 #include "base/time_units.h"
 #include "lib/case.h"
+#include "node/internal.h"
+#include "node/service/txn_host.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/fuzz.h"
 #include "sim/cluster/txn_client.h"
@@ -37,10 +39,10 @@ static void run_ms(uint64_t ms)
     cluster_sim_run(fixture.cluster, ms * NS_PER_MS);
 }
 
-/* Start a cluster whose topics have @replicas each, or the default if that is 0. */
-static void start_with(int32_t nodes, uint32_t replicas)
+/* Give the running @cluster topics with @replicas each, or the default if that is 0. */
+static void start_on(struct cluster_sim *cluster, int32_t nodes, uint32_t replicas)
 {
-    fixture.cluster = cluster_sim_bootstrap(nodes, 1);
+    fixture.cluster = cluster;
     fixture.client =
         (struct txn_client){.cluster = fixture.cluster, .nodes = nodes, .prng = prng_of(1, 1)};
     fixture.other = fixture.client;
@@ -52,6 +54,11 @@ static void start_with(int32_t nodes, uint32_t replicas)
         struct wire_message request = txn_client_create_request(log, settings);
         CHECK_INT(ask_topic_change(fixture.cluster, nodes, &request), PYR_OK);
     }
+}
+
+static void start_with(int32_t nodes, uint32_t replicas)
+{
+    start_on(cluster_sim_bootstrap(nodes, 1), nodes, replicas);
 }
 
 static void start(int32_t nodes)
@@ -500,7 +507,7 @@ TEST(transactions, open_transaction_survives_a_power_cut)
 }
 
 /* Delete or restore the topics of SIM_TXN_LEFT and SIM_TXN_TABLE. */
-static void change_topics(enum wire_kind kind)
+static void change_topics_now(enum wire_kind kind)
 {
     static const enum sim_txn_log logs[] = {SIM_TXN_LEFT, SIM_TXN_TABLE};
 
@@ -510,6 +517,11 @@ static void change_topics(enum wire_kind kind)
                                         request++),
                   PYR_OK);
     }
+}
+
+static void change_topics(enum wire_kind kind)
+{
+    change_topics_now(kind);
     run_ms(3000);
 }
 
@@ -521,7 +533,7 @@ static void end_while_deleted(struct test_producer *producer, bool is_commit)
     change_topics(WIRE_TOPIC_RESTORE);
 }
 
-TEST(transactions, aborted_if_it_ended_while_its_topic_was_deleted)
+TEST(transactions, stays_aborted_if_it_ended_while_its_topic_was_deleted)
 {
     for (enum protocol_version version = V1; version <= V2; version++) {
         start(NODES);
@@ -547,14 +559,73 @@ TEST(transactions, aborted_if_it_ended_while_its_topic_was_deleted)
         /* The next transaction sends the restored topic only a marker. */
         put(&producer, SIM_TXN_RIGHT, 0, 'b');
         put(&producer, SIM_TXN_LEFT, 0, 'Y');
-        end_while_deleted(&producer, true);
+        end_while_deleted(&producer, false);
         CHECK_INT(call(&producer, KAFKA_API_AddPartitionsToTxn), KAFKA_NONE);
         put(&producer, SIM_TXN_RIGHT, 0, 'c');
         end(&producer, true);
         CHECK_TEXT(consume(SIM_TXN_LEFT), "ab");
-        CHECK_TEXT(consume(SIM_TXN_RIGHT), "abc");
+        CHECK_TEXT(consume(SIM_TXN_RIGHT), "ac");
         stop();
     }
+}
+
+/* Neither a restart nor later transactions of the producer may overtake the commit. */
+SLOW_TEST(transactions, commit_reaches_a_topic_that_is_restored)
+{
+    for (enum protocol_version version = V1; version <= V2; version++) {
+        start(NODES);
+        struct test_producer producer = init("one", version, TIMEOUT_MS);
+        put(&producer, SIM_TXN_LEFT, 0, 'a');
+        put(&producer, SIM_TXN_TABLE, 0, 'a');
+        put(&producer, SIM_TXN_RIGHT, 0, 'a');
+        change_topics(WIRE_TOPIC_DELETE);
+        end(&producer, true);
+        put(&producer, SIM_TXN_RIGHT, 0, 'X');
+        end(&producer, false);
+        restart_all();
+
+        change_topics_now(WIRE_TOPIC_RESTORE);
+        put(&producer, SIM_TXN_LEFT, 0, 'Y');
+        end(&producer, false);
+
+        run_ms(3000);
+        CHECK_TEXT(consume(SIM_TXN_LEFT), "a");
+        CHECK_TEXT(scan_table(), "a");
+        CHECK_TEXT(consume(SIM_TXN_RIGHT), "a");
+        stop();
+    }
+}
+
+/* Return whether the coordinator of @id on the only node has a remainder. */
+static bool has_remainder(const char *id)
+{
+    struct broker_shard *broker = cluster_sim_broker(fixture.cluster, 0, 0);
+    const struct log_id *log = &txn_coordinator_of(service_metadata(broker), ask_text(id))->log;
+    const struct txn_host *txns = (const struct txn_host *)hosted_find(broker, log)->coordinator;
+
+    return txn_table_next(&txns->table, &(struct txn_cursor){.order = TXN_ORDER_REMAINDERS});
+}
+
+TEST(transactions, commit_is_given_up_when_its_topic_cannot_be_restored)
+{
+    struct cluster_sim *cluster =
+        cluster_sim_create(&(struct cluster_sim_options){.nodes = 1,
+                                                         .seed = 1,
+                                                         .shards = {1},
+                                                         .grace_ns = 10 * NS_PER_S});
+    cluster_sim_start_nodes(cluster, 1);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    start_on(cluster, 1, 0);
+    struct test_producer producer = init("one", V2, TIMEOUT_MS);
+    put(&producer, SIM_TXN_LEFT, 0, 'a');
+    change_topics(WIRE_TOPIC_DELETE);
+    end(&producer, true);
+
+    run_ms(8000);
+    CHECK(has_remainder("one"));
+    run_ms(5000);
+    CHECK(!has_remainder("one"));
+    stop();
 }
 
 /* Delete or restore the topic of @log at node @controller, and let the change spread. */
@@ -655,6 +726,34 @@ TEST(transactions, marker_waits_for_an_offline_partition)
     cluster_sim_start(fixture.cluster, leader);
     run_ms(5000);
 
+    CHECK_TEXT(consume(log), "a");
+    stop();
+}
+
+TEST(transactions, commit_reaches_a_topic_that_was_deleted_while_offline)
+{
+    start_with(NODES, 1);
+    int32_t leader = 0;
+    struct test_producer producer = init("one", V1, TIMEOUT_MS);
+    enum sim_txn_log log = find_remote_log(&producer, &leader);
+    const char *topic = txn_client_topic(log);
+    put(&producer, log, 0, 'a');
+    cluster_sim_crash(fixture.cluster, leader);
+    end(&producer, true);
+    run_ms(3000);
+    CHECK_INT(ask_delete_or_restore(fixture.cluster, NODES, WIRE_TOPIC_DELETE, topic, 90), PYR_OK);
+    run_ms(5000);
+
+    CHECK_INT(ask_delete_or_restore(fixture.cluster, NODES, WIRE_TOPIC_RESTORE, topic, 91), PYR_OK);
+
+    run_ms(1000);
+    producer.request.api = KAFKA_API_AddPartitionsToTxn;
+    producer.request.log = log;
+    CHECK_INT(send_once(&fixture.client, &producer.request),
+              KAFKA_CONCURRENT_TRANSACTIONS); /* TXC-4 */
+    cluster_sim_start(fixture.cluster, leader);
+    run_ms(5000);
+    CHECK_INT(ask(&producer.request), KAFKA_NONE);
     CHECK_TEXT(consume(log), "a");
     stop();
 }
