@@ -19,6 +19,7 @@
 #include "admin/format.h"
 #include "admin/transactions.h"
 #include "cli/backup/backup.h"
+#include "cli/backup/cut.h"
 #include "cli/common/topic_print.h"
 #include "io/system.h"
 #include "metadata/topics.h"
@@ -50,6 +51,7 @@ struct creation {
     cJSON *share_offsets; /* The same for "share_groups". */
     cJSON *live;          /* Maps each topic of the cluster to its index in the metadata. */
     cJSON *previous;      /* The manifest of the last complete run, or NULL. */
+    struct backup_cut cut;
     uint64_t save_due_ns;
     uint64_t txn_deadline_ns; /* No partition waits for an open transaction after this time. */
     struct topic_copy *queue; /* Has space for each topic twice, because of --replace. */
@@ -66,6 +68,7 @@ struct copy {
     struct client_partition *partition;
     cJSON *entry;
     bool is_compacted;
+    bool has_transactions;   /* This run has copied a transactional batch. */
     struct wire_fetch fetch; /* The next fetch. */
     int64_t batch_end;       /* No new batch may start below this offset. */
     int64_t target;          /* Copy up to this offset; -1 before the first response. */
@@ -148,6 +151,18 @@ static enum pyr_err copy_out_of_range(struct backup *backup,
     return PYR_OK;
 }
 
+static bool has_transactional_batch(struct bytes batches)
+{
+    while (batches.count > 0) {
+        const struct batch_header header = batch_header_of(batches);
+        if (batch_is_transactional(&header)) {
+            return true;
+        }
+        batches = bytes_after(batches, header.bytes);
+    }
+    return false;
+}
+
 /* Add the batches of a successful fetch to the pending ones. Needs no lock. */
 static enum pyr_err copy_accept(struct copy *copy,
                                 const struct wire_message *message,
@@ -157,6 +172,7 @@ static enum pyr_err copy_accept(struct copy *copy,
     struct bytes_mut *pending = &copy->pending;
     struct batch_header last = {0};
     TRY(backup_check_batches(&copy->totals, message->payload, &copy->batch_end, &last, reterr));
+    copy->has_transactions |= has_transactional_batch(message->payload);
     if (message->payload.count > 0) {
         uint8_t *grown = realloc(pending->data, pending->count + message->payload.count);
         ASSERT(grown);
@@ -362,7 +378,11 @@ static enum pyr_err topic_copy_partition(struct creation *creation,
         .partition = client_topic_partition(creation->backup->session->client, topic->open, number),
         .entry = topic->last_started,
         .is_compacted = topic->row->settings.cleanup_policy != PYR_CLEANUP_DELETE};
+    cJSON_DeleteItemFromObjectCaseSensitive(copy.entry, "late");
     enum pyr_err err = copy_partition(creation, &copy, reterr);
+    if (err == PYR_OK && copy.has_transactions) {
+        err = cut_find_late(&creation->cut, topic->row, copy.partition, copy.entry, reterr);
+    }
     free(copy.pending.data);
     topic->totals.records += copy.totals.records;
     topic->totals.bytes += copy.totals.bytes;
@@ -711,10 +731,12 @@ static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *re
     TRY(manifest_open(backup, cluster->cluster, &creation->previous, reterr));
     TRY(backup->options.may_repair ? backup_discard_damaged(backup, reterr) : PYR_OK);
     TRY(read_group_offsets(creation, reterr));
+    TRY(cut_begin(&creation->cut, backup, cluster, creation->live, reterr));
     creation->txn_deadline_ns =
         io_now_mono_ns(backup->session->io) + (uint64_t)backup->options.txn_wait_ns;
     TRY(copy_group_configs(backup, reterr));
     TRY(copy_topics(creation, cluster, reterr));
+    TRY(cut_end(&creation->cut, creation->live, reterr));
     if (backup->options.topics.count == 0) {
         TRY(backup_access_copy(backup, reterr));
     }
@@ -759,6 +781,7 @@ enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
     (void)pthread_mutex_lock(&backup->lock);
     enum pyr_err err = copy_cluster(&creation, reterr);
     (void)pthread_mutex_unlock(&backup->lock);
+    cut_release(&creation.cut);
     cJSON_Delete(creation.group_offsets);
     cJSON_Delete(creation.share_offsets);
     cJSON_Delete(creation.previous);

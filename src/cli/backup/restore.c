@@ -16,6 +16,7 @@
 #include <time.h>
 
 #include "cli/backup/backup.h"
+#include "cli/backup/cut.h"
 #include "client/admin/groups.h"
 #include "client/admin/topics.h"
 #include "io/io.h"
@@ -34,9 +35,10 @@ enum {
 struct writer {
     struct backup *backup;
     struct client_partition *partition;
-    int64_t start;  /* The log start offset to restore. */
-    int64_t offset; /* The end of the batches that were sent, skipped or put in the window. */
-    int64_t found;  /* The log's end when this run began. */
+    const cJSON *entry; /* Of the partition in the manifest. */
+    int64_t start;      /* The log start offset to restore. */
+    int64_t offset;     /* The end of the batches that were sent, skipped or put in the window. */
+    int64_t found;      /* The log's end when this run began. */
     bool has_reached_time; /* A batch was newer than --until. */
     uint32_t count;
     size_t bytes;
@@ -216,7 +218,8 @@ static enum pyr_err restore_batches(struct writer *writer,
             batch_header_of((struct bytes){data.data + at, data.count - at});
         struct bytes_mut batch = {data.data + at, header.bytes};
         at += header.bytes;
-        if (header.record_count == 0 || batch_offset_end(&header) <= writer->start) {
+        if (header.record_count == 0 || batch_offset_end(&header) <= writer->start ||
+            cut_excludes(writer->entry, &header)) {
             continue;
         }
         writer->has_reached_time = header.max_timestamp > writer->backup->until_ms;
@@ -255,6 +258,7 @@ static enum pyr_err restore_partition(struct writer *writer,
 
     writer->start =
         manifest_number(partition, backup->options.includes_deleted ? "first" : "start");
+    writer->entry = partition;
     writer->offset = 0;
     writer->has_reached_time = false;
     TRY(client_find_offset(client, writer->partition, CLIENT_POSITION_END, 0, &writer->found,
