@@ -464,6 +464,24 @@ static void inject_fault(struct readers *readers, struct prng *prng, int32_t *do
     }
 }
 
+/* Check that the members get their partitions, and commit each of them, soon after the faults. */
+static void check_progress(struct readers *readers)
+{
+    /* An election, the session of a dead member, and a rebalance that waits for all members. */
+    const uint64_t deadline_ns = cluster_sim_now_ns(readers->cluster) + (18 * S);
+    int64_t before[READER_PARTITIONS];
+
+    settle(readers, READERS_MAX);
+    memcpy(before, readers->committed, sizeof before);
+    uint32_t turn = 0;
+    for (uint32_t partition = 0; partition < READER_PARTITIONS; partition++) {
+        while (readers->committed[partition] == before[partition]) {
+            (void)reader_step(readers, turn++ % READERS_MAX);
+            CHECK(cluster_sim_now_ns(readers->cluster) < deadline_ns);
+        }
+    }
+}
+
 /* Run a group under the random faults that @seed determines. */
 static void run_seed(uint64_t seed)
 {
@@ -485,7 +503,14 @@ static void run_seed(uint64_t seed)
     if (down >= 0) {
         cluster_sim_start(cluster, down);
     }
-    settle(&readers, READERS_MAX);
+    for (uint64_t cuts = seed % 4; cuts > 0; cuts--) {
+        cluster_sim_run(cluster, prng_below(&prng, 3 * S));
+        for (int32_t number = 0; number < 3; number++) {
+            cluster_sim_crash(cluster, number);
+        }
+        cluster_sim_start_nodes(cluster, 3);
+    }
+    check_progress(&readers);
     for (uint32_t partition = 0; partition < READER_PARTITIONS; partition++) {
         CHECK(readers_offset(&readers, partition) >= -1);
     }

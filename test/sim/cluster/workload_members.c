@@ -5,7 +5,8 @@
  *
  * A member has a lease: neither its session nor its rebalance timeout can end until SIM_SESSION_MS
  * after it sent a successful heartbeat that left it nothing to give back. Only members with a lease
- * are promised anything. After the faults end, both groups must settle and cover all partitions.
+ * are promised anything. After the faults end, both groups must settle and cover all partitions,
+ * and no share partition with unfinished records may stand still, each within PROGRESS_MS.
  */
 #include "sim/cluster/workload_members.h"
 
@@ -14,6 +15,9 @@
 #include "node/service/settings.h"
 
 enum { HEARTBEAT_MS = 500, ADMIN_MS = 300, GROW_MS = 15000 };
+
+/* A member may stall for two sessions, and then has to wait for the session of another. */
+enum { PROGRESS_MS = 3 * SIM_SESSION_MS };
 
 static bool has_lease(const struct fuzz_member *member)
 {
@@ -227,6 +231,70 @@ static bool are_stable(const struct fuzz_member *members, uint32_t count)
     return owned == subscribed;
 }
 
+/* -- Progress after the faults -- */
+
+/* Return whether the faults have ended, and each partition has a leader on a running node. */
+static bool is_available(const struct fuzz *fuzz)
+{
+    if (!fuzz->is_draining || !cluster_sim_is_up(fuzz->cluster, 0)) {
+        return false;
+    }
+    const struct metadata_view *view = service_metadata(cluster_sim_broker(fuzz->cluster, 0, 0));
+    bool has_leaders = view_is_ready(view);
+    for (uint32_t index = 0; has_leaders && index < view->topic_count; index++) {
+        const struct view_topic *topic = view->topics[index];
+        for (int32_t number = 0; has_leaders && number < topic->topic.partition_count; number++) {
+            int32_t leader = view_leader(&topic->partitions[number]).node.value;
+            has_leaders = leader > 0 && cluster_sim_is_up(fuzz->cluster, leader - 1);
+        }
+    }
+    return has_leaders;
+}
+
+/* Restart the wait that began at *@since_ns if @is_excused, and check its length. */
+static void bound_wait(struct fuzz *fuzz, uint64_t *since_ns, bool is_excused, const char *subject)
+{
+    uint64_t now_ns = cluster_sim_now_ns(fuzz->cluster);
+    if (is_excused) {
+        *since_ns = now_ns;
+    } else if (now_ns - *since_ns > PROGRESS_MS * NS_PER_MS) {
+        fuzz_violate(fuzz, "%s made no progress for %d ms, although all partitions have leaders",
+                     subject, PROGRESS_MS);
+    }
+}
+
+static void note_queue_progress(struct fuzz_groups *groups,
+                                const struct sim_member_response *response)
+{
+    struct fuzz_progress *progress = &groups->progress;
+    for (uint32_t log = 0; response->error == KAFKA_NONE && log < SIM_DLQ; log++) {
+        if (response->lags[log] == 0 || response->starts[log] != progress->queue_starts[log]) {
+            bound_wait(groups->fuzz, &progress->queue_ns[log], true, txn_client_topic(log));
+            progress->queue_starts[log] = response->starts[log];
+        }
+    }
+}
+
+static void check_progress(struct fuzz_groups *groups)
+{
+    struct fuzz *fuzz = groups->fuzz;
+    struct fuzz_progress *progress = &groups->progress;
+    const struct fuzz_member *share_members = groups->members + FUZZ_CONSUMER_MEMBERS;
+    /* In earlier stages, the operator may still grow a topic or stop the share group. */
+    bool is_excused = groups->stage < GROUPS_AWAIT_NO_LAG || !is_available(fuzz);
+
+    bound_wait(fuzz, &progress->consumer_members_ns,
+               is_excused || are_stable(groups->members, FUZZ_CONSUMER_MEMBERS),
+               "the rebalance of the KIP-848 group");
+    bound_wait(fuzz, &progress->share_members_ns,
+               is_excused || are_stable(share_members, FUZZ_MEMBERS - FUZZ_CONSUMER_MEMBERS),
+               "the rebalance of the share group");
+    for (uint32_t log = 0; log < SIM_DLQ; log++) {
+        bound_wait(fuzz, &progress->queue_ns[log],
+                   is_excused || groups->stage > GROUPS_AWAIT_NO_LAG, "a share partition");
+    }
+}
+
 /* -- The operator -- */
 
 /* Return whether every node knows the settings. Until then, a leader would use the defaults. */
@@ -253,6 +321,7 @@ static void on_admin_done(void *ctx)
                kafka_api_of(groups->admin.request.api)->name, response->error, (long long)lags[0],
                (long long)lags[1], (long long)lags[2]);
     if (groups->stage == GROUPS_AWAIT_NO_LAG) {
+        note_queue_progress(groups, response);
         is_done &= groups->is_final && (lags[0] | lags[1] | lags[2]) == 0;
     } else if (groups->stage == GROUPS_READ_DLQ) {
         share_workload_take_dead_letters(groups, response);
@@ -363,6 +432,7 @@ void member_workload_step(struct fuzz *fuzz)
     if (!groups || fuzz->txns->topic_count < SIM_TXN_LOGS) {
         return;
     }
+    check_progress(groups);
     admin_step(groups);
     for (uint32_t index = 0; groups->stage >= GROUPS_GROW && index < FUZZ_MEMBERS; index++) {
         member_step(groups, &groups->members[index]);

@@ -33,6 +33,7 @@ struct fuzz_share_consumer {
     uint64_t next_ns;
     uint32_t member; /* Each session has its own member id. */
     int32_t epoch;
+    uint32_t partition;             /* The session was opened on its leader. */
     int32_t leader_epochs[SIM_DLQ]; /* When the pending request was sent; 0: unknown. */
     uint32_t held_count;
     struct sim_delivery held[SIM_DELIVERIES_MAX];
@@ -61,6 +62,14 @@ enum fuzz_groups_stage {
     GROUPS_DONE,
 };
 
+/* When each part of the groups last made progress, or could not be expected to. */
+struct fuzz_progress {
+    uint64_t consumer_members_ns;
+    uint64_t share_members_ns;
+    uint64_t queue_ns[SIM_DLQ];
+    int64_t queue_starts[SIM_DLQ];
+};
+
 struct fuzz_groups {
     struct fuzz *fuzz;
     struct prng prng;
@@ -70,6 +79,7 @@ struct fuzz_groups {
     uint64_t admin_ns;
     bool is_final; /* The admin's request was sent after the last transaction had ended. */
     int64_t dlq_offset;
+    struct fuzz_progress progress;
     struct sim_member_request rewind; /* Zero if this run has none. */
     struct fuzz_member members[FUZZ_MEMBERS];
     struct fuzz_share_consumer consumers[FUZZ_SHARE_CONSUMERS];

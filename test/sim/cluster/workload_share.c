@@ -79,6 +79,20 @@ static void drop_session(struct fuzz_share_consumer *consumer)
     consumer->held_count = 0;
 }
 
+/* After the faults, each partition needs a consumer, or its lack of progress would mean nothing. */
+static uint32_t own_partition(const struct fuzz_share_consumer *consumer)
+{
+    return (uint32_t)(consumer - consumer->groups->consumers) % SIM_DLQ;
+}
+
+static bool must_move(const struct fuzz_share_consumer *consumer)
+{
+    uint32_t own = own_partition(consumer);
+    return consumer->groups->fuzz->is_draining &&
+           (consumer->partition != own ||
+            consumer->client.response.fetch_errors[own] != KAFKA_NONE);
+}
+
 void share_workload_step(struct fuzz_share_consumer *consumer)
 {
     struct fuzz_groups *groups = consumer->groups;
@@ -98,8 +112,8 @@ void share_workload_step(struct fuzz_share_consumer *consumer)
     }
     if (consumer->epoch == 0) {
         consumer->member = ++groups->id_count;
-    } else if (groups_below(groups, 12) == 0) { /* The next session may be on another node. */
-        consumer->epoch = -1;
+    } else if (groups_below(groups, 12) == 0 || must_move(consumer)) {
+        consumer->epoch = -1; /* The next session may be on another node. */
     }
     bool fetches = consumer->held_count == 0 || groups_below(groups, 2) == 0;
     draw_acks(consumer, !fetches && consumer->epoch > 0);
@@ -110,7 +124,9 @@ void share_workload_step(struct fuzz_share_consumer *consumer)
                                          .topics = consumer->epoch == 0 ? SIM_QUEUES : 0,
                                          .acks = consumer->held,
                                          .ack_count = consumer->held_count};
-    request.partition = groups_below(groups, SIM_DLQ);
+    request.partition =
+        groups->fuzz->is_draining ? own_partition(consumer) : groups_below(groups, SIM_DLQ);
+    consumer->partition = consumer->epoch == 0 ? request.partition : consumer->partition;
     request.wait_ms = (int32_t)groups_below(groups, WAIT_MS);
     request.records_max = 1 + (int32_t)groups_below(groups, RECORDS_MAX);
     request.is_exact = groups_below(groups, 2) == 0;
