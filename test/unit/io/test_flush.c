@@ -172,6 +172,9 @@ static long count_flushes(const struct device *device,
 /* IO-2 for asynchronous writes, blocking writes, and without RWF_DSYNC. */
 TEST(device, counts_a_flush_for_every_durable_write)
 {
+    /* Skip now if the backend is unavailable. A later skip would leave the device mounted. */
+    io_destroy(backend_create(&(struct backend_options){0}));
+
     struct device device = {{0}, {0}};
     const char *reason = device_create(case_dir(), &device);
     if (reason) {
