@@ -10,7 +10,7 @@ import xml.etree.ElementTree as ElementTree
 import build
 
 # Tests of real processes mostly wait, so one test per core would leave the cores idle.
-TESTS_PER_CORE = 2
+TESTS_PER_CORE = 3
 OUTPUT_LINES_MAX = 80
 UNINTERESTING_LINE = re.compile(r"ok \d|# (took |CPU time: )|# run \d+ - .*(?=\nok \d|\n# PYRALOG_SEED=\d+\nok \d)")
 NOT_XML = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f]")  # Meson copies these characters from a test's output.

@@ -205,7 +205,7 @@ static void check_second_run(const struct sim_disk *disk,
 
 /* After a second crash, records that the first recovery kept must remain, and those it dropped must
  * not reappear. Torn WAL entries of the two runs must not mix. */
-TEST(crash, second_crash_keeps_recovered_records)
+SLOW_TEST(crash, second_crash_keeps_recovered_records)
 {
     static struct ledger first;
     static struct ledger second;

@@ -475,7 +475,7 @@ TEST(replica_compaction, replaces_a_segment_with_a_bad_sector)
 }
 
 /* CMP-5: a reader may get deleted values from the stuck replica, and the rest from another one. */
-TEST(replica_compaction, stuck_replica_keeps_tombstones_everywhere)
+SLOW_TEST(replica_compaction, stuck_replica_keeps_tombstones_everywhere)
 {
     struct written keys;
     int leader = begin(&keys);

@@ -11,7 +11,7 @@ sim_lib = static_library('sim',
   'io/object_store.c',
   'io/directory.c',
   c_args: cc.get_supported_arguments('-mstringop-strategy=libcall'), # gcc's inline memcpy is slower.
-  implicit_include_directories: false,
+  implicit_include_directories: false, override_options: unity,
   include_directories: [includes, include_directories('..')], dependencies: [base_dep, io_dep])
 sim_dep = declare_dependency(link_with: sim_lib,
   include_directories: [includes, include_directories('..')], dependencies: [base_dep, io_dep])

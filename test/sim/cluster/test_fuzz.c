@@ -182,7 +182,7 @@ TEST(fuzz, controller_uses_complete_metadata)
 }
 
 /* Determinism is what makes violations reproducible. */
-TEST(fuzz, repeats_a_seed_frame_for_frame)
+SLOW_TEST(fuzz, repeats_a_seed_frame_for_frame)
 {
     for (uint64_t seed = 1; seed <= case_scale(SEEDS_TWICE); seed++) {
         struct fuzz_options options;

@@ -264,7 +264,7 @@ SLOW_TEST(groups, expire_beside_busy_ones)
 }
 
 /* A group can be deleted even while other groups in its log commit constantly. */
-TEST(groups, are_deleted_beside_busy_ones)
+SLOW_TEST(groups, are_deleted_beside_busy_ones)
 {
     static struct readers readers;
     struct cluster_sim *cluster = cluster_with_group(&readers, 5);

@@ -186,7 +186,7 @@ SLOW_TEST(large_cluster, has_leaders_before_and_after_faults)
     cluster_sim_destroy(large.cluster);
 }
 
-TEST(large_cluster, observer_catches_up_from_segments_and_snapshots)
+SLOW_TEST(large_cluster, observer_catches_up_from_segments_and_snapshots)
 {
     struct large large = large_start(SOME_NODES, 2);
     const int32_t observer = SOME_NODES - 1;

@@ -449,7 +449,7 @@ static struct consumed consume(struct consumer *consumers, size_t count)
     return result;
 }
 
-TEST(tier_read, downloads_once_for_a_consumer_of_many_partitions)
+SLOW_TEST(tier_read, downloads_once_for_a_consumer_of_many_partitions)
 {
     static struct consumer consumers[] = {
         {.count = WIDE_PARTITIONS, .end = WIDE_RECORDS},

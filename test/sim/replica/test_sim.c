@@ -71,7 +71,7 @@ SLOW_TEST(world, tables_match_client_writes)
 }
 
 /* INL-1. Few and small records keep the logs inline while the first faults happen. */
-TEST(world, restarts_inline_logs)
+SLOW_TEST(world, restarts_inline_logs)
 {
     uint64_t starts = 0;
     for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
@@ -141,7 +141,7 @@ TEST(world, keeps_what_was_acknowledged_from_memory)
 }
 
 /* Regression seeds in which no leader could be elected. */
-TEST(world, recovering_replicas_do_not_block_elections)
+SLOW_TEST(world, recovering_replicas_do_not_block_elections)
 {
     static const uint64_t seeds[] = {
         4417, /* A promoted learner ignored a forced reconfiguration. */

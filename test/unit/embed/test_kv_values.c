@@ -257,7 +257,7 @@ static void *read_randomly(void *arg)
     return is_ok ? NULL : arg;
 }
 
-TEST(kv_values, serves_readers_during_writes_and_snapshots)
+SLOW_TEST(kv_values, serves_readers_during_writes_and_snapshots)
 {
     struct fixture fixture = {.dir = case_dir()};
     pthread_t threads[2];

@@ -353,7 +353,7 @@ TEST(kv_table, matches_the_model)
 }
 
 /* A failed allocation rejects one change, and leaves the table unchanged. */
-TEST(kv_table, survives_every_allocation_failure)
+SLOW_TEST(kv_table, survives_every_allocation_failure)
 {
     struct suite suite = {.io = case_io()};
     for (int kind = 0; kind < 2; kind++) {

@@ -232,7 +232,7 @@ static void model_step(struct model *model)
 
 /* ARN-1, ARN-2, ARN-4: after any sequence of operations, allocation succeeds exactly when the model
  * has space, prefers touched memory, and all blocks merge again at the end. */
-TEST(arena, matches_a_reference_model)
+SLOW_TEST(arena, matches_a_reference_model)
 {
     for (uint64_t seed = 1; seed <= 8; seed++) {
         (void)printf("# seed %" PRIu64 "\n", seed);

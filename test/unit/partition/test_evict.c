@@ -108,7 +108,7 @@ static void run_phase(struct fixture *fixture, const struct phase *phase, bool i
 
 /* Once warm, no change of batch size allocates. Touching fresh memory costs as much as writing it
  * to disk. */
-TEST(cache_alloc, reuses_memory_across_chunk_sizes)
+SLOW_TEST(cache_alloc, reuses_memory_across_chunk_sizes)
 {
     static const struct phase phases[] = {{60 * KIBI, 70 * KIBI}, {LARGE_BYTES, LARGE_BYTES},
                                           {100 * KIBI, 4 * MEBI}, {3 * MEBI, 3 * MEBI},

@@ -122,7 +122,7 @@ static void work_until_weight(const struct sampler *sampler, uint32_t ppm_max, u
     CHECK_INT(sampler_weight(sampler), weight);
 }
 
-TEST(cpu, overhead_limit_lowers_and_restores_the_rate_and_keeps_the_totals)
+SLOW_TEST(cpu, overhead_limit_lowers_and_restores_the_rate_and_keeps_the_totals)
 {
     if (SIGNALS_ARE_DELAYED) {
         return; /* The sanitizer merges delayed signals. */

@@ -103,7 +103,7 @@ static void round_trip(enum pack_format format, struct bytes_mut text)
     free(compressed.data);
 }
 
-TEST(compress_decode, decodes_the_output_of_each_reference_library)
+SLOW_TEST(compress_decode, decodes_the_output_of_each_reference_library)
 {
     for (size_t nth = 0; nth < sizeof sizes / sizeof sizes[0]; nth++) {
         for (enum pack_format format = 0; format < PACK_FORMAT_COUNT; format++) {

@@ -100,7 +100,7 @@ TEST(consensus, is_safe_under_random_faults)
     walk_all(false, 1000);
 }
 
-TEST(consensus, is_safe_with_learners)
+SLOW_TEST(consensus, is_safe_with_learners)
 {
     for (size_t index = 0; index < sizeof all_rules / sizeof all_rules[0]; index++) {
         struct walk walk = {.rules = &all_rules[index], .learner_count = 1 + (int32_t)index % 2};

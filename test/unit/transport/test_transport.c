@@ -641,7 +641,7 @@ TEST(transport, keeps_the_first_address_of_a_peer)
 
 /* -- Idle timeout -- */
 
-TEST(transport, heartbeats_keep_idle_connection_open)
+SLOW_TEST(transport, heartbeats_keep_idle_connection_open)
 {
     const struct transport_limits short_idle = {.idle_ms = 1000};
     struct endpoint *node = endpoint_create(&short_idle);
