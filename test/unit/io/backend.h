@@ -33,7 +33,7 @@ struct io_loop *backend_loop(struct io *io, const struct backend_options *option
 void backend_drain(struct io_loop *loop);
 
 /* Under the thread sanitizer a forked child may not start threads. */
-#ifdef __SANITIZE_THREAD__
+#ifdef PYR_THREAD_SANITIZER
 #define BACKEND_CAN_FORK false
 #else
 #define BACKEND_CAN_FORK true

@@ -17,7 +17,7 @@
 #include "profile/sampler.h"
 #include "pyralog/profile.h"
 
-#ifdef __SANITIZE_THREAD__
+#ifdef PYR_THREAD_SANITIZER
 #define SIGNALS_ARE_DELAYED true
 #else
 #define SIGNALS_ARE_DELAYED false
