@@ -68,13 +68,12 @@ static void tick(void)
     trio_tick();
 }
 
-#define TICK_UNTIL(condition)                        \
-    do {                                             \
-        for (int ticks = 0; !(condition); ticks++) { \
-            assert_true(ticks < GROUP_TICKS_MAX);    \
-            tick();                                  \
-        }                                            \
-    } while (0)
+#define TICK_UNTIL(condition)                    \
+    for (int ticks = 0; !(condition); ticks++) { \
+        assert_true(ticks < GROUP_TICKS_MAX);    \
+        tick();                                  \
+    }                                            \
+    (void)0
 
 /* Append a value or a tombstone for @key on @leader. Return false if the shard is busy. */
 static bool try_put(struct written *keys, int leader, uint8_t key, bool is_deleted)

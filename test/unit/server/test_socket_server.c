@@ -29,13 +29,12 @@ enum { HOST_ONE = 0x7f000001, HOST_TWO = 0x7f000002 };
 enum { IDLE_MS = 5000, STREAM_BYTES = 24 << 20, STEPS_MAX = 200000 };
 
 /* Run the node until @condition holds. Time stands still, except for retries. */
-#define RUN_UNTIL(condition)                         \
-    do {                                             \
-        for (int steps = 0; !(condition); steps++) { \
-            CHECK(steps < STEPS_MAX);                \
-            step();                                  \
-        }                                            \
-    } while (0)
+#define RUN_UNTIL(condition)                     \
+    for (int steps = 0; !(condition); steps++) { \
+        CHECK(steps < STEPS_MAX);                \
+        step();                                  \
+    }                                            \
+    (void)0
 
 struct protocol_session {
     const struct protocol_host *host;
