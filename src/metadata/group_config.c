@@ -303,9 +303,10 @@ enum pyr_err group_config_alter(const struct controller_ctx *ctx,
         return PYR_OK;
     }
     const struct topic_config_changes *changes = &alteration->changes;
-    struct bytes old = changes->replaces_all
-                           ? (struct bytes){0}
-                           : metadata_image_group_overrides(ctx->meta, alteration->group);
+    struct bytes old = {0};
+    if (!changes->replaces_all) {
+        old = metadata_image_group_overrides(ctx->meta, alteration->group);
+    }
     struct group_values values = {.author = group_config_dead_letter_author(old)};
 
     for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {

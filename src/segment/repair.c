@@ -54,7 +54,8 @@ static enum pyr_err widen_range(const struct segment_view *view,
          repair->after.position < position_max && splits_bad_block(view, repair->after.position);
          step *= 2) {
         int64_t position = repair->after.position + (step - 1) * BLOCK_BYTES + 1;
-        TRY(digest_index_ceiling(points, (uint32_t)MIN(position, position_max), &(uint32_t){0},
+        uint32_t slot = 0;
+        TRY(digest_index_ceiling(points, (uint32_t)MIN(position, position_max), &slot,
                                  &repair->after, reterr));
     }
     return PYR_OK;

@@ -280,7 +280,7 @@ TEST(replica_repair, rewrites_a_bad_sector_without_reading_it)
 /* The page cache also fails reads that start some way after a bad sector. */
 TEST(replica_repair, finds_a_bad_sector_before_the_failed_read)
 {
-    int one = begin_synced(64 * SEGMENT_BYTES);
+    int one = begin_synced((uint64_t)64 * SEGMENT_BYTES);
     break_file(one, FIRST_SEGMENT ".log", DAMAGE);
 
     partition_report_damage(trio.nodes[one].log, RECORDS / 2);

@@ -561,6 +561,35 @@ static void config_rebuild(struct draft *draft)
     draft->next->view.store_generation = (uint32_t)MAX(binding, -binding);
 }
 
+/* Apply the metadata changes from number @first on to @draft. */
+static void changes_apply(struct draft *draft, uint64_t first)
+{
+    bool has_access_changes = false;
+    bool has_config_changes = false;
+
+    for (uint64_t number = first; number < draft->next->changes_end; number++) {
+        const struct cluster_change change = metadata_image_change(draft->meta, number);
+        bool is_partition = change.kind == METADATA_RECORD_PARTITION;
+        const struct view_topic *topic = is_partition || change.kind == METADATA_RECORD_TOPIC
+                                             ? topic_update(draft, &change.topic)
+                                             : NULL;
+        if (is_partition && view_partition(topic, change.partition)) {
+            partition_load(draft, topic, change.partition);
+        } else if (change.kind == METADATA_RECORD_TOPIC && !topic) {
+            successor_update(draft, &change.topic);
+        }
+        has_access_changes |= change.kind == METADATA_RECORD_ACCESS;
+        has_config_changes |= change.kind == METADATA_RECORD_SETTING;
+        has_config_changes |= change.kind == METADATA_RECORD_GROUP_CONFIG;
+    }
+    if (has_config_changes) {
+        config_rebuild(draft);
+    }
+    if (has_access_changes) {
+        access_rebuild(draft);
+    }
+}
+
 /* Update @draft, the next version of the published cluster metadata. It starts as a copy of the
  * version @old, and receives the metadata changes made since then. */
 static void records_update(struct draft *draft, const struct view_version *old)
@@ -605,29 +634,7 @@ static void records_update(struct draft *draft, const struct view_version *old)
         config_rebuild(draft);
         return;
     }
-    bool has_access_changes = false;
-    bool has_config_changes = false;
-    for (uint64_t number = old->changes_end; number < next->changes_end; number++) {
-        const struct cluster_change change = metadata_image_change(draft->meta, number);
-        bool is_partition = change.kind == METADATA_RECORD_PARTITION;
-        const struct view_topic *topic = is_partition || change.kind == METADATA_RECORD_TOPIC
-                                             ? topic_update(draft, &change.topic)
-                                             : NULL;
-        if (is_partition && view_partition(topic, change.partition)) {
-            partition_load(draft, topic, change.partition);
-        } else if (change.kind == METADATA_RECORD_TOPIC && !topic) {
-            successor_update(draft, &change.topic);
-        }
-        has_access_changes |= change.kind == METADATA_RECORD_ACCESS;
-        has_config_changes |= change.kind == METADATA_RECORD_SETTING;
-        has_config_changes |= change.kind == METADATA_RECORD_GROUP_CONFIG;
-    }
-    if (has_config_changes) {
-        config_rebuild(draft);
-    }
-    if (has_access_changes) {
-        access_rebuild(draft);
-    }
+    changes_apply(draft, old->changes_end);
 }
 
 /* -- Publishing -- */
