@@ -35,7 +35,7 @@ if dep_sqlite.found()
     link_with: [client_lib, embed_lib], link_whole: transport_no_nng_lib,
     dependencies: [dep_sqlite.partial_dependency(compile_args: true), dep_threads],
     link_args: ['-Wl,-z,nodelete', '-Wl,--version-script=' + meson.current_source_dir() / '../sql/extension.map'],
-    link_depends: '../sql/extension.map', install: true, kwargs: module)
+    link_depends: '../sql/extension.map', gnu_symbol_visibility: 'hidden', install: true)
 endif
 
 pyralog_dep = declare_dependency(link_with: pyralog_shared,
