@@ -40,7 +40,8 @@
 /* The delay after a marker, an append or a request for a producer id has failed. */
 #define TXN_RETRY_NS (50 * NS_PER_MS)
 
-/* How often a coordinator checks whether the topics of a remainder have been restored. */
+/* How often a coordinator checks whether a deleted topic that still needs a commit marker has been
+ * restored. */
 #define TXN_RESTORE_CHECK_NS NS_PER_S
 
 /* How many transactions a coordinator times out at a time, and how many ids it expires. */

@@ -29,7 +29,7 @@ struct backup_cut {
     int64_t **scan_starts;
     struct transaction_list ids; /* Sorted by producer id. */
     cJSON *uncut;                /* Has a field for each producer that is not cut. */
-    bool has_unlisted;           /* A late transaction has a producer that `ids` lacks. */
+    bool has_unlisted;           /* A producer that is not in `ids` committed during the run. */
 };
 
 /** Take the cut of the topics in @live, which maps names to indexes in @cluster. The caller must

@@ -129,7 +129,7 @@ bool op_name_author(struct op *op, struct bytes *ret_author);
  * node uses this for work that it does on a user's behalf. An empty @author may do anything. */
 bool author_may(struct broker_shard *broker, struct bytes author, struct acl_action action);
 
-/* The size of a user's name with an address, as text. */
+/* The buffer size for the text "user@host:port". */
 enum { SESSION_NAME_BYTES = WIRE_USER_BYTES_MAX + sizeof "@" + ADDRESS_BYTES_MAX };
 
 /** Write to @text a name that two sessions share only if the ACLs in the metadata of @broker, which

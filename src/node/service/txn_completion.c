@@ -33,7 +33,7 @@ struct completion {
     uint64_t decided_ns;  /* When the prepared record was appended, to the millisecond. */
     uint64_t prepared_ns; /* When that record was applied. */
     uint64_t dropped_ns;  /* When a marker was last given up. */
-    uint64_t seen_ns; /* Of a remainder: its topics have been deleted since this time at least. */
+    uint64_t seen_ns;     /* When this completion began, or last found one of its partitions. */
     uint64_t retry_ns;
     struct log_id last_log; /* The partition whose marker was committed last. */
     bool has_dropped;       /* A marker was given up, because its topic is deleted. */
@@ -229,7 +229,8 @@ static bool store_remainder(struct completion *completion)
     return completion->has_remainder && txn_table_pending_end(table, id) == 0;
 }
 
-/* Append the last record of @completion, whose targets are done. Return false if it must wait. */
+/* Record the end of the transaction of @completion, once each of its markers is written or given
+ * up. Return false if that must be retried. */
 static bool completion_finish(struct completion *completion)
 {
     struct txn_host *txns = completion->txns;

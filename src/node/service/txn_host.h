@@ -21,8 +21,8 @@
 /* The prepared transactions whose markers are being written. */
 struct txn_completions {
     struct list all;
-    struct list ready;      /* Those that have markers to send, or their last record to append. */
-    struct list delayed;    /* Those that wait after a failure, oldest first. */
+    struct list ready;      /* Transactions that can send markers, or be marked as complete. */
+    struct list delayed;    /* Transactions that wait after a failure, oldest first. */
     struct list remainders; /* Like `delayed`, with the longer delay of remainders. */
     int64_t next_offset;    /* All prepared records before this offset have been picked up. */
     uint32_t call_count;    /* Markers in flight. */
