@@ -13,16 +13,6 @@
 /** Convert the @status of the latest failed SQLite call on @catalog's connection. */
 enum pyr_err sql_error(const struct sql_catalog *catalog, int status, struct pyr_error *reterr);
 
-/** Return whether the statement @text has the keyword COLLATE. */
-bool sql_names_collation(const char *text);
-
-/** Return whether the statement @text may have a row value on the left of IN: `(a, b) IN ...`. */
-bool sql_has_row_value_in(const char *text);
-
-/** Return an error if @text reads a table with an unquoted dot in its name. SQLite would take the
- * first part for a database, ignore it, and read the table that the second part names. */
-MUST_CHECK enum pyr_err sql_check_table_names(const char *text, struct pyr_error *reterr);
-
 /** Search the tables of each subquery in @text for the unqualified names that they seem to lack.
  * Mistakes in @text are left for sql_prepare to report. */
 MUST_CHECK enum pyr_err sql_discover_in_subqueries(struct sql_catalog *catalog,

@@ -13,6 +13,7 @@
 #include "io/system.h"
 #include "sql/advisor.h"
 #include "sql/prepare.h"
+#include "sql/text.h"
 
 enum {
     RESULTS_MAX = 256, /* In the cache. */
