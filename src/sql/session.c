@@ -570,7 +570,7 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
     const char *analyzed = explained ? skip_keyword(explained, "ANALYZE") : NULL;
     bool is_explain = explained && !skip_keyword(explained, "QUERY");
     const char *query = !is_explain ? text : analyzed ? analyzed : explained;
-    TRY(sql_check_table_names(query, reterr));
+    TRY(sql_check_table_names(NULL, query, reterr));
 
     struct pyr_sql_statement *statement = sqlite3_malloc64(sizeof *statement);
     uint64_t start_ns = elapsed_ns(sql, 0);

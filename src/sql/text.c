@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sql/text.h"
 
+#include <ctype.h>
+
 #include "base/strbuf.h"
 #include "wire/query_log.h"
 
@@ -23,9 +25,22 @@ bool sql_names_collation(const char *text)
     return false;
 }
 
+/* Return whether a parenthesis after this token starts the arguments of a function. */
+static bool is_function_name(const char *token, const char *end)
+{
+    const bool is_word = isalpha((unsigned char)token[0]);
+    return is_word && (!sqlite3_keyword_check(token, (int)(end - token)) ||
+                       sql_is_keyword(token, end, "REPLACE"));
+}
+
 bool sql_has_row_value_in(const char *text)
 {
-    bool has_comma[SQL_DEPTH_MAX + 1] = {false}; /* For each level of parentheses. */
+    struct {
+        bool is_call;
+        bool has_comma;
+    } levels[SQL_DEPTH_MAX + 1] = {{false}}; /* For each level of parentheses. */
+
+    bool follows_function = false;
     bool follows_row = false;
     int depth = 0;
 
@@ -37,9 +52,18 @@ bool sql_has_row_value_in(const char *text)
             return true;
         }
         /* A row value keeps its meaning in further parentheses. */
-        follows_row = token[0] == ')' && (has_comma[depth] || follows_row);
-        depth += (token[0] == '(') - (token[0] == ')' && depth > 0);
-        has_comma[depth] = token[0] == ',' || (has_comma[depth] && token[0] != '(');
+        follows_row =
+            token[0] == ')' && !levels[depth].is_call && (levels[depth].has_comma || follows_row);
+        if (token[0] == '(') {
+            depth++;
+            levels[depth].is_call = follows_function;
+            levels[depth].has_comma = false;
+        } else if (token[0] == ')') {
+            depth -= depth > 0;
+        } else if (token[0] == ',') {
+            levels[depth].has_comma = true;
+        }
+        follows_function = is_function_name(token, end);
     }
     return false;
 }
@@ -56,11 +80,12 @@ static const char *skip_blanks(const char *at)
     return token;
 }
 
-/* Refuse the table name at @text if it has several parts. */
-static enum pyr_err check_table_name(const char *text, struct pyr_error *reterr)
+/* Refuse the table name at @text if it has several parts, unless the first is a database of @db. */
+static enum pyr_err check_table_name(sqlite3 *db, const char *text, struct pyr_error *reterr)
 {
     char buffer[TABLE_NAME_BYTES];
     struct strbuf name = strbuf_of(buffer, sizeof buffer);
+    bool is_in_database = false;
     int part_count = 0;
 
     for (bool has_part = true; has_part && text[0]; part_count++) {
@@ -71,9 +96,10 @@ static enum pyr_err check_table_name(const char *text, struct pyr_error *reterr)
                       part + quotes);
         text = skip_blanks(text);
         has_part = text[0] == '.';
+        is_in_database |= db && has_part && part_count == 0 && sqlite3_txn_state(db, buffer) >= 0;
         text = skip_blanks(text + has_part);
     }
-    if (part_count > 1) {
+    if (part_count > 1 && !is_in_database) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "a table or topic name with a dot needs quotes: write \"%s\"", buffer);
     }
@@ -94,7 +120,7 @@ static bool ends_from_clause(const char *token, const char *end)
     return false;
 }
 
-enum pyr_err sql_check_table_names(const char *text, struct pyr_error *reterr)
+enum pyr_err sql_check_table_names(sqlite3 *db, const char *text, struct pyr_error *reterr)
 {
     bool is_in_from[SQL_DEPTH_MAX + 1] = {false}; /* For each level of parentheses. */
     bool expects_table = false;
@@ -113,7 +139,7 @@ enum pyr_err sql_check_table_names(const char *text, struct pyr_error *reterr)
         } else if (token[0] == ')') {
             depth -= depth > 0;
         } else if (expects_table || follows_in) {
-            TRY(check_table_name(token, reterr));
+            TRY(check_table_name(db, token, reterr));
         }
         is_in_from[depth] &= !ends_from_clause(token, end);
         const bool starts_from = sql_is_keyword(token, end, "FROM") && !follows_distinct;
@@ -122,6 +148,83 @@ enum pyr_err sql_check_table_names(const char *text, struct pyr_error *reterr)
                                               sql_is_keyword(token, end, "JOIN"));
         follows_in = sql_is_keyword(token, end, "IN");
         follows_distinct = sql_is_keyword(token, end, "DISTINCT");
+    }
+    return PYR_OK;
+}
+
+/* -- Statements of an application that has loaded the extension -- */
+
+/* Prepare a query that returns the statement ?1, and the definitions of all that it may use,
+ * provided that one of these texts contains the table name ?2. */
+static int prepare_texts_query(sqlite3 *db, sqlite3_stmt **ret_query)
+{
+    static const char schemas[] =
+        "SELECT group_concat(printf('SELECT tbl_name, sql FROM \"%w\".sqlite_schema', name), "
+        "' UNION ALL ') FROM pragma_database_list";
+    static const char texts[] =
+        "WITH RECURSIVE defined(name, sql) AS (%s), used(sql) AS (SELECT ?1 UNION "
+        "SELECT defined.sql FROM defined, used WHERE instr(lower(used.sql), lower(name))) "
+        "SELECT sql FROM used WHERE sql NOT NULL AND "
+        "EXISTS (SELECT 1 FROM used WHERE instr(lower(sql), lower(?2)))";
+    sqlite3_stmt *list = NULL;
+
+    int status = sqlite3_prepare_v2(db, schemas, -1, &list, NULL);
+    status = status == SQLITE_OK ? sqlite3_step(list) : status;
+    if (status == SQLITE_ROW) {
+        char *text = sqlite3_mprintf(texts, sqlite3_column_text(list, 0));
+        status = text ? sqlite3_prepare_v2(db, text, -1, ret_query, NULL) : SQLITE_NOMEM;
+        sqlite3_free(text);
+    }
+    (void)sqlite3_finalize(list);
+    return status;
+}
+
+static enum pyr_err check_text(sqlite3 *db, const char *text, struct pyr_error *reterr)
+{
+    if (!text) {
+        return sql_no_memory(reterr);
+    }
+    if (sql_has_row_value_in(text)) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "SQLite can miss rows of a Pyralog table in (a, b) IN (...); "
+                       "write a join or EXISTS instead, or use pyralog sql");
+    }
+    return sql_check_table_names(db, text, reterr);
+}
+
+static enum pyr_err check_running_statement(const struct sql_vtab *vtab,
+                                            sqlite3_stmt *statement,
+                                            struct pyr_error *reterr)
+{
+    sqlite3 *db = vtab->catalog->db;
+    sqlite3_stmt *texts = NULL;
+    enum pyr_err err = PYR_OK;
+
+    int status = prepare_texts_query(db, &texts);
+    if (status == SQLITE_OK) {
+        (void)sqlite3_bind_text(texts, 1, sqlite3_sql(statement), -1, SQLITE_STATIC);
+        (void)sqlite3_bind_text(texts, 2, vtab->name, -1, SQLITE_STATIC);
+        while (err == PYR_OK && (status = sqlite3_step(texts)) == SQLITE_ROW) {
+            err = check_text(db, (const char *)sqlite3_column_text(texts, 0), reterr);
+        }
+    }
+    if (err == PYR_OK && status != SQLITE_DONE) {
+        err = err_set(reterr, PYR_ERR_INVALID, "cannot read the views that the statement uses: %s",
+                      sqlite3_errstr(status));
+    }
+    (void)sqlite3_finalize(texts);
+    return err;
+}
+
+enum pyr_err sql_check_running_statements(const struct sql_vtab *vtab, struct pyr_error *reterr)
+{
+    sqlite3 *db = vtab->catalog->db;
+
+    for (sqlite3_stmt *statement = sqlite3_next_stmt(db, NULL); statement;
+         statement = sqlite3_next_stmt(db, statement)) {
+        if (sqlite3_stmt_busy(statement)) {
+            TRY(check_running_statement(vtab, statement, reterr));
+        }
     }
     return PYR_OK;
 }

@@ -19,5 +19,13 @@ bool sql_names_collation(const char *text);
 bool sql_has_row_value_in(const char *text);
 
 /** Return an error if @text reads a table with an unquoted dot in its name. SQLite would take the
- * first part for a database, ignore it, and read the table that the second part names. */
-MUST_CHECK enum pyr_err sql_check_table_names(const char *text, struct pyr_error *reterr);
+ * first part for a database, ignore it, and read the table that the second part names. If @db is
+ * not NULL, the first part may name one of its databases. */
+MUST_CHECK enum pyr_err sql_check_table_names(sqlite3 *db,
+                                              const char *text,
+                                              struct pyr_error *reterr);
+
+/** Return an error if a running statement that may read @vtab has one of these constructs, also
+ * in a view or a trigger. This is for the extension, which does not see a statement until it runs. */
+MUST_CHECK enum pyr_err sql_check_running_statements(const struct sql_vtab *vtab,
+                                                     struct pyr_error *reterr);

@@ -10,6 +10,7 @@
 #include "io/system.h"
 #include "kv/field.h"
 #include "sql/advisor.h"
+#include "sql/text.h"
 
 enum {
     SAMPLE_ROWS = 100,
@@ -104,6 +105,19 @@ void sql_catalog_replan(struct sql_catalog *catalog)
 
 /* -- Cursors -- */
 
+static enum pyr_err check_before_reading(struct sql_vtab *vtab, struct pyr_error *reterr)
+{
+    const bool is_extension = !vtab->catalog->options;
+    if (is_extension) {
+        TRY(sql_check_running_statements(vtab, reterr));
+    }
+    enum pyr_err err = sql_vtab_check(vtab, reterr);
+    if (err == PYR_ERR_CLOSED && sql_catalog_refresh(vtab->catalog, NULL) == PYR_OK) {
+        sql_catalog_replan(vtab->catalog);
+    }
+    return err;
+}
+
 static int cursor_open(sqlite3_vtab *base, sqlite3_vtab_cursor **ret_cursor)
 {
     struct sql_vtab *vtab = container_of(base, struct sql_vtab, base);
@@ -112,10 +126,7 @@ static int cursor_open(sqlite3_vtab *base, sqlite3_vtab_cursor **ret_cursor)
 
     /* Check once per statement. A subquery opens a cursor for each outer row, but it does so before
      * it closes the previous one. */
-    if (vtab->cursor_count == 0 && sql_vtab_check(vtab, &error) != PYR_OK) {
-        if (error.code == PYR_ERR_CLOSED && sql_catalog_refresh(vtab->catalog, NULL) == PYR_OK) {
-            sql_catalog_replan(vtab->catalog);
-        }
+    if (vtab->cursor_count == 0 && check_before_reading(vtab, &error) != PYR_OK) {
         return report(vtab->catalog, &error, &base->zErrMsg);
     }
     struct sql_cursor *cursor = sqlite3_malloc64(bytes);

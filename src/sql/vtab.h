@@ -144,7 +144,7 @@ struct sql_catalog {
     /* SQLite 3.40 turns `a = x OR a = y COLLATE NOCASE` into `a IN (x, y)`, and loses the
      * collation. With this bug, IN is safe only as long as no statement names a collation. */
     bool has_collation_bug;
-    bool lacks_collations; /* Always false in the extension, which does not see the statements. */
+    bool lacks_collations; /* Always false in the extension, which plans without the text. */
     uint64_t generation;   /* Incremented when a virtual table is closed or replaced. */
     /* The remaining fields describe the current statement. The extension does not use them. */
     /* SQLite offers the parts of `(a, b) IN (SELECT ...)` as plain equalities. If a plan uses one,

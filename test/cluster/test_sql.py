@@ -311,6 +311,21 @@ class Sql(unittest.TestCase):
             self.assertEqual(self.run_script(f"CREATE VIRTUAL TABLE t USING [{name}]; SELECT value FROM t"), f"value\n{name}\n")
         self.assertEqual(self.run_script(f"SELECT count(/**/*) n FROM users WHERE key = '{'k' * 70000}'; SELECT 1"), "n\n0\n1\n1\n")
 
+    def test_extension_refuses_wrong_answers(self):
+        """sql: the extension refuses an unquoted dotted name and a row value with IN, also in a view, but not their lookalikes"""
+        self.need_extension()
+        start = (f".load {self.extension}\n.output /dev/null\nSELECT pyralog_connect('{self.address}');\n.output\n"
+                 "ATTACH '' AS other; CREATE TABLE other.ids(id INTEGER, n); CREATE VIRTUAL TABLE alias USING users(city, age);"
+                 "CREATE VIEW other.pairs AS SELECT key FROM users WHERE (city, age) IN ids;"
+                 "CREATE TEMP VIEW dotted AS SELECT key FROM shop.orders; CREATE TEMP VIEW nested AS SELECT * FROM other.pairs;")
+        for query, message in (("shop.orders", 'write "shop.orders"'), ("dotted", 'write "shop.orders"'), ("nested", "write a join"),
+                               ("alias WHERE (key, age) IN (SELECT * FROM ids)", "write a join")):
+            done = subprocess.run(["sqlite3"], input=f"{start}SELECT count(*) FROM {query};", capture_output=True, text=True, check=False)
+            self.assertEqual(done.stdout, "", query)
+            self.assertIn(message, done.stderr)
+        query = "SELECT count(*) n FROM main.orders LEFT JOIN other.ids WHERE substr(key, 1, 1) IN ('u') AND replace(key, 'u', '') IN ('1');"
+        self.assertEqual(self.sqlite3(start + query), "n\n1\n")
+
     def test_prepared_statement_after_a_change(self):
         """sql: a statement that Python has prepared fails once after its table is recreated, and then reads the new table"""
         self.need_extension()
