@@ -11,7 +11,7 @@
 #   package run, plus the tools that build the Debian packages
 #   test    run, plus what the default tests need
 #   deep    test, plus the linters, fuzzer, model checker, browser and Prometheus for `tools/test.sh --ci`
-#   ci      test, plus the tools that install the Kafka clients that `tools/test.sh --ci` runs
+#   ci      test, plus ccache and the tools that install the Kafka clients that `tools/test.sh --ci` runs
 #   peers   test, plus the systems that the benchmarks compare against
 #   interop ci, plus the tools that install the other Kafka clients and the packages for `tools/test.sh --interop`
 #   long    deep and interop, plus the file systems, cross compilers and emulator for `tools/test.sh --long`
@@ -37,7 +37,7 @@ packages_test=(
     curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4
 )
 packages_deep=(clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
-packages_ci=(ca-certificates make patch dpkg-dev python3-venv)
+packages_ci=(ca-certificates ccache make patch dpkg-dev python3-venv)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server mmdebstrap)
 packages_interop=(rapidjson-dev openjdk-17-jdk-headless maven zstd)
 packages_interop+=(debhelper lintian debootstrap systemd python3-yaml mypy)
@@ -61,7 +61,7 @@ declare -A provides=(
     [libcmocka-dev]="header cmocka.h" [librdkafka-dev]="header librdkafka/rdkafka.h"
     [python3-dev]="program python3-config" [python3-cffi]="module cffi" [python3-setuptools]="module setuptools"
     [python3-pytest]="module pytest" [python3-venv]="module ensurepip"
-    [libjs-dygraphs]=optional
+    [libjs-dygraphs]=optional [ccache]=optional
     [mold]=optional [llvm]=optional [libclang-rt-dev]=optional [ca-certificates]=optional [libtcmalloc-minimal4]=optional
 )
 

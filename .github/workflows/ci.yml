@@ -16,23 +16,23 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 75
     container:
       image: debian:12
       # The tests use io_uring, loop devices and namespaces, which Docker blocks by default. --init reaps killed processes.
       options: --privileged --init --shm-size=10g --volume /dev:/dev
     steps:
-      - name: Install git, so that the checkout is a repository
-        run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
+      - name: Install git, so that the checkout is a repository, and ccache
+        run: apt-get update && apt-get install -y --no-install-recommends ca-certificates ccache git
       - uses: actions/checkout@v4
       - name: Let ThreadSanitizer and AddressSanitizer of Debian 12 run on this kernel
         run: echo 28 >/proc/sys/vm/mmap_rnd_bits
-      - name: Remember the files that the linters found clean
+      - name: Reuse object files, and remember the files that the linters found clean
         uses: actions/cache@v4
         with:
-          path: ~/.cache/pyralog/lint
-          key: lint-${{ github.sha }}
-          restore-keys: lint-
+          path: ~/.cache/pyralog
+          key: results-${{ github.sha }}
+          restore-keys: results-
       - name: Build and test
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
