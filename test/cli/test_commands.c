@@ -15,8 +15,9 @@
  * cli/migrate/groups.c, cli/migrate/migration.c, cli/migrate/source.c, cli/migrate/topics.c and
  * cli/migrate/verify.c. cluster/test_attach.py covers cli/cluster/attach.c.
  *
- * cluster/test_transactions.py covers cli/data/txn.c, cli/backup/cut.c, admin/transactions.c and
- * admin/diagnosis_transactions.c.
+ * cluster/test_transactions.py covers cli/data/txn.c, admin/transactions.c and
+ * admin/diagnosis_transactions.c. cluster/test_whole_transactions.py covers cli/common/txn_cut.c,
+ * cli/backup/commits.c and cli/backup/cut.c.
  *
  * cluster/test_users_cli.py covers admin/users.c, cli/access/acl.c, cli/access/user.c,
  * client/admin/access.c, client/login.c and client/profile.c.

@@ -57,6 +57,7 @@ modules = {
   'tuning': [],
   'upgrade': ['Upgrade.test_data_directory'],
   'users_cli': ['Users.test_acls'],
+  'whole_transactions': [],
 }
 if dep_rdkafka.found()
   modules += {'migrate': ['Migrate.test_records']}

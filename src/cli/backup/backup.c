@@ -36,6 +36,13 @@ bool backup_is_selected(const struct backup *backup, const char *name)
     return is_selected;
 }
 
+bool backup_is_wanted(const struct backup *backup, const cJSON *topic)
+{
+    return topic && backup_is_selected(backup, topic->string) &&
+           (backup->options.topics.count > 0 || backup->options.includes_deleted ||
+            !cJSON_IsTrue(manifest_get(topic, "is_deleted")));
+}
+
 void backup_progress(struct backup *backup, const char *verb, const char *topic, uint64_t done)
 {
     uint64_t now_ns = io_now_mono_ns(backup->session->io);
@@ -164,7 +171,7 @@ static const struct args_option create_table[] = {
      FIELD(file_bytes), .range = {1024, INT64_C(1) << 30}},
     {"parallel", "N", "4", "copy this many partitions at once; each buffers one data file",
      ARGS_NUMBER, FIELD(thread_count), .range = {1, BACKUP_THREADS_MAX}},
-    {"txn-wait", "TIME", "70s", "how long to wait, in all, for open transactions to end",
+    {"txn-wait", "TIME", "70s", "how long each phase waits for open transactions to end",
      ARGS_DURATION, FIELD(txn_wait_ns), .range = {0, INT64_C(3600000000000)}},
     {"keep", "N", NULL,
      "from now on, keep the last N runs, and remove the topics and records that the cluster had "

@@ -6,7 +6,7 @@
  *      manifest.json      a copy of the last complete run
  *      manifest.partial   the progress of a run that has not completed
  *      data/N.batches     consecutive record batches of one partition, as a consumer receives them;
- *                         one of these files has the users, quotas and ACLs instead
+ *                         other such files have commit markers, or the users, quotas and ACLs
  *
  * A data file is synced before a manifest names it, and never changes afterward. A manifest is
  * replaced atomically. A crash at any point therefore leaves the last complete backup intact.
@@ -133,6 +133,10 @@ MUST_CHECK enum pyr_err backup_access_load(struct backup *backup,
 
 /** Return whether the command line selects the topic @name. */
 bool backup_is_selected(const struct backup *backup, const char *name);
+
+/** Return whether a restore includes the manifest's entry @topic, which may be NULL. A topic that
+ * was deleted from the backed-up cluster is restored only on request. */
+bool backup_is_wanted(const struct backup *backup, const cJSON *topic);
 
 /** Add @done to the progress, and show it with @verb and @topic if stderr is a terminal. */
 void backup_progress(struct backup *backup, const char *verb, const char *topic, uint64_t done);

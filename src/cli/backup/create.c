@@ -5,8 +5,9 @@
  * The manifest keeps the offset, leader epoch and compaction mark of the last fetch. The leader
  * thus tells the next run, as it tells any consumer, if the log no longer continues what was read.
  *
- * A topic's entry has the field "is_partial" while it is being copied. When the run completes, such
- * an entry is replaced by that of the previous run, so a complete manifest has only whole topics.
+ * A topic's entry has the field "is_partial" until it is copied and the run's cut is known
+ * (commits.h). When the run completes, such an entry is replaced by that of the previous run, so a
+ * complete manifest has only whole topics.
  *
  * Each thread takes the next partition, of whichever topic. Topics are completed in their order.
  */
@@ -17,9 +18,8 @@
 #include <time.h>
 
 #include "admin/format.h"
-#include "admin/transactions.h"
 #include "cli/backup/backup.h"
-#include "cli/backup/cut.h"
+#include "cli/backup/commits.h"
 #include "cli/common/topic_print.h"
 #include "io/system.h"
 #include "metadata/topics.h"
@@ -27,6 +27,7 @@
 enum {
     READ_BYTES_MAX = 4 << 20,
     TXN_POLL_NS = 50000000,
+    PASSES_MAX = 5,            /* Each pass copies only what was written during the previous one. */
     SAVE_INTERVAL_FACTOR = 10, /* Spend at most a tenth of the time on saving the manifest. */
 };
 
@@ -51,7 +52,7 @@ struct creation {
     cJSON *share_offsets; /* The same for "share_groups". */
     cJSON *live;          /* Maps each topic of the cluster to its index in the metadata. */
     cJSON *previous;      /* The manifest of the last complete run, or NULL. */
-    struct backup_cut cut;
+    struct commit_search search;
     uint64_t save_due_ns;
     uint64_t txn_deadline_ns; /* No partition waits for an open transaction after this time. */
     struct topic_copy *queue; /* Has space for each topic twice, because of --replace. */
@@ -68,7 +69,8 @@ struct copy {
     struct client_partition *partition;
     cJSON *entry;
     bool is_compacted;
-    bool has_transactions;   /* This run has copied a transactional batch. */
+    bool has_transactions;   /* This run has copied a batch that may belong to one. */
+    int64_t goal;            /* The high watermark after the group offsets were read, or -1. */
     struct wire_fetch fetch; /* The next fetch. */
     int64_t batch_end;       /* No new batch may start below this offset. */
     int64_t target;          /* Copy up to this offset; -1 before the first response. */
@@ -106,6 +108,9 @@ static enum pyr_err copy_flush(struct creation *creation,
         TRY(backup_file_write(backup, copy->entry, batches, copy->fetch.offset, reterr));
     }
     copy->pending.count = 0;
+    if (copy->has_transactions) {
+        commits_expect(copy->entry);
+    }
     manifest_set_number(copy->entry, "start", copy->log_start);
     manifest_set_number(copy->entry, "end", copy->fetch.offset);
     manifest_set_number(copy->entry, "epoch", copy->fetch.epoch);
@@ -151,11 +156,12 @@ static enum pyr_err copy_out_of_range(struct backup *backup,
     return PYR_OK;
 }
 
-static bool has_transactional_batch(struct bytes batches)
+/* Compaction clears the transactional flag, but keeps the producer id. */
+static bool may_have_transactions(const struct copy *copy, struct bytes batches)
 {
     while (batches.count > 0) {
         const struct batch_header header = batch_header_of(batches);
-        if (batch_is_transactional(&header)) {
+        if (batch_is_transactional(&header) || (copy->is_compacted && header.producer_id >= 0)) {
             return true;
         }
         batches = bytes_after(batches, header.bytes);
@@ -172,7 +178,7 @@ static enum pyr_err copy_accept(struct copy *copy,
     struct bytes_mut *pending = &copy->pending;
     struct batch_header last = {0};
     TRY(backup_check_batches(&copy->totals, message->payload, &copy->batch_end, &last, reterr));
-    copy->has_transactions |= has_transactional_batch(message->payload);
+    copy->has_transactions |= may_have_transactions(copy, message->payload);
     if (message->payload.count > 0) {
         uint8_t *grown = realloc(pending->data, pending->count + message->payload.count);
         ASSERT(grown);
@@ -219,21 +225,15 @@ static enum pyr_err copy_step(struct creation *creation,
     return err;
 }
 
-/* Warn if an open transaction kept the finished @copy from reaching the end of the log. */
-static void warn_if_held_back(struct backup *backup, const struct copy *copy)
+/* Warn that an open transaction has kept the finished @copy from reaching its goal. */
+static void warn_held_back(struct backup *backup, const struct copy *copy)
 {
-    int64_t end = copy->fetch.offset;
-    int64_t first = end < copy->log_end
-                        ? transactions_first_open(backup->session->client, copy->partition)
-                        : -1;
-    if (first >= 0 && first <= end) {
-        struct pyr_error warning;
-        (void)err_set(&warning, PYR_ERR_BUSY,
-                      "%s-%" PRIu32 ": stopped at an open transaction; offsets %" PRId64
-                      " to %" PRId64 " are not backed up yet; see pyralog txn list",
-                      copy->topic, copy->row->number, end, copy->log_end - 1);
-        backup_warn(backup, &warning, false);
-    }
+    struct pyr_error warning;
+    (void)err_set(&warning, PYR_ERR_BUSY,
+                  "%s-%" PRIu32 ": stopped at an open transaction; offsets %" PRId64 " to %" PRId64
+                  " are not backed up yet; see pyralog txn list",
+                  copy->topic, copy->row->number, copy->fetch.offset, copy->goal - 1);
+    backup_warn(backup, &warning, false);
 }
 
 static enum pyr_err copy_to_stable_offset(struct creation *creation,
@@ -267,23 +267,14 @@ static enum pyr_err copy_to_stable_offset(struct creation *creation,
     return PYR_OK;
 }
 
-/* Continue @copy to the present high watermark. Behind an open transaction, there may be committed
- * output of a job whose input offsets the backup already has. */
+/* Continue @copy to its goal. Behind an open transaction, there may be committed output of a job
+ * whose input offsets the backup already has. */
 static enum pyr_err await_transactions(struct creation *creation,
                                        struct copy *copy,
                                        struct pyr_error *reterr)
 {
     struct backup *backup = creation->backup;
-    struct client_call call;
-    enum pyr_err err = backup_fetch(backup, copy->partition,
-                                    (struct wire_fetch){.offset = INT64_MAX}, &call, reterr);
-    int64_t goal = copy->log_end;
-    if (call.response.kind == WIRE_FETCH_RESPONSE &&
-        (err == PYR_OK || err == PYR_ERR_OUT_OF_RANGE)) {
-        goal = MIN(goal, call.response.as.fetch_response.offset_committed);
-    }
-    client_call_release(backup->session->client, &call);
-    for (long pause_ns = 0; copy->fetch.offset < goal &&
+    for (long pause_ns = 0; copy->fetch.offset < copy->goal &&
                             io_now_mono_ns(backup->session->io) < creation->txn_deadline_ns;
          pause_ns = TXN_POLL_NS) {
         (void)pthread_mutex_unlock(&backup->lock);
@@ -291,7 +282,10 @@ static enum pyr_err await_transactions(struct creation *creation,
         (void)pthread_mutex_lock(&backup->lock);
         TRY(copy_to_stable_offset(creation, copy, reterr));
     }
-    copy->log_end = goal;
+    if (copy->fetch.offset < copy->goal) {
+        warn_held_back(backup, copy);
+        creation->search.offsets_may_be_ahead = true;
+    }
     return PYR_OK;
 }
 
@@ -313,8 +307,8 @@ static enum pyr_err copy_partition(struct creation *creation,
         copy->batch_end = 0;
     }
     TRY(copy_to_stable_offset(creation, copy, reterr));
-    TRY(copy->fetch.offset < copy->log_end ? await_transactions(creation, copy, reterr) : PYR_OK);
-    warn_if_held_back(backup, copy);
+    copy->goal = copy->goal >= 0 ? copy->goal : copy->log_end;
+    TRY(await_transactions(creation, copy, reterr));
     backup_progress(backup, "copying", copy->topic, 1);
     return copy_flush(creation, copy, reterr);
 }
@@ -377,11 +371,12 @@ static enum pyr_err topic_copy_partition(struct creation *creation,
         .row = &topic->row->partitions[number],
         .partition = client_topic_partition(creation->backup->session->client, topic->open, number),
         .entry = topic->last_started,
+        .goal = commits_goal(&creation->search, topic->row, number),
         .is_compacted = topic->row->settings.cleanup_policy != PYR_CLEANUP_DELETE};
-    cJSON_DeleteItemFromObjectCaseSensitive(copy.entry, "late");
+    commits_prepare(copy.entry);
     enum pyr_err err = copy_partition(creation, &copy, reterr);
-    if (err == PYR_OK && copy.has_transactions) {
-        err = cut_find_late(&creation->cut, topic->row, copy.partition, copy.entry, reterr);
+    if (err == PYR_OK) {
+        err = commits_copy(&creation->search, topic->row, copy.partition, copy.entry, reterr);
     }
     free(copy.pending.data);
     topic->totals.records += copy.totals.records;
@@ -402,7 +397,9 @@ static void topic_complete(struct creation *creation, cJSON *topic, const struct
     manifest_set(topic, "configs", manifest_of_configs(row));
     manifest_set(topic, "is_tiered", cJSON_CreateBool(topic_is_tiered(row)));
     manifest_set_number(topic, "time_ms", io_now_wall_ms(backup->session->io));
-    cJSON_DeleteItemFromObjectCaseSensitive(topic, "is_partial");
+    manifest_set_number(topic, "run", manifest_number(backup->manifest, "run"));
+    ASSERT(creation->search.copied_count < creation->search.cluster->topic_count);
+    creation->search.copied[creation->search.copied_count++] = topic;
     backup_report(backup, "copied", topic);
 }
 
@@ -484,6 +481,7 @@ static enum pyr_err copy_topics(struct creation *creation,
     struct topic_copy *queue = calloc((2 * (size_t)cluster->topic_count) + 1, sizeof *queue);
     ASSERT(queue);
     creation->queue = queue;
+    creation->queued_count = creation->started_count = creation->done_count = 0;
     for (const cJSON *topic = creation->live->child; topic; topic = topic->next) {
         const struct wire_topic *row = &cluster->topics[topic->valueint];
         if (backup_is_selected(backup, topic->string) && row->partition_count > 0) {
@@ -528,6 +526,12 @@ static enum pyr_err read_group_offsets(struct creation *creation, struct pyr_err
 {
     struct pyr_client *client = creation->backup->session->api;
     struct pyr_groups *groups = NULL;
+
+    cJSON_Delete(creation->group_offsets);
+    cJSON_Delete(creation->share_offsets);
+    creation->group_offsets = cJSON_CreateObject();
+    creation->share_offsets = cJSON_CreateObject();
+    ASSERT(creation->group_offsets && creation->share_offsets);
     enum pyr_err err = pyr_groups_read(client, &groups, reterr);
     for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
         struct pyr_group *group = NULL;
@@ -542,6 +546,46 @@ static enum pyr_err read_group_offsets(struct creation *creation, struct pyr_err
     }
     pyr_groups_free(groups);
     return err;
+}
+
+/* Return the offset for the group and partition of @row in @topic, which may be NULL, or 0. */
+static int64_t find_group_offset(const cJSON *topic, const cJSON *row)
+{
+    for (const cJSON *other = manifest_first(topic, "groups"); other; other = other->next) {
+        if (manifest_number(other, "partition") == manifest_number(row, "partition") &&
+            strcmp(manifest_text(other, "group"), manifest_text(row, "group")) == 0) {
+            return manifest_number(other, "offset");
+        }
+    }
+    return 0;
+}
+
+/* Move the group offsets back to those of the previous run, whose output the backup has. */
+static void rewind_group_offsets(const struct creation *creation)
+{
+    const cJSON *old_topics = manifest_get(creation->previous, "topics");
+    bool has_moved = false;
+
+    for (size_t index = 0; index < creation->search.copied_count; index++) {
+        const cJSON *topic = creation->search.copied[index];
+        const cJSON *old = manifest_get(old_topics, topic->string);
+        bool is_same = cJSON_Compare(manifest_get(old, "id"), manifest_get(topic, "id"), true);
+        for (cJSON *row = manifest_first(topic, "groups"); row; row = row->next) {
+            int64_t offset = find_group_offset(is_same ? old : NULL, row);
+            if (offset < manifest_number(row, "offset")) {
+                manifest_set_number(row, "offset", offset);
+                has_moved = true;
+            }
+        }
+    }
+    if (has_moved) {
+        struct pyr_error warning;
+        (void)err_set(
+            &warning, PYR_ERR_BUSY,
+            "an open transaction may hold back the output of a job, so this run keeps the previous "
+            "run's group offsets; a group that had none will start from the beginning");
+        backup_warn(creation->backup, &warning, false);
+    }
 }
 
 static enum pyr_err copy_group_configs(struct backup *backup, struct pyr_error *reterr)
@@ -632,22 +676,27 @@ static enum pyr_err manifest_open(struct backup *backup,
     return PYR_OK;
 }
 
-/* Drop the files of @partition that have only records below its start. */
+/* Drop the files of @owner that have only records below @start. */
+static void prune_files(cJSON *owner, int64_t start)
+{
+    size_t seen = 0;
+    size_t count = 0;
+    for (const cJSON *file = manifest_first(owner, "files"); file; file = file->next) {
+        seen++;
+        /* Version 0.1.0 did not record where a file ends. */
+        count = manifest_number(manifest_get(file, "end") ? file : owner, "end") <= start ? seen
+                                                                                          : count;
+    }
+    for (; count > 0; count--) {
+        cJSON_DeleteItemFromArray(manifest_get(owner, "files"), 0);
+    }
+}
+
 static void prune_partition(cJSON *partition)
 {
     int64_t start = manifest_number(partition, "start");
-    size_t seen = 0;
-    size_t count = 0;
-    for (const cJSON *file = manifest_first(partition, "files"); file; file = file->next) {
-        seen++;
-        /* Version 0.1.0 did not record where a file ends. */
-        count = manifest_number(manifest_get(file, "end") ? file : partition, "end") <= start
-                    ? seen
-                    : count;
-    }
-    for (; count > 0; count--) {
-        cJSON_DeleteItemFromArray(manifest_get(partition, "files"), 0);
-    }
+    prune_files(partition, start);
+    prune_files(manifest_get(partition, "commits"), start);
     manifest_set_number(partition, "first", start);
 }
 
@@ -721,6 +770,59 @@ static enum pyr_err list_topics(struct backup *backup,
     return PYR_OK;
 }
 
+/* Copy the group offsets and the new records, and find the transactions that are incomplete. */
+static enum pyr_err copy_pass(struct creation *creation,
+                              const struct wire_metadata_response *cluster,
+                              struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    struct commit_search *search = &creation->search;
+    uint64_t wait_ns = (uint64_t)backup->options.txn_wait_ns;
+
+    commits_release(search);
+    *search = (struct commit_search){.backup = backup, .cluster = cluster, .live = creation->live};
+    TRY(read_group_offsets(creation, reterr));
+    TRY(commits_begin(search, reterr));
+    creation->txn_deadline_ns = io_now_mono_ns(backup->session->io) + wait_ns;
+    TRY(copy_topics(creation, cluster, reterr));
+    /* A pass that has already waited in vain does not wait again. */
+    search->deadline_ns =
+        search->offsets_may_be_ahead ? 0 : io_now_mono_ns(backup->session->io) + wait_ns;
+    return commits_end(search, reterr);
+}
+
+/* Copy until a restore can leave out all incomplete transactions. */
+static enum pyr_err copy_until_whole(struct creation *creation,
+                                     const struct wire_metadata_response *cluster,
+                                     struct pyr_error *reterr)
+{
+    struct commit_search *search = &creation->search;
+
+    TRY(copy_pass(creation, cluster, reterr));
+    for (int count = 1; search->obstacle.code != PYR_OK; count++) {
+        struct pyr_error notice;
+        if (count == PASSES_MAX || search->offsets_may_be_ahead) {
+            TRY(manifest_save(creation->backup, BACKUP_PARTIAL, false, reterr));
+            return err_set(
+                reterr, PYR_ERR_BUSY,
+                "%s; end any stuck transaction (see pyralog txn list), and run the command again",
+                search->obstacle.message);
+        }
+        (void)err_set(&notice, PYR_ERR_BUSY, "%s; copying the newer records too",
+                      search->obstacle.message);
+        backup_warn(creation->backup, &notice, false);
+        creation->backup->progress_done = 0;
+        TRY(copy_pass(creation, cluster, reterr));
+    }
+    if (search->offsets_may_be_ahead) {
+        rewind_group_offsets(creation);
+    }
+    for (size_t index = 0; index < search->copied_count; index++) {
+        cJSON_DeleteItemFromObjectCaseSensitive(search->copied[index], "is_partial");
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *reterr)
 {
     struct backup *backup = creation->backup;
@@ -730,13 +832,8 @@ static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *re
     TRY(list_topics(backup, cluster, creation->live, reterr));
     TRY(manifest_open(backup, cluster->cluster, &creation->previous, reterr));
     TRY(backup->options.may_repair ? backup_discard_damaged(backup, reterr) : PYR_OK);
-    TRY(read_group_offsets(creation, reterr));
-    TRY(cut_begin(&creation->cut, backup, cluster, creation->live, reterr));
-    creation->txn_deadline_ns =
-        io_now_mono_ns(backup->session->io) + (uint64_t)backup->options.txn_wait_ns;
     TRY(copy_group_configs(backup, reterr));
-    TRY(copy_topics(creation, cluster, reterr));
-    TRY(cut_end(&creation->cut, creation->live, reterr));
+    TRY(copy_until_whole(creation, cluster, reterr));
     if (backup->options.topics.count == 0) {
         TRY(backup_access_copy(backup, reterr));
     }
@@ -773,15 +870,12 @@ enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
     if (!backup->is_s3) {
         TRY(lock_directory(io, backup->store->url, &lock, reterr));
     }
-    struct creation creation = {.backup = backup,
-                                .group_offsets = cJSON_CreateObject(),
-                                .share_offsets = cJSON_CreateObject(),
-                                .live = cJSON_CreateObject()};
-    ASSERT(creation.group_offsets && creation.share_offsets && creation.live);
+    struct creation creation = {.backup = backup, .live = cJSON_CreateObject()};
+    ASSERT(creation.live);
     (void)pthread_mutex_lock(&backup->lock);
     enum pyr_err err = copy_cluster(&creation, reterr);
     (void)pthread_mutex_unlock(&backup->lock);
-    cut_release(&creation.cut);
+    commits_release(&creation.search);
     cJSON_Delete(creation.group_offsets);
     cJSON_Delete(creation.share_offsets);
     cJSON_Delete(creation.previous);

@@ -357,6 +357,26 @@ static uint64_t count_files(const cJSON *topic)
     return count;
 }
 
+/* Print each damaged file of commit markers of @partition, and return their number. */
+static uint64_t verify_commits(struct backup *backup, const cJSON *topic, const cJSON *partition)
+{
+    uint64_t damaged_count = 0;
+    for (const cJSON *file = manifest_first(manifest_get(partition, "commits"), "files"); file;
+         file = file->next) {
+        struct pyr_error error;
+        struct bytes_mut data = {0};
+        uint64_t number = (uint64_t)manifest_number(file, "number");
+        bool is_verified = number < backup->file_count && backup->is_verified[number];
+        if (!is_verified && backup_file_read(backup, file, &data, &error) != PYR_OK) {
+            err_wrap(&error, "%s-%" PRId64, topic->string, manifest_number(partition, "partition"));
+            backup_warn(backup, &error, false);
+            damaged_count++;
+        }
+        io_free(backup->session->io, data.data);
+    }
+    return damaged_count;
+}
+
 /* Print each damaged file of @partition, and return their number. */
 static uint64_t verify_partition(struct backup *backup, const cJSON *topic, const cJSON *partition)
 {
@@ -389,16 +409,25 @@ static uint64_t verify_partition(struct backup *backup, const cJSON *topic, cons
     return damaged_count;
 }
 
+static enum pyr_err read_files_of(const struct backup *backup,
+                                  const cJSON *owner,
+                                  struct pyr_error *reterr)
+{
+    for (const cJSON *file = manifest_first(owner, "files"); file; file = file->next) {
+        struct bytes_mut data = {0};
+        TRY(backup_file_read(backup, file, &data, reterr));
+        io_free(backup->session->io, data.data);
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err read_files(const struct backup *backup,
                                const cJSON *topic,
                                struct pyr_error *reterr)
 {
     for (const cJSON *one = manifest_first(topic, "partitions"); one; one = one->next) {
-        for (const cJSON *file = manifest_first(one, "files"); file; file = file->next) {
-            struct bytes_mut data = {0};
-            TRY(backup_file_read(backup, file, &data, reterr));
-            io_free(backup->session->io, data.data);
-        }
+        TRY(read_files_of(backup, one, reterr));
+        TRY(read_files_of(backup, manifest_get(one, "commits"), reterr));
     }
     return PYR_OK;
 }
@@ -451,6 +480,7 @@ enum pyr_err backup_verify(struct backup *backup, bool reports, struct pyr_error
         for (const cJSON *partition = manifest_first(topic, "partitions"); partition;
              partition = partition->next) {
             damaged_count += verify_partition(backup, topic, partition);
+            damaged_count += verify_commits(backup, topic, partition);
         }
         if (reports && damaged_count == before) {
             backup_report(backup, "verified", topic);

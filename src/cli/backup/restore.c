@@ -35,10 +35,10 @@ enum {
 struct writer {
     struct backup *backup;
     struct client_partition *partition;
-    const cJSON *entry; /* Of the partition in the manifest. */
-    int64_t start;      /* The log start offset to restore. */
-    int64_t offset;     /* The end of the batches that were sent, skipped or put in the window. */
-    int64_t found;      /* The log's end when this run began. */
+    struct backup_cut *cut;
+    int64_t start;  /* The log start offset to restore. */
+    int64_t offset; /* The end of the batches that were sent, skipped or put in the window. */
+    int64_t found;  /* The log's end when this run began. */
     bool has_reached_time; /* A batch was newer than --until. */
     uint32_t count;
     size_t bytes;
@@ -218,12 +218,12 @@ static enum pyr_err restore_batches(struct writer *writer,
             batch_header_of((struct bytes){data.data + at, data.count - at});
         struct bytes_mut batch = {data.data + at, header.bytes};
         at += header.bytes;
-        if (header.record_count == 0 || batch_offset_end(&header) <= writer->start ||
-            cut_excludes(writer->entry, &header)) {
+        if (header.record_count == 0 || batch_offset_end(&header) <= writer->start) {
             continue;
         }
         writer->has_reached_time = header.max_timestamp > writer->backup->until_ms;
-        if (!writer->has_reached_time) {
+        writer->cut->has_reached_time |= writer->has_reached_time;
+        if (!writer->has_reached_time && !cut_excludes(writer->cut, &header)) {
             /* The new cluster issues the same producer IDs to other producers. */
             header.producer_id = BATCH_PRODUCER_NONE;
             header.producer_epoch = -1;
@@ -258,7 +258,6 @@ static enum pyr_err restore_partition(struct writer *writer,
 
     writer->start =
         manifest_number(partition, backup->options.includes_deleted ? "first" : "start");
-    writer->entry = partition;
     writer->offset = 0;
     writer->has_reached_time = false;
     TRY(client_find_offset(client, writer->partition, CLIENT_POSITION_END, 0, &writer->found,
@@ -497,6 +496,7 @@ static enum pyr_err fill_topic(struct writer *writer,
     TRY(end == 0 ? restore_tiering(writer->backup, topic, reterr) : PYR_OK);
     for (uint32_t number = 0; partition; number++, partition = partition->next) {
         writer->partition = client_topic_partition(client, open, number);
+        TRY(cut_select(writer->cut, topic, partition, reterr));
         TRY_WRAP(restore_partition(writer, topic->string, partition, reterr), reterr,
                  "partition %" PRIu32, number);
     }
@@ -513,6 +513,7 @@ static enum pyr_err fill_topic(struct writer *writer,
 }
 
 static enum pyr_err restore_topic(struct backup *backup,
+                                  struct backup_cut *cut,
                                   const cJSON *topic,
                                   uint32_t node_count,
                                   struct pyr_error *reterr)
@@ -527,18 +528,11 @@ static enum pyr_err restore_topic(struct backup *backup,
     struct writer *writer = calloc(1, sizeof *writer);
     ASSERT(writer);
     writer->backup = backup;
+    writer->cut = cut;
     enum pyr_err err = fill_topic(writer, topic, open, &settings, reterr);
     free(writer);
     client_topic_close(backup->session->client, open);
     return err;
-}
-
-/* A topic that was deleted from the backed-up cluster is restored only on request. */
-static bool is_wanted(const struct backup *backup, const cJSON *topic)
-{
-    return topic && backup_is_selected(backup, topic->string) &&
-           (backup->options.topics.count > 0 || backup->options.includes_deleted ||
-            !cJSON_IsTrue(manifest_get(topic, "is_deleted")));
 }
 
 /* Check that no topic to restore exists, unless an option allows it, and count the nodes. */
@@ -565,7 +559,7 @@ static enum pyr_err check_cluster(struct backup *backup,
         (void)snprintf(name, sizeof name, "%.*s", (int)text.count, (const char *)text.data);
         backup->has_original |= strcmp(name, old_name) == 0 && !backup_is_selected(backup, name);
         cJSON *topic = manifest_get(manifest_get(backup->manifest, "topics"), name);
-        if (!is_wanted(backup, topic)) {
+        if (!backup_is_wanted(backup, topic)) {
             continue;
         }
         /* Only an attached topic keeps its id in another cluster. */
@@ -601,6 +595,23 @@ static void restore_group_configs(struct backup *backup)
     }
 }
 
+static enum pyr_err restore_topics(struct backup *backup,
+                                   struct backup_cut *cut,
+                                   uint32_t node_count,
+                                   struct pyr_error *reterr)
+{
+    TRY(cut_begin(cut, backup, reterr));
+    for (const cJSON *topic = manifest_first(backup->manifest, "topics"); topic;
+         topic = topic->next) {
+        if (backup_is_wanted(backup, topic)) {
+            TRY_WRAP(restore_topic(backup, cut, topic, node_count, reterr), reterr, "topic '%s'",
+                     topic->string);
+        }
+    }
+    cut_report(cut);
+    return PYR_OK;
+}
+
 enum pyr_err backup_restore(struct backup *backup, struct pyr_error *reterr)
 {
     uint32_t node_count = 0;
@@ -615,14 +626,10 @@ enum pyr_err backup_restore(struct backup *backup, struct pyr_error *reterr)
     }
     TRY(check_cluster(backup, old_name, &node_count, reterr));
     backup->progress_done = 0;
-    for (const cJSON *topic = manifest_first(backup->manifest, "topics"); topic;
-         topic = topic->next) {
-        if (is_wanted(backup, topic) &&
-            restore_topic(backup, topic, node_count, reterr) != PYR_OK) {
-            err_wrap(reterr, "topic '%s'", topic->string);
-            return reterr->code;
-        }
-    }
+    struct backup_cut cut = {0};
+    enum pyr_err err = restore_topics(backup, &cut, node_count, reterr);
+    cut_release(&cut);
+    TRY(err);
     restore_group_configs(backup);
     /* Users, quotas and ACLs come last, because they can lock out the user who is restoring. */
     return backup_access_load(backup, true, true, reterr);

@@ -154,6 +154,7 @@ static void mark_run(const cJSON *manifest, bool *is_used, int64_t count)
     for (const cJSON *topic = manifest_first(manifest, "topics"); topic; topic = topic->next) {
         for (const cJSON *one = manifest_first(topic, "partitions"); one; one = one->next) {
             mark_files(one, is_used, count);
+            mark_files(manifest_get(one, "commits"), is_used, count);
         }
     }
 }
