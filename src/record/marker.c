@@ -7,6 +7,7 @@
 enum { KEY_BYTES = 4, VALUE_BYTES = 6, RANGE_BYTES = 40, KEY_ABORT = 0, KEY_COMMIT = 1 };
 
 static const uint8_t range_key[] = {'p', 'y', 'r', '.', 't', 'x', 'n'};
+static const uint8_t next_key[] = {'p', 'y', 'r', '.', 'n', 'e', 'x', 't'};
 
 struct bytes_mut marker_build(struct bytes_mut memory,
                               const struct marker *marker,
@@ -23,12 +24,14 @@ struct bytes_mut marker_build(struct bytes_mut memory,
     put_be64(range + 24, (uint64_t)marker->stable.raw);
     put_be64(range + 32, (uint64_t)marker->stable.record.value);
 
-    const struct record_header header = {{range_key, sizeof range_key}, {range, sizeof range}};
+    const struct record_header headers[] = {
+        {{range_key, sizeof range_key}, {range, sizeof range}},
+        {{next_key, sizeof next_key}, {marker->next.value, LOG_ID_BYTES}}};
     const struct record record = {.timestamp = timestamp_ms,
                                   .key = {key, sizeof key},
                                   .value = {value, sizeof value},
-                                  .headers = &header,
-                                  .header_count = 1};
+                                  .headers = headers,
+                                  .header_count = marker->has_next ? 2 : 1};
     struct builder builder;
     builder_init(&builder, memory);
     enum pyr_err err = builder_add(&builder, &record, NULL);
@@ -60,6 +63,7 @@ bool marker_read(struct bytes batch, const struct batch_header *header, struct m
     struct record_iter iter;
     struct record_view view;
     struct record_header range;
+    struct record_header next;
     record_iter_init(&iter, header, batch_records(batch, header));
     if (!record_iter_next(&iter, &view) || view.key.count != KEY_BYTES ||
         get_be32(view.key.data) > KEY_COMMIT || view.value.count != VALUE_BYTES ||
@@ -73,5 +77,9 @@ bool marker_read(struct bytes batch, const struct batch_header *header, struct m
                                   .number = (int64_t)get_be64(range.value.data),
                                   .first = pair_read(range.value.data + 8),
                                   .stable = pair_read(range.value.data + 24)};
+    if (record_header_next(&view.headers, &next) && next.value.count == LOG_ID_BYTES) {
+        ret_marker->has_next = true;
+        memcpy(ret_marker->next.value, next.value.data, LOG_ID_BYTES);
+    }
     return true;
 }

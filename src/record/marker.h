@@ -4,16 +4,18 @@
  *
  * A marker has Kafka's format, takes one record offset, and is sent to Kafka consumers. Its record
  * has one header that Kafka's lacks and that clients ignore. The header describes the transaction,
- * so that an index of aborted transactions can be built from the markers alone.
+ * so that an index of aborted transactions can be built from the markers alone. In a tiered
+ * partition, a second header names another partition of the transaction.
  *
  * All functions are pure. See docs/reference/formats/control.md.
  */
 #pragma once
 
+#include "base/log_id.h"
 #include "record/batch.h"
 #include "record/offset.h"
 
-enum { MARKER_BYTES_MAX = 128 };
+enum { MARKER_BYTES_MAX = 160 };
 
 /* A position in a log, in both kinds of offset. */
 struct offset_pair {
@@ -33,6 +35,10 @@ struct marker {
     struct offset_pair first;
     /* The last stable offset just after this marker. */
     struct offset_pair stable;
+    /* The commit markers of a transaction's tiered partitions form a ring, in which each names the
+     * next. So if the object store has only some of them, one of those names a missing one. */
+    bool has_next;
+    struct log_id next;
 };
 
 /** Encode @marker at the start of @memory, which must hold MARKER_BYTES_MAX, and return the batch.

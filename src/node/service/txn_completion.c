@@ -19,6 +19,7 @@ struct completion;
 struct marker_target {
     struct completion *completion;
     struct log_id log;
+    struct log_id next;      /* See struct marker. Zero if the marker names no partition. */
     struct message_op *call; /* The marker in flight, or NULL. */
     bool is_done;
     bool is_dropped; /* It is done only because its topic is deleted. */
@@ -44,6 +45,33 @@ struct completion {
     uint32_t target_count;
     struct marker_target targets[];
 };
+
+static bool is_log_tiered(struct broker_shard *broker, const struct log_id *log)
+{
+    const struct topic_id id = cluster_log_topic(log, &(int32_t){0});
+    const struct view_topic *found = view_topic_by_id(service_metadata(broker), &id);
+
+    return found &&
+           tier_phase_is_on((uint32_t)topic_config_number(&found->topic, TOPIC_CONFIG_TIER_PHASE));
+}
+
+/* Link the tiered partitions of @completion into a ring. */
+static void link_tiered_targets(struct completion *completion)
+{
+    struct marker_target *last = NULL;
+
+    for (uint32_t index = 0; index < completion->target_count; index++) {
+        struct marker_target *target = &completion->targets[index];
+        if (!is_log_tiered(completion->txns->host.hosted->broker, &target->log)) {
+            continue;
+        }
+        target->next = last ? last->next : target->log;
+        if (last) {
+            last->next = target->log;
+        }
+        last = target;
+    }
+}
 
 /* Begin to complete @txn, whose prepared record is committed (TXC-3). */
 static bool completion_start(struct txn_host *txns, const struct txn *txn)
@@ -74,6 +102,9 @@ static bool completion_start(struct txn_host *txns, const struct txn *txn)
     for (uint32_t index = 0; index < txn->partition_count; index++) {
         completion->targets[index].completion = completion;
         completion->targets[index].log = txn->partitions[index].log;
+    }
+    if (completion->marker.is_commit) {
+        link_tiered_targets(completion);
     }
     list_push_back(&txns->completions.all, &completion->all_link);
     list_push_back(&txns->completions.ready, &completion->queue_link);
@@ -179,6 +210,7 @@ static void send_marker(struct marker_target *target)
     if (call) {
         call->args.txn_marker = completion->marker;
         call->args.txn_marker.log = target->log;
+        call->args.txn_marker.next = target->next;
         call->op.timeout_ms = TXN_MARKER_TIMEOUT_MS;
         call->op.done = on_marker_done;
         call->op.ctx = target;

@@ -487,12 +487,15 @@ void txn_marker_start(struct hosted_partition *hosted, struct op *op)
         complete(hosted, op, STATUS_NO_MEMORY);
         return;
     }
+    const struct log_id none = {0};
     *wait = (struct marker_wait){.op = op,
                                  .marker = {.producer_id = args->producer,
                                             .producer_epoch = (int16_t)args->epoch,
                                             .is_commit = args->is_commit,
                                             .coordinator_epoch = args->coordinator_epoch,
-                                            .number = args->number}};
+                                            .number = args->number,
+                                            .has_next = !log_id_equal(&args->next, &none),
+                                            .next = args->next}};
     op->deadline_ns = op->since_ns + WAIT_MS * NS_PER_MS;
     list_push_back(&hosted->txn_partition->markers_to_append, &wait->link);
     txn_append_markers(hosted);

@@ -65,7 +65,11 @@ static void add_batch(struct object_builder *builder,
     }
     memcpy(builder->buffer.data + builder->bytes, iter->data.data, header->bytes);
     builder->bytes += header->bytes;
-    builder->has_transactions |= batch_is_transactional(header);
+    if (batch_is_transactional(header)) {
+        builder->has_transactions = true;
+        tier_summary_add(&builder->summary, iter->data, header,
+                         header->base_offset - internal_count);
+    }
     block->bytes += header->bytes;
     block->bytes_end += header->bytes;
     block->crc = checksum_crc32c(block->crc, iter->data);

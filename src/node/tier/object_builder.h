@@ -8,12 +8,14 @@
 #include "node/hosted_partition.h"
 #include "segment/aborted.h"
 #include "tier/index.h"
+#include "tier/txn_summary.h"
 
-/* To start, set the first three fields and zero the others. */
+/* To start, set the first four fields and zero the others. */
 struct object_builder {
     struct hosted_partition *hosted;
-    struct tier_entry previous; /* The object continues from the end of this entry. */
-    int64_t raw_limit;          /* It ends at this raw offset, or when it is full. */
+    struct tier_entry previous;      /* The object continues from the end of this entry. */
+    int64_t raw_limit;               /* It ends at this raw offset, or when it is full. */
+    struct tier_txn_summary summary; /* Of the earlier objects; the builder adds its batches. */
 
     bool is_reading; /* A read is in progress, so the builder must stay in place. */
     bool has_transactions;

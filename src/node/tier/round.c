@@ -33,6 +33,7 @@ struct tier_round {
     uint32_t object_count;
     uint32_t put_count; /* Requests in flight. */
     uint32_t settings_crc;
+    struct tier_txn_summary summary; /* Of `entries`. */
     struct object_builder *builder;
     struct pyr_error error; /* Of a PUT. */
 };
@@ -250,7 +251,17 @@ static enum pyr_err load_manifest(struct tier_round *round, struct pyr_error *re
                  mark->end);
     }
     TRY(err);
+    if (!tier_summary_parse(index.tail, &round->summary)) {
+        /* Version 0.2.0 wrote the manifest, so any of its objects may have transactions. */
+        round->summary = (struct tier_txn_summary){.end = mark->end,
+                                                   .stable = mark->end,
+                                                   .unlinked_end = mark->end};
+    }
     if (index.end > mark->end) {
+        /* The summary describes records that the next manifest no longer has. */
+        round->summary.end = MIN(round->summary.end, mark->end);
+        round->summary.stable = 0;
+        round->summary.stable_ms = 0;
         broker_log(hosted->broker, "upload_rolled_back",
                    "log '%s' was rolled back to before its upload of offsets %" PRId64
                    " to %" PRId64
@@ -325,6 +336,7 @@ static enum pyr_err builder_start(struct tier_round *round,
     round->builder->hosted = round->hosted;
     round->builder->previous = round->count > 0 ? round->entries[round->count - 1] : none;
     round->builder->raw_limit = raw_limit;
+    round->builder->summary = round->summary;
     broker->tier_uploads->bytes += options->object_bytes;
     return PYR_OK;
 }
@@ -347,6 +359,7 @@ static enum pyr_err put_object(struct tier_round *round, struct pyr_error *reter
     struct tier_entry *entry = &round->entries[round->count++];
     struct bytes_mut data = object_builder_seal(round->builder, next_stamp(round), entry);
 
+    round->summary = round->builder->summary;
     builder_free(round);
     round->mark.end = entry->end;
     TRY(put_start(round, entry, data, reterr));
@@ -422,6 +435,23 @@ struct bytes tier_settings_text(const struct hosted_partition *hosted)
     return (struct bytes){out.data, tier_describe_topic(hosted, out)};
 }
 
+/* Return the tail of the manifest: the @settings from tier_settings_text(), and the summary. */
+static struct bytes append_summary(struct tier_round *round, struct bytes settings)
+{
+    const struct hosted_partition *hosted = round->hosted;
+    struct tier_txn_summary *summary = &round->summary;
+    struct strbuf text = strbuf_of((char *)hosted->broker->rows + settings.count,
+                                   BROKER_ROWS_BYTES - settings.count);
+    ASSERT(settings.data == hosted->broker->rows);
+
+    if (summary->stable >= summary->end &&
+        tier_mark_next(&round->mark) >= partition_record_bounds(hosted->partition).end.value) {
+        summary->stable_ms = io_now_wall_ms(hosted->broker->io);
+    }
+    tier_summary_format(summary, &text);
+    return (struct bytes){settings.data, settings.count + text.count};
+}
+
 static enum pyr_err put_manifest(struct tier_round *round, struct pyr_error *reterr)
 {
     const struct bytes settings = tier_settings_text(round->hosted);
@@ -436,7 +466,7 @@ static enum pyr_err put_manifest(struct tier_round *round, struct pyr_error *ret
         round->mark.timestamp_max =
             MAX(round->mark.timestamp_max, round->entries[number].timestamp_max);
     }
-    return put_index(round, round->count, settings, reterr);
+    return put_index(round, round->count, append_summary(round, settings), reterr);
 }
 
 static enum pyr_err propose_mark(struct tier_round *round, struct pyr_error *reterr)

@@ -8,7 +8,7 @@
 
 TEST(marker, has_the_key_and_value_of_kafka)
 {
-    const struct marker marker = {1000, 3, true, 5, 9, {12, {10}}, {15, {13}}};
+    const struct marker marker = {1000, 3, true, 5, 9, {12, {10}}, {15, {13}}, true, {{7}}};
     uint8_t memory[MARKER_BYTES_MAX];
     const struct bytes batch = {
         memory, marker_build((struct bytes_mut){memory, sizeof memory}, &marker, 1700).count};
@@ -30,6 +30,7 @@ TEST(marker, has_the_key_and_value_of_kafka)
     CHECK(read.coordinator_epoch == 5 && read.number == 9);
     CHECK(read.first.raw == 12 && read.first.record.value == 10);
     CHECK(read.stable.raw == 15 && read.stable.record.value == 13);
+    CHECK(read.has_next && log_id_equal(&read.next, &marker.next));
     header.attributes = BATCH_ATTRIBUTE_TRANSACTIONAL;
     CHECK(!marker_read(batch, &header, &read));
 }
