@@ -17,7 +17,7 @@
  *
  * cluster/test_transactions.py covers cli/data/txn.c, admin/transactions.c and
  * admin/diagnosis_transactions.c. cluster/test_whole_transactions.py covers cli/common/txn_cut.c,
- * cli/backup/commits.c and cli/backup/cut.c.
+ * cli/backup/commits.c, cli/backup/cut.c, cli/cluster/attach_scan.c and cli/cluster/attach_hide.c.
  *
  * cluster/test_users_cli.py covers admin/users.c, cli/access/acl.c, cli/access/user.c,
  * client/admin/access.c, client/login.c and client/profile.c.

@@ -179,7 +179,7 @@ class Attach(unittest.TestCase):
         self.check_fails(local, "storage.remote.url", *self.attach, "--yes")
         preview = new.type(*self.attach)
         self.assertEqual((preview.returncode, re.findall(r"(\w+)-0", preview.stdout)), (0, sorted(topics)))
-        self.assertRegex(preview.stderr, "(?s)within one partition.*Add --yes")
+        self.assertRegex(preview.stderr, "^Nothing was changed. Add --yes")
         (topics["purged"] / "deleted-00000001").touch()
         self.check_fails(new, "'purged'", *self.attach, "--yes", "--topic=purged")
         manifest = max(topics["damaged"].glob("*/m/0*"))

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A restore recovers each Kafka transaction completely or not at all.
+"""A restore or `cluster attach` recovers each Kafka transaction completely or not at all.
 
-Covers cli/common/txn_cut.c, cli/backup/commits.c and cli/backup/cut.c.
+Covers cli/common/txn_cut.c, cli/backup/commits.c, cli/backup/cut.c, cli/cluster/attach_scan.c and cli/cluster/attach_hide.c.
 """
 import concurrent.futures
 import contextlib
@@ -146,3 +146,43 @@ class Backup(Case):
 
         command(self.cluster, f"backup create --topic=a {self.backup}")
         self.assertIn("different runs", self.restored.type("backup", "restore", "--resume", UNTIL, self.backup).stderr)
+
+
+class Attach(Case):
+    def test_attach(self):
+        """whole transactions: attach hides the transactions that a partition has not uploaded, and keeps other records"""
+        store = self.enterContext(tempfile.TemporaryDirectory())
+        settings = {"storage.remote.url": store, "storage.remote.upload_interval_ms": 50}
+        self.cluster, new = self.start(settings), self.start(settings)
+
+        def await_saved(*ends):
+            harness.wait_for(f"the store has {ends}", lambda: ends == tuple(
+                json.loads(line)["end"] for line in new.type("cluster", "attach", "--json", store).stdout.splitlines()))
+
+        for name in "a", "b":
+            command(self.cluster, f"topic create --config=remote.storage.enable=true {name}")
+        command(self.cluster, "topic create local")
+        job, other = self.producer("job"), self.producer("other")
+        self.commit(job, "early", "a", "b", "local")
+        await_saved(2, 2)
+        command(self.cluster, "topic alter --config=remote.log.copy.disable=true b")
+        self.commit(job, "partial", "a", "b")
+        await_saved(4, 2)
+        self.commit(other, "other", "a", "local")
+        await_saved(6, 2)
+
+        # Topic a is uploaded up to the start of an open transaction, which is the middle of a committed one.
+        self.begin(other, "half", "a")
+        self.begin(job, "open", "a")
+        other.produce("a", b"half")
+        flush(other)
+        other.commit()
+        await_saved(7, 2)
+        self.cluster.kill(1)
+
+        for words in ["--topic=a"], []:
+            done = new.type("cluster", "attach", "--yes", *words, store)
+            self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertEqual([command(new, f"consume {topic}").split() for topic in "ab"], [["early", "other"], ["early"]])
+        self.assertEqual(rdkafka.kcat(new.kafka_bootstrap, "-C", "-e", "-t", "a", "-X", "fetch.wait.max.ms=20").split(), ["early", "other"])
+        self.assertIn("not tiered", done.stderr)

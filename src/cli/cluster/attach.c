@@ -5,12 +5,14 @@
  * The command first makes this cluster the store's owner (node/tier/owner.h), and only then chooses
  * each partition's newest manifest (TIR-5, TIR-6). It copies that manifest to a key that sorts
  * after all manifests of the former owner, and creates the topic. The leaders continue from that
- * copy (node/tier/attach.h). Every step can be repeated.
+ * copy (node/tier/attach.h). The copy hides incomplete transactions (attach_scan.h). Every step can
+ * be repeated.
  */
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "admin/format.h"
+#include "cli/cluster/attach_scan.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
 #include "client/admin/topics.h"
@@ -60,6 +62,8 @@ struct attach {
     uint32_t generation; /* Of this cluster's claim, which may not exist yet. */
     bool is_owner;
     struct saved_topic *topics;
+    struct attach_scan scan;
+    bool has_transactions; /* In a topic to attach. */
     char id[ID_BYTES + 1];
     char keys[OBJECT_LIST_MAX][OBJECT_KEY_BYTES];
     uint8_t data[TIER_MANIFEST_BYTES_MAX];
@@ -341,6 +345,12 @@ static bool is_selected(const struct args_list *names, const struct saved_topic 
     return is_named && !topic->is_deleted;
 }
 
+static bool is_tiering_on(const struct saved_topic *topic)
+{
+    return tier_phase_is_on(topic->phase) &&
+           strcmp(tail_text(topic->tail, "remote.storage.enable"), "true") == 0;
+}
+
 /* Return why the selected @topic is left out, or NULL. */
 static const char *skip_reason(const struct attach *attach, const struct saved_topic *topic)
 {
@@ -354,9 +364,9 @@ static const char *skip_reason(const struct attach *attach, const struct saved_t
             return "a newer topic has its name; attach it with --topic=ID --as=NAME";
         }
     }
-    bool is_on = tier_phase_is_on(topic->phase) &&
-                 strcmp(tail_text(topic->tail, "remote.storage.enable"), "true") == 0;
-    return is_on || topic->obstacle.code != PYR_OK ? NULL : "its tiered storage was turned off";
+    return is_tiering_on(topic) || topic->obstacle.code != PYR_OK
+               ? NULL
+               : "its tiered storage was turned off";
 }
 
 /* Decide whether to attach the selected @topic. If not, say why, unless @is_quiet. */
@@ -417,6 +427,98 @@ static enum pyr_err plan(struct attach *attach, bool is_quiet, struct pyr_error 
                          "%s has no tiered topics to attach; check the URL", attach->store->url);
 }
 
+/* -- Transactions -- */
+
+static int32_t count_saved_partitions(const struct saved_topic *topic)
+{
+    int64_t count = MIN(tail_number(topic->tail, "partitions"), TOPIC_PARTITIONS_MAX);
+    return (int32_t)MAX(topic->manifest_count, count);
+}
+
+/* Return the newest generation among the manifests that have yet to be attached, or 0. */
+static uint32_t find_lost_generation(const struct attach *attach)
+{
+    uint32_t lost = 0;
+
+    for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
+        for (int32_t number = 0; topic->target && number < topic->manifest_count; number++) {
+            uint32_t generation = topic->manifests[number].generation;
+            lost = generation < attach->generation ? MAX(generation, lost) : lost;
+        }
+    }
+    return lost;
+}
+
+/* Read the manifests of all tiered topics, and find the incomplete transactions. */
+static enum pyr_err scan_topics(struct attach *attach, struct pyr_error *reterr)
+{
+    attach->scan = (struct attach_scan){.io = attach->session->io,
+                                        .store = attach->store,
+                                        .generation = attach->generation,
+                                        .lost_generation = find_lost_generation(attach)};
+
+    for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
+        bool is_tiered = topic->target || (!topic->is_deleted && is_tiering_on(topic));
+        for (int32_t number = 0; is_tiered && number < count_saved_partitions(topic); number++) {
+            struct tier_index index = {0};
+            enum pyr_err err = read_manifest(attach, topic, number, &index, reterr);
+            TRY(err == PYR_ERR_CORRUPT && !topic->target ? PYR_OK : err);
+            if (err == PYR_OK) {
+                attach_scan_add(&attach->scan, &index);
+            }
+        }
+    }
+    return attach_scan_run(&attach->scan, reterr);
+}
+
+/* Say which transactions of partition @number of the topic @name are hidden, or may be partial. */
+static void report_transactions(struct attach *attach,
+                                const char *name,
+                                int32_t number,
+                                const struct saved_partition *partition)
+{
+    uint64_t count = 0;
+    int64_t first = INT64_MAX;
+
+    attach->has_transactions |= partition->summary.end > 0;
+    for (size_t index = 0; index < partition->txn_count; index++) {
+        const struct saved_txn *txn = &partition->txns[index];
+        if (attach_scan_hides(&attach->scan, txn)) {
+            first = MIN(txn->marker.first.record.value, first);
+            count++;
+        }
+    }
+    (void)fflush(stdout);
+    if (count > 0) {
+        (void)fprintf(stderr,
+                      "%s-%d: leaving out %s from offset %" PRId64
+                      " on, so that no transaction is recovered in part.\n",
+                      name, number, plural(count, "committed transaction").text, first);
+    }
+    if (partition->doubt) {
+        (void)fprintf(
+            stderr, "warning: %s-%d: transactions, if any, may be recovered in part, because %s.\n",
+            name, number, partition->doubt);
+    }
+}
+
+static void report_missing_parts(const struct attach *attach)
+{
+    if (attach->has_transactions && attach->scan.has_broken_ring) {
+        (void)fputs(
+            "warning: some transactions may be recovered in part, because they also wrote to a "
+            "topic\n"
+            "that is deleted, damaged, no longer tiered, or last uploaded by version 0.2.0.\n",
+            stderr);
+    }
+    if (attach->has_transactions) {
+        (void)fputs("If a transaction also wrote to topics that are not tiered, or committed group "
+                    "offsets,\n"
+                    "the store does not have that part of it.\n",
+                    stderr);
+    }
+}
+
 /* -- Attaching -- */
 
 static enum pyr_err put_once(struct attach *attach,
@@ -435,12 +537,8 @@ static enum pyr_err copy_manifest(struct attach *attach,
 {
     struct object_request put = {
         .data = {attach->copy, tier_index_bytes(index.count, index.tail.count)}};
-    struct tier_entry *entries = calloc((size_t)index.count + 1, sizeof *entries);
-    ASSERT(entries);
+    struct tier_entry *entries = saved_index_entries(&index);
 
-    for (uint32_t number = 0; number < index.count; number++) {
-        entries[number] = tier_index_entry(&index, number);
-    }
     index.stamp = (struct tier_stamp){.generation = attach->generation};
     index.phase = 1;
     tier_index_encode(&index, entries, put.data);
@@ -590,18 +688,20 @@ static enum pyr_err attach_topic(struct attach *attach,
 {
     struct cli_session *session = attach->session;
     const char *name = topic->target;
-    int32_t count = (int32_t)MIN(tail_number(topic->tail, "partitions"), TOPIC_PARTITIONS_MAX);
+    int32_t count = count_saved_partitions(topic);
     bool creates = attach->options->is_confirmed && !topic->row;
     int32_t epoch = 0;
 
-    count = MAX(topic->manifest_count, count);
     for (int32_t number = 0; number < count; number++) {
-        struct tier_index index = {0};
-        TRY(read_manifest(attach, topic, number, &index, reterr));
-        int32_t last = report_attached(session->is_json, name, number, &index);
+        const struct log_id log = cluster_log_id(&topic->id, number);
+        struct saved_partition *partition = attach_scan_find(&attach->scan, &log);
+        ASSERT(partition);
+        int32_t last = report_attached(session->is_json, name, number, &partition->manifest);
         epoch = MAX(last, epoch);
-        if (creates && index.stamp.generation < attach->generation) {
-            TRY(copy_manifest(attach, index, reterr));
+        report_transactions(attach, name, number, partition);
+        if (creates && partition->manifest.stamp.generation < attach->generation) {
+            TRY(attach_hide(&attach->scan, partition, reterr));
+            TRY(copy_manifest(attach, partition->manifest, reterr));
         }
     }
     if (!attach->options->is_confirmed) {
@@ -661,16 +761,14 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
         }
         TRY(plan(attach, true, reterr));
     }
+    TRY(scan_topics(attach, reterr));
     for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
         TRY(topic->target ? attach_topic(attach, topic, reterr) : PYR_OK);
     }
     (void)fflush(stdout);
     *reterr = refusal;
     TRY(err);
-    (void)fputs(
-        "A committed transaction that continued past these offsets is recovered only in part,\n"
-        "even within one partition.\n",
-        stderr);
+    report_missing_parts(attach);
     (void)fputs(attach->options->is_confirmed
                     ? "These partitions are attached, and this cluster owns the store.\n"
                     : "Nothing was changed. Add --yes to attach these partitions. The cluster that "
@@ -696,6 +794,7 @@ static enum pyr_err attach_run(struct cli_session *session, struct pyr_error *re
     attach->options = options;
     attach->store = store;
     enum pyr_err err = attach_all(attach, reterr);
+    attach_scan_release(&attach->scan);
     free_topics(attach);
     free(attach);
     object_store_close(store);
