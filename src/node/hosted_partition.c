@@ -144,7 +144,7 @@ static void report_repairs(struct hosted_partition *hosted)
         }
         hosted->repairs = counts->repairs;
         broker_log(hosted->broker, "log_repaired",
-                   "log '%s': corrupt data on this disk was repaired from another replica; "
+                   "log '%s': corrupt data on this disk was repaired from an intact copy; "
                    "replace the disk if this happens again",
                    name);
     }

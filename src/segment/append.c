@@ -87,6 +87,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         }
     } else {
         job->info = last->info;
+        job->tails = last->tails;
         job->handle = file_cache_get(log->files, last, 0, true);
     }
     ASSERT(job->info.end.offset == segment_log_end_entry(log).offset);
@@ -213,7 +214,7 @@ static enum pyr_err add_parts(struct segment_append *job, struct segment_writer 
 }
 
 /* Select the batches that fit in the segment, allocate their space and index them. */
-static enum pyr_err index_parts(struct segment_append *job)
+static enum pyr_err index_parts(struct segment_append *job, struct segment_tails *tails)
 {
     ASSERT(job->handle->is_writable);
 
@@ -224,11 +225,31 @@ static enum pyr_err index_parts(struct segment_append *job)
     writer.allocate_bytes_max = job->allocate_bytes_max;
     writer.allocates_early = job->expects_bypass;
     writer.bytes_max = job->bytes_max;
+    writer.tails = tails;
     segment_writer_set_file(&writer, SEGMENT_KIND_LOG, job->handle->log);
     segment_writer_set_file(&writer, SEGMENT_KIND_DIGEST, job->handle->digest);
     enum pyr_err err = add_parts(job, &writer);
+    job->has_rewritten = writer.has_rewritten;
     segment_writer_close(&writer);
     return err;
+}
+
+/* Add the selected batches to @tails, and keep the result for the segment. */
+static enum pyr_err keep_tails(struct segment_append *job, struct segment_tails *tails)
+{
+    int64_t end = job->info.end.position;
+    int64_t position = end - (int64_t)job->bytes_taken;
+
+    for (const struct bytes *part = job->parts; position < end; part++) {
+        const struct bytes taken = {part->data, MIN(part->count, (size_t)(end - position))};
+        segment_tails_extend(tails, SEGMENT_KIND_LOG, position, taken);
+        position += (int64_t)taken.count;
+    }
+    job->tails_next = segment_tails_pack(job->io, tails, &job->info);
+    if (!job->tails_next) {
+        return err_set(&job->error, PYR_ERR_NO_MEMORY, "out of memory appending to '%s'", job->dir);
+    }
+    return PYR_OK;
 }
 
 static enum pyr_err start(struct segment_append *job)
@@ -247,7 +268,12 @@ static enum pyr_err start(struct segment_append *job)
     if (!job->handle) {
         TRY(segment_handle_open(job->io, &options, &job->handle, &job->error));
     }
-    TRY(index_parts(job));
+    const struct bytes tail = segment_tail_of(job->tails, &job->info, SEGMENT_KIND_LOG);
+    struct segment_tails tails;
+    segment_tails_unpack(&tails, job->tails, &job->info);
+    TRY(index_parts(job, &tails));
+    TRY(keep_tails(job, &tails));
+    int64_t position = job->info.end.position - (int64_t)job->bytes_taken;
     job->offset_end = job->info.end.offset;
     job->direct = open_direct(job);
     job->data = (struct data_writer){
@@ -258,10 +284,12 @@ static enum pyr_err start(struct segment_append *job)
         .is_padded = job->expects_bypass,
         .follows_buffered = job->data.follows_buffered && !job->new_segment,
         .parts = job->parts,
-        .position = job->info.end.position - (int64_t)job->bytes_taken,
+        .position = position,
         .end = job->info.end.position,
         .skips = job->skips,
         .skip_count = job->skip_count,
+        .tail = tail.data,
+        .tail_end = position,
     };
     return PYR_OK;
 }
@@ -279,6 +307,7 @@ enum segment_step segment_append_step(struct segment_append *job,
         return SEGMENT_STEP_DONE;
     }
     enum segment_step step = data_writer_step(&job->data, transfer, may_block);
+    job->has_rewritten |= job->data.has_rewritten;
     if (job->data.error != 0) {
         job->err = err_set_errno(&job->error, job->data.error, "write '%s/%020lld.log'", job->dir,
                                  (long long)job->info.identity.offset_base);
@@ -320,6 +349,8 @@ static void apply_result(struct segment_log *log, struct segment_append *job)
     ASSERT(open && open->state == SEGMENT_STATE_OPEN);
     ASSERT(job->info.end.offset >= open->info.end.offset);
     open->info = job->info;
+    io_free(log->io, open->tails);
+    open->tails = job->tails_next;
     log->was_buffered = !job->data.direct;
     segment_bypass_advance(log, open->info.end.position);
     for (uint32_t index = 0; index < job->epoch_count; index++) {
@@ -352,8 +383,10 @@ enum pyr_err segment_append_apply(struct segment_log *log,
         job->offset_end = segment_log_end_entry(log).offset;
         segment_destroy(log->io, job->new_segment);
         job->new_segment = NULL;
+        io_free(log->io, job->tails_next);
         segment_copy_error(reterr, &job->error);
     }
+    job->tails_next = NULL;
     io_close(log->io, job->direct);
     job->direct = NULL;
     file_cache_release_buffer(log->files, job->buffer.data);

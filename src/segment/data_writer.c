@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "segment/segment_limits.h"
+#include "segment/tail.h"
 
 /* A longer copy would hold up the event loop. */
 #define COPY_BYTES_MAX ((size_t)(64 * KIB))
@@ -66,6 +67,12 @@ static bool plan_write_back(struct data_writer *writer, struct io_transfer *tran
     return true;
 }
 
+/* Return whether `tail` can help with @errnum from a read or write of the block at @position. */
+static bool tail_may_help(const struct data_writer *writer, int64_t position, int errnum)
+{
+    return errnum == EIO && writer->tail && position == writer->tail_end && !writer->has_rewritten;
+}
+
 /* Copy the next @count bytes to the buffer, complete their blocks, and describe the write. */
 static enum segment_step plan_direct_write(struct data_writer *writer,
                                            size_t count,
@@ -83,7 +90,12 @@ static enum segment_step plan_direct_write(struct data_writer *writer,
         size_t got = 0;
         struct bytes_mut block = {transfer->data, BLOCK_BYTES};
         int errnum = io_read_whole(writer->io, writer->direct, block, transfer->position, &got);
-        writer->error = errnum == 0 && got < used ? EIO : errnum;
+        if (tail_may_help(writer, writer->position, errnum)) {
+            memcpy(block.data, writer->tail, used);
+            writer->has_rewritten = true;
+        } else {
+            writer->error = errnum == 0 && got < used ? EIO : errnum;
+        }
     }
     while (used < end) {
         struct bytes data = take(writer, end - used);
@@ -104,6 +116,17 @@ enum segment_step data_writer_step(struct data_writer *writer,
         writer->direct = NULL;
         writer->write_back_bytes = (int64_t)transfer->count;
         return SEGMENT_STEP_IO;
+    }
+    if (transfer->kind == IO_OP_WRITE &&
+        tail_may_help(writer, transfer->position, transfer->error)) {
+        if (!may_block) {
+            return SEGMENT_STEP_BLOCK;
+        }
+        writer->has_rewritten =
+            segment_tail_rewrite(writer->io, writer->file, writer->tail_end, writer->tail);
+        if (writer->has_rewritten) {
+            return SEGMENT_STEP_IO; /* SEG-19 */
+        }
     }
     if (transfer->error != 0) {
         /* After a failed writeback, earlier writes may be lost, so it is never retryable. */

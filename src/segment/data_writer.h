@@ -11,8 +11,9 @@
  * cache, which avoids the cost of allocating pages. Partial blocks at either end are still
  * buffered, unless they are padded. The file must not be mapped meanwhile.
  *
- * After a failed write, the contents of that range are unknown. A failed writeback returns EIO and
- * is permanent, like a failed fsync. Not thread-safe.
+ * If the first block is partly filled and unreadable, it is rewritten from memory (SEG-19). After
+ * any other failed write, the contents of that range are unknown. A failed writeback returns EIO
+ * and is permanent, like a failed fsync. Not thread-safe.
  *
  * Invariants:
  *   SEG-12  A write with direct I/O covers only whole disk blocks, and changes no previously
@@ -53,7 +54,11 @@ struct data_writer {
     int64_t end;
     const struct write_skip *skips; /* Ascending ranges to leave out. */
     size_t skip_count;
+    /* Optional: the used part of the block in which the file's data ends, at `tail_end`. */
+    const uint8_t *tail;
+    int64_t tail_end;
     int error;                /* Result: 0 or an errno value. */
+    bool has_rewritten;       /* Result: that block was unreadable, and `tail` replaced it. */
     size_t part_bytes_done;   /* Bytes of parts[0] that precede `position`. */
     int64_t write_back_bytes; /* Bytes before `position` whose chunks may still need writeback. */
 };

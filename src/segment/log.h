@@ -24,7 +24,7 @@
  *
  * Invariants:
  *   SEG-6  After a failed write or sync, the log rejects all appends and syncs. Reads
- *          continue.
+ *          continue. The only exception is a write into an unreadable block (SEG-19).
  *   SEG-7  Each segment starts at the offset where the previous one ends, and continues that
  *          segment's running hash of the log's batches.
  *   SEG-8  The offset up to which a log's segments count as synced is never beyond the log end. It
@@ -258,7 +258,7 @@ MUST_CHECK enum pyr_err segment_log_trim(struct segment_log *log, struct pyr_err
 
 /* -- Append -- */
 
-/* An append job. Only `offset_end` and `bytes_taken` are public. */
+/* An append job. Only its results are public. */
 struct segment_append {
     struct io *io;
     const char *dir;               /* Owned by the log. */
@@ -280,12 +280,15 @@ struct segment_append {
     bool is_started;
     struct io_file *direct; /* The .log, opened for direct I/O, or NULL. */
     struct data_writer data;
+    const uint8_t *tails; /* The segment's last blocks before the append (segment/tail.h). */
+    uint8_t *tails_next;  /* Owned: the same after the append. */
     struct segment_epoch epochs[SEGMENT_APPEND_EPOCHS_MAX]; /* Epochs that start in this append. */
     uint32_t epoch_count;
     enum pyr_err err;
     struct pyr_error error;
     int64_t offset_end;   /* Result: the new log end offset. */
     uint64_t bytes_taken; /* Result: input bytes consumed. */
+    bool has_rewritten;   /* Result: the job has rewritten an unreadable block. */
 };
 
 /**
@@ -340,13 +343,15 @@ void segment_prepare_apply(struct segment_log *log, struct segment_prepare *job)
 
 /* -- Sync -- */
 
-/* A job that fsyncs segments. Callers may read only its result, `end`. */
+/* A job that fsyncs segments. Callers may read only its results. */
 struct segment_sync {
     struct io *io;
     const char *dir; /* Owned by the log. */
     /* The segments to sync: the full ones, then the active one. */
     struct segment_info infos[SEGMENT_SYNC_SEGMENTS_MAX];
     struct segment_handle *handles[SEGMENT_SYNC_SEGMENTS_MAX];
+    /* The last blocks of the full segments, which nothing changes or deletes during the job. */
+    const uint8_t *full_tails[SEGMENT_SYNC_SEGMENTS_MAX];
     uint32_t count;
     uint32_t full_count; /* Number of FULL segments. */
     bool is_started;
@@ -361,6 +366,9 @@ struct segment_sync {
     enum pyr_err err;
     struct pyr_error error;
     struct segment_end end; /* Result: the position up to which the log is synced. */
+    /* Result: the used part of the .log's block in which `end` lies, if `count` is not 0. */
+    uint8_t tail[BLOCK_BYTES];
+    bool has_rewritten; /* Result: the job has rewritten an unreadable block. */
 };
 
 /** Prepare @job, which will fsync all written data and finalize (seal) the segments that the log

@@ -414,7 +414,9 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
     recovery->report->bytes_scanned += rebuild.bytes_scanned;
     recovery->report->indexes_rebuilt += rebuild.rebuilt;
     TRY(truncate_tail(recovery, &rebuild));
-    return add_segment(recovery, &rebuild.info, SEGMENT_STATE_OPEN);
+    TRY(add_segment(recovery, &rebuild.info, SEGMENT_STATE_OPEN));
+    return segment_tails_load(log->io, log->dir, &rebuild.info, &segment_log_last(log)->tails,
+                              recovery->reterr);
 }
 
 /* Return whether the segment is sealed and ends exactly at the recovery point. */

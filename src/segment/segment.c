@@ -42,8 +42,20 @@ void segment_destroy(struct io *io, struct segment *segment)
         ASSERT(!segment->handle);
         ASSERT(segment->views == 0);
         segment_handle_release(segment->pinned);
+        io_free(io, segment->tails);
         io_free(io, segment);
     }
+}
+
+int64_t segment_file_bytes(const struct segment_info *info, enum segment_kind kind)
+{
+    const int64_t bytes[SEGMENT_KIND_COUNT] = {
+        [SEGMENT_KIND_LOG] = info->end.position,
+        [SEGMENT_KIND_INDEX] = (int64_t)info->index_count * SEGMENT_INDEX_ENTRY_BYTES,
+        [SEGMENT_KIND_TIMEINDEX] = (int64_t)info->time_count * SEGMENT_TIME_ENTRY_BYTES,
+        [SEGMENT_KIND_DIGEST] = digest_entry_position(info->entry_count),
+    };
+    return bytes[kind];
 }
 
 struct segment_info segment_info_after(const struct log_id *log,

@@ -78,6 +78,7 @@ struct segment {
     struct segment_handle *pinned;
     struct segment_handle *handle; /* Cached handle, or NULL. */
     struct list_node lru_link;     /* In the handle cache's LRU list. */
+    uint8_t *tails; /* While OPEN or FULL: the last blocks of its files (segment/tail.h). */
 };
 
 /** Change the state of @segment. The transition must be valid. */
@@ -91,6 +92,9 @@ struct segment *segment_create(struct io *io,
 /** Free @segment, which may be NULL. No reader may still refer to it, and its files must not be in
  * the cache of open files. */
 void segment_destroy(struct io *io, struct segment *segment);
+
+/** Return the size of the data in the file @kind of the segment @info. */
+int64_t segment_file_bytes(const struct segment_info *info, enum segment_kind kind);
 
 /** Return the metadata for a new, empty segment that starts at @end. */
 struct segment_info segment_info_after(const struct log_id *log,

@@ -54,7 +54,11 @@ static void select_segments(struct segment_log *log, struct segment_sync *job)
         job->infos[job->count] = segment->info;
         job->count++;
         if (is_full) {
-            job->full_count++;
+            job->full_tails[job->full_count++] = segment->tails;
+        }
+        const struct bytes tail = segment_tail_of(segment->tails, &segment->info, SEGMENT_KIND_LOG);
+        if (tail.count > 0) {
+            memcpy(job->tail, tail.data, tail.count);
         }
         job->end = segment_end_of(&segment->info);
     }
@@ -92,16 +96,20 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
 static enum pyr_err seal(struct segment_sync *job, uint32_t index)
 {
     struct segment_writer writer = {0};
+    struct segment_tails tails;
     struct segment_handle *handle = job->handles[index];
     TRY(segment_writer_open(&writer, job->io, job->dir, SEGMENT_SUFFIX_NONE, &job->infos[index],
                             &job->error));
     ASSERT(handle->is_writable);
+    segment_tails_unpack(&tails, job->full_tails[index], &job->infos[index]);
+    writer.tails = &tails;
     segment_writer_set_file(&writer, SEGMENT_KIND_LOG, handle->log);
     segment_writer_set_file(&writer, SEGMENT_KIND_DIGEST, handle->digest);
     enum pyr_err err = segment_writer_seal(&writer, &job->error);
     if (err == PYR_OK) {
         err = segment_writer_sync(&writer, &job->error);
     }
+    job->has_rewritten |= writer.has_rewritten;
     segment_writer_close(&writer);
     return err;
 }
@@ -120,8 +128,8 @@ static enum pyr_err start_one(struct segment_sync *job, uint32_t index)
     if (index < job->full_count) {
         return seal(job, index);
     }
-    return segment_tail_save(job->io, job->handles[index], &job->infos[index], job->tail_sequence,
-                             &job->error);
+    return segment_tail_save(job->io, job->handles[index], &job->infos[index], job->tail,
+                             job->tail_sequence, &job->error);
 }
 
 /* Write the epoch file and fsync the directory, if needed. */
@@ -193,6 +201,8 @@ static void mark_sealed(struct segment_log *log, struct segment_sync *job)
         if (index < job->full_count) {
             ASSERT(segment->state == SEGMENT_STATE_FULL);
             segment->info = job->infos[index];
+            io_free(log->io, segment->tails);
+            segment->tails = NULL;
             segment_state_set(segment, SEGMENT_STATE_SEALED);
         }
         ASSERT(job->handles[index]);

@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "segment/tail.h"
 
+#include <errno.h>
+
 #include "base/assert.h"
 #include "base/checksum.h"
 #include "base/endian.h"
+#include "io/by_path.h"
 #include "io/full_io.h"
 #include "segment/file_cache.h"
 #include "segment/rebuild_index.h"
@@ -12,9 +15,114 @@
 
 enum { TAIL_MAGIC_BYTES = 8, TAIL_HEADER_BYTES = 24, TAIL_CHECK_AT = 20 };
 
+/* -- The copies in memory -- */
+
+static size_t tail_count(const struct segment_info *info, enum segment_kind kind)
+{
+    return (size_t)(segment_file_bytes(info, kind) % BLOCK_BYTES);
+}
+
+/* Return the size of the packed last blocks of the files that precede @kind_end. */
+static size_t tails_count_before(const struct segment_info *info, enum segment_kind kind_end)
+{
+    size_t count = 0;
+    for (enum segment_kind kind = 0; kind < kind_end; kind++) {
+        count += tail_count(info, kind);
+    }
+    return count;
+}
+
+struct bytes segment_tail_of(const uint8_t *packed,
+                             const struct segment_info *info,
+                             enum segment_kind kind)
+{
+    size_t count = tail_count(info, kind);
+    ASSERT(packed || count == 0);
+
+    return (struct bytes){count > 0 ? packed + tails_count_before(info, kind) : NULL, count};
+}
+
+void segment_tails_unpack(struct segment_tails *tails,
+                          const uint8_t *packed,
+                          const struct segment_info *info)
+{
+    for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
+        segment_tails_extend(tails, kind, 0, segment_tail_of(packed, info, kind));
+    }
+}
+
+void segment_tails_extend(struct segment_tails *tails,
+                          enum segment_kind kind,
+                          int64_t position,
+                          struct bytes data)
+{
+    size_t used = (size_t)((position + (int64_t)data.count) % BLOCK_BYTES);
+    size_t count = MIN(used, data.count);
+
+    if (count > 0) {
+        memcpy(tails->blocks[kind] + used - count, data.data + data.count - count, count);
+    }
+}
+
+uint8_t *segment_tails_pack(struct io *io,
+                            const struct segment_tails *tails,
+                            const struct segment_info *info)
+{
+    uint8_t *packed = io_alloc_raw(io, tails_count_before(info, SEGMENT_KIND_COUNT) + 1, 1);
+
+    for (enum segment_kind kind = 0; packed && kind < SEGMENT_KIND_COUNT; kind++) {
+        memcpy(packed + tails_count_before(info, kind), tails->blocks[kind],
+               tail_count(info, kind));
+    }
+    return packed;
+}
+
+enum pyr_err segment_tails_load(struct io *io,
+                                const char *dir,
+                                const struct segment_info *info,
+                                uint8_t **ret_packed,
+                                struct pyr_error *reterr)
+{
+    struct segment_tails tails = {0};
+
+    for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
+        const struct bytes_mut tail = {tails.blocks[kind], tail_count(info, kind)};
+        int64_t position = segment_file_bytes(info, kind) - (int64_t)tail.count;
+        char path[PATH_BYTES_MAX];
+        size_t count = 0;
+        segment_path(path, dir, info->identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
+        int errnum = tail.count > 0 ? io_path_read(io, path, tail, position, &count) : 0;
+        TRY(err_check_errno(reterr, errnum, "read the end of '%s'", path));
+    }
+    uint8_t *packed = segment_tails_pack(io, &tails, info);
+    if (!packed) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening '%s'", dir);
+    }
+    *ret_packed = packed;
+    return PYR_OK;
+}
+
+bool segment_tail_rewrite(struct io *io, struct io_file *file, int64_t end, const uint8_t *tail)
+{
+    uint8_t block[BLOCK_BYTES];
+    size_t used = (size_t)(end % BLOCK_BYTES);
+    int64_t position = end - (int64_t)used;
+    size_t count = 0;
+
+    if (used == 0 ||
+        io_read_whole(io, file, (struct bytes_mut){block, used}, position, &count) != EIO) {
+        return false; /* SEG-19 */
+    }
+    memcpy(block, tail, used);
+    memset(block + used, 0, sizeof block - used);
+    return io_write_whole(io, file, (struct bytes){block, sizeof block}, position, false) == 0;
+}
+
+/* -- The backups in the .digest file -- */
+
 static int64_t slot_position(uint32_t sequence)
 {
-    ASSERT(SEGMENT_TAIL_BYTES > BLOCK_BYTES);
+    ASSERT(SEGMENT_TAIL_BYTES == 2 * BLOCK_BYTES);
 
     return SEGMENT_TAIL_AT + (int64_t)(sequence % 2) * SEGMENT_TAIL_BYTES;
 }
@@ -36,44 +144,26 @@ static uint32_t tail_checksum(const uint8_t *header,
 enum pyr_err segment_tail_save(struct io *io,
                                struct segment_handle *handle,
                                const struct segment_info *info,
+                               const uint8_t *tail,
                                uint32_t sequence,
                                struct pyr_error *reterr)
 {
     ASSERT(handle->is_writable);
 
-    uint8_t data[BLOCK_BYTES];
-    uint8_t header[TAIL_HEADER_BYTES];
-    uint32_t position = (uint32_t)align_down(info->end.position, BLOCK_BYTES);
-    size_t count = info->end.position - position;
-    size_t got = 0;
-    if (count == 0) {
+    const struct bytes bytes = {tail, tail_count(info, SEGMENT_KIND_LOG)};
+    if (bytes.count == 0) {
         return PYR_OK;
     }
-    int errnum = io_read_whole(io, handle->log, (struct bytes_mut){.data = data, .count = count},
-                               position, &got);
-    if (errnum != 0) {
-        (void)err_set_errno(reterr, errnum, "cannot back up the end of segment %020lld",
-                            (long long)info->identity.offset_base);
-        return err_recode(reterr, PYR_ERR_IO);
-    }
-    if (got != count) {
-        return err_set(reterr, PYR_ERR_IO,
-                       "cannot back up the end of segment %020lld: the file is %zu bytes too short",
-                       (long long)info->identity.offset_base, count - got);
-    }
-    struct bytes bytes = {.data = data, .count = count};
-    memcpy(header, TAIL_MAGIC, TAIL_MAGIC_BYTES);
-    put_le32(header + 8, position);
-    put_le32(header + 12, (uint32_t)count);
-    put_le32(header + 16, sequence);
-    put_le32(header + TAIL_CHECK_AT, tail_checksum(header, &info->identity, bytes));
-    errnum =
-        io_write_whole(io, handle->digest, bytes, slot_position(sequence) + BLOCK_BYTES, false);
-    if (errnum == 0) {
-        errnum = io_write_whole(io, handle->digest,
-                                (struct bytes){.data = header, .count = sizeof header},
+    /* Whole blocks are written, so the file system never has to read the old backup. */
+    uint8_t slot[SEGMENT_TAIL_BYTES] = {0};
+    memcpy(slot, TAIL_MAGIC, TAIL_MAGIC_BYTES);
+    put_le32(slot + 8, info->end.position - (uint32_t)bytes.count);
+    put_le32(slot + 12, (uint32_t)bytes.count);
+    put_le32(slot + 16, sequence);
+    put_le32(slot + TAIL_CHECK_AT, tail_checksum(slot, &info->identity, bytes));
+    memcpy(slot + BLOCK_BYTES, bytes.data, bytes.count);
+    int errnum = io_write_whole(io, handle->digest, (struct bytes){slot, sizeof slot},
                                 slot_position(sequence), false);
-    }
     return err_check_errno(reterr, errnum, "cannot back up the end of segment %020lld",
                            (long long)info->identity.offset_base);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "segment/writer.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -48,6 +49,21 @@ static enum pyr_err ensure_open(struct segment_writer *writer,
     return err_check_errno(reterr, errnum, "open '%s'", path);
 }
 
+/* Return whether a change at @end, the end of the file @kind, that failed with @errnum may be
+ * repeated (SEG-19). */
+static bool rewrite_bad_tail(struct segment_writer *writer,
+                             enum segment_kind kind,
+                             int64_t end,
+                             int errnum)
+{
+    bool is_rewritten =
+        errnum == EIO && writer->tails &&
+        segment_tail_rewrite(writer->io, writer->files[kind], end, writer->tails->blocks[kind]);
+
+    writer->has_rewritten |= is_rewritten;
+    return is_rewritten;
+}
+
 static enum pyr_err write_at(struct segment_writer *writer,
                              enum segment_kind kind,
                              struct bytes data,
@@ -60,6 +76,12 @@ static enum pyr_err write_at(struct segment_writer *writer,
     }
     TRY(ensure_open(writer, kind, reterr));
     int errnum = io_write_whole(writer->io, writer->files[kind], data, position, false);
+    if (rewrite_bad_tail(writer, kind, position, errnum)) {
+        errnum = io_write_whole(writer->io, writer->files[kind], data, position, false);
+    }
+    if (writer->tails) {
+        segment_tails_extend(writer->tails, kind, position, data);
+    }
     return check_file_op(writer, kind, errnum, "write", reterr);
 }
 
@@ -70,6 +92,9 @@ static enum pyr_err truncate_file(struct segment_writer *writer,
 {
     TRY(ensure_open(writer, kind, reterr));
     int errnum = io_truncate(writer->io, writer->files[kind], bytes);
+    if (rewrite_bad_tail(writer, kind, bytes, errnum)) {
+        errnum = io_truncate(writer->io, writer->files[kind], bytes);
+    }
     return check_file_op(writer, kind, errnum, "truncate", reterr);
 }
 
@@ -371,14 +396,8 @@ enum pyr_err segment_writer_seal(struct segment_writer *writer, struct pyr_error
         info->time_last = end.timestamp_max;
         info->time_count++;
     }
-    const int64_t bytes[SEGMENT_KIND_COUNT] = {
-        [SEGMENT_KIND_LOG] = info->end.position,
-        [SEGMENT_KIND_INDEX] = (int64_t)info->index_count * SEGMENT_INDEX_ENTRY_BYTES,
-        [SEGMENT_KIND_TIMEINDEX] = (int64_t)info->time_count * SEGMENT_TIME_ENTRY_BYTES,
-        [SEGMENT_KIND_DIGEST] = digest_entry_position(info->entry_count),
-    };
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
-        TRY(truncate_file(writer, kind, bytes[kind], reterr));
+        TRY(truncate_file(writer, kind, segment_file_bytes(info, kind), reterr));
     }
     info->bytes_allocated = info->end.position;
     return PYR_OK;

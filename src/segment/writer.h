@@ -8,6 +8,7 @@
 #pragma once
 
 #include "segment/chain.h"
+#include "segment/tail.h"
 #include "segment/write_buffer.h"
 
 struct segment_writer {
@@ -35,6 +36,10 @@ struct segment_writer {
     bool allocates_early; /* Keep space allocated for batches that bypass the WAL. */
     int64_t allocate_bytes_max;
     int64_t bytes_max;
+    /* Optional: the last blocks of the files. The writer keeps those of the indexes up to date, and
+     * rewrites a block that turns out to be unreadable. */
+    struct segment_tails *tails;
+    bool has_rewritten; /* Result: it did so. */
 };
 
 /** Initialize @writer to append to the segment that @info describes. The writer keeps @info up to

@@ -120,7 +120,7 @@ class DiskErrors(unittest.TestCase):
         self.assertEqual(cluster.type("consume", "sole").stdout, "z" * 40000 + "\n")
 
     def test_bad_sector(self):
-        """disk errors: a bad sector in a leader's files does not stop consumers, and is repaired"""
+        """disk errors: a bad sector in a leader's files stops neither consumers nor producers, and is repaired"""
         cluster = self.enterContext(harness.Cluster(3, {**SMALL, "storage.shards": 1}, with_proxy=False))
         node = cluster.nodes[1]
         try:
@@ -151,7 +151,20 @@ class DiskErrors(unittest.TestCase):
                 harness.wait_for("the repair", consume_from_node)
                 self.assertTrue(path.read_bytes().startswith(original.rstrip(b"\0")))
 
+        def append_to_node():
+            lines.append(f"{len(lines):0999}\n")
+            cluster.type("produce", "--compression=none", "orders", lines=lines[-1]).check_returncode()
+
+        append_to_node()
+        active, = harness.wait_for("the flush", lambda: [path for path in node.data.glob("orders-0/*.log")
+                                                         if lines[-1].strip().encode() in path.read_bytes()])
+        disk.break_sector(active, len(active.read_bytes().rstrip(b"\0")) - 1)
+        repairs = node.log.read_text().count("log_repaired")
+        append_to_node()
+        harness.wait_for("the rewrite", lambda: node.must_run() or node.log.read_text().count("log_repaired") > repairs)
+
         cluster.stop(1)
+        self.assertFalse(disk.has_bad_sector())
         disk.break_sector(sealed.with_suffix(".digest"), 0)
         cluster.launch(1)
         cluster.wait_ready(1)

@@ -248,7 +248,7 @@ class Disk(unittest.TestCase):
         values = [int(json.loads(line)["value"]) for line in read.stdout.splitlines()]
 
         self.assertEqual(values, list(range((len(nodes) + 1) * RECORDS)), read.stderr + self.cluster.log_tail())
-        self.assertTrue(any("was repaired from another replica" in Path(node.log).read_text(encoding="utf-8") for node in nodes.values()))
+        self.assertTrue(any("log_repaired" in Path(node.log).read_text(encoding="utf-8") for node in nodes.values()))
 
 
 def offline(*words):

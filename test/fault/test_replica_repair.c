@@ -11,6 +11,7 @@
 #include "partition/shard/internal.h"
 #include "segment/read.h"
 #include "segment/salvage.h"
+#include "segment/scrub.h"
 
 enum { RECORDS = 150, SEGMENT_BYTES = 8192, DAMAGE = 5000, READ_BYTES = 64 << 10 };
 
@@ -275,6 +276,97 @@ TEST(replica_repair, rewrites_a_bad_sector_without_reading_it)
         CHECK_INT(counts->repairs_failed + counts->installs, 0);
         check_healed(one);
     }
+}
+
+/* Write all records to the segments of replica @number and sync them, which must not fail. */
+static void save_segments(int number)
+{
+    struct shard *shard = trio.nodes[number].log->shard;
+    trio_await_sync();
+    uint64_t count = shard->checkpoint.count + 2;
+
+    for (int tick = 0; tick < GROUP_TICKS_MAX && shard->checkpoint.count < count; tick++) {
+        shard_checkpoint_request(shard);
+        trio_tick();
+        CHECK_INT(shard_health(shard, NULL), PYR_OK);
+    }
+    CHECK(shard->checkpoint.count >= count);
+}
+
+static int64_t active_file_bytes(int number, enum segment_kind kind)
+{
+    struct segment_log *log = trio.nodes[number].log->segments;
+    struct segment_view view = {0};
+    CHECK_INT(segment_log_view(log, 0, &view, NULL), PYR_OK);
+    int64_t bytes = segment_file_bytes(&view.info, kind);
+    segment_log_view_release(log, &view);
+    return bytes;
+}
+
+/* Check that the indexes of replica @number's first segment are as intact as its batches. */
+static void check_indexes(int number)
+{
+    struct segment_log *log = trio.nodes[number].log->segments;
+    struct io *io = trio.nodes[number].fixture.io;
+    struct segment_scrub scrub = {0};
+    CHECK_INT(segment_scrub_init(&scrub, io, READ_BYTES), PYR_OK);
+    segment_scrub_start(&scrub, log, 0);
+    while (segment_scrub_plan(&scrub, log, READ_BYTES)) {
+        segment_scrub_run(&scrub);
+        CHECK_INT(segment_scrub_apply(&scrub, log, NULL), PYR_OK);
+    }
+    segment_scrub_deinit(&scrub, io);
+}
+
+/* SEG-19: no read has found the sector. It is in the last block of each file in turn, as that block
+ * was loaded at startup or was written since. An append or the sealing of the segment meets it. */
+SLOW_TEST(replica_repair, appends_to_an_unreadable_block)
+{
+    static const char *const names[] = {FIRST_SEGMENT ".log", FIRST_SEGMENT ".index",
+                                        FIRST_SEGMENT ".timeindex", FIRST_SEGMENT ".digest"};
+    const uint64_t later_ms = UINT64_C(1) << 44; /* Only rising timestamps extend the .timeindex. */
+
+    for (int round = 0; round < 2 * SEGMENT_KIND_COUNT; round++) {
+        enum segment_kind kind = (enum segment_kind)(round / 2);
+        int one = begin_synced(64 * SEGMENT_BYTES);
+        struct partition *log = trio.nodes[one].log;
+        if (round % 2 == 1) {
+            trio_append_many(trio_await_leader(), later_ms, 5);
+            save_segments(one);
+        }
+        if (round % 2 == 1 && (kind == SEGMENT_KIND_LOG || kind == SEGMENT_KIND_DIGEST)) {
+            CHECK(segment_log_close_at(log->segments, 0) > 0); /* Sealing changes these files. */
+        }
+        break_file(one, names[kind], active_file_bytes(one, kind) - 1);
+
+        trio_append_many(trio_await_leader(), later_ms + 5, 5);
+        save_segments(one);
+        CHECK(segment_log_close_at(log->segments, 0) > 0);
+        trio_append_many(trio_await_leader(), RECORDS, 3);
+        save_segments(one);
+
+        CHECK_INT(replica_counts(log->replica)->repairs, 1);
+        check_indexes(one);
+        check_healed(one);
+    }
+}
+
+/* A sync copies the last block of the .log into the .digest file and into the checkpoint. */
+TEST(replica_repair, syncs_an_unreadable_block)
+{
+    int one = begin_synced(64 * SEGMENT_BYTES);
+    struct partition *log = trio.nodes[one].log;
+    trio_append_many(trio_await_leader(), RECORDS, 3);
+    trio_await_sync();
+    trio_run(100);
+    CHECK(log->offset_synced < log->offset_written);
+    break_file(one, FIRST_SEGMENT ".log", active_file_bytes(one, SEGMENT_KIND_LOG) - 1);
+    break_file(one, FIRST_SEGMENT ".digest", SEGMENT_TAIL_AT);
+
+    save_segments(one);
+
+    await_repair(one);
+    check_healed(one);
 }
 
 /* The page cache also fails reads that start some way after a bad sector. */

@@ -757,6 +757,25 @@ static void send_damage_notices(struct replica *replica)
     }
 }
 
+/* Handle the bad sectors that appends to segments and syncs have met. */
+static void take_flush_signals(struct replica *replica)
+{
+    struct partition *partition = replica->partition;
+
+    if (partition->has_unreadable_tail) {
+        partition->has_unreadable_tail = false;
+        partition_report_damage(partition, MAX(partition->offset_synced - 1, 0));
+    }
+    if (partition->has_rewritten_block) {
+        partition->has_rewritten_block = false;
+        partition->shard->repairs++;
+        replica->counts.repairs++;
+        if (replica->options.changed) {
+            replica->options.changed(replica->options.ctx);
+        }
+    }
+}
+
 void repair_step(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
@@ -764,6 +783,7 @@ void repair_step(struct replica *replica)
     ASSERT(!replica->is_stopping);
 
     sources_step(replica);
+    take_flush_signals(replica);
     if (replica->damage_notice_ns > 0 && replica_now_ns(replica) >= replica->damage_notice_ns) {
         send_damage_notices(replica);
     }

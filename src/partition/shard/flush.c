@@ -7,7 +7,8 @@
  * checkpoint. Flushed data stays cached for readers until it is evicted.
  *
  * On a full disk the data stays in the cache and the WAL, appends are rejected, and a timer retries
- * the flush. Any other I/O error fails the shard (SEG-6).
+ * the flush. An unreadable block at the end of a file is rewritten (SEG-19). Any other I/O error
+ * fails the shard (SEG-6).
  */
 #include <stdio.h>
 
@@ -262,6 +263,10 @@ static void append_apply(struct shard *shard, struct work *work)
         return;
     }
 
+    if (work->as.append.has_rewritten) {
+        partition->has_rewritten_block = true;
+        shard_wake_replica(partition);
+    }
     cache_mark_written(&shard->cache, &partition->cached, (size_t)bytes);
     uncommitted_shrink_cache(shard);
     partition->offset_written = segment_log_end(partition->segments).offset;
@@ -386,6 +391,14 @@ static void sync_apply(struct shard *shard, struct work *work)
     partition->offset_synced = segment_log_synced(partition->segments).offset;
     partition->flush.clock_synced_ms = work->parts.clock_ms;
     ASSERT(partition->offset_synced <= partition->offset_written);
+    if (work->as.sync.has_rewritten) {
+        partition->has_rewritten_block = true;
+        shard_wake_replica(partition);
+    }
+    if (work->is_tail_unreadable) {
+        partition->has_unreadable_tail = true;
+        shard_wake_replica(partition);
+    }
     partition_commit_written(partition);
     shard_disk_has_space(shard);
     shard->progress++;

@@ -18,6 +18,7 @@ static void work_tail_read(struct work *work)
     int64_t position = (int64_t)align_down(sync->end.bytes, BLOCK_BYTES);
     work->tail_bytes = sync->end.bytes - (uint32_t)position;
     work->tail_error = 0;
+    work->is_tail_unreadable = false;
     if (sync->err != PYR_OK || work->tail_bytes == 0) {
         return;
     }
@@ -25,7 +26,11 @@ static void work_tail_read(struct work *work)
     size_t count = 0;
     struct bytes_mut span = {work->tail, work->tail_bytes};
     work->tail_error = io_path_read(sync->io, path, span, position, &count);
-    if (work->tail_error == 0 && count != work->tail_bytes) {
+    if (work->tail_error == EIO && sync->count > 0) {
+        memcpy(work->tail, sync->tail, work->tail_bytes);
+        work->is_tail_unreadable = true;
+        work->tail_error = 0;
+    } else if (work->tail_error == 0 && count != work->tail_bytes) {
         work->tail_error = EIO;
     }
     enum pyr_err err = err_from_errno(work->tail_error);

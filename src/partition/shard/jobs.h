@@ -97,6 +97,7 @@ struct work {
     uint8_t tail[BLOCK_BYTES];
     uint32_t tail_bytes;
     int tail_error; /* The errno from reading the segment's last partial block into `tail`, or 0. */
+    bool is_tail_unreadable; /* That read failed, so `tail` comes from the copy in memory. */
 
     /* `run` is for the jobs that jobs.c does not run itself. `apply`, which may be NULL, handles
      * the result on the shard's thread. `run` sets `step` if it needs another step. */

@@ -269,6 +269,8 @@ struct partition {
     /* Owner: replica/repair.c. The first unrepaired damage that the scrub has found, or -1. */
     int64_t damage_segment;
     int64_t damage_offset;
+    bool has_rewritten_block; /* Signal: a job has rewritten an unreadable block (SEG-19). */
+    bool has_unreadable_tail; /* Signal: a sync could not read the last block of its data. */
 
     struct partition_checkpoint checkpoint; /* Owner: shard/checkpoint.c. */
     struct partition_cleaned cleaned;       /* Owner: log/cleaned.c. */

@@ -212,6 +212,36 @@ TEST(data_writer, writes_back_each_chunk)
     teardown(&fixture);
 }
 
+/* SEG-19: a padded write must read its first block. A buffered write that fails although its block
+ * is readable has another cause. */
+TEST(data_writer, uses_the_tail_only_for_an_unreadable_block)
+{
+    static uint8_t tail[700];
+    const struct bytes data = {tail, sizeof tail};
+    struct fixture fixture;
+    if (backend_is_real()) {
+        return;
+    }
+    memset(tail, 't', sizeof tail);
+    setup(&fixture, sizeof tail);
+    fixture.start.tail = tail;
+    fixture.start.tail_end = sizeof tail;
+
+    sim_fault_add(sim_of(fixture.io), &(struct sim_fault){.kind = SIM_WRITE});
+    CHECK_INT(append(&fixture, &data, 1), EIO);
+
+    fixture.start.position = sizeof tail;
+    fixture.start.is_padded = true;
+    sim_fault_add(sim_of(fixture.io), &(struct sim_fault){.kind = SIM_READ});
+    CHECK_INT(append(&fixture, &data, 1), 0);
+
+    size_t count = 0;
+    uint8_t *on_disk = log_case_load(fixture.io, fixture.path, &count);
+    CHECK(count == BLOCK_BYTES && memcmp(on_disk, tail, sizeof tail) == 0);
+    free(on_disk);
+    teardown(&fixture);
+}
+
 TEST(data_writer, falls_back_if_a_direct_write_is_rejected)
 {
     static uint8_t data[2 * BUFFER_BYTES];
