@@ -107,6 +107,8 @@ enum pyr_err err_from_errno(int errnum)
     case EFBIG:
         return PYR_ERR_DISK_FULL;
     case ENOMEM:
+    case EMFILE: /* Like memory, descriptors can run out for a while. The disk is not at fault. */
+    case ENFILE:
         return PYR_ERR_NO_MEMORY;
     case ENOENT:
         return PYR_ERR_NOT_FOUND;

@@ -99,6 +99,15 @@ enum pyr_err io_dir_sync(struct io *io, const char *dir, struct pyr_error *reter
     return err_check_errno(reterr, io_sync_dir(io, dir), "cannot sync directory '%s'", dir);
 }
 
+enum pyr_err io_dir_commit(struct io *io, const char *dir, struct pyr_error *reterr)
+{
+    int error = io_sync_dir_waiting(io, dir);
+    if (err_check_errno(reterr, error, "cannot sync directory '%s'", dir) != PYR_OK) {
+        return err_recode(reterr, PYR_ERR_IO);
+    }
+    return PYR_OK;
+}
+
 enum pyr_err io_dir_sync_parent(struct io *io, const char *path, struct pyr_error *reterr)
 {
     char parent[PATH_BYTES_MAX] = ".";

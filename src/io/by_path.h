@@ -43,6 +43,9 @@ size_t io_dir_count(struct io *io, const char *dir);
 /** Call io_sync_dir(), and describe a failure in @reterr. */
 MUST_CHECK enum pyr_err io_dir_sync(struct io *io, const char *dir, struct pyr_error *reterr);
 
+/** Call io_sync_dir_waiting(). Any failure is PYR_ERR_IO, because it must not be retried. */
+MUST_CHECK enum pyr_err io_dir_commit(struct io *io, const char *dir, struct pyr_error *reterr);
+
 /** Sync the directory that contains @path. */
 MUST_CHECK enum pyr_err io_dir_sync_parent(struct io *io,
                                            const char *path,

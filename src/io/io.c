@@ -5,11 +5,13 @@
  */
 #include "io/io.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <sys/random.h>
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "io/by_path.h"
 #include "io/ops.h"
 #include "io/page_cache.h"
@@ -44,6 +46,7 @@ void io_init(struct io *io, const struct io_ops *ops, uint64_t seed)
     io->ops = ops;
     atomic_init(&io->seed_state, seed != 0 ? seed : seed_draw());
     atomic_init(&io->failed_allocations, 0);
+    atomic_init(&io->file_shortages, 0);
     memset(&io->usage, 0, sizeof io->usage);
     (void)pthread_mutex_init(&io->usage.lock, NULL);
     atomic_init(&io->allocations_until_failure, 0);
@@ -102,6 +105,25 @@ uint64_t io_random_seed(struct io *io)
 
 /* -- Files, blocking -- */
 
+bool io_lacks_files(int error)
+{
+    return error == EMFILE || error == ENFILE;
+}
+
+uint64_t io_file_shortages(struct io *io)
+{
+    return atomic_load_explicit(&io->file_shortages, memory_order_relaxed);
+}
+
+/* Return @error, the result of a call that needs a file descriptor. */
+static int count_shortage(struct io *io, int error)
+{
+    if (io_lacks_files(error)) {
+        (void)atomic_fetch_add_explicit(&io->file_shortages, 1, memory_order_relaxed);
+    }
+    return error;
+}
+
 int io_open(struct io *io, const char *path, uint32_t flags, struct io_file **ret_file)
 {
     ASSERT((flags & (IO_OPEN_READ | IO_OPEN_WRITE)) != 0);
@@ -113,7 +135,7 @@ int io_open(struct io *io, const char *path, uint32_t flags, struct io_file **re
     }
 
     io_turn_count_blocking(__func__, path);
-    int error = io->ops->open(io, path, flags, ret_file);
+    int error = count_shortage(io, io->ops->open(io, path, flags, ret_file));
     if (error == 0) {
         (*ret_file)->kind = usage_file_of(path);
     }
@@ -316,13 +338,26 @@ int io_sync_dir(struct io *io, const char *path)
 {
     io_turn_count_blocking(__func__, path);
     uint64_t start_ns = io_now_mono_ns(io);
-    return count_sync(io, USAGE_FILE_DIRECTORY, start_ns, io->ops->sync_dir(io, path));
+    int error = count_shortage(io, io->ops->sync_dir(io, path));
+    return io_lacks_files(error) ? error : count_sync(io, USAGE_FILE_DIRECTORY, start_ns, error);
+}
+
+int io_sync_dir_waiting(struct io *io, const char *path)
+{
+    const struct timespec pause = {.tv_nsec = (long)NS_PER_MS};
+
+    int error = io_sync_dir(io, path);
+    while (io_lacks_files(error)) { /* The fsync has not been tried, so IO-4 does not apply. */
+        (void)nanosleep(&pause, NULL);
+        error = io_sync_dir(io, path);
+    }
+    return error;
 }
 
 int io_list(struct io *io, const char *path, struct io_entries *ret_entries)
 {
     io_turn_count_blocking(__func__, path);
-    return io->ops->list(io, path, ret_entries);
+    return count_shortage(io, io->ops->list(io, path, ret_entries));
 }
 
 void io_entries_free(struct io *io, struct io_entries *entries)

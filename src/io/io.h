@@ -28,6 +28,8 @@
  *         retries the operation.
  *   IO-9  All memory from io_alloc() is freed before the I/O backend that allocated it is
  *         destroyed.
+ *   IO-11  A lack of file descriptors never counts as a disk failure. The caller releases its files
+ *          and retries later, as after a failed allocation, or waits in io_sync_dir_waiting().
  *
  * Threads: io_submit(), timers, jobs and io_loop_dispatch() belong to the loop's owner, which is
  * one thread at a time; a caller's lock may pass ownership on. One thread at a time may call
@@ -228,6 +230,17 @@ MUST_CHECK int io_create_dir(struct io *io, const char *path);
 
 /** Sync the directory @path, making its entries durable. */
 MUST_CHECK int io_sync_dir(struct io *io, const char *path);
+
+/** Like io_sync_dir(), but wait for as long as no file descriptor is free. This is for a change
+ * that the caller can neither undo nor repeat (IO-11). */
+MUST_CHECK int io_sync_dir_waiting(struct io *io, const char *path);
+
+/** Return whether the errno value @error means that no file descriptor was free. */
+bool io_lacks_files(int error);
+
+/** Return how many calls have found no free file descriptor. A cache of open files should shrink
+ * when this number rises. Thread-safe. */
+uint64_t io_file_shortages(struct io *io);
 
 /** List the directory @path. The caller must free the result with io_entries_free(). */
 MUST_CHECK int io_list(struct io *io, const char *path, struct io_entries *ret_entries);

@@ -180,6 +180,7 @@ struct io {
     /* State of the random generator that produces seeds for other generators. */
     _Atomic uint64_t seed_state;
     _Atomic uint64_t failed_allocations;
+    _Atomic uint64_t file_shortages; /* See io_file_shortages(). */
     /* The io_alloc call that counts this down to 0 fails. See io/testing.h. */
     _Atomic int64_t allocations_until_failure;
     uint32_t job_threads; /* The size of each loop's job pool; 0 if loops have none. */

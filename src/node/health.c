@@ -255,6 +255,19 @@ static void check_share_groups(const struct hosted_partition *hosted)
     }
 }
 
+/* All shards share the count, so only one of them reports it. */
+static void check_open_files(struct broker_shard *broker)
+{
+    uint64_t shortages = io_file_shortages(broker->io);
+
+    if (broker->manager && shortages != broker->health.file_shortages) {
+        broker->health.file_shortages = shortages;
+        broker_log(broker, "open_failed",
+                   "the node has run out of file descriptors, so it closes idle files and retries; "
+                   "raise the limit on open files (ulimit -n, or LimitNOFILE in systemd)");
+    }
+}
+
 void health_step(struct broker_shard *broker)
 {
     struct health *health = &broker->health;
@@ -269,6 +282,7 @@ void health_step(struct broker_shard *broker)
         }
     }
     find_stalled_ops(broker);
+    check_open_files(broker);
     for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {
         if (one->share_count > 0) {
             check_share_groups(one);

@@ -145,7 +145,7 @@ static enum pyr_err move_rename(struct log_move *move,
     const struct shard *shard = move->shard;
     int error = io_rename(shard->io, from, to);
     TRY(err_check_errno(reterr, error, "rename '%s' to '%s'", from, to));
-    enum pyr_err err = io_dir_sync(shard->io, shard->dir->path, reterr);
+    enum pyr_err err = io_dir_commit(shard->io, shard->dir->path, reterr);
     move->has_failed_sync = err != PYR_OK;
     return err;
 }

@@ -156,6 +156,7 @@ void shard_step(struct shard *shard)
     if (wal_state(shard->wal, &reason) == WAL_STATE_FAILED) {
         shard_fail(shard, &reason);
     }
+    file_cache_shrink_if_needed(&shard->files);
     shard_flush_step(shard);
     shard_retention_step(shard);
     shard_checkpoint_step(shard);
@@ -184,10 +185,11 @@ static void shard_run_until(struct shard *shard, bool (*is_done)(const struct sh
 }
 
 /* Return whether there is nothing left to wait for: all appends are synced and no checkpoint is
- * running or ready to start, or the shard has failed or its disk is full. */
+ * running or ready to start, or the shard has failed or cannot write its segments. */
 static bool shard_is_saved(const struct shard *shard)
 {
-    if (shard->failure.code != PYR_OK || shard->is_disk_full) {
+    if (shard->failure.code != PYR_OK || shard->is_disk_full ||
+        flush_check_shortage(shard, NULL) != PYR_OK) {
         return true;
     }
     return shard->pending_count == 0 && shard->checkpoint.state == SHARD_CHECKPOINT_IDLE &&
@@ -211,6 +213,7 @@ enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr)
     shard_run_until(shard, shard_is_saved);
     TRY(shard_health(shard, reterr));
     TRY(shard_space(shard, reterr));
+    TRY(flush_check_shortage(shard, reterr));
     ASSERT(shard->pending_count == 0);
     if (shard->checkpoint.is_requested) {
         /* If the WAL reports no error, the checkpoint could not even start. */

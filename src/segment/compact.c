@@ -50,7 +50,7 @@ struct group {
     uint64_t dropped_before;
     bool is_done;      /* Compaction of this group of segments has finished. */
     bool is_unchanged; /* The only input has nothing to drop, so it is not replaced. */
-    /* The renames that swap in the compacted segment are in progress, or failed partway. */
+    /* The renames that swap in the compacted segment have failed partway. */
     bool is_swapping;
 };
 
@@ -374,13 +374,16 @@ static enum pyr_err finish_output(struct segment_compact *compact)
     enum pyr_err err = seal_output(group, last, &compact->error);
     segment_writer_close(&group->writer);
     TRY(err);
+    struct io_entries entries = {0};
+    TRY(io_dir_list(compact->io, compact->dir, &entries, &compact->error));
     for (uint32_t index = 0; index < group->count; index++) {
         keep_to_shrink(compact, group->views[index].info.identity.offset_base, SEGMENT_SUFFIX_NONE);
     }
-    group->is_swapping = true;
-    TRY(segment_swap(compact->io, compact->dir, offset_base, last->end.offset, &compact->error));
-    group->is_swapping = false;
-    return PYR_OK;
+    err = segment_swap(compact->io, compact->dir, &entries, offset_base, last->end.offset,
+                       &compact->error);
+    io_entries_free(compact->io, &entries);
+    group->is_swapping = err != PYR_OK;
+    return err;
 }
 
 static enum pyr_err write_inputs(struct segment_compact *compact, struct group *group)

@@ -106,6 +106,8 @@ void file_cache_init(struct file_cache *files, struct io *io, uint32_t handles_m
     *files = (struct file_cache){
         .io = io,
         .handles_max = handles_max,
+        .handles_allowed = handles_max,
+        .shortages_seen = io_file_shortages(io),
         .allocate_bytes_max = SEGMENT_ALLOCATE_BYTES_MAX,
         .direct_batch_bytes = SEGMENT_DIRECT_BATCH_BYTES,
         .direct_buffer_bytes = SEGMENT_DIRECT_BUFFER_BYTES,
@@ -172,6 +174,30 @@ struct segment_handle *file_cache_get(struct file_cache *files,
     return handle;
 }
 
+static void evict_down_to(struct file_cache *files, uint32_t count)
+{
+    while (files->handle_count > count) {
+        file_cache_evict(files, container_of(list_first(&files->lru), struct segment, lru_link));
+    }
+}
+
+void file_cache_shrink_if_needed(struct file_cache *files)
+{
+    uint64_t shortages = io_file_shortages(files->io);
+
+    if (shortages != files->shortages_seen) {
+        files->shortages_seen = shortages;
+        evict_down_to(files, files->handle_count / 2);
+        files->handles_allowed = MAX(files->handle_count, 1);
+    }
+}
+
+void file_cache_regrow(struct file_cache *files)
+{
+    files->handles_allowed +=
+        MIN(files->handles_allowed, files->handles_max - files->handles_allowed);
+}
+
 void file_cache_put(struct file_cache *files,
                     struct segment *segment,
                     struct segment_handle *handle)
@@ -182,9 +208,7 @@ void file_cache_put(struct file_cache *files,
         return;
     }
     file_cache_evict(files, segment);
-    if (files->handle_count == files->handles_max) {
-        file_cache_evict(files, container_of(list_first(&files->lru), struct segment, lru_link));
-    }
+    evict_down_to(files, files->handles_allowed - 1);
     segment_handle_acquire(handle);
     segment->handle = handle;
     list_push_back(&files->lru, &segment->lru_link);

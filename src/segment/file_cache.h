@@ -9,6 +9,9 @@
  * The logs of one shard share a cache, which only the shard's thread uses. Opening a file blocks,
  * so after a miss another thread opens the handle, and it is added to the cache afterward.
  *
+ * If the process runs out of file descriptors, the cache gives up half of its handles, and grows
+ * again step by step.
+ *
  * Invariants:
  *   SEG-5  The cache of open segment files never exceeds its capacity, and never keeps a file of a
  *          deleted segment open.
@@ -40,8 +43,10 @@ struct segment_handle {
 /* A cache of open segment files, and a pool of buffers for direct I/O. */
 struct file_cache {
     struct io *io;
-    uint32_t handles_max; /* Each handle uses up to three file descriptors. */
+    uint32_t handles_max;     /* Each handle uses up to three file descriptors. */
+    uint32_t handles_allowed; /* The current capacity, which is lower after a shortage. */
     uint32_t handle_count;
+    uint64_t shortages_seen;      /* See io_file_shortages(). */
     struct list lru;              /* Segments with a cached handle, least recently used first. */
     uint32_t direct_batch_bytes;  /* An append whose first batch is this large uses direct I/O. */
     uint32_t direct_buffer_bytes; /* Maximum size of a direct write. */
@@ -99,6 +104,13 @@ struct segment_handle *file_cache_get(struct file_cache *files,
 void file_cache_put(struct file_cache *files,
                     struct segment *segment,
                     struct segment_handle *handle);
+
+/** Halve the number of cached handles and the capacity, if any thread has found no free file
+ * descriptor since the last call. */
+void file_cache_shrink_if_needed(struct file_cache *files);
+
+/** Double the capacity, up to `handles_max`. */
+void file_cache_regrow(struct file_cache *files);
 
 /** Evict the handle of @segment, if cached. */
 void file_cache_evict(struct file_cache *files, struct segment *segment);

@@ -533,5 +533,5 @@ enum pyr_err segment_install_forget(struct io *io, const char *dir, struct pyr_e
     if (errnum != 0 && errnum != ENOENT) {
         return err_set_errno(reterr, errnum, "remove '%s'", path);
     }
-    return io_dir_sync(io, dir, reterr);
+    return io_dir_commit(io, dir, reterr);
 }

@@ -19,8 +19,9 @@
  * into the next checkpoint as the recovery point. After a crash, opening the log truncates to the
  * recovery point or, if allowed, keeps valid batches beyond it.
  *
- * A job that fails on a full disk or lack of memory changes nothing and can be retried. Corruption
- * is reported as PYR_ERR_CORRUPT, never returned as data. See docs/internals/segment.md.
+ * A job that fails on a full disk, or for lack of memory or file descriptors (both are
+ * PYR_ERR_NO_MEMORY), changes nothing and can be retried. Corruption is reported as
+ * PYR_ERR_CORRUPT, never returned as data. See docs/internals/segment.md.
  *
  * Invariants:
  *   SEG-6  After a failed write or sync, the log rejects all appends and syncs. Reads

@@ -93,10 +93,7 @@ enum pyr_err segment_files_rename(struct io *io,
 
 static enum pyr_err sync_dir(struct io *io, const char *dir, struct pyr_error *reterr)
 {
-    if (!MUTANT(no_dir_sync) && io_dir_sync(io, dir, reterr) != PYR_OK) {
-        return err_recode(reterr, PYR_ERR_IO);
-    }
-    return PYR_OK;
+    return MUTANT(no_dir_sync) ? PYR_OK : io_dir_commit(io, dir, reterr);
 }
 
 /* -- Quarantine -- */
@@ -142,32 +139,30 @@ enum pyr_err segment_quarantine(struct io *io,
 /* Delete a compaction's input segments except the first, which the output is renamed over. */
 static enum pyr_err remove_inputs(struct io *io,
                                   const char *dir,
+                                  const struct io_entries *entries,
                                   int64_t offset_base,
                                   int64_t offset_end,
                                   struct pyr_error *reterr)
 {
-    struct io_entries entries = {0};
-    TRY(io_dir_list(io, dir, &entries, reterr));
-    enum pyr_err err = PYR_OK;
-    for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
+    for (size_t index = 0; index < entries->count; index++) {
         int64_t base = 0;
         enum segment_kind kind;
         enum segment_suffix suffix;
         char path[PATH_BYTES_MAX];
-        if (!segment_name_parse(entries.rows[index].name, &base, &kind, &suffix) ||
+        if (!segment_name_parse(entries->rows[index].name, &base, &kind, &suffix) ||
             suffix != SEGMENT_SUFFIX_NONE || base <= offset_base || base >= offset_end) {
             continue;
         }
         segment_path(path, dir, base, kind, suffix);
-        err = remove_path(io, path, reterr);
+        TRY(remove_path(io, path, reterr));
     }
-    io_entries_free(io, &entries);
-    return err;
+    return PYR_OK;
 }
 
 /* Take steps 3 to 5, resuming from any interrupted one. */
 static enum pyr_err finish_swap(struct io *io,
                                 const char *dir,
+                                const struct io_entries *entries,
                                 int64_t offset_base,
                                 int64_t offset_end,
                                 struct pyr_error *reterr)
@@ -180,7 +175,7 @@ static enum pyr_err finish_swap(struct io *io,
     for (enum segment_kind kind = 1; kind < SEGMENT_KIND_COUNT; kind++) {
         TRY(rename_kind(io, dir, offset_base, kind, sides, reterr));
     }
-    TRY(remove_inputs(io, dir, offset_base, offset_end, reterr));
+    TRY(remove_inputs(io, dir, entries, offset_base, offset_end, reterr));
     TRY(sync_dir(io, dir, reterr));
     TRY(rename_kind(io, dir, offset_base, SEGMENT_KIND_LOG, last, reterr));
     return sync_dir(io, dir, reterr);
@@ -188,6 +183,7 @@ static enum pyr_err finish_swap(struct io *io,
 
 enum pyr_err segment_swap(struct io *io,
                           const char *dir,
+                          const struct io_entries *entries,
                           int64_t offset_base,
                           int64_t offset_end,
                           struct pyr_error *reterr)
@@ -197,7 +193,7 @@ enum pyr_err segment_swap(struct io *io,
     TRY(sync_dir(io, dir, reterr));
     TRY(rename_kind(io, dir, offset_base, SEGMENT_KIND_LOG, suffixes, reterr));
     TRY(sync_dir(io, dir, reterr));
-    return finish_swap(io, dir, offset_base, offset_end, reterr);
+    return finish_swap(io, dir, entries, offset_base, offset_end, reterr);
 }
 
 /* Read the end offset of a compacted segment (.log.swap) from its sparse index (.digest). First
@@ -243,7 +239,7 @@ static enum pyr_err finish_swaps(struct io *io,
             continue;
         }
         TRY(swap_end(io, dir, &identity, &offset_end, reterr));
-        TRY(finish_swap(io, dir, identity.offset_base, offset_end, reterr));
+        TRY(finish_swap(io, dir, entries, identity.offset_base, offset_end, reterr));
     }
     return PYR_OK;
 }

@@ -32,9 +32,11 @@ MUST_CHECK enum pyr_err segment_quarantine(struct io *io,
                                            struct pyr_error *reterr);
 
 /** Durably replace the segments in [@offset_base, @offset_end) with the synced *.cleaned files.
- * After an error, only recovery can finish or undo the swap. */
+ * After an error, only recovery can finish or undo the swap. The caller therefore lists @dir into
+ * @entries first, which can fail for lack of memory or file descriptors. */
 MUST_CHECK enum pyr_err segment_swap(struct io *io,
                                      const char *dir,
+                                     const struct io_entries *entries,
                                      int64_t offset_base,
                                      int64_t offset_end,
                                      struct pyr_error *reterr);

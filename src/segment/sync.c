@@ -138,11 +138,13 @@ static enum pyr_err sync_epochs_and_dir(struct segment_sync *job)
     if (job->epochs) {
         TRY(segment_epochs_write(job->io, job->dir, job->epochs, job->epoch_count, &job->error));
     }
-    if (job->syncs_dir && !MUTANT(no_dir_sync) &&
-        io_dir_sync(job->io, job->dir, &job->error) != PYR_OK) {
-        return err_recode(&job->error, PYR_ERR_IO);
+    if (!job->syncs_dir || MUTANT(no_dir_sync)) {
+        return PYR_OK;
     }
-    return PYR_OK;
+    /* The job holds many files, so it must not wait for a descriptor. It is retried (IO-11). */
+    int errnum = io_sync_dir(job->io, job->dir);
+    enum pyr_err err = err_check_errno(&job->error, errnum, "cannot sync directory '%s'", job->dir);
+    return err == PYR_OK || io_lacks_files(errnum) ? err : err_recode(&job->error, PYR_ERR_IO);
 }
 
 enum segment_step segment_sync_step(struct segment_sync *job,

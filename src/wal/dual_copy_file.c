@@ -138,11 +138,8 @@ enum pyr_err wal_dual_file_write(struct io *io,
     if (MUTANT(no_dir_sync)) {
         return PYR_OK;
     }
-    if (io_dir_sync(io, dir, reterr) != PYR_OK) { /* TWIN-1 */
-        /* The rename may or may not be durable, so a retry is unsafe. Always return PYR_ERR_IO,
-         * because callers retry after errors such as a full disk. */
-        return err_recode(reterr, PYR_ERR_IO);
-    }
+    /* If this fails, the rename may or may not be durable, so a retry is unsafe. */
+    TRY(io_dir_commit(io, dir, reterr)); /* TWIN-1 */
     reserve_next_file(io, path_new, (int64_t)(COPIES * image.count));
     return PYR_OK;
 }

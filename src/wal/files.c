@@ -390,10 +390,11 @@ static int file_finish(struct wal_prepare *prepare, const char *path_new)
     TRY_ERRNO(headers_write(prepare, false));
     TRY_ERRNO(io_sync(prepare->io, prepare->file));
     TRY_ERRNO(io_rename(prepare->io, path_new, path));
-    if (!MUTANT(no_dir_sync)) {
-        TRY_ERRNO(io_sync_dir(prepare->io, prepare->dir)); /* WALX-1 */
+    if (MUTANT(no_dir_sync)) {
+        return 0;
     }
-    return 0;
+    return prepare->may_wait ? io_sync_dir_waiting(prepare->io, prepare->dir) /* WALX-1 */
+                             : io_sync_dir(prepare->io, prepare->dir);
 }
 
 void wal_prepare_abort(struct wal_prepare *prepare)

@@ -141,6 +141,7 @@ struct wal_prepare {
     struct io_file *file;          /* The file to recycle, or the newly created file. */
     bool is_direct;
     bool is_recycling;
+    bool may_wait; /* Wait for a free file descriptor. Startup reports the error instead. */
     const char *dir;
     uint8_t *zeros;          /* An aligned buffer of wal_zero_bytes() zeros; borrowed. */
     uint8_t *block;          /* Borrowed, aligned buffer of BLOCK_BYTES for the file header. */

@@ -13,7 +13,7 @@
  * is filled at full speed if an append is waiting for it, or if it will be one of the empty files
  * that the WAL keeps in reserve for entries other than appends, such as truncations (WAL-8).
  *
- * Lack of space or memory is retried; any other error fails the WAL.
+ * Lack of space, memory or file descriptors is retried; any other error fails the WAL.
  *
  * Threads: the WAL's owner; a background job owns wal->prepare while is_preparing is set.
  * Reference: docs/internals/write-path.md.
@@ -119,6 +119,7 @@ void wal_prealloc_start(struct wal *wal)
     ASSERT(wal->prepare.header.generation > wal->active->generation);
     wal->prepare.zeros = wal->zeros;
     wal->prepare.block = wal->zeros + wal_zero_bytes(&wal->identity);
+    wal->prepare.may_wait = true;
     wal->is_preparing = true;
     wal->prepare_job = (struct io_job){.run = prepare_run,
                                        .done = prepare_done,

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests slow and invalid clients, memory after a load, a duplicate node id, and a machine that has only loopback."""
 import contextlib
+import os
 import re
 import resource
 import shutil
@@ -370,6 +371,35 @@ class OpenFiles(Case):
 
         harness.wait_for("a new connection", node.is_ready)
         self.assertTrue(cluster.type("consume", "orders").stdout == "first\n" + lines)
+        cluster.stop(1)
+
+    def test_own_files(self):
+        """network: a node whose own files use up its descriptors closes idle ones, or else waits and says so"""
+        settings = SMALL | {"storage.shards": 1, "storage.wal.files_max": 4, "storage.cache_config.max_buffer_time_ms": 50}
+        cluster = self.enterContext(harness.Cluster(1, settings, with_proxy=False))
+        node = cluster.nodes[1]
+        cluster.start()
+        pid = node.process.pid
+        used = len(os.listdir(f"/proc/{pid}/fd"))
+        cluster.type("topic", "create", "--partitions=24", "--segment-size=64KiB", "orders").check_returncode()
+        producer = self.enterContext(subprocess.Popen(cluster.command("produce", "-K:", "orders"), stdin=subprocess.PIPE,
+                                                      stdout=subprocess.DEVNULL, text=True))
+        self.addCleanup(producer.kill)
+        print("0:first", file=producer.stdin, flush=True)
+        harness.wait_for("the first record", lambda: "first" in cluster.type("consume", "orders").stdout)
+        lines = "".join(f"{key}:{'x' * 999}\n" for key in range(1600))
+        soft, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
+
+        resource.prlimit(pid, resource.RLIMIT_NOFILE, (8, hard))  # No file can be opened.
+        producer.stdin.write(lines)
+        producer.stdin.flush()
+        harness.wait_for("the log line", lambda: node.must_run() or "ulimit -n" in node.log.read_text())
+        resource.prlimit(pid, resource.RLIMIT_NOFILE, (used + 24, hard))  # Too few for all partitions.
+        producer.communicate(lines, SECONDS_MAX)
+        harness.wait_for("new segments", lambda: node.must_run() or len(list(node.data.glob("orders-*/*.log"))) >= 2 * 24)
+
+        resource.prlimit(pid, resource.RLIMIT_NOFILE, (soft, hard))
+        self.assertEqual((producer.returncode, cluster.type("consume", "orders").stdout.count("\n")), (0, 3201))
         cluster.stop(1)
 
 

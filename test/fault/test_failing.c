@@ -161,12 +161,14 @@ static bool check_reads(const struct trial *trial, struct shard_fixture *fixture
 }
 
 /* ENOSPC may fail a shard only on a synchronous WAL write, where it cannot be told apart from a
- * failed fsync (docs/guides/durability.md). */
+ * failed fsync (docs/guides/durability.md). EMFILE must never fail a shard. */
 static bool failure_is_legal(const struct trial *trial, const struct shard_fixture *fixture)
 {
-    bool is_full = trial->fault.nth > 0 && trial->fault.error == ENOSPC;
-    if (!is_full || !fixture->shard || shard_health(fixture->shard, NULL) == PYR_OK) {
+    if (trial->fault.nth == 0 || !fixture->shard || shard_health(fixture->shard, NULL) == PYR_OK) {
         return true;
+    }
+    if (trial->fault.error != ENOSPC) {
+        return trial->fault.error != EMFILE;
     }
     return trial->fault.kind == SIM_WRITE && strstr(fixture->shard->failure.message, ".wal'");
 }
@@ -194,7 +196,8 @@ static bool trial_run(const struct trial *trial, struct outcome *outcome)
         is_good = is_good && check_reads(trial, &fixture);
     }
     if (is_good && !failure_is_legal(trial, &fixture)) {
-        is_good = report_failure(trial, "shard failed on ENOSPC", &fixture.shard->failure);
+        is_good =
+            report_failure(trial, "shard failed for lack of a resource", &fixture.shard->failure);
     }
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, case_seed(trial->number));
     for (int kind = 0; kind < SIM_KIND_END; kind++) {
@@ -314,6 +317,32 @@ TEST(failing, transient_enospc_loses_nothing)
                     &(struct sim_fault){.effect = SIM_FAIL, .error = ENOSPC, .times = 3},
                     1U << SIM_WRITE | 1U << SIM_ALLOCATE | 1U << SIM_OPEN | 1U << SIM_RENAME |
                         1U << SIM_TRUNCATE | 1U << SIM_MAKE_DIR);
+}
+
+/* IO-11 */
+TEST(failing, lack_of_descriptors_fails_no_shard)
+{
+    every_operation("EMFILE thrice",
+                    &(struct sim_fault){.effect = SIM_FAIL, .error = EMFILE, .times = 3},
+                    1U << SIM_OPEN | 1U << SIM_LIST | 1U << SIM_SYNC_DIR);
+}
+
+/* The shard must still close, and the WAL must have all that it could not write to segments. */
+TEST(failing, lasting_lack_of_descriptors_loses_nothing)
+{
+    struct sim_disk *empty = sim_disk_create();
+    struct trial trial = {.base = empty, .text = "permanent EMFILE"};
+    struct outcome outcome;
+    CHECK(trial_run(&trial, &outcome));
+
+    trial.fault = (struct sim_fault){.kind = SIM_OPEN,
+                                     .nth = outcome.counts[SIM_OPEN] * 9 / 10,
+                                     .times = UINT64_MAX,
+                                     .error = EMFILE};
+    CHECK(trial_run(&trial, &outcome));
+
+    CHECK(outcome.open_err == PYR_OK && outcome.faults > 1);
+    sim_disk_destroy(empty);
 }
 
 /* The kernel may transfer fewer bytes than requested at any time, which is not an error. */

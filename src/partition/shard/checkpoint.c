@@ -403,7 +403,7 @@ void shard_checkpoint_step(struct shard *shard)
         shard->checkpoint.retry_ns = 0;
         checkpoint_start(shard);
     }
-    bool is_paused = shard->is_disk_full && io_now_mono_ns(shard->io) < shard->disk_retry_ns;
+    bool is_paused = flush_is_paused(shard, io_now_mono_ns(shard->io));
     if (shard->checkpoint.state == SHARD_CHECKPOINT_FLUSHING && !is_paused &&
         checkpoint_flush(shard)) {
         checkpoint_write(shard);
@@ -424,6 +424,7 @@ void shard_checkpoint_step(struct shard *shard)
         shard->checkpoint.state = SHARD_CHECKPOINT_IDLE;
         shard->checkpoint.is_urgent &= shard->checkpoint.is_requested;
         shard->checkpoint.count++;
+        file_cache_regrow(&shard->files);
         mark_logs_durable(shard);
         shard->retention.has_removals = true;
         shard->progress++;

@@ -7,8 +7,9 @@
  * checkpoint. Flushed data stays cached for readers until it is evicted.
  *
  * On a full disk the data stays in the cache and the WAL, appends are rejected, and a timer retries
- * the flush. An unreadable block at the end of a file is rewritten (SEG-19). Any other I/O error
- * fails the shard (SEG-6).
+ * the flush. The same timer retries it if memory or file descriptors have run out. An
+ * unreadable block at the end of a file is rewritten (SEG-19). Any other I/O error fails the
+ * shard (SEG-6).
  */
 #include <stdio.h>
 
@@ -38,6 +39,9 @@ static void shard_flush_timer(struct shard *shard)
     uint64_t deadline_ns = IO_TIME_NEVER;
     if (first) {
         deadline_ns = first->flush.since_ns + shard->options.buffer_time_ns;
+    }
+    if (shard->flush.shortage_retry_ns > io_now_mono_ns(shard->io)) {
+        deadline_ns = shard->flush.shortage_retry_ns;
     }
     if (shard->is_disk_full) {
         /* The disk is full, so postpone all flushes until the next retry. */
@@ -241,6 +245,38 @@ static void on_plan_error(struct shard *shard, enum pyr_err err, const struct py
     }
 }
 
+/* Record whether an append or a sync has failed for lack of memory or file descriptors. If so,
+ * pause both kinds of job, because an immediate retry would most likely fail too. */
+static void record_shortage(struct shard *shard, enum pyr_err err)
+{
+    if (err != PYR_ERR_NO_MEMORY) {
+        shard->flush.shortage_count = 0;
+        return;
+    }
+    shard->flush.shortage_count++;
+    shard->flush.shortage_retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
+    file_cache_shrink_if_needed(&shard->files);
+    shard_flush_timer(shard);
+}
+
+enum pyr_err flush_check_shortage(const struct shard *shard, struct pyr_error *reterr)
+{
+    enum { TRIES_MAX = 32 };
+
+    if (shard->flush.shortage_count >= TRIES_MAX) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "cannot write segments for lack of memory or file descriptors; raise the "
+                       "limit on open files (ulimit -n)");
+    }
+    return PYR_OK;
+}
+
+bool flush_is_paused(const struct shard *shard, uint64_t now_ns)
+{
+    return now_ns < shard->flush.shortage_retry_ns ||
+           (shard->is_disk_full && now_ns < shard->disk_retry_ns);
+}
+
 static void append_apply(struct shard *shard, struct work *work)
 {
     struct partition *partition = work->partition;
@@ -249,12 +285,13 @@ static void append_apply(struct shard *shard, struct work *work)
     bool is_cut_short = work->as.append.is_full || work->parts.ends_at_clock_record;
     enum pyr_err err = segment_append_apply(partition->segments, &work->as.append, &error);
     parts_release(&work->parts);
+    record_shortage(shard, err);
     if (err == PYR_ERR_DISK_FULL) {
         shard_disk_full(shard, &error);
         return;
     }
     if (err == PYR_ERR_NO_MEMORY) {
-        /* The log still has unflushed data, so the next shard_step() retries the flush. */
+        /* The log still has unflushed data, so a later shard_step() retries the flush. */
         shard->needs_check = true;
         return;
     }
@@ -367,9 +404,10 @@ static void sync_apply(struct shard *shard, struct work *work)
     ASSERT(partition->offset_written <= partition->offset_end);
     struct pyr_error error;
     enum pyr_err err = segment_sync_apply(partition->segments, &work->as.sync, &error);
+    record_shortage(shard, err);
     if (err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY) {
-        /* The sync job ran out of disk space or memory before its fsync. Nothing was lost; request
-         * a checkpoint, which retries the sync. */
+        /* The sync job ran out of disk space, memory or file descriptors. No fsync has failed, so
+         * nothing was lost; request a checkpoint, which retries the sync. */
         shard_checkpoint_request(shard);
         if (err == PYR_ERR_DISK_FULL) {
             shard_disk_full(shard, &error);
@@ -521,8 +559,11 @@ uint32_t flush_backlog(const struct shard *shard, uint64_t now_ns)
 
 static bool flush_is_due(struct shard *shard, const struct partition *partition, uint64_t now_ns)
 {
+    if (flush_is_paused(shard, now_ns)) {
+        return false;
+    }
     if (shard->is_disk_full) {
-        return now_ns >= shard->disk_retry_ns;
+        return true;
     }
     bool is_under_pressure = shard->cache.bytes_unwritten > shard->cache.bytes_max / 2;
     return partition->flush.is_large || partition->flush.continues || is_under_pressure ||
@@ -587,10 +628,10 @@ static void flush_finish(struct shard *shard, struct work *work)
     struct partition *partition = work->partition;
     /* A finished job may be followed by an fsync or a preallocation for the same log. Skip this
      * after a scrub, which only checks data, and after a preallocation, which would be retried in a
-     * loop if it failed. */
+     * loop if it failed. So would a sync that has lacked memory or file descriptors. */
     bool is_followed = work->kind != WORK_PREPARE && work->kind != WORK_SCRUB;
     flush_apply(work);
-    if (is_followed && shard->failure.code == PYR_OK) {
+    if (is_followed && shard->failure.code == PYR_OK && shard->flush.shortage_count == 0) {
         flush_start_follow_up(shard, partition);
     }
 }
@@ -666,6 +707,7 @@ enum pyr_err flush_now(struct shard *shard, struct partition *partition, struct 
         flush_apply(work);
         TRY(shard_health(shard, reterr));
         TRY(shard_space(shard, reterr));
+        TRY(flush_check_shortage(shard, reterr));
     }
     return PYR_OK;
 }

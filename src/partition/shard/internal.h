@@ -98,6 +98,9 @@ struct shard_flush {
     bool is_requested; /* Signal: an append is waiting for cache space. */
     struct io_timer timer;
     uint64_t appended_seen; /* The last observed `position_end`. */
+    /* Appends and syncs in a row that lacked memory or file descriptors, and when to try again. */
+    uint32_t shortage_count;
+    uint64_t shortage_retry_ns;
 };
 
 struct shard_checkpoint {
@@ -374,6 +377,14 @@ void flush_roll_idle(struct partition *partition);
 
 /** Apply the result of the finished background job @work, and mark @work as free for reuse. */
 void flush_apply(struct work *work);
+
+/** Return whether appends to segments and syncs must wait, after a full disk or a lack of memory or
+ * file descriptors. */
+bool flush_is_paused(const struct shard *shard, uint64_t now_ns);
+
+/** Return PYR_ERR_NO_MEMORY if memory or file descriptors have been lacking for so many attempts
+ * that a blocking caller should stop waiting. The shard itself keeps retrying. */
+MUST_CHECK enum pyr_err flush_check_shortage(const struct shard *shard, struct pyr_error *reterr);
 
 /** Write the cached batches of @partition to segments now, without running the event loop. */
 MUST_CHECK enum pyr_err flush_now(struct shard *shard,
