@@ -503,8 +503,10 @@ static enum pyr_err run_handler(struct exchange *exchange, struct pyr_error *ret
     struct http_request *request = &exchange->request;
     const struct http_table *table = exchange->table;
     if (request->login) {
-        TRY(http_login_check(exchange->http->options.logins, request, !table->is_for_any_user,
-                             reterr));
+        /* The other routes show or act on this node, without an operation that would check. */
+        const struct acl_action status = op_permission(OP_NODE_STATUS, (struct bytes){0});
+        TRY(http_login_check(exchange->http->options.logins, request,
+                             table->is_for_any_user ? 0 : status.operation, reterr));
     }
     if (table->prepare) {
         TRY(table->prepare(request, reterr));

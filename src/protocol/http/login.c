@@ -450,7 +450,7 @@ done:
 
 enum pyr_err http_login_check(struct http_logins *logins,
                               struct http_request *request,
-                              bool needs_describe,
+                              enum acl_operation needed,
                               struct pyr_error *reterr)
 {
     enum pyr_err err = ask_cluster(request, NULL, reterr);
@@ -460,11 +460,10 @@ enum pyr_err http_login_check(struct http_logins *logins,
         (void)pthread_mutex_unlock(&logins->lock);
         return err_set(reterr, err, "the password or token was changed or deleted; log in again");
     }
-    if (err == PYR_OK && needs_describe && !(request->cluster_operations >> ACL_DESCRIBE & 1)) {
-        return err_set(
-            reterr, PYR_ERR_DENIED,
-            "permission denied: user '%s' needs an ACL that allows 'describe' on the cluster",
-            request->login->user);
+    if (err == PYR_OK && needed != 0 && !(request->cluster_operations >> needed & 1)) {
+        return err_set(reterr, PYR_ERR_DENIED,
+                       "permission denied: user '%s' needs an ACL that allows '%s' on the cluster",
+                       request->login->user, acl_operation_names[needed]);
     }
     return err;
 }

@@ -15,6 +15,7 @@
 #pragma once
 
 #include "protocol/http/api.h"
+#include "security/access.h"
 
 struct http_logins_options {
     const struct http_api *api;
@@ -47,11 +48,11 @@ MUST_CHECK enum pyr_err http_login_begin(struct http_logins *logins,
                                          struct http_request *request,
                                          struct pyr_error *reterr);
 
-/** Ask the cluster whether the login of @request is still valid, and what it may do. With
- * @needs_describe, return PYR_ERR_DENIED unless its user may describe the cluster. */
+/** Ask the cluster whether the login of @request is still valid, and what it may do. Return
+ * PYR_ERR_DENIED unless @needed is 0, or its user may perform that operation on the cluster. */
 MUST_CHECK enum pyr_err http_login_check(struct http_logins *logins,
                                          struct http_request *request,
-                                         bool needs_describe,
+                                         enum acl_operation needed,
                                          struct pyr_error *reterr);
 
 /** If the status of @request, which has failed with @error, is a refusal, audit it. */

@@ -30,7 +30,7 @@ static bool may_start_access_change(struct kafka_call *call,
                                     uint32_t count,
                                     struct kafka_outcome outcome)
 {
-    if (!kafka_check(call, op_permission(kind, (struct bytes){0}), outcome)) {
+    if (!kafka_check(call, kind, (struct bytes){0}, outcome)) {
         return false;
     }
     if (!view_is_ready(service_metadata(call->broker))) {

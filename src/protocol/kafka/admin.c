@@ -16,10 +16,13 @@ bool kafka_reject(struct kafka_outcome outcome, int16_t code, const char *messag
     return false;
 }
 
-bool kafka_check(struct kafka_call *call, struct acl_action action, struct kafka_outcome outcome)
+bool kafka_check(struct kafka_call *call,
+                 enum op_kind kind,
+                 struct bytes name,
+                 struct kafka_outcome outcome)
 {
     struct pyr_error error;
-    enum status status = session_check(call->session, action, &error);
+    enum status status = session_check(call->session, op_permission(kind, name), &error);
 
     if (status != STATUS_OK) {
         *outcome.code =

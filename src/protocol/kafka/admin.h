@@ -33,8 +33,12 @@ enum kafka_config_source {
  * must stay valid until the response is sent. */
 bool kafka_reject(struct kafka_outcome outcome, int16_t code, const char *message);
 
-/** Return whether the client may perform @action. If not, record the refusal and set @outcome. */
-bool kafka_check(struct kafka_call *call, struct acl_action action, struct kafka_outcome outcome);
+/** Return whether the client may run an operation of @kind on the resource @name. If not,
+ * record the refusal and set @outcome. */
+bool kafka_check(struct kafka_call *call,
+                 enum op_kind kind,
+                 struct bytes name,
+                 struct kafka_outcome outcome);
 
 /** Set @outcome to the result of the completed @op. */
 void kafka_report(struct kafka_outcome outcome, const struct topic_op *op);

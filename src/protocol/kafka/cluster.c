@@ -89,7 +89,7 @@ static void on_quorum(struct kafka_call *call, struct op *op, void *ctx)
 void kafka_handle_describe_quorum(struct kafka_call *call)
 {
     const struct kafka_describe_quorum_request *request = &call->request.describe_quorum;
-    if (!kafka_check(call, op_permission(OP_QUORUM, (struct bytes){0}),
+    if (!kafka_check(call, OP_QUORUM, (struct bytes){0},
                      KAFKA_OUTCOME(&call->response.describe_quorum))) {
         return;
     }
@@ -128,7 +128,7 @@ void kafka_handle_unregister_broker(struct kafka_call *call)
     struct message_op *leave = relayed_op(call, OP_DECOMMISSION);
 
     leave->args.node_leave.node.value = call->request.unregister_broker.broker_id;
-    if (!kafka_check(call, op_permission(OP_DECOMMISSION, (struct bytes){0}),
+    if (!kafka_check(call, OP_DECOMMISSION, (struct bytes){0},
                      KAFKA_OUTCOME(&call->response.unregister_broker))) {
         return;
     }
@@ -234,7 +234,7 @@ static void update_features(struct kafka_call *call)
 
 void kafka_handle_update_features(struct kafka_call *call)
 {
-    if (kafka_check(call, op_permission(OP_CLUSTER_UPGRADE, (struct bytes){0}),
+    if (kafka_check(call, OP_CLUSTER_UPGRADE, (struct bytes){0},
                     KAFKA_OUTCOME(&call->response.update_features))) {
         kafka_await_metadata(call, update_features);
     }

@@ -240,7 +240,7 @@ static void describe_group(const struct description *description)
     struct bytes name = description->resource->resource_name;
     const struct group_config config = service_group_config(call->broker, name);
 
-    if (!kafka_check(call, op_permission(OP_GROUP_CONFIG_LIST, name), outcome)) {
+    if (!kafka_check(call, OP_GROUP_CONFIG_LIST, name, outcome)) {
         return;
     }
     if (name.count == 0) {
@@ -277,10 +277,8 @@ static void describe_resource(const struct description *description)
         type == RESOURCE_TOPIC ? view_topic_by_name(service_metadata(call->broker), name) : NULL;
     bool is_broker = type == RESOURCE_BROKER && check_broker(call, name, outcome);
 
-    /* No operation has this permission, because native clients get the settings with a topic. */
-    const struct acl_action on_topic = {ACL_DESCRIBE_CONFIGS, ACL_TOPIC, name};
-    const struct acl_action on_cluster = op_permission(OP_CONFIG_LIST, name);
-    if (!kafka_check(call, type == RESOURCE_TOPIC ? on_topic : on_cluster, outcome)) {
+    enum op_kind kind = type == RESOURCE_TOPIC ? OP_TOPIC_CONFIG_LIST : OP_CONFIG_LIST;
+    if (!kafka_check(call, kind, name, outcome)) {
         return;
     }
     if (topic || is_broker) {
@@ -425,7 +423,7 @@ static void alter_broker(struct kafka_call *call,
                          const struct topic_config_changes *changes,
                          struct kafka_outcome outcome)
 {
-    if (!kafka_check(call, op_permission(OP_CONFIG_ALTER, (struct bytes){0}), outcome)) {
+    if (!kafka_check(call, OP_CONFIG_ALTER, (struct bytes){0}, outcome)) {
         return;
     }
     for (uint32_t index = 0; index < changes->count; index++) {

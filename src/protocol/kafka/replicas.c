@@ -194,7 +194,7 @@ void kafka_handle_alter_partition_reassignments(struct kafka_call *call)
 {
     call->response.alter_partition_reassignments.allow_replication_factor_change =
         call->request.alter_partition_reassignments.allow_replication_factor_change;
-    if (kafka_check(call, op_permission(OP_REASSIGN, (struct bytes){0}),
+    if (kafka_check(call, OP_REASSIGN, (struct bytes){0},
                     KAFKA_OUTCOME(&call->response.alter_partition_reassignments))) {
         kafka_await_metadata(call, reassign_topics);
     }
@@ -266,7 +266,7 @@ static void list_reassignments(struct kafka_call *call)
 
 void kafka_handle_list_partition_reassignments(struct kafka_call *call)
 {
-    if (kafka_check(call, op_permission(OP_NODE_STATUS, (struct bytes){0}),
+    if (kafka_check(call, OP_NODE_STATUS, (struct bytes){0},
                     KAFKA_OUTCOME(&call->response.list_partition_reassignments))) {
         kafka_await_metadata(call, list_reassignments);
     }
