@@ -44,7 +44,7 @@ struct group_config {
 struct group_alteration {
     struct bytes group;
     struct topic_config_changes changes;
-    struct bytes author; /* As "user@host:port"; empty if ACLs do not apply to that user. */
+    struct bytes author; /* As "user@host:port" or "superuser"; empty if unknown. */
 };
 
 /* One setting of one group, as the administrative APIs show it. */

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 
 #include "metadata/group_config.h"
+#include "node/internal.h"
 #include "node/service/coordinator_host.h"
 #include "node/service/group_ops.h"
 #include "node/service/settings.h"
@@ -183,12 +184,19 @@ uint32_t session_operations(const struct session *session,
 
 /* -- Work on a user's behalf -- */
 
+/* The author of a change by a client that ACLs do not limit. Any other author contains an '@'. */
+#define AUTHOR_SUPERUSER "superuser"
+
 bool op_name_author(struct op *op, struct bytes *ret_author)
 {
     char data[SESSION_NAME_BYTES];
     struct strbuf text = strbuf_of(data, sizeof data);
 
+    if (op->session->is_internal) { /* The node that forwarded @op knows the author. */
+        return true;
+    }
     if (op->session->is_trusted) {
+        *ret_author = bytes_of_text(AUTHOR_SUPERUSER);
         return true;
     }
     strbuf_format(&text, "%s@%s", op->session->user, op->session->address);
@@ -196,13 +204,24 @@ bool op_name_author(struct op *op, struct bytes *ret_author)
     return !op->results.has_failed;
 }
 
+/* Return whether the controller is known to run version 0.2.0, which cannot store an author. */
+static bool controller_drops_authors(struct broker_shard *broker)
+{
+    const struct peer *peer = broker_find_peer(broker, service_metadata(broker)->controller);
+
+    return peer && peer->version > 0 && peer->version < WIRE_VERSION_AUTHORS;
+}
+
 bool author_may(struct broker_shard *broker, struct bytes author, struct acl_action action)
 {
     const struct access_control *access = broker->node->access;
     char user[SESSION_NAME_BYTES];
 
-    if (author.count == 0 || !access || !access->is_enabled) {
+    if (!access || !access->is_enabled || bytes_equal(author, bytes_of_text(AUTHOR_SUPERUSER))) {
         return true;
+    }
+    if (author.count == 0) {
+        return controller_drops_authors(broker);
     }
     string_copy(author, user, sizeof user);
     char *separator = strrchr(user, '@');

@@ -311,7 +311,10 @@ static const char *permission_fault(const struct hosted_share *share, struct byt
         return "the group's settings are being reloaded";
     }
     if (!author_may(broker, author, (struct acl_action){ACL_WRITE, ACL_TOPIC, target})) {
-        return "the user who last set the group's dead-letter settings may not write to it";
+        return author.count == 0
+                   ? "version 0.2.0 did not store who chose that topic; set the "
+                     "group's " GROUP_CONFIG_DEAD_LETTER_TOPIC " again"
+                   : "the user who last set the group's dead-letter settings may not write to it";
     }
     /* Even without a copy, the headers show the topic's name and offsets. */
     enum acl_operation operation = share->config.copies_dead_letters ? ACL_READ : ACL_DESCRIBE;

@@ -121,12 +121,13 @@ void queue_fail_all(struct broker_shard *broker,
 /** Decide whether the session of @op may run it. This is the only place that does so. */
 MUST_CHECK enum status op_authorize(const struct op *op, struct pyr_error *reterr);
 
-/** If ACLs apply to the user of @op, set @ret_author to "user@host:port", in the results of @op.
- * Return false if out of memory. */
+/** Set @ret_author to "user@host:port", in the results of @op, or to "superuser" if ACLs do not
+ * apply to its client. Leave it unchanged if a node sent @op. Return false if out of memory. */
 bool op_name_author(struct op *op, struct bytes *ret_author);
 
 /** Return whether the ACLs allow @action now to @author, which op_name_author has made earlier. The
- * node uses this for work that it does on a user's behalf. An empty @author may do anything. */
+ * node uses this for work that it does on a user's behalf. An empty @author is unknown and may do
+ * nothing, except during an upgrade, while the controller cannot store an author yet. */
 bool author_may(struct broker_shard *broker, struct bytes author, struct acl_action action);
 
 /* The buffer size for the text "user@host:port". */
