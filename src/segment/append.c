@@ -252,6 +252,20 @@ static enum pyr_err keep_tails(struct segment_append *job, struct segment_tails 
     return PYR_OK;
 }
 
+static enum pyr_err index_with_tails(struct segment_append *job)
+{
+    struct segment_tails *tails = segment_tails_unpack(job->io, job->tails, &job->info);
+    if (!tails) {
+        return err_set(&job->error, PYR_ERR_NO_MEMORY, "out of memory appending to '%s'", job->dir);
+    }
+    enum pyr_err err = index_parts(job, tails);
+    if (err == PYR_OK) {
+        err = keep_tails(job, tails);
+    }
+    io_free(job->io, tails);
+    return err;
+}
+
 static enum pyr_err start(struct segment_append *job)
 {
     struct segment_handle_options options = {
@@ -269,10 +283,7 @@ static enum pyr_err start(struct segment_append *job)
         TRY(segment_handle_open(job->io, &options, &job->handle, &job->error));
     }
     const struct bytes tail = segment_tail_of(job->tails, &job->info, SEGMENT_KIND_LOG);
-    struct segment_tails tails;
-    segment_tails_unpack(&tails, job->tails, &job->info);
-    TRY(index_parts(job, &tails));
-    TRY(keep_tails(job, &tails));
+    TRY(index_with_tails(job));
     int64_t position = job->info.end.position - (int64_t)job->bytes_taken;
     job->offset_end = job->info.end.offset;
     job->direct = open_direct(job);

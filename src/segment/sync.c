@@ -96,13 +96,15 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
 static enum pyr_err seal(struct segment_sync *job, uint32_t index)
 {
     struct segment_writer writer = {0};
-    struct segment_tails tails;
     struct segment_handle *handle = job->handles[index];
     TRY(segment_writer_open(&writer, job->io, job->dir, SEGMENT_SUFFIX_NONE, &job->infos[index],
                             &job->error));
     ASSERT(handle->is_writable);
-    segment_tails_unpack(&tails, job->full_tails[index], &job->infos[index]);
-    writer.tails = &tails;
+    writer.tails = segment_tails_unpack(job->io, job->full_tails[index], &job->infos[index]);
+    if (!writer.tails) {
+        segment_writer_close(&writer);
+        return err_set(&job->error, PYR_ERR_NO_MEMORY, "out of memory syncing '%s'", job->dir);
+    }
     segment_writer_set_file(&writer, SEGMENT_KIND_LOG, handle->log);
     segment_writer_set_file(&writer, SEGMENT_KIND_DIGEST, handle->digest);
     enum pyr_err err = segment_writer_seal(&writer, &job->error);
@@ -110,6 +112,7 @@ static enum pyr_err seal(struct segment_sync *job, uint32_t index)
         err = segment_writer_sync(&writer, &job->error);
     }
     job->has_rewritten |= writer.has_rewritten;
+    io_free(job->io, writer.tails);
     segment_writer_close(&writer);
     return err;
 }

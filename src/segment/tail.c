@@ -42,13 +42,16 @@ struct bytes segment_tail_of(const uint8_t *packed,
     return (struct bytes){count > 0 ? packed + tails_count_before(info, kind) : NULL, count};
 }
 
-void segment_tails_unpack(struct segment_tails *tails,
-                          const uint8_t *packed,
-                          const struct segment_info *info)
+struct segment_tails *segment_tails_unpack(struct io *io,
+                                           const uint8_t *packed,
+                                           const struct segment_info *info)
 {
-    for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
+    struct segment_tails *tails = io_alloc_raw(io, sizeof *tails, 1);
+
+    for (enum segment_kind kind = 0; tails && kind < SEGMENT_KIND_COUNT; kind++) {
         segment_tails_extend(tails, kind, 0, segment_tail_of(packed, info, kind));
     }
+    return tails;
 }
 
 void segment_tails_extend(struct segment_tails *tails,
@@ -83,20 +86,22 @@ enum pyr_err segment_tails_load(struct io *io,
                                 uint8_t **ret_packed,
                                 struct pyr_error *reterr)
 {
-    struct segment_tails tails = {0};
-
+    uint8_t *packed = io_alloc(io, tails_count_before(info, SEGMENT_KIND_COUNT) + 1, 1);
+    if (!packed) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening '%s'", dir);
+    }
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
-        const struct bytes_mut tail = {tails.blocks[kind], tail_count(info, kind)};
+        const struct bytes_mut tail = {packed + tails_count_before(info, kind),
+                                       tail_count(info, kind)};
         int64_t position = segment_file_bytes(info, kind) - (int64_t)tail.count;
         char path[PATH_BYTES_MAX];
         size_t count = 0;
         segment_path(path, dir, info->identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
         int errnum = tail.count > 0 ? io_path_read(io, path, tail, position, &count) : 0;
-        TRY(err_check_errno(reterr, errnum, "read the end of '%s'", path));
-    }
-    uint8_t *packed = segment_tails_pack(io, &tails, info);
-    if (!packed) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening '%s'", dir);
+        if (errnum != 0) {
+            io_free(io, packed);
+            return err_set_errno(reterr, errnum, "read the end of '%s'", path);
+        }
     }
     *ret_packed = packed;
     return PYR_OK;
@@ -155,15 +160,20 @@ enum pyr_err segment_tail_save(struct io *io,
         return PYR_OK;
     }
     /* Whole blocks are written, so the file system never has to read the old backup. */
-    uint8_t slot[SEGMENT_TAIL_BYTES] = {0};
+    uint8_t *slot = io_alloc(io, SEGMENT_TAIL_BYTES, 1);
+    if (!slot) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory syncing segment %020lld",
+                       (long long)info->identity.offset_base);
+    }
     memcpy(slot, TAIL_MAGIC, TAIL_MAGIC_BYTES);
     put_le32(slot + 8, info->end.position - (uint32_t)bytes.count);
     put_le32(slot + 12, (uint32_t)bytes.count);
     put_le32(slot + 16, sequence);
     put_le32(slot + TAIL_CHECK_AT, tail_checksum(slot, &info->identity, bytes));
     memcpy(slot + BLOCK_BYTES, bytes.data, bytes.count);
-    int errnum = io_write_whole(io, handle->digest, (struct bytes){slot, sizeof slot},
+    int errnum = io_write_whole(io, handle->digest, (struct bytes){slot, SEGMENT_TAIL_BYTES},
                                 slot_position(sequence), false);
+    io_free(io, slot);
     return err_check_errno(reterr, errnum, "cannot back up the end of segment %020lld",
                            (long long)info->identity.offset_base);
 }

@@ -39,10 +39,11 @@ struct bytes segment_tail_of(const uint8_t *packed,
                              const struct segment_info *info,
                              enum segment_kind kind);
 
-/** Fill @tails from @packed, which belongs to the segment @info. */
-void segment_tails_unpack(struct segment_tails *tails,
-                          const uint8_t *packed,
-                          const struct segment_info *info);
+/** Return the blocks in @packed, which belongs to the segment @info, or NULL if out of memory. Free
+ * them with io_free. */
+struct segment_tails *segment_tails_unpack(struct io *io,
+                                           const uint8_t *packed,
+                                           const struct segment_info *info);
 
 /** Update @tails for @data, which extends the file @kind at @position. */
 void segment_tails_extend(struct segment_tails *tails,

@@ -73,7 +73,7 @@ static struct recovery_point make(struct sim_disk *disk)
     struct segment_metadata metadata = {.log = fuzz_log};
     struct recovery_point claim = {.epoch = -1, .has_end_digest = true};
     struct file_cache files;
-    struct segment_sync sync;
+    static struct segment_sync sync; /* Too large for the stack. */
     ASSERT(segment_log_create(io, "/log", &metadata, NULL) == PYR_OK);
     struct segment_log *log = open_log(io, &files, &claim, false);
     ASSERT(log);

@@ -106,6 +106,8 @@ enum pyr_err saved_path_load(const struct attach_scan *scan,
     const struct tier_index *index = &partition->manifest;
     struct tier_entry entry;
 
+    path->steps = calloc(SAVED_PATH_DEPTH_MAX, sizeof *path->steps);
+    ASSERT(path->steps);
     while (tier_index_find(index, query, &entry) && entry.level >= TIER_OBJECT) {
         ASSERT(path->depth < SAVED_PATH_DEPTH_MAX); /* Each step has a lower level. */
         struct saved_step *step = &path->steps[path->depth++];
@@ -128,6 +130,7 @@ void saved_path_release(struct saved_path *path)
     while (path->depth > 0) {
         free(path->steps[--path->depth].data.data);
     }
+    free(path->steps);
 }
 
 /* -- Reading one partition -- */

@@ -67,7 +67,7 @@ struct saved_path {
         struct tier_entry entry;
         struct bytes_mut data; /* The whole page or object. */
         struct tier_index index;
-    } steps[SAVED_PATH_DEPTH_MAX];
+    } * steps;
 };
 
 /** Add the partition with @manifest to @scan, which copies it. */
