@@ -106,9 +106,10 @@ static enum segment_step plan_direct_write(struct data_writer *writer,
     return writer->error == 0 ? SEGMENT_STEP_IO : SEGMENT_STEP_DONE;
 }
 
-enum segment_step data_writer_step(struct data_writer *writer,
-                                   struct io_transfer *transfer,
-                                   bool may_block)
+/* Handle the failed @transfer: either repeat it, or end the write with an error. */
+static enum segment_step on_transfer_error(struct data_writer *writer,
+                                           struct io_transfer *transfer,
+                                           bool may_block)
 {
     if (transfer->error == EINVAL && transfer->file == writer->direct && !writer->is_padded) {
         /* The file system accepts O_DIRECT but rejects the write. */
@@ -128,10 +129,17 @@ enum segment_step data_writer_step(struct data_writer *writer,
             return SEGMENT_STEP_IO; /* SEG-19 */
         }
     }
+    /* After a failed writeback, earlier writes may be lost, so it is never retryable. */
+    writer->error = transfer->kind == IO_OP_WRITE_BACK ? EIO : transfer->error;
+    return SEGMENT_STEP_DONE;
+}
+
+enum segment_step data_writer_step(struct data_writer *writer,
+                                   struct io_transfer *transfer,
+                                   bool may_block)
+{
     if (transfer->error != 0) {
-        /* After a failed writeback, earlier writes may be lost, so it is never retryable. */
-        writer->error = transfer->kind == IO_OP_WRITE_BACK ? EIO : transfer->error;
-        return SEGMENT_STEP_DONE;
+        return on_transfer_error(writer, transfer, may_block);
     }
     if (plan_write_back(writer, transfer)) {
         return SEGMENT_STEP_IO;

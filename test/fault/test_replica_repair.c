@@ -328,7 +328,7 @@ SLOW_TEST(replica_repair, appends_to_an_unreadable_block)
 
     for (int round = 0; round < 2 * SEGMENT_KIND_COUNT; round++) {
         enum segment_kind kind = (enum segment_kind)(round / 2);
-        int one = begin_synced(64 * SEGMENT_BYTES);
+        int one = begin_synced(UINT64_C(64) * SEGMENT_BYTES);
         struct partition *log = trio.nodes[one].log;
         if (round % 2 == 1) {
             trio_append_many(trio_await_leader(), later_ms, 5);
@@ -354,7 +354,7 @@ SLOW_TEST(replica_repair, appends_to_an_unreadable_block)
 /* A sync copies the last block of the .log into the .digest file and into the checkpoint. */
 TEST(replica_repair, syncs_an_unreadable_block)
 {
-    int one = begin_synced(64 * SEGMENT_BYTES);
+    int one = begin_synced(UINT64_C(64) * SEGMENT_BYTES);
     struct partition *log = trio.nodes[one].log;
     trio_append_many(trio_await_leader(), RECORDS, 3);
     trio_await_sync();

@@ -400,18 +400,28 @@ static void cut_open_transactions(struct commit_search *search, const cJSON *ope
     }
 }
 
+/* Return whether @cut leaves out a transaction after which @partition was compacted. */
+static bool is_compacted_past_cut(const cJSON *partition, const cJSON *cut)
+{
+    const cJSON *compacted = manifest_get(manifest_get(partition, "commits"), "compacted");
+
+    for (const cJSON *item = cut->child; item; item = item->next) {
+        int64_t producer = producer_map_key(item);
+        if (txn_cut_excludes(cut, producer, producer_map_get(compacted, producer, 0))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void store_cut(struct commit_search *search, cJSON *topic)
 {
     for (const cJSON *one = manifest_first(topic, "partitions"); one; one = one->next) {
-        const cJSON *compacted = manifest_get(manifest_get(one, "commits"), "compacted");
-        for (const cJSON *item = search->cut->child; item; item = item->next) {
-            int64_t producer = producer_map_key(item);
-            if (txn_cut_excludes(search->cut, producer, producer_map_get(compacted, producer, 0))) {
-                (void)err_set(
-                    &search->obstacle, PYR_ERR_BUSY,
-                    "topic '%s' was compacted past a transaction that the run has only in part",
-                    topic->string);
-            }
+        if (is_compacted_past_cut(one, search->cut)) {
+            (void)err_set(
+                &search->obstacle, PYR_ERR_BUSY,
+                "topic '%s' was compacted past a transaction that the run has only in part",
+                topic->string);
         }
     }
     manifest_set(topic, "cut", cJSON_Duplicate(search->cut, true));

@@ -572,10 +572,9 @@ static void rewind_group_offsets(const struct creation *creation)
         bool is_same = cJSON_Compare(manifest_get(old, "id"), manifest_get(topic, "id"), true);
         for (cJSON *row = manifest_first(topic, "groups"); row; row = row->next) {
             int64_t offset = find_group_offset(is_same ? old : NULL, row);
-            if (offset < manifest_number(row, "offset")) {
-                manifest_set_number(row, "offset", offset);
-                has_moved = true;
-            }
+            int64_t current = manifest_number(row, "offset");
+            manifest_set_number(row, "offset", MIN(offset, current));
+            has_moved |= offset < current;
         }
     }
     if (has_moved) {

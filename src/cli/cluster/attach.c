@@ -449,6 +449,21 @@ static uint32_t find_lost_generation(const struct attach *attach)
     return lost;
 }
 
+static enum pyr_err add_topic_to_scan(struct attach *attach,
+                                      const struct saved_topic *topic,
+                                      struct pyr_error *reterr)
+{
+    for (int32_t number = 0; number < count_saved_partitions(topic); number++) {
+        struct tier_index index = {0};
+        enum pyr_err err = read_manifest(attach, topic, number, &index, reterr);
+        TRY(err == PYR_ERR_CORRUPT && !topic->target ? PYR_OK : err);
+        if (err == PYR_OK) {
+            attach_scan_add(&attach->scan, &index);
+        }
+    }
+    return PYR_OK;
+}
+
 /* Read the manifests of all tiered topics, and find the incomplete transactions. */
 static enum pyr_err scan_topics(struct attach *attach, struct pyr_error *reterr)
 {
@@ -459,13 +474,8 @@ static enum pyr_err scan_topics(struct attach *attach, struct pyr_error *reterr)
 
     for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
         bool is_tiered = topic->target || (!topic->is_deleted && is_tiering_on(topic));
-        for (int32_t number = 0; is_tiered && number < count_saved_partitions(topic); number++) {
-            struct tier_index index = {0};
-            enum pyr_err err = read_manifest(attach, topic, number, &index, reterr);
-            TRY(err == PYR_ERR_CORRUPT && !topic->target ? PYR_OK : err);
-            if (err == PYR_OK) {
-                attach_scan_add(&attach->scan, &index);
-            }
+        if (is_tiered) {
+            TRY(add_topic_to_scan(attach, topic, reterr));
         }
     }
     return attach_scan_run(&attach->scan, reterr);

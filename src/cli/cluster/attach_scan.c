@@ -188,19 +188,24 @@ static void note_saved_batch(struct object_scan *pass,
     }
 }
 
+static void scan_block(struct object_scan *pass, const struct saved_step *object, uint32_t number)
+{
+    const struct tier_entry block = tier_index_entry(&object->index, number);
+    struct batch_iter iter = {.rest = {object->data.data + block.position, block.bytes}};
+    int64_t internal_count = block.internal_count;
+
+    while (batch_iter_next(&iter)) {
+        if (batch_is_transactional(&iter.header)) {
+            note_saved_batch(pass, &object->index, &iter, iter.header.base_offset - internal_count);
+        }
+        internal_count += batch_internal_count(iter.data.data);
+    }
+}
+
 static void scan_object(struct object_scan *pass, const struct saved_step *object)
 {
     for (uint32_t number = 0; number < object->index.count; number++) {
-        const struct tier_entry block = tier_index_entry(&object->index, number);
-        struct batch_iter iter = {.rest = {object->data.data + block.position, block.bytes}};
-        int64_t internal_count = block.internal_count;
-        while (batch_iter_next(&iter)) {
-            if (batch_is_transactional(&iter.header)) {
-                note_saved_batch(pass, &object->index, &iter,
-                                 iter.header.base_offset - internal_count);
-            }
-            internal_count += batch_internal_count(iter.data.data);
-        }
+        scan_block(pass, object, number);
     }
 }
 
