@@ -109,7 +109,7 @@ enum pyr_err segment_tails_load(struct io *io,
 
 bool segment_tail_rewrite(struct io *io, struct io_file *file, int64_t end, const uint8_t *tail)
 {
-    uint8_t block[BLOCK_BYTES];
+    uint8_t block[BLOCK_BYTES] = {0};
     size_t used = (size_t)(end % BLOCK_BYTES);
     int64_t position = end - (int64_t)used;
     size_t count = 0;

@@ -26,6 +26,6 @@ MUST_CHECK enum pyr_err sql_check_table_names(sqlite3 *db,
                                               struct pyr_error *reterr);
 
 /** Return an error if a running statement that may read @vtab has one of these constructs, also
- * in a view or a trigger. This is for the extension, which does not see a statement until it runs. */
+ * in a view or a trigger. This is for the extension, which sees a statement only once it runs. */
 MUST_CHECK enum pyr_err sql_check_running_statements(const struct sql_vtab *vtab,
                                                      struct pyr_error *reterr);

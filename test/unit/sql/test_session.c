@@ -2,9 +2,9 @@
 /*
  * Tests SQL on an embedded table: plans, parameters, the result cache and errors.
  *
- * Covers sql/vtab.c, sql/join.c, sql/prepare.c and sql/table.c. test/cluster/test_sql.py
- * compares random queries with plain SQLite, and covers sql/topic.c, sql/extension.c and
- * cli/data/sql.c.
+ * Covers sql/vtab.c, sql/join.c, sql/prepare.c, sql/text.c and sql/table.c.
+ * test/cluster/test_sql.py compares random queries with plain SQLite, and covers sql/topic.c,
+ * sql/extension.c and cli/data/sql.c.
  */
 #include <stdio.h>
 #include <string.h>
