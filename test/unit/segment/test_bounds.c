@@ -26,6 +26,8 @@ static void teardown(struct log_case *subject)
  * limit. */
 TEST(segment_append, ends_a_segment_one_byte_below_four_gibibytes)
 {
+    static const uint8_t zero_tails[SEGMENT_KIND_COUNT * BLOCK_BYTES];
+
     for (int64_t spare = -1; spare <= 0; spare++) {
         struct log_case subject;
         static uint8_t memory[4096];
@@ -38,6 +40,7 @@ TEST(segment_append, ends_a_segment_one_byte_below_four_gibibytes)
         int64_t position = SEGMENT_BYTES_MAX - (int64_t)batch.count - spare;
         job->info.end.position = (uint32_t)position;
         job->info.bytes_allocated = position;
+        job->tails = zero_tails; /* The size of the real ones fits only the real position. */
 
         segment_append_run(job);
 
