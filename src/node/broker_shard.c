@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/time_units.h"
 #include "io/grow.h"
 #include "node/controller/metadata_manager.h"
 #include "node/feature_level.h"
@@ -30,6 +31,11 @@
 #include "segment/file_write.h"
 
 #define GRACE_NEVER_NS (UINT64_MAX / 4)
+
+/* See broker_stay_listed. This is the default of Kafka's broker.heartbeat.interval.ms. */
+#define STAY_LISTED_NS (2 * NS_PER_S)
+/* The time that the announcement of the shutdown then gets to reach the other nodes. */
+#define ANNOUNCE_NS (200 * NS_PER_MS)
 
 /* -- Logging and sending -- */
 
@@ -450,6 +456,15 @@ enum pyr_err broker_open(struct io_loop *loop,
     return PYR_OK;
 }
 
+void broker_stay_listed(struct broker_shard *broker)
+{
+    ASSERT(!broker->is_stopping);
+
+    if (broker->leaders && broker->peer_count > 0) {
+        broker->listed_until_ns = io_now_mono_ns(broker->io) + STAY_LISTED_NS;
+    }
+}
+
 void broker_stop(struct broker_shard *broker)
 {
     ASSERT(!broker->is_stopping);
@@ -466,7 +481,10 @@ bool broker_is_serving(const struct broker_shard *broker)
 
 bool broker_is_stopped(const struct broker_shard *broker)
 {
-    return broker->is_stopping && broker->hosted_count == 0;
+    bool is_unlisted =
+        broker->listed_until_ns == 0 || broker->now_ns >= broker->listed_until_ns + ANNOUNCE_NS;
+
+    return broker->is_stopping && broker->hosted_count == 0 && is_unlisted;
 }
 
 void broker_halt(struct broker_shard *broker)

@@ -63,7 +63,8 @@ struct broker_shard {
     uint64_t turns;
     bool is_stopping;
     bool is_halted;
-    uint64_t stop_ns;                    /* When shutdown was requested. */
+    uint64_t stop_ns;         /* When shutdown was requested. */
+    uint64_t listed_until_ns; /* If not 0, the shutdown is announced only at this time. */
     struct bytes_mut compress_workspace; /* Allocated when a topic first needs a codec. */
 
     uint32_t peer_count;

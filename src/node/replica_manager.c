@@ -380,6 +380,12 @@ static bool is_transferring(const struct hosted_partition *hosted)
            replica_status(hosted->replica).voters->member_count > 1;
 }
 
+/* A stopping node needs current metadata to refer its clients elsewhere (broker_stay_listed). */
+static bool is_needed_while_listed(const struct hosted_partition *hosted)
+{
+    return hosted_is_metadata(hosted) && hosted->broker->now_ns < hosted->broker->listed_until_ns;
+}
+
 /* During shutdown, close the replicas that have no leadership to hand over, or all replicas if time
  * is up (@is_late). Return true if a replica stayed open because it has reads in progress. */
 static bool close_replicas(struct broker_shard *broker, bool is_late)
@@ -389,7 +395,7 @@ static bool close_replicas(struct broker_shard *broker, bool is_late)
 
     for (struct hosted_partition *one = broker->all; one; one = next) {
         next = one->all_next;
-        if (is_late || !is_transferring(one)) {
+        if (is_late || (!is_transferring(one) && !is_needed_while_listed(one))) {
             has_busy |= hosted_close(one) != PYR_OK;
         }
     }

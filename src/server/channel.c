@@ -159,6 +159,8 @@ static void begin_ending(struct channel *channel, enum channel_state state, uint
     struct processor *processor = channel->processor;
     if (channel->state == CHANNEL_OPEN) {
         (void)atomic_fetch_sub(&processor->server->open_count, 1);
+        (void)atomic_fetch_sub(&processor->server->kafka_count,
+                               channel->protocol == &protocol_kafka);
         (void)atomic_fetch_sub(&processor->server->host_counts[channel->host], 1);
         processor->ending_count++;
     }

@@ -304,6 +304,9 @@ static void work(struct worker *worker)
     }
     set_state(worker, WORKER_RUNNING);
     run_until(worker, WORKER_QUIET);
+    if (processor_sees_kafka_clients(worker->options.processor)) {
+        broker_stay_listed(worker->broker);
+    }
     broker_stop(worker->broker);
     while (!broker_is_stopped(worker->broker) && atomic_load(&worker->wanted) < WORKER_DRAINED) {
         run_iteration(worker);

@@ -178,6 +178,7 @@ static void admit(struct processor *processor, struct channel *channel)
     uint32_t host_max = processor->server->options.host_connections_max;
     struct pyr_error error;
     bool is_refused = atomic_fetch_add(&processor->server->open_count, 1) >= count_max;
+    (void)atomic_fetch_add(&processor->server->kafka_count, channel->protocol == &protocol_kafka);
     if (processor->is_stopping) {
         (void)err_set(&error, PYR_ERR_CLOSED, "the node is stopping");
         is_refused = true;
@@ -415,6 +416,11 @@ static void close_listeners(struct socket_server *server)
             (void)unlink(listener->path); /* The file may already be gone. */
         }
     }
+}
+
+bool processor_sees_kafka_clients(const struct processor *processor)
+{
+    return processor->server->kafka_count > 0;
 }
 
 void processor_stop(struct processor *processor)

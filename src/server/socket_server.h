@@ -117,6 +117,9 @@ void processor_release_buffers(struct processor *processor);
 /** Return how many requests @processor has passed to a protocol. */
 uint64_t processor_request_count(const struct processor *processor);
 
+/** Return whether a Kafka client is connected to any shard of the node. */
+bool processor_sees_kafka_clients(const struct processor *processor);
+
 /** Stop accepting and reading. Each connection is closed once it has its responses, or after half a
  * second. */
 void processor_stop(struct processor *processor);

@@ -219,6 +219,11 @@ static void row_add(struct leader_table *table, const struct leader_report *repo
                                                            .replica_count = report->in_sync_count};
 }
 
+static bool announces_stop(const struct broker_shard *broker)
+{
+    return broker->is_stopping && broker->now_ns >= broker->listed_until_ns;
+}
+
 /* Send the leadership reports collected in broker->leaders to the peer with @index. @body supplies
  * the message's flags. */
 static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_leaders body)
@@ -230,7 +235,7 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
     link->disk_state = broker->node->disk->states[broker->node->self.node.value];
     body.disk_state = link->disk_state;
     body.wall_ms = io_now_wall_ms(broker->io);
-    body.is_stopping = broker->is_stopping;
+    body.is_stopping = announces_stop(broker);
     body.leaders = table->rows;
     body.leader_count = table->row_count;
     body.wants_list = link->is_alive && link->request_ns != 0 && link->request_ns <= broker->now_ns;
@@ -246,13 +251,13 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
 static void send_changes(struct broker_shard *broker)
 {
     struct leader_table *table = broker->leaders;
-    bool has_changes = table->row_count > 0 || table->has_announced_stop != broker->is_stopping;
+    bool has_changes = table->row_count > 0 || table->has_announced_stop != announces_stop(broker);
 
     for (uint32_t index = 0; has_changes && index < broker->peer_count; index++) {
         rows_send(broker, index, (struct wire_leaders){0});
     }
     table->row_count = 0;
-    table->has_announced_stop = broker->is_stopping;
+    table->has_announced_stop = announces_stop(broker);
 }
 
 static void send_page(struct broker_shard *broker, uint32_t index)

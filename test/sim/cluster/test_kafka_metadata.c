@@ -199,6 +199,26 @@ TEST(kafka_metadata, lists_a_silent_node_for_nine_seconds)
     cluster_sim_destroy(cluster);
 }
 
+TEST(kafka_metadata, lists_a_stopping_node_until_its_clients_have_moved)
+{
+    struct cluster_sim *cluster = start_cluster();
+    int32_t gone = node_after_controller(cluster);
+    int32_t asked = (gone + 1) % NODES;
+
+    broker_stay_listed(cluster_sim_broker(cluster, gone, 0));
+    cluster_sim_stop(cluster, gone);
+
+    cluster_sim_run(cluster, 1500 * NS_PER_MS);
+    const struct answer answer = ask_for(cluster, asked, ASK_TOPIC, false);
+    CHECK_INT(answer.broker_count, NODES);
+    CHECK(answer.topics[0].leader > 0 && answer.topics[0].leader != gone + 1);
+    CHECK(!broker_is_stopped(cluster_sim_broker(cluster, gone, 0)));
+    CHECK(service_metadata(cluster_sim_broker(cluster, gone, 0))->is_current);
+    cluster_sim_run(cluster, 650 * NS_PER_MS);
+    CHECK_INT(ask_for(cluster, asked, ASK_TOPIC, false).broker_count, NODES - 1);
+    cluster_sim_destroy(cluster);
+}
+
 TEST(kafka_metadata, drops_a_stopping_node_at_once_and_lists_it_after_its_restart)
 {
     struct cluster_sim *cluster = start_cluster();
