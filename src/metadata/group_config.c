@@ -198,6 +198,12 @@ static bool sets_dead_letters(const struct wire_config_change *change)
             bytes_equal(change->name, bytes_of_text(GROUP_CONFIG_DEAD_LETTER_COPY)));
 }
 
+static bool deletes_author(const struct wire_config_change *change)
+{
+    return change->action == TOPIC_CONFIG_ACTION_DELETE &&
+           bytes_equal(change->name, bytes_of_text(GROUP_CONFIG_DEAD_LETTER_AUTHOR));
+}
+
 /* Apply @change to @values, which has each key's override, or null. */
 static enum pyr_err apply_group_change(struct bytes values[GROUP_CONFIG_COUNT],
                                        const struct wire_config_change *change,
@@ -314,6 +320,10 @@ enum pyr_err group_config_alter(const struct controller_ctx *ctx,
         values.settings[key] = text ? bytes_of_text(text) : (struct bytes){0};
     }
     for (uint32_t index = 0; index < changes->count; index++) {
+        if (deletes_author(&changes->items[index])) {
+            values.author = (struct bytes){0};
+            continue;
+        }
         TRY(apply_group_change(values.settings, &changes->items[index], reterr));
         if (sets_dead_letters(&changes->items[index])) {
             values.author = alteration->author;

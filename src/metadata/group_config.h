@@ -20,6 +20,10 @@ enum { GROUP_CONFIG_COUNT = 12 };
 #define GROUP_CONFIG_DEAD_LETTER_TOPIC "errors.deadletterqueue.topic.name"
 #define GROUP_CONFIG_DEAD_LETTER_COPY  "errors.deadletterqueue.copy.record.enable"
 
+/* Not a setting. A request that deletes it makes the author of the dead-letter settings unknown, so
+ * that settings which somebody else chose do not get the rights of the request's user. */
+#define GROUP_CONFIG_DEAD_LETTER_AUTHOR "errors.deadletterqueue.author"
+
 #define GROUP_CONFIG_DISABLED                                                               \
     "group settings are not enabled yet: upgrade all nodes, and then run 'pyralog cluster " \
     "upgrade'"
@@ -67,7 +71,8 @@ struct group_setting group_config_describe(const struct group_config *config,
                                            uint32_t key);
 
 /** Return the author of the last request that set a dead-letter setting in @overrides. It points
- * into @overrides, and is empty if that request had none, or version 0.2.0 stored it. */
+ * into @overrides, and is empty if that request had none or deleted it, or version 0.2.0
+ * stored it. */
 struct bytes group_config_dead_letter_author(struct bytes overrides);
 
 /** Make all of the untrusted changes of @alteration to its valid group, or none. A retry of the

@@ -150,6 +150,36 @@ class Tools(unittest.TestCase):
             harness.wait_for("the lag omits deleted records", lambda: self.described(other) == ("share", 0, [(6, 4, "")]))
         self.assertNotIn("limit", self.cli("group", "config", "--unset=share.delivery.count.limit", self.name))
 
+    def test_restored_dead_letters(self):
+        """with ACLs, restored dead-letter settings do not get the rights of the user who restores them"""
+        setting, backup = "--set=errors.deadletterqueue.topic.name=restored", self.node.directory / "with-settings"
+        self.cli("topic", "create", "restored", "--config=errors.deadletterqueue.group.enable=true")
+        self.cli("group", "config", self.name, setting, "--set=errors.deadletterqueue.copy.record.enable=true")
+        self.cli("backup", "create", backup)
+        password = self.node.directory / "password"
+        password.touch(0o600)
+        password.write_text(test_auth.password_of("admin") + "\n")
+        admin = ["--user=admin", f"--password-file={password}"]
+        for has_acls in False, True:
+            settings = {"auth.enabled": True, "auth.admin_password_file": str(password)} if has_acls else {}
+            with harness.Cluster(1, SETTINGS | settings, with_proxy=False) as other:
+                other.start()
+                login = admin if has_acls else []
+                done = other.type("backup", "restore", backup, *login)
+                self.assertEqual(done.returncode, 0, done.stderr)
+                self.kafka = self.enterContext(kafka_raw.Connection(other.nodes[1].kafka_address))
+                if has_acls:
+                    self.kafka.call("sasl_handshake", 1, mechanism="SCRAM-SHA-256")
+                    test_auth.scram(lambda text: self.kafka.call("sasl_authenticate", auth_bytes=text.encode())["auth_bytes"].decode(), "admin")
+                self.cli = lambda *words: Tools.cli(self, *words, *login, cluster=other)
+                self.work({0: REJECT})
+                if has_acls:
+                    harness.wait_for("an outcome", lambda: self.cli("consume", "restored") or "who chose" in " ".join(other.type("why", *login).stdout.split()))
+                    self.assertEqual(self.cli("consume", "restored"), "")
+                    self.cli("group", "config", self.name, setting)
+                harness.wait_for("the dead letter", lambda: self.cli("consume", "restored") == "job\n")
+                self.assertEqual(f"dead letters of group '{self.name}'" in done.stderr, has_acls)
+
     def test_why(self):
         """why reports a dead letter that cannot be written, until it is"""
         self.work({0: REJECT}, "--set=errors.deadletterqueue.topic.name=failed")

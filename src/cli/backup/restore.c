@@ -20,6 +20,7 @@
 #include "client/admin/groups.h"
 #include "client/admin/topics.h"
 #include "io/io.h"
+#include "metadata/group_config.h"
 #include "record/validate.h"
 
 enum {
@@ -576,21 +577,54 @@ static enum pyr_err check_cluster(struct backup *backup,
     return PYR_OK;
 }
 
+/* The backup does not say who chose the dead-letter settings of @group. They must not get the
+ * rights of the user who restores them, so the same request deletes their author (SHR-7). */
+static enum pyr_err restore_group_config(struct client *client,
+                                         const cJSON *group,
+                                         struct pyr_error *reterr)
+{
+    struct wire_config_change configs[CONFIGS_MAX + 1];
+    uint32_t count = changes_of(group->child, configs);
+    struct wire_message message = {.kind = WIRE_GROUP_CONFIG_ALTER,
+                                   .as.group_config_alter = {.group = bytes_of_text(group->string),
+                                                             .configs = configs,
+                                                             .config_count = count}};
+
+    if (manifest_get(group, GROUP_CONFIG_DEAD_LETTER_TOPIC) ||
+        manifest_get(group, GROUP_CONFIG_DEAD_LETTER_COPY)) {
+        configs[count] = topic_config_pair(GROUP_CONFIG_DEAD_LETTER_AUTHOR, NULL);
+        message.as.group_config_alter.config_count++;
+    }
+    enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
+    if (err != PYR_ERR_INVALID ||
+        !strstr(reterr->message, "'" GROUP_CONFIG_DEAD_LETTER_AUTHOR "'")) {
+        return err;
+    }
+    /* The controller runs version 0.2.0, which stores no author anyway. */
+    message.as.group_config_alter.config_count = count;
+    return client_run(client, NULL, &message, NULL, reterr);
+}
+
 /* Settings belong to a whole group, so a restore of selected topics leaves them alone. */
 static void restore_group_configs(struct backup *backup)
 {
+    const struct client_login login = client_login_of(backup->session->client);
+    bool may_have_acls = login.user || login.token || backup_access_file(backup);
+
     for (const cJSON *group = manifest_first(backup->manifest, "group_configs");
          group && group->string && backup->options.topics.count == 0; group = group->next) {
-        struct wire_config_change configs[CONFIGS_MAX];
-        struct wire_message message = {
-            .kind = WIRE_GROUP_CONFIG_ALTER,
-            .as.group_config_alter = {.group = bytes_of_text(group->string),
-                                      .configs = configs,
-                                      .config_count = changes_of(group->child, configs)}};
+        const char *topic = manifest_text(group, GROUP_CONFIG_DEAD_LETTER_TOPIC);
         struct pyr_error error;
-        if (client_run(backup->session->client, NULL, &message, NULL, &error) != PYR_OK) {
+        if (restore_group_config(backup->session->client, group, &error) != PYR_OK) {
             err_wrap(&error, "cannot restore the settings of group '%s'", group->string);
             backup_warn(backup, &error, true);
+        } else if (may_have_acls && topic[0]) {
+            (void)err_set(&error, PYR_ERR_DENIED,
+                          "warning: with ACLs, the dead letters of group '%s' wait until you set "
+                          "its " GROUP_CONFIG_DEAD_LETTER_TOPIC
+                          " again; first check who may read '%s'",
+                          group->string, topic);
+            backup_warn(backup, &error, false);
         }
     }
 }
