@@ -5,7 +5,9 @@
  * Default addresses are filled in here so that `pyralog config print` shows them. Unless clients
  * must identify themselves, listening on a non-loopback address requires network.allow_insecure.
  */
+#include <arpa/inet.h>
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/assert.h"
 #include "base/parse.h"
@@ -115,7 +117,25 @@ bool config_is_host_port(const char *address, int64_t port_min)
 
 bool config_is_wildcard(const char *address)
 {
-    return strncmp(address, "0.0.0.0:", 8) == 0 || strncmp(address, "[::]:", 5) == 0;
+    static const struct in6_addr mapped_any = {.s6_addr = {[10] = 0xff, [11] = 0xff}};
+    const char *colon = strrchr(address, ':');
+    char host[CONFIG_TEXT_BYTES_MAX];
+    struct in_addr ipv4;
+    struct in6_addr ipv6;
+
+    if (!colon) {
+        return false;
+    }
+    int bracket = address[0] == '[' && colon[-1] == ']' ? 1 : 0;
+    (void)snprintf(host, sizeof host, "%.*s", (int)(colon - address) - 2 * bracket,
+                   address + bracket);
+    host[strcspn(host, "%")] = '\0'; /* Drop an IPv6 zone. */
+    if (inet_pton(AF_INET6, host, &ipv6) == 1) {
+        return memcmp(&ipv6, &in6addr_any, sizeof ipv6) == 0 ||
+               memcmp(&ipv6, &mapped_any, sizeof ipv6) == 0;
+    }
+    /* Unlike inet_pton, this accepts the short forms that a resolver does, such as 0 and 0.0. */
+    return inet_aton(host, &ipv4) != 0 && ipv4.s_addr == INADDR_ANY;
 }
 
 /* Clients are told the address @advertised or, if that is empty, the listener's @address. */

@@ -120,6 +120,27 @@ TEST(config_validate_node, checks_the_kafka_listener)
                             "allowed: a host and a port, such as a.example:9092");
 }
 
+TEST(config_validate_node, recognizes_every_spelling_of_a_wildcard)
+{
+    static const char *const wildcards[] = {"[::0]:9", "0:9", "0.0:9", "0x0:9",
+                                            "[::ffff:0.0.0.0]:9"};
+    static const char *const hosts[] = {"[::1]:9", "0.example:9", "10.0.0.0:9",
+                                        "[::ffff:1.0.0.0]:9"};
+    static const char format[] = "{\"network\": {\"advertised_address\": \"%s\"}}";
+    char text[128];
+
+    for (size_t index = 0; index < COUNT_OF(wildcards); index++) {
+        (void)snprintf(text, sizeof text, format, wildcards[index]);
+        (void)parse_and_validate(text);
+        CHECK_INT(one.problems.count, 1);
+    }
+    for (size_t index = 0; index < COUNT_OF(hosts); index++) {
+        (void)snprintf(text, sizeof text, format, hosts[index]);
+        (void)parse_and_validate(text);
+        CHECK_INT(one.problems.count, 0);
+    }
+}
+
 TEST(config_validate_node, advertises_no_wildcard)
 {
     static const char *const settings[] = {
