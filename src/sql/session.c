@@ -404,8 +404,7 @@ static void write_note(const struct sql_catalog *catalog, const char *text, stru
 {
     for (size_t index = 0; index < catalog->scan_count; index++) {
         if (catalog->scans[index].is_held_back) {
-            sqlite3_snprintf(sizeof result->note, result->note,
-                             "an open transaction holds back later records; see pyralog txn list");
+            sqlite3_snprintf(sizeof result->note, result->note, SQL_NOTE_HELD_BACK);
             return;
         }
     }
@@ -413,10 +412,7 @@ static void write_note(const struct sql_catalog *catalog, const char *text, stru
         const char *field = catalog->hidden_fields[column];
         char path[SQL_BUILT_IN_NAME_BYTES + 8];
         if (field[0] && !strstr(text, sqlite3_snprintf(sizeof path, path, "$.%s", field))) {
-            sqlite3_snprintf(sizeof result->note, result->note,
-                             "the column %s is the record's own, and hides the JSON field of that "
-                             "name; to read the field, write value ->> '%s'",
-                             field, path);
+            sqlite3_snprintf(sizeof result->note, result->note, SQL_NOTE_HIDDEN_FIELD, field, path);
             return;
         }
     }

@@ -258,6 +258,9 @@ static void check_held_back(struct sql_cursor *cursor)
         client_find_offset(client, partition, CLIENT_POSITION_END, 0, &end, NULL) == PYR_OK &&
         end == scan->offset_last + 1;
     catalog->versions.is_complete &= !cursor->scan->is_held_back; /* The cache keeps no notice. */
+    if (cursor->scan->is_held_back && !catalog->options) {
+        sqlite3_log(SQLITE_WARNING, "pyralog: %s: " SQL_NOTE_HELD_BACK, cursor->vtab->name);
+    }
 }
 
 static enum pyr_err topic_next(struct sql_cursor *cursor, struct pyr_error *reterr)

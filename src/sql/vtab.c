@@ -137,6 +137,11 @@ static int cursor_open(sqlite3_vtab *base, sqlite3_vtab_cursor **ret_cursor)
     cursor->vtab = vtab;
     cursor->state = cursor + 1;
     vtab->cursor_count++;
+    /* The first open cursor is the extension's only sign that a new statement has begun. */
+    if (vtab->catalog->cursor_count++ == 0 && !vtab->catalog->options) {
+        vtab->catalog->scan_count = 0;
+        memset(vtab->catalog->hidden_fields, 0, sizeof vtab->catalog->hidden_fields);
+    }
     vtab->opened = cursor;
     *ret_cursor = &cursor->base;
     return SQLITE_OK;
@@ -155,6 +160,7 @@ static int cursor_close(sqlite3_vtab_cursor *base)
     sql_join_free(cursor);
     cursor->vtab->source->end(cursor);
     cursor->vtab->cursor_count--;
+    cursor->vtab->catalog->cursor_count--;
     sqlite3_free(cursor);
     return SQLITE_OK;
 }
@@ -400,6 +406,23 @@ static int read_field(struct sql_cursor *cursor, sqlite3_context *context, int c
     return report(vtab->catalog, &error, &vtab->base.zErrMsg);
 }
 
+/* Log that a built-in column hides @field, unless a running statement names that field's path. */
+static void log_hidden_field(const struct sql_vtab *vtab, const char *field)
+{
+    sqlite3 *db = vtab->catalog->db;
+    char path[SQL_BUILT_IN_NAME_BYTES + 8];
+
+    sqlite3_snprintf(sizeof path, path, "$.%s", field);
+    for (sqlite3_stmt *statement = sqlite3_next_stmt(db, NULL); statement;
+         statement = sqlite3_next_stmt(db, statement)) {
+        const char *text = sqlite3_stmt_busy(statement) ? sqlite3_sql(statement) : NULL;
+        if (text && strstr(text, path)) {
+            return;
+        }
+    }
+    sqlite3_log(SQLITE_WARNING, "pyralog: %s: " SQL_NOTE_HIDDEN_FIELD, vtab->name, field, path);
+}
+
 static int cursor_column(sqlite3_vtab_cursor *base, sqlite3_context *context, int column)
 {
     struct sql_cursor *cursor = container_of(base, struct sql_cursor, base);
@@ -411,7 +434,11 @@ static int cursor_column(sqlite3_vtab_cursor *base, sqlite3_context *context, in
     }
     const char *hidden_field = cursor->vtab->columns[column].hidden_field;
     if (hidden_field[0]) {
-        memcpy(cursor->vtab->catalog->hidden_fields[column], hidden_field, SQL_BUILT_IN_NAME_BYTES);
+        struct sql_catalog *catalog = cursor->vtab->catalog;
+        if (!catalog->options && !catalog->hidden_fields[column][0]) {
+            log_hidden_field(cursor->vtab, hidden_field);
+        }
+        memcpy(catalog->hidden_fields[column], hidden_field, SQL_BUILT_IN_NAME_BYTES);
     }
     if (column != key_column && column != key_column + 1) {
         sqlite3_result_int64(context, cursor->integers[column]);

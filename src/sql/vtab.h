@@ -37,6 +37,12 @@ enum {
     SQL_REQUEST_COST = 50,      /* The cost of a request to a node, in rows. */
 };
 
+/* The notes of a result. The extension has no result, and writes them to SQLite's error log. */
+#define SQL_NOTE_HELD_BACK "an open transaction holds back later records; see pyralog txn list"
+#define SQL_NOTE_HIDDEN_FIELD                                                                \
+    "the column %s is the record's own, and hides the JSON field of that name; to read the " \
+    "field, write value ->> '%s'"
+
 /* The constraints that a plan can use: five comparisons on each of up to three adjacent columns,
  * then LIMIT and OFFSET. For example, `=` on the second column is SQL_COMPARISONS + SQL_EQ. */
 enum sql_slot {
@@ -146,7 +152,9 @@ struct sql_catalog {
     bool has_collation_bug;
     bool lacks_collations; /* Always false in the extension, which plans without the text. */
     uint64_t generation;   /* Incremented when a virtual table is closed or replaced. */
-    /* The remaining fields describe the current statement. The extension does not use them. */
+    int cursor_count;      /* Of all virtual tables. */
+    /* The remaining fields describe the current statement. The extension uses only `scans` and
+     * `hidden_fields`, to log each note once. */
     /* SQLite offers the parts of `(a, b) IN (SELECT ...)` as plain equalities. If a plan uses one,
      * SQLite compares it without the subquery's affinity, and misses numeric texts. */
     bool may_have_row_value_in;

@@ -16,7 +16,9 @@ import subprocess
 import unittest
 
 import harness
+import rdkafka
 import wire
+from life_workloads import flush
 
 QUERIES = 500
 LONG = "x" * 1030  # An index truncates texts to 1,024 bytes.
@@ -325,6 +327,26 @@ class Sql(unittest.TestCase):
             self.assertIn(message, done.stderr)
         query = "SELECT count(*) n FROM main.orders LEFT JOIN other.ids WHERE substr(key, 1, 1) IN ('u') AND replace(key, 'u', '') IN ('1');"
         self.assertEqual(self.sqlite3(start + query), "n\n1\n")
+
+    def test_extension_logs_notes(self):
+        """sql: the extension logs a hidden field and an open transaction once for each statement"""
+        self.need_extension()
+        self.ok("topic", "create", "noted")
+        self.addCleanup(self.ok, "topic", "delete", "noted")
+        self.ok("produce", "noted", lines='{"timestamp":1}\n' * 3)
+
+        def log_of(query):
+            script = f".load {self.extension}\n.log stderr\nSELECT pyralog_connect('{self.address}');\n{query};\n{query};\n"
+            return subprocess.run(["sqlite3", "-bail"], input=script, capture_output=True, text=True, check=True).stderr
+
+        self.assertEqual(log_of("SELECT timestamp FROM noted").count("write value ->> '$.timestamp'"), 2)
+        self.assertEqual(log_of("SELECT offset FROM noted"), "")
+        self.assertEqual(log_of("SELECT timestamp, value ->> '$.timestamp' FROM noted"), "")
+        with rdkafka.TransactionalProducer(self.cluster.kafka_bootstrap, "noted", {}) as producer:
+            producer.begin()
+            producer.produce("noted", b"{}", partition=0)
+            flush(producer)
+            self.assertEqual(log_of("SELECT count(*) FROM noted").count("an open transaction holds back"), 2)
 
     def test_prepared_statement_after_a_change(self):
         """sql: a statement that Python has prepared fails once after its table is recreated, and then reads the new table"""
