@@ -444,6 +444,25 @@ static bool put_lost_replicas(const struct snapshot_partition *partition, char *
     return has_any;
 }
 
+/* Return a node that lacks the file descriptors to open its replica of @partition, or 0. */
+static int32_t find_node_without_files(const struct view *view,
+                                       const struct snapshot_partition *partition)
+{
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = view_voter(partition, index);
+        const struct view_node *node =
+            replica->has_response ? NULL : view_find_node(view, replica->node);
+        for (uint32_t number = 0; node && number < node->problem_count; number++) {
+            const struct reported_problem *problem = &node->problems[number].status;
+            if (strcmp(problem->activity, "open_failed") == 0 ||
+                strstr(problem->error, "Too many open files")) {
+                return replica->node.value;
+            }
+        }
+    }
+    return 0;
+}
+
 /* -- Findings -- */
 
 static void report_leaderless(const struct view *view,
@@ -461,6 +480,17 @@ static void report_leaderless(const struct view *view,
     }
     finding_say(finding->what, partition == view->meta ? ": topics cannot be created or changed."
                                                        : ": reads and writes fail.");
+    int32_t limited = find_node_without_files(view, partition);
+    if (serving < needed && limited > 0) {
+        finding_say(finding->why,
+                    "Node %" PRId32
+                    " is up, but has run out of file descriptors and cannot open its replica.",
+                    limited);
+        finding_say(
+            finding->next,
+            "Raise that node's limit on open files (ulimit -n, or LimitNOFILE in systemd).");
+        return;
+    }
     int32_t awaited = awaited_node(view, partition);
     if (serving >= needed && awaited > 0) {
         finding_say(finding->why,
