@@ -126,6 +126,14 @@ enum pyr_err err_from_errno(int errnum)
     }
 }
 
+static const char *errno_advice(int errnum)
+{
+    if (errnum == EMFILE) {
+        return "; raise the limit (ulimit -n, or LimitNOFILE in systemd)";
+    }
+    return errnum == ENFILE ? "; raise the limit (sysctl fs.file-max)" : "";
+}
+
 enum pyr_err err_set_errno(struct pyr_error *reterr, int errnum, const char *format, ...)
 {
     ASSERT(errnum > 0);
@@ -141,7 +149,8 @@ enum pyr_err err_set_errno(struct pyr_error *reterr, int errnum, const char *for
         va_end(arguments);
         size_t used = written < 0 ? 0 : (size_t)written;
         if (used < sizeof reterr->message) {
-            (void)snprintf(reterr->message + used, sizeof reterr->message - used, ": %s", reason);
+            (void)snprintf(reterr->message + used, sizeof reterr->message - used, ": %s%s", reason,
+                           errno_advice(errnum));
         }
         reterr->code = err;
     }

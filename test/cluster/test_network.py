@@ -373,6 +373,28 @@ class OpenFiles(Case):
         self.assertTrue(cluster.type("consume", "orders").stdout == "first\n" + lines)
         cluster.stop(1)
 
+    def test_too_few_to_start(self):
+        """network: a node that lacks the descriptors to open its replicas says so, and loses nothing"""
+        cluster = self.enterContext(harness.Cluster(1, SMALL | {"storage.shards": 1}, with_proxy=False))
+        node = cluster.nodes[1]
+        cluster.start()
+        cluster.type("topic", "create", "--partitions=100", "orders").check_returncode()
+        cluster.type("produce", "-K:", "orders", lines="".join(f"{key}:x\n" for key in range(1000))).check_returncode()
+        cluster.kill(1)
+        limited = node.directory / "limited"
+        for limit in 24, 40:
+            limited.write_text(f'#!/bin/sh\nulimit -n {limit} && exec "{harness.program()}" "$@"\n')
+            limited.chmod(0o700)
+            start = len(node.log.read_text())
+            node.launch(limited)
+            failures = harness.wait_for("a failure", lambda: [line for line in node.log.read_text()[start:].splitlines()
+                                                             if "out of memory" in line or "Too many open files" in line and "accept_failed" not in line])
+            self.assertIn("Too many open files; raise the limit", failures[0])
+            node.process.kill()
+            node.process.wait()
+        cluster.start()
+        self.assertEqual(cluster.type("consume", "orders").stdout.count("\n"), 1000)
+
     def test_own_files(self):
         """network: a node whose own files use up its descriptors closes idle ones, or else waits and says so"""
         settings = SMALL | {"storage.shards": 1, "storage.wal.files_max": 4, "storage.cache_config.max_buffer_time_ms": 50}

@@ -5,6 +5,7 @@
  *
  * Covers partition/replica/validate.c and partition/replica/snapshot.c.
  */
+#include <errno.h>
 #include <inttypes.h>
 
 #include "fault/replica_case.h"
@@ -527,6 +528,34 @@ TEST(replica_validate, recovers_without_snapshot)
     CHECK_INT(snapshots(1), 0);
     check_state_machines();
     CHECK_INT(ask(trio_await_leader(), make_request(8, 139, 1)).result, REPLICA_REPEATED);
+    trio_deinit();
+}
+
+/* A snapshot that counted as missing would mark a log whose start was deleted as corrupt. */
+TEST(replica_validate, waits_for_a_descriptor_to_read_the_snapshot)
+{
+    trio_init(2, 128 << 10);
+    (void)fill(trio_await_leader(), 0, 20);
+    trio.state_save_bytes = 1 << 10;
+    for (int number = 0; number < 2 * REPLICAS; number++) {
+        restart(number % REPLICAS, false);
+    }
+    int leader = trio_await_leader();
+    uint64_t loaded = snapshots(leader);
+    CHECK_INT(loaded, 1);
+    sim_fault_add(
+        trio.nodes[leader].fixture.sim,
+        &(struct sim_fault){.kind = SIM_OPEN, .name = SNAPSHOT_FILE_NAME, .error = EMFILE});
+    partition_state_clear(&trio.nodes[leader].replica->state);
+
+    struct replica_response response;
+    const struct ask again = make_request(8, 19, 1);
+    for (int round = 0; round < GROUP_TICKS_MAX && try_append(leader, &again, &response) != PYR_OK;
+         round++) {
+        trio_tick();
+    }
+    CHECK_INT(ask(leader, again).result, REPLICA_REPEATED);
+    CHECK_INT(snapshots(leader), loaded + 1);
     trio_deinit();
 }
 

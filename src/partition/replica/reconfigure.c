@@ -14,6 +14,7 @@
  *
  * See D. Ongaro, "Consensus: bridging theory and practice", 2014, section 4.2.1.
  */
+#include <errno.h>
 #include <inttypes.h>
 
 #include "partition/log/internal.h"
@@ -220,6 +221,10 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     }
     if (replica->is_config_unknown) {
         return PYR_OK;
+    }
+    if (replica->state_lacks_files && !is_awaited) {
+        return err_set_errno(reterr, EMFILE, "log '%s': cannot read its replica configuration",
+                             replica->partition->name);
     }
     if (replica->state_failure != PYR_OK && !is_awaited) {
         return err_set(reterr, replica->state_failure,

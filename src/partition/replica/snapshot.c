@@ -17,6 +17,8 @@
  * snapshot is the only record of the removed batches and cannot be ignored. The replica then waits
  * for replication to extend the log to the snapshot's offset, which is known to be committed.
  */
+#include <errno.h>
+
 #include "io/by_path.h"
 #include "partition/log/internal.h"
 #include "partition/log/reader.h"
@@ -44,6 +46,7 @@ struct state_build {
     struct log_reader reader;
     struct segment_view view;
     struct segment_read want;
+    uint64_t file_shortages; /* io_file_shortages() when the build began. */
 };
 
 /* -- The snapshot -- */
@@ -62,13 +65,16 @@ static enum pyr_err snapshot_read(struct io_task *task, struct pyr_error *reterr
     const struct partition *partition = build->replica->partition;
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
-    (void)reterr;
 
     dir_path(partition->shard->dir, partition->name, dir);
     segment_path_join(path, dir, SNAPSHOT_FILE_NAME);
-    /* An unreadable snapshot counts as a missing one. */
-    (void)!io_path_load(partition->shard->io, path, (int64_t)partition_state_encoded_bytes_max(),
-                        &build->snapshot);
+    int errnum = io_path_load(partition->shard->io, path,
+                              (int64_t)partition_state_encoded_bytes_max(), &build->snapshot);
+    /* An unreadable snapshot counts as a missing one, which can mark the log as corrupt. A lack of
+     * memory or descriptors says nothing about the file, so the build fails and is repeated. */
+    if (err_from_errno(errnum) == PYR_ERR_NO_MEMORY) {
+        return err_set_errno(reterr, errnum, "read '%s'", path);
+    }
     return PYR_OK;
 }
 
@@ -216,6 +222,7 @@ static enum pyr_err build_continue(struct replica *replica)
     enum pyr_err err = build->task.err;
 
     if (!build->state.is_known) {
+        TRY(err);
         TRY(snapshot_load(replica, snapshot));
         return apply_log(replica, replica->state.conditions.offset_end);
     }
@@ -266,6 +273,7 @@ static enum pyr_err build_start(struct replica *replica)
         return PYR_ERR_NO_MEMORY;
     }
     build->replica = replica;
+    build->file_shortages = io_file_shortages(replica->state.io);
     build->reader.buffer_bytes_min = STATE_READ_BYTES;
     replica->build = build;
     if (!replica->partition->is_inline) {
@@ -288,13 +296,21 @@ bool replica_state_build(struct replica *replica)
         }
         err = build_continue(replica);
     }
+    replica->state_lacks_files =
+        err == PYR_ERR_NO_MEMORY && replica->build &&
+        replica->build->file_shortages != io_file_shortages(partition->shard->io);
     replica_state_cancel_build(replica);
     replica->state_failure = err;
     if (replica->snapshot_awaited.end > 0) {
         return true;
     }
-    shard_report_job(partition->shard, partition, "loading the producer state",
-                     err == PYR_OK ? NULL : err_text(err));
+    struct pyr_error error;
+    const char *reason = err == PYR_OK ? NULL : err_text(err);
+    if (replica->state_lacks_files) {
+        (void)err_set_errno(&error, EMFILE, "cannot open the log's files");
+        reason = error.message;
+    }
+    shard_report_job(partition->shard, partition, "loading the producer state", reason);
     if (replica->state_failure != PYR_OK) {
         uint64_t wait_ns = STATE_RETRY_NS << replica->state_failures;
         replica->state_failures = MIN(replica->state_failures + 1, STATE_RETRY_DOUBLINGS);

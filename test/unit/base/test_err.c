@@ -48,6 +48,15 @@ TEST(try_wrap, evaluates_the_prefix_only_after_a_failure)
     CHECK_TEXT(error.message, "step 1: read 1");
 }
 
+TEST(err_set_errno, says_how_to_get_more_descriptors)
+{
+    struct pyr_error error;
+
+    (void)err_set_errno(&error, EMFILE, "open");
+    CHECK_TEXT(error.message, "open: Too many open files; raise the limit (ulimit -n, or "
+                              "LimitNOFILE in systemd)");
+}
+
 TEST(err_recode, keeps_the_text)
 {
     struct pyr_error error;
