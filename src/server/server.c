@@ -420,13 +420,12 @@ static enum pyr_err hold_http_port(struct server *server, struct pyr_error *rete
     const char *address = server->http_port.address;
     const char *configured = server->options.config->node.http_address;
     TRY_WRAP(port_hold(configured, &server->http_port, reterr), reterr, "network.http_address");
-    const char *port = address + strspn(address, "0.[:]");
     bool is_wildcard = config_is_wildcard(address);
     const char *host = server->node.client_address;
     const char *host_end = strrchr(host, ':');
     struct strbuf text = strbuf_of(server->http_advertised, sizeof server->http_advertised);
     if (is_wildcard && host_end) {
-        strbuf_format(&text, "%.*s:%s", (int)(host_end - host), host, port);
+        strbuf_format(&text, "%.*s%s", (int)(host_end - host), host, strrchr(address, ':'));
     } else {
         strbuf_put(&text, address);
     }
