@@ -595,13 +595,6 @@ static enum pyr_err restore_group_config(struct client *client,
         configs[count] = topic_config_pair(GROUP_CONFIG_DEAD_LETTER_AUTHOR, NULL);
         message.as.group_config_alter.config_count++;
     }
-    enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
-    if (err != PYR_ERR_INVALID ||
-        !strstr(reterr->message, "'" GROUP_CONFIG_DEAD_LETTER_AUTHOR "'")) {
-        return err;
-    }
-    /* The controller runs version 0.2.0, which stores no author anyway. */
-    message.as.group_config_alter.config_count = count;
     return client_run(client, NULL, &message, NULL, reterr);
 }
 
