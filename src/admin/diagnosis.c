@@ -444,6 +444,18 @@ static bool put_lost_replicas(const struct snapshot_partition *partition, char *
     return has_any;
 }
 
+static bool reports_lack_of_files(const struct view_node *node)
+{
+    for (uint32_t number = 0; number < node->problem_count; number++) {
+        const struct reported_problem *problem = &node->problems[number].status;
+        if (strcmp(problem->activity, "open_failed") == 0 ||
+            strstr(problem->error, "Too many open files")) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Return a node that lacks the file descriptors to open its replica of @partition, or 0. */
 static int32_t find_node_without_files(const struct view *view,
                                        const struct snapshot_partition *partition)
@@ -452,12 +464,8 @@ static int32_t find_node_without_files(const struct view *view,
         const struct view_replica *replica = view_voter(partition, index);
         const struct view_node *node =
             replica->has_response ? NULL : view_find_node(view, replica->node);
-        for (uint32_t number = 0; node && number < node->problem_count; number++) {
-            const struct reported_problem *problem = &node->problems[number].status;
-            if (strcmp(problem->activity, "open_failed") == 0 ||
-                strstr(problem->error, "Too many open files")) {
-                return replica->node.value;
-            }
+        if (node && reports_lack_of_files(node)) {
+            return replica->node.value;
         }
     }
     return 0;
