@@ -187,7 +187,7 @@ MUST_CHECK enum pyr_err broker_open(struct io_loop *loop,
 
 /** Call this before broker_stop if Kafka clients are connected. As in Kafka's controlled shutdown,
  * the node then stays in the list of brokers for two seconds, and refers its clients to the new
- * leaders and coordinators. librdkafka 2.16 hangs if a coordinator that it still uses is dropped. */
+ * leaders and coordinators. librdkafka 2.16 hangs if its current coordinator is dropped. */
 void broker_stay_listed(struct broker_shard *broker);
 
 /** Start a graceful shutdown: transfer leaderships and reject new requests. Poll broker_is_stopped
