@@ -159,7 +159,7 @@ struct socket_server {
     struct client_listener listeners[SOCKET_SERVER_LISTENERS];
     _Atomic uint32_t listener_count;
     _Atomic uint32_t open_count;  /* Channels in CHANNEL_OPEN. */
-    _Atomic uint32_t kafka_count; /* Those of them that speak the Kafka protocol. */
+    _Atomic uint32_t kafka_count; /* Open channels that use the Kafka protocol. */
     _Atomic uint32_t host_counts[SOCKET_SERVER_HOSTS];
     struct processor *processors[STORE_SHARDS_MAX];
 };

@@ -36,9 +36,9 @@ struct saved_partition {
     struct tier_txn_summary summary;
     bool is_readable;     /* Its saved markers are known. */
     const char *doubt;    /* Why some of its transactions may be recovered in part, or NULL. */
-    int64_t scanned_ms;   /* The objects since this time have been read. */
+    int64_t scanned_ms;   /* The scan has read the objects that are newer than this. */
     int64_t checkable_ms; /* The markers since this time are in `latest`, if they were saved. */
-    cJSON *latest;        /* The highest number in each producer's markers. */
+    cJSON *latest;        /* The latest transaction number of each producer. */
     struct saved_txn *txns;
     size_t txn_count;
     size_t txn_capacity;
