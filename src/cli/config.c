@@ -12,7 +12,7 @@
 #include "cli/common/config_args.h"
 #include "config/docgen.h"
 #include "io/io.h"
-#include "store/store.h"
+#include "objstore/objstore.h"
 
 enum { PAGE_BYTES = 1 << 17 };
 

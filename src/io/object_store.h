@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The interface to an object store. It has three backends: S3 and a directory (src/store), and the
+ * The interface to an object store. It has three backends: S3 and a directory (src/objstore), and the
  * simulator's (test/sim).
  *
  * An object is written whole, and appears atomically. A successful PUT is durable, and S3 has

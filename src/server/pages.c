@@ -12,10 +12,10 @@
 #include "console/assets.h"
 #include "io/system.h"
 #include "node/tier/owner.h"
+#include "objstore/objstore.h"
 #include "server/host_facts.h"
 #include "server/memory_plan.h"
 #include "server/profiler.h"
-#include "store/store.h"
 
 /* Lock @pages, and complete @report with the node's current state. */
 static void pages_lock(struct pages *pages, struct stats_report *report)

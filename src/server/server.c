@@ -21,6 +21,7 @@
 #include "node/service/settings.h"
 #include "node/service/table_memory.h"
 #include "node/service/view_publisher.h"
+#include "objstore/objstore.h"
 #include "partition/reshard.h"
 #include "profile/resources.h"
 #include "protocol/http/api.h"
@@ -41,7 +42,6 @@
 #include "server/profiler.h"
 #include "server/server_limits.h"
 #include "server/tracer.h"
-#include "store/store.h"
 
 /* Time allowed for an opened shard to start running. */
 #define START_NS (60 * NS_PER_S)

@@ -72,7 +72,7 @@ endif
 needs_real_disk = ['catch_up', 'disk_replace', 'protocol']
 is_randomized = ['http_api', 'http_auth', 'protocol', 'requests', 'sql', 'tls'] # These call harness.seed().
 helpers = {
-  'object_store': [store_tests],
+  'object_store': [objstore_tests],
   'sql': [sql_extension],
   'table_watch': [executable('table_view', 'table_view.c', dependencies: embed_dep)],
   'users_cli': [sql_extension],

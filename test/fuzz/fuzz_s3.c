@@ -9,8 +9,8 @@
 #include "fuzz/fuzz.h"
 #include "fuzz/helpers.h"
 #include "io/by_path.h"
+#include "objstore/internal.h"
 #include "sim/io/io.h"
-#include "store/internal.h"
 
 #define PREFIX     "topics/"
 #define TOKEN_FILE "/token"

@@ -19,7 +19,7 @@ fuzz_targets = {
   'peers': script_dep,
   'regex': [group_dep, sim_dep, dep_pcre2],
   'replica': [partition_dep, sim_dep],
-  's3': [store_dep, sim_dep],
+  's3': [objstore_dep, sim_dep],
   'segment': [segment_dep, sim_dep],
   'sql': sql_dep,
   'table': kv_dep,

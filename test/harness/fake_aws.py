@@ -28,7 +28,7 @@ def environment(variables):
 
 def run_store_tests(url, variables):
     """Run the unit tests that every store must pass."""
-    done = subprocess.run([harness.program().parents[2] / "test/unit/store/test_store", "any_store"], capture_output=True, text=True,
+    done = subprocess.run([harness.program().parents[2] / "test/unit/objstore/test_objstore", "any_store"], capture_output=True, text=True,
                           env=environment(variables | {"PYRALOG_TEST_BUCKET": url}), timeout=200, check=False)
     assert done.returncode == 0 and "ok 3" in done.stdout, done.stdout + done.stderr
 

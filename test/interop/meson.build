@@ -14,7 +14,7 @@ test('message_layouts', python, args: [files('message_layouts.py'), kafka_pages]
 foreach name, helpers : {
   'porcupine': [program_sim, program_table_client, program_check_history],
   'pprof': [program_planted],
-  's3_client': [store_tests]}
+  's3_client': [objstore_tests]}
   test(name, python, args: files(name + '.py'), depends: [program_pyralog] + helpers, protocol: 'tap', suite: 'interop')
 endforeach
 

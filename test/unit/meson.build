@@ -15,7 +15,7 @@ foreach directory : [
   'segment',
   'security',
   'transport',
-  'store',
+  'objstore',
   'partition',
   'kv',
   'tier',

@@ -36,10 +36,10 @@ BOUND = [
     # profile belongs to the process, not to an io, and must not count its own memory.
     (HEAP, TOOLING | {"profile", "io", "embed", "server", "cli", "load", "client", "src/transport/socket_dial.c"}, "R36",
      "memory comes from io_alloc, so that its n-th failure can be tested"),
-    (CLOCKS, {"io", "cli", "load", "src/store/store.c"}, "R3", "only io/io.h reads a clock or sleeps"),
+    (CLOCKS, {"io", "cli", "load", "src/objstore/objstore.c"}, "R3", "only io/io.h reads a clock or sleeps"),
     # The sampler handles SIGPROF, but only after the application has asked for a profile.
     (PROCESS, {"server", "cli", "load", "src/base/assert.c", "src/base/mutant.c",
-               "src/profile/sampler.c", "src/store/aws.c"}, "R33",
+               "src/profile/sampler.c", "src/objstore/aws.c"}, "R33",
      "the library is a guest: it neither ends nor changes the process"),
 ]
 # R18: words that say nothing of bytes, records or slots; names that others gave are exempt.

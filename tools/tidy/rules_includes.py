@@ -26,7 +26,7 @@ MAY_INCLUDE = {
     "replication": ["base", "record", "quorum"],
     "security": ["base", "wire"],
     "transport": ["base", "wire", "io", "security"],
-    "store": ["base", "io", "security", "transport"],
+    "objstore": ["base", "io", "security", "transport"],
     "partition": _TO_3,
     "kv": _TO_4,
     "tier": ["base", "record", "io"],
@@ -43,10 +43,10 @@ MAY_INCLUDE = {
     "protocol": _TO_7,
     "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol"],
     "console": ["base", "protocol"],
-    "server": _TO_7 + ["client", "admin", "console", "protocol", "store"],
+    "server": _TO_7 + ["client", "admin", "console", "protocol", "objstore"],
     # The load tool shares cli/common: argument parsing and formatting.
     "load": _TO_7 + ["client", "admin", "server", "cli"],
-    "cli": _TO_7 + ["client", "admin", "protocol", "server", "load", "sim", "store"],
+    "cli": _TO_7 + ["client", "admin", "protocol", "server", "load", "sim", "objstore"],
 }
 
 # R1. The subdirectories of src/partition, lowest first (see its README.md). Each may use only those
@@ -77,7 +77,7 @@ LIBRARY_MODULES = {
     "xxhash.h": ["base"], "isa-l.h": ["base"], "isa-l/": ["base", "record"],
     "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record", "profile", "cli"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
-    "cjson/": ["admin", "protocol/http", "cli", "load", "config", "security", "store"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
+    "cjson/": ["admin", "protocol/http", "cli", "load", "config", "security", "objstore"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
     "sqlite3ext.h": ["sql"], "curl/": ["transport"], "librdkafka/": ["cli"], "microhttpd.h": ["server"], "openssl/": ["security"], "cjose/": ["security"],
 }
 

@@ -25,7 +25,7 @@
 #include <cjson/cJSON.h>
 
 #include "cli/common/session.h"
-#include "store/store.h"
+#include "objstore/objstore.h"
 
 #define BACKUP_MANIFEST "manifest.json"
 #define BACKUP_PARTIAL  "manifest.partial"

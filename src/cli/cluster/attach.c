@@ -19,7 +19,7 @@
 #include "io/grow.h"
 #include "node/tier/collect.h"
 #include "node/tier/owner.h"
-#include "store/store.h"
+#include "objstore/objstore.h"
 #include "tier/index.h"
 
 enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, TAIL_BYTES_MAX = 2048, READ_ATTEMPTS = 5 };

@@ -11,7 +11,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "cli/cluster/attach_scan.h"
-#include "store/store.h"
+#include "objstore/objstore.h"
 
 static int compare_aborted_rows(const void *left, const void *right)
 {

@@ -6,7 +6,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "io/grow.h"
-#include "store/store.h"
+#include "objstore/objstore.h"
 
 enum {
     /* How far apart the times of one transaction's markers may be, including the clocks' errors. */

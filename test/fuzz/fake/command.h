@@ -5,7 +5,7 @@
 #pragma once
 
 #include "cli/common/session.h"
-#include "store/store.h"
+#include "objstore/objstore.h"
 
 /** Remove all objects, and return the store. Every URL names this store. */
 struct object_store *fake_store_reset(void);

@@ -10,7 +10,7 @@
 
 #include "io/by_path.h"
 #include "io/full_io.h"
-#include "store/internal.h"
+#include "objstore/internal.h"
 
 /* The name of an unfinished upload continues with the time at which it started. */
 #define TEMPORARY ".pyralog-upload-"

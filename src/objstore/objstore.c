@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "store/store.h"
+#include "objstore/objstore.h"
 
 #include <inttypes.h>
 #include <unistd.h>
@@ -7,7 +7,7 @@
 #include "base/time_units.h"
 #include "io/loop.h"
 #include "io/system.h"
-#include "store/internal.h"
+#include "objstore/internal.h"
 
 enum {
     TIMEOUT_S = 30,

@@ -13,7 +13,7 @@
 
 #include "base/time_units.h"
 #include "io/by_path.h"
-#include "store/internal.h"
+#include "objstore/internal.h"
 
 enum { RELOAD_S = 120, STS_TIMEOUT_MS = 5000, METADATA_TIMEOUT_MS = 2000 };
 

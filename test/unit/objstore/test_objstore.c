@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests store/store.c, store/directory.c, io/object_store.c and security/sigv4.c.
- * cluster/test_object_store.py covers store/s3.c and store/aws.c, and runs the any_store cases on
- * the bucket in PYRALOG_TEST_BUCKET.
+ * Tests objstore/objstore.c, objstore/directory.c, io/object_store.c and security/sigv4.c.
+ * cluster/test_object_store.py covers objstore/s3.c and objstore/aws.c, and runs the any_store
+ * cases on the bucket in PYRALOG_TEST_BUCKET.
  */
 #include <netinet/in.h>
 #include <stdlib.h>
@@ -12,7 +12,7 @@
 #include "base/checksum.h"
 #include "io/by_path.h"
 #include "lib/case.h"
-#include "store/internal.h"
+#include "objstore/internal.h"
 
 #define EMPTY_HASH "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 

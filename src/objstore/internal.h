@@ -8,8 +8,8 @@
 #include <sched.h>
 
 #include "base/limits.h"
+#include "objstore/objstore.h"
 #include "security/sigv4.h"
-#include "store/store.h"
 #include "transport/http_client.h"
 
 enum { LANE_THREADS_MAX = 16, AWS_NAME_BYTES = 256, AWS_TOKEN_BYTES = 8192 };

@@ -7,7 +7,7 @@
 #include <time.h>
 
 #include "base/time_units.h"
-#include "store/internal.h"
+#include "objstore/internal.h"
 
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_"
 #define PAYLOAD_HASH    "UNSIGNED-PAYLOAD"
