@@ -16,6 +16,7 @@
 #include "server/host_facts.h"
 #include "server/memory_plan.h"
 #include "server/profiler.h"
+#include "tier/index.h"
 
 /* Lock @pages, and complete @report with the node's current state. */
 static void pages_lock(struct pages *pages, struct stats_report *report)

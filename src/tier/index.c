@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/checksum.h"
 #include "base/endian.h"
@@ -314,4 +315,19 @@ bool tier_key_parse(const char *key,
     *ret_end = is_data ? (int64_t)((uint64_t)words[END] << BITS | words[END + 1]) : -1;
     *ret_stamp = (struct tier_stamp){stamp[0], stamp[1], stamp[2]};
     return true;
+}
+
+void tier_deleted_key(char *ret_key, const struct log_id *log, uint32_t generation)
+{
+    tier_key_prefix(ret_key, log, 0);
+    size_t count = strlen(ret_key);
+    (void)snprintf(ret_key + count, OBJECT_KEY_BYTES - count, "deleted-%08x", generation);
+}
+
+uint32_t tier_owner_generation(const char *key)
+{
+    char claim[OBJECT_KEY_BYTES];
+    uint32_t generation = (uint32_t)strtoul(key + strlen("owner/"), NULL, 16);
+    (void)snprintf(claim, sizeof claim, TIER_OWNER_KEY, generation);
+    return strcmp(key, claim) == 0 ? generation : 0;
 }

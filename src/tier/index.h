@@ -15,6 +15,8 @@
 #include "base/log_id.h"
 #include "record/tier_mark.h"
 
+#define TIER_OWNER_KEY "owner/%08x"
+
 enum {
     TIER_BLOCK = 0,  /* The level of a block's entry. */
     TIER_OBJECT = 1, /* The level of an object's entry. Higher levels are pages. */
@@ -108,3 +110,9 @@ bool tier_key_parse(const char *key,
                     struct log_id *ret_log,
                     int64_t *ret_end,
                     struct tier_stamp *ret_stamp);
+
+/** Write the key which says that the owner with @generation is purging the topic of @log. */
+void tier_deleted_key(char *ret_key, const struct log_id *log, uint32_t generation);
+
+/** Return the generation that @key, which is below owner/, claims, or 0 if it is not a claim. */
+uint32_t tier_owner_generation(const char *key);

@@ -17,8 +17,7 @@
 #include "cli/commands.h"
 #include "client/admin/topics.h"
 #include "io/grow.h"
-#include "node/tier/collect.h"
-#include "node/tier/owner.h"
+#include "metadata/topics.h"
 #include "objstore/objstore.h"
 #include "tier/index.h"
 

@@ -12,6 +12,7 @@
 #include "node/tier/owner.h"
 #include "node/tier/round.h"
 #include "partition/replica/tier.h"
+#include "tier/index.h"
 
 enum {
     SCAN_KEYS = 128,
@@ -367,13 +368,6 @@ enum pyr_err tier_newest_manifest(struct hosted_partition *hosted,
 }
 
 /* -- The controller -- */
-
-void tier_deleted_key(char *ret_key, const struct log_id *log, uint32_t generation)
-{
-    tier_key_prefix(ret_key, log, 0);
-    size_t count = strlen(ret_key);
-    (void)snprintf(ret_key + count, OBJECT_KEY_BYTES - count, "deleted-%08x", generation);
-}
 
 /* Ownership is confirmed after the `deleted` key is written. So a cluster that attaches either sees
  * that key and skips the topic, or stops the purge before it deletes anything (TIR-6). */

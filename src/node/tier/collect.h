@@ -18,9 +18,6 @@
 #include "node/hosted_partition.h"
 #include "record/tier_mark.h"
 
-/** Write the key which says that the owner with @generation is purging the topic of @log. */
-void tier_deleted_key(char *ret_key, const struct log_id *log, uint32_t generation);
-
 /** Collect the garbage of @hosted if its manifest has changed. Call this on followers too. */
 void tier_collect_poll(struct hosted_partition *hosted);
 

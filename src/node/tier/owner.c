@@ -9,6 +9,7 @@
 #include "io/object_store.h"
 #include "node/internal.h"
 #include "node/service/metadata_view.h"
+#include "tier/index.h"
 
 enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, LIST_KEYS = 64 };
 
@@ -32,14 +33,6 @@ struct tier_owner {
     uint64_t ended_ns;
     struct pyr_error error;
 };
-
-uint32_t tier_owner_generation(const char *key)
-{
-    char claim[OBJECT_KEY_BYTES];
-    uint32_t generation = (uint32_t)strtoul(key + strlen("owner/"), NULL, 16);
-    (void)snprintf(claim, sizeof claim, TIER_OWNER_KEY, generation);
-    return strcmp(key, claim) == 0 ? generation : 0;
-}
 
 static void format_node_key(char *ret_key, struct node_id node, const struct storage_id *disk)
 {

@@ -19,15 +19,10 @@
 
 #include "node/broker_shard.h"
 
-#define TIER_OWNER_KEY "owner/%08x"
-
 /* The error of a bound cluster whose store has no owner. The argument is the store's URL. */
 #define TIER_WRONG_STORE                                                                       \
     "storage.remote.url does not hold this cluster's data: %s has no owner; check that it is " \
     "mounted, and is the same store as before on all nodes"
-
-/** Return the generation that @key, which is below owner/, claims, or 0 if it is not a claim. */
-uint32_t tier_owner_generation(const char *key);
 
 /** Succeed if a check that started after @since_ns found that this cluster owns the prefix.
  * PYR_ERR_BUSY: a check is running; set a timer and call again. PYR_ERR_FOREIGN: another cluster
