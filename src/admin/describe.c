@@ -2,13 +2,21 @@
 #include "admin/describe.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include "admin/format.h"
 #include "base/json.h"
 #include "base/strbuf.h"
 #include "record/partitioner.h"
+#include "record/tier_mark.h"
 
 /* -- Topics -- */
+
+bool topic_is_tiered(const struct wire_topic *topic)
+{
+    const struct topic_setting phase = topic_setting_of(topic, TOPIC_CONFIG_TIER_PHASE);
+    return tier_phase_is_on((uint32_t)strtoul(phase.value.text, NULL, 10));
+}
 
 const char *topic_sync(const struct wire_topic *topic)
 {

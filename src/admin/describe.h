@@ -15,6 +15,9 @@
 #include "admin/topic_json.h"
 #include "record/batch.h"
 
+/** Return whether @topic uses tiered storage. */
+bool topic_is_tiered(const struct wire_topic *topic);
+
 /** Return the name of the sync policy of @topic. */
 const char *topic_sync(const struct wire_topic *topic);
 

@@ -17,10 +17,10 @@
 #include <string.h>
 #include <time.h>
 
+#include "admin/describe.h"
 #include "admin/format.h"
 #include "cli/backup/backup.h"
 #include "cli/backup/commits.h"
-#include "cli/common/topic_print.h"
 #include "io/system.h"
 #include "metadata/topics.h"
 

@@ -10,7 +10,6 @@
 #include "metadata/topic_settings.h"
 #include "record/batch.h"
 #include "record/partitioner.h"
-#include "record/tier_mark.h"
 #include "wire/topic_fields.h"
 
 /* Print @prefix, and @span_ms in the largest unit that divides it evenly. */
@@ -91,12 +90,6 @@ bool topic_is_copy(const struct wire_topic *topic)
 {
     const struct topic_setting source = topic_setting_of(topic, TOPIC_CONFIG_MIGRATION_SOURCE);
     return source.value.text[0] != '\0';
-}
-
-bool topic_is_tiered(const struct wire_topic *topic)
-{
-    const struct topic_setting phase = topic_setting_of(topic, TOPIC_CONFIG_TIER_PHASE);
-    return tier_phase_is_on((uint32_t)strtoul(phase.value.text, NULL, 10));
 }
 
 void topic_put_all_settings(const struct wire_topic *topic)

@@ -9,9 +9,6 @@
 /** Return whether @topic is a copy that `pyralog migrate` has not opened to producers yet. */
 bool topic_is_copy(const struct wire_topic *topic);
 
-/** Return whether @topic uses tiered storage. */
-bool topic_is_tiered(const struct wire_topic *topic);
-
 /** Print the settings of @topic as text. */
 void topic_put_text(const struct wire_topic *topic);
 

@@ -24,7 +24,6 @@
 #include "base/assert.h"
 #include "base/json.h"
 #include "cli/log/cursor.h"
-#include "cli/log/dump.h"
 #include "record/iterator.h"
 
 enum {

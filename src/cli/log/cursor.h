@@ -61,3 +61,11 @@ bool cursor_next(struct cursor *cursor, struct cursor_batch *ret_batch);
 
 /** Close @cursor. A zeroed cursor is accepted. */
 void cursor_close(struct cursor *cursor);
+
+/** Return the records of the batch @data in @ret_records, decompressing if necessary. *@memory,
+ * initially NULL, holds them until the next call; the caller must free it. */
+MUST_CHECK enum pyr_err dump_records_decompress(uint8_t **memory,
+                                                struct bytes data,
+                                                const struct batch_header *header,
+                                                struct bytes *ret_records,
+                                                struct pyr_error *reterr);

@@ -38,13 +38,5 @@ MUST_CHECK enum pyr_err dump_batch(struct dump *dump,
                                    struct bytes data,
                                    struct pyr_error *reterr);
 
-/** Return the records of the batch @data in @ret_records, decompressing if necessary. *@memory,
- * initially NULL, holds them until the next call; the caller must free it. */
-MUST_CHECK enum pyr_err dump_records_decompress(uint8_t **memory,
-                                                struct bytes data,
-                                                const struct batch_header *header,
-                                                struct bytes *ret_records,
-                                                struct pyr_error *reterr);
-
 /** Print the column headings for @file. */
 void dump_heading(const struct dump *dump, const char *log, const char *file);

@@ -12,6 +12,7 @@
 #include "admin/format.h"
 #include "base/assert.h"
 #include "base/json.h"
+#include "cli/log/cursor.h"
 #include "cli/log/dump.h"
 #include "record/compress.h"
 #include "record/control.h"
@@ -84,39 +85,6 @@ static void print_dumped_record(const struct record_view *view)
         (void)printf("]");
     }
     (void)putchar('\n');
-}
-
-enum pyr_err dump_records_decompress(uint8_t **memory,
-                                     struct bytes data,
-                                     const struct batch_header *header,
-                                     struct bytes *ret_records,
-                                     struct pyr_error *reterr)
-{
-    struct bytes compressed = batch_records(data, header);
-    enum batch_codec codec = batch_codec(header);
-    if (codec == BATCH_CODEC_NONE) {
-        *ret_records = compressed;
-        return PYR_OK;
-    }
-    size_t capacity = 0;
-    TRY(compress_decoded_bytes_max(codec, compressed, &capacity, reterr));
-    size_t workspace_bytes = compress_decode_workspace_bytes(codec);
-    free(*memory);
-    *memory = malloc(capacity);
-    uint8_t *workspace = malloc(workspace_bytes > 0 ? workspace_bytes : 1);
-    if (!*memory || !workspace) {
-        free(workspace);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while decompressing %zu bytes",
-                       capacity);
-    }
-    size_t bytes = 0;
-    enum pyr_err err =
-        compress_decode(codec, compressed, (struct bytes_mut){workspace, workspace_bytes},
-                        (struct bytes_mut){*memory, capacity}, &bytes, reterr);
-    free(workspace);
-    ASSERT(bytes <= capacity);
-    *ret_records = (struct bytes){*memory, bytes};
-    return err;
 }
 
 static enum pyr_err records_print(struct dump *dump,
