@@ -14,7 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cli/cluster/setup.h"
+#include "admin/setup/setup.h"
 #include "cli/commands.h"
 #include "cli/common/config_args.h"
 #include "cli/common/interrupt.h"

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-migrate_sources = files('migrate/acls.c', 'migrate/copy.c', 'migrate/groups.c', 'migrate/migration.c', 'migrate/source.c',
-  'migrate/topics.c', 'migrate/verify.c')
+cli_deps = [cli_common_dep, attach_dep, backup_dep, inspect_dep, migrate_dep, rebalance_dep, setup_dep]
 cli_lib = static_library('cli',
   'commands.c',
   'complete.c',
@@ -9,14 +8,7 @@ cli_lib = static_library('cli',
   'serve.c',
   'access/acl.c',
   'access/user.c',
-  'backup/access.c',
   'backup/backup.c',
-  'backup/commits.c',
-  'backup/create.c',
-  'backup/cut.c',
-  'backup/directory.c',
-  'backup/restore.c',
-  'backup/runs.c',
   'cluster/bundle.c',
   'cluster/check.c',
   'cluster/doctor.c',
@@ -26,15 +18,11 @@ cli_lib = static_library('cli',
   'cluster/add.c',
   'cluster/admin.c',
   'cluster/attach.c',
-  'cluster/attach_hide.c',
-  'cluster/attach_scan.c',
   'cluster/rebalance.c',
-  'cluster/rebalance_plan.c',
   'cluster/remove.c',
   'cluster/upgrade.c',
   'cluster/profile.c',
   'cluster/settings.c',
-  'cluster/setup.c',
   'cluster/slow.c',
   'cluster/status.c',
   'cluster/top.c',
@@ -55,21 +43,15 @@ cli_lib = static_library('cli',
   'data/topic_trim.c',
   'data/txn.c',
   'log/compare.c',
-  'log/compare_keys.c',
-  'log/datadir.c',
   'log/dump.c',
   'log/dump_batch.c',
   'log/repair.c',
-  'log/replay.c',
-  'log/cursor.c',
   'log/stat.c',
   'log/verify.c',
   'migrate/command.c',
-  dep_rdkafka.found() ? migrate_sources : [],
   c_args: dep_rdkafka.found() ? [] : '-DWITHOUT_RDKAFKA',
-  # migrate/source.c loads librdkafka on first use.
-  dependencies: [cli_common_dep, sql_dep, dep_zlib, dep_rdkafka.partial_dependency(compile_args: true)], kwargs: cold_module)
-cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_common_dep)
+  dependencies: [cli_deps, sql_dep, dep_zlib], kwargs: cold_module)
+cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_deps)
 
 # All three programs are linked here, so that one directory of the build holds them.
 program_pyralog = executable('pyralog', 'pyralog.c', dependencies: cli_dep, install: true)

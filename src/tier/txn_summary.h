@@ -2,7 +2,7 @@
 /*
  * What a manifest says about the transactions in its objects. It tells `pyralog cluster attach`
  * which objects can hold part of a transaction that is incomplete in the store, so that the command
- * downloads only those (cli/cluster/attach_scan.h).
+ * downloads only those (admin/attach/scan.h).
  *
  * Each upload round continues the summary of the committed manifest. All functions are pure.
  */

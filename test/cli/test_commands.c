@@ -7,17 +7,16 @@
  * With cluster/test_doctor.py, covers admin/doctor.c, cli/cluster/doctor.c and
  * cli/cluster/bundle.c.
  *
- * cluster/test_backup.py covers cli/backup/backup.c, cli/backup/create.c, cli/backup/directory.c,
- * cli/backup/restore.c, cli/backup/runs.c and cli/backup/access.c. cluster/test_init.py covers
- * cli/cluster/init.c, cli/cluster/setup.c and security/certificate.c.
+ * cluster/test_backup.py covers cli/backup/backup.c, admin/backup/create.c, admin/backup/runs.c,
+ * admin/backup/directory.c, admin/backup/restore.c and admin/backup/access.c.
  *
- * cluster/test_migrate.py covers cli/migrate/acls.c, cli/migrate/command.c, cli/migrate/copy.c,
- * cli/migrate/groups.c, cli/migrate/migration.c, cli/migrate/source.c, cli/migrate/topics.c and
- * cli/migrate/verify.c. cluster/test_attach.py covers cli/cluster/attach.c.
+ * cluster/test_migrate.py covers cli/migrate/command.c, admin/migrate/acls.c, admin/migrate/copy.c,
+ * admin/migrate/groups.c, admin/migrate/migration.c, admin/migrate/source.c, admin/migrate/topics.c
+ * and admin/migrate/verify.c.
  *
  * cluster/test_transactions.py covers cli/data/txn.c, admin/transactions.c and
- * admin/diagnosis_transactions.c. cluster/test_whole_transactions.py covers cli/common/txn_cut.c,
- * cli/backup/commits.c, cli/backup/cut.c, cli/cluster/attach_scan.c and cli/cluster/attach_hide.c.
+ * admin/diagnosis_transactions.c. cluster/test_whole_transactions.py covers admin/txn_cut.c,
+ * admin/backup/commits.c, admin/backup/cut.c, admin/attach/scan.c and admin/attach/hide.c.
  *
  * cluster/test_users_cli.py covers admin/users.c, cli/access/acl.c, cli/access/user.c,
  * client/admin/access.c, client/login.c and client/profile.c.

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests `pyralog backup` on real nodes.
 
-Covers cli/backup, and the validation of restored batches.
+Covers admin/backup, and the validation of restored batches.
 """
 import contextlib
 import gzip

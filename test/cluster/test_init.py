@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests `pyralog cluster init` and `pyralog dev --secure`, by running nodes and clients with the files that they write.
 
-Covers cli/cluster/init.c, cli/cluster/setup.c and security/certificate.c.
+Covers cli/cluster/init.c, admin/setup/setup.c and security/certificate.c.
 """
 import contextlib
 import json

@@ -3,7 +3,7 @@
 
 The source needs TLS and a password, and the migration's user can only read.
 
-Covers cli/migrate.
+Covers admin/migrate.
 """
 import re
 import subprocess

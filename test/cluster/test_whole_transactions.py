@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A restore or `cluster attach` recovers each Kafka transaction completely or not at all.
 
-Covers cli/common/txn_cut.c, cli/backup/commits.c, cli/backup/cut.c, cli/cluster/attach_scan.c and cli/cluster/attach_hide.c.
+Covers admin/txn_cut.c, admin/backup/commits.c, admin/backup/cut.c, admin/attach/scan.c and admin/attach/hide.c.
 """
 import concurrent.futures
 import contextlib

@@ -11,11 +11,11 @@ test('crash', executable('test_crash',
 
 test('crash_log', executable('test_crash_log',
   'test_crash_log.c',
-  dependencies: [shard_case_dep, cli_dep]), kwargs: fault_test)
+  dependencies: [shard_case_dep, inspect_dep]), kwargs: fault_test)
 
 test('bypass', executable('test_bypass',
   'test_bypass.c',
-  dependencies: [shard_case_dep, cli_dep]), kwargs: fault_test)
+  dependencies: [shard_case_dep, inspect_dep]), kwargs: fault_test)
 
 test('replica', executable('test_replica',
   'test_replica.c',

@@ -7,8 +7,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "admin/inspect/datadir.h"
 #include "base/prng.h"
-#include "cli/log/datadir.h"
 #include "fault/shard_case.h"
 #include "io/full_io.h"
 #include "lib/case.h"

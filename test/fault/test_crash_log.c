@@ -4,7 +4,7 @@
  * flushes, rolls segments and writes checkpoints.
  *
  * Covers partition/log/epoch.c, partition/log/append_follower.c and partition/log/truncate.c. Also
- * covers partition/delete.c (a restored replica keeps its uncommitted batches) and cli/log/replay.c
+ * covers partition/delete.c (a restored replica keeps its uncommitted batches) and admin/inspect/replay.c
  * (the offline tools must see the same state as recovery).
  *
  * Each operation produces a state: the epoch of every offset, and the promised epoch. The WAL
@@ -17,9 +17,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "admin/inspect/datadir.h"
 #include "base/limits.h"
 #include "base/prng.h"
-#include "cli/log/datadir.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
 #include "partition/log/internal.h"

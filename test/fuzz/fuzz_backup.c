@@ -7,9 +7,9 @@
  */
 #include <inttypes.h>
 
+#include "admin/backup/internal.h"
 #include "base/checksum.h"
 #include "base/endian.h"
-#include "cli/backup/backup.h"
 #include "cli/commands.h"
 #include "fuzz/fake/cluster.h"
 #include "fuzz/fake/command.h"

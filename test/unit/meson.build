@@ -28,6 +28,7 @@ foreach directory : [
   'embed',
   'sql',
   'server',
+  'admin',
   'cli',
   'load',
 ]

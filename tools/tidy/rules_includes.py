@@ -2,7 +2,7 @@
 """Which module may include what: the project's modules, the system's headers, the libraries."""
 import re
 
-from .source import Problem
+from .source import ENGINES, Problem, component_of
 
 # R1. Each module and the modules it may include, as docs/architecture.md has them.
 _TO_3 = ["base", "record", "quorum", "wire", "config", "io", "stats", "trace", "wal", "segment",
@@ -11,6 +11,7 @@ _TO_4 = _TO_3 + ["partition"]
 _TO_5 = _TO_4 + ["kv", "tier"]
 _TO_6 = _TO_5 + ["security", "transport", "metadata", "group", "txn", "embed"]
 _TO_7 = _TO_6 + ["node"]
+_ADMIN = _TO_6 + ["client", "admin"]
 MAY_INCLUDE = {
     "base": [],
     "record": ["base"],
@@ -39,6 +40,12 @@ MAY_INCLUDE = {
     # client/table merges scans in the key order that kv defines.
     "client": ["base", "record", "wire", "security", "transport", "io", "kv"],
     "admin": _TO_6 + ["client"],
+    "admin/attach": _ADMIN + ["objstore"],
+    "admin/backup": _ADMIN + ["objstore", "cli"],
+    "admin/inspect": _ADMIN + ["node", "cli"],
+    "admin/migrate": _ADMIN + ["protocol", "admin/backup", "cli"],
+    "admin/rebalance": _ADMIN,
+    "admin/setup": _ADMIN + ["server"],
     "sql": ["base", "wire", "io", "client", "kv"],
     "protocol": _TO_7,
     "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol"],
@@ -46,7 +53,7 @@ MAY_INCLUDE = {
     "server": _TO_7 + ["client", "admin", "console", "protocol", "objstore"],
     # The load tool shares cli/common: argument parsing and formatting.
     "load": _TO_7 + ["client", "admin", "server", "cli"],
-    "cli": _TO_7 + ["client", "admin", "protocol", "server", "load", "sim", "objstore"],
+    "cli": _TO_7 + ENGINES + ["client", "admin", "protocol", "server", "load", "sim", "objstore"],
 }
 
 # R1. The subdirectories of src/partition, lowest first (see its README.md). Each may use only those
@@ -77,8 +84,8 @@ LIBRARY_MODULES = {
     "xxhash.h": ["base"], "isa-l.h": ["base"], "isa-l/": ["base", "record"],
     "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record", "profile", "cli"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
-    "cjson/": ["admin", "protocol/http", "cli", "load", "config", "security", "objstore"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
-    "sqlite3ext.h": ["sql"], "curl/": ["transport"], "librdkafka/": ["cli"], "microhttpd.h": ["server"], "openssl/": ["security"], "cjose/": ["security"],
+    "cjson/": ["admin", "admin/backup", "protocol/http", "cli", "load", "config", "security", "objstore"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
+    "sqlite3ext.h": ["sql"], "curl/": ["transport"], "librdkafka/": ["admin/migrate"], "microhttpd.h": ["server"], "openssl/": ["security"], "cjose/": ["security"],
 }
 
 
@@ -99,7 +106,7 @@ def include_table(tree):
             continue
         allowed = set(MAY_INCLUDE[module]) | {module}
         for line, name, is_system in source.includes():
-            target = name.split("/")[0]
+            target = component_of(name) if name.startswith("admin/") else name.split("/")[0]
             if is_system or target in ("pyralog.h", "pyralog") or target in allowed:
                 continue
             yield Problem(source.path, line, "R1", f"{module} may not include '{name}', only "

@@ -5,6 +5,15 @@ from pathlib import Path
 
 C_DIRECTORIES = ("include", "src", "test", "bench", "examples")
 
+# The engines behind the commands. Each is a library of its own, which a node does not link.
+ENGINES = [f"admin/{name}" for name in "attach backup inspect migrate rebalance setup".split()]
+
+
+def component_of(name):
+    """Return "wal" for wal/x.h. The engines and protocol/http (decision 0036) count as modules."""
+    directory = "/".join(name.split("/")[:2])
+    return directory if directory in ENGINES + ["protocol/http"] else name.split("/")[0]
+
 
 class Problem:
     """One finding: where, which rule, what is wrong and what to do instead."""
@@ -108,8 +117,8 @@ class Source:
         return parts[1] if parts[0] == "src" and len(parts) > 2 else ""
 
     def component(self):
-        """Return the module, except for protocol/http, which has rules of its own (decision 0036)."""
-        return "protocol/http" if self.path.startswith("src/protocol/http/") else self.module()
+        """Return the module, or the directory in it that has rules of its own."""
+        return component_of(self.path.removeprefix("src/")) if self.module() else ""
 
     def stem(self):
         return Path(self.path).stem

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/backup/backup.h"
-
 #include <string.h>
 
+#include "admin/backup/internal.h"
 #include "admin/format.h"
 #include "base/json.h"
 #include "base/time_units.h"

@@ -5,14 +5,14 @@
  * The command first makes this cluster the store's owner (node/tier/owner.h), and only then chooses
  * each partition's newest manifest (TIR-5, TIR-6). It copies that manifest to a key that sorts
  * after all manifests of the former owner, and creates the topic. The leaders continue from that
- * copy (node/tier/attach.h). The copy hides incomplete transactions (attach_scan.h). Every step can
+ * copy (node/tier/attach.h). The copy hides incomplete transactions (scan.h). Every step can
  * be repeated.
  */
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "admin/attach/scan.h"
 #include "admin/format.h"
-#include "cli/cluster/attach_scan.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
 #include "client/admin/topics.h"

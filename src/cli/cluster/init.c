@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog cluster init`: writes the files of a secure cluster (setup.h).
+ * `pyralog cluster init`: writes the files of a secure cluster (admin/setup/setup.h).
  *
  * The directory's file `arguments` has the options and hosts, one per line. --update appends to it,
  * so that a later node gets the same name, ports and paths as the first ones.
@@ -14,8 +14,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "admin/setup/setup.h"
 #include "base/limits.h"
-#include "cli/cluster/setup.h"
 #include "cli/commands.h"
 
 #define PACKAGE_DIR     "/etc/pyralog"

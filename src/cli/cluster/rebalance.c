@@ -11,10 +11,10 @@
 #include <unistd.h>
 
 #include "admin/format.h"
+#include "admin/rebalance/plan.h"
 #include "base/assert.h"
 #include "base/json.h"
 #include "base/time_units.h"
-#include "cli/cluster/rebalance_plan.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
 #include "cli/common/terminal.h"

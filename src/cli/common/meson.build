@@ -9,7 +9,6 @@ cli_common_lib = static_library('cli_common',
   'session.c',
   'terminal.c',
   'topic_print.c',
-  'txn_cut.c',
   include_directories: includes, implicit_include_directories: false,
   dependencies: [embed_dep, server_dep, client_dep, dep_threads, dep_cjson, dep_math], kwargs: cold_module)
 cli_common_dep = declare_dependency(link_with: cli_common_lib, include_directories: includes,

@@ -14,16 +14,16 @@
  * Each replica compacts its own segments. In compacted segments, the records that survive in both
  * replicas are compared by offset. The replicas are then also compared by key (compare_keys.c).
  */
-#include "cli/log/compare.h"
+#include "admin/inspect/compare.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "admin/format.h"
+#include "admin/inspect/cursor.h"
 #include "base/assert.h"
 #include "base/json.h"
-#include "cli/log/cursor.h"
 #include "record/iterator.h"
 
 enum {

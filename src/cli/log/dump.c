@@ -12,11 +12,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/inspect/cursor.h"
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/json.h"
 #include "cli/commands.h"
-#include "cli/log/cursor.h"
 #include "io/full_io.h"
 #include "segment/rebuild_index.h"
 

@@ -4,7 +4,7 @@
  */
 #pragma once
 
-#include "cli/log/datadir.h"
+#include "admin/inspect/datadir.h"
 #include "record/batch.h"
 
 struct dump_options {

@@ -10,9 +10,9 @@
 #include <stdlib.h>
 
 #include "admin/format.h"
+#include "admin/inspect/cursor.h"
 #include "base/assert.h"
 #include "base/json.h"
-#include "cli/log/cursor.h"
 #include "cli/log/dump.h"
 #include "record/compress.h"
 #include "record/control.h"

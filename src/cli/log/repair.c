@@ -21,10 +21,10 @@
 #include <stdlib.h>
 
 #include "admin/format.h"
+#include "admin/inspect/datadir.h"
 #include "base/assert.h"
 #include "base/json.h"
 #include "cli/commands.h"
-#include "cli/log/datadir.h"
 #include "node/identity.h"
 
 struct repair_options {

@@ -13,11 +13,11 @@
 #include <stdlib.h>
 
 #include "admin/format.h"
+#include "admin/inspect/compare.h"
+#include "admin/inspect/datadir.h"
 #include "base/assert.h"
 #include "base/json.h"
 #include "cli/commands.h"
-#include "cli/log/compare.h"
-#include "cli/log/datadir.h"
 
 struct verification {
     struct offline *offline;

@@ -4,6 +4,4 @@ test('cli', executable('test_cli',
   'test_diagnosis.c',
   'test_listing.c',
   'test_format.c',
-  'test_rebalance_plan.c',
-  dep_rdkafka.found() ? 'test_migrate_acls.c' : [],
-  dependencies: [cli_dep, case_dep, dep_rdkafka.partial_dependency(compile_args: true)]), protocol: 'tap', suite: 'unit')
+  dependencies: [cli_dep, case_dep]), protocol: 'tap', suite: 'unit')

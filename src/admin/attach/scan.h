@@ -1,0 +1,113 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Finds the committed transactions that the object store has only in part, and hides them.
+ *
+ * Each commit marker names the next tiered partition of its transaction (record/marker.h). If that
+ * partition has not saved the transaction's marker, the transaction joins the cut
+ * (admin/txn_cut.h). Batches whose own marker is not saved are hidden too. The scan covers
+ * all tiered topics, so topics that are attached separately get the same cut.
+ *
+ * Only recent objects are downloaded. A transaction cannot be missing from a partition if it ended
+ * before the `stable_ms` in that partition's summary (tier/txn_summary.h).
+ *
+ * To hide a transaction, the command copies the objects that hold it, and lists it as aborted in
+ * the copies. The nodes need no knowledge of this, and all offsets stay as they are.
+ */
+#pragma once
+
+#include "admin/txn_cut.h"
+#include "io/object_store.h"
+#include "tier/index.h"
+#include "tier/txn_summary.h"
+
+enum { SAVED_PATH_DEPTH_MAX = 64 };
+
+/* A committed transaction in one partition. */
+struct saved_txn {
+    struct marker marker; /* If it is not saved, only the producer id and `first` are set. */
+    bool has_marker;
+    struct offset_pair last; /* The marker's position, or the end of the saved records. */
+    int64_t time_ms;
+};
+
+struct saved_partition {
+    struct tier_index manifest; /* Points into `encoded`. */
+    struct bytes_mut encoded;
+    struct tier_txn_summary summary;
+    bool is_readable;     /* Its saved markers are known. */
+    const char *doubt;    /* Why some of its transactions may be recovered in part, or NULL. */
+    int64_t scanned_ms;   /* The scan has read the objects that are newer than this. */
+    int64_t checkable_ms; /* The markers since this time are in `latest`, if they were saved. */
+    cJSON *latest;        /* The latest transaction number of each producer. */
+    struct saved_txn *txns;
+    size_t txn_count;
+    size_t txn_capacity;
+};
+
+/* To start, set the first four fields and zero the others. */
+struct attach_scan {
+    struct io *io;
+    struct object_store *store;
+    uint32_t generation;      /* Of this cluster's claim on the store. */
+    uint32_t lost_generation; /* Of the lost cluster. Other clusters had the same producer ids. */
+
+    struct saved_partition *partitions;
+    size_t count;
+    size_t capacity;
+    cJSON *cut;
+    int64_t cut_ms;       /* When the oldest transaction in the cut ended. */
+    bool has_broken_ring; /* A marker names a partition whose markers are not known. */
+};
+
+/* The way from a manifest to one of its objects: first the pages, and last the object. */
+struct saved_path {
+    uint32_t depth;
+
+    struct saved_step {
+        struct tier_entry entry;
+        struct bytes_mut data; /* The whole page or object. */
+        struct tier_index index;
+    } * steps;
+};
+
+/** Add the partition with @manifest to @scan, which copies it. */
+void attach_scan_add(struct attach_scan *scan, const struct tier_index *manifest);
+
+/** Find the cut. A missing or damaged object only sets the `doubt` of the affected partitions. */
+MUST_CHECK enum pyr_err attach_scan_run(struct attach_scan *scan, struct pyr_error *reterr);
+
+/** After attach_scan_run(), return the partition @log, or NULL if it was not added. */
+struct saved_partition *attach_scan_find(const struct attach_scan *scan, const struct log_id *log);
+
+/** Return whether @txn has records that must be hidden. */
+bool attach_scan_hides(const struct attach_scan *scan, const struct saved_txn *txn);
+
+/** Free the memory of @scan. */
+void attach_scan_release(struct attach_scan *scan);
+
+/** Store copies of the objects of @partition in which its incomplete transactions are aborted, and
+ * make its manifest in memory refer to them. Repeating this writes the same objects. */
+MUST_CHECK enum pyr_err attach_hide(const struct attach_scan *scan,
+                                    struct saved_partition *partition,
+                                    struct pyr_error *reterr);
+
+/** Replace the manifest of @partition with a copy of @manifest that has @entries. */
+void saved_partition_set_manifest(struct saved_partition *partition,
+                                  const struct tier_index *manifest,
+                                  const struct tier_entry *entries);
+
+/** Return the entries of @index in an array, which the caller must free. */
+struct tier_entry *saved_index_entries(const struct tier_index *index);
+
+/** Download and verify the first object of @partition that matches @query into the zeroed @path.
+ * Its depth stays 0 if there is none. Unless @reads_object, download only the pages. The caller
+ * must call saved_path_release, even on failure. */
+MUST_CHECK enum pyr_err saved_path_load(const struct attach_scan *scan,
+                                        const struct saved_partition *partition,
+                                        struct tier_query query,
+                                        bool reads_object,
+                                        struct saved_path *path,
+                                        struct pyr_error *reterr);
+
+/** Free the memory of @path. */
+void saved_path_release(struct saved_path *path);

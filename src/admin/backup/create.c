@@ -1,0 +1,884 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog backup create`: reads each partition like a consumer that remembers its position.
+ *
+ * The manifest keeps the offset, leader epoch and compaction mark of the last fetch. The leader
+ * thus tells the next run, as it tells any consumer, if the log no longer continues what was read.
+ *
+ * A topic's entry has the field "is_partial" until it is copied and the run's cut is known
+ * (commits.h). When the run completes, such an entry is replaced by that of the previous run, so a
+ * complete manifest has only whole topics.
+ *
+ * Each thread takes the next partition, of whichever topic. Topics are completed in their order.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "admin/backup/commits.h"
+#include "admin/backup/internal.h"
+#include "admin/describe.h"
+#include "admin/format.h"
+#include "io/system.h"
+#include "metadata/topics.h"
+
+enum {
+    READ_BYTES_MAX = 4 << 20,
+    TXN_POLL_NS = 50000000,
+    PASSES_MAX = 5,            /* Each pass copies only what was written during the previous one. */
+    SAVE_INTERVAL_FACTOR = 10, /* Spend at most a tenth of the time on saving the manifest. */
+};
+
+/* The progress of copying one topic. */
+struct topic_copy {
+    const char *name;
+    const struct wire_topic *row;
+    struct client_topic *open;
+    cJSON *entry;
+    cJSON *last_started; /* The entry of a partition. */
+    uint32_t started_count;
+    uint32_t done_count;
+    struct backup_totals totals;
+    bool replaces; /* Discard the topic's old copy. */
+    /* CONDITION: the topic does not continue the entry. NOT_FOUND: it was just deleted. */
+    struct pyr_error error;
+};
+
+struct creation {
+    struct backup *backup;
+    cJSON *group_offsets; /* Maps each topic to the rows for its field "groups". */
+    cJSON *share_offsets; /* The same for "share_groups". */
+    cJSON *live;          /* Maps each topic of the cluster to its index in the metadata. */
+    cJSON *previous;      /* The manifest of the last complete run, or NULL. */
+    struct commit_search search;
+    uint64_t save_due_ns;
+    uint64_t txn_deadline_ns; /* No partition waits for an open transaction after this time. */
+    struct topic_copy *queue; /* Has space for each topic twice, because of --replace. */
+    uint32_t queued_count;
+    uint32_t started_count; /* Topics whose partitions have all been started. */
+    uint32_t done_count;
+    struct pyr_error error; /* Stops all threads. */
+};
+
+/* The progress of copying one partition. */
+struct copy {
+    const char *topic;
+    const struct wire_partition *row;
+    struct client_partition *partition;
+    cJSON *entry;
+    bool is_compacted;
+    bool has_transactions;   /* This run has copied a batch that may belong to one. */
+    int64_t goal;            /* The high watermark after the group offsets were read, or -1. */
+    struct wire_fetch fetch; /* The next fetch. */
+    int64_t batch_end;       /* No new batch may start below this offset. */
+    int64_t target;          /* Copy up to this offset; -1 before the first response. */
+    int64_t log_end;         /* The end of the log when `target` was set. */
+    int64_t log_start;
+    struct bytes_mut pending; /* Fetched batches that are not in a file yet. */
+    struct backup_totals totals;
+};
+
+static cJSON *hex_of(struct wire_uuid id)
+{
+    char text[(2 * sizeof id.value) + 1];
+    format_hex(id.value, sizeof id.value, text);
+    return cJSON_CreateString(text);
+}
+
+bool manifest_has_id(const cJSON *object, const char *name, struct wire_uuid id)
+{
+    cJSON *text = hex_of(id);
+    bool is_same = cJSON_Compare(manifest_get(object, name), text, true);
+    cJSON_Delete(text);
+    return is_same;
+}
+
+/* -- Partitions -- */
+
+/* Write the pending batches to a file, and record the position after them. */
+static enum pyr_err copy_flush(struct creation *creation,
+                               struct copy *copy,
+                               struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    struct bytes_mut batches = copy->pending;
+    if (batches.count > 0) {
+        TRY(backup_file_write(backup, copy->entry, batches, copy->fetch.offset, reterr));
+    }
+    copy->pending.count = 0;
+    if (copy->has_transactions) {
+        commits_expect(copy->entry);
+    }
+    manifest_set_number(copy->entry, "start", copy->log_start);
+    manifest_set_number(copy->entry, "end", copy->fetch.offset);
+    manifest_set_number(copy->entry, "epoch", copy->fetch.epoch);
+    manifest_set_number(copy->entry, "cleaned_to", copy->fetch.cleaned_to);
+    uint64_t start_ns = io_now_mono_ns(backup->session->io);
+    if (batches.count > 0 && start_ns >= creation->save_due_ns) {
+        TRY(manifest_save(backup, BACKUP_PARTIAL, false, reterr));
+        creation->save_due_ns =
+            start_ns + (SAVE_INTERVAL_FACTOR * (io_now_mono_ns(backup->session->io) - start_ns));
+    }
+    return PYR_OK;
+}
+
+/* Handle a fetch that was out of range. PYR_ERR_CONDITION: the log does not continue the copy. */
+static enum pyr_err copy_out_of_range(struct backup *backup,
+                                      struct copy *copy,
+                                      const struct wire_fetch_response *response,
+                                      struct pyr_error *reterr)
+{
+    int64_t offset = copy->fetch.offset;
+    if (offset >= response->offset_start) {
+        return err_set(reterr, PYR_ERR_CONDITION,
+                       response->has_diverged || offset > response->offset_end
+                           ? "the log was truncated, and lost records that the backup has below "
+                             "offset %" PRId64
+                           : "compaction removed tombstones after offset %" PRId64
+                             " before they were backed up",
+                       offset);
+    }
+    if (offset == 0) {
+        manifest_set_number(copy->entry, "first", response->offset_start);
+    } else {
+        struct pyr_error warning;
+        (void)err_set(&warning, PYR_ERR_OUT_OF_RANGE,
+                      "%s-%" PRIu32 ": offsets %" PRId64 " to %" PRId64
+                      " were deleted before they were backed up",
+                      copy->topic, copy->row->number, offset, response->offset_start - 1);
+        backup_warn(backup, &warning, false);
+    }
+    copy->fetch.offset = response->offset_start;
+    copy->fetch.epoch = 0;
+    copy->fetch.cleaned_to = INT64_MAX;
+    return PYR_OK;
+}
+
+/* Compaction clears the transactional flag, but keeps the producer id. */
+static bool may_have_transactions(const struct copy *copy, struct bytes batches)
+{
+    while (batches.count > 0) {
+        const struct batch_header header = batch_header_of(batches);
+        if (batch_is_transactional(&header) || (copy->is_compacted && header.producer_id >= 0)) {
+            return true;
+        }
+        batches = bytes_after(batches, header.bytes);
+    }
+    return false;
+}
+
+/* Add the batches of a successful fetch to the pending ones. Needs no lock. */
+static enum pyr_err copy_accept(struct copy *copy,
+                                const struct wire_message *message,
+                                struct pyr_error *reterr)
+{
+    const struct wire_fetch_response *response = &message->as.fetch_response;
+    struct bytes_mut *pending = &copy->pending;
+    struct batch_header last = {0};
+    TRY(backup_check_batches(&copy->totals, message->payload, &copy->batch_end, &last, reterr));
+    copy->has_transactions |= may_have_transactions(copy, message->payload);
+    if (message->payload.count > 0) {
+        uint8_t *grown = realloc(pending->data, pending->count + message->payload.count);
+        ASSERT(grown);
+        memcpy(grown + pending->count, message->payload.data, message->payload.count);
+        pending->data = grown;
+        pending->count += message->payload.count;
+    }
+    int64_t next = MAX(response->offset_next, copy->batch_end);
+    if (next > copy->fetch.offset) {
+        copy->fetch.offset = next;
+        copy->fetch.epoch = next == copy->batch_end ? last.epoch : 0;
+        copy->fetch.cleaned_to = response->cleaned_to;
+    }
+    /* Compaction may have removed a record because of one that was appended during this run. A
+     * compacted log is therefore read until a single response reaches its high watermark. */
+    if (copy->target < 0 || copy->is_compacted) {
+        copy->target = response->offset_committed;
+        copy->log_end = response->offset_end;
+    }
+    copy->log_start = MIN(response->offset_start, copy->fetch.offset);
+    return PYR_OK;
+}
+
+static enum pyr_err copy_step(struct creation *creation,
+                              struct copy *copy,
+                              struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    struct client_call call;
+    (void)pthread_mutex_unlock(&backup->lock);
+    enum pyr_err err = backup_fetch(backup, copy->partition, copy->fetch, &call, reterr);
+    struct log_id log = client_partition_log(backup->session->client, copy->partition);
+    if (err == PYR_ERR_NOT_FOUND || !log_id_equal(&log, &copy->row->log)) {
+        err = err_set(reterr, PYR_ERR_NOT_FOUND, "the topic was deleted during the backup");
+    } else if (err == PYR_OK) {
+        err = copy_accept(copy, &call.response, reterr);
+    }
+    (void)pthread_mutex_lock(&backup->lock);
+    if (err == PYR_ERR_OUT_OF_RANGE && call.response.kind == WIRE_FETCH_RESPONSE) {
+        err = copy_out_of_range(backup, copy, &call.response.as.fetch_response, reterr);
+    }
+    backup->totals.bytes += call.response.payload.count; /* For the progress bar. */
+    client_call_release(backup->session->client, &call);
+    return err;
+}
+
+/* Warn that an open transaction has kept the finished @copy from reaching its goal. */
+static void warn_held_back(struct backup *backup, const struct copy *copy)
+{
+    struct pyr_error warning;
+    (void)err_set(&warning, PYR_ERR_BUSY,
+                  "%s-%" PRIu32 ": stopped at an open transaction; offsets %" PRId64 " to %" PRId64
+                  " are not backed up yet; see pyralog txn list",
+                  copy->topic, copy->row->number, copy->fetch.offset, copy->goal - 1);
+    backup_warn(backup, &warning, false);
+}
+
+static enum pyr_err copy_to_stable_offset(struct creation *creation,
+                                          struct copy *copy,
+                                          struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    uint64_t deadline_ns = client_deadline_ns(backup->session->client, 0);
+
+    copy->target = -1;
+    while (copy->target < 0 || copy->fetch.offset < copy->target) {
+        int64_t before = copy->fetch.offset;
+        if (io_now_mono_ns(backup->session->io) > deadline_ns) {
+            return err_set(reterr, PYR_ERR_TIMEOUT, "timed out fetching offset %" PRId64, before);
+        }
+        if (creation->error.code != PYR_OK) {
+            return err_set(reterr, PYR_ERR_CLOSED,
+                           "stopped because another partition could not be copied");
+        }
+        TRY(copy_step(creation, copy, reterr));
+        if (copy->pending.count >= (size_t)backup->options.file_bytes) {
+            TRY(copy_flush(creation, copy, reterr));
+        }
+        deadline_ns = copy->fetch.offset > before ? client_deadline_ns(backup->session->client, 0)
+                                                  : deadline_ns;
+        backup_progress(backup,
+                        copy->fetch.offset > before || before >= copy->log_end ? "copying"
+                                                                               : "waiting for",
+                        copy->topic, 0);
+    }
+    return PYR_OK;
+}
+
+/* Continue @copy to its goal. Behind an open transaction, there may be committed output of a job
+ * whose input offsets the backup already has. */
+static enum pyr_err await_transactions(struct creation *creation,
+                                       struct copy *copy,
+                                       struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    for (long pause_ns = 0; copy->fetch.offset < copy->goal &&
+                            io_now_mono_ns(backup->session->io) < creation->txn_deadline_ns;
+         pause_ns = TXN_POLL_NS) {
+        (void)pthread_mutex_unlock(&backup->lock);
+        (void)nanosleep(&(struct timespec){.tv_nsec = pause_ns}, NULL);
+        (void)pthread_mutex_lock(&backup->lock);
+        TRY(copy_to_stable_offset(creation, copy, reterr));
+    }
+    if (copy->fetch.offset < copy->goal) {
+        warn_held_back(backup, copy);
+        creation->search.offsets_may_be_ahead = true;
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err copy_partition(struct creation *creation,
+                                   struct copy *copy,
+                                   struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    size_t file_bytes = (size_t)backup->options.file_bytes;
+
+    copy->batch_end = manifest_number(copy->entry, "end");
+    copy->fetch = (struct wire_fetch){
+        .offset = copy->batch_end,
+        .epoch = (int32_t)manifest_number(copy->entry, "epoch"),
+        .cleaned_to = copy->batch_end > 0 ? manifest_number(copy->entry, "cleaned_to") : INT64_MAX,
+        .bytes_max = file_bytes < READ_BYTES_MAX ? (uint32_t)file_bytes : READ_BYTES_MAX};
+    if (copy->fetch.epoch == 0 && copy->batch_end == manifest_number(copy->entry, "start")) {
+        /* The previous backup ended at the log start offset, which may lie inside a batch. */
+        copy->batch_end = 0;
+    }
+    TRY(copy_to_stable_offset(creation, copy, reterr));
+    copy->goal = copy->goal >= 0 ? copy->goal : copy->log_end;
+    TRY(await_transactions(creation, copy, reterr));
+    backup_progress(backup, "copying", copy->topic, 1);
+    return copy_flush(creation, copy, reterr);
+}
+
+/* -- Topics -- */
+
+static cJSON *topic_add(struct backup *backup, const char *name, const struct wire_topic *row)
+{
+    cJSON *topic =
+        manifest_set(manifest_get(backup->manifest, "topics"), name, cJSON_CreateObject());
+    manifest_set(topic, "id", hex_of(row->topic));
+    manifest_set(topic, "partitions", cJSON_CreateArray());
+    return topic;
+}
+
+static cJSON *partition_add(cJSON *topic, uint32_t number)
+{
+    cJSON *entry = manifest_set(manifest_get(topic, "partitions"), NULL, cJSON_CreateObject());
+    manifest_set_number(entry, "partition", number);
+    manifest_set_number(entry, "first", 0);
+    manifest_set(entry, "files", cJSON_CreateArray());
+    return entry;
+}
+
+static enum pyr_err topic_begin(struct backup *backup,
+                                struct topic_copy *topic,
+                                struct pyr_error *reterr)
+{
+    struct client *client = backup->session->client;
+    cJSON *entry = manifest_get(manifest_get(backup->manifest, "topics"), topic->name);
+
+    topic->entry = entry && !topic->replaces ? entry : topic_add(backup, topic->name, topic->row);
+    manifest_set(topic->entry, "is_partial", cJSON_CreateTrue());
+    if (!manifest_has_id(topic->entry, "id", topic->row->topic)) {
+        return err_set(reterr, PYR_ERR_CONDITION,
+                       "topic '%s' was deleted and created again since it was backed up",
+                       topic->name);
+    }
+    TRY(client_topic_open(client, topic->name, 0, &topic->open, reterr));
+    if (client_topic_partitions(client, topic->open) < topic->row->partition_count) {
+        return err_set(reterr, PYR_ERR_BUSY, "topic '%s' is being changed; run the command again",
+                       topic->name);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err topic_copy_partition(struct creation *creation,
+                                         struct topic_copy *topic,
+                                         uint32_t number,
+                                         struct pyr_error *reterr)
+{
+    if (number == 0) {
+        TRY(topic_begin(creation->backup, topic, reterr));
+    }
+    cJSON *entry =
+        number == 0 ? manifest_first(topic->entry, "partitions") : topic->last_started->next;
+    topic->last_started = entry ? entry : partition_add(topic->entry, number);
+    struct copy copy = {
+        .topic = topic->name,
+        .row = &topic->row->partitions[number],
+        .partition = client_topic_partition(creation->backup->session->client, topic->open, number),
+        .entry = topic->last_started,
+        .goal = commits_goal(&creation->search, topic->row, number),
+        .is_compacted = topic->row->settings.cleanup_policy != PYR_CLEANUP_DELETE};
+    commits_prepare(copy.entry);
+    enum pyr_err err = copy_partition(creation, &copy, reterr);
+    if (err == PYR_OK) {
+        err = commits_copy(&creation->search, topic->row, copy.partition, copy.entry, reterr);
+    }
+    free(copy.pending.data);
+    topic->totals.records += copy.totals.records;
+    topic->totals.bytes += copy.totals.bytes;
+    TRY_WRAP(err, reterr, "%s-%" PRIu32, topic->name, number);
+    return PYR_OK;
+}
+
+static void topic_complete(struct creation *creation, cJSON *topic, const struct wire_topic *row)
+{
+    struct backup *backup = creation->backup;
+    const char *name = topic->string;
+    cJSON *groups = cJSON_DetachItemFromObjectCaseSensitive(creation->group_offsets, name);
+    manifest_set(topic, "groups", groups ? groups : cJSON_CreateArray());
+    groups = cJSON_DetachItemFromObjectCaseSensitive(creation->share_offsets, name);
+    manifest_set(topic, "share_groups", groups ? groups : cJSON_CreateArray());
+    manifest_set(topic, "settings", manifest_of_settings(&row->settings));
+    manifest_set(topic, "configs", manifest_of_configs(row));
+    manifest_set(topic, "is_tiered", cJSON_CreateBool(topic_is_tiered(row)));
+    manifest_set_number(topic, "time_ms", io_now_wall_ms(backup->session->io));
+    manifest_set_number(topic, "run", manifest_number(backup->manifest, "run"));
+    ASSERT(creation->search.copied_count < creation->search.cluster->topic_count);
+    creation->search.copied[creation->search.copied_count++] = topic;
+    backup_report(backup, "copied", topic);
+}
+
+/* Complete @topic, whose partitions are done, or report why it is skipped or copied again. */
+static void topic_end(struct creation *creation, const struct topic_copy *topic)
+{
+    struct backup *backup = creation->backup;
+    bool may_replace = backup->options.may_replace && !topic->replaces;
+    enum pyr_err err = topic->error.code;
+    struct pyr_error notice;
+
+    if (err == PYR_OK) {
+        backup->totals = topic->totals;
+        topic_complete(creation, topic->entry, topic->row);
+    } else if (err == PYR_ERR_NOT_FOUND) {
+        (void)err_set(&notice, err, "skipping topic '%s', which was deleted during the backup",
+                      topic->name);
+        backup_warn(backup, &notice, backup->options.topics.count > 0);
+    } else if (err == PYR_ERR_CONDITION) {
+        (void)err_set(
+            &notice, err, "%s; %s", topic->error.message,
+            may_replace
+                ? "replacing its copy"
+                : "keeping its old copy; use a new directory, or --replace to discard that copy");
+        backup_warn(backup, &notice, !may_replace);
+    }
+    if (err == PYR_ERR_CONDITION && may_replace) {
+        creation->queue[creation->queued_count++] =
+            (struct topic_copy){.name = topic->name, .row = topic->row, .replaces = true};
+    }
+}
+
+/* Copy the next partition in the queue, or skip it after an error. */
+static void copy_next(struct creation *creation)
+{
+    struct topic_copy *topic = &creation->queue[creation->started_count];
+    uint32_t number = topic->started_count++;
+    struct pyr_error error = creation->error;
+
+    creation->started_count += topic->started_count == topic->row->partition_count;
+    if (topic->error.code == PYR_OK &&
+        (error.code != PYR_OK || topic_copy_partition(creation, topic, number, &error) != PYR_OK)) {
+        topic->error = error;
+        if (creation->error.code == PYR_OK && error.code != PYR_ERR_CONDITION &&
+            error.code != PYR_ERR_NOT_FOUND) {
+            creation->error = error;
+        }
+    }
+    if (++topic->done_count == topic->row->partition_count) {
+        client_topic_close(creation->backup->session->client, topic->open);
+    }
+    for (topic = &creation->queue[creation->done_count];
+         creation->done_count < creation->started_count &&
+         topic->done_count == topic->started_count;
+         creation->done_count++) {
+        topic_end(creation, topic++);
+    }
+}
+
+static void *copy_queue(void *ctx)
+{
+    struct creation *creation = ctx;
+    (void)pthread_mutex_lock(&creation->backup->lock);
+    while (creation->started_count < creation->queued_count) {
+        copy_next(creation);
+    }
+    (void)pthread_mutex_unlock(&creation->backup->lock);
+    return NULL;
+}
+
+static enum pyr_err copy_topics(struct creation *creation,
+                                const struct wire_metadata_response *cluster,
+                                struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    pthread_t threads[BACKUP_THREADS_MAX];
+    int64_t count = 0;
+
+    struct topic_copy *queue = calloc((2 * (size_t)cluster->topic_count) + 1, sizeof *queue);
+    ASSERT(queue);
+    creation->queue = queue;
+    creation->queued_count = creation->started_count = creation->done_count = 0;
+    for (const cJSON *topic = creation->live->child; topic; topic = topic->next) {
+        const struct wire_topic *row = &cluster->topics[topic->valueint];
+        if (backup_is_selected(backup, topic->string) && row->partition_count > 0) {
+            creation->queue[creation->queued_count++] =
+                (struct topic_copy){.name = topic->string, .row = row};
+        }
+    }
+    (void)pthread_mutex_unlock(&backup->lock);
+    while (count + 1 < backup->options.thread_count &&
+           kernel_thread_start(&threads[count], "pyr-backup", copy_queue, creation) == 0) {
+        count++;
+    }
+    (void)copy_queue(creation);
+    while (count > 0) {
+        (void)pthread_join(threads[--count], NULL);
+    }
+    (void)pthread_mutex_lock(&backup->lock);
+    free(queue);
+    *reterr = creation->error;
+    return reterr->code;
+}
+
+/* -- The run -- */
+
+static void add_group_offsets(cJSON *by_topic, const char *name, const struct pyr_group *group)
+{
+    for (size_t index = 0; index < group->partition_count; index++) {
+        const struct pyr_group_partition *row = &group->partitions[index];
+        cJSON *rows = manifest_get(by_topic, row->topic);
+        if (row->offset >= 0) {
+            rows = rows ? rows : manifest_set(by_topic, row->topic, cJSON_CreateArray());
+            cJSON *entry = manifest_set(rows, NULL, cJSON_CreateObject());
+            manifest_set(entry, "group", cJSON_CreateString(name));
+            manifest_set_number(entry, "partition", row->partition);
+            manifest_set_number(entry, "offset", row->offset);
+        }
+    }
+}
+
+/* Group offsets are read before the records, so that they do not point past the backup's end. */
+static enum pyr_err read_group_offsets(struct creation *creation, struct pyr_error *reterr)
+{
+    struct pyr_client *client = creation->backup->session->api;
+    struct pyr_groups *groups = NULL;
+
+    cJSON_Delete(creation->group_offsets);
+    cJSON_Delete(creation->share_offsets);
+    creation->group_offsets = cJSON_CreateObject();
+    creation->share_offsets = cJSON_CreateObject();
+    ASSERT(creation->group_offsets && creation->share_offsets);
+    enum pyr_err err = pyr_groups_read(client, &groups, reterr);
+    for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
+        struct pyr_group *group = NULL;
+        err = pyr_group_read(client, groups->groups[index].name, &group, reterr);
+        if (err == PYR_OK) {
+            add_group_offsets(group->type == PYR_GROUP_SHARE ? creation->share_offsets
+                                                             : creation->group_offsets,
+                              groups->groups[index].name, group);
+        }
+        pyr_group_free(group);
+        err = err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
+    }
+    pyr_groups_free(groups);
+    return err;
+}
+
+/* Return the offset for the group and partition of @row in @topic, which may be NULL, or 0. */
+static int64_t find_group_offset(const cJSON *topic, const cJSON *row)
+{
+    for (const cJSON *other = manifest_first(topic, "groups"); other; other = other->next) {
+        if (manifest_number(other, "partition") == manifest_number(row, "partition") &&
+            strcmp(manifest_text(other, "group"), manifest_text(row, "group")) == 0) {
+            return manifest_number(other, "offset");
+        }
+    }
+    return 0;
+}
+
+/* Move the group offsets back to those of the previous run, whose output the backup has. */
+static void rewind_group_offsets(const struct creation *creation)
+{
+    const cJSON *old_topics = manifest_get(creation->previous, "topics");
+    bool has_moved = false;
+
+    for (size_t index = 0; index < creation->search.copied_count; index++) {
+        const cJSON *topic = creation->search.copied[index];
+        const cJSON *old = manifest_get(old_topics, topic->string);
+        bool is_same = cJSON_Compare(manifest_get(old, "id"), manifest_get(topic, "id"), true);
+        for (cJSON *row = manifest_first(topic, "groups"); row; row = row->next) {
+            int64_t offset = find_group_offset(is_same ? old : NULL, row);
+            int64_t current = manifest_number(row, "offset");
+            manifest_set_number(row, "offset", MIN(offset, current));
+            has_moved |= offset < current;
+        }
+    }
+    if (has_moved) {
+        struct pyr_error warning;
+        (void)err_set(
+            &warning, PYR_ERR_BUSY,
+            "an open transaction may hold back the output of a job, so this run keeps the previous "
+            "run's group offsets; a group that had none will start from the beginning");
+        backup_warn(creation->backup, &warning, false);
+    }
+}
+
+static enum pyr_err copy_group_configs(struct backup *backup, struct pyr_error *reterr)
+{
+    struct wire_message message = {.kind = WIRE_GROUP_CONFIG_LIST};
+    struct client_call call = {0};
+    const struct wire_group_config_response *list = &call.response.as.group_config_response;
+    enum pyr_err err = client_run(backup->session->client, NULL, &message, &call, reterr);
+    cJSON *groups = manifest_set(backup->manifest, "group_configs", cJSON_CreateObject());
+    cJSON *group = NULL;
+
+    for (uint32_t index = 0; err == PYR_OK && index < list->row_count; index++) {
+        const struct wire_group_setting *row = &list->rows[index];
+        char name[UINT8_MAX + 1];
+        char value[UINT8_MAX + 1];
+        if (index == 0 || !bytes_equal(row->group, row[-1].group)) {
+            (void)snprintf(name, sizeof name, "%.*s", (int)row->group.count,
+                           (const char *)row->group.data);
+            group = manifest_set(groups, name, cJSON_CreateObject());
+        }
+        (void)snprintf(name, sizeof name, "%.*s", (int)row->name.count,
+                       (const char *)row->name.data);
+        (void)snprintf(value, sizeof value, "%.*s", (int)row->value.count,
+                       (const char *)row->value.data);
+        manifest_set(group, name, cJSON_CreateString(value));
+    }
+    client_call_release(backup->session->client, &call);
+    return err == PYR_ERR_UNSUPPORTED ? PYR_OK : err; /* Older nodes have no group settings. */
+}
+
+/* Start the manifest of a new backup, in a directory that has no other files. */
+static enum pyr_err manifest_begin(struct backup *backup,
+                                   struct wire_uuid cluster,
+                                   struct pyr_error *reterr)
+{
+    char keys[3][OBJECT_KEY_BYTES] = {0};
+    struct object_request request = {.verb = OBJECT_LIST, .data = {(uint8_t *)keys, sizeof keys}};
+    TRY(object_store_call(backup->store, &request, reterr));
+    for (size_t index = 0; index < request.count; index++) {
+        if (strcmp(keys[index], "lock") != 0 && strcmp(keys[index], "manifest.tmp") != 0) {
+            return err_set(reterr, PYR_ERR_EXISTS,
+                           "'%s' has no " BACKUP_MANIFEST
+                           ", and cannot hold a new backup because it is not empty",
+                           backup->store->url);
+        }
+    }
+    backup->manifest = cJSON_CreateObject();
+    manifest_set_number(backup->manifest, "format", BACKUP_FORMAT);
+    manifest_set(backup->manifest, "cluster", hex_of(cluster));
+    manifest_set_number(backup->manifest, "next_file", 0);
+    manifest_set(backup->manifest, "topics", cJSON_CreateObject());
+    return manifest_save(backup, BACKUP_PARTIAL, false, reterr);
+}
+
+/* Load the manifest to continue from, and into *@ret_previous that of the last complete run. */
+static enum pyr_err manifest_open(struct backup *backup,
+                                  struct wire_uuid cluster,
+                                  cJSON **ret_previous,
+                                  struct pyr_error *reterr)
+{
+    enum pyr_err err = manifest_load_run(backup, 0, ret_previous, reterr);
+    int64_t last = manifest_number(*ret_previous, "run");
+    if (err == PYR_OK || err == PYR_ERR_NOT_FOUND) {
+        err = manifest_load(backup, BACKUP_PARTIAL, &backup->manifest, reterr);
+    }
+    TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
+    /* The progress of an earlier run may name files that have been removed. */
+    if (*ret_previous && manifest_number(backup->manifest, "run") != last + 1) {
+        cJSON_Delete(backup->manifest);
+        backup->manifest = cJSON_Duplicate(*ret_previous, true);
+        ASSERT(backup->manifest);
+    } else if (!backup->manifest) {
+        TRY(manifest_begin(backup, cluster, reterr));
+    }
+    if (!manifest_has_id(backup->manifest, "cluster", cluster)) {
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "'%s' holds a backup of another cluster; use a new directory",
+                       backup->store->url);
+    }
+    if (*ret_previous && last == 0) { /* A backup of version 0.1.0 becomes run 1. */
+        manifest_set_number(backup->manifest, "run", ++last);
+        TRY(manifest_commit(backup, reterr));
+    }
+    int64_t keep = backup->options.keep_count;
+    manifest_set_number(backup->manifest, "keep",
+                        keep > 0 ? keep : manifest_number(*ret_previous, "keep"));
+    manifest_set_number(backup->manifest, "run", last + 1);
+    return PYR_OK;
+}
+
+/* Drop the files of @owner that have only records below @start. */
+static void prune_files(cJSON *owner, int64_t start)
+{
+    size_t seen = 0;
+    size_t count = 0;
+    for (const cJSON *file = manifest_first(owner, "files"); file; file = file->next) {
+        seen++;
+        /* Version 0.1.0 did not record where a file ends. */
+        count = manifest_number(manifest_get(file, "end") ? file : owner, "end") <= start ? seen
+                                                                                          : count;
+    }
+    for (; count > 0; count--) {
+        cJSON_DeleteItemFromArray(manifest_get(owner, "files"), 0);
+    }
+}
+
+static void prune_partition(cJSON *partition)
+{
+    int64_t start = manifest_number(partition, "start");
+    prune_files(partition, start);
+    prune_files(manifest_get(partition, "commits"), start);
+    manifest_set_number(partition, "first", start);
+}
+
+/* Leave the topics and records that the cluster has deleted to the earlier runs. */
+static void prune_topics(const struct backup *backup, cJSON *topics, const cJSON *live)
+{
+    for (cJSON *topic = topics->child, *next = NULL; topic; topic = next) {
+        next = topic->next;
+        if (!backup_is_selected(backup, topic->string)) {
+            continue;
+        }
+        for (cJSON *one = manifest_first(topic, "partitions"); one; one = one->next) {
+            prune_partition(one);
+        }
+        if (backup->is_superuser && !manifest_get(live, topic->string)) {
+            cJSON_Delete(cJSON_DetachItemViaPointer(topics, topic));
+        }
+    }
+}
+
+/* Complete the run. @live has a field for each topic of the cluster. */
+static enum pyr_err manifest_complete(struct backup *backup,
+                                      cJSON *previous,
+                                      const cJSON *live,
+                                      struct pyr_error *reterr)
+{
+    cJSON *topics = manifest_get(backup->manifest, "topics");
+    for (cJSON *topic = topics->child, *next = NULL; topic; topic = next) {
+        next = topic->next;
+        if (manifest_get(topic, "is_partial")) {
+            cJSON *old = cJSON_DetachItemFromObjectCaseSensitive(manifest_get(previous, "topics"),
+                                                                 topic->string);
+            cJSON_Delete(cJSON_DetachItemViaPointer(topics, topic));
+            (void)cJSON_AddItemToArray(topics, old); /* It keeps its name, and may be NULL. */
+        }
+    }
+    for (cJSON *topic = topics->child; topic; topic = topic->next) {
+        manifest_set(topic, "is_deleted", cJSON_CreateBool(!manifest_get(live, topic->string)));
+    }
+    if (manifest_number(backup->manifest, "keep") > 0) {
+        prune_topics(backup, topics, live);
+    }
+    manifest_set_number(backup->manifest, "time_ms", io_now_wall_ms(backup->session->io));
+    TRY(manifest_commit(backup, reterr));
+    return backup_remove_unused(backup, reterr);
+}
+
+/* Add a field with its index in @cluster to @live for each topic that a backup can hold. */
+static enum pyr_err list_topics(struct backup *backup,
+                                const struct wire_metadata_response *cluster,
+                                cJSON *live,
+                                struct pyr_error *reterr)
+{
+    const struct args_list *names = &backup->options.topics;
+    for (uint32_t index = 0; index < cluster->topic_count; index++) {
+        const struct wire_topic *row = &cluster->topics[index];
+        char name[TOPIC_NAME_BYTES_MAX + 1];
+        (void)snprintf(name, sizeof name, "%.*s", (int)row->name.count,
+                       (const char *)row->name.data);
+        if (!cluster_topic_is_internal(row->name)) {
+            manifest_set_number(live, name, index);
+            backup->progress_total += backup_is_selected(backup, name) ? row->partition_count : 0;
+        }
+    }
+    for (size_t index = 0; index < names->count; index++) {
+        if (!manifest_get(live, names->texts[index])) {
+            return err_set(reterr, PYR_ERR_NOT_FOUND,
+                           "topic '%s' not found; see pyralog topic list", names->texts[index]);
+        }
+    }
+    return PYR_OK;
+}
+
+/* Copy the group offsets and the new records, and find the transactions that are incomplete. */
+static enum pyr_err copy_pass(struct creation *creation,
+                              const struct wire_metadata_response *cluster,
+                              struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    struct commit_search *search = &creation->search;
+    uint64_t wait_ns = (uint64_t)backup->options.txn_wait_ns;
+
+    commits_release(search);
+    *search = (struct commit_search){.backup = backup, .cluster = cluster, .live = creation->live};
+    TRY(read_group_offsets(creation, reterr));
+    TRY(commits_begin(search, reterr));
+    creation->txn_deadline_ns = io_now_mono_ns(backup->session->io) + wait_ns;
+    TRY(copy_topics(creation, cluster, reterr));
+    /* A pass that has already waited in vain does not wait again. */
+    search->deadline_ns =
+        search->offsets_may_be_ahead ? 0 : io_now_mono_ns(backup->session->io) + wait_ns;
+    return commits_end(search, reterr);
+}
+
+/* Copy until a restore can leave out all incomplete transactions. */
+static enum pyr_err copy_until_whole(struct creation *creation,
+                                     const struct wire_metadata_response *cluster,
+                                     struct pyr_error *reterr)
+{
+    struct commit_search *search = &creation->search;
+
+    TRY(copy_pass(creation, cluster, reterr));
+    for (int count = 1; search->obstacle.code != PYR_OK; count++) {
+        struct pyr_error notice;
+        if (count == PASSES_MAX || search->offsets_may_be_ahead) {
+            TRY(manifest_save(creation->backup, BACKUP_PARTIAL, false, reterr));
+            return err_set(
+                reterr, PYR_ERR_BUSY,
+                "%s; end any stuck transaction (see pyralog txn list), and run the command again",
+                search->obstacle.message);
+        }
+        (void)err_set(&notice, PYR_ERR_BUSY, "%s; copying the newer records too",
+                      search->obstacle.message);
+        backup_warn(creation->backup, &notice, false);
+        creation->backup->progress_done = 0;
+        TRY(copy_pass(creation, cluster, reterr));
+    }
+    if (search->offsets_may_be_ahead) {
+        rewind_group_offsets(creation);
+    }
+    for (size_t index = 0; index < search->copied_count; index++) {
+        cJSON_DeleteItemFromObjectCaseSensitive(search->copied[index], "is_partial");
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *reterr)
+{
+    struct backup *backup = creation->backup;
+    TRY(cli_get_metadata(backup->session, NULL, reterr));
+    const struct wire_metadata_response *cluster = backup->session->metadata;
+
+    TRY(list_topics(backup, cluster, creation->live, reterr));
+    TRY(manifest_open(backup, cluster->cluster, &creation->previous, reterr));
+    TRY(backup->options.may_repair ? backup_discard_damaged(backup, reterr) : PYR_OK);
+    TRY(copy_group_configs(backup, reterr));
+    TRY(copy_until_whole(creation, cluster, reterr));
+    if (backup->options.topics.count == 0) {
+        TRY(backup_access_copy(backup, reterr));
+    }
+    return manifest_complete(backup, creation->previous, creation->live, reterr);
+}
+
+/* Create the directory @dir if it is missing, and lock it. */
+static enum pyr_err lock_directory(struct io *io,
+                                   const char *dir,
+                                   struct io_file **ret_lock,
+                                   struct pyr_error *reterr)
+{
+    char path[PATH_BYTES_MAX];
+    int64_t holder = 0;
+
+    int error = io_create_dir(io, dir);
+    if (error == 0 || error == EEXIST) {
+        (void)snprintf(path, sizeof path, "%s/..", dir);
+        error = io_sync_dir(io, path);
+        (void)snprintf(path, sizeof path, "%s/lock", dir);
+        error = error == 0 || error == EACCES ? io_lock(io, path, &holder, ret_lock) : error;
+    }
+    if (error == EWOULDBLOCK) {
+        return err_set(reterr, PYR_ERR_LOCKED,
+                       "process %" PRId64 " is already writing a backup to '%s'", holder, dir);
+    }
+    return err_check_errno(reterr, error, "cannot write to '%s'", dir);
+}
+
+enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
+{
+    struct io *io = backup->session->io;
+    struct io_file *lock = NULL;
+    if (!backup->is_s3) {
+        TRY(lock_directory(io, backup->store->url, &lock, reterr));
+    }
+    struct creation creation = {.backup = backup, .live = cJSON_CreateObject()};
+    ASSERT(creation.live);
+    (void)pthread_mutex_lock(&backup->lock);
+    enum pyr_err err = copy_cluster(&creation, reterr);
+    (void)pthread_mutex_unlock(&backup->lock);
+    commits_release(&creation.search);
+    cJSON_Delete(creation.group_offsets);
+    cJSON_Delete(creation.share_offsets);
+    cJSON_Delete(creation.previous);
+    cJSON_Delete(creation.live);
+    io_close(io, lock);
+    return err;
+}

@@ -1,0 +1,11 @@
+# SPDX-License-Identifier: Apache-2.0
+backup_deps = [engine_dep, objstore_dep]
+backup_dep = declare_dependency(dependencies: backup_deps, link_with: static_library('backup',
+  'access.c',
+  'commits.c',
+  'create.c',
+  'cut.c',
+  'directory.c',
+  'restore.c',
+  'runs.c',
+  implicit_include_directories: false, dependencies: backup_deps, kwargs: cold_module))

@@ -1,0 +1,663 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog backup restore`: appends the batches of a backup at their original offsets.
+ *
+ * A topic is created as a plain log that deletes nothing, and gets its real settings, which may
+ * make it a table, once it has all its records. Empty batches fill the offsets that have no batch
+ * in the backup. Every append is conditional on the log's end, so a retry, a failover or another
+ * writer cannot put a record at a wrong offset.
+ *
+ * The log's end is also the only record of progress. The same backup always yields the same
+ * batches, so a resumed restore skips those below the end, after it has compared the last one.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "admin/backup/cut.h"
+#include "admin/backup/internal.h"
+#include "client/admin/groups.h"
+#include "client/admin/topics.h"
+#include "io/io.h"
+#include "metadata/group_config.h"
+#include "record/validate.h"
+
+enum {
+    WIRE_ACKS_RESTORE = 3,
+    WIRE_COMPRESSION_NONE = 1,
+    CONFIGS_MAX = 2 * TOPIC_CONFIG_COUNT, /* A newer version may have more settings. */
+    RESTORE_BATCHES_MAX = 128,
+    WINDOW_BYTES_MAX = 4 << 20,
+    RETRY_PAUSE_NS = 20000000,
+};
+
+/* Appends the batches of one partition, a window at a time. */
+struct writer {
+    struct backup *backup;
+    struct client_partition *partition;
+    struct backup_cut *cut;
+    int64_t start;  /* The log start offset to restore. */
+    int64_t offset; /* The end of the batches that were sent, skipped or put in the window. */
+    int64_t found;  /* The log's end when this run began. */
+    bool has_reached_time; /* A batch was newer than --until. */
+    uint32_t count;
+    size_t bytes;
+    struct bytes batches[RESTORE_BATCHES_MAX];
+    uint8_t gaps[RESTORE_BATCHES_MAX][BATCH_HEADER_BYTES];
+    struct client_request requests[RESTORE_BATCHES_MAX];
+};
+
+/* -- Appending -- */
+
+static enum pyr_err fail_foreign(int64_t end, struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_FOREIGN,
+                   "the log has records below offset %" PRId64
+                   " that this restore did not write; delete the topic, or restore only the others "
+                   "with --topic",
+                   end);
+}
+
+/* Check that the log has @batch, unless that batch is below the log start. */
+static enum pyr_err compare_batch(struct writer *writer,
+                                  struct bytes batch,
+                                  struct pyr_error *reterr)
+{
+    const struct batch_header own = batch_header_of(batch);
+    const struct wire_fetch fetch = {.offset = batch_offset_last(&own),
+                                     .bytes_max = 1,
+                                     .cleaned_to = INT64_MAX};
+    struct batch_header found;
+    struct client_call call;
+    enum pyr_err err = backup_fetch(writer->backup, writer->partition, fetch, &call, reterr);
+    struct bytes data = call.response.payload;
+    if (err == PYR_OK &&
+        (batch_header_read(data, &found, NULL) != PYR_OK || found.base_offset != own.base_offset ||
+         found.base_timestamp != own.base_timestamp ||
+         !bytes_equal(batch_records(data, &found), batch_records(batch, &own)))) {
+        err = fail_foreign(batch_offset_end(&own), reterr);
+    }
+    client_call_release(writer->backup->session->client, &call);
+    return err == PYR_ERR_OUT_OF_RANGE ? PYR_OK : err;
+}
+
+struct client_request backup_append_request(struct client *client,
+                                            struct client_partition *partition,
+                                            struct client_stream *stream,
+                                            struct bytes batch)
+{
+    return (struct client_request){
+        .call = {.target = CLIENT_LEADER,
+                 .partition = partition,
+                 .stream = stream,
+                 .is_idempotent = true},
+        .message = {.kind = WIRE_PRODUCE,
+                    .payload = batch,
+                    .as.produce = {.log = client_partition_log(client, partition),
+                                   .acks = WIRE_ACKS_RESTORE,
+                                   .timeout_ms = client_request_timeout_ms(client),
+                                   .token = -1,
+                                   .expected_end = batch_header_of(batch).base_offset}}};
+}
+
+/* Send the window from batch *@first on, and advance *@first past the batches that succeed. */
+static enum pyr_err send_restored_batches(struct writer *writer,
+                                          uint32_t *first,
+                                          struct pyr_error *reterr)
+{
+    struct client *client = writer->backup->session->client;
+    struct client_stream stream = {0};
+    uint32_t count = writer->count - *first;
+    enum pyr_err err = PYR_OK;
+
+    for (uint32_t index = 0; index < count; index++) {
+        writer->requests[index] = backup_append_request(client, writer->partition, &stream,
+                                                        writer->batches[*first + index]);
+    }
+    client_call_sync_all(client, writer->requests, count);
+    for (uint32_t index = 0; index < count; index++) {
+        struct client_call *call = &writer->requests[index].call;
+        if (err == PYR_OK && call->error.code != PYR_OK) {
+            *reterr = call->error;
+            err = reterr->code;
+        } else if (err == PYR_OK) {
+            ++*first;
+        }
+        client_call_release(client, call);
+    }
+    return err;
+}
+
+/* Advance *@first past the batches that the log has, although their appends seemed to fail. */
+static enum pyr_err window_skip_committed(struct writer *writer,
+                                          uint32_t *first,
+                                          struct pyr_error *reterr)
+{
+    int64_t end = 0;
+    uint32_t before = *first;
+    TRY(client_find_offset(writer->backup->session->client, writer->partition, CLIENT_POSITION_END,
+                           0, &end, reterr));
+    while (*first < writer->count && batch_header_of(writer->batches[*first]).base_offset < end) {
+        ++*first;
+    }
+    if (*first > before) {
+        TRY(compare_batch(writer, writer->batches[*first - 1], reterr));
+    }
+    return PYR_OK;
+}
+
+/* Append the batches of the window. Retry until there has been no progress for --timeout. */
+static enum pyr_err window_flush(struct writer *writer, struct pyr_error *reterr)
+{
+    struct cli_session *session = writer->backup->session;
+    uint64_t deadline_ns = client_deadline_ns(session->client, 0);
+    enum pyr_err err = PYR_OK;
+
+    for (uint32_t first = 0; first < writer->count && err == PYR_OK;) {
+        uint32_t before = first;
+        err = send_restored_batches(writer, &first, reterr);
+        bool may_retry = err == PYR_ERR_CONDITION || err == PYR_ERR_TIMEOUT ||
+                         err == PYR_ERR_BUSY || err == PYR_ERR_NOT_LEADER ||
+                         err == PYR_ERR_DISK_FULL; /* Uploads of a tiered topic free space. */
+        if (may_retry && (first > before || io_now_mono_ns(session->io) < deadline_ns)) {
+            (void)nanosleep(&(struct timespec){.tv_nsec = RETRY_PAUSE_NS}, NULL);
+            err = window_skip_committed(writer, &first, reterr);
+        }
+        deadline_ns = first > before ? client_deadline_ns(session->client, 0) : deadline_ns;
+    }
+    writer->count = 0;
+    writer->bytes = 0;
+    return err;
+}
+
+/* Add @batch, which starts at writer->offset and must stay valid until the window is flushed. */
+static enum pyr_err writer_add(struct writer *writer, struct bytes batch, struct pyr_error *reterr)
+{
+    const struct batch_header header = batch_header_of(batch);
+    ASSERT(header.base_offset == writer->offset);
+
+    writer->offset = batch_offset_end(&header);
+    if (writer->offset < writer->found) {
+        return PYR_OK;
+    }
+    if (writer->offset == writer->found) {
+        return compare_batch(writer, batch, reterr);
+    }
+    if (header.base_offset < writer->found) {
+        return fail_foreign(writer->found, reterr);
+    }
+    writer->backup->totals.records += (uint64_t)header.record_count;
+    writer->backup->totals.bytes += batch.count;
+    writer->batches[writer->count++] = batch;
+    writer->bytes += batch.count;
+    if (writer->count == RESTORE_BATCHES_MAX || writer->bytes >= WINDOW_BYTES_MAX) {
+        TRY(window_flush(writer, reterr));
+    }
+    return PYR_OK;
+}
+
+/* Add empty batches up to @offset. */
+static enum pyr_err writer_skip_to(struct writer *writer, int64_t offset, struct pyr_error *reterr)
+{
+    while (writer->offset < offset) {
+        struct bytes_mut gap = {writer->gaps[writer->count], BATCH_HEADER_BYTES};
+        (void)batch_build_gap(gap, writer->offset, offset);
+        TRY(writer_add(writer, (struct bytes){gap.data, gap.count}, reterr));
+    }
+    return PYR_OK;
+}
+
+/* -- Partitions -- */
+
+static enum pyr_err restore_batches(struct writer *writer,
+                                    struct bytes_mut data,
+                                    struct pyr_error *reterr)
+{
+    for (size_t at = 0; at < data.count && !writer->has_reached_time;) {
+        struct batch_header header =
+            batch_header_of((struct bytes){data.data + at, data.count - at});
+        struct bytes_mut batch = {data.data + at, header.bytes};
+        at += header.bytes;
+        if (header.record_count == 0 || batch_offset_end(&header) <= writer->start) {
+            continue;
+        }
+        writer->has_reached_time = header.max_timestamp > writer->backup->until_ms;
+        writer->cut->has_reached_time |= writer->has_reached_time;
+        if (!writer->has_reached_time && !cut_excludes(writer->cut, &header)) {
+            /* The new cluster issues the same producer IDs to other producers. */
+            header.producer_id = BATCH_PRODUCER_NONE;
+            header.producer_epoch = -1;
+            header.base_sequence = -1;
+            header.attributes &= BATCH_ATTRIBUTE_CODEC_MASK | BATCH_ATTRIBUTE_APPEND_TIME;
+            batch_seal(batch, &header);
+            TRY(writer_skip_to(writer, header.base_offset, reterr));
+            TRY(writer_add(writer, (struct bytes){batch.data, batch.count}, reterr));
+        }
+    }
+    return window_flush(writer, reterr);
+}
+
+static enum pyr_err restore_file(struct writer *writer, const cJSON *file, struct pyr_error *reterr)
+{
+    struct bytes_mut data = {0};
+    TRY(backup_file_read(writer->backup, file, &data, reterr));
+    enum pyr_err err = restore_batches(writer, data, reterr);
+    io_free(writer->backup->session->io, data.data);
+    return err;
+}
+
+/* Restore the manifest's entry @partition, and set its start and end to those of the new log. */
+static enum pyr_err restore_partition(struct writer *writer,
+                                      const char *topic,
+                                      cJSON *partition,
+                                      struct pyr_error *reterr)
+{
+    struct backup *backup = writer->backup;
+    struct client *client = backup->session->client;
+    int64_t start = 0;
+
+    writer->start =
+        manifest_number(partition, backup->options.includes_deleted ? "first" : "start");
+    writer->offset = 0;
+    writer->has_reached_time = false;
+    TRY(client_find_offset(client, writer->partition, CLIENT_POSITION_END, 0, &writer->found,
+                           reterr));
+    for (const cJSON *file = manifest_first(partition, "files"); file; file = file->next) {
+        if (!writer->has_reached_time) {
+            TRY(restore_file(writer, file, reterr));
+        }
+        backup_progress(backup, "restoring", topic, 1);
+    }
+    int64_t end = writer->has_reached_time ? writer->start : manifest_number(partition, "end");
+    TRY(writer_skip_to(writer, end, reterr));
+    TRY(window_flush(writer, reterr));
+    if (writer->found > writer->offset) {
+        return fail_foreign(writer->found, reterr);
+    }
+    if (writer->start > 0) {
+        TRY(client_find_offset(client, writer->partition, CLIENT_POSITION_START, 0, &start,
+                               reterr));
+    }
+    if (start < writer->start) {
+        TRY(client_trim(client, writer->partition, writer->start, reterr));
+    }
+    manifest_set_number(partition, "start", writer->start);
+    manifest_set_number(partition, "end", writer->offset);
+    return PYR_OK;
+}
+
+/* -- Topics -- */
+
+static void warn_about_group(struct backup *backup, const char *topic, struct pyr_error *error)
+{
+    bool has_members = error->code == PYR_ERR_CONDITION;
+    err_wrap(error, "cannot restore the group offsets of topic '%s'%s", topic,
+             has_members ? " (stop the group's consumers, and repeat with --resume)" : "");
+    backup_warn(backup, error, true);
+}
+
+/* Commit the group offsets of @topic, limited to the restored range. One request covers the
+ * consecutive partitions of a group. */
+static void restore_groups(struct backup *backup,
+                           const cJSON *topic,
+                           struct client_topic *open,
+                           bool is_share)
+{
+    const cJSON *partitions = manifest_get(topic, "partitions");
+    int64_t *offsets = calloc((size_t)cJSON_GetArraySize(partitions) + 1, sizeof *offsets);
+    struct client_group_offsets run = {.topic = open, .offsets = offsets, .is_share = is_share};
+    ASSERT(offsets);
+
+    for (const cJSON *row = manifest_first(topic, is_share ? "share_groups" : "groups"); row;
+         row = row->next) {
+        const char *group = manifest_text(row, "group");
+        int number = (int)manifest_number(row, "partition");
+        const cJSON *partition = cJSON_GetArrayItem(partitions, number);
+        int64_t offset = manifest_number(row, "offset");
+        int64_t start = manifest_number(partition, "start");
+        int64_t end = manifest_number(partition, "end");
+        struct pyr_error error;
+        if (partition) {
+            run.first = run.count == 0 ? (uint32_t)number : run.first;
+            offsets[run.count++] = offset < start ? start : MIN(end, offset);
+        }
+        if (run.count == 0 || (strcmp(manifest_text(row->next, "group"), group) == 0 &&
+                               manifest_number(row->next, "partition") == (int64_t)number + 1)) {
+            continue;
+        }
+        if (client_group_reset(backup->session->client, group, &run, &error) != PYR_OK) {
+            warn_about_group(backup, topic->string, &error);
+        }
+        run.count = 0;
+    }
+    free(offsets);
+}
+
+/* Return the final settings of @topic in a cluster of @node_count nodes. */
+static struct wire_settings settings_for(const struct backup *backup,
+                                         const cJSON *topic,
+                                         uint32_t node_count)
+{
+    struct wire_settings settings = manifest_settings(topic);
+    uint32_t replicas = MIN(settings.replication_factor, node_count);
+    replicas = backup->options.replicas > 0 ? (uint32_t)backup->options.replicas : replicas;
+    if (replicas != settings.replication_factor) {
+        settings.replication_factor = replicas;
+        settings.write_quorum = settings.read_quorum = 0; /* A majority. */
+    }
+    return settings;
+}
+
+/* Create @name as a log that syncs every batch, and neither changes nor deletes any. */
+static enum pyr_err create_plain(struct backup *backup,
+                                 const char *name,
+                                 uint32_t partition_count,
+                                 const struct wire_settings *final,
+                                 struct pyr_error *reterr)
+{
+    const struct wire_settings plain = {.replication_factor = final->replication_factor,
+                                        .write_quorum = final->write_quorum,
+                                        .read_quorum = final->read_quorum,
+                                        .unclean_election = final->unclean_election,
+                                        .sync = PYR_SYNC_ALWAYS,
+                                        .compression = WIRE_COMPRESSION_NONE,
+                                        .segment_bytes = final->segment_bytes,
+                                        .retention_ms = PYR_FOREVER,
+                                        .retention_bytes = PYR_FOREVER,
+                                        .cleanup_policy = PYR_CLEANUP_DELETE};
+    const struct client_topic_change change = {.name = name,
+                                               .partition_count = partition_count,
+                                               .fields = &plain,
+                                               .may_exist = backup->options.may_resume};
+    return client_topic_create(backup->session->client, &change, reterr);
+}
+
+/* Convert the settings from @item on into @changes, and return their number. */
+static uint32_t changes_of(const cJSON *item, struct wire_config_change changes[CONFIGS_MAX])
+{
+    const struct topic_config_info *limit = topic_config_info(TOPIC_CONFIG_MAX_MESSAGE_BYTES);
+    uint32_t count = 0;
+
+    for (; item && count < CONFIGS_MAX; item = item->next) {
+        if (item->string && cJSON_IsString(item)) {
+            /* Earlier versions accepted a limit that no batch can reach. */
+            bool is_too_high = strcmp(item->string, limit->name) == 0 &&
+                               strtoll(item->valuestring, NULL, 10) > BATCH_BYTES_MAX;
+            changes[count++] =
+                topic_config_pair(item->string, is_too_high ? limit->standard : item->valuestring);
+        }
+    }
+    return count;
+}
+
+static enum pyr_err apply_settings(struct client *client,
+                                   struct client_topic *open,
+                                   const cJSON *topic,
+                                   const struct wire_settings *settings,
+                                   struct pyr_error *reterr)
+{
+    const struct log_id log = client_partition_log(client, client_topic_partition(client, open, 0));
+    struct wire_config_change configs[CONFIGS_MAX];
+    uint32_t count = changes_of(manifest_first(topic, "configs"), configs);
+    struct wire_message message = {
+        .kind = WIRE_TOPIC_ALTER,
+        .as.topic_alter = {.settings = *settings, .configs = configs, .config_count = count}};
+    memcpy(message.as.topic_alter.topic.value, log.value, LOG_ID_TOPIC_BYTES);
+    return client_run(client, NULL, &message, NULL, reterr);
+}
+
+/* Turn tiered storage on if @topic had it, or warn that the cluster has none. */
+static enum pyr_err restore_tiering(struct backup *backup,
+                                    const cJSON *topic,
+                                    struct pyr_error *reterr)
+{
+    static const enum topic_config keys[] = {TOPIC_CONFIG_REMOTE_STORAGE,
+                                             TOPIC_CONFIG_LOCAL_RETENTION_MS,
+                                             TOPIC_CONFIG_LOCAL_RETENTION_BYTES};
+
+    const char *enable = topic_config_info(TOPIC_CONFIG_REMOTE_STORAGE)->name;
+    cJSON *saved = manifest_get(topic, "configs");
+    struct client_topic_change change = {.name = topic->string};
+    for (size_t index = 0; index < COUNT_OF(keys); index++) {
+        const cJSON *value = manifest_get(saved, topic_config_info(keys[index])->name);
+        client_topic_set(&change, keys[index], cJSON_GetStringValue(value));
+    }
+    if (cJSON_IsTrue(manifest_get(topic, "is_tiered"))) {
+        enum pyr_err err = client_topic_alter(backup->session->client, &change, reterr);
+        if (err != PYR_ERR_INVALID) {
+            return err;
+        }
+        err_wrap(reterr, "warning: restoring without tiered storage");
+        backup_warn(backup, reterr, false);
+    }
+    if (strcmp(manifest_text(saved, enable), "true") == 0) {
+        cJSON_DeleteItemFromObjectCaseSensitive(saved, enable);
+    }
+    return PYR_OK;
+}
+
+/* Restore only the group offsets of @topic, limited to the records of the attached topic @open. */
+static enum pyr_err restore_attached(struct backup *backup,
+                                     const cJSON *topic,
+                                     struct client_topic *open,
+                                     struct pyr_error *reterr)
+{
+    struct client *client = backup->session->client;
+    cJSON *entry = manifest_first(topic, "partitions");
+    for (uint32_t number = 0; entry; number++, entry = entry->next) {
+        struct client_partition *partition = client_topic_partition(client, open, number);
+        int64_t start = 0;
+        int64_t end = 0;
+        TRY(client_find_offset(client, partition, CLIENT_POSITION_START, 0, &start, reterr));
+        TRY(client_find_offset(client, partition, CLIENT_POSITION_END, 0, &end, reterr));
+        if (end < manifest_number(entry, "end")) {
+            (void)err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                          "warning: %s-%" PRIu32 ": only the backup has offsets %" PRId64
+                          " to %" PRId64 "; restore them with --topic and --as",
+                          topic->string, number, end, manifest_number(entry, "end") - 1);
+            backup_warn(backup, reterr, false);
+        }
+        manifest_set_number(entry, "start", start);
+        manifest_set_number(entry, "end", end);
+    }
+    restore_groups(backup, topic, open, false);
+    restore_groups(backup, topic, open, true);
+    backup_report(backup, "restored the group offsets and", topic);
+    return PYR_OK;
+}
+
+/* Restore the records, the @settings and the group offsets of @topic into the topic @open. */
+static enum pyr_err fill_topic(struct writer *writer,
+                               const cJSON *topic,
+                               struct client_topic *open,
+                               const struct wire_settings *settings,
+                               struct pyr_error *reterr)
+{
+    struct client *client = writer->backup->session->client;
+    uint32_t count = (uint32_t)cJSON_GetArraySize(manifest_get(topic, "partitions"));
+    cJSON *partition = manifest_first(topic, "partitions");
+
+    if (cJSON_IsTrue(manifest_get(topic, "is_attached")) &&
+        client_topic_partitions(client, open) >= count) {
+        return restore_attached(writer->backup, topic, open, reterr);
+    }
+    if (client_topic_partitions(client, open) != count) {
+        return err_set(reterr, PYR_ERR_FOREIGN, "the topic does not have the backup's %s",
+                       plural(count, "partition").text);
+    }
+    int64_t end = 0;
+    for (uint32_t number = 0; writer->backup->options.may_resume && number < count && end == 0;
+         number++) {
+        TRY(client_find_offset(client, client_topic_partition(client, open, number),
+                               CLIENT_POSITION_END, 0, &end, reterr));
+    }
+    /* Tiering comes first, because the records may not fit on the disks. But a topic that has
+     * records may be an unrelated one, and must not change until they have been compared. */
+    TRY(end == 0 ? restore_tiering(writer->backup, topic, reterr) : PYR_OK);
+    for (uint32_t number = 0; partition; number++, partition = partition->next) {
+        writer->partition = client_topic_partition(client, open, number);
+        TRY(cut_select(writer->cut, topic, partition, reterr));
+        TRY_WRAP(restore_partition(writer, topic->string, partition, reterr), reterr,
+                 "partition %" PRIu32, number);
+    }
+    TRY(end > 0 ? restore_tiering(writer->backup, topic, reterr) : PYR_OK);
+    TRY(apply_settings(client, open, topic, settings, reterr));
+    if (!writer->backup->has_original) { /* Its groups would seem to lag on the copy. */
+        restore_groups(writer->backup, topic, open, false);
+        restore_groups(writer->backup, topic, open, true);
+    }
+    backup_report(writer->backup,
+                  writer->backup->options.may_resume ? "restored the remaining" : "restored",
+                  topic);
+    return PYR_OK;
+}
+
+static enum pyr_err restore_topic(struct backup *backup,
+                                  struct backup_cut *cut,
+                                  const cJSON *topic,
+                                  uint32_t node_count,
+                                  struct pyr_error *reterr)
+{
+    struct client_topic *open = NULL;
+    const struct wire_settings settings = settings_for(backup, topic, node_count);
+    uint32_t count = (uint32_t)cJSON_GetArraySize(manifest_get(topic, "partitions"));
+
+    bool is_attached = cJSON_IsTrue(manifest_get(topic, "is_attached"));
+    TRY(is_attached ? PYR_OK : create_plain(backup, topic->string, count, &settings, reterr));
+    TRY(client_topic_open(backup->session->client, topic->string, 0, &open, reterr));
+    struct writer *writer = calloc(1, sizeof *writer);
+    ASSERT(writer);
+    writer->backup = backup;
+    writer->cut = cut;
+    enum pyr_err err = fill_topic(writer, topic, open, &settings, reterr);
+    free(writer);
+    client_topic_close(backup->session->client, open);
+    return err;
+}
+
+/* Check that no topic to restore exists, unless an option allows it, and count the nodes. */
+static enum pyr_err check_cluster(struct backup *backup,
+                                  const char *old_name,
+                                  uint32_t *ret_node_count,
+                                  struct pyr_error *reterr)
+{
+    /* Another node may still list a topic that was deleted a moment ago. */
+    struct client_call *call = &backup->session->call;
+    *call = (struct client_call){.target = CLIENT_CONTROLLER,
+                                 .needs_controller = true,
+                                 .is_idempotent = true};
+    struct wire_message request = {.kind = WIRE_METADATA};
+    const struct wire_metadata_response *cluster = &call->response.as.metadata_response;
+    TRY(client_call_list(backup->session->client, call, &request, reterr));
+
+    for (uint32_t index = 0; index < cluster->node_count; index++) {
+        *ret_node_count += !cluster->nodes[index].is_leaving;
+    }
+    for (uint32_t index = 0; index < cluster->topic_count; index++) {
+        char name[TOPIC_NAME_BYTES_MAX + 1];
+        struct bytes text = cluster->topics[index].name;
+        (void)snprintf(name, sizeof name, "%.*s", (int)text.count, (const char *)text.data);
+        backup->has_original |= strcmp(name, old_name) == 0 && !backup_is_selected(backup, name);
+        cJSON *topic = manifest_get(manifest_get(backup->manifest, "topics"), name);
+        if (!backup_is_wanted(backup, topic)) {
+            continue;
+        }
+        /* Only an attached topic keeps its id in another cluster. */
+        bool is_attached = manifest_has_id(topic, "id", cluster->topics[index].topic) &&
+                           !manifest_has_id(backup->manifest, "cluster", cluster->cluster);
+        manifest_set(topic, "is_attached", cJSON_CreateBool(is_attached));
+        if (is_attached ? !backup->options.keeps_attached : !backup->options.may_resume) {
+            return err_set(reterr, PYR_ERR_EXISTS, "topic '%s' already exists; %s", name,
+                           is_attached ? "add --keep-attached to restore only its group offsets"
+                                       : "restore it under another name with --topic and --as, or "
+                                         "add --resume to continue an interrupted restore");
+        }
+    }
+    return PYR_OK;
+}
+
+/* The backup does not say who chose the dead-letter settings of @group. They must not get the
+ * rights of the user who restores them, so the same request deletes their author (SHR-7). */
+static enum pyr_err restore_group_config(struct client *client,
+                                         const cJSON *group,
+                                         struct pyr_error *reterr)
+{
+    struct wire_config_change configs[CONFIGS_MAX + 1];
+    uint32_t count = changes_of(group->child, configs);
+    struct wire_message message = {.kind = WIRE_GROUP_CONFIG_ALTER,
+                                   .as.group_config_alter = {.group = bytes_of_text(group->string),
+                                                             .configs = configs,
+                                                             .config_count = count}};
+
+    if (manifest_get(group, GROUP_CONFIG_DEAD_LETTER_TOPIC) ||
+        manifest_get(group, GROUP_CONFIG_DEAD_LETTER_COPY)) {
+        configs[count] = topic_config_pair(GROUP_CONFIG_DEAD_LETTER_AUTHOR, NULL);
+        message.as.group_config_alter.config_count++;
+    }
+    return client_run(client, NULL, &message, NULL, reterr);
+}
+
+/* Settings belong to a whole group, so a restore of selected topics leaves them alone. */
+static void restore_group_configs(struct backup *backup)
+{
+    const struct client_login login = client_login_of(backup->session->client);
+    bool may_have_acls = login.user || login.token || backup_access_file(backup);
+
+    for (const cJSON *group = manifest_first(backup->manifest, "group_configs");
+         group && group->string && backup->options.topics.count == 0; group = group->next) {
+        const char *topic = manifest_text(group, GROUP_CONFIG_DEAD_LETTER_TOPIC);
+        struct pyr_error error;
+        if (restore_group_config(backup->session->client, group, &error) != PYR_OK) {
+            err_wrap(&error, "cannot restore the settings of group '%s'", group->string);
+            backup_warn(backup, &error, true);
+        } else if (may_have_acls && topic[0]) {
+            (void)err_set(&error, PYR_ERR_DENIED,
+                          "warning: with ACLs, the dead letters of group '%s' wait until you set "
+                          "its " GROUP_CONFIG_DEAD_LETTER_TOPIC
+                          " again; first check who may read '%s'",
+                          group->string, topic);
+            backup_warn(backup, &error, false);
+        }
+    }
+}
+
+static enum pyr_err restore_topics(struct backup *backup,
+                                   struct backup_cut *cut,
+                                   uint32_t node_count,
+                                   struct pyr_error *reterr)
+{
+    TRY(cut_begin(cut, backup, reterr));
+    for (const cJSON *topic = manifest_first(backup->manifest, "topics"); topic;
+         topic = topic->next) {
+        if (backup_is_wanted(backup, topic)) {
+            TRY_WRAP(restore_topic(backup, cut, topic, node_count, reterr), reterr, "topic '%s'",
+                     topic->string);
+        }
+    }
+    cut_report(cut);
+    return PYR_OK;
+}
+
+enum pyr_err backup_restore(struct backup *backup, struct pyr_error *reterr)
+{
+    uint32_t node_count = 0;
+    const char *old_name = backup->options.new_name ? backup->options.topics.texts[0] : "";
+
+    TRY(backup_verify(backup, false, reterr));
+    if (backup->options.new_name) {
+        cJSON *topics = manifest_get(backup->manifest, "topics");
+        manifest_set(topics, backup->options.new_name,
+                     cJSON_DetachItemFromObjectCaseSensitive(topics, old_name));
+        backup->options.topics.texts[0] = backup->options.new_name;
+    }
+    TRY(check_cluster(backup, old_name, &node_count, reterr));
+    backup->progress_done = 0;
+    struct backup_cut cut = {0};
+    enum pyr_err err = restore_topics(backup, &cut, node_count, reterr);
+    cut_release(&cut);
+    TRY(err);
+    restore_group_configs(backup);
+    /* Users, quotas and ACLs come last, because they can lock out the user who is restoring. */
+    return backup_access_load(backup, true, true, reterr);
+}

@@ -1,0 +1,277 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Finds, commits, lists and removes the complete runs of a backup.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "admin/backup/internal.h"
+#include "admin/format.h"
+#include "admin/listing.h"
+
+static const char *const directories[] = {[BACKUP_DATA] = "data/", [BACKUP_RUN] = "runs/"};
+
+/* The numbers of the files of one kind, in ascending order. */
+struct numbers {
+    int64_t *values;
+    size_t count;
+};
+
+struct object_request backup_request(enum object_verb verb,
+                                     enum backup_file_kind kind,
+                                     int64_t number)
+{
+    struct object_request request = {.verb = verb};
+    (void)snprintf(request.key, sizeof request.key, "%s%012" PRId64 ".%s", directories[kind],
+                   number, kind == BACKUP_DATA ? "batches" : "json");
+    return request;
+}
+
+/* The caller must free @numbers->values, even after an error. */
+static enum pyr_err list_files(const struct backup *backup,
+                               enum backup_file_kind kind,
+                               struct numbers *numbers,
+                               struct pyr_error *reterr)
+{
+    char(*keys)[OBJECT_KEY_BYTES] = calloc(OBJECT_LIST_MAX, sizeof *keys);
+    struct object_request request = {.verb = OBJECT_LIST,
+                                     .data = {(uint8_t *)keys, OBJECT_LIST_MAX * sizeof *keys}};
+    enum pyr_err err;
+    (void)snprintf(request.key, sizeof request.key, "%s", directories[kind]);
+    do {
+        int64_t *grown =
+            reallocarray(numbers->values, numbers->count + OBJECT_LIST_MAX, sizeof *grown);
+        ASSERT(keys && grown);
+        numbers->values = grown;
+        err = object_store_call(backup->store, &request, reterr);
+        for (size_t index = 0; err == PYR_OK && index < request.count; index++) {
+            int64_t number = strtoll(keys[index] + strlen(request.key), NULL, 10);
+            grown[numbers->count] = number;
+            numbers->count +=
+                number >= 0 &&
+                strcmp(keys[index], backup_request(OBJECT_GET, kind, number).key) == 0;
+        }
+        memcpy(request.after, keys[OBJECT_LIST_MAX - 1], sizeof request.after);
+    } while (err == PYR_OK && request.count == OBJECT_LIST_MAX);
+    free(keys);
+    return err;
+}
+
+static enum pyr_err remove_file(const struct backup *backup,
+                                enum backup_file_kind kind,
+                                int64_t number,
+                                struct pyr_error *reterr)
+{
+    struct object_request request = backup_request(OBJECT_DELETE, kind, number);
+    return object_store_call(backup->store, &request, reterr);
+}
+
+static enum pyr_err find_last_run(const struct backup *backup,
+                                  int64_t *ret_run,
+                                  struct pyr_error *reterr)
+{
+    struct numbers runs = {0};
+    enum pyr_err err = list_files(backup, BACKUP_RUN, &runs, reterr);
+    *ret_run = runs.count > 0 ? runs.values[runs.count - 1] : 0;
+    free(runs.values);
+    return err;
+}
+
+enum pyr_err manifest_load_run(const struct backup *backup,
+                               int64_t run,
+                               cJSON **ret_manifest,
+                               struct pyr_error *reterr)
+{
+    if (run == 0) {
+        /* Version 0.1.0 writes only BACKUP_MANIFEST, and a crash can leave that file outdated. */
+        cJSON *copy = NULL;
+        TRY(find_last_run(backup, &run, reterr));
+        enum pyr_err err = manifest_load(backup, BACKUP_MANIFEST, &copy, reterr);
+        if (err == PYR_OK && manifest_number(copy, "run") >= run) {
+            *ret_manifest = copy;
+            return PYR_OK;
+        }
+        cJSON_Delete(copy);
+        if (err == PYR_ERR_CORRUPT && run > 0) {
+            err_wrap(reterr, "warning: using the manifest of run %" PRId64 " in runs/", run);
+            (void)args_fail(backup->session->command, reterr);
+        } else if (err != PYR_ERR_NOT_FOUND) {
+            TRY(err);
+        }
+    }
+    if (run == 0) {
+        return err_set(
+            reterr, PYR_ERR_NOT_FOUND,
+            "'%s' has no " BACKUP_MANIFEST
+            "; if a backup was interrupted, run pyralog backup create again to complete it",
+            backup->store->url);
+    }
+    enum pyr_err err = manifest_load(backup, backup_request(OBJECT_GET, BACKUP_RUN, run).key,
+                                     ret_manifest, reterr);
+    return err != PYR_ERR_NOT_FOUND
+               ? err
+               : err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                         "the backup has no run %" PRId64 "; see pyralog backup list", run);
+}
+
+enum pyr_err manifest_commit(const struct backup *backup, struct pyr_error *reterr)
+{
+    struct object_request partial = {.verb = OBJECT_DELETE, .key = BACKUP_PARTIAL};
+    int64_t run = manifest_number(backup->manifest, "run");
+    int64_t last = 0;
+    enum pyr_err err =
+        manifest_save(backup, backup_request(OBJECT_PUT, BACKUP_RUN, run).key, true, reterr);
+    if (err == PYR_OK) {
+        TRY(find_last_run(backup, &last, reterr));
+    }
+    if (last > run) { /* The name may have been free only because a later run has removed it. */
+        TRY(remove_file(backup, BACKUP_RUN, run, reterr));
+    }
+    if (last > run || err == PYR_ERR_EXISTS) {
+        return err_set(reterr, PYR_ERR_LOCKED,
+                       "another command has updated the backup in '%s' in the meantime; run only "
+                       "one at a time",
+                       backup->store->url);
+    }
+    TRY(err);
+    TRY(manifest_save(backup, BACKUP_MANIFEST, false, reterr));
+    return object_store_call(backup->store, &partial, reterr);
+}
+
+/* Set the element of @is_used, which has @count + 1 elements, for each data file of @owner. */
+static void mark_files(const cJSON *owner, bool *is_used, int64_t count)
+{
+    for (const cJSON *file = manifest_first(owner, "files"); file; file = file->next) {
+        int64_t number = manifest_number(file, "number");
+        is_used[number >= 0 && number < count ? number : count] = true;
+    }
+}
+
+static void mark_run(const cJSON *manifest, bool *is_used, int64_t count)
+{
+    mark_files(manifest_get(manifest, "access"), is_used, count);
+    for (const cJSON *topic = manifest_first(manifest, "topics"); topic; topic = topic->next) {
+        for (const cJSON *one = manifest_first(topic, "partitions"); one; one = one->next) {
+            mark_files(one, is_used, count);
+            mark_files(manifest_get(one, "commits"), is_used, count);
+        }
+    }
+}
+
+/* List the data files into @files, which must include all that @is_used marks. */
+static enum pyr_err list_data(const struct backup *backup,
+                              const bool *is_used,
+                              struct numbers *files,
+                              struct pyr_error *reterr)
+{
+    int64_t count = manifest_number(backup->manifest, "next_file");
+    uint64_t missing_count = 0;
+    size_t index = 0;
+    TRY(list_files(backup, BACKUP_DATA, files, reterr));
+    for (int64_t number = 0; number < count; number++) {
+        bool exists = index < files->count && files->values[index] == number;
+        index += exists;
+        missing_count += is_used[number] && !exists;
+    }
+    if (missing_count > 0) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "the backup lacks %s and cannot be restored; see pyralog backup verify, and "
+                       "add --repair to discard the damaged topics and copy them again",
+                       plural(missing_count, "data file").text);
+    }
+    return PYR_OK;
+}
+
+enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error *reterr)
+{
+    struct numbers runs = {0};
+    struct numbers files = {0};
+    int64_t own = manifest_number(backup->manifest, "run");
+    int64_t expired = own - manifest_number(backup->manifest, "keep");
+    int64_t count = manifest_number(backup->manifest, "next_file");
+    bool *is_used = calloc((size_t)count + 1, sizeof *is_used);
+    ASSERT(is_used);
+
+    mark_run(backup->manifest, is_used, count);
+    enum pyr_err data_err = list_data(backup, is_used, &files, reterr);
+    enum pyr_err err =
+        data_err != PYR_OK ? data_err : list_files(backup, BACKUP_RUN, &runs, reterr);
+    for (size_t index = 0; err == PYR_OK && index < runs.count && runs.values[index] < own;
+         index++) {
+        cJSON *kept = NULL;
+        err = runs.values[index] <= expired
+                  ? remove_file(backup, BACKUP_RUN, runs.values[index], reterr)
+                  : manifest_load_run(backup, runs.values[index], &kept, reterr);
+        mark_run(kept, is_used, count);
+        cJSON_Delete(kept);
+    }
+    for (size_t index = 0; err == PYR_OK && index < files.count; index++) {
+        if (files.values[index] < count && !is_used[files.values[index]]) {
+            err = remove_file(backup, BACKUP_DATA, files.values[index], reterr);
+        }
+    }
+    free(runs.values);
+    free(files.values);
+    free(is_used);
+    TRY(data_err);
+    TRY_WRAP(err, reterr, "the backup is complete, but old files were not removed");
+    return PYR_OK;
+}
+
+enum pyr_err backup_verify_runs(struct backup *backup, struct pyr_error *reterr)
+{
+    struct numbers runs = {0};
+    TRY(backup_verify(backup, true, reterr));
+    backup->file_count = (uint64_t)manifest_number(backup->manifest, "next_file");
+    bool *is_verified = calloc(backup->file_count + 1, sizeof *is_verified);
+    ASSERT(is_verified);
+    backup->is_verified = is_verified;
+    enum pyr_err err =
+        backup->options.run > 0 ? PYR_OK : list_files(backup, BACKUP_RUN, &runs, reterr);
+    enum pyr_err result = PYR_OK;
+    while (err == PYR_OK && runs.count > 0) {
+        mark_run(result == PYR_OK ? backup->manifest : NULL, is_verified,
+                 (int64_t)backup->file_count);
+        cJSON_Delete(backup->manifest);
+        backup->manifest = NULL;
+        backup->options.run = runs.values[--runs.count];
+        result = backup_verify(backup, false, reterr);
+        if (result != PYR_OK) {
+            err_wrap(reterr, "run %" PRId64, backup->options.run);
+            backup_warn(backup, reterr, true);
+        }
+    }
+    free(runs.values);
+    free(is_verified);
+    return err;
+}
+
+enum pyr_err backup_list(struct backup *backup, struct pyr_error *reterr)
+{
+    static const struct listing_column columns[] = {
+        {"run", "RUN", 6, CELL_NUMBER},
+        {"time_ms", "COMPLETED", 25, CELL_NUMBER},
+        {"topics", "TOPICS", 7, CELL_COUNT},
+        {0},
+    };
+    struct numbers runs = {0};
+    enum pyr_err err = list_files(backup, BACKUP_RUN, &runs, reterr);
+    const struct listing listing =
+        listing_begin(stdout, cli_json(backup->session), "runs", columns);
+    for (size_t index = 0; err == PYR_OK && index < runs.count; index++) {
+        cJSON *manifest = NULL;
+        if (manifest_load_run(backup, runs.values[index], &manifest, reterr) != PYR_OK) {
+            backup_warn(backup, reterr, true);
+        } else {
+            int64_t time_ms = manifest_number(manifest, "time_ms");
+            LISTING_ROW(&listing, {.number = runs.values[index]},
+                        {.number = time_ms, .text = time_ms > 0 ? format_time(time_ms).text : "-"},
+                        {.number = cJSON_GetArraySize(manifest_get(manifest, "topics"))});
+        }
+        cJSON_Delete(manifest);
+    }
+    listing_end(&listing);
+    free(runs.values);
+    return err;
+}

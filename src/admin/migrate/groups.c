@@ -1,0 +1,279 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Copies the offsets of consumer groups, with their metadata. The source's leader epochs are left
+ * out, because consumers would take them for a truncation of the copy.
+ */
+#include "protocol/kafka/groups.h"
+
+#include "admin/format.h"
+#include "admin/migrate/migration.h"
+
+enum { COMMIT_ROWS_MAX = 64 }; /* With the longest metadata, these take 256 KiB. */
+
+/* Some offsets of a group in the source. */
+struct commit {
+    const char *group;
+    bool is_simple; /* Its consumers never join it, so they may have moved here unnoticed. */
+    rd_kafka_consumer_group_state_t state;
+    struct wire_group_offset rows[COMMIT_ROWS_MAX];
+    uint32_t count;
+};
+
+/* A key of `source_offsets`. */
+struct offset_key {
+    char text[TOPIC_NAME_BYTES_MAX + WIRE_NAME_BYTES_MAX + 16];
+};
+
+static struct bytes format_key(struct offset_key *key,
+                               const char *group,
+                               const char *topic,
+                               uint32_t partition)
+{
+    (void)snprintf(key->text, sizeof key->text, "%s %" PRIu32 " %s", topic, partition,
+                   group[0] ? group : KAFKA_EMPTY_GROUP);
+    return bytes_of_text(key->text);
+}
+
+/* Drop the rows of @commit that must not replace those in @stored, or need not. */
+static void drop_rows(struct migration *migration,
+                      struct commit *commit,
+                      const struct wire_offsets_response *stored,
+                      bool may_rewind)
+{
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < commit->count; index++) {
+        const struct wire_group_offset *row = &commit->rows[index];
+        const struct wire_group_offset *old =
+            index < stored->offset_count ? &stored->offsets[index] : NULL;
+        bool is_behind = old && old->offset > row->offset;
+        if (is_behind && !migration->is_stopped) {
+            continue; /* The cutover, in another process, may have stored a newer offset. */
+        }
+        if (is_behind && !may_rewind) {
+            migrate_warn(
+                migration,
+                "group '%s' is further ahead here than in the source, and is not moved back",
+                commit->group);
+        } else if (!old || old->offset != row->offset ||
+                   !bytes_equal(old->metadata, row->metadata)) {
+            commit->rows[count++] = *row;
+        }
+    }
+    commit->count = count;
+}
+
+/* Check that the group has no members in the source. Its listed state is unknown if the source is
+ * older than Kafka 2.6, or if it is a KIP-848 group that is rebalancing. Then it must be described
+ * as empty. Dead is not enough, because Kafka's DescribeGroups says that of any KIP-848 group. */
+static enum pyr_err check_stopped(struct source *source,
+                                  struct commit *commit,
+                                  struct pyr_error *reterr)
+{
+    const struct librdkafka *rd = &source->rd;
+    bool is_stopped = commit->state == RD_KAFKA_CONSUMER_GROUP_STATE_EMPTY ||
+                      commit->state == RD_KAFKA_CONSUMER_GROUP_STATE_DEAD;
+    if (commit->state == RD_KAFKA_CONSUMER_GROUP_STATE_UNKNOWN) {
+        rd_kafka_event_t *event = NULL;
+        rd_kafka_resp_err_t code = RD_KAFKA_RESP_ERR__BAD_MSG;
+        size_t count = 0;
+        rd->DescribeConsumerGroups(source->offsets, &commit->group, 1, NULL,
+                                   source->offset_responses);
+        TRY(source_await(source, source->offset_responses, "its state", &event, reterr));
+        const rd_kafka_ConsumerGroupDescription_t **groups =
+            rd->DescribeConsumerGroups_result_groups(event, &count);
+        if (count > 0) {
+            code = rd->error_code(rd->ConsumerGroupDescription_error(groups[0]));
+            is_stopped = rd->ConsumerGroupDescription_state(groups[0]) ==
+                         RD_KAFKA_CONSUMER_GROUP_STATE_EMPTY;
+        }
+        rd->event_destroy(event);
+        TRY(source_check(source, code, "its state", reterr));
+    }
+    if (!is_stopped) {
+        return err_set(reterr, PYR_ERR_LOCKED,
+                       "it still has members in the source; stop them, and repeat the cutover");
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err store_rows(struct migration *migration,
+                               struct commit *commit,
+                               struct pyr_error *reterr)
+{
+    struct client *client = migration->session->client;
+    const struct bytes group = bytes_of_text(commit->group[0] ? commit->group : KAFKA_EMPTY_GROUP);
+    struct wire_message message = {.kind = WIRE_GROUP_DESCRIBE, .as.group_request.group = group};
+    struct client_call call;
+
+    TRY(migration->is_stopped ? check_stopped(&migration->source, commit, reterr) : PYR_OK);
+    enum pyr_err err = client_run(client, NULL, &message, &call, reterr);
+    bool has_members = err == PYR_OK && call.response.as.group_describe_response.member_count > 0;
+    bool had_members = err == PYR_OK && call.response.as.group_describe_response.generation > 0;
+    client_call_release(client, &call);
+    if (has_members) {
+        migrate_warn(migration, "group '%s' has members here, so its offsets are not copied",
+                     commit->group);
+        return PYR_OK;
+    }
+    message = (struct wire_message){
+        .kind = WIRE_OFFSETS_FETCH,
+        .as.offsets = {.group = group, .offsets = commit->rows, .offset_count = commit->count}};
+    if (err == PYR_OK) {
+        err = client_run(client, NULL, &message, &call, reterr);
+        if (err == PYR_OK) {
+            drop_rows(migration, commit, &call.response.as.offsets_response,
+                      !had_members && !commit->is_simple);
+        }
+        client_call_release(client, &call);
+    }
+    TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
+    message = (struct wire_message){
+        .kind = WIRE_OFFSETS_COMMIT,
+        .as.offsets = {.group = group, .offsets = commit->rows, .offset_count = commit->count}};
+    return commit->count > 0 ? client_run(client, NULL, &message, NULL, reterr) : PYR_OK;
+}
+
+static enum pyr_err store_offsets(struct migration *migration,
+                                  struct commit *commit,
+                                  const rd_kafka_group_result_t *result,
+                                  struct pyr_error *reterr)
+{
+    struct source *source = &migration->source;
+    const rd_kafka_topic_partition_list_t *list = source->rd.group_result_partitions(result);
+    TRY(source_check(source, source->rd.error_code(source->rd.group_result_error(result)),
+                     "its offsets", reterr));
+    for (int index = 0; list && index < list->cnt; index++) {
+        const rd_kafka_topic_partition_t *row = &list->elems[index];
+        const struct copy_topic *topic = migrate_topic(migration, row->topic);
+        if (topic && row->err) {
+            return source_check(source, row->err, "its offsets", reterr);
+        }
+        if (topic && (uint32_t)row->partition < topic->partition_count && row->offset >= 0 &&
+            topic->partitions[row->partition].end >= 0) {
+            struct offset_key key = {0};
+            TRY(kv_map_put(&migration->source_offsets,
+                           format_key(&key, commit->group, row->topic, (uint32_t)row->partition),
+                           bytes_of_text(""), 0, reterr));
+            commit->rows[commit->count++] = (struct wire_group_offset){
+                .topic = topic->id,
+                .partition = row->partition,
+                .offset = MIN(row->offset, topic->partitions[row->partition].end),
+                .metadata = {row->metadata, row->metadata_size}};
+        }
+        if (commit->count == COMMIT_ROWS_MAX) {
+            TRY(store_rows(migration, commit, reterr));
+            commit->count = 0;
+        }
+    }
+    return commit->count > 0 ? store_rows(migration, commit, reterr) : PYR_OK;
+}
+
+static enum pyr_err copy_group(struct migration *migration,
+                               const rd_kafka_ConsumerGroupListing_t *listing,
+                               struct pyr_error *reterr)
+{
+    struct source *source = &migration->source;
+    const struct librdkafka *rd = &source->rd;
+
+    struct commit commit = {.group = rd->ConsumerGroupListing_group_id(listing),
+                            .is_simple = rd->ConsumerGroupListing_is_simple_consumer_group(listing),
+                            .state = rd->ConsumerGroupListing_state(listing)};
+    rd_kafka_event_t *event = NULL;
+    size_t count = 0;
+
+    if (strlen(commit.group) > WIRE_NAME_BYTES_MAX) {
+        migrate_warn(migration, "group '%.80s' is not copied, because its name is too long",
+                     commit.group);
+        return PYR_OK;
+    }
+    TRY(source_open_offsets(source, commit.group[0] ? commit.group : KAFKA_EMPTY_GROUP, reterr));
+    rd_kafka_AdminOptions_t *options =
+        rd->AdminOptions_new(source->offsets, RD_KAFKA_ADMIN_OP_LISTCONSUMERGROUPOFFSETS);
+    (void)rd->AdminOptions_set_require_stable_offsets(options, migration->is_stopped);
+    rd_kafka_ListConsumerGroupOffsets_t *request =
+        rd->ListConsumerGroupOffsets_new(commit.group, NULL);
+    rd->ListConsumerGroupOffsets(source->offsets, &request, 1, options, source->offset_responses);
+    rd->ListConsumerGroupOffsets_destroy(request);
+    rd->AdminOptions_destroy(options);
+    enum pyr_err err =
+        source_await(source, source->offset_responses, "its offsets", &event, reterr);
+    if (err == PYR_OK) {
+        const rd_kafka_group_result_t **results =
+            rd->ListConsumerGroupOffsets_result_groups(event, &count);
+        err = count > 0 ? store_offsets(migration, &commit, results[0], reterr) : PYR_OK;
+        rd->event_destroy(event);
+    }
+    if (err == PYR_ERR_IO) {
+        source_close_offsets(source);
+    }
+    TRY_WRAP(err, reterr, "group '%s'", PRINTABLE(commit.group));
+    return PYR_OK;
+}
+
+enum pyr_err migrate_groups(struct migration *migration, struct pyr_error *reterr)
+{
+    struct source *source = &migration->source;
+    rd_kafka_event_t *event = NULL;
+    enum pyr_err err = PYR_OK;
+    size_t count = 0;
+
+    kv_map_clear(&migration->source_offsets);
+    source->rd.ListConsumerGroups(source->admin, NULL, source->responses);
+    TRY(source_await(source, source->responses, "the groups", &event, reterr));
+    const rd_kafka_ConsumerGroupListing_t **groups =
+        source->rd.ListConsumerGroups_result_valid(event, &count);
+    for (size_t index = 0; index < count && err == PYR_OK; index++) {
+        err = copy_group(migration, groups[index], reterr);
+        /* After a timeout, each further group would probably take as long. */
+        err = err == PYR_ERR_IO || err == PYR_ERR_TIMEOUT
+                  ? err
+                  : migrate_tolerate(migration, err, reterr);
+    }
+    const rd_kafka_error_t **errors = source->rd.ListConsumerGroups_result_errors(event, &count);
+    if (err == PYR_OK && count > 0) {
+        err = source_check(source, source->rd.error_code(errors[0]), "all groups", reterr);
+    }
+    source->rd.event_destroy(event);
+    return err;
+}
+
+static enum pyr_err warn_group(struct migration *migration,
+                               const char *name,
+                               struct pyr_error *reterr)
+{
+    struct pyr_group *group = NULL;
+    struct offset_key key = {0};
+    struct kv_view view;
+    TRY(pyr_group_read(migration->session->api, name, &group, reterr));
+    for (size_t index = 0; index < group->partition_count && group->type != PYR_GROUP_SHARE;
+         index++) {
+        const struct pyr_group_partition *row = &group->partitions[index];
+        const struct copy_topic *topic = migrate_topic(migration, row->topic);
+        if (topic && topic->open && row->offset >= 0 &&
+            !kv_map_get(&migration->source_offsets,
+                        format_key(&key, name, row->topic, row->partition), &view)) {
+            migrate_warn(migration,
+                         "group '%s' has offsets in %s that the source lacks; if it should start "
+                         "over, use pyralog group reset",
+                         name, row->topic);
+        }
+    }
+    pyr_group_free(group);
+    return PYR_OK;
+}
+
+void migrate_warn_extra_offsets(struct migration *migration)
+{
+    struct pyr_groups *groups = NULL;
+    struct pyr_error error;
+    enum pyr_err err = pyr_groups_read(migration->session->api, &groups, &error);
+    for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
+        err = warn_group(migration, groups->groups[index].name, &error);
+    }
+    if (err != PYR_OK) {
+        migrate_warn(migration,
+                     "cannot check whether any copied group offsets were deleted in the source: %s",
+                     error.message);
+    }
+    pyr_groups_free(groups);
+}

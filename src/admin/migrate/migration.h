@@ -1,0 +1,208 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog migrate`: reads a source cluster with librdkafka, and appends its committed records to
+ * copies in this cluster, as restored batches. Offsets without a committed record become gaps.
+ *
+ * All durable state is in this cluster: the end of each log, and the topic setting
+ * pyralog.migration.source, which is the source's cluster id in a copy, and empty after the
+ * cutover. Recovery from an error is therefore the same as a restart: stop reading, and look up the
+ * ends.
+ *
+ * Invariants:
+ *   MIG-1  A copied record has its offset in the source, because every append is conditional on the
+ *          log's end. This also holds for two migrations at once.
+ *   MIG-2  Only restored batches take offsets in a copy, and only a migration trims it. Neither
+ *          happens after the cutover.
+ *   MIG-3  The cutover opens no copy before the checksums of all of them have matched the source's.
+ *
+ * Threads: the main thread only. Running out of memory ends the
+ * command, which can be resumed.
+ */
+#pragma once
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "admin/migrate/source.h"
+#include "cli/migrate/command.h"
+#include "kv/skiplist.h"
+
+struct copy_partition {
+    struct copy_topic *topic;
+    int32_t number;
+    struct client_partition *log;
+    struct client_stream stream;
+    bool is_reading;
+    bool is_offline; /* It has no leader in the source. */
+    bool is_denied;  /* The source's ACLs denied the last fetch, so the lag is unknown. */
+    int64_t source_start;
+    int64_t source_end; /* The high watermark. */
+    int64_t start;      /* This run has trimmed the copy up to here. */
+    int64_t end;        /* Includes the batches that wait to be sent. -1: unknown. */
+    int64_t resume_at;  /* After a failure, it is skipped until the source starts here. */
+
+    /* The copy's last record when reading began, until the source has agreed with it; then -1. */
+    int64_t last_offset;
+    uint64_t last_hash;
+
+    int64_t verified;          /* The checksums match below this offset. */
+    struct checksum *checksum; /* Of the source, while it is read for verification. */
+};
+
+struct copy_topic {
+    char name[TOPIC_NAME_BYTES_MAX + 1];
+    struct copy_topic *next;
+    bool is_tiering_refused;
+    bool is_compacted;
+    /* Of the last change of settings. A reset may leave a default behind, and is not repeated. */
+    uint64_t change_hash;
+
+    /* Its metadata in this cluster and in the source, or NULL. Valid only inside topics.c. */
+    const struct wire_topic *row;
+    const struct rd_kafka_metadata_topic *original;
+
+    /* The other fields are zero unless the topic is active: a copy of a topic in the source. */
+    struct client_topic *open;
+    struct topic_id id;
+    rd_kafka_topic_t *reader;
+    struct copy_partition *partitions;
+    uint32_t partition_count;
+    uint64_t verified_records;
+    uint64_t verified_sum;
+};
+
+/* The ACLs of the source. The entries point into `event`. */
+struct acl_list {
+    rd_kafka_event_t *event;
+    struct wire_access *entries;
+    uint32_t count;
+};
+
+struct migration {
+    struct cli_session *session;
+    const struct migrate_options *options;
+    struct source source;
+    struct copy_topic *topics; /* Every selected topic that was ever seen on either side. */
+    struct kv_map by_name;
+    bool is_cut_over; /* There are former copies, and no active ones. */
+    struct acl_list acls;
+    struct kv_map source_offsets; /* The set of group offsets that the last refresh saw. */
+    struct window *window;
+    struct kv_map warnings;
+    bool is_refreshed; /* The last refresh has skipped nothing. */
+    bool is_stopped;   /* The source's clients must have stopped by now. */
+
+    uint64_t records; /* Copied by this run. */
+    uint64_t bytes;
+    uint64_t verified_records;
+    uint64_t deadline_ns; /* When the cutover gives up. Progress extends it. */
+    uint64_t refresh_due_ns;
+    uint64_t progress_due_ns;
+};
+
+/* Iterates over the partitions of the active topics. */
+#define COPY_FOREACH(part, migration)                                            \
+    for (struct copy_partition * (part) = migrate_next(migration, NULL); (part); \
+         (part) = migrate_next(migration, part))
+
+/* -- migration.c -- */
+
+/** Print a warning, unless this run has printed it before. */
+void migrate_warn(struct migration *migration, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+/** Return @err in a cutover. Otherwise only warn of @error and mark the lag as unknown, so that
+ * one topic, partition or group does not hold back the others. */
+MUST_CHECK enum pyr_err migrate_tolerate(struct migration *migration,
+                                         enum pyr_err err,
+                                         const struct pyr_error *error);
+
+/** Show the progress if that is due. */
+void migrate_progress(struct migration *migration);
+
+/** Print that @topic has been opened to producers. */
+void migrate_report(const struct migration *migration, const struct copy_topic *topic);
+
+/* -- topics.c -- */
+
+/** Return the topic @name, or NULL if the command line does not select it. */
+struct copy_topic *migrate_topic(struct migration *migration, const char *name);
+
+/** Return the partition of an active topic that follows @part, or the first if it is NULL. */
+struct copy_partition *migrate_next(const struct migration *migration, struct copy_partition *part);
+
+/** Create and alter the copies to match the source's topics. */
+MUST_CHECK enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reterr);
+
+/** Make all selected copies active, without asking the source. */
+MUST_CHECK enum pyr_err migrate_open_copies(struct migration *migration, struct pyr_error *reterr);
+
+/** Make @topic inactive. */
+void migrate_close_topic(struct migration *migration, struct copy_topic *topic);
+
+/** Open the active topics to producers. */
+MUST_CHECK enum pyr_err migrate_release(struct migration *migration, struct pyr_error *reterr);
+
+/* -- copy.c -- */
+
+/** Return the buffers for batches that are compressed with @codec. The caller must free() them. */
+struct window *migrate_window_create(enum batch_codec codec);
+
+/** Update `source_start` and `source_end` of all partitions. */
+MUST_CHECK enum pyr_err migrate_find_bounds(struct migration *migration, struct pyr_error *reterr);
+
+/** Start reading @part from the source at @offset. */
+MUST_CHECK enum pyr_err migrate_read(struct migration *migration,
+                                     struct copy_partition *part,
+                                     int64_t offset,
+                                     struct pyr_error *reterr);
+
+/** Stop reading @part, if it is being read. */
+void migrate_stop(struct migration *migration, struct copy_partition *part);
+
+/** Stop reading all partitions. */
+void migrate_stop_all(struct migration *migration);
+
+/** Trim the copies like the source, and start reading the partitions that are not being read. */
+MUST_CHECK enum pyr_err migrate_resume(struct migration *migration, struct pyr_error *reterr);
+
+/** Wait briefly for records, and append those that have arrived. After an error, the caller must
+ * call migrate_resume. A record that cannot be copied stops only its partition, except in a
+ * cutover. */
+MUST_CHECK enum pyr_err migrate_copy(struct migration *migration, struct pyr_error *reterr);
+
+/* -- verify.c -- */
+
+/** Return the hash of @record at @offset. */
+uint64_t migrate_hash(int64_t offset, const struct record *record);
+
+/** Set `last_offset` and `last_hash` of @part. The offset is -1 if no record is near the end. */
+MUST_CHECK enum pyr_err migrate_find_last(struct migration *migration,
+                                          struct copy_partition *part,
+                                          struct pyr_error *reterr);
+
+/** Stop copying, and compare the records that are not verified yet. Compacted topics are skipped
+ * unless `is_stopped`. PYR_ERR_CORRUPT: the checksums differ. */
+MUST_CHECK enum pyr_err migrate_verify(struct migration *migration, struct pyr_error *reterr);
+
+/* -- groups.c and acls.c -- */
+
+/** Copy the group offsets of the active topics. PYR_ERR_LOCKED: `is_stopped`, but such a group has
+ * members in the source. */
+MUST_CHECK enum pyr_err migrate_groups(struct migration *migration, struct pyr_error *reterr);
+
+/** After the cutover, warn of the group offsets in the active topics that the source lacks. */
+void migrate_warn_extra_offsets(struct migration *migration);
+
+/** Fill the empty @list with those of the source's @count @bindings that can be copied, and warn
+ * of the others. If one of the others denies access, leave out all that allow access. */
+void migrate_acls_convert(struct migration *migration,
+                          const rd_kafka_AclBinding_t **bindings,
+                          size_t count,
+                          struct acl_list *list);
+
+/** Add the source's ACLs, and delete those that the source has lost since the last call. */
+MUST_CHECK enum pyr_err migrate_acls(struct migration *migration, struct pyr_error *reterr);
+
+/** Free @list, which may be zeroed. */
+void migrate_acls_free(const struct source *source, const struct acl_list *list);

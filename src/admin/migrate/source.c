@@ -1,0 +1,351 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "admin/migrate/source.h"
+
+#include <ctype.h>
+#include <dlfcn.h>
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/macros.h"
+
+#define UNKNOWN_RESOURCE "unknown resource type "
+
+enum { WAKE_BYTES = 2 << 20, WAKE_RECORD_BYTES = 128, CREDENTIAL_BYTES = 2048 };
+
+/* The properties file can override these. A version of librdkafka may lack some of them. */
+static const char *const defaults[][2] = {
+    {"client.id", "pyralog-migrate"},     {"fetch.wait.max.ms", "100"},
+    {"fetch.error.backoff.ms", "100"},    {"fetch.queue.backoff.ms", "10"},
+    {"reconnect.backoff.max.ms", "1000"}, {"socket.nagle.disable", "true"},
+    {"log.thread.name", "false"},
+};
+
+static const char *const required[][2] = {
+    {"allow.auto.create.topics", "false"},
+    {"enable.auto.commit", "false"},
+    {"enable.auto.offset.store", "false"},
+    {"auto.offset.reset", "error"},
+    {"enable.partition.eof", "true"},
+    {"check.crcs", "true"},
+    {"group.id", NULL},
+    {"log.queue", "true"},
+    {"log_level", "6"},
+};
+
+static enum pyr_err load_library(struct librdkafka *rd, struct pyr_error *reterr)
+{
+    static const struct {
+        const char *name;
+        size_t field;
+    } functions[] = {
+
+#define FUNCTION(name) {"rd_kafka_" #name, offsetof(struct librdkafka, name)},
+#include "admin/migrate/librdkafka.def"
+#undef FUNCTION
+    };
+    void *library = dlopen("librdkafka.so.1", RTLD_NOW);
+    for (size_t index = 0; index < COUNT_OF(functions); index++) {
+        void *function = library ? dlsym(library, functions[index].name) : NULL;
+        if (!function) {
+            return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                           "cannot load librdkafka.so.1; install librdkafka 2.0.2 or later (on "
+                           "Debian, librdkafka1)");
+        }
+        memcpy((char *)rd + functions[index].field, &function, sizeof function);
+    }
+    return PYR_OK;
+}
+
+static char *trim_spaces(char *text)
+{
+    for (size_t count = strlen(text); count > 0 && isspace((uint8_t)text[count - 1]); count--) {
+        text[count - 1] = '\0';
+    }
+    return text + strspn(text, " \t");
+}
+
+static enum pyr_err set_property(const struct source *source,
+                                 const char *name,
+                                 const char *value,
+                                 struct pyr_error *reterr)
+{
+    char problem[256];
+    if (source->rd.conf_set(source->conf, name, value, problem, sizeof problem) !=
+        RD_KAFKA_CONF_OK) {
+        return err_set(reterr, PYR_ERR_INVALID, "%s", problem);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err read_properties(const struct source *source,
+                                    const char *path,
+                                    struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+    char *line = NULL;
+    size_t capacity = 0;
+    FILE *file = fopen(path, "re");
+    if (!file) {
+        return err_set_errno(reterr, errno, "--from-config: cannot open '%s'", path);
+    }
+    for (int number = 1; err == PYR_OK && getline(&line, &capacity, file) >= 0; number++) {
+        char *value = line;
+        const char *name = trim_spaces(strsep(&value, "="));
+        if (name[0] && name[0] != '#') {
+            err = value ? set_property(source, name, trim_spaces(value), reterr)
+                        : err_set(reterr, PYR_ERR_INVALID, "expected NAME=VALUE");
+        }
+        if (err != PYR_OK) {
+            err_wrap(reterr, "%s:%d", path, number);
+        }
+    }
+    free(line);
+    (void)fclose(file);
+    return err;
+}
+
+static enum pyr_err open_client(struct source *source,
+                                const char *isolation,
+                                rd_kafka_t **ret_client,
+                                struct pyr_error *reterr)
+{
+    char problem[256];
+    TRY(set_property(source, "isolation.level", isolation, reterr));
+    rd_kafka_conf_t *copy = source->rd.conf_dup(source->conf);
+    *ret_client = source->rd.new(RD_KAFKA_CONSUMER, copy, problem, sizeof problem);
+    if (!*ret_client) {
+        source->rd.conf_destroy(copy);
+        return err_set(reterr, PYR_ERR_INVALID, "--from-config: %s", problem);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err open_clients(struct source *source,
+                                 const char *addresses,
+                                 const char *path,
+                                 struct pyr_error *reterr)
+{
+    char timeout[16]; /* It also limits admin requests. */
+    (void)snprintf(timeout, sizeof timeout, "%d", MIN(MAX(source->timeout_ms, 2000), 300000));
+    TRY(set_property(source, "socket.timeout.ms", timeout, reterr));
+    for (size_t index = 0; index < COUNT_OF(defaults); index++) {
+        (void)set_property(source, defaults[index][0], defaults[index][1], NULL);
+    }
+    if (path) {
+        TRY(read_properties(source, path, reterr));
+    }
+    for (size_t index = 0; index < COUNT_OF(required); index++) {
+        TRY(set_property(source, required[index][0], required[index][1], reterr));
+    }
+    TRY(set_property(source, "bootstrap.servers", addresses, reterr));
+    TRY(open_client(source, "read_uncommitted", &source->admin, reterr));
+    source->responses = source->rd.queue_new(source->admin);
+    source->logs = source->rd.queue_new(source->admin);
+    (void)source->rd.set_log_queue(source->admin, source->logs);
+    TRY(set_property(source, "log.queue", "false", reterr));
+    source->rd.conf_set_log_cb(source->conf, NULL);
+    TRY(open_client(source, "read_committed", &source->reader, reterr));
+    source->records = source->rd.queue_new(source->reader);
+    return PYR_OK;
+}
+
+enum pyr_err source_open(struct source *source,
+                         const char *addresses,
+                         const char *path,
+                         struct pyr_error *reterr)
+{
+    const struct rd_kafka_metadata *metadata = NULL;
+    TRY(load_library(&source->rd, reterr));
+    source->conf = source->rd.conf_new();
+    TRY(open_clients(source, addresses, path, reterr));
+    enum pyr_err err = source_check(
+        source, source->rd.metadata(source->admin, 0, NULL, &metadata, source->timeout_ms),
+        "the brokers", reterr);
+    if (err != PYR_OK && strstr(source->last_failure, "Invalid response size")) {
+        return err_set(reterr, err,
+                       "the source does not answer in Kafka's protocol; give --from its Kafka "
+                       "port, and check security.protocol in --from-config");
+    }
+    TRY(err);
+    source->rd.metadata_destroy(metadata);
+    return PYR_OK;
+}
+
+enum pyr_err source_open_offsets(struct source *source, const char *group, struct pyr_error *reterr)
+{
+    if (!source->offsets) {
+        TRY(set_property(source, "group.id", group, reterr));
+        TRY(open_client(source, "read_committed", &source->offsets, reterr));
+        source->offset_responses = source->rd.queue_new(source->offsets);
+    }
+    (void)source->rd.poll(source->offsets, 0);
+    return PYR_OK;
+}
+
+void source_close_offsets(struct source *source)
+{
+    if (source->offsets) {
+        source->rd.queue_destroy(source->offset_responses);
+        source->rd.destroy_flags(source->offsets, RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);
+        source->offsets = NULL;
+    }
+}
+
+void source_close(struct source *source)
+{
+    source_close_offsets(source);
+    if (source->message) {
+        source->rd.message_destroy(source->message);
+    }
+    if (source->reader) {
+        source->rd.queue_destroy(source->records);
+        source->rd.destroy(source->reader);
+    }
+    if (source->admin) {
+        (void)source->rd.set_log_queue(source->admin, NULL);
+        source->rd.queue_destroy(source->logs);
+        source->rd.queue_destroy(source->responses);
+        source->rd.destroy(source->admin);
+    }
+    if (source->conf) {
+        source->rd.conf_destroy(source->conf);
+    }
+    free(source->headers);
+}
+
+/* Empty librdkafka's queues of errors and log lines. Only the log tells why a connection failed. */
+static void read_log(struct source *source)
+{
+    (void)source->rd.poll(source->admin, 0);
+    (void)source->rd.poll(source->reader, 0);
+    for (rd_kafka_event_t *event; (event = source->rd.queue_poll(source->logs, 0));) {
+        const char *facility = "";
+        const char *text = "";
+        (void)source->rd.event_log(event, &facility, &text, NULL);
+        const char *resource = strstr(text, UNKNOWN_RESOURCE);
+        if (resource) {
+            source->unknown_resources |=
+                1U << (strtoul(resource + strlen(UNKNOWN_RESOURCE), NULL, 10) % 32);
+        } else if (strcmp(facility, "FAIL") == 0) {
+            (void)snprintf(source->last_failure, sizeof source->last_failure, "%s", text);
+        }
+        source->rd.event_destroy(event);
+    }
+}
+
+enum pyr_err source_check(struct source *source,
+                          rd_kafka_resp_err_t code,
+                          const char *what,
+                          struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_ERR_IO;
+    read_log(source);
+    if (code == RD_KAFKA_RESP_ERR_NO_ERROR) {
+        return PYR_OK;
+    }
+    if (code >= RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED &&
+        code <= RD_KAFKA_RESP_ERR_CLUSTER_AUTHORIZATION_FAILED) {
+        err = PYR_ERR_DENIED;
+    } else if (code == RD_KAFKA_RESP_ERR_SECURITY_DISABLED) {
+        err = PYR_ERR_UNSUPPORTED;
+    }
+    bool has_reason = code == RD_KAFKA_RESP_ERR__TRANSPORT && source->last_failure[0];
+    return err_set(reterr, err, "cannot read %s from the source: %s", what,
+                   has_reason ? source->last_failure : source->rd.err2str(code));
+}
+
+enum pyr_err source_await(struct source *source,
+                          rd_kafka_queue_t *queue,
+                          const char *what,
+                          rd_kafka_event_t **ret_event,
+                          struct pyr_error *reterr)
+{
+    rd_kafka_event_t *event = source->rd.queue_poll(queue, -1);
+    enum pyr_err err = source_check(source, source->rd.event_error(event), what, reterr);
+    if (err == PYR_OK) {
+        *ret_event = event;
+    } else {
+        source->rd.event_destroy(event);
+    }
+    return err;
+}
+
+static rd_kafka_resp_err_t read_headers(struct source *source, struct record *record)
+{
+    rd_kafka_headers_t *headers = NULL;
+    const char *name = NULL;
+    const void *value = NULL;
+    size_t bytes = 0;
+    rd_kafka_resp_err_t code = source->rd.message_headers(source->message, &headers);
+    while (!code &&
+           !source->rd.header_get_all(headers, record->header_count, &name, &value, &bytes)) {
+        if (record->header_count == source->header_capacity) {
+            source->header_capacity = 2 * source->header_capacity + 1;
+            source->headers =
+                reallocarray(source->headers, source->header_capacity, sizeof *source->headers);
+            ASSERT(source->headers);
+        }
+        source->headers[record->header_count++] =
+            (struct record_header){bytes_of_text(name), {value, bytes}};
+    }
+    record->headers = source->headers;
+    return code == RD_KAFKA_RESP_ERR__NOENT ? RD_KAFKA_RESP_ERR_NO_ERROR : code;
+}
+
+/* Once its queue has been full, librdkafka before 2.2 fetches nothing for a second. Setting the
+ * same credentials again wakes its threads, and has no other effect. */
+static void wake_fetchers(struct source *source)
+{
+    char user[CREDENTIAL_BYTES] = "";
+    char password[CREDENTIAL_BYTES] = "";
+    size_t bytes[] = {sizeof user, sizeof password};
+    (void)source->rd.conf_get(source->conf, "sasl.username", user, &bytes[0]);
+    (void)source->rd.conf_get(source->conf, "sasl.password", password, &bytes[1]);
+    if (MAX(bytes[0], bytes[1]) <= CREDENTIAL_BYTES) {
+        (void)source->rd.sasl_set_credentials(source->reader, user, password);
+    }
+    source->polled_bytes = 0;
+}
+
+enum pyr_err source_poll(struct source *source,
+                         int wait_ms,
+                         struct source_item *ret_item,
+                         struct pyr_error *reterr)
+{
+    rd_kafka_timestamp_type_t type = RD_KAFKA_TIMESTAMP_NOT_AVAILABLE;
+    if (source->message) {
+        source->rd.message_destroy(source->message);
+    }
+    const rd_kafka_message_t *message = source->message =
+        source->rd.consume_queue(source->records, wait_ms);
+    if (!message) {
+        ret_item->topic = NULL;
+        return PYR_OK;
+    }
+    source->polled_bytes += WAKE_RECORD_BYTES + message->len;
+    if (source->polled_bytes >= WAKE_BYTES) {
+        wake_fetchers(source);
+    }
+    struct record record = {.timestamp = source->rd.message_timestamp(message, &type),
+                            .key = {message->key, message->key_len},
+                            .value = {message->payload, message->len}};
+    rd_kafka_resp_err_t code = message->err ? message->err : read_headers(source, &record);
+    if (message->rkt && message->partition >= 0 &&
+        (code == RD_KAFKA_RESP_ERR__BAD_COMPRESSION || code == RD_KAFKA_RESP_ERR__BAD_MSG ||
+         code == RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED)) {
+        ret_item->topic = source->rd.topic_opaque(message->rkt);
+        ret_item->partition = message->partition;
+    }
+    if (code && code != RD_KAFKA_RESP_ERR__PARTITION_EOF) {
+        TRY_WRAP(source_check(source, code, "records", reterr), reterr, "%s-%d",
+                 message->rkt ? source->rd.topic_name(message->rkt) : "", (int)message->partition);
+    }
+    *ret_item = (struct source_item){.topic = source->rd.topic_opaque(message->rkt),
+                                     .partition = message->partition,
+                                     .offset = message->offset,
+                                     .is_end = code == RD_KAFKA_RESP_ERR__PARTITION_EOF,
+                                     .has_append_time = type == RD_KAFKA_TIMESTAMP_LOG_APPEND_TIME,
+                                     .record = record};
+    return PYR_OK;
+}

@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The connection to the source cluster of a migration.
+ *
+ * librdkafka is loaded on first use, so that nodes and other commands neither need it nor pay
+ * for it at startup. Only functions of version 2.0.2 are used, and none that changes a cluster. The
+ * clients never join a group.
+ */
+#pragma once
+
+#include <librdkafka/rdkafka.h>
+
+#include "record/builder.h"
+
+struct librdkafka {
+#define FUNCTION(name) __typeof__(rd_kafka_##name) *(name);
+#include "admin/migrate/librdkafka.def"
+#undef FUNCTION
+};
+
+struct source {
+    struct librdkafka rd;
+    int timeout_ms;
+    rd_kafka_conf_t *conf;
+    /* A separate client sees past open transactions, and does not wait behind fetches. */
+    rd_kafka_t *admin;
+    rd_kafka_queue_t *responses;
+    rd_kafka_t *offsets; /* See source_open_offsets. */
+    rd_kafka_queue_t *offset_responses;
+    rd_kafka_t *reader;
+    rd_kafka_queue_t *records;
+    rd_kafka_message_t *message; /* The one that source_poll returned last. */
+    struct record_header *headers;
+    size_t header_capacity;
+    size_t polled_bytes; /* Since the fetchers were last woken. */
+
+    /* From librdkafka's log. */
+    rd_kafka_queue_t *logs;
+    char last_failure[200];
+    uint32_t unknown_resources; /* Bit N: an ACL had the resource type N, which it lacks. */
+};
+
+/* A record, or the end of the committed records of a partition. */
+struct source_item {
+    void *topic; /* The opaque pointer of the topic's handle; NULL if nothing has arrived. */
+    int32_t partition;
+    int64_t offset;
+    bool is_end;
+    bool has_append_time;
+    struct record record;
+};
+
+/** Connect @source, in which only `timeout_ms` is set, to @addresses. @path names a
+ * properties file, or is NULL. The caller must call source_close, even after an error. */
+MUST_CHECK enum pyr_err source_open(struct source *source,
+                                    const char *addresses,
+                                    const char *path,
+                                    struct pyr_error *reterr);
+
+/** Open the client that reads the offsets of all groups, unless it is open. Without a group.id,
+ * librdkafka crashes if a coordinator has moved. With one, it looks up that coordinator, which
+ * could create `__consumer_offsets` in the source, so @group must exist. */
+MUST_CHECK enum pyr_err source_open_offsets(struct source *source,
+                                            const char *group,
+                                            struct pyr_error *reterr);
+
+/** Close that client if it is open, so that it forgets the coordinators that it has cached. */
+void source_close_offsets(struct source *source);
+
+/** Close @source, whose topic handles and events must have been destroyed. */
+void source_close(struct source *source);
+
+/** Unless @code is 0, fail with "cannot read @what": PYR_ERR_DENIED, PYR_ERR_UNSUPPORTED, or else
+ * PYR_ERR_IO. */
+MUST_CHECK enum pyr_err source_check(struct source *source,
+                                     rd_kafka_resp_err_t code,
+                                     const char *what,
+                                     struct pyr_error *reterr);
+
+/** Wait for the result of the admin request that was just sent. The caller must destroy it. */
+MUST_CHECK enum pyr_err source_await(struct source *source,
+                                     rd_kafka_queue_t *queue,
+                                     const char *what,
+                                     rd_kafka_event_t **ret_event,
+                                     struct pyr_error *reterr);
+
+/** Wait up to @wait_ms for the next item, which is valid until the next call. After an error, the
+ * caller must restart its reads, because librdkafka skips a damaged batch. If only one
+ * partition needs that, `topic` and `partition` of @ret_item are set despite the error. */
+MUST_CHECK enum pyr_err source_poll(struct source *source,
+                                    int wait_ms,
+                                    struct source_item *ret_item,
+                                    struct pyr_error *reterr);

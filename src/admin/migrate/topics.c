@@ -1,0 +1,497 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Creates the copies, keeps their settings like the source's, and opens them to producers. */
+#include "client/admin/topics.h"
+
+#include <fnmatch.h>
+#include <time.h>
+
+#include "admin/migrate/migration.h"
+#include "base/checksum.h"
+#include "metadata/topics.h"
+#include "protocol/kafka/cluster_id.h"
+
+enum { RELEASE_POLL_NS = 10000000 };
+
+/* One pass over the source's topics. */
+struct topic_listing {
+    char *cluster_id;
+    const struct rd_kafka_metadata *metadata;
+    uint32_t node_count; /* Of this cluster. */
+};
+
+static bool matches(const struct args_list *patterns, const char *name)
+{
+    bool is_match = false;
+    for (size_t index = 0; index < patterns->count; index++) {
+        is_match |= fnmatch(patterns->texts[index], name, 0) == 0;
+    }
+    return is_match;
+}
+
+struct copy_topic *migrate_topic(struct migration *migration, const char *name)
+{
+    const struct migrate_options *options = migration->options;
+    struct copy_topic *topic = NULL;
+    struct kv_view view;
+    if (cluster_topic_name_check(name, NULL) != PYR_OK || matches(&options->excluded, name) ||
+        (options->topics.count > 0 && !matches(&options->topics, name))) {
+        return NULL;
+    }
+    if (kv_map_get(&migration->by_name, bytes_of_text(name), &view)) {
+        memcpy(&topic, view.value.data, view.value.count);
+        return topic;
+    }
+    topic = calloc(1, sizeof *topic);
+    enum pyr_err err = kv_map_put(&migration->by_name, bytes_of_text(name),
+                                  (struct bytes){(const uint8_t *)&topic, sizeof(void *)}, 0, NULL);
+    ASSERT(topic && err == PYR_OK);
+    (void)snprintf(topic->name, sizeof topic->name, "%s", name);
+    topic->next = migration->topics;
+    migration->topics = topic;
+    return topic;
+}
+
+struct copy_partition *migrate_next(const struct migration *migration, struct copy_partition *part)
+{
+    if (part && (uint32_t)part->number + 1 < part->topic->partition_count) {
+        return part + 1;
+    }
+    const struct copy_topic *topic = part ? part->topic->next : migration->topics;
+    while (topic && !topic->open) {
+        topic = topic->next;
+    }
+    return topic ? topic->partitions : NULL;
+}
+
+void migrate_close_topic(struct migration *migration, struct copy_topic *topic)
+{
+    for (uint32_t number = 0; number < topic->partition_count; number++) {
+        migrate_stop(migration, &topic->partitions[number]);
+    }
+    if (topic->reader) {
+        migration->source.rd.topic_destroy(topic->reader);
+    }
+    client_topic_close(migration->session->client, topic->open);
+    free(topic->partitions);
+    memset(&topic->open, 0, sizeof *topic - offsetof(struct copy_topic, open));
+}
+
+static enum pyr_err open_topic(struct migration *migration,
+                               struct copy_topic *topic,
+                               uint32_t count,
+                               struct pyr_error *reterr)
+{
+    struct client *client = migration->session->client;
+    struct client_call call;
+    migrate_close_topic(migration, topic);
+    enum pyr_err err = client_topic_open_fresh(client, topic->name, &call, &topic->open, reterr);
+    client_call_release(client, &call);
+    TRY(err);
+    if (count == 0 || client_topic_partitions(client, topic->open) != count) {
+        migrate_close_topic(migration, topic);
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "the copy does not have the source's %s; add the missing ones to the "
+                       "source, or delete the copy to start over",
+                       plural(count, "partition").text);
+    }
+    topic->partitions = calloc(count, sizeof *topic->partitions);
+    ASSERT(topic->partitions);
+    topic->partition_count = count;
+    for (uint32_t number = 0; number < count; number++) {
+        topic->partitions[number] =
+            (struct copy_partition){.topic = topic,
+                                    .number = (int32_t)number,
+                                    .log = client_topic_partition(client, topic->open, number)};
+    }
+    memcpy(topic->id.value, client_partition_log(client, topic->partitions->log).value,
+           LOG_ID_TOPIC_BYTES);
+    return PYR_OK;
+}
+
+/* Set the `row` of every topic. */
+static enum pyr_err list_copies(struct migration *migration, struct pyr_error *reterr)
+{
+    TRY(cli_get_metadata(migration->session, NULL, reterr));
+    const struct wire_metadata_response *cluster = migration->session->metadata;
+    for (struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
+        topic->row = NULL;
+        topic->original = NULL;
+    }
+    for (uint32_t index = 0; index < cluster->topic_count; index++) {
+        char name[TOPIC_NAME_BYTES_MAX + 1];
+        struct bytes text = cluster->topics[index].name;
+        (void)snprintf(name, sizeof name, "%.*s", (int)text.count, (const char *)text.data);
+        struct copy_topic *topic = migrate_topic(migration, name);
+        if (topic) {
+            topic->row = &cluster->topics[index];
+        }
+    }
+    return PYR_OK;
+}
+
+/* -- Settings -- */
+
+/* Return whether @key is set to @text on @topic in this cluster or, if @text is NULL, is not
+ * set. */
+static bool has_setting(const struct copy_topic *topic, enum topic_config key, const char *text)
+{
+    for (uint32_t index = 0; topic->row && index < topic->row->config_count; index++) {
+        const struct wire_config_change *config = &topic->row->configs[index];
+        if (config->action == TOPIC_CONFIG_ACTION_SET && topic_config_find(config->name) == key) {
+            return text && bytes_equal(config->value, bytes_of_text(text));
+        }
+    }
+    return !text;
+}
+
+/* Return whether a copy takes the value of @key, if the source has it from @origin. */
+static bool is_copied(enum topic_config key, rd_kafka_ConfigSource_t origin)
+{
+    enum topic_config_group group = topic_config_info(key)->group;
+    bool decides_contents = key == TOPIC_CONFIG_CLEANUP || key == TOPIC_CONFIG_RETENTION_MS ||
+                            key == TOPIC_CONFIG_RETENTION_BYTES;
+    return decides_contents || origin == RD_KAFKA_CONFIG_SOURCE_DYNAMIC_TOPIC_CONFIG ||
+           (origin != RD_KAFKA_CONFIG_SOURCE_DEFAULT_CONFIG &&
+            group != TOPIC_CONFIG_GROUP_DURABILITY && group != TOPIC_CONFIG_GROUP_NO_EFFECT);
+}
+
+/* The settings that the source reports. A value of NULL stands for this cluster's default. */
+struct copied_settings {
+    bool is_known[TOPIC_CONFIG_COUNT];
+    const char *values[TOPIC_CONFIG_COUNT];
+};
+
+static void read_setting(struct migration *migration,
+                         const char *topic,
+                         const rd_kafka_ConfigEntry_t *entry,
+                         struct copied_settings *settings)
+{
+    const struct librdkafka *rd = &migration->source.rd;
+    const char *name = rd->ConfigEntry_name(entry);
+    const char *value = rd->ConfigEntry_value(entry);
+    rd_kafka_ConfigSource_t origin = rd->ConfigEntry_source(entry);
+    enum topic_config key = topic_config_find(bytes_of_text(name));
+    int64_t number = 0;
+
+    if (key == TOPIC_CONFIG_COUNT) {
+        if (origin == RD_KAFKA_CONFIG_SOURCE_DYNAMIC_TOPIC_CONFIG) {
+            migrate_warn(migration, "%s: the unknown setting %s is not copied", topic, name);
+        }
+        return;
+    }
+    settings->is_known[key] = key != TOPIC_CONFIG_MIGRATION_SOURCE;
+    if (!value || !is_copied(key, origin)) {
+        return;
+    }
+    if (topic_config_parse(key, value, &number, NULL) != PYR_OK ||
+        (key == TOPIC_CONFIG_MAX_MESSAGE_BYTES && number > (int64_t)BATCH_BYTES_MAX)) {
+        migrate_warn(migration, "%s: %s=%s is out of range here, so the default applies%s", topic,
+                     name, value,
+                     key == TOPIC_CONFIG_MAX_MESSAGE_BYTES
+                         ? "; a record above 16 MiB cannot be copied"
+                         : "");
+    } else {
+        settings->values[key] = value;
+    }
+}
+
+/* Add the settings in which the copy differs from @resource to @change, and return their hash. */
+static uint64_t plan_settings(struct migration *migration,
+                              struct copy_topic *topic,
+                              const rd_kafka_ConfigResource_t *resource,
+                              bool keeps_replicas,
+                              struct client_topic_change *change)
+{
+    struct copied_settings settings = {0};
+    uint64_t hash = 0;
+    size_t count = 0;
+    const rd_kafka_ConfigEntry_t **entries =
+        migration->source.rd.ConfigResource_configs(resource, &count);
+    for (size_t index = 0; index < count; index++) {
+        read_setting(migration, topic->name, entries[index], &settings);
+    }
+    const char *policy = settings.values[TOPIC_CONFIG_CLEANUP];
+    topic->is_compacted = policy && strstr(policy, "compact");
+    if (policy && !strstr(policy, "delete")) { /* The controller refuses limits without effect. */
+        settings.values[TOPIC_CONFIG_RETENTION_MS] = settings.values[TOPIC_CONFIG_RETENTION_BYTES] =
+            NULL;
+    }
+    settings.is_known[TOPIC_CONFIG_REMOTE_STORAGE] &= !topic->is_tiering_refused;
+    settings.is_known[TOPIC_CONFIG_WRITE_QUORUM] &= keeps_replicas;
+    settings.is_known[TOPIC_CONFIG_READ_QUORUM] &= keeps_replicas;
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        const char *value = settings.values[key];
+        if (settings.is_known[key] && !has_setting(topic, key, value)) {
+            client_topic_set(change, key, value);
+            hash = checksum_hash64(hash + key, bytes_of_text(value ? value : "default"));
+        }
+    }
+    return hash;
+}
+
+/* -- Following the source -- */
+
+static enum pyr_err update_topic(struct migration *migration,
+                                 const struct topic_listing *listing,
+                                 struct copy_topic *topic,
+                                 const rd_kafka_ConfigResource_t *resource,
+                                 struct pyr_error *reterr)
+{
+    struct source *source = &migration->source;
+    const struct wire_topic *row = topic->row;
+    struct client_topic_change change = {.name = topic->name};
+    uint32_t count = (uint32_t)topic->original->partition_cnt;
+
+    TRY(source_check(source, source->rd.ConfigResource_error(resource), "the settings", reterr));
+    if (count == 0) {
+        return source_check(source, RD_KAFKA_RESP_ERR_LEADER_NOT_AVAILABLE, "the partitions",
+                            reterr);
+    }
+    uint32_t original_replicas = (uint32_t)topic->original->partitions->replica_cnt;
+    uint32_t replicas =
+        migration->options->replicas > 0
+            ? (uint32_t)migration->options->replicas
+            : MIN(MIN(original_replicas, listing->node_count), REPLICATION_FACTOR_MAX);
+    replicas = row ? row->settings.replication_factor : replicas;
+    uint64_t hash =
+        plan_settings(migration, topic, resource, replicas == original_replicas, &change);
+    change.partition_count = !row || count > row->partition_count ? count : 0;
+    if (change.partition_count > 0) {
+        /* A copy grows only if the request names its source. The version keeps that from undoing
+         * a concurrent cutover. */
+        client_topic_set(&change, TOPIC_CONFIG_MIGRATION_SOURCE, listing->cluster_id);
+        change.version = row ? row->version : 0;
+    }
+    if (!row) {
+        change.replication_factor = replicas;
+        enum pyr_err err = client_topic_create(migration->session->client, &change, reterr);
+        /* Another run was faster, or the listing came from a node that lags. */
+        TRY(err == PYR_ERR_EXISTS ? err_recode(reterr, PYR_ERR_BUSY) : err);
+    } else if (change.partition_count > 0 ||
+               (change.config_count > 0 && hash != topic->change_hash)) {
+        TRY(client_topic_alter(migration->session->client, &change, reterr));
+    }
+    topic->change_hash = hash;
+    bool is_open = row && topic->partition_count == count &&
+                   memcmp(row->topic.value, topic->id.value, LOG_ID_TOPIC_BYTES) == 0;
+    TRY(is_open ? PYR_OK : open_topic(migration, topic, count, reterr));
+    for (uint32_t index = 0; index < count; index++) {
+        const struct rd_kafka_metadata_partition *original = &topic->original->partitions[index];
+        topic->partitions[(uint32_t)original->id % count].is_offline = original->leader < 0;
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err update_or_keep_local(struct migration *migration,
+                                         const struct topic_listing *listing,
+                                         struct copy_topic *topic,
+                                         const rd_kafka_ConfigResource_t *resource,
+                                         struct pyr_error *reterr)
+{
+    enum pyr_err err = update_topic(migration, listing, topic, resource, reterr);
+    if (err != PYR_ERR_INVALID || !strstr(reterr->message, "remote.storage.enable")) {
+        return err;
+    }
+    migrate_warn(migration, "remote.storage.enable is not copied: %s", reterr->message);
+    topic->is_tiering_refused = true;
+    return update_topic(migration, listing, topic, resource, reterr);
+}
+
+/* Update the topics that have an `original`. */
+static enum pyr_err update_topics(struct migration *migration,
+                                  const struct topic_listing *listing,
+                                  struct pyr_error *reterr)
+{
+    struct source *source = &migration->source;
+    rd_kafka_ConfigResource_t **wanted =
+        calloc((size_t)listing->metadata->topic_cnt + 1, sizeof(void *));
+    rd_kafka_event_t *event = NULL;
+    enum pyr_err err = PYR_OK;
+    size_t count = 0;
+    ASSERT(wanted);
+
+    for (const struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
+        if (topic->original) {
+            wanted[count++] = source->rd.ConfigResource_new(RD_KAFKA_RESOURCE_TOPIC, topic->name);
+        }
+    }
+    if (count > 0) {
+        source->rd.DescribeConfigs(source->admin, wanted, count, NULL, source->responses);
+        err = source_await(source, source->responses, "the topic settings", &event, reterr);
+    }
+    source->rd.ConfigResource_destroy_array(wanted, count);
+    free(wanted);
+    if (!event) {
+        return err;
+    }
+    /* The results are in the order of the request. */
+    const rd_kafka_ConfigResource_t **found =
+        source->rd.DescribeConfigs_result_resources(event, &count);
+    size_t index = 0;
+    for (struct copy_topic *topic = migration->topics; topic && err == PYR_OK;
+         topic = topic->next) {
+        if (topic->original) {
+            err = index < count && found[index]
+                      ? update_or_keep_local(migration, listing, topic, found[index], reterr)
+                      : err_set(reterr, PYR_ERR_IO, "the source did not report its settings");
+            index++;
+        }
+        if (err != PYR_OK) {
+            err_wrap(reterr, "topic '%s'", topic->name);
+            err = migrate_tolerate(migration, err, reterr);
+        }
+    }
+    source->rd.event_destroy(event);
+    return err;
+}
+
+/* Clear the `original` of the topics that exist here, but are not copies from @cluster_id. Fail if
+ * there is no such copy at all, since the command may be pointed the wrong way. */
+static enum pyr_err skip_foreign(struct migration *migration,
+                                 const char *cluster_id,
+                                 struct pyr_error *reterr)
+{
+    char own_id[KAFKA_CLUSTER_ID_BYTES + 1] = "";
+    bool has_copy = false;
+    kafka_put_cluster_id(migration->session->metadata->cluster.value, (uint8_t *)own_id);
+    for (const struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
+        has_copy |= has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, cluster_id);
+    }
+    if (strcmp(own_id, cluster_id) == 0) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--from and --server name the same cluster; give the source as --from, and "
+                       "the target as --server");
+    }
+    for (struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
+        if (topic->original && topic->row &&
+            !has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, cluster_id)) {
+            enum pyr_err err =
+                err_set(reterr, PYR_ERR_EXISTS,
+                        "topic '%s' already exists, and is not a copy from this source; check that "
+                        "--server names the target, and then use --exclude, or delete the target's "
+                        "topic if its records are not needed",
+                        topic->name);
+            TRY(has_copy ? migrate_tolerate(migration, err, reterr) : err);
+            topic->original = NULL;
+        }
+    }
+    return PYR_OK;
+}
+
+/* Set the `original` of the topics to copy, and close the others. */
+static enum pyr_err choose_topics(struct migration *migration,
+                                  const struct topic_listing *listing,
+                                  struct pyr_error *reterr)
+{
+    bool has_finished = false;
+    bool has_unfinished = false;
+    for (int index = 0; index < listing->metadata->topic_cnt; index++) {
+        struct copy_topic *topic = migrate_topic(migration, listing->metadata->topics[index].topic);
+        if (topic && has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, "")) {
+            migrate_warn(migration,
+                         "%s: not copied or verified, because it has already been cut over",
+                         topic->name);
+            has_finished = true;
+        } else if (topic) {
+            topic->original = &listing->metadata->topics[index];
+            has_unfinished = true;
+        }
+    }
+    TRY(skip_foreign(migration, listing->cluster_id, reterr));
+    for (struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
+        bool is_copy = has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, listing->cluster_id);
+        if (!topic->original && is_copy) {
+            migrate_warn(migration,
+                         "%s: the source no longer has this topic; delete the copy, or keep it "
+                         "with --promote --topic",
+                         topic->name);
+        }
+        if (!topic->original) {
+            migrate_close_topic(migration, topic);
+        }
+    }
+    migration->is_cut_over = has_finished && !has_unfinished;
+    if (!has_finished && !has_unfinished) {
+        return err_set(
+            reterr, PYR_ERR_NOT_FOUND,
+            "the source has no topic to copy; check --topic and the permissions of its user");
+    }
+    return PYR_OK;
+}
+
+enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reterr)
+{
+    struct source *source = &migration->source;
+    struct topic_listing listing = {0};
+
+    TRY(list_copies(migration, reterr));
+    for (uint32_t index = 0; index < migration->session->metadata->node_count; index++) {
+        listing.node_count += !migration->session->metadata->nodes[index].is_leaving;
+    }
+    TRY(source_check(
+        source, source->rd.metadata(source->admin, 1, NULL, &listing.metadata, source->timeout_ms),
+        "the topics", reterr));
+    listing.cluster_id = source->rd.clusterid(source->admin, source->timeout_ms);
+    enum pyr_err err =
+        listing.cluster_id && listing.cluster_id[0]
+            ? choose_topics(migration, &listing, reterr)
+            : err_set(reterr, PYR_ERR_IO, "the source did not report its cluster id");
+    err = err == PYR_OK ? update_topics(migration, &listing, reterr) : err;
+    source->rd.mem_free(source->admin, listing.cluster_id);
+    source->rd.metadata_destroy(listing.metadata);
+    return err;
+}
+
+/* -- Opening to producers -- */
+
+/* Wait until the leader of @part knows of the cutover, since producers do not retry a refusal. The
+ * probe is a truncated batch, which a copy refuses as invalid, and any other log as corrupt. */
+static void await_leader(struct migration *migration, const struct copy_partition *part)
+{
+    struct client *client = migration->session->client;
+    struct wire_message probe = {.kind = WIRE_PRODUCE,
+                                 .payload = bytes_of_text("probe"),
+                                 .as.produce = {.acks = 1, .token = -1, .expected_end = -1}};
+    while (client_run(client, &(struct client_route){.partition = part->log}, &probe, NULL, NULL) ==
+               PYR_ERR_INVALID &&
+           client_deadline_ns(client, 1) < migration->deadline_ns) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = RELEASE_POLL_NS}, NULL);
+    }
+}
+
+enum pyr_err migrate_open_copies(struct migration *migration, struct pyr_error *reterr)
+{
+    TRY(list_copies(migration, reterr));
+    for (struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
+        if (topic->row && !has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, NULL) &&
+            !has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, "")) {
+            TRY(open_topic(migration, topic, topic->row->partition_count, reterr));
+        }
+    }
+    if (!migration->topics && migration->options->topics.count > 0) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "no topic matches --topic; see pyralog topic list");
+    }
+    if (!migrate_next(migration, NULL)) {
+        migrate_warn(migration, "no copy is left to promote");
+    }
+    return PYR_OK;
+}
+
+enum pyr_err migrate_release(struct migration *migration, struct pyr_error *reterr)
+{
+    for (const struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
+        struct client_topic_change change = {.name = topic->name};
+        client_topic_set(&change, TOPIC_CONFIG_MIGRATION_SOURCE, "");
+        if (topic->open) {
+            TRY_WRAP(client_topic_alter(migration->session->client, &change, reterr), reterr,
+                     "topic '%s'", topic->name);
+            migrate_report(migration, topic);
+        }
+    }
+    migration->deadline_ns = client_deadline_ns(migration->session->client, 0);
+    COPY_FOREACH (part, migration) {
+        await_leader(migration, part);
+    }
+    return PYR_OK;
+}

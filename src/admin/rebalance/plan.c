@@ -1,0 +1,418 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "admin/rebalance/plan.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+
+/* Partitions up to this size count as equal. Their totals are balanced separately, or all empty
+ * topics would end up on the nodes that happen to have the fewest bytes. */
+#define SMALL_BYTES MIB
+
+enum { ROUNDS_MAX = 16 };
+
+struct node_load {
+    bool is_eligible; /* The node is up, and is not being decommissioned. */
+    bool is_full;
+    struct bytes rack;
+    int64_t spare_bytes;  /* The disk space left after the planned copies. */
+    int64_t topic;        /* The weight of its partitions of the current topic. */
+    int64_t totals[2];    /* The weight of all its small partitions, and of all its large ones. */
+    struct plan_row *via; /* For shift_leaders(): the leadership that this node could take over. */
+};
+
+struct planner {
+    const struct view *view;
+    struct plan_row *rows;  /* One for each partition, sorted by topic and then by falling size. */
+    struct plan_row *first; /* The rows of the current topic. */
+    struct plan_row *end;
+    struct node_id short_node;
+    bool is_leaders;                     /* Balance preferred leaders instead of bytes. */
+    struct node_load loads[EPOCH_NODES]; /* By node id. */
+};
+
+/* A possible move. The first three fields say how much it improves, in order of importance. */
+struct move {
+    int64_t racks;
+    int64_t topic;
+    int64_t total;
+    uint32_t place; /* The index of the replica that moves. */
+    struct node_id to;
+};
+
+/* Return the index of @node in planner.loads. Node ids come from the network. */
+static int32_t slot_of(struct node_id node)
+{
+    return node.value > 0 && node.value < EPOCH_NODES ? node.value : 0;
+}
+
+/* Return the index of @node in @row, or row->count if absent. */
+static uint32_t index_of(const struct plan_row *row, struct node_id node)
+{
+    uint32_t place = 0;
+    while (place < row->count && !node_id_equal(row->nodes[place], node)) {
+        place++;
+    }
+    return place;
+}
+
+/* Count the replicas of @row in the rack of @node, other than the one at index @excluded. */
+static int64_t in_rack(const struct planner *planner,
+                       const struct plan_row *row,
+                       struct node_id node,
+                       uint32_t excluded)
+{
+    const struct bytes rack = planner->loads[slot_of(node)].rack;
+    int64_t count = 0;
+    for (uint32_t place = 0; place < row->count && rack.count > 0; place++) {
+        count +=
+            place != excluded && bytes_equal(planner->loads[slot_of(row->nodes[place])].rack, rack);
+    }
+    return count;
+}
+
+static bool is_large(const struct planner *planner, const struct plan_row *row)
+{
+    return !planner->is_leaders && row->bytes > SMALL_BYTES;
+}
+
+static int64_t weight_of(const struct planner *planner, const struct plan_row *row)
+{
+    return (int64_t)(is_large(planner, row) ? row->bytes : SMALL_BYTES);
+}
+
+/* Return the bytes that @node has to copy for @row. A replica that moves away earns no credit,
+ * because it may be deleted only after the others have arrived. */
+static int64_t bytes_to_copy(const struct plan_row *row, struct node_id node)
+{
+    const struct view_replica *replica = view_replica(row->partition, node);
+    return (int64_t)(row->bytes - (replica ? replica->status.bytes : 0));
+}
+
+/* Add @row @to_topic times to the topic loads of its nodes, and @to_total times to their totals. */
+static void count_row(struct planner *planner,
+                      const struct plan_row *row,
+                      int to_topic,
+                      int to_total)
+{
+    for (uint32_t place = 0; place < (planner->is_leaders ? 1 : row->count); place++) {
+        struct node_load *load = &planner->loads[slot_of(row->nodes[place])];
+        load->spare_bytes -= to_total * bytes_to_copy(row, row->nodes[place]);
+        load->topic += to_topic * weight_of(planner, row);
+        load->totals[is_large(planner, row)] += to_total * weight_of(planner, row);
+    }
+}
+
+/* Put node @to at index @place of @row. If it already has a replica, the two change places. */
+static void apply_move(struct planner *planner,
+                       struct plan_row *row,
+                       uint32_t place,
+                       struct node_id to)
+{
+    uint32_t other = index_of(row, to);
+    count_row(planner, row, -1, -1);
+    if (other < row->count) {
+        row->nodes[other] = row->nodes[place];
+    }
+    row->nodes[place] = to;
+    count_row(planner, row, 1, 1);
+}
+
+static bool is_better(const struct move *move, const struct move *best)
+{
+    if (move->racks != best->racks) {
+        return move->racks > best->racks;
+    }
+    return move->topic != best->topic ? move->topic > best->topic : move->total > best->total;
+}
+
+/* Update @best with the moves of replica @place of @row that improve its topic or, if @for_totals,
+ * the totals. The margins keep partitions of similar sizes from moving back and forth. */
+static void consider_moves(struct planner *planner,
+                           const struct plan_row *row,
+                           uint32_t place,
+                           bool for_totals,
+                           struct move *best)
+{
+    const int64_t weight = weight_of(planner, row);
+    const bool large = is_large(planner, row);
+    const struct node_load *from = &planner->loads[slot_of(row->nodes[place])];
+    for (uint32_t index = 0; index < planner->view->response->node_count; index++) {
+        const struct node_id node = planner->view->nodes[index].row->node;
+        const struct node_load *to = &planner->loads[slot_of(node)];
+        bool has_replica = index_of(row, node) < row->count;
+        if (!from->is_eligible || !to->is_eligible || has_replica != planner->is_leaders) {
+            continue;
+        }
+        struct move move = {.topic = from->topic - to->topic - weight,
+                            .total = from->totals[large] - to->totals[large] - weight,
+                            .place = place,
+                            .to = node};
+        if (!has_replica) {
+            move.racks = in_rack(planner, row, row->nodes[place], place) -
+                         in_rack(planner, row, node, place);
+        }
+        bool helps_totals = for_totals && move.total > weight / 2 && move.topic >= -weight / 4;
+        if (!(move.racks > 0 || move.topic > weight / 2 || helps_totals) ||
+            !is_better(&move, best)) {
+            continue;
+        }
+        if (!has_replica && (to->is_full || bytes_to_copy(row, node) > to->spare_bytes)) {
+            planner->short_node = node;
+        } else {
+            *best = move;
+        }
+    }
+}
+
+/* Make the best move of @row. Return whether there was one. */
+static bool improve_row(struct planner *planner, struct plan_row *row, bool for_totals)
+{
+    struct move best = {.topic = INT64_MIN};
+
+    for (uint32_t place = 0; place < (planner->is_leaders ? 1 : row->count); place++) {
+        consider_moves(planner, row, place, for_totals, &best);
+    }
+    if (best.to.value != 0) {
+        apply_move(planner, row, best.place, best.to);
+    }
+    return best.to.value != 0;
+}
+
+/* If @leader leads @row, add its followers that were not reached yet to the @count nodes in @queue.
+ * Return the new count. */
+static uint32_t enqueue_followers(struct planner *planner,
+                                  struct plan_row *row,
+                                  struct node_id leader,
+                                  struct node_id *queue,
+                                  uint32_t count)
+{
+    bool can_move = node_id_equal(row->nodes[0], leader) && !row->partition->row->is_moving;
+    for (uint32_t place = 1; can_move && place < row->count; place++) {
+        struct node_load *load = &planner->loads[slot_of(row->nodes[place])];
+        if (load->is_eligible && !load->via && !node_id_equal(row->nodes[place], queue[0])) {
+            load->via = row;
+            queue[count++] = row->nodes[place];
+        }
+    }
+    return count;
+}
+
+/* Search for a node that leads at least two partitions of the topic fewer than @from, and that a
+ * chain of leadership moves can reach from there. Return it, or node 0. */
+static struct node_id find_chain(struct planner *planner, struct node_id from)
+{
+    struct node_id queue[EPOCH_NODES] = {from};
+
+    for (uint32_t next = 0, count = 1; next < count; next++) {
+        if (planner->loads[slot_of(from)].topic - planner->loads[slot_of(queue[next])].topic >
+            (int64_t)SMALL_BYTES) {
+            return queue[next];
+        }
+        for (struct plan_row *row = planner->first; row < planner->end; row++) {
+            count = enqueue_followers(planner, row, queue[next], queue, count);
+        }
+    }
+    return (struct node_id){0};
+}
+
+/* Take one leadership of the topic from node @from, even if it shares no partition with a node that
+ * has too few. Return whether that was possible. */
+static bool shift_leaders(struct planner *planner, struct node_id from)
+{
+    if (!planner->loads[slot_of(from)].is_eligible ||
+        planner->loads[slot_of(from)].topic <= (int64_t)SMALL_BYTES) {
+        return false;
+    }
+    for (int32_t id = 0; id < EPOCH_NODES; id++) {
+        planner->loads[id].via = NULL;
+    }
+    struct node_id to = find_chain(planner, from);
+    while (planner->loads[slot_of(to)].via) {
+        struct plan_row *row = planner->loads[slot_of(to)].via;
+        const struct node_id previous = row->nodes[0];
+        apply_move(planner, row, 0, to);
+        to = previous;
+    }
+    return to.value != 0;
+}
+
+/* Try to move each partition of the current topic once. Return whether any moved. */
+static bool improve_topic(struct planner *planner, bool for_totals)
+{
+    bool has_moved = false;
+    for (struct plan_row *row = planner->first; row < planner->end; row++) {
+        count_row(planner, row, 1, 0);
+    }
+    for (struct plan_row *row = planner->first; row < planner->end; row++) {
+        has_moved |= !row->partition->row->is_moving && improve_row(planner, row, for_totals);
+    }
+    bool needs_chains = planner->is_leaders && !has_moved && !for_totals;
+    for (uint32_t index = 0; needs_chains && index < planner->view->response->node_count; index++) {
+        has_moved |= shift_leaders(planner, planner->view->nodes[index].row->node);
+    }
+    for (struct plan_row *row = planner->first; row < planner->end; row++) {
+        count_row(planner, row, -1, 0);
+    }
+    return has_moved;
+}
+
+static bool next_topic(struct planner *planner)
+{
+    const struct plan_row *end = planner->rows + planner->view->partition_count;
+    planner->first = planner->end;
+    while (planner->end < end &&
+           planner->end->partition->topic == planner->first->partition->topic) {
+        planner->end++;
+    }
+    return planner->first < end;
+}
+
+/* Improve all topics until nothing moves any more. */
+static void improve_topics(struct planner *planner, bool for_totals)
+{
+    bool has_moved = true;
+
+    for (int round = 0; round < ROUNDS_MAX && has_moved; round++) {
+        has_moved = false;
+        planner->end = planner->rows;
+        while (next_topic(planner)) {
+            has_moved |= improve_topic(planner, for_totals);
+        }
+    }
+}
+
+static void balance(struct planner *planner, bool is_leaders)
+{
+    planner->is_leaders = is_leaders;
+    for (int32_t id = 0; id < EPOCH_NODES; id++) {
+        memset(planner->loads[id].totals, 0, sizeof planner->loads[id].totals);
+    }
+    for (uint32_t index = 0; index < planner->view->partition_count; index++) {
+        count_row(planner, &planner->rows[index], 0, 1);
+    }
+    improve_topics(planner, false);
+    improve_topics(planner, true);
+}
+
+/* Keep in @plan the partitions that change, and those that are already moving to eligible nodes,
+ * so that they count toward the limits of the rebalance. */
+static void drop_unchanged_rows(struct planner *planner, struct plan *plan)
+{
+    for (uint32_t index = 0; index < planner->view->partition_count; index++) {
+        struct plan_row *row = &planner->rows[index];
+        const struct wire_partition *now = row->partition->row;
+        bool can_finish = true;
+        for (uint32_t place = 0; place < row->count; place++) {
+            /* If a current replica is missing from the plan, a new one replaces it. */
+            row->new_replicas += index_of(row, now->replicas[place].node) == row->count;
+            can_finish &= planner->loads[slot_of(row->nodes[place])].is_eligible;
+        }
+        const struct node_load *leader = &planner->loads[slot_of(row->nodes[0])];
+        row->can_lead = leader->is_eligible && !leader->is_full;
+        plan->omitted += now->is_moving && !can_finish;
+        if (now->is_moving && can_finish) {
+            row->new_replicas = now->leaving_count;
+        }
+        if (row->new_replicas > 0 || !node_id_equal(row->nodes[0], now->replicas[0].node)) {
+            plan->copies += row->new_replicas > 0;
+            plan->bytes += row->new_replicas * row->bytes;
+            plan->rows[plan->count++] = *row;
+        }
+    }
+}
+
+static int compare_rows(const void *left_row, const void *right_row)
+{
+    const struct plan_row *left = left_row;
+    const struct plan_row *right = right_row;
+    if (left->partition->topic == right->partition->topic && left->bytes != right->bytes) {
+        return left->bytes > right->bytes ? -1 : 1;
+    }
+    return (left->partition > right->partition) - (left->partition < right->partition);
+}
+
+static int compare_moving_first(const void *left_row, const void *right_row)
+{
+    const struct plan_row *left = left_row;
+    const struct plan_row *right = right_row;
+    int order = right->partition->row->is_moving - left->partition->row->is_moving;
+    return order != 0 ? order : compare_rows(left, right);
+}
+
+void plan_make(const struct view *view, struct plan *ret_plan)
+{
+    struct planner *planner = calloc(1, sizeof *planner);
+    struct plan_row *rows = calloc((size_t)view->partition_count + 1, sizeof *rows);
+    ASSERT(planner && rows);
+    planner->view = view;
+    planner->rows = rows;
+    for (uint32_t index = 0; index < view->partition_count; index++) {
+        struct plan_row *row = &rows[index];
+        row->partition = &view->partitions[index];
+        row->count = row->partition->row->replica_count;
+        for (uint32_t place = 0; place < row->count; place++) {
+            row->nodes[place] = row->partition->row->replicas[place].node;
+        }
+        for (uint32_t place = 0; place < row->partition->all_replica_count; place++) {
+            uint64_t bytes = row->partition->replicas[place].status.bytes;
+            row->bytes = MAX(bytes, row->bytes);
+        }
+    }
+    qsort(rows, view->partition_count, sizeof *rows, compare_rows);
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        const struct wire_node *node = view->nodes[index].row;
+        uint64_t spare_bytes = view->nodes[index].counters.disk_spare_bytes;
+        planner->loads[slot_of(node->node)] = (struct node_load){
+            .is_eligible = view->nodes[index].is_up && !node->is_leaving && slot_of(node->node) > 0,
+            .is_full = view->nodes[index].counters.storage.full_ns > 0,
+            .spare_bytes = spare_bytes > 0 ? (int64_t)spare_bytes : INT64_MAX / 2,
+            .rack = node->rack};
+    }
+    balance(planner, false);
+    balance(planner, true);
+    *ret_plan = (struct plan){.rows = rows, .short_node = planner->short_node};
+    drop_unchanged_rows(planner, ret_plan);
+    qsort(rows, ret_plan->count, sizeof *rows, compare_moving_first);
+    free(planner);
+}
+
+/* Set the nodes of @row to its current voters. Return whether that changes its target. */
+static bool revert_row(const struct view *view, struct plan_row *row)
+{
+    const struct snapshot_partition *partition = row->partition;
+    bool is_changed = false;
+    for (uint32_t place = 0; place < row->count; place++) {
+        const struct view_node *voter = view_find_node(view, view_voter(partition, place)->node);
+        row->nodes[place] = partition->replicas[place].node;
+        /* The controller would restart the moves of a decommission at once. */
+        if (voter && !voter->row->is_leaving) {
+            is_changed |= !node_id_equal(row->nodes[place], voter->row->node);
+            row->nodes[place] = voter->row->node;
+        }
+    }
+    return is_changed;
+}
+
+void plan_cancel(const struct view *view, struct plan *ret_plan)
+{
+    struct plan plan = {.rows = calloc((size_t)view->partition_count + 1, sizeof *plan.rows)};
+    ASSERT(plan.rows);
+    for (uint32_t index = 0; index < view->partition_count; index++) {
+        const struct snapshot_partition *partition = &view->partitions[index];
+        struct plan_row row = {.partition = partition, .count = partition->row->replica_count};
+        if (revert_row(view, &row)) {
+            plan.rows[plan.count++] = row;
+        } else {
+            plan.omitted += partition->row->is_moving;
+        }
+    }
+    *ret_plan = plan;
+}
+
+void plan_free(struct plan *plan)
+{
+    free(plan->rows);
+    *plan = (struct plan){.count = 0};
+}

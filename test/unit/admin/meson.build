@@ -1,0 +1,5 @@
+# SPDX-License-Identifier: Apache-2.0
+test('admin', executable('test_admin',
+  'test_rebalance_plan.c',
+  dep_rdkafka.found() ? 'test_migrate_acls.c' : [],
+  dependencies: [cli_dep, case_dep]), protocol: 'tap', suite: 'unit')
