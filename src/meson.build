@@ -4,6 +4,7 @@
 subdir('base')
 subdir('record')
 subdir('quorum')
+subdir('assign')
 subdir('wire')
 subdir('config')
 subdir('io')

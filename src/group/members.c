@@ -7,11 +7,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "assign/consumer_protocol.h"
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "group/internal.h"
 #include "kv/entry.h"
-#include "record/consumer_protocol.h"
 
 /* -- Pending requests -- */
 

@@ -14,6 +14,6 @@ group_lib = static_library('group',
   'target.c',
   'topic_regex.c',
   include_directories: includes, implicit_include_directories: false,
-  dependencies: [base_dep, record_dep, io_dep, kv_dep, metadata_dep, dep_pcre2], kwargs: module)
+  dependencies: [base_dep, record_dep, assign_dep, io_dep, kv_dep, metadata_dep, dep_pcre2], kwargs: module)
 group_dep = declare_dependency(link_with: group_lib, include_directories: includes,
-  dependencies: [base_dep, record_dep, io_dep, kv_dep, metadata_dep])
+  dependencies: [base_dep, record_dep, assign_dep, io_dep, kv_dep, metadata_dep])

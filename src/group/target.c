@@ -6,10 +6,10 @@
  */
 #include <stdlib.h>
 
+#include "assign/assignors.h"
 #include "group/group_limits.h"
 #include "group/membership.h"
 #include "kv/entry.h"
-#include "record/assignors.h"
 
 struct plan_member {
     struct membership_member *member;

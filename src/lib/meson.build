@@ -2,7 +2,8 @@
 # The installed library: the embedded engine and the cluster client, as a shared object and as a static archive. Both
 # export only pyr_* symbols.
 library_modules = [base_lib, record_lib, quorum_lib, io_lib, stats_lib, replication_lib, wal_lib, segment_lib, partition_lib,
-  kv_lib, embed_lib, wire_lib, security_lib, transport_lib, transport_no_nng_lib, client_lib, profile_lib, trace_lib, sql_lib]
+  kv_lib, embed_lib, wire_lib, security_lib, transport_lib, transport_no_nng_lib, client_lib, profile_lib, trace_lib, sql_lib,
+  assign_lib]
 library_requires = [dep_uring, dep_lz4, dep_isal, dep_zlib, dep_ssl]
 library_flags = ['-pthread']
 if dep_zstd.found()

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 record_sources = files(
   'adaptive_compress.c',
-  'assignors.c',
   'batch.c',
   'builder.c',
   'codec_gzip.c',
@@ -10,7 +9,6 @@ record_sources = files(
   'control.c',
   'public_record.c',
   'partitioner.c',
-  'consumer_protocol.c',
   'iterator.c',
   'marker.c',
   'table_indexes.c',

@@ -4,6 +4,7 @@ foreach directory : [
   'base',
   'record',
   'quorum',
+  'assign',
   'replication',
   'wire',
   'config',

@@ -6,7 +6,7 @@ from .source import ENGINES, Problem, component_of
 
 # R1. Each module and the modules it may include, as docs/architecture.md has them.
 _TO_3 = ["base", "record", "quorum", "wire", "config", "io", "stats", "trace", "wal", "segment",
-         "replication", "profile"]
+         "replication", "profile", "assign"]
 _TO_4 = _TO_3 + ["partition"]
 _TO_5 = _TO_4 + ["kv", "tier"]
 _TO_6 = _TO_5 + ["security", "transport", "metadata", "group", "txn", "embed"]
@@ -16,6 +16,7 @@ MAY_INCLUDE = {
     "base": [],
     "record": ["base"],
     "quorum": ["base"],
+    "assign": ["base"],
     "wire": ["base", "record"],
     "config": ["base"],
     "io": ["base"],
@@ -38,7 +39,7 @@ MAY_INCLUDE = {
     "embed": _TO_5 + ["client"],
     "node": _TO_5 + ["security", "metadata", "group", "txn"],
     # client/table merges scans in the key order that kv defines.
-    "client": ["base", "record", "wire", "security", "transport", "io", "kv"],
+    "client": ["base", "record", "assign", "wire", "security", "transport", "io", "kv"],
     "admin": _TO_6 + ["client"],
     "admin/attach": _ADMIN + ["objstore"],
     "admin/backup": _ADMIN + ["objstore", "cli"],
@@ -72,7 +73,7 @@ DRIVEN_HEADERS = PURE_HEADERS | {"errno.h", "stdio.h", "stdatomic.h"}
 BASE_HEADERS = DRIVEN_HEADERS | {"cpuid.h", "immintrin.h", "nmmintrin.h", "x86intrin.h"}
 HEADERS_OF_MODULE = {
     "record": PURE_HEADERS | {"stdio.h"}, "quorum": PURE_HEADERS, "replication": PURE_HEADERS,
-    "wire": PURE_HEADERS | {"stdio.h"},
+    "assign": PURE_HEADERS, "wire": PURE_HEADERS | {"stdio.h"},
     "segment": DRIVEN_HEADERS, "wal": DRIVEN_HEADERS, "partition": DRIVEN_HEADERS,
     "stats": DRIVEN_HEADERS, "kv": DRIVEN_HEADERS, "metadata": DRIVEN_HEADERS, "node": DRIVEN_HEADERS,
     "protocol": DRIVEN_HEADERS | {"setjmp.h"},  # See decision 0031.

@@ -4,13 +4,13 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "assign/consumer_protocol.h"
 #include "base/assert.h"
 #include "client/api.h"
 #include "client/consumer/fetcher.h"
 #include "client/consumer/internal.h"
 #include "client/result_arena.h"
 #include "kv/entry.h"
-#include "record/consumer_protocol.h"
 
 /* -- List -- */
 

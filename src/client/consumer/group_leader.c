@@ -4,10 +4,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "assign/assignors.h"
+#include "assign/consumer_protocol.h"
 #include "client/internal.h"
 #include "kv/entry.h"
-#include "record/assignors.h"
-#include "record/consumer_protocol.h"
 
 enum { TOPIC_WAIT_MS = 1000 };
 

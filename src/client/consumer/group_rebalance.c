@@ -13,8 +13,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "assign/consumer_protocol.h"
 #include "client/consumer/group_internal.h"
-#include "record/consumer_protocol.h"
 
 /* Kafka's assignor names, in the order of enum pyr_assignor. */
 static const char *const protocol_names[] = {"sticky", "range", "roundrobin"};

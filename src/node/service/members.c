@@ -3,6 +3,7 @@
  * Hosts the members of KIP-848 consumer groups and share groups (group/membership.h): loads and
  * saves them, and resolves their subscriptions against the cluster's topics and the client's ACLs.
  */
+#include "assign/consumer_protocol.h"
 #include "base/mutant.h"
 #include "base/time_units.h"
 #include "group/group_limits.h"
@@ -12,7 +13,6 @@
 #include "node/service/group_host.h"
 #include "node/service/metadata_view.h"
 #include "node/service/settings.h"
-#include "record/consumer_protocol.h"
 
 /* -- Loading -- */
 

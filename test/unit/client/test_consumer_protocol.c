@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests record/consumer_protocol.c and client/consumer/group_leader.c: the encoding matches
+ * Tests assign/consumer_protocol.c and client/consumer/group_leader.c: the encoding matches
  * Kafka's, and malformed input is safe.
  */
+#include "assign/consumer_protocol.h"
 #include "base/prng.h"
 #include "client/consumer/group_leader.h"
 #include "lib/case.h"
-#include "record/consumer_protocol.h"
 #include "unit/client/fake_node.h"
 
 enum { BYTES = 256 };

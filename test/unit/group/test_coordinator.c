@@ -21,13 +21,13 @@
 #include <ctype.h>
 #include <stdio.h>
 
+#include "assign/consumer_protocol.h"
 #include "base/prng.h"
 #include "group/coordinator.h"
 #include "group/group_limits.h"
 #include "group/group_record.h"
 #include "io/testing.h"
 #include "lib/io_case.h"
-#include "record/consumer_protocol.h"
 
 /* -- Fixture -- */
 

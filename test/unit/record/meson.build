@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 record_test_sources = files(
   'test_adaptive_compress.c',
-  'test_assignors.c',
   'test_batch.c',
   'test_builder.c',
   'test_control.c',

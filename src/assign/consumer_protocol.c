@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "record/consumer_protocol.h"
+#include "assign/consumer_protocol.h"
 
 #include <string.h>
 

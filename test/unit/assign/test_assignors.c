@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests record/assignors.c: each partition gets one owner, loads are balanced, and sticky
+ * Tests assign/assignors.c: each partition gets one owner, loads are balanced, and sticky
  * assignments move little.
  */
 #include <stdio.h>
 
+#include "assign/assignors.h"
 #include "base/prng.h"
 #include "lib/case.h"
-#include "record/assignors.h"
 
 enum { TOPICS = 3, MEMBERS = 5, PARTITIONS = 30, TEXT_BYTES = 256 };
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "record/assignors.h"
+#include "assign/assignors.h"
 
 #include "base/assert.h"
 #include "base/macros.h"
