@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-client_deps = [record_dep, assign_dep, wire_dep, transport_dep, io_dep, kv_dep, dep_threads]
+client_deps = [record_dep, assign_dep, wire_dep, transport_dep, io_dep, trace_dep, kv_dep, dep_threads]
 
 # The fuzzers replace functions of these files at link time, so they must not be compiled in one unit with their callers.
 client_requests_lib = static_library('client_requests', 'metadata.c', 'request.c',

@@ -2,7 +2,7 @@
 #include "sql/advisor.h"
 
 #include "base/checksum.h"
-#include "wire/query_log.h"
+#include "trace/query_log.h"
 
 enum {
     SAMPLES_MIN = 25,

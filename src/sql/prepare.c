@@ -2,7 +2,7 @@
 #include "sql/prepare.h"
 
 #include "sql/text.h"
-#include "wire/query_log.h"
+#include "trace/query_log.h"
 
 enum { NAME_BYTES = 1024 };
 

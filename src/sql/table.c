@@ -14,7 +14,7 @@
 #include "base/limits.h"
 #include "client/table/served.h"
 #include "sql/vtab.h"
-#include "wire/query_log.h"
+#include "trace/query_log.h"
 
 enum { KEY, VALUE, VERSION };
 

@@ -4,7 +4,7 @@
 #include <ctype.h>
 
 #include "base/strbuf.h"
-#include "wire/query_log.h"
+#include "trace/query_log.h"
 
 enum { TABLE_NAME_BYTES = 256 };
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reports slow SQL statements to a node, and reads those of all nodes (wire/query_log.h).
+ * Reports slow SQL statements to a node, and reads those of all nodes (trace/query_log.h).
  */
 #pragma once
 
 #include "base/json.h"
 #include "client/api.h"
-#include "wire/query_log.h"
+#include "trace/query_log.h"
 
 /** Try once to send @profile to a node, unless a node is too old. Blocks for up to a second. */
 void client_report_query(struct pyr_client *client, const struct pyr_sql_profile *profile);

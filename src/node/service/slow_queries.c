@@ -2,7 +2,7 @@
 #include "node/service/slow_queries.h"
 
 #include "node/internal.h"
-#include "wire/query_log.h"
+#include "trace/query_log.h"
 
 static void add_report(struct broker_shard *broker, struct wire_query_profile row, const char *user)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The slow SQL statements that clients have reported to this node (wire/query_log.h). They are
+ * The slow SQL statements that clients have reported to this node (trace/query_log.h). They are
  * kept only in memory.
  *
  * Threads: the thread of shard 0.

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests the slow-query log and the index advice: wire/query_log.c and sql/advisor.c.
+ * Tests the slow-query log and the index advice: trace/query_log.c and sql/advisor.c.
  *
  * test/cluster/test_sql_http.py covers node/service/slow_queries.c, client/admin/slow_queries.c,
  * protocol/http/sql.c, cli/data/sql_worker.c and cli/data/sql_slow.c.
@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "lib/case.h"
-#include "wire/query_log.h"
+#include "trace/query_log.h"
 
 static struct pyr_sql_top top;
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "wire/query_log.h"
+#include "trace/query_log.h"
 
 #include <string.h>
 
