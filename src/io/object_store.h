@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The interface to an object store. It has three backends: S3 and a directory (src/objstore), and the
- * simulator's (test/sim).
+ * The interface to an object store. It has three backends: S3 and a directory (src/objstore), and
+ * the simulator's (test/sim).
  *
  * An object is written whole, and appears atomically. A successful PUT is durable, and S3 has
  * compared it with its checksum. A failed PUT or DELETE may have taken effect, or may do so later.

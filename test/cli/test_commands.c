@@ -10,6 +10,10 @@
  * cluster/test_backup.py covers cli/backup/backup.c, admin/backup/create.c, admin/backup/runs.c,
  * admin/backup/directory.c, admin/backup/restore.c and admin/backup/access.c.
  *
+ * cluster/test_init.py covers cli/cluster/init.c, admin/setup/setup.c and security/certificate.c.
+ *
+ * cluster/test_attach.py covers cli/cluster/attach.c.
+ *
  * cluster/test_migrate.py covers cli/migrate/command.c, admin/migrate/acls.c, admin/migrate/copy.c,
  * admin/migrate/groups.c, admin/migrate/migration.c, admin/migrate/source.c, admin/migrate/topics.c
  * and admin/migrate/verify.c.

@@ -4,8 +4,8 @@
  * flushes, rolls segments and writes checkpoints.
  *
  * Covers partition/log/epoch.c, partition/log/append_follower.c and partition/log/truncate.c. Also
- * covers partition/delete.c (a restored replica keeps its uncommitted batches) and admin/inspect/replay.c
- * (the offline tools must see the same state as recovery).
+ * covers partition/delete.c (a restored replica keeps its uncommitted batches) and
+ * admin/inspect/replay.c (the offline tools must see the same state as recovery).
  *
  * Each operation produces a state: the epoch of every offset, and the promised epoch. The WAL
  * preserves their order, so recovery must find exactly one of these states, no older than the last
