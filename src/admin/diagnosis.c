@@ -447,9 +447,7 @@ static bool put_lost_replicas(const struct snapshot_partition *partition, char *
 static bool reports_lack_of_files(const struct view_node *node)
 {
     for (uint32_t number = 0; number < node->problem_count; number++) {
-        const struct reported_problem *problem = &node->problems[number].status;
-        if (strcmp(problem->activity, "open_failed") == 0 ||
-            strstr(problem->error, "Too many open files")) {
+        if (node->problems[number].status.cause == CAUSE_NO_FILES) {
             return true;
         }
     }

@@ -514,7 +514,7 @@ static const struct node_warning *warning_of(const struct view_problem *problem)
 
 static bool is_remote_read(const struct view_problem *problem)
 {
-    return strstr(problem->status.error, "cannot read tiered records") != NULL;
+    return problem->status.cause == CAUSE_REMOTE_READ;
 }
 
 static bool problem_matters(const struct diagnosis *diagnosis,

@@ -7,7 +7,8 @@ void applier_fail(struct applier *applier, const struct pyr_error *error)
 {
     struct broker_shard *broker = applier->hosted->broker;
 
-    broker_log(broker, applier->error_event, "%s", error->message);
+    broker_log_error(broker, applier->error_event, "%s", error->message);
+    health_on_failure(broker, applier->error_event, CAUSE_UNKNOWN, error->message);
     applier->retry_ns = broker->now_ns + APPLIER_RETRY_NS;
     hosted_wake_at(applier->hosted, applier->retry_ns);
 }

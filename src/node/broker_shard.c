@@ -39,17 +39,52 @@
 
 /* -- Logging and sending -- */
 
-void broker_log(struct broker_shard *broker, const char *event, const char *format, ...)
+__attribute__((format(printf, 4, 0))) static void log_formatted(struct broker_shard *broker,
+                                                                enum event_level level,
+                                                                const char *event,
+                                                                const char *format,
+                                                                va_list arguments)
 {
     char text[PYR_ERROR_MESSAGE_MAX];
+    (void)vsnprintf(text, sizeof text, format, arguments);
+    if (level == EVENT_FAILURE) {
+        health_on_failure(broker, event, CAUSE_UNKNOWN, text);
+    }
+    if (broker->env.log_event) {
+        broker->env.log_event(broker->env.ctx, level, event, text);
+    }
+}
+
+void broker_log(struct broker_shard *broker, const char *event, const char *format, ...)
+{
     va_list arguments;
     va_start(arguments, format);
-    (void)vsnprintf(text, sizeof text, format, arguments);
+    log_formatted(broker, EVENT_INFO, event, format, arguments);
     va_end(arguments);
-    health_on_event(broker, event, text);
-    if (broker->env.log_event) {
-        broker->env.log_event(broker->env.ctx, event, text);
-    }
+}
+
+void broker_log_warning(struct broker_shard *broker, const char *event, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    log_formatted(broker, EVENT_WARNING, event, format, arguments);
+    va_end(arguments);
+}
+
+void broker_log_failure(struct broker_shard *broker, const char *event, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    log_formatted(broker, EVENT_FAILURE, event, format, arguments);
+    va_end(arguments);
+}
+
+void broker_log_error(struct broker_shard *broker, const char *event, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    log_formatted(broker, EVENT_ERROR, event, format, arguments);
+    va_end(arguments);
 }
 
 void string_copy(struct bytes text, char *ret_text, size_t bytes_max)
@@ -113,7 +148,8 @@ void broker_send(struct broker_shard *broker,
     struct pyr_error error;
     if (wire_encode(message, space.bytes, &head, &error) != PYR_OK) {
         broker->env.buffer_release(broker->env.ctx, &space);
-        broker_log(broker, "message_lost", "%s: %s", wire_kind_name(message->kind), error.message);
+        broker_log_warning(broker, "message_lost", "%s: %s", wire_kind_name(message->kind),
+                           error.message);
         return;
     }
     space.payload = message->payload;
@@ -180,10 +216,11 @@ static void on_handshake(struct broker_shard *broker, const struct wire_message 
         peer = add_peer(broker, sender->node);
     }
     if (!is_good || !peer) {
-        broker_log(broker, "handshake_rejected",
-                   "rejected handshake from node %d: it is invalid, no protocol version matches, "
-                   "or this node has too many peers or too little memory",
-                   sender->node.value);
+        broker_log_warning(
+            broker, "handshake_rejected",
+            "rejected handshake from node %d: it is invalid, no protocol version matches, "
+            "or this node has too many peers or too little memory",
+            sender->node.value);
         return;
     }
     heartbeat_remove_peer(broker, peer);
@@ -196,8 +233,8 @@ static void on_handshake(struct broker_shard *broker, const struct wire_message 
     string_copy(hello->kafka_address, peer->kafka_address, sizeof peer->kafka_address);
     string_copy(hello->rack, peer->rack, sizeof peer->rack);
     if (!heartbeat_add_peer(broker, peer)) {
-        broker_log(broker, "heartbeat_error", "out of memory tracking heartbeats of node %d",
-                   sender->node.value);
+        broker_log_failure(broker, "heartbeat_error",
+                           "out of memory tracking heartbeats of node %d", sender->node.value);
     }
 }
 
@@ -212,7 +249,7 @@ bool broker_decode(struct broker_shard *broker,
     if (wire_decode(frame->bytes, &space, ret_message, &error) == PYR_OK) {
         return true;
     }
-    broker_log(broker, "frame_refused", "%s", error.message);
+    broker_log_warning(broker, "frame_refused", "%s", error.message);
     return false;
 }
 
@@ -250,8 +287,8 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
     bool is_decoded = broker_decode(broker, frame, &message) && wire_is_peer(message.kind);
     /* Without TLS, nothing has checked the sender, and a response would be addressed to it. */
     if (is_decoded && message.kind != WIRE_HELLO && !epoch_node_is_valid(message.sender.node)) {
-        broker_log(broker, "frame_refused", "%s message has the invalid sender id %d",
-                   wire_kind_name(message.kind), message.sender.node.value);
+        broker_log_warning(broker, "frame_refused", "%s message has the invalid sender id %d",
+                           wire_kind_name(message.kind), message.sender.node.value);
         is_decoded = false;
     }
     if (is_decoded && is_replication(message.kind)) {

@@ -74,6 +74,9 @@ enum broker_priority {
     BROKER_PRIORITY_DATA, /* Everything else. */
 };
 
+/* The severity of a logged event; see broker_log and its variants. */
+enum event_level { EVENT_INFO, EVENT_WARNING, EVENT_FAILURE, EVENT_ERROR };
+
 /* Callbacks to the host (server or simulator). They run on the shard's thread and must not call
  * back into a shard. */
 struct broker_env {
@@ -105,7 +108,7 @@ struct broker_env {
      * the mailbox is full; the caller then still owns @msg. */
     bool (*post_shard_msg)(void *ctx, uint32_t index, struct shard_msg *msg);
     /** Log an event. @text is valid only during the call. May be NULL. */
-    void (*log_event)(void *ctx, const char *event, const char *text);
+    void (*log_event)(void *ctx, enum event_level level, const char *event, const char *text);
 };
 
 /* A node listed in the cluster configuration. */

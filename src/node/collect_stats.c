@@ -331,8 +331,8 @@ void broker_collect_counters(struct broker_shard *broker)
     uint64_t errors_before = counters->storage.compaction_errors;
     shard_collect_stats(broker->shard, &counters->wal, &counters->storage);
     if (counters->storage.compaction_errors > errors_before) {
-        broker_log(broker, "compaction_error", "compaction failed and will be retried: %s",
-                   shard_compaction_error(broker->shard));
+        broker_log_failure(broker, "compaction_error", "compaction failed and will be retried: %s",
+                           shard_compaction_error(broker->shard));
     }
     if (broker->index == 0) {
         int64_t free_bytes = disk_space_free_bytes(broker->node->disk);

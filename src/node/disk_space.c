@@ -165,11 +165,11 @@ static void measure_done(struct io_job *job)
         (void)snprintf(span, sizeof span, "about %" PRIu64 " min",
                        space->time_left_ns / (60 * NS_PER_S) + 1);
     }
-    broker_log(broker, "disk_low",
-               "%" PRId64
-               " MiB of disk space are left, and this node refuses produces below %" PRId64
-               " MiB, which at the current rate takes %s; " ADVICE,
-               space->measured_bytes / MIB, space->reserve_bytes / MIB, span);
+    broker_log_warning(broker, "disk_low",
+                       "%" PRId64
+                       " MiB of disk space are left, and this node refuses produces below %" PRId64
+                       " MiB, which at the current rate takes %s; " ADVICE,
+                       space->measured_bytes / MIB, space->reserve_bytes / MIB, span);
 }
 
 /* Each limit comes before one at which the node warns, alerts, or purges deleted topics. */
@@ -199,10 +199,11 @@ static void update_state(struct broker_shard *broker)
     space->measure_ns = 0;
     if (state >= DISK_FULL && !was_full) {
         space->full_since_ns = broker->now_ns;
-        broker_log(broker, "disk_full",
-                   "the disk is full: this node refuses produces until %" PRId64
-                   " MiB are free (now %" PRId64 " MiB); " ADVICE,
-                   (resume_bytes(space) + MIB - 1) / MIB, disk_space_free_bytes(space) / MIB);
+        broker_log_warning(broker, "disk_full",
+                           "the disk is full: this node refuses produces until %" PRId64
+                           " MiB are free (now %" PRId64 " MiB); " ADVICE,
+                           (resume_bytes(space) + MIB - 1) / MIB,
+                           disk_space_free_bytes(space) / MIB);
     } else if (state < DISK_FULL && was_full) {
         broker_log(broker, "disk_recovered",
                    "%" PRId64 " MiB of disk space are free; this node accepts produces again",

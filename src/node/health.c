@@ -48,6 +48,7 @@ static void record_failure(struct broker_shard *broker,
                            const struct log_id *log,
                            const char *activity,
                            enum failure_kind kind,
+                           enum problem_cause cause,
                            const char *error)
 {
     struct health *health = &broker->health;
@@ -62,6 +63,7 @@ static void record_failure(struct broker_shard *broker,
         *series = (struct failure_series){*log, activity, .first_ns = broker->now_ns};
     }
     series->kind = kind;
+    series->cause = cause;
     series->last_ns = broker->now_ns;
     series->expiry_ns =
         broker->now_ns + (kind == FAILURE_JOB && retry_ns > QUIET_NS ? retry_ns : QUIET_NS);
@@ -175,14 +177,17 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
         break;
     }
     if (is_refusal || (is_stall && !is_delay_expected(broker, op))) {
+        bool is_remote =
+            op->status == STATUS_REMOTE_UNAVAILABLE || op->status == STATUS_REMOTE_LOST;
         record_failure(broker, log_of(op), op_rules_of(op)->name,
-                       is_refusal ? FAILURE_REFUSAL : FAILURE_STALL, op->message);
+                       is_refusal ? FAILURE_REFUSAL : FAILURE_STALL,
+                       is_remote ? CAUSE_REMOTE_READ : CAUSE_UNKNOWN, op->message);
     }
 }
 
 void health_on_refusal(struct broker_shard *broker, const char *activity, const char *error)
 {
-    record_failure(broker, &no_log, activity, FAILURE_REFUSAL, error);
+    record_failure(broker, &no_log, activity, FAILURE_REFUSAL, CAUSE_UNKNOWN, error);
 }
 
 static void find_stalled_ops(struct broker_shard *broker)
@@ -199,7 +204,7 @@ static void find_stalled_ops(struct broker_shard *broker)
         }
         if (due_ns + NS_PER_S <= broker->now_ns && op->kind != OP_GROUP_JOIN &&
             op->kind != OP_GROUP_SYNC && !is_delay_expected(broker, op)) {
-            record_failure(broker, log_of(op), rule->name, FAILURE_STALL,
+            record_failure(broker, log_of(op), rule->name, FAILURE_STALL, CAUSE_UNKNOWN,
                            "requests are waiting, and none completes");
         }
     }
@@ -210,20 +215,18 @@ static void find_stalled_ops(struct broker_shard *broker)
 void health_on_job(void *ctx, const struct log_id *log, const char *job, const char *error)
 {
     if (error) {
-        record_failure(ctx, log ? log : &no_log, job, FAILURE_JOB, error);
+        record_failure(ctx, log ? log : &no_log, job, FAILURE_JOB, CAUSE_UNKNOWN, error);
     } else {
         record_success(ctx, log ? log : &no_log, job);
     }
 }
 
-void health_on_event(struct broker_shard *broker, const char *event, const char *text)
+void health_on_failure(struct broker_shard *broker,
+                       const char *activity,
+                       enum problem_cause cause,
+                       const char *error)
 {
-    const char *suffix = strrchr(event, '_');
-
-    if (suffix && (strcmp(suffix, "_error") == 0 || strcmp(suffix, "_failed") == 0 ||
-                   strcmp(suffix, "_unreadable") == 0 || strcmp(suffix, "_stalled") == 0)) {
-        record_failure(broker, &no_log, event, FAILURE_EVENT, text);
-    }
+    record_failure(broker, &no_log, activity, FAILURE_EVENT, cause, error);
 }
 
 /* Report the share groups of @hosted that cannot store their state or write a dead letter. The
@@ -244,7 +247,8 @@ static void check_share_groups(const struct hosted_partition *hosted)
         (void)err_set(&error, PYR_ERR_FAILED, "share group '%.*s' %s",
                       (int)MIN(share.group.count, 64), (const char *)share.group.data, share.stall);
         if (!share.is_dead_letter_stall) {
-            record_failure(broker, &hosted->id, activity, FAILURE_EVENT, error.message);
+            record_failure(broker, &hosted->id, activity, FAILURE_EVENT, CAUSE_UNKNOWN,
+                           error.message);
             is_failing = true;
         } else if (share.stalled_ns >= PROBLEM_NS) {
             health_warn(broker, "dead_letters_blocked", error.message, broker->now_ns);
@@ -258,13 +262,15 @@ static void check_share_groups(const struct hosted_partition *hosted)
 /* All shards share the count, so only one of them reports it. */
 static void check_open_files(struct broker_shard *broker)
 {
+    static const char message[] =
+        "the node has run out of file descriptors, so it closes idle files and retries; "
+        "raise the limit on open files (ulimit -n, or LimitNOFILE in systemd)";
     uint64_t shortages = io_file_shortages(broker->io);
 
     if (broker->manager && shortages != broker->health.file_shortages) {
         broker->health.file_shortages = shortages;
-        broker_log(broker, "open_failed",
-                   "the node has run out of file descriptors, so it closes idle files and retries; "
-                   "raise the limit on open files (ulimit -n, or LimitNOFILE in systemd)");
+        broker_log_warning(broker, "open_failed", "%s", message);
+        health_on_failure(broker, "open_failed", CAUSE_NO_FILES, message);
     }
 }
 
@@ -299,7 +305,7 @@ void health_step(struct broker_shard *broker)
 
 void health_warn(struct broker_shard *broker, const char *kind, const char *text, uint64_t until_ns)
 {
-    record_failure(broker, &no_log, kind, FAILURE_WARNING, text);
+    record_failure(broker, &no_log, kind, FAILURE_WARNING, CAUSE_UNKNOWN, text);
     struct failure_series *series = series_find(&broker->health, &no_log, kind);
     if (series) {
         series->expiry_ns = until_ns + QUIET_NS;
@@ -327,6 +333,7 @@ void health_put_json(struct broker_shard *broker, struct json *json)
             continue;
         }
         struct reported_problem problem = {.is_request = is_of_requests(series),
+                                           .cause = series->cause,
                                            .duration_ms =
                                                (series->last_ns - series->first_ns) / NS_PER_MS};
         string_copy(bytes_of_text(series->activity), problem.activity, sizeof problem.activity);

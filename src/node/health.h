@@ -6,10 +6,10 @@
  * or "compaction". A series that has lasted three seconds is a problem, which the node's status
  * lists with the text of its last error. A series ends with a success, or when the failures stop.
  *
- * Failures come from three places that know nothing about causes: operations that fail or stall
- * through the server's fault, the results of background jobs, and logged events whose name ends in
- * "_error", "_failed", "_unreadable" or "_stalled". The server adds the requests that it refuses or
- * leaves unread, which never become operations.
+ * Failures come from three places: operations that fail or stall through the server's fault, the
+ * results of background jobs, and code that reports only its failures, usually by calling
+ * broker_log_failure. The server adds the requests that it refuses or leaves unread, which never
+ * become operations.
  *
  * Threads: the shard's thread. Memory: fixed, so that a lack of memory can be reported too.
  */
@@ -17,6 +17,7 @@
 
 #include "base/json.h"
 #include "node/service/service.h"
+#include "stats/snapshot.h"
 
 enum { HEALTH_SERIES_MAX = 64 };
 
@@ -32,6 +33,7 @@ struct failure_series {
     struct log_id log;    /* All zeros if the activity concerns no partition. */
     const char *activity; /* A string constant. */
     enum failure_kind kind;
+    enum problem_cause cause;
     uint64_t first_ns;
     uint64_t last_ns;
     uint64_t expiry_ns;
@@ -55,8 +57,12 @@ void health_on_refusal(struct broker_shard *broker, const char *activity, const 
  * succeeded if that is NULL. @ctx is the struct broker_shard. @log may be NULL. */
 void health_on_job(void *ctx, const struct log_id *log, const char *job, const char *error);
 
-/** Record that @event, a string constant, was logged with @text. */
-void health_on_event(struct broker_shard *broker, const char *event, const char *text);
+/** Record that the background @activity, a string constant, has failed with the message @error. The
+ * series ends when the failures stop. Work that also learns of its success uses health_on_job. */
+void health_on_failure(struct broker_shard *broker,
+                       const char *activity,
+                       enum problem_cause cause,
+                       const char *error);
 
 /** List the warning @kind, a string constant that `pyralog why` knows, with @text until a few
  * seconds after @until_ns. */

@@ -143,10 +143,10 @@ static void report_repairs(struct hosted_partition *hosted)
             hosted->broker->counters->repairs += counts->repairs - hosted->repairs;
         }
         hosted->repairs = counts->repairs;
-        broker_log(hosted->broker, "log_repaired",
-                   "log '%s': corrupt data on this disk was repaired from an intact copy; "
-                   "replace the disk if this happens again",
-                   name);
+        broker_log_warning(hosted->broker, "log_repaired",
+                           "log '%s': corrupt data on this disk was repaired from an intact copy; "
+                           "replace the disk if this happens again",
+                           name);
     }
     if (counts->installs > hosted->installs) {
         hosted->installs = counts->installs;
@@ -160,11 +160,12 @@ static void report_repairs(struct hosted_partition *hosted)
         health_on_job(hosted->broker, &hosted->id, "repair",
                       "the log has corrupt or unreadable data on this disk; no reachable replica "
                       "has an intact copy, or the disk did not store it");
-        broker_log(hosted->broker, "log_damaged",
-                   "log '%s': cannot repair corrupt data on this disk: no reachable replica has "
-                   "an intact copy, or the disk did not store the repaired data; retrying. "
-                   "If this is the only replica, restore a backup or use pyralog topic trim",
-                   name);
+        broker_log_error(
+            hosted->broker, "log_damaged",
+            "log '%s': cannot repair corrupt data on this disk: no reachable replica has "
+            "an intact copy, or the disk did not store the repaired data; retrying. "
+            "If this is the only replica, restore a backup or use pyralog topic trim",
+            name);
     }
 }
 
@@ -206,7 +207,7 @@ static void on_replica_changed(void *ctx)
     }
     if (!hosted->has_failed && replica_health(hosted->replica, &error) != PYR_OK) {
         hosted->has_failed = true;
-        broker_log(hosted->broker, "replica_failed", "%s", error.message);
+        broker_log_failure(hosted->broker, "replica_failed", "%s", error.message);
         if (hosted_is_metadata(hosted) &&
             replica_status(hosted->replica).role == CONSENSUS_STOPPED) {
             hosted->broker->node->identity->is_metadata_stale = true; /* NOD-6 */
@@ -235,10 +236,10 @@ static void register_partition(struct hosted_partition *hosted)
         if (broker->counters) {
             broker->counters->repairs++;
         }
-        broker_log(broker, "log_repaired",
-                   "log '%s': partition.metadata was damaged, and was restored from the "
-                   "checkpoint; replace the disk if this happens again",
-                   hosted->name);
+        broker_log_warning(broker, "log_repaired",
+                           "log '%s': partition.metadata was damaged, and was restored from the "
+                           "checkpoint; replace the disk if this happens again",
+                           hosted->name);
     }
     /* In a cluster of one node, the partition cannot have moved elsewhere, so the replica need not
      * wait for current metadata (NOD-7). That stays true if a node is added afterward. */

@@ -141,9 +141,22 @@ struct broker_shard {
 /** Return the peer @node, or NULL if it has not sent a handshake. */
 struct peer *broker_find_peer(struct broker_shard *broker, struct node_id node);
 
-/** Log a formatted message under the machine-readable name @event, a string constant. An event
- * that is named like a failure makes the node unhealthy if it repeats; see health.h. */
+/** Log a formatted message under the machine-readable name @event, a string constant. */
 void broker_log(struct broker_shard *broker, const char *event, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
+/** Like broker_log, for something that an operator should look into. */
+void broker_log_warning(struct broker_shard *broker, const char *event, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
+/** Like broker_log_warning, and also report the message with health_on_failure, so that the node
+ * becomes unhealthy if the failure repeats. */
+void broker_log_failure(struct broker_shard *broker, const char *event, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
+/** Like broker_log, for damage that lasts until an operator acts. The caller reports it to health,
+ * because only the caller knows which partition it concerns and when it ends. */
+void broker_log_error(struct broker_shard *broker, const char *event, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
 /** Set the sender of @message, and the protocol version for @peer, which may be NULL. */

@@ -123,7 +123,7 @@ static bool advance_reassignment(struct hosted_partition *hosted)
     /* The target replica set is invalid, so retrying would not help. */
     if (err == PYR_ERR_INVALID) {
         reassignment_cancel(hosted);
-        broker_log(broker, "members_refused", "%s", error.message);
+        broker_log_warning(broker, "members_refused", "%s", error.message);
     }
     return err == PYR_ERR_BUSY && (replica_status(hosted->replica).end > end ||
                                    replica_has_lagging_learner(hosted->replica));

@@ -219,7 +219,7 @@ static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
         err = stop_replica(broker, msg, &error);
     }
     if (err != PYR_OK && err != PYR_ERR_BUSY && msg->retry_ns == 0) {
-        broker_log(broker, "replica_failed", "%s", error.message);
+        broker_log_failure(broker, "replica_failed", "%s", error.message);
     }
     if (err != PYR_ERR_BUSY && msg->retry_ns != 0) {
         health_on_job(broker, NULL, "opening or closing a replica",

@@ -477,33 +477,14 @@ static bool post_shard_msg(void *ctx, uint32_t index, struct shard_msg *msg)
     return worker_post_shard_msg(&network->workers[index], msg);
 }
 
-/* Return the level of a node's @event, which follows from the last word of its name. */
-static enum logger_level event_level(const char *event)
+static void log_event(void *ctx, enum event_level level, const char *event, const char *words)
 {
-    static const struct {
-        const char *suffix;
-        enum logger_level level;
-    } levels[] = {
-        {"_damaged", LOGGER_ERROR},   {"_unreadable", LOGGER_ERROR}, {"_failed", LOGGER_WARNING},
-        {"_error", LOGGER_WARNING},   {"_full", LOGGER_WARNING},     {"_low", LOGGER_WARNING},
-        {"_lost", LOGGER_WARNING},    {"_refused", LOGGER_WARNING},  {"_rejected", LOGGER_WARNING},
-        {"_ignored", LOGGER_WARNING}, {"_delayed", LOGGER_WARNING},  {"_repaired", LOGGER_WARNING},
-        {"_purged", LOGGER_WARNING},
-    };
-
-    const char *suffix = strrchr(event, '_');
-    for (size_t index = 0; suffix && index < COUNT_OF(levels); index++) {
-        if (strcmp(suffix, levels[index].suffix) == 0) {
-            return levels[index].level;
-        }
-    }
-    return LOGGER_INFO;
-}
-
-static void log_event(void *ctx, const char *event, const char *words)
-{
+    static const enum logger_level levels[] = {[EVENT_INFO] = LOGGER_INFO,
+                                               [EVENT_WARNING] = LOGGER_WARNING,
+                                               [EVENT_FAILURE] = LOGGER_WARNING,
+                                               [EVENT_ERROR] = LOGGER_ERROR};
     const struct network_shard *shard = ctx;
-    LOG(shard->network->logger, event_level(event), event, LOGGER_STRING("text", words));
+    LOG(shard->network->logger, levels[level], event, LOGGER_STRING("text", words));
 }
 
 struct broker_env network_broker_env(struct network *network, uint32_t index)

@@ -71,6 +71,13 @@ struct reported_peer {
 #include "stats/metrics.def"
 };
 
+/* The causes for which a diagnosis has specific advice. NODE_STATUS carries these numbers. */
+enum problem_cause {
+    CAUSE_UNKNOWN = 0,
+    CAUSE_NO_FILES = 1,    /* The node has run out of file descriptors. */
+    CAUSE_REMOTE_READ = 2, /* Tiered records cannot be read from the object store. */
+};
+
 struct reported_problem {
 #define PROBLEM_FIELD(type, member, ...) __typeof__(type)(member);
 #include "stats/metrics.def"

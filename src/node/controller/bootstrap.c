@@ -34,7 +34,7 @@ static bool persist_identity(struct broker_shard *broker, const struct identity 
     ASSERT(broker->node->identity->state != IDENTITY_FORMED); /* NID-1 */
 
     if (identity_save(broker->node->dir, identity, &error) != PYR_OK) {
-        broker_log(broker, "bootstrap_failed", "%s", error.message);
+        broker_log_failure(broker, "bootstrap_failed", "%s", error.message);
         return false;
     }
     struct identity *kept = broker->node->identity;
@@ -217,7 +217,7 @@ static void save_identity(struct broker_shard *broker, bool has_peers)
     } else if (err == PYR_ERR_BUSY) {
         bootstrap->next_ns = 0;
     } else {
-        broker_log(broker, "bootstrap_failed", "%s", error.message);
+        broker_log_failure(broker, "bootstrap_failed", "%s", error.message);
     }
 }
 
@@ -426,7 +426,7 @@ static void on_form(struct broker_shard *broker, const struct wire_message *mess
         }
     }
     if (error.code != PYR_OK) {
-        broker_log(broker, "bootstrap_rejected", "%s", error.message);
+        broker_log_warning(broker, "bootstrap_rejected", "%s", error.message);
     }
     send_form_response(broker, message->sender.node, &error);
 }
@@ -439,8 +439,9 @@ static void on_form_response(struct bootstrap *bootstrap, const struct wire_mess
     const struct identity *identity = broker->node->identity;
     const struct wire_outcome *outcome = &message->as.outcome;
     if (outcome->error != PYR_OK) { /* Log the rejection, even if it concerns an older proposal. */
-        broker_log(broker, "bootstrap_rejected", "node %d: %.*s", message->sender.node.value,
-                   (int)outcome->message.count, (const char *)outcome->message.data);
+        broker_log_warning(broker, "bootstrap_rejected", "node %d: %.*s",
+                           message->sender.node.value, (int)outcome->message.count,
+                           (const char *)outcome->message.data);
         return;
     }
     bool is_ours = message->correlation == bootstrap_correlation_id(&identity->cluster);

@@ -297,10 +297,11 @@ static enum pyr_err purge_topics(struct metadata_manager *manager,
     if (low.value != 0 && metadata_image_oldest_topic(ctx->meta, CLUSTER_TOPIC_DELETED, &topic) &&
         topic.since_ms <= ctx->now_ms) {
         grace_ms = 0;
-        broker_log(broker, "topic_purged",
-                   "node %d is low on disk space, so the deleted topic '%s' is removed now and "
-                   "cannot be restored",
-                   low.value, topic.name);
+        broker_log_warning(
+            broker, "topic_purged",
+            "node %d is low on disk space, so the deleted topic '%s' is removed now and "
+            "cannot be restored",
+            low.value, topic.name);
     }
     return cluster_purge_expired_topics(ctx, grace_ms, &manager->change, reterr);
 }
@@ -354,7 +355,7 @@ static bool evaluate_periodic_tasks(struct metadata_manager *manager)
     struct pyr_error error;
     enum pyr_err err = cluster_bootstrap(&ctx, &self, &manager->change, &error);
     if (err != PYR_OK) {
-        broker_log(broker, "controller_error", "%s", error.message);
+        broker_log_failure(broker, "controller_error", "%s", error.message);
         return false;
     }
     if (manager->change.batch.count == 0) {
@@ -401,9 +402,9 @@ static void complete_request(struct metadata_manager *manager, struct op *op)
          index++) {
         const struct wire_config_change *change = &topic->args.configs[index];
         if (topic_config_is_ignored(change)) {
-            broker_log(manager->broker, "setting_ignored",
-                       "topic '%s': %s has no effect in Pyralog", manager->change.topic.name,
-                       topic_config_text(change->name).text);
+            broker_log_warning(manager->broker, "setting_ignored",
+                               "topic '%s': %s has no effect in Pyralog",
+                               manager->change.topic.name, topic_config_text(change->name).text);
         }
     }
     op_complete(manager->broker, op, STATUS_OK);

@@ -87,9 +87,10 @@ void listeners_step(struct metadata_manager *manager)
     }
     if (!is_enabled && !manager->has_warned_of_listeners) {
         manager->has_warned_of_listeners = true;
-        broker_log(broker, "listeners_refused",
-                   "clients cannot use network.kafka_listeners yet; upgrade all nodes, and then "
-                   "run 'pyralog cluster upgrade'");
+        broker_log_warning(
+            broker, "listeners_refused",
+            "clients cannot use network.kafka_listeners yet; upgrade all nodes, and then "
+            "run 'pyralog cluster upgrade'");
     } else if (is_enabled && controller && controller->version >= WIRE_VERSION_QUEUES) {
         struct wire_message message = {.kind = WIRE_LISTENERS,
                                        .as.listeners = {bytes_of_text(own_listeners(broker))}};

@@ -276,8 +276,8 @@ static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
     }
     struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
     if (!msg) {
-        broker_log(broker, "replica_failed", "out of memory opening '%s-%" PRId32 "'", topic->name,
-                   partition->number);
+        broker_log_failure(broker, "replica_failed", "out of memory opening '%s-%" PRId32 "'",
+                           topic->name, partition->number);
         return NULL;
     }
     msg->kind = is_alive && !is_over ? SHARD_MSG_START_REPLICA : SHARD_MSG_STOP_REPLICA;
@@ -447,7 +447,8 @@ static void log_open(struct metadata_manager *manager)
                                         .apply = apply_metadata_batches,
                                         .reset = reset_image};
     if (err != PYR_OK && err != PYR_ERR_BUSY) {
-        broker_log(broker, "metadata_unreadable", "%s", error.message);
+        broker_log_error(broker, "metadata_unreadable", "%s", error.message);
+        health_on_failure(broker, "metadata_unreadable", CAUSE_UNKNOWN, error.message);
         manager->open_ns = broker->now_ns + APPLIER_RETRY_NS;
     }
 }

@@ -182,7 +182,7 @@ void node_list_step(struct metadata_manager *manager)
         list->next_ns = 0;
         return;
     } else {
-        broker_log(broker, "node_list_error", "%s; will retry", error.message);
+        broker_log_failure(broker, "node_list_error", "%s; will retry", error.message);
     }
     for (uint32_t index = 0; index < broker->peer_count; index++) {
         const struct peer *peer = &broker->peers[index];

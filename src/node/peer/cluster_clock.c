@@ -78,7 +78,7 @@ void cluster_clock_step(struct broker_shard *broker)
                           "the clock has advanced by over an hour; start all nodes and "
                           "synchronize their clocks";
     if (is_delayed && !clock->has_warned) {
-        broker_log(broker, "retention_delayed", "%s", warning);
+        broker_log_warning(broker, "retention_delayed", "%s", warning);
     }
     health_on_job(broker, NULL, "retention", is_delayed ? warning : NULL);
     clock->has_warned = is_delayed;

@@ -232,7 +232,8 @@ static void lead_update(struct hosted_partition *hosted, struct peer *peer)
         return;
     }
     if (heartbeats_out_lead(out, &led, &error) != PYR_OK) {
-        broker_log(hosted->broker, "heartbeat_error", "log '%s': %s", hosted->name, error.message);
+        broker_log_failure(hosted->broker, "heartbeat_error", "log '%s': %s", hosted->name,
+                           error.message);
     }
 }
 
@@ -584,7 +585,8 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     uint64_t version = pair->in.version;
     if (heartbeats_in_apply(&pair->in, &heartbeat, message->sender.boot_id, broker->now_ns, &is_new,
                             &error) != PYR_OK) {
-        broker_log(broker, "heartbeat_error", "node %d: %s", from.node.value, error.message);
+        broker_log_failure(broker, "heartbeat_error", "node %d: %s", from.node.value,
+                           error.message);
     }
     if (!is_new) {
         return;

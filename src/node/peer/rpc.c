@@ -61,8 +61,8 @@ static enum pyr_err msg_deliver(struct hosted_partition *hosted, const struct pe
     enum pyr_err err = replica_receive(hosted->replica, msg, &error);
 
     if (err == PYR_ERR_CORRUPT || err == PYR_ERR_INVALID) {
-        broker_log(hosted->broker, "peer_message_rejected", "node %d, log '%s': %s",
-                   msg->envelope.from.node.value, hosted->name, error.message);
+        broker_log_warning(hosted->broker, "peer_message_rejected", "node %d, log '%s': %s",
+                           msg->envelope.from.node.value, hosted->name, error.message);
     }
     return err;
 }

@@ -51,7 +51,8 @@ static void apply_batches(void *ctx, struct bytes batches)
         applier_fail(&host->applier, &error);
     } else if (err != PYR_OK) {
         host->has_failed = true;
-        broker_log(broker, host->kind->error_event, "%s", error.message);
+        broker_log_error(broker, host->kind->error_event, "%s", error.message);
+        health_on_failure(broker, host->kind->error_event, CAUSE_UNKNOWN, error.message);
     }
 }
 

@@ -576,7 +576,7 @@ static enum fetch_progress remote_wait(struct hosted_partition *hosted,
     uint64_t deadline_ns = is_strict ? op_timeout_ns(op) : op->since_ns + TIER_WAIT_NS;
 
     if (hosted->broker->now_ns < deadline_ns &&
-        (status == STATUS_REMOTE_UNAVAILABLE || (is_strict && status == STATUS_STORAGE_CORRUPT))) {
+        (status == STATUS_REMOTE_UNAVAILABLE || (is_strict && status == STATUS_REMOTE_LOST))) {
         hosted_wake_at(hosted, deadline_ns);
         return FETCH_LOADS;
     }

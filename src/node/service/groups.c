@@ -561,7 +561,7 @@ void group_load(struct groups *groups, struct bytes name, uint32_t owner)
     if (offsets_members(groups->offsets, name, &record) &&
         coordinator_load(groups->coordinator, name, record, owner, groups->hosted->broker->now_ns,
                          &error) != PYR_OK) {
-        broker_log(groups->hosted->broker, "group_lost", "%s", error.message);
+        broker_log_warning(groups->hosted->broker, "group_lost", "%s", error.message);
     }
 }
 

@@ -318,9 +318,9 @@ static void warn_ignored(struct broker_shard *broker,
                 broker->now_ns + (interval_ms * NS_PER_MS));
     if (group->logged_end != service_metadata(broker)->applied_end) {
         group->logged_end = service_metadata(broker)->applied_end;
-        broker_log(broker, "group_topics_ignored",
-                   "group '%.*s' is not assigned new topics or partitions: %s",
-                   (int)group->name.count, (const char *)group->name.data, reason);
+        broker_log_warning(broker, "group_topics_ignored",
+                           "group '%.*s' is not assigned new topics or partitions: %s",
+                           (int)group->name.count, (const char *)group->name.data, reason);
     }
 }
 

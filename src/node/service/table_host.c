@@ -617,7 +617,8 @@ static enum status refuse_batch(struct table_host *table,
     }
     table->changes_rejected += (uint64_t)header->record_count;
     (void)table_fail_full(table, PYR_ERR_TOO_LARGE, reterr);
-    broker_log(hosted->broker, "table_full", "%s", reterr->message); /* Some clients hide it. */
+    broker_log_warning(hosted->broker, "table_full", "%s",
+                       reterr->message); /* Some clients hide it. */
     return STATUS_TABLE_FULL;
 }
 

@@ -160,9 +160,10 @@ static void save_done(struct io_job *job)
     } else if (save->table && save->error.code != PYR_ERR_CLOSED) {
         health_on_job(save->hosted->broker, &save->hosted->id, "table snapshot",
                       save->error.message);
-        broker_log(save->hosted->broker, "table_snapshot_failed",
-                   "cannot save a snapshot of table '%s', so a restart will take longer: %s",
-                   save->hosted->name, save->error.message);
+        broker_log_failure(
+            save->hosted->broker, "table_snapshot_failed",
+            "cannot save a snapshot of table '%s', so a restart will take longer: %s",
+            save->hosted->name, save->error.message);
     }
     snapshot_free(save);
 }
@@ -274,9 +275,9 @@ bool table_snapshot_is_loading(struct table_host *table)
         table->snapshot_bytes = load->bytes;
         table->snapshot_version = position->offset;
     } else if (load->error.code != PYR_ERR_NOT_FOUND) {
-        broker_log(table->hosted->broker, "table_snapshot_ignored",
-                   "rebuilding table '%s' from its whole log: %s", table->hosted->name,
-                   load->error.message);
+        broker_log_warning(table->hosted->broker, "table_snapshot_ignored",
+                           "rebuilding table '%s' from its whole log: %s", table->hosted->name,
+                           load->error.message);
     }
     snapshot_free(load);
     return false;

@@ -159,8 +159,8 @@ static void scan_fail(struct scan *scan, const char *name, const struct pyr_erro
     scan->retry_ns = scan->broker->now_ns + NS_PER_S;
     if (scan->log_ns <= scan->broker->now_ns) {
         scan->log_ns = scan->broker->now_ns + PASS_INTERVAL_S * NS_PER_S;
-        broker_log(scan->broker, "remote_delete_delayed", "cannot delete old objects of '%s': %s",
-                   name, error->message);
+        broker_log_warning(scan->broker, "remote_delete_delayed",
+                           "cannot delete old objects of '%s': %s", name, error->message);
     }
 }
 

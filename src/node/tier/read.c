@@ -264,7 +264,8 @@ enum status tier_read_status(struct hosted_partition *hosted,
         return STATUS_NOT_LEADER;
     }
     if (error->code == PYR_ERR_BUSY && mark_covers_evicted(hosted)) {
-        health_on_event(broker, "remote_read_stalled", error->message); /* Any response ends it. */
+        /* Any response of the store ends this series. */
+        health_on_failure(broker, "remote_read_stalled", CAUSE_REMOTE_READ, error->message);
     }
     if (error->code == PYR_ERR_BUSY || (is_missing && !replica_lease_holds(replica) &&
                                         !replica_barrier_holds(replica, op->since_ns))) {
@@ -274,13 +275,16 @@ enum status tier_read_status(struct hosted_partition *hosted,
     const char *event = is_lost ? "remote_object_lost" : "remote_read_failed";
     uint32_t hash = is_lost ? checksum_crc32c(0, bytes_of_text(error->message)) : 0;
     uint64_t *log_ns = &broker->tier_log_ns[hash % COUNT_OF(broker->tier_log_ns)];
-    health_on_event(broker, event, error->message);
+    if (!is_lost) {
+        health_on_failure(broker, event, CAUSE_REMOTE_READ, error->message);
+    }
     if (broker->now_ns >= *log_ns) { /* Kafka's responses have no message. */
         *log_ns = broker->now_ns + LOG_INTERVAL_NS;
-        broker_log(broker, event, "log '%s': %s; %s", hosted->name, error->message,
-                   is_lost ? "restore the object, or delete its records and all older ones with "
-                             "pyralog topic trim --before=OFFSET"
-                           : "check the store with pyralog doctor");
+        broker_log_warning(
+            broker, event, "log '%s': %s; %s", hosted->name, error->message,
+            is_lost ? "restore the object, or delete its records and all older ones with "
+                      "pyralog topic trim --before=OFFSET"
+                    : "check the store with pyralog doctor");
     }
-    return is_lost ? STATUS_STORAGE_CORRUPT : STATUS_REMOTE_UNAVAILABLE;
+    return is_lost ? STATUS_REMOTE_LOST : STATUS_REMOTE_UNAVAILABLE;
 }

@@ -39,9 +39,9 @@ static void report_error(struct tier_leader *leader, const struct pyr_error *err
     leader->error = *error;
     if (broker->now_ns >= broker->tier_uploads->log_ns) {
         broker->tier_uploads->log_ns = broker->now_ns + TIER_CHECK_NS;
-        broker_log(broker, "upload_delayed",
-                   "tiering of log '%s' is delayed and will be retried: %s", leader->hosted->name,
-                   error->message);
+        broker_log_warning(broker, "upload_delayed",
+                           "tiering of log '%s' is delayed and will be retried: %s",
+                           leader->hosted->name, error->message);
     }
 }
 

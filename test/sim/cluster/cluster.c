@@ -133,10 +133,11 @@ static bool shard_msg_post(void *ctx, uint32_t index, struct shard_msg *note)
     return true;
 }
 
-void cluster_sim_log(void *ctx, const char *event, const char *text)
+void cluster_sim_log(void *ctx, enum event_level level, const char *event, const char *text)
 {
     const struct cluster_sim_broker *from = ctx;
     const struct cluster_sim *cluster = from->node->cluster;
+    (void)level;
     if (cluster->options.is_verbose) {
         (void)fprintf(stderr, "# [%10.3f] node %d: %s: %s\n", (double)cluster->now_ns / 1e6,
                       from->node->number + 1, event, text);

@@ -70,7 +70,7 @@ static void host_disconnect(void *ctx, const char *reason)
     struct cluster_sim_connection *connection = ctx;
     connection->is_rejected = true;
     connection->broker->has_input = true;
-    cluster_sim_log(connection->broker, "client_rejected", reason);
+    cluster_sim_log(connection->broker, EVENT_WARNING, "client_rejected", reason);
 }
 
 static void host_closed(void *ctx)

@@ -134,7 +134,7 @@ void cluster_sim_step_broker(struct cluster_sim_broker *broker, bool has_work);
 void cluster_sim_begin_turn(struct cluster_sim_broker *broker);
 
 /** Log a message of the shard @ctx. */
-void cluster_sim_log(void *ctx, const char *event, const char *text);
+void cluster_sim_log(void *ctx, enum event_level level, const char *event, const char *text);
 
 /** Handle @frame, which has arrived at either end of its connection, and take ownership of it. */
 void connection_deliver(struct cluster_sim_frame *frame);

@@ -615,7 +615,7 @@ TEST(health, reports_an_unforeseen_error_while_it_is_logged_repeatedly)
 
     for (int attempt = 0; attempt < 3; attempt++) {
         CHECK_INT(health_problem_count(world.owner, false), 0);
-        broker_log(world.owner, "upload_failed", "attempt %d", attempt);
+        broker_log_failure(world.owner, "upload_failed", "attempt %d", attempt);
         broker_log(world.owner, "upload_started", "not a failure");
         run_ms(&world, 2000);
     }

@@ -169,7 +169,7 @@ TEST(tier_read, names_a_damaged_or_missing_object)
     for (size_t index = 0; index < COUNT_OF(positions); index++) {
         object.data.data[positions[index]] ^= 1;
         check_error(fixture, leader, PYR_ERR_CORRUPT, object.key); /* TIR-7 */
-        CHECK_INT(find(fixture, OFFSET_AT_TIME, 0).status, STATUS_STORAGE_CORRUPT);
+        CHECK_INT(find(fixture, OFFSET_AT_TIME, 0).status, STATUS_REMOTE_LOST);
         object.data.data[positions[index]] ^= 1;
         tiered_run(fixture, 1100);
     }
