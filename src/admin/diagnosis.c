@@ -671,8 +671,8 @@ static void report_uploads(const struct diagnosis *diagnosis,
     if (group.count == 0) {
         return;
     }
-    bool is_fenced = strstr(node->status.upload_error, "belongs to another cluster") != NULL;
-    bool is_wrong = strstr(node->status.upload_error, "does not hold this cluster's data") != NULL;
+    bool is_fenced = node->status.upload_cause == CAUSE_FOREIGN_STORE;
+    bool is_wrong = node->status.upload_cause == CAUSE_WRONG_STORE;
     struct finding *finding = finding_add(
         findings, is_fenced || is_wrong || fills_disk ? "upload_blocked" : "upload_delayed");
     finding_say(finding->what, "Node %" PRId32 " %s ", node->row->node.value,

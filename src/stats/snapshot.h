@@ -74,8 +74,10 @@ struct reported_peer {
 /* The causes for which a diagnosis has specific advice. NODE_STATUS carries these numbers. */
 enum problem_cause {
     CAUSE_UNKNOWN = 0,
-    CAUSE_NO_FILES = 1,    /* The node has run out of file descriptors. */
-    CAUSE_REMOTE_READ = 2, /* Tiered records cannot be read from the object store. */
+    CAUSE_NO_FILES = 1,      /* The node has run out of file descriptors. */
+    CAUSE_REMOTE_READ = 2,   /* Tiered records cannot be read from the object store. */
+    CAUSE_WRONG_STORE = 3,   /* The object store does not hold the data of this cluster. */
+    CAUSE_FOREIGN_STORE = 4, /* Another cluster owns the object store. */
 };
 
 struct reported_problem {

@@ -18,6 +18,7 @@
 #include "io/object_store.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
+#include "node/tier/owner.h"
 #include "stats/metrics.h"
 
 /* -- The shard -- */
@@ -71,6 +72,7 @@ static void put_shard(struct broker_shard *broker, bool may_describe, struct jso
         if (tier_status(one, &tier) && tier.error) {
             struct strbuf text = strbuf_of(shard.upload_error, sizeof shard.upload_error);
             strbuf_format(&text, "%s: %s", one->name, tier.error);
+            shard.upload_cause = tier_owner_cause(broker);
         }
     }
     if (broker->counters) {

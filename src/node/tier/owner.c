@@ -32,6 +32,7 @@ struct tier_owner {
     uint64_t confirmed_ns; /* When it started, or 0 if it failed. */
     uint64_t ended_ns;
     struct pyr_error error;
+    enum problem_cause cause;
 };
 
 static void format_node_key(char *ret_key, struct node_id node, const struct storage_id *disk)
@@ -74,7 +75,9 @@ static enum pyr_err register_in_store(struct broker_shard *broker)
     return send_request(broker, OBJECT_PUT, key);
 }
 
-static enum pyr_err read_listing(struct broker_shard *broker, struct pyr_error *reterr)
+static enum pyr_err read_listing(struct broker_shard *broker,
+                                 enum problem_cause *ret_cause,
+                                 struct pyr_error *reterr)
 {
     const struct metadata_view *view = service_metadata(broker);
     struct tier_owner *owner = broker->tier_owner;
@@ -102,6 +105,7 @@ static enum pyr_err read_listing(struct broker_shard *broker, struct pyr_error *
         return send_request(broker, OBJECT_GET, key);
     }
     if (view->is_bound_to_store) { /* TIR-8 */
+        *ret_cause = CAUSE_WRONG_STORE;
         return err_set(reterr, PYR_ERR_FOREIGN, TIER_WRONG_STORE, broker->node->tier.store->url);
     }
     if (!view->is_current) {
@@ -118,26 +122,31 @@ static enum pyr_err read_listing(struct broker_shard *broker, struct pyr_error *
                          count, view->node_count, broker->node->tier.store->url);
 }
 
-/* Handle a successful response. Return PYR_ERR_BUSY if another request follows. */
-static enum pyr_err continue_check(struct broker_shard *broker, struct pyr_error *reterr)
+/* Handle a successful response. Return PYR_ERR_BUSY if another request follows. A failure that only
+ * an operator can correct also sets *@ret_cause. */
+static enum pyr_err continue_check(struct broker_shard *broker,
+                                   enum problem_cause *ret_cause,
+                                   struct pyr_error *reterr)
 {
     struct tier_owner *owner = broker->tier_owner;
     const struct object_request *request = &owner->request;
     const char *url = broker->node->tier.store->url;
 
     if (request->verb == OBJECT_GET) {
-        return request->count == ID_BYTES && memcmp(owner->found_id, owner->own_id, ID_BYTES) == 0
-                   ? register_in_store(broker)
-                   : err_set(reterr, PYR_ERR_FOREIGN,
-                             "%s belongs to another cluster (see its key %s), so this cluster "
-                             "does not write to it; give each cluster its own storage.remote.url",
-                             url, request->key);
+        if (request->count == ID_BYTES && memcmp(owner->found_id, owner->own_id, ID_BYTES) == 0) {
+            return register_in_store(broker);
+        }
+        *ret_cause = CAUSE_FOREIGN_STORE;
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "%s belongs to another cluster (see its key %s), so this cluster "
+                       "does not write to it; give each cluster its own storage.remote.url",
+                       url, request->key);
     }
     if (request->verb == OBJECT_PUT) {
         return send_request(broker, OBJECT_LIST, "owner/");
     }
     if (strcmp(request->key, "owner/") == 0) {
-        return read_listing(broker, reterr);
+        return read_listing(broker, ret_cause, reterr);
     }
     /* Stamps must keep rising in a store that replaces a lost one (TIR-3). */
     char key[OBJECT_KEY_BYTES];
@@ -155,18 +164,20 @@ static void on_owner_response(struct object_request *request)
     struct broker_shard *broker = request->ctx;
     struct tier_owner *owner = broker->tier_owner;
     enum pyr_err err = request->error.code;
+    enum problem_cause cause = CAUSE_UNKNOWN;
 
     owner->error = request->error;
     if (broker->is_halted) {
         return;
     }
     if (err == PYR_OK || err == PYR_ERR_EXISTS) {
-        err = continue_check(broker, &owner->error);
+        err = continue_check(broker, &cause, &owner->error);
     } else if (err == PYR_ERR_BUSY || err == PYR_ERR_NOT_FOUND) {
         err = err_recode(&owner->error, PYR_ERR_IO); /* These mean something else to callers. */
     }
     if (err != PYR_ERR_BUSY) {
         owner->generation = owner->listed;
+        owner->cause = cause;
         memcpy(owner->is_registered, owner->is_listed, sizeof owner->is_listed);
         owner->confirmed_ns = err == PYR_OK ? owner->started_ns : 0;
         owner->ended_ns = io_now_mono_ns(broker->io);
@@ -245,6 +256,11 @@ uint64_t tier_owner_recent_ns(const struct broker_shard *broker)
         return owner->confirmed_ns - 1; /* However long that check took. */
     }
     return broker->now_ns - MIN(RECENT_NS, broker->now_ns);
+}
+
+enum problem_cause tier_owner_cause(const struct broker_shard *broker)
+{
+    return broker->tier_owner ? broker->tier_owner->cause : CAUSE_UNKNOWN;
 }
 
 void tier_owner_close(struct broker_shard *broker)

@@ -18,6 +18,7 @@
 #pragma once
 
 #include "node/broker_shard.h"
+#include "stats/snapshot.h"
 
 /* The error of a bound cluster whose store has no owner. The argument is the store's URL. */
 #define TIER_WRONG_STORE                                                                       \
@@ -39,6 +40,9 @@ MUST_CHECK enum pyr_err tier_owner_check_replicas(const struct hosted_partition 
 
 /** Return the `since_ns` that accepts a check from the last ten seconds. */
 uint64_t tier_owner_recent_ns(const struct broker_shard *broker);
+
+/** Return the cause of the failure of the last check, or CAUSE_UNKNOWN. */
+enum problem_cause tier_owner_cause(const struct broker_shard *broker);
 
 /** Free the shard's state. No request may be in flight. */
 void tier_owner_close(struct broker_shard *broker);
