@@ -107,7 +107,7 @@ struct group_join_request {
     bool only_reserves_id;
     struct bytes client; /* The client's name and host, for display. */
     struct bytes host;
-    uint32_t owner; /* The group's owner, if this request creates it; see share.h. */
+    uint32_t owner; /* The group's owner, if this request creates it; see owner_shares.h. */
     uint32_t session_ms;
     uint32_t rebalance_ms;
     struct bytes type;
@@ -145,7 +145,7 @@ void coordinator_clear(struct coordinator *coordinator);
  * unloaded, because its stored record is not yet that of an empty group. */
 bool coordinator_unload(struct coordinator *coordinator, struct bytes name);
 
-/** Return the counters of memory (share.h). The caller may count other groups there until
+/** Return the counters of memory (owner_shares.h). The caller may count other groups there until
  * coordinator_clear. */
 struct group_shares *coordinator_shares(struct coordinator *coordinator);
 

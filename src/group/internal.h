@@ -7,8 +7,8 @@
 #include "base/assert.h"
 #include "base/list.h"
 #include "base/time_units.h"
+#include "coordinator/owner_shares.h"
 #include "group/coordinator.h"
-#include "group/share.h"
 #include "kv/skiplist.h"
 
 struct group_member {
@@ -52,7 +52,7 @@ struct group {
     bool is_saving;
     enum group_state state;
     int32_t generation;
-    uint32_t owner; /* See share.h. */
+    uint32_t owner; /* See owner_shares.h. */
     struct list members;
     uint32_t member_count;
     struct list reserved_ids;

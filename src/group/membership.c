@@ -2,8 +2,8 @@
 #include "group/membership.h"
 
 #include "base/time_units.h"
+#include "coordinator/owner_shares.h"
 #include "group/group_record.h"
-#include "group/share.h"
 #include "io/grow.h"
 
 /* The value stored in `names` for each group. */

@@ -21,7 +21,7 @@
  *          has held ever since that epoch.
  *
  * Threads: only the thread that owns the `__offsets` partition. The caller passes in the time.
- * Memory: counted together with the classic groups (share.h).
+ * Memory: counted together with the classic groups (owner_shares.h).
  */
 #pragma once
 

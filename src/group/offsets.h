@@ -26,7 +26,7 @@
  *          in whatever order their transactions commit. Compaction keeps that same record.
  *
  * Threads: only the partition's thread. Reads no clock.   Memory: groups share OFFSETS_BYTES_MAX
- * (share.h). Membership records and writes in flight may take it to four times that.
+ * (owner_shares.h). Membership records and writes in flight may take it to four times that.
  * Reference: docs/reference/formats/offsets.md.
  */
 #pragma once
@@ -118,7 +118,7 @@ struct group_commit {
     size_t row_count;
     /* The current time, by the clock that the `__offsets` log uses for retention. */
     int64_t now_ms;
-    uint32_t owner;         /* The group's owner from now on; see share.h. */
+    uint32_t owner;         /* The group's owner from now on; see owner_shares.h. */
     uint32_t pending_bytes; /* Space that the owner may need for groups that are not stored yet. */
     bool is_transactional;  /* The caller will add the batch to the transaction of `producer_id`. */
     int64_t producer_id;

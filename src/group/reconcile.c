@@ -5,8 +5,8 @@
  */
 #include "base/mutant.h"
 #include "base/time_units.h"
+#include "coordinator/owner_shares.h"
 #include "group/membership.h"
-#include "group/share.h"
 
 /* Return how many elements of the unsorted @owned are in @set. */
 static uint32_t count_owned(struct bytes owned, struct bytes set)

@@ -62,7 +62,7 @@ enum cluster_topic_state topic_state(const struct cluster_topic *topic);
 /* The value of pyralog.remote.source: the id in hex and three numbers, separated by colons. */
 struct topic_source {
     struct topic_id id;
-    int32_t generation; /* Of the claim under which the topic was attached (node/tier/owner.h). */
+    int32_t generation; /* Of the claim under which the topic was attached (tier/host/owner.h). */
     int32_t epoch;      /* The lost cluster's highest leader epoch. */
     int32_t partition_count; /* Partitions that were added later start empty. */
 };

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/time_units.h"
+#include "coordinator/host.h"
 #include "io/grow.h"
 #include "node/controller/metadata_manager.h"
 #include "node/feature_level.h"
@@ -25,7 +26,6 @@
 #include "node/reassignment.h"
 #include "node/replica_manager.h"
 #include "node/service/backlog.h"
-#include "node/service/coordinator_host.h"
 #include "node/service/validator.h"
 #include "node/service/view_publisher.h"
 #include "segment/file_write.h"

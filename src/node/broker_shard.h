@@ -36,9 +36,9 @@
 #include "metadata/cluster_config.h"
 #include "metadata/topic_settings.h"
 #include "node/identity.h"
-#include "node/tier/tier.h"
 #include "partition/lifecycle.h"
 #include "stats/snapshot.h"
+#include "tier/host/tier.h"
 #include "trace/trace.h"
 
 struct access_control;

@@ -10,18 +10,18 @@
 #include <string.h>
 
 #include "base/time_units.h"
+#include "group/host/coordinator.h"
 #include "node/controller/metadata_manager.h"
 #include "node/leadership.h"
 #include "node/peer/heartbeat.h"
-#include "node/service/group_host.h"
-#include "node/service/share_host.h"
-#include "node/service/table_host.h"
-#include "node/service/txn_host.h"
-#include "node/tier/cache.h"
-#include "node/tier/read.h"
 #include "partition/cleanup/cleanup.h"
 #include "partition/replica/transactions.h"
+#include "share/host/leader.h"
 #include "stats/metrics.h"
+#include "table/host/table.h"
+#include "tier/host/cache.h"
+#include "tier/host/read.h"
+#include "txn/host/coordinator.h"
 
 /* One call measures the lag of about this many committed offsets. The next call continues. */
 enum { LAG_OFFSETS_PER_CALL = 2048 };

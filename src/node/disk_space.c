@@ -7,9 +7,9 @@
 #include "base/time_units.h"
 #include "node/feature_level.h"
 #include "node/peer/heartbeat.h"
-#include "node/service/table_ops.h"
 #include "partition/cleanup/cleanup.h"
 #include "record/iterator.h"
+#include "table/host/ops.h"
 
 #define BALLAST_NAME "ballast"
 #define ADVICE       "delete or trim topics, delete keys, or add disk space; see `pyralog why`"

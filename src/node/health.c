@@ -4,9 +4,9 @@
 #include <string.h>
 
 #include "base/time_units.h"
-#include "node/service/share_host.h"
-#include "node/service/table_host.h"
+#include "share/host/leader.h"
 #include "stats/metrics.h"
+#include "table/host/table.h"
 
 #define PROBLEM_NS   (3 * NS_PER_S)    /* A series this long is a problem. A failover is shorter. */
 #define QUIET_NS     (8 * NS_PER_S)    /* A series ends after this long without a failure. */

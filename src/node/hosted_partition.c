@@ -4,17 +4,17 @@
 #include <string.h>
 
 #include "base/endian.h"
+#include "coordinator/host.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
 #include "node/peer/rpc.h"
 #include "node/reassignment.h"
-#include "node/service/coordinator_host.h"
 #include "node/service/fetch.h"
 #include "node/service/produce.h"
-#include "node/service/share_host.h"
-#include "node/service/table_host.h"
 #include "node/service/validator.h"
+#include "share/host/leader.h"
+#include "table/host/table.h"
 
 /* Return the hash bucket of @id. Ids are random except for the last four bytes, which hold the
  * partition number. */

@@ -10,11 +10,11 @@
 
 #include "node/peer/leaders.h"
 #include "node/service/op.h"
-#include "node/tier/tier.h"
 #include "partition/log/reader.h"
 #include "partition/replica/replica.h"
 #include "record/table_indexes.h"
 #include "record/validate.h"
+#include "tier/host/tier.h"
 
 /* The topic configurations that apply to a batch from a producer. */
 struct produce_limits {
@@ -29,7 +29,7 @@ struct produce_limits {
     struct table_partition table;
 };
 
-/* The topic configurations of a served table; see service/table_host.h. */
+/* The topic configurations of a served table; see table/host/table.h. */
 struct table_settings {
     bool is_enabled;
     uint64_t bytes_max; /* 0 for a share of the node's memory for tables. */
@@ -85,7 +85,7 @@ struct hosted_partition {
     struct table_host *table;             /* NULL unless this is a partition of a served table. */
     struct time_minimums *time_minimums;  /* NULL until the first OFFSET_TIME_END. */
     struct txn_partition *txn_partition;  /* NULL until the replica leads a transaction. */
-    struct list shares;                   /* Share partitions; see service/share_host.h. */
+    struct list shares;                   /* Share partitions; see share/host/leader.h. */
     uint32_t share_count;
     struct tier_settings tier;
     struct tier_leader *tier_leader;   /* NULL until the replica leads a tiered partition. */

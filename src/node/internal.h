@@ -20,9 +20,9 @@
 #include "node/service/fetch_result.h"
 #include "node/service/list_offsets.h"
 #include "node/service/routing.h"
-#include "node/service/table_ops.h"
 #include "node/service/tracing.h"
 #include "node/service/validator.h"
+#include "table/host/ops.h"
 #include "wire/messages.h"
 
 /* A peer node, as described by its handshake. */
@@ -80,8 +80,8 @@ struct broker_shard {
 
     struct service service;
     struct fetch_memory fetch_memory;
-    size_t extraction_bytes; /* Batches that jobs hold for table reads; see table_values.c. */
-    size_t share_bytes;      /* The memory of share partitions; see service/share_host.h. */
+    size_t extraction_bytes; /* Batches that jobs hold for table reads; see evicted_values.c. */
+    size_t share_bytes;      /* The memory of share partitions; see share/host/leader.h. */
     uint32_t dead_letter_copy_count; /* Writes of dead letters that hold copies of records. */
     struct validator validator;
     struct cluster_clock clock;
@@ -109,7 +109,7 @@ struct broker_shard {
     struct balance *balance;
     struct query_log *query_log; /* NULL until shard 0 gets a report of a slow SQL statement. */
     struct leader_changes leader_changes;
-    struct list coordinators;         /* See service/coordinator_host.h. */
+    struct list coordinators;         /* See coordinator/host.h. */
     uint64_t coordinators_ns;         /* Their earliest timer. */
     struct metadata_manager *manager; /* Manages the cluster metadata; NULL except on shard 0. */
     /* The shard must poll, because it has pending work for which no event will wake it. */

@@ -7,8 +7,8 @@
 #include "node/leadership.h"
 #include "node/peer/leaders.h"
 #include "node/reassignment.h"
-#include "node/service/table_host.h"
 #include "partition/cleanup/trash.h"
+#include "table/host/table.h"
 
 enum {
     OPS_PER_STEP = 64,     /* As many new logs as one WAL write can record. */

@@ -11,7 +11,6 @@
 #include "config/value.h"
 #include "console/assets.h"
 #include "io/system.h"
-#include "node/tier/owner.h"
 #include "objstore/objstore.h"
 #include "server/host_facts.h"
 #include "server/memory_plan.h"

@@ -19,7 +19,6 @@
 #include "node/service/metadata_view.h"
 #include "node/service/service.h"
 #include "node/service/settings.h"
-#include "node/service/table_memory.h"
 #include "node/service/view_publisher.h"
 #include "objstore/objstore.h"
 #include "partition/reshard.h"
@@ -42,6 +41,7 @@
 #include "server/profiler.h"
 #include "server/server_limits.h"
 #include "server/tracer.h"
+#include "table/memory.h"
 
 /* Time allowed for an opened shard to start running. */
 #define START_NS (60 * NS_PER_S)

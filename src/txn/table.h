@@ -14,11 +14,11 @@
  * A struct txn from the table is valid until the table changes.
  *
  * Threads: only the partition's thread. Reads no clock.   Memory: shared among users like that of
- * consumer groups (group/share.h).   Reference: docs/reference/formats/transactions.md.
+ * consumer groups (coordinator/owner_shares.h).   Reference: docs/reference/formats/transactions.md.
  */
 #pragma once
 
-#include "group/share.h"
+#include "coordinator/owner_shares.h"
 #include "kv/skiplist.h"
 #include "txn/transaction.h"
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests `pyralog cluster attach` between real nodes that share a directory store.
 
-Covers cli/cluster/attach.c and node/tier/attach.c.
+Covers cli/cluster/attach.c and tier/host/attach.c.
 """
 import json
 import re

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the members of KIP-848 consumer groups and of share groups with single requests.
 
-Covers node/service/members.c and protocol/kafka/groups_heartbeat.c.
+Covers group/host/members.c and protocol/kafka/groups_heartbeat.c.
 """
 import harness
 import kafka_raw

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests share partitions and dead letters on three real nodes.
 
-Covers node/service/share_host.c, node/service/share_fetch.c, node/service/share_state.c and node/service/dead_letters.c.
+Covers share/host/leader.c, share/host/fetch.c, share/host/stored_state.c and share/host/dead_letters.c.
 """
 import json
 import random

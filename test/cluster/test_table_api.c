@@ -4,7 +4,7 @@
  * and then tests what only served tables have: partitions, retries and failover.
  *
  * Covers client/table/served.c, client/table/read.c, client/table/write.c, client/table/watch.c and
- * node/service/table_pins.c.
+ * table/host/pinned_reads.c.
  */
 #include <stdio.h>
 #include <stdlib.h>

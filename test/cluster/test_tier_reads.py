@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Reads records that are only in the object store through each interface of a real node.
 
-Covers node/tier/read.c.
+Covers tier/host/read.c.
 """
 import json
 import random

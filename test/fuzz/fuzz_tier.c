@@ -16,7 +16,7 @@
 #include "fuzz/fuzz.h"
 #include "fuzz/helpers.h"
 #include "node/internal.h"
-#include "node/tier/cache.h"
+#include "tier/host/cache.h"
 
 /* Positions from docs/reference/formats/tier.md. */
 enum { COUNT_AT = 56, TAIL_BYTES_AT = 60, ENTRIES_AT = 64, ENTRY_BYTES = 92, CRC_BYTES = 4 };

@@ -23,6 +23,7 @@ foreach directory : [
   'metadata',
   'group',
   'txn',
+  'share',
   'node',
   'protocol',
   'client',

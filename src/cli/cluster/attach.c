@@ -2,10 +2,10 @@
 /*
  * `pyralog cluster attach`: recreates a lost cluster's tiered topics from the object store.
  *
- * The command first makes this cluster the store's owner (node/tier/owner.h), and only then chooses
+ * The command first makes this cluster the store's owner (tier/host/owner.h), and only then chooses
  * each partition's newest manifest (TIR-5, TIR-6). It copies that manifest to a key that sorts
  * after all manifests of the former owner, and creates the topic. The leaders continue from that
- * copy (node/tier/attach.h). The copy hides incomplete transactions (scan.h). Every step can
+ * copy (tier/host/attach.h). The copy hides incomplete transactions (scan.h). Every step can
  * be repeated.
  */
 #include <inttypes.h>

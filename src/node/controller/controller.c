@@ -21,8 +21,8 @@
 #include "node/peer/leaders.h"
 #include "node/reassignment.h"
 #include "node/service/settings.h"
-#include "node/service/txn_host.h"
-#include "node/tier/collect.h"
+#include "tier/host/collect.h"
+#include "txn/host/coordinator.h"
 
 #define PERIODIC_NS UINT64_C(1000000000)
 

@@ -6,12 +6,12 @@
  */
 #include <inttypes.h>
 
+#include "coordinator/host.h"
+#include "group/host/ops.h"
 #include "metadata/group_config.h"
 #include "node/internal.h"
-#include "node/service/coordinator_host.h"
-#include "node/service/group_ops.h"
 #include "node/service/settings.h"
-#include "node/service/share_ops.h"
+#include "share/host/ops.h"
 #include "wire/text.h"
 
 #define ON_CLUSTER(operation) ((struct acl_action){(operation), ACL_CLUSTER, {0}})

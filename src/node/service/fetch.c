@@ -6,9 +6,9 @@
 #include "node/internal.h"
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
-#include "node/service/share_host.h"
-#include "node/tier/read.h"
 #include "partition/replica/transactions.h"
+#include "share/host/leader.h"
+#include "tier/host/read.h"
 
 /* How long a fetch waits for a repair, and how often it retries in that time. */
 #define REPAIR_WAIT_NS UINT64_C(2000000000)

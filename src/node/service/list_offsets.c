@@ -3,10 +3,10 @@
 
 #include "node/internal.h"
 #include "node/service/backlog.h"
-#include "node/tier/attach.h"
-#include "node/tier/read.h"
 #include "partition/replica/tier.h"
 #include "partition/replica/transactions.h"
+#include "tier/host/attach.h"
+#include "tier/host/read.h"
 
 /* The search for a log's largest timestamp probes ever later times. After each probe that finds a
  * record, the maximum step to the next probe grows by this factor. */

@@ -102,7 +102,7 @@ struct metadata_view {
 
     struct cluster_config config;
     uint32_t config_version;   /* Changes whenever `config` may have changed. */
-    bool is_bound_to_store;    /* See TIR-8 in node/tier/owner.h. */
+    bool is_bound_to_store;    /* See TIR-8 in tier/host/owner.h. */
     uint32_t store_generation; /* The highest with which the cluster has owned a store, or 0. */
 };
 

@@ -21,7 +21,7 @@ enum acks {
     ACKS_ALL,    /* The write quorum has the batch, as durably as the topic's sync policy asks. */
 };
 
-/* The transaction to which a write belongs; see txn_partition.h. */
+/* The transaction to which a write belongs; see txn/host/partition.h. */
 struct txn_write {
     struct bytes id;     /* The transactional id; empty if the write is not transactional. */
     int64_t producer_id; /* For OP_PRODUCE, the service takes this and the epoch from the batch. */

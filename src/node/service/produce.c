@@ -6,14 +6,14 @@
 
 #include "io/grow.h"
 #include "node/leadership.h"
-#include "node/service/table_host.h"
 #include "node/service/tracing.h"
-#include "node/service/txn_partition.h"
 #include "node/service/validator.h"
-#include "node/tier/attach.h"
-#include "node/tier/read.h"
 #include "partition/replica/tier.h"
 #include "record/compress.h"
+#include "table/host/table.h"
+#include "tier/host/attach.h"
+#include "tier/host/read.h"
+#include "txn/host/partition.h"
 
 /* -- min.insync.replicas -- */
 

@@ -6,10 +6,10 @@
 
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
-#include "node/service/share_ops.h"
 #include "node/service/tracing.h"
 #include "node/shard_msg.h"
 #include "record/compress.h"
+#include "share/host/ops.h"
 
 enum {
     /* A `done` callback may complete further operations. One event loop step runs at most this many

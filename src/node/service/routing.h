@@ -13,7 +13,7 @@
 #pragma once
 
 #include "node/service/login.h"
-#include "node/service/share_sessions.h"
+#include "share/host/sessions.h"
 
 struct mail_queue {
     struct op_mail *first;

@@ -18,7 +18,7 @@
 #include "io/object_store.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
-#include "node/tier/owner.h"
+#include "tier/host/owner.h"
 #include "stats/metrics.h"
 
 /* -- The shard -- */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The tier mark of one replicated log (record/tier_mark.h). The node uploads the data
- * (node/tier/tier.h), and retention deletes only what the committed mark covers.
+ * (tier/host/tier.h), and retention deletes only what the committed mark covers.
  */
 #pragma once
 

@@ -5,7 +5,7 @@
  */
 #pragma once
 
-#include "node/service/group_ops.h"
+#include "group/host/ops.h"
 #include "node/service/metadata_view.h"
 #include "protocol/kafka/call.h"
 

@@ -14,10 +14,10 @@
 
 #include <setjmp.h>
 
-#include "node/service/share_sessions.h"
 #include "protocol/kafka/call.h"
 #include "protocol/kafka/codec.h"
 #include "protocol/protocol.h"
+#include "share/host/sessions.h"
 
 /* The longest client id or software name that a log line shows. */
 #define KAFKA_LOGGED_NAME_BYTES 64

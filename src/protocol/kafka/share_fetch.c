@@ -14,9 +14,9 @@
 
 #include "config/config_limits.h"
 #include "node/service/settings.h"
-#include "node/service/share_ops.h"
 #include "protocol/kafka/admin.h"
 #include "protocol/kafka/session.h"
+#include "share/host/ops.h"
 
 enum { MEMBER_ID_BYTES_MAX = 36, ACQUIRE_RECORD_LIMIT = 1 };
 

@@ -2,9 +2,9 @@
 /*
  * DescribeShareGroupOffsets, AlterShareGroupOffsets and DeleteShareGroupOffsets.
  */
-#include "node/service/share_ops.h"
 #include "protocol/kafka/admin.h"
 #include "protocol/kafka/groups.h"
+#include "share/host/ops.h"
 
 /* A topic that a request names. */
 struct named_topic {

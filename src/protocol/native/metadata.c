@@ -2,8 +2,8 @@
 /* Builds the response to a METADATA request from this node's copy of the cluster metadata. */
 #include <string.h>
 
+#include "coordinator/host.h"
 #include "kv/entry.h"
-#include "node/service/coordinator_host.h"
 #include "node/service/metadata_view.h"
 #include "protocol/native/request.h"
 #include "wire/topic_fields.h"

@@ -10,8 +10,8 @@
  */
 #pragma once
 
+#include "group/host/ops.h"
 #include "node/internal.h"
-#include "node/service/group_ops.h"
 #include "protocol/protocol.h"
 
 enum {

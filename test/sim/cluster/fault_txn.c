@@ -4,8 +4,8 @@
  * records of SIM_TXN_RIGHT, either to retention or because the topic is deleted and created again.
  */
 #include "node/internal.h"
-#include "node/service/txn_host.h"
 #include "sim/cluster/workload_txn.h"
+#include "txn/host/coordinator.h"
 
 enum { AGING_TICKS = 50, EPOCHS_LEFT_MAX = 4, DELETE_TIMEOUT_MS = 500 };
 

@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "group/host/coordinator.h"
 #include "group/offsets.h"
 #include "lib/case.h"
-#include "node/service/group_host.h"
 #include "partition/datadir/datadir.h"
 
 #define MS UINT64_C(1000000)

@@ -8,10 +8,10 @@
 #include "io/turn.h"
 #include "node/disk_space.h"
 #include "node/peer/node_heartbeat.h"
-#include "node/service/table_memory.h"
 #include "node/service/view_publisher.h"
 #include "node/shard_msg.h"
 #include "sim/cluster/cluster.h"
+#include "table/memory.h"
 
 enum { CLUSTER_SIM_CLIENT = -1, CLUSTER_SIM_FRAMES_MAX = 1 << 19 };
 

@@ -9,7 +9,7 @@
  */
 #pragma once
 
-#include "group/share_partition.h"
+#include "share/partition.h"
 #include "sim/cluster/txn_client.h"
 
 #define SIM_CONSUMER_GROUP "readers"

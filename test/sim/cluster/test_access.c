@@ -8,9 +8,9 @@
 #include <stdio.h>
 
 #include "base/time_units.h"
+#include "group/host/ops.h"
 #include "lib/case.h"
 #include "node/internal.h"
-#include "node/service/group_ops.h"
 #include "sim/cluster/access_fixture.h"
 #include "sim/cluster/kafka_client.h"
 #include "unit/protocol/generate.h"

@@ -4,13 +4,13 @@
  * deletions of keys, on simulated nodes. Covers node/service/authorize.c.
  */
 #include "base/time_units.h"
+#include "group/host/coordinator.h"
 #include "lib/case.h"
 #include "node/internal.h"
 #include "node/service/admin_ops.h"
-#include "node/service/group_host.h"
-#include "node/service/share_host.h"
-#include "node/tier/read.h"
+#include "share/host/leader.h"
 #include "sim/cluster/access_fixture.h"
+#include "tier/host/read.h"
 
 #define DEAD_LETTERS "failed"
 

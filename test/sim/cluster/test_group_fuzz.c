@@ -4,7 +4,7 @@
  * names, old generations, and assignments for unknown members. Every request must get a response,
  * and no node may crash.
  *
- * Covers node/service/group_host.c, node/service/groups.c and group/.
+ * Covers group/host/coordinator.c, group/host/requests.c and group/.
  */
 #include "lib/case.h"
 #include "sim/cluster/group_clients.h"

@@ -2,9 +2,9 @@
 /*
  * The invariants of KIP-848 groups and share groups, as Kafka's clients see them on a simulated
  * cluster: one scenario for each, and the random workload of workload_members.h.
- * Covers node/service/share_host.c, node/service/share_fetch.c, node/service/share_state.c,
- * node/service/dead_letters.c and group/share_record.c.
- * Also covers node/service/share_sessions.c, protocol/kafka/share_fetch.c and
+ * Covers share/host/leader.c, share/host/fetch.c, share/host/stored_state.c,
+ * share/host/dead_letters.c and group/share_record.c.
+ * Also covers share/host/sessions.c, protocol/kafka/share_fetch.c and
  * protocol/kafka/share_offsets.c, together with test/cluster/test_share_sessions.py.
  *
  * Each record is named by a character. "a1b2" means the first delivery of a and the second

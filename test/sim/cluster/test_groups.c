@@ -3,7 +3,7 @@
  * Tests of consumer groups on a simulated cluster: each partition has one owner and committed
  * offsets never decrease, even through crashes.
  *
- * Covers node/service/group_host.c, node/service/groups.c and node/applier.c, as seen by members
+ * Covers group/host/coordinator.c, group/host/requests.c and node/applier.c, as seen by members
  * and tools.
  */
 #include <stdio.h>

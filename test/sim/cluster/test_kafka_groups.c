@@ -5,7 +5,7 @@
  *
  * Covers protocol/kafka/groups.c, protocol/kafka/groups_members.c, protocol/kafka/groups_offsets.c
  * and protocol/kafka/groups_admin.c. With test/cluster/test_group_members.py, it also covers
- * protocol/kafka/groups_heartbeat.c and node/service/members.c.
+ * protocol/kafka/groups_heartbeat.c and group/host/members.c.
  * cluster/test_group_tools.py covers protocol/kafka/consumer_offsets.c.
  */
 #include "base/time_units.h"

@@ -2,16 +2,16 @@
 /*
  * Tests of served tables on a simulated cluster, through the native protocol.
  *
- * Covers node/service/table_host.c, node/service/table_read.c, node/service/table_write.c,
- * node/service/table_pins.c, node/service/table_values.c and node/service/table_snapshot.c.
+ * Covers table/host/table.c, table/host/read.c, table/host/write.c,
+ * table/host/pinned_reads.c, table/host/evicted_values.c and table/host/snapshot.c.
  */
 #include <stdio.h>
 
 #include "base/time_units.h"
 #include "kv/snapshot_format.h"
 #include "lib/case.h"
-#include "node/service/table_host.h"
 #include "sim/cluster/client.h"
+#include "table/host/table.h"
 
 enum { NODES = 3, TEXT_BYTES = 256, LARGE_BYTES = 60000, RUN_KEYS = 1000 };
 

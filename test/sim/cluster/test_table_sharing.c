@@ -2,16 +2,16 @@
 /*
  * Tests that served tables share a node's memory and its shards' time.
  *
- * Covers node/service/table_memory.c.
+ * Covers table/memory.c.
  */
 #include <stdio.h>
 
 #include "base/time_units.h"
 #include "lib/case.h"
-#include "node/service/table_host.h"
 #include "record/compress.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/internal.h"
+#include "table/host/table.h"
 
 enum { NODES = 3, KEY_BYTES_MAX = 1000, MANY_KEYS = 20000 };
 

@@ -6,9 +6,9 @@
 
 #include "base/time_units.h"
 #include "lib/case.h"
-#include "node/service/table_host.h"
-#include "node/service/txn_host.h"
 #include "sim/cluster/client.h"
+#include "table/host/table.h"
+#include "txn/host/coordinator.h"
 #include "wire/txn.h"
 
 enum { NODES = 3, TEXT_BYTES = 256, BIG_BYTES = 4000, BIG_COUNT = 50 };

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests of node/tier/owner.c, node/tier/collect.c and node/tier/attach.c.
+ * Tests of tier/host/owner.c, tier/host/collect.c and tier/host/attach.c.
  */
 #include <stdio.h>
 

@@ -2,16 +2,16 @@
 /*
  * Tests fetches and offset lookups in the object store. test_isolation.c tests transactions there.
  *
- * Covers node/tier/read.c and node/tier/cache.c.
+ * Covers tier/host/read.c and tier/host/cache.c.
  */
 
 #include "base/endian.h"
 #include "lib/case.h"
 #include "node/internal.h"
-#include "node/tier/read.h"
 #include "partition/replica/internal.h"
 #include "sim/cluster/kafka_client.h"
 #include "sim/cluster/tier_fixture.h"
+#include "tier/host/read.h"
 
 enum { RECORDS = 240, EPOCHS = 8 };
 

@@ -3,15 +3,15 @@
  * Tests uploads, local deletion and retention of tiered topics. The fixture checks the store and
  * TIR-1 all the time.
  *
- * Covers node/tier/tier.c, node/tier/round.c, node/tier/object_builder.c and
+ * Covers tier/host/tier.c, tier/host/round.c, tier/host/object_builder.c and
  * partition/replica/tier.c.
  */
 #include "lib/case.h"
 #include "node/internal.h"
-#include "node/tier/round.h"
 #include "partition/replica/tier.h"
 #include "sim/cluster/tier_fixture.h"
 #include "sim/cluster/txn_client.h"
+#include "tier/host/round.h"
 
 enum { PUTS = 1 << OBJECT_PUT };
 

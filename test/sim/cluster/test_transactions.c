@@ -10,10 +10,10 @@
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/internal.h"
-#include "node/service/txn_host.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/fuzz.h"
 #include "sim/cluster/txn_client.h"
+#include "txn/host/coordinator.h"
 
 enum { NODES = 3, TIMEOUT_MS = 600000, ATTEMPTS_MAX = 200, TEXT_BYTES = 256 };
 

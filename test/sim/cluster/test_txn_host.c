@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests node/service/txn_host.c, node/service/txn_completion.c and node/service/coordinator_host.c
+ * Tests txn/host/coordinator.c, txn/host/completion.c and coordinator/host.c
  * through operations, on one node.
  */
 #include <stdio.h>
@@ -8,9 +8,9 @@
 
 #include "io/testing.h"
 #include "lib/case.h"
-#include "node/service/txn_host.h"
 #include "record/partitioner.h"
 #include "sim/cluster/client.h"
+#include "txn/host/coordinator.h"
 
 /* More ids than fit into a page, and than may have their markers in flight. */
 enum { IDS = WIRE_TXN_ROWS_MAX + 10, TIMEOUT_MS = 20000 };

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests node/service/txn_partition.c and partition/replica/transactions.c through operations, on
+ * Tests txn/host/partition.c and partition/replica/transactions.c through operations, on
  * three nodes and a topic that acknowledges plain writes before fsync.
  */
 #include <stdio.h>
@@ -8,10 +8,10 @@
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/internal.h"
-#include "node/service/txn_host.h"
-#include "node/service/txn_partition.h"
 #include "partition/replica/transactions.h"
 #include "sim/cluster/client.h"
+#include "txn/host/coordinator.h"
+#include "txn/host/partition.h"
 #include "wire/txn.h"
 
 enum { NODES = 3, WRITES = 4, BATCH_SPACE = 128 };

@@ -10,8 +10,8 @@
 
 #include "base/prng.h"
 #include "base/time_units.h"
+#include "coordinator/owner_shares.h"
 #include "group/membership.h"
-#include "group/share.h"
 #include "group/topic_regex.h"
 #include "io/testing.h"
 #include "lib/io_case.h"

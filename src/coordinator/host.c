@@ -1,0 +1,290 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "coordinator/host.h"
+
+#include <string.h>
+
+#include "base/checksum.h"
+
+/* Maximum bytes of the log applied per step. That is a few thousand committed consumer offsets, and
+ * takes 1 to 2 ms. */
+#define READ_BYTES_MAX ((size_t)128 << 10)
+
+static void stop_coordinating(struct coordinator_host *host,
+                              enum status status,
+                              const char *message)
+{
+    host->epoch = 0;
+    host->since_ns = 0;
+    host->is_loaded = false;
+    host->kind->resign(host, status, message);
+}
+
+/* -- Applying the log -- */
+
+static void reset_state(void *ctx, int64_t offset)
+{
+    struct coordinator_host *host = ctx;
+
+    stop_coordinating(host, STATUS_NOT_LEADER, host->kind->not_ready);
+    host->kind->reset(host, offset);
+}
+
+static void apply_batches(void *ctx, struct bytes batches)
+{
+    struct coordinator_host *host = ctx;
+    struct broker_shard *broker = host->hosted->broker;
+    bool is_cached = host->applier.internal_count < 0;
+    struct pyr_error error;
+
+    if (host->has_failed) { /* An earlier read of this step has failed. */
+        return;
+    }
+    if (is_cached && host->applied_turn == broker->turns && backlog_slice_is_over(broker)) {
+        hosted_wake(host->hosted);
+        return;
+    }
+    host->applied_turn = broker->turns;
+    enum pyr_err err = host->kind->apply(host, batches, &error);
+    if (err == PYR_ERR_NO_MEMORY) { /* The state is incomplete, so build it again after a pause. */
+        reset_state(host, 0);
+        host->applier.cursor = (struct cache_cursor){0};
+        applier_fail(&host->applier, &error);
+    } else if (err != PYR_OK) {
+        host->has_failed = true;
+        broker_log_error(broker, host->kind->error_event, "%s", error.message);
+        health_on_failure(broker, host->kind->error_event, CAUSE_UNKNOWN, error.message);
+    }
+}
+
+static int64_t applied_end(void *ctx)
+{
+    const struct coordinator_host *host = ctx;
+
+    return host->kind->end(host);
+}
+
+/* -- Opening and closing -- */
+
+static const struct coordinator_kind *kind_of(struct bytes topic)
+{
+    return bytes_equal(topic, bytes_of_text(group_coordinator.topic)) ? &group_coordinator
+           : bytes_equal(topic, bytes_of_text(txn_coordinator.topic)) ? &txn_coordinator
+                                                                      : NULL;
+}
+
+bool coordinator_is_topic(struct bytes name)
+{
+    return kind_of(name) != NULL;
+}
+
+enum pyr_err coordinator_host_open(struct hosted_partition *hosted, struct pyr_error *reterr)
+{
+    const struct bytes topic = {(const uint8_t *)hosted->name, strcspn(hosted->name, "-")};
+    const struct coordinator_kind *kind = hosted->is_internal ? kind_of(topic) : NULL;
+    if (!kind) {
+        return PYR_OK;
+    }
+    struct coordinator_host *host =
+        io_alloc(hosted->broker->io, kind->bytes, _Alignof(max_align_t));
+    if (!host) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the coordinator of '%s'",
+                       hosted->name);
+    }
+    host->kind = kind;
+    host->hosted = hosted;
+    host->due_ns = UINT64_MAX;
+    host->applier = (struct applier){.hosted = hosted,
+                                     .error_event = kind->error_event,
+                                     .bytes_max = READ_BYTES_MAX,
+                                     .ctx = host,
+                                     .end = applied_end,
+                                     .apply = apply_batches,
+                                     .reset = reset_state};
+    list_push_front(&hosted->broker->coordinators, &host->link);
+    enum pyr_err err = kind->open(host, reterr);
+    if (err != PYR_OK) {
+        coordinator_host_close(host);
+        return err;
+    }
+    hosted->coordinator = host;
+    return PYR_OK;
+}
+
+void coordinator_host_drop(struct coordinator_host *host, enum status status, const char *message)
+{
+    if (!host) {
+        return;
+    }
+    struct broker_shard *broker = host->hosted->broker;
+    stop_coordinating(host, status, message);
+    queue_fail_all(broker, &host->queued, status, message, (struct node_id){0});
+    queue_fail_all(broker, &host->committing, STATUS_TIMEOUT,
+                   "the replica was closed; the write may still commit", (struct node_id){0});
+}
+
+void coordinator_host_close(struct coordinator_host *host)
+{
+    if (host) {
+        ASSERT(!host->queued.first && !host->committing.first);
+        list_remove(&host->link);
+        host->kind->close(host);
+        io_free(host->hosted->broker->io, host);
+    }
+}
+
+/* -- Timers -- */
+
+void coordinator_host_wake_at(struct coordinator_host *host, uint64_t due_ns)
+{
+    struct broker_shard *broker = host->hosted->broker;
+
+    host->due_ns = MIN(due_ns, host->due_ns);
+    broker->coordinators_ns = MIN(due_ns, broker->coordinators_ns);
+}
+
+void coordinator_hosts_fire_timers(struct broker_shard *broker)
+{
+    if (broker->coordinators_ns > broker->now_ns) {
+        return;
+    }
+    broker->coordinators_ns = UINT64_MAX;
+    LIST_FOREACH (link, &broker->coordinators) {
+        struct coordinator_host *host = container_of(link, struct coordinator_host, link);
+        if (host->due_ns <= broker->now_ns) {
+            host->due_ns = UINT64_MAX;
+            hosted_wake(host->hosted);
+        } else {
+            coordinator_host_wake_at(host, host->due_ns);
+        }
+    }
+}
+
+/* -- Leadership -- */
+
+/* Return whether everything committed before @since_ns has been applied. */
+static bool is_caught_up(const struct coordinator_host *host, uint64_t since_ns)
+{
+    struct replica *replica = host->hosted->replica;
+
+    bool is_new = replica_lease_holds(replica) || replica_barrier_holds(replica, since_ns);
+    return is_new && host->kind->end(host) >= replica_status(replica).committed;
+}
+
+/* Start or stop the coordinator as leadership changes. */
+static void poll_leadership(struct coordinator_host *host)
+{
+    struct hosted_partition *hosted = host->hosted;
+    int32_t epoch = 0;
+    bool is_leading = replica_leads(hosted->replica, &epoch);
+    ASSERT(!is_leading || epoch > 0);
+
+    if (host->epoch != 0 && (!is_leading || epoch != host->epoch)) {
+        stop_coordinating(host, STATUS_NOT_LEADER, host->kind->not_leader);
+    }
+    if (!is_leading) {
+        host->since_ns = 0;
+        queue_fail_all(hosted->broker, &host->queued, STATUS_NOT_LEADER, host->kind->not_leader,
+                       hosted_leader(hosted));
+        return;
+    }
+    if (host->epoch == 0) {
+        host->since_ns = host->since_ns ? host->since_ns : hosted->broker->now_ns;
+        host->epoch = is_caught_up(host, host->since_ns) ? epoch : 0;
+    }
+    if (host->epoch != 0 && !host->is_loaded) {
+        host->is_loaded = host->kind->load(host);
+    }
+}
+
+/* -- Requests -- */
+
+uint32_t coordinator_owner_of(const struct session *session)
+{
+    return checksum_crc32c(0, session->user ? bytes_of_text(session->user) : session_host(session));
+}
+
+void coordinator_host_enqueue(struct hosted_partition *hosted,
+                              const struct coordinator_kind *kind,
+                              struct op *op)
+{
+    struct pyr_error error;
+
+    if (!hosted->coordinator || hosted->coordinator->kind != kind) {
+        (void)err_set(&error, PYR_ERR_INVALID, "log '%s' does not store %s", hosted->name,
+                      kind->subject);
+        op_fail(hosted->broker, op, &error, (struct node_id){0});
+        return;
+    }
+    op->deadline_ns = op->since_ns + COORDINATOR_RESPONSE_NS;
+    queue_push(&hosted->coordinator->queued, op);
+    hosted_wake(hosted);
+}
+
+static void process_queued(struct coordinator_host *host)
+{
+    struct broker_shard *broker = host->hosted->broker;
+    struct op_queue queue = host->queued;
+    bool is_ready = host->is_loaded;
+    host->queued = (struct op_queue){0};
+
+    while (queue.first) {
+        struct op *op = queue_pop(&queue);
+        is_ready = is_ready && is_caught_up(host, op->since_ns);
+        if (is_ready && host->kind->process(host, op)) {
+            is_ready = !backlog_slice_is_over(broker);
+        } else if (op->deadline_ns > broker->now_ns) {
+            queue_push(&host->queued, op);
+        } else {
+            op_fail_as(broker, op, STATUS_BUSY, host->kind->not_ready);
+        }
+    }
+}
+
+static void respond_to_committed(struct coordinator_host *host)
+{
+    struct hosted_partition *hosted = host->hosted;
+
+    while (host->committing.first) {
+        struct op *op = host->committing.first;
+        enum replica_commit_status fate = host->kind->commit_status(host, op);
+        if (fate == COMMIT_STATUS_PENDING &&
+            hosted_deadline_ns(hosted, op) > hosted->broker->now_ns) {
+            return;
+        }
+        (void)queue_pop(&host->committing);
+        if (fate == COMMIT_STATUS_COMMITTED) {
+            host->kind->respond(host, op);
+            continue;
+        }
+        op->leader = hosted_leader(hosted);
+        if (fate == COMMIT_STATUS_LOST) {
+            op_fail_as(hosted->broker, op, STATUS_NOT_LEADER, host->kind->not_leader);
+        } else {
+            op_fail_as(hosted->broker, op, STATUS_TIMEOUT,
+                       "timed out waiting for the commit; the write may still succeed");
+        }
+    }
+}
+
+bool coordinator_host_poll(struct coordinator_host *host)
+{
+    if (!host->has_failed) {
+        applier_step(&host->applier);
+    }
+    if (host->has_failed) {
+        struct pyr_error error;
+        (void)err_set(&error, PYR_ERR_FAILED, "cannot read the %s stored on this node",
+                      host->kind->subject);
+        coordinator_host_drop(host, status_of(error.code), error.message);
+        return false;
+    }
+    poll_leadership(host);
+    if (host->is_loaded) {
+        host->kind->begin_step(host);
+    }
+    process_queued(host);
+    bool has_work =
+        host->is_loaded ? host->kind->end_step && host->kind->end_step(host) : host->since_ns != 0;
+    respond_to_committed(host);
+    return has_work || host->queued.first || host->committing.first;
+}

@@ -1,0 +1,363 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "group/host/coordinator.h"
+
+#include <string.h>
+
+#include "group/group_limits.h"
+#include "node/service/backlog.h"
+
+/* -- Applying the log -- */
+
+static enum pyr_err apply_offsets(struct coordinator_host *host,
+                                  struct bytes batches,
+                                  struct pyr_error *reterr)
+{
+    return offsets_apply(((struct groups *)host)->offsets, batches, reterr);
+}
+
+static int64_t groups_applied_end(const struct coordinator_host *host)
+{
+    return offsets_end(((const struct groups *)host)->offsets);
+}
+
+static void reset_offsets(struct coordinator_host *host, int64_t offset)
+{
+    offsets_reset(((struct groups *)host)->offsets, offset);
+}
+
+static enum pyr_err open_groups(struct coordinator_host *host, struct pyr_error *reterr)
+{
+    struct groups *groups = (struct groups *)host;
+    struct broker_shard *broker = host->hosted->broker;
+
+    groups->hosted = host->hosted;
+    groups->waiting_ns = UINT64_MAX;
+    host->hosted->groups = groups;
+    TRY(offsets_create(broker->io, prng_next(&broker->prng), &groups->offsets, reterr));
+    uint64_t seed = prng_next(&broker->prng);
+    TRY(coordinator_create(broker->io, seed, &groups->coordinator, reterr));
+    groups->memberships.io = broker->io;
+    groups->memberships.shares = coordinator_shares(groups->coordinator);
+    kv_map_init(&groups->memberships.names, broker->io, seed, OFFSETS_BYTES_MAX);
+    return PYR_OK;
+}
+
+static void close_groups(struct coordinator_host *host)
+{
+    struct groups *groups = (struct groups *)host;
+    ASSERT(!groups->waiting.first);
+
+    host->hosted->groups = NULL;
+    coordinator_destroy(groups->coordinator);
+    offsets_destroy(groups->offsets);
+}
+
+/* -- Leadership -- */
+
+static void resign_groups(struct coordinator_host *host, enum status status, const char *message)
+{
+    struct groups *groups = (struct groups *)host;
+    struct hosted_partition *hosted = groups->hosted;
+
+    memberships_clear(&groups->memberships);
+    coordinator_clear(groups->coordinator);
+    groups->save_count = 0;
+    groups->unsaved = NULL;
+    groups->pause_ns = 0;
+    groups->growth_end = 0;
+    groups->shares = (struct share_store){0};
+    groups->load_cursor_bytes = 0;
+    queue_fail_all(hosted->broker, &groups->saving, status, message, hosted_leader(hosted));
+    queue_fail_all(hosted->broker, &groups->waiting, status, message, hosted_leader(hosted));
+}
+
+/* Load groups into a new coordinator for one time slice. Return whether all are loaded. */
+static bool load_groups(struct coordinator_host *host)
+{
+    enum { GROUPS_PER_CHECK = 64 };
+
+    struct groups *groups = (struct groups *)host;
+    struct broker_shard *broker = host->hosted->broker;
+    struct bytes name = {groups->load_cursor, groups->load_cursor_bytes};
+
+    if (name.count == 0) {
+        groups->barrier_end = replica_status(host->hosted->replica).end;
+        ASSERT(coordinator_group_count(groups->coordinator) == 0);
+        size_t bytes_max = shard_batch_bytes_max(broker->shard);
+        coordinator_limit_records(groups->coordinator,
+                                  bytes_max - GROUP_NAME_BYTES_MAX - OFFSETS_BATCH_HEAD_BYTES);
+        groups->memberships.batch_bytes_max = MIN(bytes_max, (size_t)GROUP_BYTES_MAX);
+        groups->expiry_ns = broker->now_ns + GROUP_EXPIRY_CHECK_NS;
+    }
+    for (uint32_t count = 1; offsets_group_next(groups->offsets, &name); count++) {
+        const struct group_record_head head = offsets_group_head(groups->offsets, name);
+        if (head.kind == GROUP_KIND_CLASSIC && head.members > 0) {
+            group_load(groups, name, offsets_owner(groups->offsets, name));
+        } else if (head.members > 0 && !members_load(groups, name)) {
+            return false;
+        }
+        memcpy(groups->load_cursor, name.data, name.count);
+        groups->load_cursor_bytes = name.count;
+        if (count % GROUPS_PER_CHECK == 0 && backlog_slice_is_over(broker)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* -- Writing -- */
+
+/* Append the state of @group to the `__offsets` log. Return false if the caller must retry. */
+static bool group_write(struct groups *groups, const struct group *group, struct group_save *save)
+{
+    const struct hosted_partition *hosted = groups->hosted;
+    struct io *io = hosted->broker->io;
+    size_t bytes = group_record_bytes(group);
+    size_t space = bytes + GROUP_NAME_BYTES_MAX + OFFSETS_BATCH_HEAD_BYTES;
+    uint8_t *memory = io_alloc_raw(io, bytes + space, 1);
+    if (!memory) {
+        return false;
+    }
+    group_record_put(group, memory);
+    struct offsets_batch batch;
+    struct pyr_error error;
+    const struct group_commit commit = {.group = group_name(group),
+                                        .now_ms = partition_now_ms(hosted->partition),
+                                        .owner = group_get_description(group).owner};
+    enum pyr_err err =
+        offsets_store_members(&commit, (struct bytes){memory, bytes},
+                              (struct bytes_mut){memory + bytes, space}, &batch, &error);
+    ASSERT(err == PYR_OK); /* Cannot fail: the buffer was sized for the record. */
+    err = hosted_append(groups->hosted, batch.batch, batch.expected_end, &save->response, &error);
+    io_free(io, memory);
+    return err == PYR_OK;
+}
+
+/* Append the membership of changed consumer groups to the log, up to GROUP_SAVES_MAX at a time. */
+static void start_saves(struct groups *groups)
+{
+    while (groups->save_count < GROUP_SAVES_MAX) {
+        if (!groups->unsaved) {
+            groups->unsaved = coordinator_next_unsaved(groups->coordinator);
+        }
+        struct group_save *save = &groups->saves[groups->save_count];
+        *save = (struct group_save){.group = groups->unsaved};
+        if (!save->group || !group_write(groups, save->group, save)) {
+            return;
+        }
+        groups->unsaved = NULL;
+        groups->save_count++;
+    }
+}
+
+/* Tell the coordinator which writes of group state are now committed and applied. */
+static void complete_saves(struct groups *groups)
+{
+    struct hosted_partition *hosted = groups->hosted;
+    uint32_t kept = 0;
+
+    for (uint32_t index = 0; index < groups->save_count; index++) {
+        const struct group_save save = groups->saves[index];
+        bool is_done =
+            replica_response_status(hosted->replica, &save.response) == COMMIT_STATUS_COMMITTED &&
+            offsets_end(groups->offsets) >= save.response.proposal.offset_end;
+        if (is_done) {
+            coordinator_saved(groups->coordinator, save.group, hosted->broker->now_ns);
+        } else {
+            groups->saves[kept++] = save;
+        }
+    }
+    groups->save_count = kept;
+}
+
+/* Return whether a member is joining the group @name. Such a group must not expire. */
+static bool group_is_joining(const struct groups *groups, struct bytes name)
+{
+    const struct group *group = coordinator_find(groups->coordinator, name);
+    const struct membership *membership = membership_find(&groups->memberships, name);
+
+    return group ? group_get_description(group).state == GROUP_STATE_PREPARING_REBALANCE
+                 : membership && membership->is_dirty;
+}
+
+/* Handle the result @err of an append that expires an idle group. The append fails if the log has
+ * grown since the group was found idle. A steady stream of offset commits could make it fail
+ * forever, so commits are paused briefly after a failure. */
+static void on_expiry_result(struct groups *groups, enum pyr_err err)
+{
+    uint64_t now_ns = groups->hosted->broker->now_ns;
+
+    if (err == PYR_OK) {
+        groups->pause_ns = 0;
+        /* Check again soon: more groups may have expired. */
+        groups->expiry_ns = now_ns + GROUP_POLL_NS;
+    } else if (groups->pause_ns == 0) {
+        groups->pause_ns = now_ns + GROUP_DRAIN_NS;
+        groups->expiry_ns = now_ns;
+    } else if (groups->pause_ns > now_ns) {
+        groups->expiry_ns = now_ns;
+    } else {
+        /* Offset commits were paused to expire a group, but those in flight did not finish in time.
+         * Resume them, and retry at the next expiry check. */
+        groups->pause_ns = 0;
+    }
+}
+
+/* Check the consumer group that has gone longest without a commit. If that is longer than
+ * GROUP_IDLE_MS, delete the group, or restart its idle timer if it still has members. */
+static void expire_idle_group(struct groups *groups)
+{
+    const struct hosted_partition *hosted = groups->hosted;
+    struct io *io = hosted->broker->io;
+    uint64_t now_ns = hosted->broker->now_ns;
+    if (groups->expiry_ns > now_ns) {
+        return;
+    }
+    groups->expiry_ns = now_ns + GROUP_EXPIRY_CHECK_NS;
+    uint8_t *memory = io_alloc_raw(io, OFFSETS_BATCH_BYTES_MAX, 1);
+    if (!memory) {
+        return;
+    }
+    struct offsets_batch batch = {0};
+    struct replica_response response;
+    enum pyr_err err =
+        offsets_expire(groups->offsets, partition_now_ms(hosted->partition), GROUP_IDLE_MS,
+                       (struct bytes_mut){memory, OFFSETS_BATCH_BYTES_MAX}, &batch, NULL);
+    bool is_idle = err == PYR_OK && batch.batch.count > 0 && !group_is_joining(groups, batch.group);
+    if (is_idle) {
+        err = hosted_append(groups->hosted, batch.batch, batch.expected_end, &response, NULL);
+        groups->barrier_end = err == PYR_OK ? response.proposal.offset_end : groups->barrier_end;
+        on_expiry_result(groups, err);
+    } else {
+        groups->pause_ns = 0;
+    }
+    io_free(io, memory);
+}
+
+/* -- Requests -- */
+
+void groups_wait(struct groups *groups, struct group_op *op)
+{
+    uint64_t due_ns = op->op.deadline_ns;
+    ASSERT(op->wait.result == GROUP_PENDING);
+
+    queue_push(&groups->waiting, &op->op);
+    groups->waiting_ns = MIN(due_ns, groups->waiting_ns);
+}
+
+void group_cancel(struct hosted_partition *hosted, struct op *op)
+{
+    if (hosted->groups && op->queue == &hosted->groups->waiting) {
+        op->deadline_ns = 0;
+        hosted->groups->waiting_ns = 0;
+        hosted_wake(hosted);
+    }
+}
+
+/* Respond to parked requests that have a result or have timed out. */
+static void poll_waiting(struct groups *groups)
+{
+    uint64_t now_ns = groups->hosted->broker->now_ns;
+    struct op_queue queue = groups->waiting;
+    bool has_news = coordinator_has_completions(groups->coordinator);
+
+    if (!has_news && groups->waiting_ns > now_ns) {
+        return;
+    }
+    groups->waiting = (struct op_queue){0};
+    groups->waiting_ns = UINT64_MAX;
+    while (queue.first) {
+        struct group_op *op = (struct group_op *)queue_pop(&queue);
+        struct group_wait *wait = &op->wait;
+        if (wait->result == GROUP_PENDING && op->op.deadline_ns > now_ns) {
+            groups_wait(groups, op);
+            continue;
+        }
+        if (wait->result == GROUP_PENDING) {
+            coordinator_cancel_wait(groups->coordinator, wait, now_ns);
+        }
+        group_respond(groups, op);
+    }
+}
+
+static void begin_groups_step(struct coordinator_host *host)
+{
+    struct groups *groups = (struct groups *)host;
+
+    complete_saves(groups);
+    poll_waiting(groups); /* Respond before later requests change the group. */
+    groups->holds_commits = groups->pause_ns > host->hosted->broker->now_ns;
+    groups->holds_members = groups->holds_commits;
+}
+
+/* An offset commit never overtakes a waiting group deletion, because the deletion could starve. Nor
+ * does it overtake an older commit, because the older offsets would then overwrite the newer
+ * ones. */
+static bool process_group_op(struct coordinator_host *host, struct op *op)
+{
+    struct groups *groups = (struct groups *)host;
+    bool is_commit =
+        op->kind == OP_OFFSETS_COMMIT || op->kind == OP_SHARE_RESET || op->kind == OP_SHARE_DELETE;
+    bool is_held = groups->holds_commits && (is_commit || op->kind == OP_SHARE_STATE);
+
+    if (!is_held && group_process(groups, (struct group_op *)op)) {
+        return true;
+    }
+    groups->holds_members |= op->kind == OP_GROUP_DELETE;
+    groups->holds_commits |= is_commit || op->kind == OP_GROUP_DELETE;
+    return false;
+}
+
+static bool end_step(struct coordinator_host *host)
+{
+    struct groups *groups = (struct groups *)host;
+    const struct broker_shard *broker = host->hosted->broker;
+
+    coordinator_host_wake_at(host, coordinator_step(groups->coordinator, broker->now_ns));
+    poll_waiting(groups); /* Respond to members that the step evicted. */
+    if (groups->pause_ns <= broker->now_ns) {
+        start_saves(groups);
+    }
+    bool has_work = members_step(groups);
+    expire_idle_group(groups);
+    share_state_step(groups);
+    coordinator_host_wake_at(host, groups->waiting_ns);
+    /* Set a timer for the next check for expired groups. While offset commits are paused, this
+     * function is called on every event loop iteration anyway, so no timer is needed. */
+    if (groups->pause_ns == 0) {
+        coordinator_host_wake_at(host, groups->expiry_ns);
+    }
+    return has_work || groups->save_count > 0 || groups->unsaved || groups->pause_ns != 0;
+}
+
+static enum replica_commit_status groups_commit_status(const struct coordinator_host *host,
+                                                       const struct op *op)
+{
+    return replica_response_status(host->hosted->replica, &((const struct group_op *)op)->response);
+}
+
+static void respond_to_group_op(struct coordinator_host *host, struct op *op)
+{
+    group_respond((struct groups *)host, (struct group_op *)op);
+}
+
+const struct coordinator_kind group_coordinator = {
+    .topic = OFFSETS_TOPIC,
+    .subject = "consumer groups",
+    .error_event = "groups_unreadable",
+    .not_leader = "this node is not the group's coordinator",
+    .not_ready = "the group's coordinator is not ready",
+    .bytes = sizeof(struct groups),
+    .open = open_groups,
+    .close = close_groups,
+    .end = groups_applied_end,
+    .apply = apply_offsets,
+    .reset = reset_offsets,
+    .load = load_groups,
+    .resign = resign_groups,
+    .begin_step = begin_groups_step,
+    .process = process_group_op,
+    .end_step = end_step,
+    .commit_status = groups_commit_status,
+    .respond = respond_to_group_op,
+};

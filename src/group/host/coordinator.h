@@ -1,0 +1,192 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Hosts the consumer groups of one `__offsets` partition.
+ *
+ * Every replica applies the committed records to its offset table. The leader also runs the group
+ * coordinator (coordinator/host.h), which loads the groups from their records. Requests for a group
+ * whose record is being written wait in order.
+ *
+ * Invariants:
+ *   GRP-6  A response to a request for a consumer group's offsets includes every offset that had
+ *          been committed when the request arrived.
+ *
+ * Threads: the shard's thread only. See src/group/README.md.
+ */
+#pragma once
+
+#include "coordinator/host.h"
+#include "group/host/ops.h"
+#include "group/share_record.h"
+
+/* A consumer group whose membership record is appended and awaiting commit. */
+struct group_save {
+    struct group *group;
+    struct replica_response response;
+};
+
+enum { SHARE_ROW_BUCKETS = 256 };
+
+/* What a coordinator keeps about the rows of share partitions. All zeros when it starts. */
+struct share_store {
+    int64_t row_ends[SHARE_ROW_BUCKETS]; /* By a hash of the key: where the last write ends. */
+    /* The rows are searched for dead letters while `clean_end` is at most `archiving_end`. */
+    int64_t archiving_end; /* Where the last write of a row with dead letters ends. */
+    int64_t clean_end;     /* 1 + the applied end when the last search began; 0 if it found any. */
+    uint64_t search_ns;    /* The earliest time for the next search. */
+    char group[GROUP_NAME_BYTES_MAX + 1]; /* The position of the search; empty if none runs. */
+    struct wire_group_offset row;
+};
+
+struct groups {
+    struct coordinator_host host;
+    struct hosted_partition *hosted; /* Short for host.hosted. */
+    struct offsets *offsets;
+    struct coordinator *coordinator;
+    struct memberships memberships;
+    struct op_queue saving; /* Responses that wait until their group's members are committed. */
+    bool holds_members;     /* The current poll saves no members, so that a deletion can proceed. */
+    /* The records before this offset may delete a group or change its kind. Until they are applied,
+     * no group is created and no offset is written. */
+    int64_t barrier_end;
+    struct share_store shares;
+    uint64_t expiry_ns; /* Next check for expired groups. */
+    /* Offset commits are paused until this time so that an expired group can be deleted. The
+     * deletion fails if any other group commits first, so steady commits would block it forever. */
+    uint64_t pause_ns;
+    bool holds_commits;      /* The current poll processes no further offset commits. */
+    struct op_queue waiting; /* Requests waiting for other group members. */
+    uint64_t waiting_ns;     /* Earliest deadline of the requests in `waiting`. */
+    struct group_save saves[GROUP_SAVES_MAX];
+    uint32_t save_count;
+    /* A group whose state could not be appended to `__offsets`; the append must be retried. */
+    struct group *unsaved;
+    /* The commits before this offset grow the state by at most `growth_bytes` once applied. */
+    int64_t growth_end;
+    size_t growth_bytes;
+    /* Until it is loaded, the coordinator has only the groups up to this name. */
+    size_t load_cursor_bytes;
+    uint8_t load_cursor[GROUP_NAME_BYTES_MAX];
+    /* The progress of the current pass that measures consumer lag; see node/collect_stats.c. */
+    bool is_lag_measured;
+    size_t lag_cursor_bytes;
+    uint8_t lag_cursor[GROUP_ID_BYTES_MAX]; /* The name of the last group that was measured. */
+};
+
+/** Park @op until the other members of its consumer group arrive or the request times out. */
+void groups_wait(struct groups *groups, struct group_op *op);
+
+/** Make the join or sync @op stop waiting for the other members. */
+void group_cancel(struct hosted_partition *hosted, struct op *op);
+
+/* -- members.c -- */
+
+#define GROUP_ID_TAKEN                                                                           \
+    "a share group and a consumer group cannot have the same id; use another id, or delete the " \
+    "group"
+
+/** Load the group @name if it has members and is not classic. Returns false to be called again
+ * later. */
+bool members_load(struct groups *groups, struct bytes name);
+
+/** Expire members, save the changed groups, and respond. Returns whether work remains. */
+bool members_step(struct groups *groups);
+
+/** Handle OP_MEMBER_HEARTBEAT. Returns false to be called again later. */
+bool members_heartbeat(struct groups *groups, struct group_op *op);
+
+/** Handle an administrator's OP_GROUP_LEAVE for a member of @group. Returns true. */
+bool members_evict(struct groups *groups, struct membership *group, struct group_op *op);
+
+/** Set the results of the OP_GROUP_DESCRIBE @op. */
+void members_describe(struct groups *groups, const struct membership *group, struct group_op *op);
+
+/* -- requests.c -- */
+
+struct group_presence {
+    bool exists;
+    bool is_saving; /* A change of its members is not applied yet. */
+    enum group_kind kind;
+    uint32_t member_count;
+};
+
+/** Look up the group @name, including what is loaded but not stored yet. */
+struct group_presence groups_presence(const struct groups *groups, struct bytes name);
+
+/** Return a commit without offsets, for the group and the client of @op. */
+struct group_commit groups_commit_of(const struct groups *groups, const struct group_op *op);
+
+/** Store the @count @rows for the group of @op, or delete them if @op is a deletion, and complete
+ * @op after the commit. With @share, each row becomes that state of a share partition. Return false
+ * if the caller must retry. */
+bool groups_write_offsets(struct groups *groups,
+                          struct group_op *op,
+                          const struct wire_group_offset *rows,
+                          uint32_t count,
+                          const struct share_record *share);
+
+/** Like groups_write_offsets(), for the offsets of @op whose partitions exist. The ACLs are checked
+ * again, because a topic may have been unknown when the request was authorized. */
+bool groups_commit_existing(struct groups *groups,
+                            struct group_op *op,
+                            const struct share_record *share);
+
+/** Set the results of @op as for OP_OFFSETS_FETCH. */
+void groups_find_offsets(struct groups *groups, struct group_op *op);
+
+/** Return at most @bytes_max bytes of @text, without splitting a UTF-8 character. */
+struct bytes group_shorten(struct bytes text, size_t bytes_max);
+
+/** Give @op a member id in Kafka's form: the instance id or client id, and a random UUID. */
+void group_generate_member_id(struct group_op *op, struct prng *prng);
+
+/** Load the group @name, which then counts against @owner, if it has a membership record. */
+void group_load(struct groups *groups, struct bytes name, uint32_t owner);
+
+/** Queue the group operation @op on @hosted. */
+void group_enqueue(struct hosted_partition *hosted, struct op *op);
+
+/** Process the queued @op. Return false if it must be retried. */
+bool group_process(struct groups *groups, struct group_op *op);
+
+/** Complete @op with the coordinator's result. */
+void group_respond(struct groups *groups, struct group_op *op);
+
+/* -- The handlers in wire/ops.def. Each returns false to be called again later. -- */
+
+/** Store the offsets of a group. */
+bool groups_commit_offsets(struct groups *groups, struct group_op *op);
+
+/** Return committed offsets (GRP-6). An offset is -1 if the group has committed none. */
+bool groups_fetch_offsets(struct groups *groups, struct group_op *op);
+
+/** Delete offsets, except in topics that the group is reading. */
+bool groups_delete_offsets(struct groups *groups, struct group_op *op);
+
+/** Handle a member's join, sync, heartbeat or leave. */
+bool groups_serve_member(struct groups *groups, struct group_op *op);
+
+/** Return one page of the groups that the client may see. */
+bool groups_list(struct groups *groups, struct group_op *op);
+
+/** Return a group's state and members. */
+bool groups_describe(struct groups *groups, struct group_op *op);
+
+/** Delete a group that has no members, and its offsets. */
+bool groups_delete(struct groups *groups, struct group_op *op);
+
+/* -- share_state.c. The handlers return false to be called again later. -- */
+
+/** Queue OP_SHARE_STATE on @hosted. */
+void share_state_start(struct hosted_partition *hosted, struct op *op);
+
+/** Remind partition leaders of the dead letters in the stored states, if that is due. */
+void share_state_step(struct groups *groups);
+
+/** Open or store the state of a share partition. */
+bool groups_share_state(struct groups *groups, struct group_op *op);
+
+/** Reset or delete share partitions of a group that has no members. */
+bool groups_share_alter(struct groups *groups, struct group_op *op);
+
+/** Return the starts and lags of a group's share partitions. */
+bool groups_share_describe(struct groups *groups, struct group_op *op);

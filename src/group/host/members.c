@@ -1,0 +1,546 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Hosts the members of KIP-848 consumer groups and share groups (group/membership.h): loads and
+ * saves them, and resolves their subscriptions against the cluster's topics and the client's ACLs.
+ */
+#include "assign/consumer_protocol.h"
+#include "base/mutant.h"
+#include "base/time_units.h"
+#include "group/group_limits.h"
+#include "group/host/coordinator.h"
+#include "group/topic_regex.h"
+#include "kv/entry.h"
+#include "node/feature_level.h"
+#include "node/service/metadata_view.h"
+#include "node/service/settings.h"
+
+/* -- Loading -- */
+
+static void set_timing(struct groups *groups,
+                       struct bytes name,
+                       enum group_kind kind,
+                       struct member_request *request)
+{
+    const struct group_config config = service_group_config(groups->hosted->broker, name);
+    bool is_share = kind == GROUP_KIND_SHARE;
+
+    request->session_ms =
+        (uint32_t)(is_share ? config.share_session_ms : config.consumer_session_ms);
+    request->interval_ms =
+        (uint32_t)(is_share ? config.share_heartbeat_ms : config.consumer_heartbeat_ms);
+    request->now_ns = groups->hosted->broker->now_ns;
+}
+
+static struct membership *load_group(struct groups *groups,
+                                     const struct group_commit *commit,
+                                     enum group_kind kind)
+{
+    struct member_request timing = {0};
+
+    set_timing(groups, commit->group, kind, &timing);
+    return membership_load(&groups->memberships, groups->offsets, commit, kind, timing.session_ms,
+                           timing.now_ns);
+}
+
+bool members_load(struct groups *groups, struct bytes name)
+{
+    const struct group_record_head head = offsets_group_head(groups->offsets, name);
+
+    if (head.kind == GROUP_KIND_CLASSIC || head.members == 0 ||
+        membership_find(&groups->memberships, name)) {
+        return true;
+    }
+    /* The session timeout may be in the group's configuration. */
+    if (offsets_end(groups->offsets) < groups->barrier_end ||
+        !view_is_ready(service_metadata(groups->hosted->broker))) {
+        return false;
+    }
+    const struct group_commit commit = {.group = name,
+                                        .owner = offsets_owner(groups->offsets, name)};
+    return load_group(groups, &commit, head.kind) != NULL;
+}
+
+/* -- Saving -- */
+
+static void save_group(struct groups *groups, struct membership *group)
+{
+    struct hosted_partition *hosted = groups->hosted;
+    struct bytes_mut memory = {io_alloc_raw(hosted->broker->io, group->bytes, 1), group->bytes};
+    struct replica_response response;
+    if (!memory.data) {
+        return;
+    }
+    struct bytes_mut batch =
+        membership_build_batch(group, partition_now_ms(hosted->partition), memory);
+    if (hosted_append(hosted, batch, -1, &response, NULL) == PYR_OK) {
+        membership_appended(group, response.proposal.offset_end);
+    }
+    io_free(hosted->broker->io, memory.data);
+}
+
+/* Respond to @op if the state that it has seen is committed (MBR-2), or else keep it in
+ * `saving`. */
+static void respond_when_saved(struct groups *groups, struct group_op *op)
+{
+    struct broker_shard *broker = groups->hosted->broker;
+
+    if (op->saved_end == INT64_MAX) {
+        const struct membership *group = membership_find(&groups->memberships, op->group);
+        op->saved_end = !group ? 0 : group->is_dirty ? INT64_MAX : group->saved_end;
+    }
+    if (offsets_end(groups->offsets) >= op->saved_end || MUTANT(member_responds_early)) {
+        group_respond(groups, op);
+    } else if (op->op.deadline_ns > broker->now_ns) {
+        queue_push(&groups->saving, &op->op);
+    } else {
+        op_fail_as(broker, &op->op, STATUS_TIMEOUT,
+                   "timed out writing the group's members to " OFFSETS_TOPIC "; retry");
+    }
+}
+
+static bool finish_group_op(struct groups *groups, struct group_op *op, enum group_result result)
+{
+    if (result == GROUP_PENDING) {
+        op_complete(groups->hosted->broker, &op->op, STATUS_NO_MEMORY);
+        return true;
+    }
+    op->wait.result = result;
+    op->saved_end = INT64_MAX;
+    respond_when_saved(groups, op);
+    return true;
+}
+
+bool members_step(struct groups *groups)
+{
+    struct op_queue queue = groups->saving;
+
+    coordinator_host_wake_at(
+        &groups->host, memberships_expire(&groups->memberships, groups->hosted->broker->now_ns));
+    LIST_FOREACH (node, &groups->memberships.active) {
+        struct membership *group = container_of(node, struct membership, active);
+        /* An empty group is always saved, because its deletion may be waiting for that. */
+        if (group->is_dirty && (!groups->holds_members || group->member_count == 0)) {
+            save_group(groups, group);
+        } else if (!group->is_dirty && offsets_end(groups->offsets) >= group->saved_end) {
+            membership_unload(group);
+        }
+    }
+    groups->saving = (struct op_queue){0};
+    while (queue.first) {
+        respond_when_saved(groups, (struct group_op *)queue_pop(&queue));
+    }
+    return groups->saving.first || !list_is_empty(&groups->memberships.active);
+}
+
+/* -- Resolving subscriptions -- */
+
+/* The topics that a regular expression matches, of those that a member may describe. A group keeps
+ * its latest scan, so members with the same expression and the same rights share the work. The
+ * expression and the ids follow. */
+struct topic_scan {
+    char rights[SESSION_NAME_BYTES]; /* See session_name_rights. */
+    int64_t metadata_end;            /* Where the metadata log ended when the scan started. */
+    uint64_t used_ns;
+    size_t regex_bytes;
+    size_t id_count;
+    bool is_running;
+    size_t cursor_bytes;
+    uint8_t cursor[TOPIC_NAME_BYTES_MAX]; /* The last name that was matched. */
+};
+
+static struct topic_scan *scan_of(const struct membership *group)
+{
+    return (void *)group->scan.data;
+}
+
+static struct topic_id *scan_ids(struct topic_scan *scan)
+{
+    return (struct topic_id *)((uint8_t *)(scan + 1) + scan->regex_bytes);
+}
+
+static enum pyr_err grow_scan(struct membership *group, size_t bytes, struct pyr_error *reterr)
+{
+    return membership_grow_scan(group, sizeof(struct topic_scan) + bytes)
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_NO_MEMORY,
+                         "the coordinator has no memory for the topics that match the regular "
+                         "expression");
+}
+
+/* Return the index of the first topic whose name follows @name. */
+static uint32_t topic_after(const struct metadata_view *view, struct bytes name)
+{
+    uint32_t low = 0;
+
+    for (uint32_t high = view->topic_count; low < high;) {
+        uint32_t middle = low + ((high - low) / 2);
+        if (kv_compare(view->topics[middle]->name, name) <= 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+/* What resolve() works on. */
+struct resolution {
+    struct broker_shard *broker;
+    struct membership *group;
+    struct member_heartbeat_op *op;
+    struct member_record wanted;
+    int64_t resolved_end; /* As in struct membership_member. */
+    struct region scratch;
+    struct topic_scan *scan; /* The complete scan for `wanted.regex`, or NULL. */
+};
+
+static bool may_describe(const struct resolution *work, const struct view_topic *topic)
+{
+    return session_may(work->op->base.op.session, work->broker,
+                       (struct acl_action){ACL_DESCRIBE, ACL_TOPIC, topic->name});
+}
+
+static enum pyr_err continue_scan(const struct resolution *work,
+                                  struct topic_regex *regex,
+                                  struct pyr_error *reterr)
+{
+    struct broker_shard *broker = work->broker;
+    struct membership *group = work->group;
+    const struct metadata_view *view = service_metadata(broker);
+    struct topic_scan *scan = scan_of(group);
+    uint32_t index = topic_after(view, (struct bytes){scan->cursor, scan->cursor_bytes});
+    uint64_t end_ns = io_now_mono_ns(broker->io) + REGEX_SLICE_NS;
+
+    for (; index < view->topic_count && io_now_mono_ns(broker->io) < end_ns; index++) {
+        const struct view_topic *topic = view->topics[index];
+        bool matches = false;
+        const struct bytes name = view_kafka_name(topic->name);
+        if (may_describe(work, topic)) { /* The time that a match takes would reveal the name. */
+            TRY(topic_regex_match(regex, name, &matches, reterr));
+        }
+        if (matches && !coordinator_is_topic(name)) {
+            TRY(grow_scan(group, scan->regex_bytes + ((scan->id_count + 1) * TOPIC_ID_BYTES),
+                          reterr));
+            scan = scan_of(group);
+            scan_ids(scan)[scan->id_count++] = topic->topic.id;
+        }
+        memcpy(scan->cursor, topic->name.data, topic->name.count);
+        scan->cursor_bytes = topic->name.count;
+    }
+    scan->is_running = index < view->topic_count;
+    scan->used_ns = broker->now_ns;
+    return PYR_OK;
+}
+
+static enum pyr_err match_regex(struct resolution *work, struct pyr_error *reterr)
+{
+    const struct bytes pattern = work->wanted.regex;
+    int64_t metadata_end = service_metadata(work->broker)->applied_end;
+    struct topic_regex *regex = NULL;
+    char rights[SESSION_NAME_BYTES] = "";
+    struct strbuf text = strbuf_of(rights, sizeof rights);
+
+    session_name_rights(work->op->base.op.session, work->broker, &text);
+    TRY(topic_regex_compile(pattern, &work->scratch, &regex, reterr));
+    TRY(grow_scan(work->group, pattern.count, reterr));
+    struct topic_scan *scan = scan_of(work->group);
+    bool is_same =
+        strcmp(rights, scan->rights) == 0 &&
+        bytes_equal(pattern, (struct bytes){(const uint8_t *)(scan + 1), scan->regex_bytes});
+    if (!is_same && scan->is_running && scan->used_ns + NS_PER_S > work->broker->now_ns) {
+        return PYR_OK; /* Another member's scan must finish first. */
+    }
+    if (!is_same || (!scan->is_running && (scan->metadata_end <= work->resolved_end ||
+                                           scan->metadata_end < work->wanted.metadata_end))) {
+        *scan = (struct topic_scan){.metadata_end = metadata_end,
+                                    .regex_bytes = pattern.count,
+                                    .is_running = true};
+        memcpy(scan->rights, rights, sizeof rights);
+        memcpy(scan + 1, pattern.data, pattern.count);
+    }
+    if (scan->is_running) {
+        TRY(continue_scan(work, regex, reterr));
+    }
+    work->scan = scan_of(work->group)->is_running ? NULL : scan_of(work->group);
+    return PYR_OK;
+}
+
+/* Add the topics of the member's subscription to the request, unless they are not known yet. */
+static enum pyr_err resolve(struct resolution *work, struct pyr_error *reterr)
+{
+    const struct metadata_view *view = service_metadata(work->broker);
+    bool has_regex = work->wanted.regex.count > 0;
+
+    if (has_regex) {
+        TRY(match_regex(work, reterr));
+    }
+    int64_t end = work->scan ? work->scan->metadata_end : view->applied_end;
+    /* Metadata that is older than the previous coordinator's would take topics away. */
+    if ((has_regex && !work->scan) || end < work->wanted.metadata_end) {
+        return PYR_OK;
+    }
+    size_t id_count = work->scan ? work->scan->id_count : 0;
+    struct bytes names = work->wanted.names;
+    struct bytes name = {0};
+    struct member_partition *topics =
+        region_alloc(&work->scratch, id_count + (names.count / sizeof(uint32_t)), sizeof *topics);
+    size_t count = 0;
+    if (!topics) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory resolving a subscription");
+    }
+    for (size_t index = 0; index < id_count || member_name_next(&names, &name); index++) {
+        const struct view_topic *topic = index < id_count
+                                             ? view_topic_by_id(view, &scan_ids(work->scan)[index])
+                                             : view_topic_by_name(view, name);
+        if (view_partition(topic, 0) && may_describe(work, topic)) {
+            topics[count++] =
+                member_partition_of(&topic->topic.id, (uint32_t)topic->topic.partition_count - 1);
+        }
+    }
+    work->op->request.given.topics = member_set_sort(topics, count);
+    work->op->request.given.metadata_end = end;
+    return PYR_OK;
+}
+
+/* -- Heartbeats -- */
+
+/* Each heartbeat repeats the warning while its cause lasts. The next is due in @interval_ms. */
+static void warn_ignored(struct broker_shard *broker,
+                         struct membership *group,
+                         const char *reason,
+                         uint64_t interval_ms)
+{
+    struct pyr_error warning;
+
+    (void)err_set(&warning, PYR_ERR_TOO_LARGE, "Group '%.*s': %s.", (int)MIN(group->name.count, 64),
+                  (const char *)group->name.data, reason);
+    health_warn(broker, "group_topics_ignored", warning.message,
+                broker->now_ns + (interval_ms * NS_PER_MS));
+    if (group->logged_end != service_metadata(broker)->applied_end) {
+        group->logged_end = service_metadata(broker)->applied_end;
+        broker_log_warning(broker, "group_topics_ignored",
+                           "group '%.*s' is not assigned new topics or partitions: %s",
+                           (int)group->name.count, (const char *)group->name.data, reason);
+    }
+}
+
+static bool serve_heartbeat(struct groups *groups,
+                            struct membership *group,
+                            struct member_heartbeat_op *op)
+{
+    struct broker_shard *broker = groups->hosted->broker;
+    int64_t metadata_end = service_metadata(broker)->applied_end;
+    struct member_request *request = &op->request;
+    struct membership_member *member = NULL;
+    enum group_result result = membership_identify(group, request, &member);
+    if (result != GROUP_OK) {
+        return finish_group_op(groups, &op->base, result);
+    }
+    struct resolution work = {.broker = broker,
+                              .group = group,
+                              .op = op,
+                              .wanted = membership_merge(member, request),
+                              .resolved_end = -1,
+                              .scratch = {.io = broker->io, .bytes_max = OP_RESULTS_BYTES_MAX}};
+    bool is_routine = member && request->given.epoch > 0 &&
+                      bytes_equal(work.wanted.names, member->record.names) &&
+                      bytes_equal(work.wanted.regex, member->record.regex);
+    work.resolved_end = is_routine ? member->resolved_end : -1;
+    bool is_stale = request->given.epoch >= 0 && work.resolved_end != metadata_end;
+    struct pyr_error error;
+    enum pyr_err err = is_stale ? resolve(&work, &error) : PYR_OK;
+
+    set_timing(groups, group->name, group->kind, request);
+    if (err == PYR_OK) {
+        result = membership_heartbeat(group, member, request, &op->response);
+    } else {
+        result = err == PYR_ERR_INVALID ? GROUP_INVALID_REGEX : GROUP_PENDING;
+    }
+    /* Clients stop after these errors, and a change of the cluster's topics must not cause that. */
+    if (is_routine && is_stale && (err != PYR_OK || result == GROUP_FULL)) {
+        warn_ignored(broker, group, err != PYR_OK ? error.message : status_text(STATUS_GROUP_FULL),
+                     request->interval_ms);
+        request->given.topics = (struct bytes){0};
+        is_stale = false;
+        result = membership_heartbeat(group, member, request, &op->response);
+    } else if (err != PYR_OK) {
+        op_set_message(&op->base.op, error.message);
+    }
+    op->response.assigned = region_copy(&op->base.op.results, op->response.assigned);
+    if (is_stale && request->given.metadata_end != metadata_end) {
+        op->response.interval_ms = MIN(op->response.interval_ms, MEMBER_HURRY_MS);
+    }
+    region_clear(&work.scratch);
+    return finish_group_op(groups, &op->base, result);
+}
+
+static bool refuse_heartbeat(struct groups *groups,
+                             struct group_op *op,
+                             enum group_result result,
+                             const char *message)
+{
+    op->op.message = message;
+    return finish_group_op(groups, op, result);
+}
+
+/* Serve a heartbeat for a group that is not loaded, and so has no members of this protocol. */
+static bool serve_first(struct groups *groups, struct member_heartbeat_op *op)
+{
+    struct group_op *base = &op->base;
+    const struct group_presence presence = groups_presence(groups, base->group);
+    const struct group_commit commit = groups_commit_of(groups, base);
+    int64_t applied_end = offsets_end(groups->offsets);
+
+    if (op->request.given.epoch != MEMBER_EPOCH_JOIN) {
+        return finish_group_op(groups, base,
+                               presence.kind == op->kind ? GROUP_UNKNOWN_MEMBER : GROUP_NOT_FOUND);
+    }
+    if (!presence.exists && op->kind == GROUP_KIND_SHARE && applied_end < groups->growth_end) {
+        groups->holds_commits = true; /* A commit in flight may create a classic group. */
+        return false;
+    }
+    if (presence.is_saving || applied_end < groups->barrier_end ||
+        !coordinator_unload(groups->coordinator, base->group)) {
+        return false;
+    }
+    if (!presence.exists && offsets_check_space(groups->offsets, &commit, 0, NULL) != PYR_OK) {
+        return finish_group_op(groups, base, GROUP_FULL);
+    }
+    struct membership *group = load_group(groups, &commit, op->kind);
+    return group ? serve_heartbeat(groups, group, op)
+                 : finish_group_op(groups, base, GROUP_PENDING);
+}
+
+bool members_heartbeat(struct groups *groups, struct group_op *op)
+{
+    struct member_heartbeat_op *heartbeat = (struct member_heartbeat_op *)op;
+    struct member_request *request = &heartbeat->request;
+    struct broker_shard *broker = groups->hosted->broker;
+    const struct group_presence presence = groups_presence(groups, op->group);
+    struct membership *group = membership_find(&groups->memberships, op->group);
+
+    /* An empty group is about to be unloaded. Until then, it may be deleted or change its kind. */
+    if (!view_is_ready(service_metadata(broker)) || (group && group->member_count == 0)) {
+        return false;
+    }
+    if (!service_has_feature(broker, FEATURE_LEVEL_QUEUES)) {
+        return service_metadata(broker)->is_current &&
+               refuse_heartbeat(
+                   groups, op, GROUP_UNSUPPORTED,
+                   "this kind of group is not enabled in this cluster yet; upgrade all nodes, "
+                   "and then run 'pyralog cluster upgrade'");
+    }
+    if (presence.exists &&
+        (presence.kind == GROUP_KIND_SHARE) != (heartbeat->kind == GROUP_KIND_SHARE)) {
+        return refuse_heartbeat(groups, op, GROUP_WRONG_KIND, GROUP_ID_TAKEN);
+    }
+    if (presence.kind == GROUP_KIND_CLASSIC && presence.member_count > 0) {
+        return refuse_heartbeat(
+            groups, op, GROUP_WRONG_KIND,
+            "the group has members that use the classic protocol; stop them all before "
+            "you change group.protocol");
+    }
+    request->given.client = group_shorten(request->given.client, GROUP_ID_BYTES_MAX);
+    request->given.host = group_shorten(session_host(op->op.session), GROUP_ID_BYTES_MAX);
+    if (op->member.count == 0) {
+        op->args.group_join.client = request->given.client;
+        group_generate_member_id(op, &broker->prng);
+    }
+    request->id = op->member;
+    if (op->op.results.has_failed) {
+        return finish_group_op(groups, op, GROUP_PENDING);
+    }
+    return group ? serve_heartbeat(groups, group, heartbeat) : serve_first(groups, heartbeat);
+}
+
+bool members_evict(struct groups *groups, struct membership *group, struct group_op *op)
+{
+    struct membership_member *member = membership_member(group, op->member, op->instance);
+
+    if (!member || (op->member.count > 0 && !bytes_equal(member->id, op->member))) {
+        return finish_group_op(groups, op, member ? GROUP_FENCED : GROUP_UNKNOWN_MEMBER);
+    }
+    membership_remove(group, member);
+    membership_raise_epoch(group);
+    return finish_group_op(groups, op, GROUP_OK);
+}
+
+/* -- Describing -- */
+
+/* Encode @set for the classic protocol, as a subscription or else as an assignment. */
+static struct bytes encode_classic(const struct metadata_view *view,
+                                   struct bytes set,
+                                   bool is_subscription,
+                                   struct region *region)
+{
+    struct bytes *names = region_alloc(region, member_set_count(set), sizeof *names);
+    struct subscription_part *parts = region_alloc(region, member_set_count(set), sizeof *parts);
+    uint32_t count = 0;
+
+    for (uint32_t index = 0; names && parts && index < member_set_count(set); index++) {
+        const struct member_partition *partition = member_set_at(set, index);
+        const struct view_topic *topic = view_topic_by_id(view, &partition->topic);
+        if (topic) {
+            names[count] = topic->name;
+            parts[count++] = (struct subscription_part){topic->name, get_be32(partition->number)};
+        }
+    }
+    const struct subscription subscription = {.topics = names,
+                                              .topic_count = count,
+                                              .generation = -1};
+    size_t bytes = is_subscription ? subscription_put(&subscription, NULL)
+                                   : assignment_put(parts, count, NULL);
+    uint8_t *data = region_alloc(region, bytes, 1);
+    if (!data) {
+        return (struct bytes){0};
+    }
+    return (struct bytes){data, is_subscription ? subscription_put(&subscription, data)
+                                                : assignment_put(parts, count, data)};
+}
+
+/* Return the partitions of @record, including those that the member has yet to give up. */
+static struct bytes list_held(enum group_kind kind,
+                              const struct member_record *record,
+                              struct region *region)
+{
+    const struct bytes assigned = member_assignment(kind, record);
+    uint32_t kept = member_set_count(assigned);
+    uint32_t count = kept + member_set_count(record->revoking);
+    struct member_partition *held = count > kept ? region_alloc(region, count, sizeof *held) : NULL;
+
+    for (uint32_t index = 0; held && index < count; index++) {
+        held[index] = index < kept ? *member_set_at(assigned, index)
+                                   : *member_set_at(record->revoking, index - kept);
+    }
+    return held ? member_set_sort(held, count) : assigned;
+}
+
+void members_describe(struct groups *groups, const struct membership *group, struct group_op *op)
+{
+    const struct metadata_view *view = service_metadata(groups->hosted->broker);
+    struct region *results = &op->op.results;
+    struct group_member_view *rows = region_alloc(results, group->member_count, sizeof *rows);
+
+    op->view = membership_view(group);
+    op->target_epoch = group->target_epoch;
+    op->members = rows;
+    LIST_FOREACH (node, &group->members) {
+        const struct membership_member *member = container_of(node, struct membership_member, node);
+        const struct member_record *record = &member->record;
+        if (!rows) {
+            return;
+        }
+        struct group_member_view *row = &rows[op->member_count++];
+        row->member = region_copy(results, member->id);
+        if (op->wants_records) {
+            row->metadata = region_copy(results, member->value);
+            continue;
+        }
+        row->instance = region_copy(results, record->instance);
+        row->client = region_copy(results, record->client);
+        row->host = region_copy(results, record->host);
+        row->metadata = encode_classic(view, record->topics, true, results);
+        row->assignment =
+            encode_classic(view, list_held(group->kind, record, results), false, results);
+    }
+}

@@ -1,0 +1,844 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Executes requests on consumer groups and their offsets. Results are copied into the request's
+ * struct op, because the group may change before the protocol handler encodes the response.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "group/group_record.h"
+#include "group/host/coordinator.h"
+#include "node/service/metadata_view.h"
+#include "txn/host/partition.h"
+
+static void enqueue(struct hosted_partition *hosted, struct op *op)
+{
+    coordinator_host_enqueue(hosted, &group_coordinator, op);
+}
+
+void group_enqueue(struct hosted_partition *hosted, struct op *op)
+{
+    struct txn_write *txn = &((struct group_op *)op)->txn;
+
+    if (txn->id.count > 0) {
+        txn_verify(hosted, op, txn, enqueue);
+    } else {
+        enqueue(hosted, op);
+    }
+}
+
+/* Return the group @name if it is loaded and not classic, unless only a refused join loaded it. */
+static struct membership *find_membership(const struct groups *groups, struct bytes name)
+{
+    struct membership *group = membership_find(&groups->memberships, name);
+
+    return group && (group->member_count > 0 || group->is_dirty || group->saved_end > 0) ? group
+                                                                                         : NULL;
+}
+
+struct group_presence groups_presence(const struct groups *groups, struct bytes name)
+{
+    const struct group *classic = coordinator_find(groups->coordinator, name);
+    const struct membership *group = find_membership(groups, name);
+
+    if (classic) {
+        const struct group_view view = group_get_description(classic);
+        return (struct group_presence){true, view.is_saving, GROUP_KIND_CLASSIC, view.member_count};
+    }
+    if (group) {
+        bool is_saving = group->is_dirty || group->saved_end > offsets_end(groups->offsets);
+        return (struct group_presence){true, is_saving, group->kind, group->member_count};
+    }
+    const struct group_record_head head = offsets_group_head(groups->offsets, name);
+    return (struct group_presence){offsets_has_group(groups->offsets, name), false, head.kind,
+                                   head.members};
+}
+
+/* -- Results -- */
+
+static enum status status_of_result(enum group_result result)
+{
+    ASSERT_STATIC(STATUS_GROUP_ID_RESERVED - STATUS_GROUP_PENDING ==
+                      GROUP_ID_RESERVED - GROUP_PENDING,
+                  "each result has a status");
+    return result == GROUP_OK ? STATUS_OK
+                              : (enum status)(STATUS_GROUP_PENDING + (result - GROUP_PENDING));
+}
+
+static void copy_view(struct group_op *op, const struct group *group)
+{
+    struct region *results = &op->op.results;
+
+    op->view = group_get_description(group);
+    op->view.type = region_copy(results, op->view.type);
+    op->view.protocol = region_copy(results, op->view.protocol);
+    op->view.leader = region_copy(results, op->view.leader);
+}
+
+static void copy_members(struct group_op *op, const struct group *group)
+{
+    struct region *results = &op->op.results;
+    struct group_member_view *rows = region_alloc(results, op->view.member_count, sizeof *rows);
+    if (!rows) {
+        return;
+    }
+    group_members(group, rows);
+    for (uint32_t index = 0; index < op->view.member_count; index++) {
+        struct group_member_view *row = &rows[index];
+        row->member = region_copy(results, row->member);
+        row->instance = region_copy(results, row->instance);
+        row->client = region_copy(results, row->client);
+        row->host = region_copy(results, row->host);
+        row->metadata = region_copy(results, row->metadata);
+        row->assignment = region_copy(results, row->assignment);
+    }
+    op->members = rows;
+    op->member_count = op->view.member_count;
+}
+
+void group_respond(struct groups *groups, struct group_op *op)
+{
+    bool is_ok = op->wait.result == GROUP_OK;
+
+    if (is_ok && op->skipped) {
+        struct pyr_error error;
+        (void)err_set(&error, PYR_ERR_NOT_FOUND,
+                      "the offset for partition %" PRId32
+                      " was not committed, because the coordinator knows no such topic or "
+                      "partition; the offsets of existing partitions were committed",
+                      op->skipped->partition);
+        op_fail(groups->hosted->broker, &op->op, &error, (struct node_id){0});
+        return;
+    }
+    if (is_ok && op->op.kind == OP_GROUP_JOIN) {
+        const struct group *group = coordinator_find(groups->coordinator, op->group);
+        copy_view(op, group);
+        if (bytes_equal(op->view.leader, op->member)) {
+            copy_members(op, group);
+        }
+    } else if (is_ok && op->op.kind == OP_GROUP_SYNC) {
+        struct group_member_view member = {0};
+        bool is_found = group_member_find(coordinator_find(groups->coordinator, op->group),
+                                          op->member, &member);
+        ASSERT(is_found);
+        op->result.group_sync_response.assignment = region_copy(&op->op.results, member.assignment);
+    }
+    bool is_canceled =
+        op->wait.result == GROUP_PENDING && op->op.is_canceled && op->op.is_long_poll;
+    op_complete(groups->hosted->broker, &op->op,
+                is_canceled ? STATUS_CANCELED : status_of_result(op->wait.result));
+}
+
+/* Complete @op with the failure @result, and return true. @message is a constant or NULL. */
+static bool refuse(struct groups *groups,
+                   struct group_op *op,
+                   enum group_result result,
+                   const char *message)
+{
+    op->wait.result = result;
+    op->op.message = message;
+    group_respond(groups, op);
+    return true;
+}
+
+/* -- Offsets -- */
+
+struct group_commit groups_commit_of(const struct groups *groups, const struct group_op *op)
+{
+    uint32_t owner = op->op.kind == OP_SHARE_STATE ? offsets_owner(groups->offsets, op->group)
+                                                   : coordinator_owner_of(op->op.session);
+
+    return (struct group_commit){.group = op->group,
+                                 .now_ms = partition_now_ms(groups->hosted->partition),
+                                 .owner = owner,
+                                 .is_transactional = op->txn.id.count > 0,
+                                 .producer_id = op->txn.producer_id,
+                                 .pending_bytes =
+                                     coordinator_owner_bytes(groups->coordinator, owner)};
+}
+
+/* Shares are checked against the applied log, so limit the growth that is in flight (GRP-7). */
+static bool may_grow_now(struct groups *groups, size_t bytes)
+{
+    enum { GROWTH_BYTES_MAX = 256 << 10 };
+
+    if (offsets_end(groups->offsets) >= groups->growth_end) {
+        groups->growth_bytes = 0;
+    }
+    return bytes == 0 || groups->growth_bytes == 0 ||
+           groups->growth_bytes + bytes <= GROWTH_BYTES_MAX;
+}
+
+/* Append @batch and complete @op once the batch commits. Return false if the log is busy and the
+ * caller must retry. */
+static bool append_for(struct groups *groups,
+                       struct group_op *op,
+                       const struct offsets_batch *batch)
+{
+    struct pyr_error error;
+    ASSERT(op->wait.result == GROUP_OK);
+
+    if (batch->batch.count == 0) {
+        group_respond(groups, op);
+        return true;
+    }
+    if (!may_grow_now(groups, batch->added_bytes)) {
+        return false;
+    }
+    enum status status = op->txn.id.count > 0
+                             ? txn_append(groups->hosted, &op->txn, batch->batch,
+                                          batch->expected_end, &op->response, &error)
+                             : status_of(hosted_append(groups->hosted, batch->batch,
+                                                       batch->expected_end, &op->response, &error));
+    if (status == STATUS_OK && batch->added_bytes > 0) {
+        groups->growth_bytes += batch->added_bytes;
+        groups->growth_end = op->response.proposal.offset_end;
+    }
+    if (status == STATUS_OK && op->op.kind == OP_GROUP_DELETE) {
+        groups->barrier_end = op->response.proposal.offset_end;
+    }
+    if (status == STATUS_OK) {
+        queue_push(&groups->host.committing, &op->op);
+    } else if (status != STATUS_BUSY) {
+        op->op.leader = hosted_leader(groups->hosted);
+        op_fail_as(groups->hosted->broker, &op->op, status, error.message);
+    }
+    return status != STATUS_BUSY;
+}
+
+/* Return the buffer size needed for the batch that stores or deletes the offsets in @commit. */
+static size_t batch_bytes(const struct group_commit *commit)
+{
+    size_t bytes = OFFSETS_BATCH_HEAD_BYTES;
+
+    for (size_t index = 0; index < commit->row_count; index++) {
+        bytes += OFFSETS_ROW_HEAD_BYTES + commit->group.count + commit->rows[index].metadata.count;
+    }
+    return MIN(bytes, OFFSETS_BATCH_BYTES_MAX);
+}
+
+/* Make space in the consumer group @name by dropping some of its offsets for deleted topics. Such
+ * offsets are normally kept in case the topic is restored. Return true if any were found; the
+ * caller then retries its write. */
+static bool drop_deleted_topics(struct groups *groups, struct bytes name)
+{
+    enum { DROPPED_ROWS_MAX = 512 };
+
+    struct broker_shard *broker = groups->hosted->broker;
+    const struct metadata_view *view = service_metadata(broker);
+    struct wire_group_offset row = {.partition = -1};
+    struct wire_group_offset *rows = view_is_ready(view) && view->is_current
+                                         ? io_alloc(broker->io, DROPPED_ROWS_MAX * sizeof row,
+                                                    _Alignof(struct wire_group_offset))
+                                         : NULL;
+    struct group_commit stale = {.group = name,
+                                 .rows = rows,
+                                 .now_ms = partition_now_ms(groups->hosted->partition)};
+
+    while (rows && stale.row_count < DROPPED_ROWS_MAX &&
+           offsets_next(groups->offsets, name, &row)) {
+        if (!view_topic_by_id(view, &row.topic)) {
+            rows[stale.row_count++] = row;
+        }
+    }
+    struct bytes_mut memory = {.count = batch_bytes(&stale)};
+    struct offsets_batch batch;
+    struct replica_response response;
+    memory.data = stale.row_count > 0 ? io_alloc_raw(broker->io, memory.count, 1) : NULL;
+    if (memory.data && offsets_delete(groups->offsets, &stale, memory, &batch, NULL) == PYR_OK) {
+        /* Append only if every batch in the log has been applied to the in-memory table of consumer
+         * offsets. So a retry cannot append a duplicate while this batch is still waiting to be
+         * applied. */
+        enum pyr_err err = hosted_append(groups->hosted, batch.batch, offsets_end(groups->offsets),
+                                         &response, NULL);
+        (void)err;
+    }
+    io_free(broker->io, memory.data);
+    io_free(broker->io, rows);
+    return stale.row_count > 0;
+}
+
+bool groups_write_offsets(struct groups *groups,
+                          struct group_op *op,
+                          const struct wire_group_offset *rows,
+                          uint32_t count,
+                          const struct share_record *share)
+{
+    struct broker_shard *broker = groups->hosted->broker;
+    struct group_commit commit = groups_commit_of(groups, op);
+    commit.rows = rows;
+    commit.row_count = count;
+    struct bytes_mut memory = {.count = batch_bytes(&commit)};
+    struct offsets_batch batch = {0};
+    struct pyr_error error;
+    enum pyr_err err = PYR_OK;
+
+    memory.count += share ? share_record_extra_bytes(share, count) : 0;
+    memory.data = io_alloc_raw(broker->io, memory.count, 1);
+    if (!memory.data) {
+        err = err_set(&error, PYR_ERR_NO_MEMORY, "out of memory writing offsets");
+    } else if (share) {
+        err = share_record_store(groups->offsets, &commit, share, memory, &batch, &error);
+    } else if (op->op.kind != OP_OFFSETS_COMMIT) {
+        err = offsets_delete(groups->offsets, &commit, memory, &batch, &error);
+    } else {
+        err = offsets_commit(groups->offsets, &commit, memory, &batch, &error);
+    }
+    bool is_handled = true;
+    if (err == PYR_OK) {
+        is_handled = append_for(groups, op, &batch);
+    } else if ((err == PYR_ERR_TOO_LARGE || err == PYR_ERR_BUSY) &&
+               drop_deleted_topics(groups, op->group)) {
+        is_handled = false;
+    } else if (err == PYR_ERR_BUSY) {
+        op_fail_as(broker, &op->op, STATUS_OFFSETS_FULL, error.message);
+    } else {
+        op_fail(broker, &op->op, &error, (struct node_id){0});
+    }
+    io_free(broker->io, memory.data);
+    return is_handled;
+}
+
+bool groups_delete_offsets(struct groups *groups, struct group_op *op)
+{
+    const struct wire_offsets *args = &op->args.offsets;
+    struct broker_shard *broker = groups->hosted->broker;
+    const struct group *group = coordinator_find(groups->coordinator, op->group);
+    bool has_members = group && group_get_description(group).member_count > 0;
+    const struct membership *membership = find_membership(groups, op->group);
+
+    if (groups_presence(groups, op->group).kind == GROUP_KIND_SHARE) {
+        return refuse(groups, op, GROUP_WRONG_KIND, NULL);
+    }
+    if (has_members ? !group_has_consumers(group)
+                    : !offsets_has_group(groups->offsets, op->group)) {
+        return refuse(groups, op, has_members ? GROUP_NOT_EMPTY : GROUP_NOT_FOUND, NULL);
+    }
+    region_clear(&op->op.results); /* Free the results of an earlier attempt. */
+    op->is_subscribed = region_alloc(&op->op.results, args->offset_count, sizeof(bool));
+    struct wire_group_offset *rows =
+        region_alloc(&op->op.results, args->offset_count, sizeof *rows);
+    struct group_topic *topics = region_alloc(&op->op.results, args->offset_count, sizeof *topics);
+    struct bytes subscribed =
+        membership ? target_topics(membership, &op->op.results) : (struct bytes){0};
+    if (!op->is_subscribed || !rows || !topics || op->op.results.has_failed) {
+        op_complete(broker, &op->op, STATUS_NO_MEMORY);
+        return true;
+    }
+    uint32_t topic_count = 0;
+    for (uint32_t index = 0; index < args->offset_count; index++) {
+        const struct view_topic *topic =
+            view_topic_by_id(service_metadata(broker), &args->offsets[index].topic);
+        if (topic) {
+            topics[topic_count++] = (struct group_topic){topic->name, &op->is_subscribed[index]};
+        }
+    }
+    if (has_members) {
+        group_find_subscribed(group, topics, topic_count);
+    }
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < args->offset_count; index++) {
+        op->is_subscribed[index] |=
+            member_set_find_topic(subscribed, &args->offsets[index].topic) != NULL;
+        if (!op->is_subscribed[index]) {
+            rows[count++] = args->offsets[index];
+        }
+    }
+    return groups_write_offsets(groups, op, rows, count, NULL);
+}
+
+static bool has_unknown_topic(const struct groups *groups, struct bytes name)
+{
+    const struct metadata_view *view = service_metadata(groups->hosted->broker);
+    struct wire_group_offset row = {.partition = -1};
+
+    while (offsets_next(groups->offsets, name, &row)) {
+        if (!view_topic_by_id(view, &row.topic)) {
+            return true;
+        }
+        row.partition = INT32_MAX; /* Continue with the next topic. */
+    }
+    return false;
+}
+
+/* Advance @row to the group's next offset in a topic that the client of @op may describe. */
+static bool next_visible_offset(const struct groups *groups,
+                                const struct group_op *op,
+                                struct wire_group_offset *row)
+{
+    struct broker_shard *broker = groups->hosted->broker;
+
+    while (offsets_next(groups->offsets, op->group, row)) {
+        const struct view_topic *topic = view_topic_by_id(service_metadata(broker), &row->topic);
+        if (!topic || session_may(op->op.session, broker,
+                                  (struct acl_action){ACL_DESCRIBE, ACL_TOPIC, topic->name})) {
+            return true;
+        }
+        row->partition = INT32_MAX; /* Continue with the next topic. */
+    }
+    return false;
+}
+
+void groups_find_offsets(struct groups *groups, struct group_op *op)
+{
+    const struct wire_offsets *args = &op->args.offsets;
+    bool is_listing = args->offset_count == 0 || args->page_count_max > 0;
+    const struct wire_group_offset start =
+        args->offset_count > 0 ? args->offsets[0] : (struct wire_group_offset){.partition = -1};
+    struct wire_group_offset row = start;
+    uint32_t count = is_listing ? 0 : args->offset_count;
+
+    while (is_listing && (args->page_count_max == 0 || count < args->page_count_max) &&
+           next_visible_offset(groups, op, &row)) {
+        count++;
+    }
+    struct wire_group_offset *rows = region_alloc(&op->op.results, count, sizeof *rows);
+    row = start;
+    for (uint32_t index = 0; rows && index < count; index++) {
+        if (is_listing && !next_visible_offset(groups, op, &row)) {
+            count = index; /* An ACL has changed since they were counted. */
+            break;
+        }
+        if (!is_listing) {
+            row = (struct wire_group_offset){.topic = args->offsets[index].topic,
+                                             .partition = args->offsets[index].partition};
+            row.offset = offsets_find(groups->offsets, op->group, &row) ? row.offset : -1;
+        }
+        if (op->requires_stable && offsets_is_pending(groups->offsets, op->group, &row)) {
+            row.offset = GROUP_OFFSET_UNSTABLE;
+        }
+        rows[index] = row;
+        rows[index].metadata = region_copy(&op->op.results, row.metadata);
+    }
+    op->has_unknown_topic = has_unknown_topic(groups, op->group);
+    op->result.offsets_response.offsets = rows;
+    op->result.offsets_response.offset_count = rows ? count : 0;
+}
+
+bool groups_fetch_offsets(struct groups *groups, struct group_op *op)
+{
+    op->view.kind = groups_presence(groups, op->group).kind;
+    if (op->has_member_epoch && op->view.kind == GROUP_KIND_CONSUMER) {
+        const struct membership *group = find_membership(groups, op->group);
+        const struct membership_member *member =
+            group ? membership_member(group, op->member, (struct bytes){0}) : NULL;
+        if (!member || member->record.epoch != op->generation) {
+            return refuse(groups, op, member ? GROUP_STALE_EPOCH : GROUP_UNKNOWN_MEMBER, NULL);
+        }
+    }
+    groups_find_offsets(groups, op);
+    op_complete(groups->hosted->broker, &op->op, STATUS_OK);
+    return true;
+}
+
+/* -- Listing, describing and deleting -- */
+
+/* Return a summary of the group @name from memory or, if it is not loaded, from its record. */
+static struct group_view summarize(const struct groups *groups, struct bytes name)
+{
+    const struct group *group = coordinator_find(groups->coordinator, name);
+    const struct membership *membership = find_membership(groups, name);
+
+    if (group || membership) {
+        return group ? group_get_description(group) : membership_view(membership);
+    }
+    const struct group_record_head head = offsets_group_head(groups->offsets, name);
+    return (struct group_view){.kind = head.kind,
+                               .state = head.state,
+                               .generation = head.generation,
+                               .type = head.type,
+                               .member_count = head.members};
+}
+
+/* Advance @name to the next group that the client of @op may describe. As in Kafka, a user who
+ * may describe the cluster may list all groups. */
+static bool next_visible_group(const struct groups *groups, const struct op *op, struct bytes *name)
+{
+    struct broker_shard *broker = groups->hosted->broker;
+    bool sees_all =
+        session_may(op->session, broker, (struct acl_action){ACL_DESCRIBE, ACL_CLUSTER, {0}});
+
+    while (offsets_group_next(groups->offsets, name)) {
+        if (sees_all || session_may(op->session, broker, op_permission(OP_GROUP_LIST, *name))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool groups_list(struct groups *groups, struct group_op *op)
+{
+    struct wire_group_list_response *page = &op->result.group_list_response;
+    struct region *results = &op->op.results;
+    struct bytes name = op->args.group_list.after;
+    uint32_t count = 0;
+
+    while (count < WIRE_GROUPS_MAX && next_visible_group(groups, &op->op, &name)) {
+        count++;
+    }
+    struct wire_group_row *rows = region_alloc(results, count, sizeof *rows);
+    name = op->args.group_list.after;
+    while (rows && page->group_count < count && next_visible_group(groups, &op->op, &name)) {
+        struct wire_group_row *row = &rows[page->group_count++];
+        const struct group_view view = summarize(groups, name);
+        *row = (struct wire_group_row){region_copy(results, name), region_copy(results, view.type),
+                                       (uint8_t)view.state, view.member_count, (uint8_t)view.kind};
+    }
+    page->groups = rows;
+    page->has_more = page->group_count == WIRE_GROUPS_MAX;
+    op_complete(groups->hosted->broker, &op->op, STATUS_OK);
+    return true;
+}
+
+bool groups_describe(struct groups *groups, struct group_op *op)
+{
+    const struct group *group = coordinator_find(groups->coordinator, op->group);
+    const struct membership *membership = find_membership(groups, op->group);
+
+    if (group) {
+        copy_view(op, group);
+        copy_members(op, group);
+    } else if (membership) {
+        members_describe(groups, membership, op);
+    } else if (offsets_has_group(groups->offsets, op->group)) {
+        op->view = summarize(groups, op->group);
+        op->view.type = region_copy(&op->op.results, op->view.type);
+        op->target_epoch = op->view.generation;
+    } else {
+        op->wait.result = GROUP_NOT_FOUND;
+    }
+    group_respond(groups, op);
+    return true;
+}
+
+bool groups_delete(struct groups *groups, struct group_op *op)
+{
+    struct hosted_partition *hosted = groups->hosted;
+    struct io *io = hosted->broker->io;
+
+    /* Static members do not leave, so a client may wait for exactly their session timeout. */
+    coordinator_expire(groups->coordinator, op->group, hosted->broker->now_ns);
+    const struct group_presence group = groups_presence(groups, op->group);
+
+    if (group.is_saving && group.member_count == 0) {
+        /* Retry later: the last member just left, and the group's record is being written. */
+        return false;
+    }
+    if (group.member_count > 0) {
+        return refuse(groups, op, GROUP_NOT_EMPTY, NULL);
+    }
+    struct pyr_error error;
+    struct offsets_batch batch = {0};
+    uint8_t *memory = io_alloc_raw(io, OFFSETS_BATCH_BYTES_MAX, 1);
+    if (!memory) {
+        op_complete(hosted->broker, &op->op, STATUS_NO_MEMORY);
+        return true;
+    }
+    enum pyr_err err =
+        offsets_delete_group(groups->offsets, op->group, partition_now_ms(hosted->partition),
+                             (struct bytes_mut){memory, OFFSETS_BATCH_BYTES_MAX}, &batch, &error);
+    bool is_handled = true;
+    op->wait.result = batch.batch.count > 0 ? GROUP_OK : GROUP_NOT_FOUND;
+    if (err != PYR_OK) {
+        op_fail(hosted->broker, &op->op, &error, (struct node_id){0});
+    } else if (batch.batch.count == 0) {
+        group_respond(groups, op);
+    } else {
+        is_handled = append_for(groups, op, &batch);
+    }
+    io_free(io, memory);
+    return is_handled;
+}
+
+/* -- Members and commits -- */
+
+void group_load(struct groups *groups, struct bytes name, uint32_t owner)
+{
+    struct bytes record;
+    struct pyr_error error;
+
+    if (offsets_members(groups->offsets, name, &record) &&
+        coordinator_load(groups->coordinator, name, record, owner, groups->hosted->broker->now_ns,
+                         &error) != PYR_OK) {
+        broker_log_warning(groups->hosted->broker, "group_lost", "%s", error.message);
+    }
+}
+
+static struct group_caller caller_of(const struct groups *groups, const struct group_op *op)
+{
+    return (struct group_caller){.group = op->group,
+                                 .member = op->member,
+                                 .instance = op->instance,
+                                 .generation = op->generation,
+                                 .type = op->type,
+                                 .protocol = op->protocol,
+                                 .is_transactional = op->txn.id.count > 0,
+                                 .now_ns = groups->hosted->broker->now_ns};
+}
+
+struct bytes group_shorten(struct bytes text, size_t bytes_max)
+{
+    enum { CONTINUATION_MASK = 0xc0, CONTINUATION = 0x80 };
+
+    size_t count = MIN(text.count, bytes_max);
+    while (count > 0 && count < text.count &&
+           (text.data[count] & CONTINUATION_MASK) == CONTINUATION) {
+        count--;
+    }
+    return (struct bytes){text.data, count};
+}
+
+void group_generate_member_id(struct group_op *op, struct prng *prng)
+{
+    enum { UUID_BYTES = 37 }; /* A dash and the 36 characters of a UUID. */
+
+    struct bytes name =
+        group_shorten(op->instance.count > 0 ? op->instance : op->args.group_join.client,
+                      GROUP_ID_BYTES_MAX - UUID_BYTES);
+    char id[GROUP_ID_BYTES_MAX + 1];
+    char hex[UUID_BYTES];
+    uint64_t high = prng_next(prng);
+
+    (void)snprintf(hex, sizeof hex, "%016" PRIx64 "%016" PRIx64, high, prng_next(prng));
+    (void)snprintf(id, sizeof id, "%.*s-%.8s-%.4s-%.4s-%.4s-%.12s", (int)name.count,
+                   name.count > 0 ? (const char *)name.data : "", hex, hex + 8, hex + 12, hex + 16,
+                   hex + 20);
+    op->member = region_copy(&op->op.results, bytes_of_text(id));
+}
+
+static bool handle_join(struct groups *groups, struct group_op *op)
+{
+    const struct wire_group_join *args = &op->args.group_join;
+    const struct group_presence group = groups_presence(groups, op->group);
+
+    if (group.kind == GROUP_KIND_SHARE ||
+        (group.kind == GROUP_KIND_CONSUMER && group.member_count > 0)) {
+        op->wait.result = GROUP_NO_COMMON_PROTOCOL;
+        op->op.message = group.kind == GROUP_KIND_SHARE
+                             ? GROUP_ID_TAKEN
+                             : "the group's members use group.protocol=consumer; stop them all "
+                               "before a classic or native consumer joins";
+        return true;
+    }
+    if (membership_find(&groups->memberships, op->group) ||
+        offsets_end(groups->offsets) < groups->barrier_end) {
+        return false;
+    }
+    if (args->is_new && op->member.count == 0) {
+        group_generate_member_id(op, &groups->hosted->broker->prng);
+    }
+    const struct group_commit commit = groups_commit_of(groups, op);
+    const struct group_join_request joining = {
+        .owner = commit.owner,
+        .caller = caller_of(groups, op),
+        .is_new = args->is_new,
+        .only_reserves_id = op->only_reserves_id,
+        .client = group_shorten(args->client, GROUP_ID_BYTES_MAX),
+        .host = group_shorten(session_host(op->op.session), GROUP_ID_BYTES_MAX),
+        .session_ms = args->session_ms,
+        .rebalance_ms = args->rebalance_ms,
+        .type = args->type,
+        .protocols = args->protocols,
+        .protocol_count = args->protocol_count};
+
+    if (args->is_new && !offsets_has_group(groups->offsets, op->group) &&
+        offsets_check_space(groups->offsets, &commit, 0, NULL) != PYR_OK) {
+        op->wait.result = GROUP_FULL;
+        return true;
+    }
+    group_load(groups, op->group, commit.owner); /* GRP-3 */
+    return coordinator_join(groups->coordinator, &joining, &op->wait);
+}
+
+bool groups_serve_member(struct groups *groups, struct group_op *op)
+{
+    const struct group_caller caller = caller_of(groups, op);
+    struct membership *membership = find_membership(groups, op->group);
+    bool is_handled = false;
+
+    if (membership && op->op.kind == OP_GROUP_LEAVE) {
+        return members_evict(groups, membership, op);
+    }
+    if (op->op.kind == OP_GROUP_JOIN) {
+        is_handled = handle_join(groups, op);
+    } else if (op->op.kind == OP_GROUP_SYNC) {
+        is_handled = coordinator_sync(groups->coordinator, &caller, op->args.group_sync.shares,
+                                      op->args.group_sync.share_count, &op->wait);
+    } else if (op->op.kind == OP_GROUP_LEAVE) {
+        is_handled = coordinator_leave(groups->coordinator, &caller, &op->wait);
+    } else {
+        is_handled = coordinator_heartbeat(groups->coordinator, &caller, &op->wait);
+    }
+    if (is_handled && op->wait.result == GROUP_PENDING) {
+        bool is_unlimited = op->waits_for_rebalance && !op->op.is_canceled;
+        op->op.deadline_ns = is_unlimited ? UINT64_MAX : op_timeout_ns(&op->op);
+        groups_wait(groups, op);
+    } else if (is_handled) {
+        group_respond(groups, op);
+    }
+    return is_handled;
+}
+
+static bool has_deleted_topic(const struct metadata_view *view, struct bytes set)
+{
+    for (uint32_t index = 0; index < member_set_count(set); index++) {
+        const struct topic_id *id = &member_set_at(set, index)->topic;
+        bool is_first =
+            index == 0 || memcmp(id, &member_set_at(set, index - 1)->topic, sizeof *id) != 0;
+        if (is_first && !view_topic_by_id(view, id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Return the KIP-848 member that sent @op if it holds a partition of a deleted topic, or NULL. */
+static const struct member_record *find_outdated_member(const struct groups *groups,
+                                                        const struct group_op *op,
+                                                        const struct metadata_view *view)
+{
+    const struct membership *group = find_membership(groups, op->group);
+    const struct membership_member *member =
+        group ? membership_member(group, op->member, (struct bytes){0}) : NULL;
+
+    if (member && (has_deleted_topic(view, member->record.assigned) ||
+                   has_deleted_topic(view, member->record.revoking))) {
+        return &member->record;
+    }
+    return NULL;
+}
+
+/* Return whether @row is a position in a deleted topic that had the name of @topic. Clients commit
+ * by name, and librdkafka would resume there in the new topic. Restored and attached topics have
+ * records below their floor, so for them only the assignment of the member @outdated can tell. */
+static bool is_for_predecessor(const struct member_record *outdated,
+                               const struct view_topic *topic,
+                               const struct wire_group_offset *row)
+{
+    int32_t round = epoch_round(row->epoch);
+
+    if (round == 0 || round > topic->topic.round_floor) {
+        return false;
+    }
+    return topic->starts_above_floor ||
+           (outdated && !member_set_find_topic(outdated->assigned, &row->topic) &&
+            !member_set_find_topic(outdated->revoking, &row->topic));
+}
+
+bool groups_commit_existing(struct groups *groups,
+                            struct group_op *op,
+                            const struct share_record *share)
+{
+    const struct wire_offsets *args = &op->args.offsets;
+    struct broker_shard *broker = groups->hosted->broker;
+    const struct metadata_view *view = service_metadata(broker);
+    const struct member_record *outdated = find_outdated_member(groups, op, view);
+    const struct view_topic *allowed = NULL;
+    struct wire_group_offset *rows = io_alloc_raw(
+        broker->io, (args->offset_count + 1) * sizeof *rows, _Alignof(struct wire_group_offset));
+    uint32_t count = 0;
+    bool is_handled = true;
+
+    op->skipped = NULL;
+    for (uint32_t index = 0; rows && index < args->offset_count; index++) {
+        const struct wire_group_offset *row = &args->offsets[index];
+        const struct view_topic *topic = view_topic_by_id(view, &row->topic);
+        if (view_partition(topic, row->partition) &&
+            (topic == allowed ||
+             session_may(op->op.session, broker,
+                         (struct acl_action){ACL_READ, ACL_TOPIC, topic->name}))) {
+            allowed = topic;
+            rows[count] = *row;
+            /* A dropped offset succeeds, like one committed just before the topic's deletion. */
+            count += !is_for_predecessor(outdated, topic, row);
+        } else if (row->partition < 0) {
+            rows[count++] = *row; /* This makes the whole commit invalid. */
+        } else {
+            op->skipped = row;
+        }
+    }
+    if (!rows) {
+        op_complete(broker, &op->op, STATUS_NO_MEMORY);
+    } else if (op->skipped && (!view_is_ready(view) || !view->is_current ||
+                               view->applied_end < view->received_end)) {
+        op_fail_as(broker, &op->op, STATUS_BUSY,
+                   "the coordinator does not know a partition of the commit, but it has not caught "
+                   "up with the controller; retry");
+    } else {
+        is_handled = groups_write_offsets(groups, op, rows, count, share);
+    }
+    io_free(broker->io, rows);
+    return is_handled;
+}
+
+/* Check a commit to the KIP-848 @group, which has members. */
+static enum group_result check_commit(const struct membership *group,
+                                      const struct group_caller *caller,
+                                      const struct group_op *op)
+{
+    if (caller->member.count == 0 && caller->instance.count == 0 && caller->generation <= 0) {
+        return caller->is_transactional ? GROUP_OK : GROUP_NOT_EMPTY;
+    }
+    enum group_result result = membership_check_commit(group, caller, op->args.offsets.offsets,
+                                                       op->args.offsets.offset_count);
+    return result == GROUP_UNKNOWN_MEMBER || op->has_member_epoch ? result : GROUP_UNSUPPORTED;
+}
+
+bool groups_commit_offsets(struct groups *groups, struct group_op *op)
+{
+    const struct group_caller caller = caller_of(groups, op);
+    const struct group_presence group = groups_presence(groups, op->group);
+    const struct membership *membership = find_membership(groups, op->group);
+
+    if (offsets_end(groups->offsets) < groups->barrier_end ||
+        (group.is_saving && group.member_count == 0)) {
+        return false;
+    }
+    if (group.kind == GROUP_KIND_SHARE) {
+        return refuse(groups, op, GROUP_WRONG_KIND, GROUP_ID_TAKEN);
+    }
+    if (membership && group.member_count > 0) {
+        op->wait.result = check_commit(membership, &caller, op);
+    } else if (!coordinator_validate_commit(groups->coordinator, &caller, &op->wait)) {
+        return false;
+    }
+    op->group_exists = group.exists;
+    if (op->wait.result != GROUP_OK) {
+        group_respond(groups, op);
+        return true;
+    }
+    return groups_commit_existing(groups, op, NULL);
+}
+
+/* Check the name of the group of @op. Clients could neither find nor delete a group that was
+ * created in the wrong partition. */
+static enum pyr_err check_group(const struct group_op *op, struct pyr_error *reterr)
+{
+    TRY(offsets_group_check(op->group, reterr));
+    if (op->op.kind != OP_OFFSETS_COMMIT && op->op.kind != OP_GROUP_JOIN &&
+        op->op.kind != OP_SHARE_RESET) {
+        return PYR_OK;
+    }
+    int32_t wanted = offsets_partition(op->group, OFFSETS_PARTITIONS);
+    int32_t number = 0;
+    (void)cluster_log_topic(&op->op.log, &number);
+    if (number != wanted) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the group belongs to partition %" PRId32 " of " OFFSETS_TOPIC
+                       ", not %" PRId32,
+                       wanted, number);
+    }
+    return PYR_OK;
+}
+
+bool group_process(struct groups *groups, struct group_op *op)
+{
+    struct pyr_error error;
+
+    if (op->op.kind != OP_GROUP_LIST && check_group(op, &error) != PYR_OK) {
+        op_fail(groups->hosted->broker, &op->op, &error, (struct node_id){0});
+        return true;
+    }
+    return members_load(groups, op->group) && op_rules_of(&op->op)->process(groups, op);
+}

@@ -1,0 +1,217 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A served table: the key-value engine (kv/engine.h) of one replica of a compacted partition.
+ *
+ * Every replica applies the committed batches of its log and publishes them to readers. Before the
+ * leader evaluates a write, it also applies its uncommitted batches, including those of ordinary
+ * producers, so that conditions see the whole log:
+ *
+ *     log start                  published = commit offset          applied = log end
+ *        |------- visible to reads -------|---- visible only to conditions ----|
+ *
+ * The records of a Kafka transaction take effect at its commit marker (kv/pending.h).
+ *
+ * A table is derived from its log, so a replica can always rebuild it. read.c serves reads
+ * and write.c serves writes. See docs/internals/served-tables.md.
+ *
+ * Invariants:
+ *   TBL-1  a read of a served table sees whole committed batches, and never a part of the log that
+ *          only makes sense together with later batches because it has been compacted
+ *   TBL-2  a replica discards the uncommitted changes in its table before it publishes anything
+ *          that another leader has committed
+ *   TBL-3  each write to a served table uses up a producer sequence number in the log, even if it
+ *          changes nothing, so at most one of its attempts is evaluated with effect
+ *   TBL-4  a pinned read of a served table returns what the table held at the pinned version, or
+ *          fails
+ *
+ * Threads: the shard's thread only.
+ */
+#pragma once
+
+#include "kv/pending.h"
+#include "kv/values.h"
+#include "node/applier.h"
+#include "table/host/ops.h"
+#include "table/memory.h"
+
+enum { TABLE_DELETIONS_MAX = 256, TABLE_DELETION_KEY_BYTES = 55 };
+
+struct table_deletion {
+    int64_t version_end; /* The version after that of the tombstone. */
+    uint8_t key_bytes;
+    uint8_t key[TABLE_DELETION_KEY_BYTES];
+};
+
+/* A ring that has all deletions from `version_first` up to `version_end`; see pinned_reads.c. */
+struct table_deletions {
+    int64_t version_first;
+    int64_t version_end;
+    uint64_t count;
+    struct table_deletion items[TABLE_DELETIONS_MAX];
+};
+
+struct table_host {
+    struct hosted_partition *hosted;
+    struct table_settings settings;
+    bool is_outdated;            /* The engine was built with other indexes than `settings` has. */
+    struct kv_engine engine;     /* Its `table` is NULL if it could not be created. */
+    struct kv_reader_slot *slot; /* For scans. */
+    struct table_memory memory;
+
+    struct applier applier;
+    struct table_position applied;
+    struct table_position published;
+    int32_t tail_epoch;       /* The leader epoch in which uncommitted batches were applied. */
+    bool needs_discard;       /* The engine may have changes beyond `applied`. */
+    bool needs_prune;         /* The engine may have old versions that no reader needs. */
+    struct pyr_error failure; /* Why the last attempt to apply the log failed, if it did. */
+    struct table_run *run;    /* The batches after `applied` that are being applied, or NULL. */
+    uint64_t turn;            /* The event loop iteration that `work_left` is for. */
+    int64_t work_left;        /* How many more entries of the engine may be changed in it. */
+    /* A replica with compacted segments may lack live keys until it has applied its log up to this
+     * raw offset, so reads wait until then. INT64_MAX until it has caught up with a leader. */
+    int64_t readable_from;
+    uint64_t installs; /* The replica's count of segment copies when that offset was found. */
+    /* Neither a snapshot nor a compacted log shows when its transactions committed. A table that
+     * was built from one is consistent from this raw offset on, and knows which keys have changed
+     * only since `history_version`. */
+    int64_t consistent_from;
+    int64_t history_version;
+    int64_t marker_version; /* No marker with a higher version has been applied. */
+
+    bool is_shrinking; /* The engine is evicting values because its memory limit was lowered. */
+    bool has_tried_snapshot;
+    struct table_snapshot *snapshot; /* The save or load in progress, or NULL. */
+    int64_t snapshot_version;
+    uint64_t snapshot_bytes;
+    uint64_t unsaved_bytes; /* Applied since the last snapshot. */
+
+    struct op_queue blocked; /* Writes to keys that an open Kafka transaction has written. */
+    bool has_new_marker;     /* A marker was applied since those writes were last retried. */
+    struct op_queue reading; /* Reads that wait for their consistency level or version. */
+    uint64_t sweep_ns;       /* When the leader next looks for expired keys. */
+    int64_t retry_raw;       /* A batch that did not fit waits until this offset is published. */
+    uint64_t changes_accepted;
+    uint64_t changes_rejected;
+    struct table_deletions deletions;
+};
+
+/* -- table.c -- */
+
+/** Start, change or stop serving @hosted as a table. Can fail with PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err table_configure(struct hosted_partition *hosted,
+                                        const struct table_settings *settings,
+                                        struct pyr_error *reterr);
+
+/** Free the table of @hosted, if it has one. No read may be waiting or in progress. */
+void table_close(struct hosted_partition *hosted);
+
+/** Apply the log, delete expired keys, and serve the waiting reads of the table of @hosted. Return
+ * whether to poll again. */
+bool table_poll(struct hosted_partition *hosted);
+
+/** Apply and publish committed batches, as many as one event loop iteration allows. Returns
+ * PYR_ERR_BUSY if @hosted is not a table, or else the error that keeps the table from advancing. */
+MUST_CHECK enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *reterr);
+
+/** Apply the whole log on the leader, so that the engine can evaluate a write. Errors: those of
+ * table_advance; PYR_ERR_NOT_LEADER; PYR_ERR_BUSY if there is more to apply. */
+MUST_CHECK enum pyr_err table_prepare_write(struct hosted_partition *hosted,
+                                            struct pyr_error *reterr);
+
+/** End the engine's write, whose records the log has appended as @response describes. */
+void table_confirm(struct table_host *table, const struct replica_response *response);
+
+/** Subtract the work of applying a record of @bytes from table->work_left. */
+void table_count_work(struct table_host *table, size_t bytes);
+
+/** Say in @reterr that a write must wait for @table, and return PYR_ERR_BUSY. */
+enum pyr_err table_fail_busy(const struct table_host *table, struct pyr_error *reterr);
+
+/** Say in @reterr that @table is full and what to do, and return @code. */
+enum pyr_err table_fail_full(const struct table_host *table,
+                             enum pyr_err code,
+                             struct pyr_error *reterr);
+
+/** Append the valid batch of an ordinary producer, if it fits in @table. On STATUS_BUSY, retry
+ * later. */
+enum status table_produce(struct table_host *table,
+                          struct produce_op *produce,
+                          struct pyr_error *reterr);
+
+/* -- read.c -- */
+
+/** Start OP_TABLE_READ, OP_TABLE_SCAN or OP_TABLE_STAT. */
+void table_read_start(struct hosted_partition *hosted, struct op *op);
+
+/** Fail @op, a read whose client has gone, if it is waiting. */
+void table_read_cancel(struct hosted_partition *hosted, struct op *op);
+
+/** Serve the waiting reads that are ready. Return whether any still wait. */
+bool table_reads_poll(struct table_host *table);
+
+/** Fail the waiting reads and the blocked writes of @hosted, if it is a table, with @error. */
+void table_drop_waiting(struct hosted_partition *hosted, const struct pyr_error *error);
+
+/* -- pinned_reads.c -- */
+
+/** Note that the engine of @table has been given the record at @version, which has @key. A put with
+ * a TTL counts as a deletion, because its entry will vanish without another record. */
+void table_note_record(struct table_host *table,
+                       int64_t version,
+                       struct bytes key,
+                       bool is_deletion);
+
+/** If @read is pinned, check the result that it has just read, and shorten a page if that avoids a
+ * conflict. Returns PYR_ERR_CONDITION if the result may differ from that at the pinned version. */
+MUST_CHECK enum pyr_err table_check_pinned(const struct table_host *table,
+                                           struct table_read_op *read,
+                                           struct pyr_error *reterr);
+
+/* -- evicted_values.c -- */
+
+/** Return a buffer in the results of @read for the value of @entry, which is on disk. The caller
+ * must later call table_values_load. */
+struct bytes table_value_defer(struct table_read_op *read, const struct kv_entry *entry);
+
+/** Read the deferred values of @read from the log, and then complete the operation. */
+void table_values_load(struct hosted_partition *hosted, struct table_read_op *read);
+
+/* -- snapshot.c -- */
+
+/** Start filling the empty engine of @table from its snapshot. The table has no engine until
+ * table_snapshot_is_loading returns false, and has none then if there was no usable snapshot. */
+void table_snapshot_load(struct table_host *table);
+
+/** Adopt the loaded snapshot if it is ready. Return whether @table must keep waiting for it. */
+bool table_snapshot_is_loading(struct table_host *table);
+
+/** Start saving a snapshot of @table if enough has changed since the last one. */
+void table_snapshot_save_if_due(struct table_host *table);
+
+/** Give up any save or load, so that the engine of @table can be destroyed. */
+void table_snapshot_cancel(struct table_host *table);
+
+/* -- write.c -- */
+
+/** Evaluate @write, and append its records or its rejection. On STATUS_BUSY, retry later. */
+enum status table_write_append(struct hosted_partition *hosted,
+                               struct table_write_op *write,
+                               struct pyr_error *reterr);
+
+/** If @op, for which the append returned STATUS_BUSY, waits for a Kafka transaction, move it out of
+ * the way of later writes and return true. */
+bool table_write_set_aside(struct hosted_partition *hosted, struct op *op);
+
+/** Return the writes that were set aside to the produce queue, if their wait may be over. Return
+ * whether there were any such writes. */
+bool table_writes_poll(struct table_host *table);
+
+/** Complete @write, now that everything that its result depends on is committed. @status is what a
+ * produce would have returned. */
+void table_write_complete(struct hosted_partition *hosted,
+                          struct table_write_op *write,
+                          enum status status);
+
+/** If this node leads @table and it is time, append tombstones for some expired keys. */
+void table_sweep(struct table_host *table);

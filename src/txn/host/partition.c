@@ -1,0 +1,723 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "txn/host/partition.h"
+
+#include <inttypes.h>
+
+#include "base/checksum.h"
+#include "base/mutant.h"
+#include "base/time_units.h"
+#include "node/feature_level.h"
+#include "node/internal.h"
+#include "node/peer/leader_call.h"
+#include "node/service/produce.h"
+#include "partition/replica/transactions.h"
+#include "partition/state/state.h"
+#include "tier/host/attach.h"
+#include "txn/host/coordinator.h"
+#include "wire/txn.h"
+
+enum {
+    WAIT_MS = 3000,     /* How long to wait for a coordinator, or for a marker to commit. */
+    SUSPECT_MS = 60000, /* How long a transaction stays the oldest before the leader asks. */
+};
+
+/* A write that waits for verification. Like struct marker_wait, it lives in `op->results`. */
+struct write_wait {
+    struct list_node link;
+    struct op *op;
+    struct txn_write *write;
+    txn_resume_fn *resume;
+};
+
+/* The waiting writes of one producer. `call` asks about the first. */
+struct verification {
+    struct list_node link;
+    struct hosted_partition *hosted;
+    int64_t producer_id;
+    struct message_op *call;
+    uint64_t asked_ns;
+    struct list writes;
+};
+
+/* Until `end_ns`, the producer's open transaction cannot complete without a marker in this log. */
+struct txn_lease {
+    int64_t producer_id;
+    uint64_t end_ns;
+    uint64_t id_hash; /* Of the verified transactional id, which is what ACLs protect. */
+};
+
+struct marker_wait {
+    struct list_node link;
+    struct op *op;
+    struct marker marker;
+    struct replica_response response;
+};
+
+/* The oldest open transaction. A log does not store transactional ids, so the leader has to ask
+ * each coordinator in turn whether it knows the producer. */
+struct suspect {
+    int32_t leader_epoch;
+    int64_t first;
+    int64_t producer_id;
+    uint64_t ask_ns;
+    struct message_op *call;
+    int32_t coordinator;  /* The coordinator to ask next. */
+    int32_t denial_count; /* How many coordinators do not know the transaction. */
+};
+
+struct txn_partition {
+    struct list verifications; /* At most LEADER_CALLS_MAX. */
+    struct list markers_to_append;
+    struct list markers_to_commit;
+    struct suspect suspect;
+    uint64_t hash_seed;
+    struct txn_lease *leases;
+    uint32_t lease_count; /* At most STATE_TRANSACTIONS_MAX, including those that have ended. */
+};
+
+/* Create hosted->txn_partition on first use. Return NULL if out of memory. */
+static struct txn_partition *require_txns(struct hosted_partition *hosted)
+{
+    if (hosted->txn_partition) {
+        return hosted->txn_partition;
+    }
+    struct txn_partition *txns =
+        io_alloc(hosted->broker->io, sizeof *txns, _Alignof(struct txn_partition));
+    if (txns) {
+        txns->hash_seed = prng_next(&hosted->broker->prng);
+        list_init(&txns->verifications);
+        list_init(&txns->markers_to_append);
+        list_init(&txns->markers_to_commit);
+    }
+    hosted->txn_partition = txns;
+    return txns;
+}
+
+/* The table is empty while the replica's state is unknown. */
+static const struct producers *producers_of(const struct hosted_partition *hosted)
+{
+    return &replica_partition_state(hosted->replica)->producers;
+}
+
+static bool is_leader(const struct hosted_partition *hosted)
+{
+    return !hosted->is_closing && replica_status(hosted->replica).role == CONSENSUS_LEADER;
+}
+
+static void complete(struct hosted_partition *hosted, struct op *op, enum status status)
+{
+    if (status != STATUS_OK && !hosted->is_closing) {
+        op->leader = hosted_leader(hosted);
+    }
+    op_complete(hosted->broker, op, status);
+}
+
+/* Check that @op may write for a transaction here and now. */
+static enum status check_ready(struct hosted_partition *hosted, struct op *op)
+{
+    if (!is_leader(hosted)) {
+        return STATUS_NOT_LEADER;
+    }
+    if (!service_has_feature(hosted->broker, FEATURE_LEVEL_TRANSACTIONS)) {
+        /* The client has been to a coordinator, so this node's metadata probably lags. */
+        op->message = "this node does not allow transactions yet; retry, or run 'pyralog cluster "
+                      "upgrade' if the cluster was upgraded";
+        return STATUS_BUSY;
+    }
+    return require_txns(hosted) ? STATUS_OK : STATUS_NO_MEMORY;
+}
+
+/* A table applies a large batch in several steps before it appends the batch. */
+static bool may_append_marker(const struct hosted_partition *hosted)
+{
+    const struct produce_op *next = (const struct produce_op *)hosted->awaiting_space.first;
+    return (!next || !next->is_applying) && tier_check_attached(hosted, NULL) == PYR_OK;
+}
+
+/* -- Stale transactions, which ended while the topic was deleted -- */
+
+/* Return the lease of @producer_id, or else the one that ends first, or NULL if there are none. */
+static struct txn_lease *find_lease(const struct txn_partition *txns, int64_t producer_id)
+{
+    struct txn_lease *oldest = NULL;
+    for (uint32_t index = 0; index < txns->lease_count; index++) {
+        struct txn_lease *lease = &txns->leases[index];
+        if (lease->producer_id == producer_id) {
+            return lease;
+        }
+        oldest = !oldest || lease->end_ns < oldest->end_ns ? lease : oldest;
+    }
+    return oldest;
+}
+
+static void grow_leases(struct txn_partition *txns, struct io *io)
+{
+    uint32_t count = MIN(2 * txns->lease_count + 2, (uint32_t)STATE_TRANSACTIONS_MAX);
+    struct txn_lease *leases =
+        count > txns->lease_count ? io_alloc(io, count * sizeof *leases, _Alignof(struct txn_lease))
+                                  : NULL;
+    if (!leases) {
+        return;
+    }
+    for (uint32_t index = 0; index < txns->lease_count; index++) {
+        leases[index] = txns->leases[index];
+    }
+    io_free(io, txns->leases);
+    txns->leases = leases;
+    txns->lease_count = count;
+}
+
+/* Record the successful @verification. A lease that is lost only costs another verification. */
+static void renew_lease(const struct verification *verification, struct bytes id)
+{
+    const struct hosted_partition *hosted = verification->hosted;
+    int64_t producer_id = verification->producer_id;
+    struct txn_lease *lease = find_lease(hosted->txn_partition, producer_id);
+
+    if (!lease || (lease->producer_id != producer_id && lease->end_ns > hosted->broker->now_ns)) {
+        grow_leases(hosted->txn_partition, hosted->broker->io);
+        lease = find_lease(hosted->txn_partition, producer_id);
+    }
+    if (lease) {
+        *lease = (struct txn_lease){producer_id, verification->asked_ns + TXN_LEASE_NS,
+                                    checksum_hash64(hosted->txn_partition->hash_seed, id)};
+    }
+}
+
+/* Return whether the producer of @row has an open transaction that may have ended while the topic
+ * was deleted. The metadata cannot tell, because it may lack both the deletion and the restore.
+ * Also return true if the transaction may belong to another transactional id than @id. */
+static bool may_be_stale(const struct hosted_partition *hosted,
+                         const struct producer_row *row,
+                         struct bytes id)
+{
+    if (!row || !row->txn.is_open || MUTANT(txn_stale_joined)) {
+        return false;
+    }
+    const struct txn_lease *lease = find_lease(hosted->txn_partition, row->id);
+    /* Read the clock, because the process may have been paused since this step began. */
+    bool has_lease = lease && lease->producer_id == row->id &&
+                     lease->id_hash == checksum_hash64(hosted->txn_partition->hash_seed, id) &&
+                     lease->end_ns > io_now_mono_ns(hosted->broker->io);
+    /* Another leader may have truncated the marker of abort_dropped(). */
+    int64_t epoch_start = replica_status(hosted->replica).epoch_start;
+    return !has_lease || epoch_start < 0 || row->offset_end <= epoch_start;
+}
+
+/* Append an abort marker in place of the one that the coordinator of @write has dropped, unless the
+ * log has that or a later one. Do so even if nothing is open, or else the transaction of @write
+ * would look stale. */
+static enum status abort_dropped(struct hosted_partition *hosted, const struct txn_write *write)
+{
+    const struct producer_row *row = producers_find(producers_of(hosted), write->producer_id);
+    if (write->dropped_number <= (row ? row->txn.number : 0)) {
+        return STATUS_OK;
+    }
+    /* The log's producer epoch stays, and with it the sequence numbers. */
+    const struct marker marker = {.producer_id = write->producer_id,
+                                  .producer_epoch =
+                                      (int16_t)(row ? row->epoch : write->producer_epoch),
+                                  .coordinator_epoch = row ? row->txn.coordinator_epoch : -1,
+                                  .number = write->dropped_number};
+    struct replica_response response;
+
+    if (!is_leader(hosted) || !may_append_marker(hosted) ||
+        replica_append_marker(hosted->replica, &marker, &response, NULL) != PYR_OK) {
+        return STATUS_BUSY;
+    }
+    hosted_wake(hosted);
+    return produce_status(&response);
+}
+
+/* Return the marker of @wait, as an abort if the transaction that it would end is stale. */
+static struct marker marker_to_append(const struct hosted_partition *hosted,
+                                      const struct marker_wait *wait)
+{
+    const struct wire_txn_marker *args = &((const struct message_op *)wait->op)->args.txn_marker;
+    const struct producer_row *row = producers_find(producers_of(hosted), args->producer);
+    struct marker marker = wait->marker;
+
+    if (row && row->txn.is_open && row->txn.number < args->dropped_number &&
+        !MUTANT(txn_stale_committed)) {
+        marker.is_commit = false;
+    }
+    return marker;
+}
+
+/* -- Verification -- */
+
+static int32_t next_sequence(const struct hosted_partition *hosted, const struct txn_write *write)
+{
+    const struct producer_row *row = producers_find(producers_of(hosted), write->producer_id);
+    int32_t last = row && row->epoch == write->producer_epoch ? producers_last_sequence(row) : -1;
+    return last == INT32_MAX ? 0 : last + 1;
+}
+
+/* The log alone decides about a duplicate, a fenced producer, and a live transaction. */
+static bool needs_coordinator(struct hosted_partition *hosted,
+                              const struct op *op,
+                              const struct txn_write *write)
+{
+    struct batch_sequence batch = {.id = write->producer_id,
+                                   .epoch = write->producer_epoch,
+                                   .is_transactional = true,
+                                   .sequence_first = next_sequence(hosted, write),
+                                   .sequence_count = 1};
+    if (op->kind == OP_PRODUCE) {
+        struct batch_header header = ((const struct produce_op *)op)->validation.header;
+        header.base_offset = 0;
+        (void)partition_state_parse_producer(&header, &batch);
+    }
+    bool is_in_doubt =
+        may_be_stale(hosted, producers_find(producers_of(hosted), batch.id), write->id);
+    enum producer_result result = producers_check(producers_of(hosted), &batch).result;
+    return result == PRODUCER_UNVERIFIED ||
+           (is_in_doubt && result != PRODUCER_DUPLICATE && result != PRODUCER_FENCED);
+}
+
+static struct write_wait *first_write(const struct verification *verification)
+{
+    struct write_wait *wait = LIST_FRONT(&verification->writes, struct write_wait, link);
+    ASSERT(wait);
+    return wait;
+}
+
+/* Resume or fail the first write of @verification, according to the coordinator's @status. */
+static void release_write(struct verification *verification, enum status status)
+{
+    struct hosted_partition *hosted = verification->hosted;
+    struct write_wait *wait = first_write(verification);
+
+    list_remove(&wait->link);
+    if (!is_leader(hosted)) {
+        complete(hosted, wait->op, STATUS_NOT_LEADER);
+    } else if (status == STATUS_OK) {
+        wait->resume(hosted, wait->op);
+    } else if (status == STATUS_TXN_FENCED) {
+        op_fail_as(hosted->broker, wait->op, STATUS_PRODUCER_FENCED, status_text(status));
+    } else if (status == STATUS_TXN_ABORTABLE || status == STATUS_TXN_WRONG_PRODUCER ||
+               status == STATUS_TXN_TOO_LARGE ||
+               (status == STATUS_TXN_CONCURRENT && wait->write->adds_partition)) {
+        complete(hosted, wait->op, status);
+    } else { /* Every Kafka client retries this status. */
+        op_fail_as(hosted->broker, wait->op, STATUS_NOT_ENOUGH_REPLICAS,
+                   status == STATUS_TXN_FULL || status == STATUS_TXN_CONCURRENT
+                       ? status_text(status)
+                       : "the transaction coordinator is unavailable; retry");
+    }
+}
+
+static void on_verified(struct op *op);
+
+/* Ask the coordinator about the first write of @verification. Return false if that fails. */
+static bool start_verify_call(struct verification *verification)
+{
+    struct broker_shard *broker = verification->hosted->broker;
+    const struct write_wait *wait = first_write(verification);
+    const struct view_partition *coordinator =
+        txn_coordinator_of(service_metadata(broker), wait->write->id);
+    uint64_t deadline_ns = wait->op->since_ns + WAIT_MS * NS_PER_MS;
+    if (!coordinator || deadline_ns <= broker->now_ns || !is_leader(verification->hosted)) {
+        return false;
+    }
+    struct message_op *call = leader_call_create(broker, OP_TXN_VERIFY, &coordinator->log);
+    if (!call) {
+        return false;
+    }
+    const struct wire_txn_partition partition = {.log = verification->hosted->id};
+    call->args.txn = (struct wire_txn){.log = coordinator->log,
+                                       .id = wait->write->id,
+                                       .producer = wait->write->producer_id,
+                                       .epoch = wait->write->producer_epoch,
+                                       .is_v2 = wait->write->adds_partition,
+                                       .partitions = &partition,
+                                       .partition_count = 1};
+    call->op.timeout_ms = (uint32_t)((deadline_ns - broker->now_ns) / NS_PER_MS);
+    call->op.done = on_verified;
+    call->op.ctx = verification;
+    verification->call = call;
+    verification->asked_ns = broker->now_ns;
+    leader_call_start(call);
+    return true;
+}
+
+/* Release writes until one has to wait for the coordinator. Free @verification if none is left. */
+static void verification_advance(struct verification *verification)
+{
+    while (!list_is_empty(&verification->writes)) {
+        const struct write_wait *wait = first_write(verification);
+        bool must_ask = needs_coordinator(verification->hosted, wait->op, wait->write);
+        if (must_ask && start_verify_call(verification)) {
+            return;
+        }
+        release_write(verification, must_ask ? STATUS_BUSY : STATUS_OK);
+    }
+    list_remove(&verification->link);
+    io_free(verification->hosted->broker->io, verification);
+}
+
+static void on_verified(struct op *op)
+{
+    struct verification *verification = op->ctx;
+    const struct wire_txn_response *response = &((struct message_op *)op)->result.txn_response;
+    struct txn_write *write = first_write(verification)->write;
+
+    write->number = response->number;
+    write->dropped_number = response->dropped_number;
+    enum status status =
+        op->status == STATUS_OK ? abort_dropped(verification->hosted, write) : op->status;
+    if (status == STATUS_OK) {
+        renew_lease(verification, write->id);
+    }
+    release_write(verification, status);
+    verification_advance(verification);
+}
+
+static struct verification *find_verification(struct txn_partition *txns, int64_t producer_id)
+{
+    LIST_FOREACH (link, &txns->verifications) {
+        struct verification *verification = container_of(link, struct verification, link);
+        if (verification->producer_id == producer_id) {
+            return verification;
+        }
+    }
+    return NULL;
+}
+
+void txn_verify(struct hosted_partition *hosted,
+                struct op *op,
+                struct txn_write *write,
+                txn_resume_fn *resume)
+{
+    bool is_valid = write->id.count > 0 && write->id.count <= WIRE_TXN_ID_BYTES_MAX &&
+                    write->producer_id >= 0 && write->producer_epoch >= 0;
+    enum status status = is_valid ? check_ready(hosted, op) : STATUS_TXN_WRONG_PRODUCER;
+    if (status != STATUS_OK) {
+        complete(hosted, op, status);
+        return;
+    }
+    struct verification *verification =
+        find_verification(hosted->txn_partition, write->producer_id);
+    if (!verification && !needs_coordinator(hosted, op, write)) {
+        resume(hosted, op);
+        return;
+    }
+    struct write_wait *wait = region_alloc(&op->results, 1, sizeof *wait);
+    if (wait && !verification) {
+        verification =
+            io_alloc(hosted->broker->io, sizeof *verification, _Alignof(struct verification));
+    }
+    if (!wait || !verification) {
+        complete(hosted, op, STATUS_NO_MEMORY);
+        return;
+    }
+    trace_enter(&op->timer, TRACE_QUEUE, hosted->broker->now_ns);
+    *wait = (struct write_wait){.op = op, .write = write, .resume = resume};
+    if (verification->call) {
+        list_push_back(&verification->writes, &wait->link);
+        return;
+    }
+    verification->hosted = hosted;
+    verification->producer_id = write->producer_id;
+    list_init(&verification->writes);
+    list_push_back(&verification->writes, &wait->link);
+    list_push_back(&hosted->txn_partition->verifications, &verification->link);
+    verification_advance(verification);
+}
+
+enum status txn_append(struct hosted_partition *hosted,
+                       const struct txn_write *write,
+                       struct bytes_mut batch,
+                       int64_t expected_end,
+                       struct replica_response *ret_response,
+                       struct pyr_error *reterr)
+{
+    /* The log would record a failed condition, which only a producer that resends needs. */
+    int64_t data_end = replica_partition_state(hosted->replica)->conditions.last_data_offset;
+    if (expected_end != CONDITION_NONE && expected_end < data_end) {
+        return status_of(
+            err_set(reterr, PYR_ERR_BUSY, "append conflicted with a concurrent write; retry"));
+    }
+    struct batch_header header = batch_header_of((struct bytes){batch.data, batch.count});
+    header.attributes |= BATCH_ATTRIBUTE_TRANSACTIONAL;
+    header.producer_id = write->producer_id;
+    header.producer_epoch = write->producer_epoch;
+    header.base_sequence = next_sequence(hosted, write);
+    batch_seal(batch, &header);
+    const struct replica_request request = {.token = CONDITION_NONE,
+                                            .expected_end = CONDITION_NONE,
+                                            .txn_number = write->number,
+                                            .txn_dropped_number = write->dropped_number};
+    enum pyr_err err = hosted_append_if(hosted, batch, &request, ret_response, reterr);
+    enum status status = err == PYR_OK ? produce_status(ret_response) : status_of(err);
+    if (err == PYR_OK && status != STATUS_OK) {
+        (void)err_set(reterr, status_error(status), "%s", status_text(status));
+    }
+    return status;
+}
+
+/* -- Markers -- */
+
+static enum status check_marker(struct hosted_partition *hosted, struct op *op)
+{
+    const struct wire_txn_marker *args = &((struct message_op *)op)->args.txn_marker;
+
+    if (args->producer < 0 || args->epoch < 0 || args->epoch > INT16_MAX) {
+        op->message = "a marker needs a producer id of at least 0 and an epoch from 0 to 32767";
+        return STATUS_INVALID_REQUEST;
+    }
+    if (!op->session->is_internal && (args->is_commit || args->number != 0)) {
+        op->message = "a client may only abort a transaction, and must not give its number";
+        return STATUS_INVALID_REQUEST;
+    }
+    return check_ready(hosted, op);
+}
+
+void txn_marker_start(struct hosted_partition *hosted, struct op *op)
+{
+    const struct wire_txn_marker *args = &((struct message_op *)op)->args.txn_marker;
+    enum status status = check_marker(hosted, op);
+    /* The only internal logs that can have a transaction to end are those of consumer groups. */
+    if (status != STATUS_OK || (hosted->is_internal && !hosted->groups)) {
+        complete(hosted, op, status);
+        return;
+    }
+    struct marker_wait *wait = region_alloc(&op->results, 1, sizeof *wait);
+    if (!wait) {
+        complete(hosted, op, STATUS_NO_MEMORY);
+        return;
+    }
+    const struct log_id none = {0};
+    *wait = (struct marker_wait){.op = op,
+                                 .marker = {.producer_id = args->producer,
+                                            .producer_epoch = (int16_t)args->epoch,
+                                            .is_commit = args->is_commit,
+                                            .coordinator_epoch = args->coordinator_epoch,
+                                            .number = args->number,
+                                            .has_next = !log_id_equal(&args->next, &none),
+                                            .next = args->next}};
+    op->deadline_ns = op->since_ns + WAIT_MS * NS_PER_MS;
+    list_push_back(&hosted->txn_partition->markers_to_append, &wait->link);
+    txn_append_markers(hosted);
+    hosted_wake(hosted);
+}
+
+void txn_append_markers(struct hosted_partition *hosted)
+{
+    struct txn_partition *txns = hosted->txn_partition;
+    if (!txns || !may_append_marker(hosted)) {
+        return;
+    }
+    LIST_FOREACH (link, &txns->markers_to_append) {
+        struct marker_wait *wait = container_of(link, struct marker_wait, link);
+        const struct marker marker = marker_to_append(hosted, wait);
+        struct pyr_error error;
+        enum pyr_err err = replica_append_marker(hosted->replica, &marker, &wait->response, &error);
+        if (err == PYR_ERR_BUSY && wait->op->deadline_ns > hosted->broker->now_ns) {
+            return;
+        }
+        list_remove(link);
+        if (err == PYR_OK) {
+            list_push_back(&txns->markers_to_commit, link);
+        } else {
+            op_fail(hosted->broker, wait->op, &error, hosted_leader(hosted));
+        }
+    }
+}
+
+static void respond_to_markers(struct hosted_partition *hosted)
+{
+    LIST_FOREACH (link, &hosted->txn_partition->markers_to_commit) {
+        struct marker_wait *wait = container_of(link, struct marker_wait, link);
+        enum replica_commit_status fate = replica_response_status(hosted->replica, &wait->response);
+        if (fate == COMMIT_STATUS_PENDING &&
+            hosted_deadline_ns(hosted, wait->op) > hosted->broker->now_ns) {
+            return;
+        }
+        enum status status = wait->response.result == REPLICA_OLD ? STATUS_TXN_COORDINATOR_FENCED
+                                                                  : produce_status(&wait->response);
+        list_remove(link);
+        complete(hosted, wait->op, fate == COMMIT_STATUS_COMMITTED ? status : STATUS_TIMEOUT);
+    }
+}
+
+static void fail_markers(struct hosted_partition *hosted, struct list *markers, enum status status)
+{
+    LIST_FOREACH (link, markers) {
+        list_remove(link);
+        complete(hosted, container_of(link, struct marker_wait, link)->op, status);
+    }
+}
+
+/* -- Hanging transactions -- */
+
+static void on_listed(struct op *op);
+
+/* Ask the next coordinator about the suspect. */
+static void start_list_call(struct hosted_partition *hosted)
+{
+    struct suspect *suspect = &hosted->txn_partition->suspect;
+    const struct view_topic *topic =
+        view_topic_by_name(service_metadata(hosted->broker), bytes_of_text(TXN_TOPIC));
+
+    suspect->ask_ns = hosted->broker->now_ns + SUSPECT_MS * NS_PER_MS;
+    if (!topic || !view_partition(topic, suspect->coordinator)) {
+        return;
+    }
+    const struct log_id *log = &view_partition(topic, suspect->coordinator)->log;
+    suspect->call = leader_call_create(hosted->broker, OP_TXN_LIST, log);
+    if (suspect->call) {
+        suspect->call->args.txn_list = (struct wire_txn_list){.log = *log,
+                                                              .only_open = true,
+                                                              .has_producer = true,
+                                                              .producer = suspect->producer_id};
+        suspect->call->op.timeout_ms = WAIT_MS;
+        suspect->call->op.done = on_listed;
+        suspect->call->op.ctx = hosted;
+        leader_call_start(suspect->call);
+    }
+}
+
+static bool lists_log(const struct wire_txn_rows *page, const struct log_id *log)
+{
+    bool is_listed = false;
+    for (uint32_t row = 0; row < page->row_count; row++) {
+        for (uint32_t index = 0; index < page->rows[row].partition_count; index++) {
+            is_listed |= log_id_equal(&page->rows[row].partitions[index].log, log);
+        }
+    }
+    return is_listed && !MUTANT(txn_live_aborted);
+}
+
+static void on_listed(struct op *op)
+{
+    struct hosted_partition *hosted = op->ctx;
+    struct suspect *suspect = &hosted->txn_partition->suspect;
+    const struct wire_txn_rows *page = &((struct message_op *)op)->result.txn_rows;
+
+    suspect->call = NULL;
+    hosted_wake(hosted);
+    if (op->status != STATUS_OK || lists_log(page, &hosted->id)) {
+        return;
+    }
+    suspect->coordinator = (suspect->coordinator + 1) % TXN_PARTITIONS;
+    suspect->denial_count++;
+    if (suspect->denial_count < TXN_PARTITIONS) {
+        start_list_call(hosted);
+    }
+}
+
+static void abort_hanging(struct hosted_partition *hosted, const struct producer_row *row)
+{
+    const struct marker marker = {.producer_id = row->id,
+                                  .producer_epoch = row->epoch,
+                                  .coordinator_epoch = row->txn.coordinator_epoch};
+    struct record_offset first = row->txn.first.record;
+    struct replica_response response;
+
+    if (may_append_marker(hosted) &&
+        replica_append_marker(hosted->replica, &marker, &response, NULL) == PYR_OK) {
+        broker_log(hosted->broker, "transaction_hanging",
+                   "log '%s': aborted the transaction of producer %" PRId64 " at offset %" PRId64
+                   ", because no transaction coordinator knows it",
+                   hosted->name, marker.producer_id, first.value);
+    }
+}
+
+/* Watch the oldest open transaction. Return whether to do so again in the next step. */
+static bool watch_oldest(struct hosted_partition *hosted)
+{
+    const struct producers *producers = producers_of(hosted);
+    if (producers->txns.open_count == 0 || !is_leader(hosted) || hosted_is_unconfirmed(hosted)) {
+        return false;
+    }
+    struct txn_partition *txns = require_txns(hosted);
+    if (!txns) {
+        return true;
+    }
+    struct suspect *suspect = &txns->suspect;
+    int32_t epoch = replica_status(hosted->replica).epoch;
+    if (suspect->leader_epoch != epoch || suspect->first != producers->txns.oldest.raw) {
+        leader_call_cancel(suspect->call);
+        *suspect = (struct suspect){.leader_epoch = epoch,
+                                    .first = producers->txns.oldest.raw,
+                                    .producer_id = producers->rows[producers->txns.oldest_row].id,
+                                    .ask_ns = hosted->broker->now_ns + SUSPECT_MS * NS_PER_MS,
+                                    .coordinator = suspect->coordinator};
+    }
+    if (suspect->denial_count == TXN_PARTITIONS) {
+        abort_hanging(hosted, &producers->rows[producers->txns.oldest_row]);
+        return true;
+    }
+    if (!suspect->call && suspect->ask_ns <= hosted->broker->now_ns) {
+        start_list_call(hosted);
+    }
+    if (!suspect->call) {
+        hosted_wake_at(hosted, suspect->ask_ns);
+    }
+    return false;
+}
+
+/* -- The partition -- */
+
+void producer_list_start(struct hosted_partition *hosted, struct op *op)
+{
+    ASSERT_STATIC(STATE_PRODUCERS_MAX <= WIRE_PRODUCERS_MAX, "one response lists all producers");
+
+    struct wire_producer_list_response *result =
+        &((struct message_op *)op)->result.producer_list_response;
+    const struct producers *producers = producers_of(hosted);
+    if (!is_leader(hosted) || !replica_partition_state(hosted->replica)->is_known) {
+        complete(hosted, op, is_leader(hosted) ? STATUS_BUSY : STATUS_NOT_LEADER);
+        return;
+    }
+    struct wire_producer_row *rows =
+        region_alloc(&op->results, (size_t)producers->row_count + 1, sizeof *rows);
+    for (int32_t index = 0; rows && index < producers->row_count; index++) {
+        const struct producer_row *row = &producers->rows[index];
+        if (row->id == PRODUCER_NO_ID) {
+            continue;
+        }
+        rows[result->row_count++] = (struct wire_producer_row){
+            .producer = row->id,
+            .epoch = row->epoch,
+            .last_sequence = producers_last_sequence(row),
+            .last_timestamp_ms = row->stamp_ms,
+            .coordinator_epoch = row->txn.is_used ? row->txn.coordinator_epoch : -1,
+            .open_offset = row->txn.is_open ? row->txn.first.record.value : -1};
+    }
+    result->rows = rows;
+    complete(hosted, op, STATUS_OK);
+}
+
+bool txn_partition_poll(struct hosted_partition *hosted)
+{
+    bool is_watching = watch_oldest(hosted);
+    const struct txn_partition *txns = hosted->txn_partition;
+    if (!txns) {
+        return is_watching;
+    }
+    respond_to_markers(hosted);
+    return is_watching || !list_is_empty(&txns->markers_to_append) ||
+           !list_is_empty(&txns->markers_to_commit);
+}
+
+void txn_partition_close(struct hosted_partition *hosted)
+{
+    struct txn_partition *txns = hosted->txn_partition;
+    ASSERT(hosted->is_closing);
+    if (!txns) {
+        return;
+    }
+    LIST_FOREACH (link, &txns->verifications) {
+        struct verification *verification = container_of(link, struct verification, link);
+        leader_call_cancel(verification->call);
+        verification_advance(verification);
+    }
+    fail_markers(hosted, &txns->markers_to_append, STATUS_NOT_LEADER);
+    fail_markers(hosted, &txns->markers_to_commit, STATUS_TIMEOUT);
+    leader_call_cancel(txns->suspect.call);
+    io_free(hosted->broker->io, txns->leases);
+    io_free(hosted->broker->io, txns);
+    hosted->txn_partition = NULL;
+}
