@@ -36,7 +36,7 @@ import harness  # noqa: E402
 import wire  # noqa: E402
 
 TABLES = wire.TABLES
-# A failed LOGIN closes its connection. test/fuzz/fuzz_login.c and test/sim/cluster/test_access.c fuzz that request.
+# A failed LOGIN closes its connection. test/fuzz/fuzz_login.c and test/sim/scenarios/node/test_access.c fuzz that request.
 KINDS = [kind for kind in TABLES.kinds.values()
          if kind.number >= TABLES.kinds["CLIENT_HELLO"].number and kind.number % 2 == 0 and kind.name != "LOGIN"]
 WEIGHTS = {"PRODUCE": 10, "FETCH": 3, "GROUP_JOIN": 4, "GROUP_SYNC": 3, "OFFSETS_COMMIT": 3, "TOPIC_CREATE": 2, "TOPIC_ALTER": 2,

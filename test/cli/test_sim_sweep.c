@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Runs pyralog-sim over many seeds of the replica simulator. Seeds of the cluster simulator take
- * several times as long, and run in test/sim/cluster/test_fuzz.c.
+ * several times as long, and run in test/sim/cluster_fuzz/test_fuzz.c.
  */
 #include <inttypes.h>
 #include <stdio.h>

@@ -22,4 +22,8 @@ if dep_cmocka.found()
 endif
 subdir('replica')
 subdir('cluster')
+subdir('cluster_fuzz')
+if dep_cmocka.found()
+  subdir('scenarios')
+endif
 subdir('runner')

@@ -14,7 +14,7 @@
 #pragma once
 
 #include "base/err.h"
-#include "sim/cluster/fuzz.h"
+#include "sim/cluster_fuzz/fuzz.h"
 #include "sim/replica/sim.h"
 
 enum {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests of the controller's side of reassignment and decommissioning. Covers
- * metadata/reassignment.c and metadata/decommission.c; test/sim/cluster/test_reassign.c tests them
+ * metadata/reassignment.c and metadata/decommission.c; test/sim/scenarios/node/test_reassign.c tests them
  * end to end.
  */
 #include "lib/case.h"

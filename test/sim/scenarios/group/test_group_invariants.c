@@ -1,0 +1,198 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The invariants of KIP-848 groups, as Kafka's clients see them on a simulated cluster: one
+ * scenario for each, and the random workload of workload_members.h, which also has a share group.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "lib/case.h"
+#include "sim/cluster/member_fixture.h"
+#include "sim/cluster_fuzz/fuzz.h"
+
+enum { SEEDS = 2, SEEDS_MAX = 20 };
+
+enum { ALL_PARTITIONS = ((1 << SIM_DLQ_PARTITIONS) - 1) << SIM_DLQ };
+
+/* -- KIP-848 groups -- */
+
+/* Send a heartbeat, and return the assignment. The next heartbeat reports it as owned. */
+static uint32_t heartbeat(struct sim_member_request *member)
+{
+    fixture_run_ms(10); /* The coordinator pauses between two assignments. */
+    const struct sim_member_response *response = fixture_ask(member);
+    CHECK_INT(response->error, KAFKA_NONE);
+    member->epoch = response->epoch;
+    member->owned = response->assigned;
+    return member->owned;
+}
+
+static struct sim_member_request join(uint32_t number)
+{
+    struct sim_member_request member = {.api = KAFKA_API_ConsumerGroupHeartbeat,
+                                        .member = number,
+                                        .topics = 1 << SIM_DLQ};
+    (void)heartbeat(&member);
+    return member;
+}
+
+static int commit(const struct sim_member_request *member, uint32_t partitions)
+{
+    CHECK(partitions != 0);
+    return ASK(OffsetCommit, .member = member->member, .epoch = member->epoch,
+               .partition = (uint32_t)__builtin_ctz(partitions))
+        ->error;
+}
+
+/* Checks MBR-1. */
+TEST(members, get_a_partition_only_after_its_holder_gave_it_back)
+{
+    fixture_start();
+    struct sim_member_request first = join(1);
+    struct sim_member_request second = join(2);
+    CHECK_INT(first.owned, ALL_PARTITIONS);
+    CHECK_INT(second.owned, 0);
+
+    uint32_t kept = heartbeat(&first);
+    fixture_restart_all();
+    CHECK_INT(heartbeat(&second), 0);
+    CHECK_INT(heartbeat(&first), kept);
+    CHECK_INT(heartbeat(&second), ALL_PARTITIONS & ~kept);
+    fixture_stop();
+}
+
+/* Checks MBR-2. */
+TEST(members, keep_what_they_were_told_through_a_power_cut)
+{
+    fixture_start();
+    fixture_slow_down_disks();
+    struct sim_member_request member = join(1);
+    int32_t epoch = member.epoch;
+
+    fixture_restart_all();
+
+    CHECK_INT(heartbeat(&member), ALL_PARTITIONS);
+    CHECK_INT(member.epoch, epoch);
+    fixture_isolate(fixture.clients[ADMIN].node);
+    member.topics |= 1 << QUEUE;
+    CHECK(txn_client_is_retriable(fixture_send(ADMIN, &member)->error));
+    fixture_stop();
+}
+
+/* Checks MBR-3. */
+TEST(members, never_lose_a_partition_that_does_not_move)
+{
+    fixture_start();
+    struct sim_member_request first = join(1);
+    struct sim_member_request second = join(2);
+    uint32_t kept = heartbeat(&first);
+    CHECK_INT(__builtin_popcount(kept), 2);
+    CHECK_INT(heartbeat(&first), kept);
+    uint32_t moved = heartbeat(&second);
+
+    struct sim_member_request third = join(3);
+    CHECK_INT(heartbeat(&second), moved);
+    CHECK_INT(__builtin_popcount(heartbeat(&first) & kept), 1);
+    kept = heartbeat(&first);
+
+    third.epoch = -1;
+    (void)heartbeat(&third);
+    CHECK_INT(heartbeat(&first) & kept, kept);
+    CHECK_INT(heartbeat(&second) & moved, moved);
+    CHECK_INT(first.owned | second.owned, ALL_PARTITIONS);
+    fixture_stop();
+}
+
+/* Checks MBR-4. */
+TEST(members, cannot_commit_for_a_partition_that_they_gave_back)
+{
+    fixture_start();
+    struct sim_member_request first = join(1);
+    const struct sim_member_request before = first;
+    (void)join(2);
+    uint32_t kept = heartbeat(&first);
+    CHECK_INT(commit(&before, ALL_PARTITIONS & ~kept), KAFKA_NONE);
+
+    (void)heartbeat(&first);
+
+    CHECK_INT(commit(&before, ALL_PARTITIONS & ~kept), KAFKA_STALE_MEMBER_EPOCH);
+    CHECK_INT(commit(&before, kept), KAFKA_NONE);
+    fixture_stop();
+}
+
+TEST(members, are_told_an_assignment_until_they_report_it)
+{
+    fixture_start();
+    struct sim_member_request member = join(1);
+    struct sim_member_request brief = member;
+    brief.is_unchanged = true;
+    CHECK_INT(fixture_ask(&brief)->assigned, ALL_PARTITIONS);
+    (void)heartbeat(&member);
+    CHECK(!fixture_ask(&brief)->has_assignment);
+    fixture_stop();
+}
+
+TEST(members, follow_a_topic_that_is_created_again)
+{
+    fixture_start();
+    struct sim_member_request member = join(1);
+    CHECK_INT(ask_delete_or_restore(fixture.cluster, NODES, WIRE_TOPIC_DELETE, "topic_dlq", 9),
+              PYR_OK);
+    fixture_run_ms(1000);
+    CHECK_INT(heartbeat(&member), 0);
+    CHECK_INT(ASK(CreateTopics, )->error, KAFKA_NONE);
+    fixture_run_ms(1000);
+    CHECK_INT(heartbeat(&member), ALL_PARTITIONS);
+    fixture_stop();
+}
+
+/* -- The random workload -- */
+
+static bool covers_groups(const uint64_t *counts)
+{
+    for (int count = FUZZ_COUNT_member_revocations; count <= FUZZ_COUNT_share_dead_letters;
+         count++) {
+        if (counts[count] == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void run_seed(uint64_t seed, uint64_t *counts)
+{
+    struct fuzz_options options;
+    struct fuzz_result result;
+    fuzz_options_draw(case_seed(seed), &options);
+    options.requests_max = 0;
+    fuzz_options_add_transactions(&options);
+    options.has_members = true;
+    options.admins = 0;
+    options.writers = 0;
+    options.kafka_writers = 0;
+    options.table_clients = 0;
+    options.is_long = false;
+    options.history = getenv("PYRALOG_SIM_VERBOSE") ? stderr : NULL;
+    print_message("seed %" PRIu64 "\n", seed);
+
+    fuzz_run(&options, &result);
+
+    CHECK_TEXT(result.violation, "");
+    for (int count = 0; count < FUZZ_COUNT_END; count++) {
+        counts[count] += result.counts[count];
+    }
+}
+
+TEST(groups, keep_their_invariants_under_random_faults)
+{
+    uint64_t counts[FUZZ_COUNT_END] = {0};
+    for (uint64_t seed = 1;
+         seed <= case_scale(SEEDS) || (seed <= SEEDS_MAX && !covers_groups(counts)); seed++) {
+        run_seed(seed, counts);
+    }
+    for (int count = FUZZ_COUNT_member_revocations; count <= FUZZ_COUNT_share_dead_letters;
+         count++) {
+        print_message("%s: %" PRIu64 "\n", fuzz_count_name((enum fuzz_count)count), counts[count]);
+    }
+    CHECK_REACHED(covers_groups(counts));
+}

@@ -1,0 +1,50 @@
+# SPDX-License-Identifier: Apache-2.0
+# The test programs, and their files.
+scenarios = {
+  'cluster_sim': ['node/test_cluster.c', 'node/test_full_disk.c', 'node/test_cluster_clock.c', 'node/test_relaxed_ack.c',
+    'node/test_metadata.c', 'node/test_reassign.c', 'kafka/test_kafka_rules.c'],
+  'leaders': ['node/test_failover.c', 'node/test_leaders.c', 'node/test_node_heartbeat.c'],
+  'healing': ['node/test_healing.c'],
+  'many_partitions': ['node/test_many_partitions.c'],
+  'large_cluster': ['node/test_add_nodes.c', 'node/test_large_cluster.c'],
+  'admin': ['node/test_admin.c', 'node/test_feature_level.c', 'node/test_leader_call.c', 'kafka/test_kafka_admin.c'],
+  'access': ['node/access_fixture.c', 'node/test_access.c', 'node/test_access_rights.c'],
+  'service': ['node/test_service.c', 'node/test_isolation.c', 'node/test_background.c'],
+
+  'kafka_metadata': ['kafka/test_kafka_metadata.c'],
+  'kafka_cluster': ['kafka/test_kafka_cluster.c'],
+  'kafka_records': ['kafka/test_kafka_records.c'],
+  'kafka_fuzz': ['kafka/test_kafka_fuzz.c'],
+
+  'groups': ['group/test_groups.c', 'group/test_group_fuzz.c', 'node/test_long_poll.c'],
+  'kafka_group_apis': ['group/test_kafka_groups.c'],
+  'group_invariants': ['group/test_group_invariants.c'],
+
+  'share_invariants': ['share/test_share_invariants.c'],
+
+  'txn_host': ['txn/test_txn_host.c', 'txn/test_txn_partition.c'],
+  'kafka_transactions': ['txn/test_kafka_transactions.c'],
+  'transactions_sim': ['txn/test_transactions.c'],
+
+  'table_host': ['table/test_table_host.c', 'table/test_table_sharing.c', 'table/test_table_transactions.c'],
+
+  'tier_upload': ['tier/test_tier_upload.c'],
+  'tier_read': ['tier/test_tier_read.c'],
+  'tier_attach': ['tier/test_tier_attach.c'],
+  'tier_faults': ['tier/test_tier_faults.c'],
+}
+slow_scenarios = {'healing': ['sim', 'slow'], 'many_partitions': ['scale', 'slow']}
+
+foreach name, sources : scenarios
+  program = executable('test_' + name, sources, implicit_include_directories: false,
+    dependencies: [cluster_clients_dep, cluster_fuzz_dep, case_dep])
+  test(name, program, kwargs: sim_test + (name in slow_scenarios ? {'suite': slow_scenarios[name]} : {}))
+endforeach
+
+# The sanitizers replace memcpy themselves.
+counts_copies = not has_sanitizer
+test('costs', executable('test_costs', 'node/test_costs.c',
+  c_args: ['-DCOSTS_TABLE="@0@"'.format(meson.current_source_dir() / 'node/costs.txt'),
+    '-DCOUNTS_COPIES=@0@'.format(counts_copies.to_int())],
+  link_args: counts_copies ? ['-Wl,--wrap=memcpy'] : [],
+  dependencies: [cluster_clients_dep, optimized_case_dep]), kwargs: sim_test)
