@@ -10,7 +10,7 @@
 
 #include "pyralog.h"
 
-#include "admin/diagnosis.h"
+#include "admin/health/diagnosis.h"
 #include "admin/listing.h"
 #include "admin/topic_json.h"
 #include "record/batch.h"

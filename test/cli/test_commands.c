@@ -4,7 +4,7 @@
  * during node failures is tested in cluster/test_failover.py.
  *
  * With cluster/test_kv_cli.py, covers cli/data/kv.c.
- * With cluster/test_doctor.py, covers admin/doctor.c, cli/cluster/doctor.c and
+ * With cluster/test_doctor.py, covers admin/health/readings.c, cli/cluster/doctor.c and
  * cli/cluster/bundle.c.
  *
  * cluster/test_backup.py covers cli/backup/backup.c, admin/backup/create.c, admin/backup/runs.c,
@@ -19,7 +19,7 @@
  * and admin/migrate/verify.c.
  *
  * cluster/test_transactions.py covers cli/data/txn.c, admin/transactions.c and
- * admin/diagnosis_transactions.c. cluster/test_whole_transactions.py covers admin/txn_cut.c,
+ * admin/health/consumers.c. cluster/test_whole_transactions.py covers admin/txn_cut.c,
  * admin/backup/commits.c, admin/backup/cut.c, admin/attach/scan.c and admin/attach/hide.c.
  *
  * cluster/test_users_cli.py covers admin/users.c, cli/access/acl.c, cli/access/user.c,
@@ -30,7 +30,7 @@
  * cli/data/produce_input.c, cli/common/interrupt.c, cli/data/consume.c,
  * cli/common/session.c, cli/data/consume_print.c, cli/data/group.c, load/target_cluster.c and
  * load/target_embedded.c; and with cluster/test_diagnostics.py cli/cluster/why.c,
- * admin/diagnosis.c, admin/diagnosis_nodes.c, admin/rates.c, cli/cluster/check.c,
+ * admin/health/diagnosis.c, admin/health/nodes.c, admin/health/partitions.c, admin/rates.c, cli/cluster/check.c,
  * cli/cluster/add.c, cli/cluster/reassignments.c, cli/cluster/force_elect.c,
  * cli/cluster/transfer.c,
  * cli/cluster/rebalance.c, cli/cluster/remove.c, cli/cluster/top.c, cli/cluster/top_render.c and

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the operator's diagnostic commands while nodes are killed or paused.
 
-Covers cli/cluster/why.c, cli/cluster/reassignments.c, admin/diagnosis.c, admin/diagnosis_nodes.c,
+Covers cli/cluster/why.c, cli/cluster/reassignments.c, admin/health/diagnosis.c, admin/health/nodes.c,
 admin/rates.c, cli/cluster/check.c, cli/cluster/transfer.c, cli/cluster/top.c, cli/cluster/top_render.c,
 cli/common/terminal.c and cli/common/interrupt.c.
 """

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests `pyralog doctor`: its findings, its silence on a healthy cluster, and the support archive.
 
-Covers admin/doctor.c, cli/cluster/doctor.c and cli/cluster/bundle.c.
+Covers admin/health/readings.c, cli/cluster/doctor.c and cli/cluster/bundle.c.
 """
 import contextlib
 import http.server
@@ -153,7 +153,7 @@ class Doctor(unittest.TestCase):
 
     def test_every_rule_is_covered(self):
         """doctor: every rule is tested and documented, and names real configuration keys and options"""
-        rules = (harness.ROOT / "src/admin/doctor_rules.def").read_text()
+        rules = (harness.ROOT / "src/admin/health/rules.def").read_text()
         kinds = set(re.findall(r"^RULE\((\w+)", rules, re.M))
         self.assertEqual(kinds, LIVE | set(EDITS) | {"object_store"})  # See test_object_store.py.
         guide = (harness.ROOT / "docs/guides/troubleshooting.md").read_text()

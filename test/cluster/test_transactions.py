@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Kafka transactions with librdkafka on three real nodes, and the commands that show them.
 
-Covers cli/data/txn.c, admin/transactions.c and admin/diagnosis_transactions.c.
+Covers cli/data/txn.c, admin/transactions.c and admin/health/consumers.c.
 """
 import concurrent.futures
 import glob

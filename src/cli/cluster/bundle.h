@@ -5,7 +5,7 @@
  */
 #pragma once
 
-#include "admin/doctor.h"
+#include "admin/health/readings.h"
 
 /** Write the findings of @doctor after @seconds, and the pages of its nodes, to the new .tar.gz
  * file @path. Fails only if that file cannot be written. */

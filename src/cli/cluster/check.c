@@ -9,7 +9,7 @@
  */
 #include <inttypes.h>
 
-#include "admin/diagnosis.h"
+#include "admin/health/diagnosis.h"
 #include "base/assert.h"
 #include "base/json.h"
 #include "cli/commands.h"

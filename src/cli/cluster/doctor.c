@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog doctor`: prints the findings of admin/doctor.h, and writes the support archive.
+ * `pyralog doctor`: prints the findings of admin/health/readings.h, and writes the support archive.
  */
 #include <stdlib.h>
 #include <string.h>

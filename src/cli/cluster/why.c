@@ -5,8 +5,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "admin/diagnosis.h"
 #include "admin/format.h"
+#include "admin/health/diagnosis.h"
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "cli/cluster/view.h"

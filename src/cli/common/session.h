@@ -9,7 +9,7 @@
  */
 #pragma once
 
-#include "admin/diagnosis.h"
+#include "admin/health/diagnosis.h"
 #include "base/json.h"
 #include "cli/common/connect.h"
 #include "cli/common/interrupt.h"

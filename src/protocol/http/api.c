@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "admin/describe.h"
-#include "admin/doctor.h"
+#include "admin/health/readings.h"
 #include "admin/http_auth.h"
 #include "admin/transactions.h"
 #include "base/assert.h"

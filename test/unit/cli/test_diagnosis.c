@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests admin/diagnosis.c on states that are too brief to observe on real nodes.
+ * Tests admin/health/diagnosis.c on states that are too brief to observe on real nodes.
  */
 #include <stdio.h>
 
-#include "admin/diagnosis.h"
+#include "admin/health/diagnosis.h"
 #include "lib/case.h"
 #include "stats/metrics.h"
 

@@ -5,8 +5,8 @@
  */
 #include <inttypes.h>
 
-#include "admin/diagnosis.h"
 #include "admin/format.h"
+#include "admin/health/diagnosis.h"
 #include "admin/transactions.h"
 #include "wire/txn.h"
 

@@ -6,8 +6,8 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "admin/diagnosis.h"
 #include "admin/format.h"
+#include "admin/health/diagnosis.h"
 #include "admin/rates.h"
 
 /* Thresholds for reporting a problem. */

@@ -12,7 +12,7 @@
 
 #include <stdio.h>
 
-#include "admin/diagnosis.h"
+#include "admin/health/diagnosis.h"
 #include "admin/http_auth.h"
 #include "config/config_limits.h"
 

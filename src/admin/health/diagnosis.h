@@ -8,7 +8,7 @@
  * repeated for a few seconds while all findings are of a kind that may pass.
  *
  * Partitions with the same problem share one finding. Causes are listed before consequences: first
- * nodes, disks and network links (diagnosis_nodes.c), then partitions (diagnosis.c).
+ * nodes, disks and network links (nodes.c), then partitions (partitions.c).
  *
  * Threads: no shared state. Memory: owned by the caller.
  */
@@ -27,7 +27,7 @@ struct finding {
     char what[FINDING_BYTES]; /* The problem and its duration. */
     char why[FINDING_BYTES];  /* The cause and consequences; may be empty. */
     char next[FINDING_BYTES]; /* The suggested action. */
-    /* Only admin/doctor.h sets the remaining members. */
+    /* Only admin/health/readings.h sets the remaining members. */
     char effect[FINDING_BYTES]; /* What to expect from the action. */
     const char *source;         /* Where the evidence is from: "metrics", "config" or "host". */
     const struct doctor_node *node;
@@ -116,7 +116,13 @@ bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_rep
 /** Return whether any other node receives heartbeats from @node. */
 bool node_is_seen_by_peers(const struct view *view, struct node_id node);
 
-/* -- For diagnosis_nodes.c and diagnosis_transactions.c -- */
+/* -- For the files of this directory -- */
+
+/* How long a finding that may pass must last to be a problem, and how often it is checked. */
+enum { CONFIRM_MS = 4000, CONFIRM_PAUSE_MS = 500 };
+
+/** Replace @findings with those of the nodes and the selected partitions. */
+void diagnosis_collect(const struct diagnosis *diagnosis, struct findings *findings);
 
 /** Return @partition as it was in the earlier snapshot, or NULL if it was created since. */
 const struct snapshot_partition *partition_before(const struct diagnosis *diagnosis,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "admin/doctor.h"
+#include "admin/health/readings.h"
 
 #include <cjson/cJSON.h>
 #include <errno.h>
@@ -61,7 +61,7 @@ struct rule {
 /* clang-format on */
 
 static const struct rule rules[] = {
-#include "admin/doctor_rules.def"
+#include "admin/health/rules.def"
 };
 
 /* The values of one rule on one node. */
