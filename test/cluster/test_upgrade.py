@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Starts a node on the data directory of a release, raises its feature level, and restores that release's backup.
+"""Starts a node on the data directory of a release, and restores and updates that release's backup.
 
 See test/compat.
 """
@@ -11,11 +11,9 @@ import unittest
 from pathlib import Path
 
 import harness
-import kafka_raw
 import preload
-import test_auth
 
-ARCHIVE = harness.ROOT / "test" / "compat" / "node-0.1.0.tar.gz"
+ARCHIVES = harness.ROOT / "test" / "compat"
 SETTINGS = {"storage.shards": 2, "storage.wal.file_bytes": 1 << 20, "storage.wal.files_max": 4}
 ONLY_IN_WAL = "this record is only in the WAL"
 
@@ -37,10 +35,10 @@ def is_only_in_wal(data):
     return {path.suffix for path in data.rglob("*") if path.is_file() and ONLY_IN_WAL.encode() in path.read_bytes()} == {".wal"}
 
 
-class Upgrade(unittest.TestCase):
+class Case(unittest.TestCase):
     def setUp(self):
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        subprocess.run(["tar", "--no-same-owner", "-xf", ARCHIVE, "-C", self.directory], check=True)
+        subprocess.run(["tar", "--no-same-owner", "-xf", ARCHIVES / self.ARCHIVE, "-C", self.directory], check=True)
         self.password = write_password(self.directory)
 
     def start(self, **settings):
@@ -75,42 +73,63 @@ class Upgrade(unittest.TestCase):
         self.type("produce", "-p0", "orders", lines="new\n")
         self.assertEqual(self.type("consume", "-p0", "--from=300", "orders"), "new\n")
 
-    def join_share_group(self):
-        with kafka_raw.Connection(self.cluster.kafka_bootstrap) as kafka:
-            kafka.call("sasl_handshake", mechanism="SCRAM-SHA-256")
-            test_auth.scram(lambda message: kafka.call("sasl_authenticate", auth_bytes=message)["auth_bytes"].decode(), "admin",
-                            password=self.password.read_text().strip())
-            return kafka.call("share_group_heartbeat", group_id="queue", member_id="a", subscribed_topic_names=["orders"])["error_message"]
-
-    def test_data_directory(self):
-        """upgrade: a node recovers the data directory that version 0.1.0 left in a crash"""
+    def check_data_directory(self):
         data = self.directory / "data"
-        self.assertTrue(is_only_in_wal(data))
-        self.start(**{"node.data_dir": str(data), "network.kafka_listeners": [{"name": "a", "address": "127.0.0.1:0"}]})
+        self.start(**{"node.data_dir": str(data)})
         self.check_content()
-        identity = data / "pyralog.node"  # Its fifth byte is the version, and 0.1.0 accepts only 1.
-        self.assertEqual(self.objects("cluster", "upgrade", "--dry-run"), [{"level": 0, "level_max": 3}])
-        self.assertEqual(identity.read_bytes()[4], 1)
-        harness.wait_for("new groups are refused", lambda: "pyralog cluster upgrade" in str(self.join_share_group()))
-        why = ["why", "--json", "--user=admin", f"--password-file={self.password}"]
-        harness.wait_for("a warning about the listener", lambda: "listeners_disabled" in self.cluster.type(*why).stdout)
-        self.assertIn("is at feature level 3", self.type("cluster", "upgrade"))
-        harness.wait_for("the level is on disk", lambda: identity.read_bytes()[4] == 4)
+        self.assertEqual(self.objects("cluster", "upgrade"), [{"level": 3, "level_max": 3}])
         self.cluster.stop()
         subprocess.run([harness.program(), "log", "verify", data], check=True, stdout=subprocess.DEVNULL)
 
-    def test_backup(self):
-        """upgrade: a backup of version 0.1.0 is restored"""
+    def check_backup(self):
         self.start()
         self.type("backup", "restore", self.directory / "backup")
         self.check_content()
 
-    def test_backup_update(self):
-        """upgrade: a backup of version 0.1.0 is updated, and kept as run 1"""
+    def check_backup_update(self, last_run):
         backup = self.directory / "backup"
         self.start(**{"node.data_dir": str(self.directory / "data")})
-        self.check_content()
+        self.check_content()  # This appends one record.
         before = subprocess.check_output([harness.program(), "backup", "verify", backup])
         self.type("backup", "create", "--keep=2", backup)
-        for run, expected in ((1, before), (2, before.replace(b"301", b"302"))):  # One record is only in the WAL.
+        for run, expected in ((last_run, before), (last_run + 1, before.replace(b"301", b"302"))):
             self.assertEqual(subprocess.check_output([harness.program(), "backup", "verify", f"--run={run}", backup]), expected)
+
+
+class Upgrade(Case):
+    ARCHIVE = "node-0.2.0.tar.gz"
+
+    def check_content(self):
+        super().check_content()
+        self.assertEqual(self.type("consume", "payments"), "paid\n")
+
+    def test_data_directory(self):
+        """upgrade: a node recovers the data directory that version 0.2.0 left in a crash"""
+        self.assertTrue(is_only_in_wal(self.directory / "data"))
+        self.check_data_directory()
+
+    def test_backup(self):
+        """upgrade: a backup of version 0.2.0 is restored"""
+        self.check_backup()
+
+    def test_backup_update(self):
+        """upgrade: a backup of version 0.2.0 is updated"""
+        self.check_backup_update(last_run=1)
+
+
+class SecondUpgrade(Case):
+    """Version 0.2.0 has upgraded these files, which still hold records and data files of the version before it."""
+
+    ARCHIVE = "node-0.2.0-upgraded.tar.gz"
+
+    def test_data_directory(self):
+        """upgrade: a node starts on a data directory that version 0.2.0 has upgraded"""
+        self.check_data_directory()
+
+    def test_backup(self):
+        """upgrade: a backup that version 0.2.0 has upgraded is restored"""
+        self.check_backup()
+
+    def test_backup_update(self):
+        """upgrade: a backup that version 0.2.0 has upgraded is updated"""
+        self.check_backup_update(last_run=2)

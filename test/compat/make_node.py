@@ -12,6 +12,7 @@ from pathlib import Path
 sys.dont_write_bytecode = not sys.pycache_prefix
 sys.path[:0] = [str(Path(__file__).resolve().parent.parent / name) for name in ("harness", "cluster")]
 import harness  # noqa: E402
+import rdkafka  # noqa: E402
 import test_upgrade  # noqa: E402
 from test_kafka_admin import Admin  # noqa: E402
 
@@ -39,6 +40,15 @@ def fill(cluster, run):
         run("kv", *words)
 
 
+def transact(cluster):
+    with rdkafka.TransactionalProducer(cluster.kafka_bootstrap, "till") as producer:
+        for value, end in (b"aborted", producer.abort), (b"paid", producer.commit):
+            producer.begin()
+            producer.produce("payments", value)
+            producer.flush()
+            end()
+
+
 def main(archive):
     with harness.Cluster(1, test_upgrade.SETTINGS) as cluster:
         def run(*words, lines=""):
@@ -47,6 +57,8 @@ def main(archive):
         node, backup = cluster.nodes[1], cluster.directory / "backup"
         cluster.start()
         fill(cluster, run)
+        run("topic", "create", "payments")
+        transact(cluster)
         run("user", "create", "alice", f"--new-password-file={test_upgrade.write_password(cluster.directory)}")
         run("user", "quota", "alice", "--produce-bytes=1MiB")
         run("acl", "add", "alice", "--operation=read", "--topic=orders")

@@ -1,8 +1,8 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
-"""Upgrade a cluster under load, roll it back, upgrade it again, and raise its feature level.
+"""Upgrade a cluster under load, roll it back, and upgrade it again.
 
-The old program is pyralog 0.1.0, which is built from the git history unless it is given. PYRALOG_BUILD selects the new build.
+The old program is pyralog 0.2.0, which is built from the git history unless it is given. PYRALOG_BUILD selects the new build.
 """
 import argparse
 import concurrent.futures
@@ -21,7 +21,7 @@ import wire  # noqa: E402
 
 SETTINGS = {"storage.shards": 2, "storage.wal.file_bytes": 4 << 20, "storage.wal.files_max": 4, "kafka.auto_create_topics": True}
 PARTITIONS = 3
-OLD_COMMIT = "4c6bf16d"
+OLD_COMMIT = "5af9034a"
 
 
 class Scenario:
@@ -53,6 +53,23 @@ class Scenario:
             count += 1
         return count
 
+    def transact(self):
+        """Write each number to all partitions in one transaction, and abort every third. Return the committed numbers."""
+        committed, number = [], 0
+        with rdkafka.TransactionalProducer(self.cluster.kafka_bootstrap, "upgrade", {"reconnect.backoff.max.ms": 200}) as producer:
+            while not self.is_over.wait(0.05):
+                number += 1
+                producer.begin()
+                for partition in range(PARTITIONS):
+                    producer.produce("payments", str(number).encode(), partition=partition)
+                producer.flush()
+                if number % 3 == 0:
+                    producer.abort()
+                else:
+                    producer.commit()
+                    committed.append(number)
+        return committed
+
     def has_producer_ids(self, number):
         try:
             with self.cluster.connect(number) as client:
@@ -79,64 +96,37 @@ class Scenario:
             consumer.commit({("orders", 0): self.step_count})
         print(f"node {number} runs {program}", flush=True)
 
-    def transact(self):
-        """Write one record in a transaction, and return kcat's CompletedProcess."""
-        words = ["kcat", "-b", self.cluster.kafka_bootstrap, "-P", "-t", "payments", "-m", "10", "-X", "transactional.id=upgrade"]
-        return subprocess.run(words, input="paid\n", capture_output=True, text=True, check=False)
-
-    def level(self, *options):
-        done = self.cluster.type("cluster", "upgrade", "--json", *options)
-        assert done.returncode == 0, done.stderr
-        return json.loads(done.stdout)["level"]
-
-    def upgrade(self):
-        for number in self.cluster.nodes:
-            refusal = self.cluster.type("cluster", "upgrade").stderr
-            assert "older version" in refusal or "too old" in refusal, refusal
-            self.replace(number, harness.program())
-        assert self.level("--dry-run") == 0
-
     def change_versions(self):
-        self.upgrade()
-        refusal = self.transact()
-        assert refusal.returncode != 0 and "pyralog cluster upgrade" in refusal.stderr, refusal
-        for number in self.cluster.nodes:
-            self.replace(number, self.old)
-        self.upgrade()
-        assert self.level() == 3
-        harness.wait_for("a transaction commits", lambda: self.transact().returncode == 0)
-        harness.wait_for("an old client reads it", lambda: self.run_old("consume", "payments").stdout == "paid\n")
+        for program in harness.program(), self.old, harness.program():
+            for number in self.cluster.nodes:
+                self.replace(number, program)
+        # While both versions have the same feature level, this changes nothing.
+        assert json.loads(self.cluster.type("cluster", "upgrade", "--json").stdout) == {"level": 3, "level_max": 3}
 
-    def check_old_node_is_refused(self):
-        node = self.cluster.nodes[3]
-        node.stop()
-        node.launch(self.old)
-        assert node.process.wait(harness.STOP_SECONDS_MAX) != 0 and "newer version" in node.log_tail(), node.log_tail()
-        shutil.rmtree(node.data)
-        node.launch(self.old)
-        harness.wait_for("the peers refuse an empty old node", lambda: "too old for the cluster" in node.log_tail())
-        node.kill()
+    def read_numbers(self, topic, partition):
+        return [int(word) for word in self.cluster.type("consume", f"-p{partition}", topic).stdout.split()]
 
     def run(self):
         for node in self.cluster.nodes.values():
             node.launch(self.old)
         self.cluster.wait_ready()
         self.run_old("topic", "create", "orders", f"--partitions={PARTITIONS}")
-        self.run_old("topic", "create", "payments")
+        self.run_old("topic", "create", "payments", f"--partitions={PARTITIONS}")
         self.run_old("kv", "create", "users")
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            records, keys = pool.submit(self.produce), pool.submit(self.put)
+            records, keys, payments = pool.submit(self.produce), pool.submit(self.put), pool.submit(self.transact)
             try:
                 self.change_versions()
             finally:
                 self.is_over.set()
         for number in range(PARTITIONS):
-            found = [int(word) for word in self.cluster.type("consume", f"-p{number}", "orders").stdout.split()]
+            found = self.read_numbers("orders", number)
             assert found == list(range(number, records.result(), PARTITIONS)), f"partition {number} has lost or repeated records"
+            harness.wait_for(f"partition {number} has exactly the committed transactions",
+                             lambda: self.read_numbers("payments", number) == payments.result())
         rows = self.cluster.type("kv", "scan", "users", "--json").stdout.splitlines()
         assert [int(json.loads(row)["value"]) for row in rows] == list(range(keys.result()))
-        self.check_old_node_is_refused()
-        print(f"1..1\nok 1 - rolling upgrade with {records.result()} records and {keys.result()} keys")
+        print(f"1..1\nok 1 - rolling upgrade with {records.result()} records, {keys.result()} keys and {len(payments.result())} commits")
 
 
 def build_old():
@@ -162,7 +152,7 @@ def main(arguments):
     options = parser.parse_args(arguments)
     old = options.old_program or build_old()
     if not old:
-        print(f"1..1\nok 1 - rolling upgrade # SKIP commit {OLD_COMMIT} (version 0.1.0) is not in this clone; fetch the full git history")
+        print(f"1..1\nok 1 - rolling upgrade # SKIP commit {OLD_COMMIT} (version 0.2.0) is not in this clone; fetch the full git history")
     elif not options.install:
         with harness.Cluster(3, SETTINGS, with_proxy=False) as cluster:
             Scenario(cluster, old.resolve()).run()
