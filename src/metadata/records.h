@@ -81,12 +81,18 @@ enum metadata_record_kind {
 
 /* The formats that the nodes of a cluster may write; see node/feature_level.h. */
 enum feature_level {
-    FEATURE_LEVEL_BASE, /* Those of version 0.1.0. */
+    FEATURE_LEVEL_BASE,
     FEATURE_LEVEL_TRANSACTIONS,
     FEATURE_LEVEL_QUEUES,
     FEATURE_LEVEL_TIERING,
+    /* The lowest level at which this version serves. The metadata log of an upgraded cluster may
+     * still hold cluster records with lower levels. */
+    FEATURE_LEVEL_MIN = FEATURE_LEVEL_TIERING,
     FEATURE_LEVEL_MAX = FEATURE_LEVEL_TIERING
 };
+
+/* How an operator brings a cluster to FEATURE_LEVEL_MIN. */
+#define FEATURE_LEVEL_ADVICE "run version 0.2.0 on all nodes, and then 'pyralog cluster upgrade'"
 
 /* The cluster's identity. */
 struct cluster_identity {

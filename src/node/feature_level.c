@@ -6,13 +6,7 @@
 /* Return the highest level of a node whose highest protocol version is @version. */
 static enum feature_level level_of_version(uint32_t version)
 {
-    if (version >= WIRE_VERSION_TIERING) {
-        return FEATURE_LEVEL_TIERING;
-    }
-    if (version >= WIRE_VERSION_QUEUES) {
-        return FEATURE_LEVEL_QUEUES;
-    }
-    return version >= WIRE_VERSION_TRANSACTIONS ? FEATURE_LEVEL_TRANSACTIONS : FEATURE_LEVEL_BASE;
+    return version >= WIRE_VERSION_MIN ? FEATURE_LEVEL_MIN : FEATURE_LEVEL_BASE;
 }
 
 bool service_has_feature(const struct broker_shard *broker, enum feature_level level)

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/assert.h"
@@ -107,18 +108,17 @@ static enum pyr_err blank_check(const struct dir *dir, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-enum pyr_err identity_load(const struct dir *dir,
-                           struct identity *ret_identity,
-                           struct pyr_error *reterr)
+/* Read the file at @path. Return PYR_ERR_NOT_FOUND, without a message, if there is none. */
+static enum pyr_err identity_read(struct io *io,
+                                  const char *path,
+                                  struct identity *ret_identity,
+                                  struct pyr_error *reterr)
 {
-    char path[PATH_BYTES_MAX];
     uint8_t data[FILE_BYTES_MAX + 1];
     size_t count = 0;
-    dir_path(dir, FILE_NAME, path);
-    int error = io_path_read(dir->io, path, (struct bytes_mut){data, sizeof data}, 0, &count);
+    int error = io_path_read(io, path, (struct bytes_mut){data, sizeof data}, 0, &count);
     if (error == ENOENT) {
-        *ret_identity = (struct identity){0};
-        return blank_check(dir, reterr);
+        return PYR_ERR_NOT_FOUND;
     }
     if (error != 0) {
         (void)err_set_errno(reterr, error, "read '%s'", path);
@@ -134,6 +134,37 @@ enum pyr_err identity_load(const struct dir *dir,
     if (!is_intact || !identity_decode((struct bytes){data, count}, ret_identity)) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s' is corrupt: restore it from a backup of this data directory", path);
+    }
+    return PYR_OK;
+}
+
+enum pyr_err identity_load(const struct dir *dir,
+                           struct identity *ret_identity,
+                           struct pyr_error *reterr)
+{
+    char path[PATH_BYTES_MAX];
+    dir_path(dir, FILE_NAME, path);
+    enum pyr_err err = identity_read(dir->io, path, ret_identity, reterr);
+    if (err == PYR_ERR_NOT_FOUND) {
+        *ret_identity = (struct identity){0};
+        return blank_check(dir, reterr);
+    }
+    return err;
+}
+
+enum pyr_err identity_check_level(struct io *io, const char *dir, struct pyr_error *reterr)
+{
+    char path[PATH_BYTES_MAX];
+    struct identity identity = {0};
+    bool fits = snprintf(path, sizeof path, "%s/%s", dir, FILE_NAME) < (int)sizeof path;
+
+    /* A directory that has not joined a cluster holds no data. */
+    if (fits && identity_read(io, path, &identity, NULL) == PYR_OK &&
+        identity.state == IDENTITY_FORMED && identity.feature_level < FEATURE_LEVEL_MIN) {
+        return err_set(reterr, PYR_ERR_VERSION,
+                       "data directory '%s' is too old (feature level %d), and was not "
+                       "changed; " FEATURE_LEVEL_ADVICE,
+                       dir, (int)identity.feature_level);
     }
     return PYR_OK;
 }
@@ -172,6 +203,9 @@ enum pyr_err identity_start(const struct dir *dir,
                        "node.data_dir: this directory belongs to node %" PRId32
                        ", but node.node_id is %" PRId32 ": give each node its own directory",
                        identity.node.value, self.value);
+    }
+    if (identity.state != IDENTITY_FORMED) {
+        identity.feature_level = FEATURE_LEVEL_MIN;
     }
     identity.node = self;
     identity.incarnation++; /* NID-2 */

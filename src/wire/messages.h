@@ -12,9 +12,9 @@
  *
  * Each frame states its protocol version, and two parties use the highest that both support
  * (wire_version_common). Newer fields are omitted and decode as zero. Handshakes always use version
- * 1. Version 5 is frozen since release 0.1.0: a new field needs a new version. The decoder
- * accepts lower numbers because that release labels a frame with the lowest one that has its
- * fields.
+ * 1. Version 9 is frozen since release 0.2.0: a new field needs a new version. The decoder
+ * accepts lower numbers, because that release labels a client's request, and a message to a peer
+ * that it has not heard from, with a version from 5 on.
  *
  * Invariants:
  *   WIR-3  Decoding a message and encoding it again with the same protocol version yields the
@@ -63,8 +63,8 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
  * files. */
 #define WIRE_VERSION_BASE 1
 
-/* The protocol versions that a handshake can agree on. Release 0.1.0 has version 5. */
-#define WIRE_VERSION_MIN 5
+/* The protocol versions that a handshake can agree on. Release 0.2.0 has version 9. */
+#define WIRE_VERSION_MIN 9
 #define WIRE_VERSION     10
 
 /* The versions from which METADATA lists all of a topic's settings by name, and TOPIC_CREATE

@@ -52,7 +52,7 @@ def peer_frame(kind, node, **fields):
 
 
 def peer_hello(node):
-    return peer_frame("HELLO", node, version_min=1, version_max=5, shard_count=1, cluster_name="pyralog")
+    return peer_frame("HELLO", node, version_min=1, version_max=wire.TABLES.version, shard_count=1, cluster_name="pyralog")
 
 
 class Case(unittest.TestCase):
@@ -143,7 +143,7 @@ class Mutual(Case):
     def test_pipelining(self):
         """tls: a client that reads late gets every response, even after it has closed its end"""
         count = 3000
-        hello = wire.encode("CLIENT_HELLO", {"version_min": 1, "version_max": 5, "client": "test"})
+        hello = wire.encode("CLIENT_HELLO", {"version_min": 1, "version_max": wire.TABLES.version, "client": "test"})
         with connect(self.node.client, self.alice.context()) as connection:
             connection.sendall(hello + wire.encode("PING", {"sent_ns": 0x1122334455667788}) * count)
             with socket.socket(fileno=os.dup(connection.fileno())) as plain:

@@ -4,6 +4,7 @@
 See test/compat.
 """
 import json
+import shutil
 import subprocess
 import tempfile
 import time
@@ -33,6 +34,10 @@ def write_password(directory):
 
 def is_only_in_wal(data):
     return {path.suffix for path in data.rglob("*") if path.is_file() and ONLY_IN_WAL.encode() in path.read_bytes()} == {".wal"}
+
+
+def snapshot(directory):
+    return {path: (path.stat().st_mtime_ns, path.is_file() and path.read_bytes()) for path in (directory, *directory.rglob("*"))}
 
 
 class Case(unittest.TestCase):
@@ -133,3 +138,31 @@ class SecondUpgrade(Case):
     def test_backup_update(self):
         """upgrade: a backup that version 0.2.0 has upgraded is updated"""
         self.check_backup_update(last_run=2)
+
+    def test_old_data_directory(self):
+        """upgrade: a data directory that version 0.2.0 has not upgraded is refused, and left untouched"""
+        data = self.directory / "data"
+        shutil.copy(self.directory / "before" / "pyralog.node", data)
+        before = snapshot(data)
+        # A different shard count would make the node rewrite its WAL.
+        with harness.Cluster(1, {**SETTINGS, "storage.shards": 1, "node.data_dir": str(data)}) as cluster:
+            node = cluster.nodes[1]
+            node.launch()
+            self.assertNotEqual(node.process.wait(harness.STOP_SECONDS_MAX), 0)
+            self.assertIn("run version 0.2.0 on all nodes, and then 'pyralog cluster upgrade'", node.log_tail())
+            node.kill()
+        self.assertEqual(snapshot(data), before)
+
+    def test_old_backup(self):
+        """upgrade: a backup that version 0.2.0 has not upgraded is refused, and left untouched"""
+        backup = self.directory / "backup"
+        shutil.copy(self.directory / "before" / "manifest.json", backup)
+        shutil.rmtree(backup / "runs")
+        before = snapshot(backup)
+        self.start(**{"node.data_dir": str(self.directory / "data")})
+        for command in "create", "restore":
+            with self.assertRaisesRegex(AssertionError, "too old.*version 0.2.0"):
+                self.type("backup", command, backup)
+        done = subprocess.run([harness.program(), "backup", "verify", backup], capture_output=True, text=True, check=False)
+        self.assertRegex(done.stderr, "too old.*version 0.2.0")
+        self.assertEqual(snapshot(backup), before)

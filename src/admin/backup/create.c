@@ -664,10 +664,6 @@ static enum pyr_err manifest_open(struct backup *backup,
                        "'%s' holds a backup of another cluster; use a new directory",
                        backup->store->url);
     }
-    if (*ret_previous && last == 0) { /* A backup of version 0.1.0 becomes run 1. */
-        manifest_set_number(backup->manifest, "run", ++last);
-        TRY(manifest_commit(backup, reterr));
-    }
     int64_t keep = backup->options.keep_count;
     manifest_set_number(backup->manifest, "keep",
                         keep > 0 ? keep : manifest_number(*ret_previous, "keep"));
@@ -682,7 +678,7 @@ static void prune_files(cJSON *owner, int64_t start)
     size_t count = 0;
     for (const cJSON *file = manifest_first(owner, "files"); file; file = file->next) {
         seen++;
-        /* Version 0.1.0 did not record where a file ends. */
+        /* A backup that version 0.2.0 has upgraded has files without an `end`. */
         count = manifest_number(manifest_get(file, "end") ? file : owner, "end") <= start ? seen
                                                                                           : count;
     }
@@ -862,11 +858,21 @@ static enum pyr_err lock_directory(struct io *io,
     return err_check_errno(reterr, error, "cannot write to '%s'", dir);
 }
 
+/* Refuse a backup of an unsupported version before taking the lock, which writes to a file. */
+static enum pyr_err check_format(const struct backup *backup, struct pyr_error *reterr)
+{
+    cJSON *manifest = NULL;
+    enum pyr_err err = manifest_load(backup, BACKUP_MANIFEST, &manifest, reterr);
+    cJSON_Delete(manifest);
+    return err == PYR_ERR_VERSION ? err : PYR_OK;
+}
+
 enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
 {
     struct io *io = backup->session->io;
     struct io_file *lock = NULL;
     if (!backup->is_s3) {
+        TRY(check_format(backup, reterr));
         TRY(lock_directory(io, backup->store->url, &lock, reterr));
     }
     struct creation creation = {.backup = backup, .live = cJSON_CreateObject()};

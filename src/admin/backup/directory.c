@@ -193,6 +193,13 @@ static enum pyr_err manifest_download(const struct backup *backup,
                        ", but this version of pyralog reads only format %d",
                        backup->store->url, request.key, format, BACKUP_FORMAT);
     }
+    if (!manifest_get(manifest, "run")) {
+        cJSON_Delete(manifest);
+        return err_set(reterr, PYR_ERR_VERSION,
+                       "backup '%s' is too old, and was not changed; restore it with version 0.2.0 "
+                       "of pyralog, or update it once with that version's 'pyralog backup create'",
+                       backup->store->url);
+    }
     cJSON_DeleteItemFromObjectCaseSensitive(manifest, "checksum");
     *ret_manifest = manifest;
     return PYR_OK;

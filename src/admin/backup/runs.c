@@ -84,7 +84,7 @@ enum pyr_err manifest_load_run(const struct backup *backup,
                                struct pyr_error *reterr)
 {
     if (run == 0) {
-        /* Version 0.1.0 writes only BACKUP_MANIFEST, and a crash can leave that file outdated. */
+        /* A crash can leave BACKUP_MANIFEST outdated. */
         cJSON *copy = NULL;
         TRY(find_last_run(backup, &run, reterr));
         enum pyr_err err = manifest_load(backup, BACKUP_MANIFEST, &copy, reterr);

@@ -131,7 +131,6 @@ void fuzz_options_add_table(struct fuzz_options *options)
         options->table_memory_bytes = 2 * MIB;
         options->table_fillers = 70;
     }
-    memset(options->versions, 0, sizeof options->versions); /* Older nodes have no tables. */
 }
 
 void fuzz_options_add_transactions(struct fuzz_options *options)
@@ -150,7 +149,8 @@ void fuzz_options_add_transactions(struct fuzz_options *options)
         options->weights[FUZZ_FAULT_pause] = (uint32_t)prng_below(&prng, 30);
         options->has_members = is_chosen(&prng, 8);
     }
-    memset(options->versions, 0, sizeof options->versions); /* Older nodes have no transactions. */
+    /* Version 9 lacks a field of TXN_MARKER. */
+    memset(options->versions, 0, sizeof options->versions);
 }
 
 /* Add a table to a fifth of the runs, and likewise transactions. */

@@ -8,7 +8,6 @@
 
 #include "base/time_units.h"
 #include "lib/case.h"
-#include "node/feature_level.h"
 #include "node/internal.h"
 #include "record/builder.h"
 #include "sim/cluster/client.h"
@@ -94,8 +93,8 @@ static void run_seconds(uint64_t count)
     cluster_sim_run(world.cluster, count * NS_PER_S);
 }
 
-/* Start a cluster whose last node has @version. A node that is not the controller gets requests. */
-static void start(int32_t nodes, uint8_t version)
+/* Start a cluster. A node that is not the controller gets requests. */
+static void start(int32_t nodes)
 {
     memset(&world, 0, sizeof world);
     world.cluster = cluster_sim_create(&(struct cluster_sim_options){.nodes = nodes,
@@ -103,7 +102,6 @@ static void start(int32_t nodes, uint8_t version)
                                                                      .link_ns = NS_PER_MS / 5,
                                                                      .shards = {2, 2, 2},
                                                                      .access = &world.access});
-    cluster_sim_set_version(world.cluster, nodes - 1, version);
     cluster_sim_start_nodes(world.cluster, nodes);
     run_seconds(10);
     world.node = nodes > 1 && service_metadata(broker())->controller.value == 1;
@@ -150,7 +148,7 @@ TEST(kafka_cluster, relays_to_the_controller_and_reports_fenced_nodes)
         {&(struct kafka_describe_quorum_request_partition){0}},
         1};
     char text[64];
-    start(NODES, WIRE_VERSION);
+    start(NODES);
     int32_t old = service_metadata(broker())->controller.value;
     (void)snprintf(text, sizeof text, "0 0 %d %" PRId64 " 1 2 3", old,
                    service_metadata(broker())->applied_end);
@@ -182,22 +180,11 @@ static const char *update_feature(int16_t version, bool is_dry_run)
     return ASK(UpdateFeatures, "error_code", .update_features = {0, {&update}, 1, is_dry_run});
 }
 
-TEST(kafka_cluster, updating_a_feature_raises_the_feature_level)
+TEST(kafka_cluster, keeps_every_feature_turned_on)
 {
-    start(NODES, WIRE_VERSION_TRANSACTIONS);
-    CHECK_TEXT(update_feature(1, false), "95");
-    cluster_sim_crash(world.cluster, NODES - 1);
-    cluster_sim_set_version(world.cluster, NODES - 1, WIRE_VERSION);
-    cluster_sim_start(world.cluster, NODES - 1);
-    run_seconds(10);
+    start(1);
     CHECK_TEXT(update_feature(1, true), "0");
-    create("a", 2, 1);
-    CHECK_TEXT(resize(0, 3, true), "0 39");
-    CHECK_TEXT(set_quota(NULL, "app", 1), "35");
-
     CHECK_TEXT(update_feature(1, false), "0");
-    run_seconds(2);
-    CHECK(service_has_feature(broker(), FEATURE_LEVEL_QUEUES));
     CHECK_TEXT(update_feature(0, false), "95");
     cluster_sim_destroy(world.cluster);
 }
@@ -205,7 +192,7 @@ TEST(kafka_cluster, updating_a_feature_raises_the_feature_level)
 TEST(kafka_cluster, changes_the_replica_count_of_one_partition)
 {
     struct kafka_create_partitions_request_topic more = {ask_text("a"), .count = 3};
-    start(NODES, WIRE_VERSION);
+    start(NODES);
     create("a", 2, 1);
     CHECK_TEXT(resize(0, 3, false), "0 38");
     CHECK_TEXT(resize(0, 3, true), "0 0");
@@ -282,7 +269,7 @@ TEST(kafka_cluster, quotas_of_client_ids_follow_kafkas_precedence)
                                               {"*", "*"},   {"*", "app"},  {"ann", NULL},
                                               {"ann", "*"}, {"ann", "app"}};
     struct kafka_quota_component app = {ask_text("client-id"), 0, ask_text("app")};
-    start(1, WIRE_VERSION);
+    start(1);
     world.access.super_users = "root";
 
     for (uint64_t index = 0, rate = 100; index < COUNT_OF(entities); index++, rate *= 2) {
@@ -314,7 +301,7 @@ static const char *page(const char *topic, int32_t number, int32_t limit)
 
 TEST(kafka_cluster, lists_partitions_in_pages)
 {
-    start(1, WIRE_VERSION);
+    start(1);
     create("b", 2, 1);
     create("a", 3, 1);
     CHECK_TEXT(page("", 0, 2), "a 0 1 a 2");
@@ -340,7 +327,7 @@ TEST(kafka_cluster, names_the_invalid_records_of_a_batch)
     struct kafka_produce_request_topic topic = {.partition_data = &partition,
                                                 .partition_data_count = 1};
 
-    start(1, WIRE_VERSION);
+    start(1);
     create("a", 1, 1);
     CHECK_TEXT(ASK(Produce, "error_code", .produce = {{0}, 1, 0, {&topic}, 1}), "100");
     memcpy(&topic.topic_id, &topic_of("a")->topic.id, sizeof topic.topic_id);
@@ -363,7 +350,7 @@ TEST(kafka_cluster, commits_offsets_by_topic_id_for_the_empty_group)
                                                      .topics_count = 1};
     const union kafka_request fetch = {.offset_fetch = {.groups = &group, .groups_count = 1}};
 
-    start(1, WIRE_VERSION);
+    start(1);
     create("a", 1, 1);
     (void)ASK(FindCoordinator, "error_code", 0);
     run_seconds(3);
@@ -382,7 +369,7 @@ TEST(kafka_cluster, filters_transactions_by_a_pattern)
     static const char *const ids[] = {"pay", "pay-1", "repay-1"};
     static const char *const patterns[][2] = {{"pay-\\d", "0 pay-1"}, {"a", "0"}, {"(", "128"}};
 
-    start(1, WIRE_VERSION);
+    start(1);
     (void)ASK(FindCoordinator, "error_code", .find_coordinator.key_type = 1);
     run_seconds(3);
     for (size_t index = 0; index < COUNT_OF(ids); index++) {

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests the cluster's feature level (node/feature_level.h). test/compat/rolling_upgrade.py does so
- * with a real program of an older version.
+ * Tests the cluster's feature level (node/feature_level.h). This version serves at only one level,
+ * so the tests forge a lower and a higher one.
  */
 #include "base/time_units.h"
 #include "lib/case.h"
+#include "metadata/nodes.h"
+#include "node/controller/metadata_manager.h"
 #include "node/feature_level.h"
 #include "node/service/metadata_view.h"
 #include "sim/cluster/client.h"
@@ -15,11 +17,12 @@ static void check_level(struct cluster_sim *cluster, enum feature_level level)
 {
     cluster_sim_run(cluster, NS_PER_S);
     for (int32_t number = 0; number < NODES; number++) {
-        const struct broker_shard *broker = cluster_sim_broker(cluster, number, 0);
+        struct broker_shard *broker = cluster_sim_broker(cluster, number, 0);
         struct identity stored;
-        CHECK(service_has_feature(broker, FEATURE_LEVEL_MAX) == (level == FEATURE_LEVEL_MAX));
+        CHECK_INT(metadata_image_counts(broker->manager->meta).feature_level, level);
+        CHECK(view_is_ready(service_metadata(broker)) == (level >= FEATURE_LEVEL_MIN));
         CHECK_INT(identity_load(broker_node_of(broker)->dir, &stored, NULL), PYR_OK);
-        CHECK_INT(stored.feature_level, level);
+        CHECK_INT(stored.feature_level, MAX(level, FEATURE_LEVEL_MIN));
     }
 }
 
@@ -38,19 +41,32 @@ static void restart_as(struct cluster_sim *cluster, uint8_t version)
     cluster_sim_start(cluster, LAST);
 }
 
-/* Checks FLV-1. */
-TEST(feature_level, rises_only_when_asked_and_all_nodes_are_up_and_new)
+/* Make the cluster look like one that an older version has formed, and that the nodes have joined
+ * with empty directories. */
+static void lower_level(struct cluster_sim *cluster)
 {
-    struct cluster_sim *cluster =
-        cluster_sim_create(&(struct cluster_sim_options){.nodes = NODES,
-                                                         .seed = 1,
-                                                         .link_ns = NS_PER_MS / 5,
-                                                         .shards = {1, 2, 3}});
-    cluster_sim_set_version(cluster, LAST, WIRE_VERSION_MIN);
-    cluster_sim_start_nodes(cluster, NODES);
-    CHECK_INT(raise_level(cluster, false), PYR_ERR_CONDITION);
+    int32_t controller = service_metadata(cluster_sim_broker(cluster, 0, 0))->controller.value;
+    struct metadata_manager *manager = cluster_sim_broker(cluster, controller - 1, 0)->manager;
+    const struct controller_ctx ctx = {.meta = manager->meta,
+                                       .now_ms = metadata_image_time_ms(manager->meta),
+                                       .memory = {manager->memory, CLUSTER_DECISION_BYTES_MAX}};
+    struct metadata_record record = {.kind = METADATA_RECORD_CLUSTER};
 
-    restart_as(cluster, WIRE_VERSION);
+    CHECK(!manager->has_pending_change && metadata_image_cluster(manager->meta, &record.as.self));
+    record.as.self.feature_level = FEATURE_LEVEL_BASE;
+    CHECK_INT(cluster_write_record(&ctx, &record, &manager->change, NULL), PYR_OK);
+    CHECK_INT(hosted_append(manager->log, manager->change.batch, manager->change.expected_end,
+                            &manager->append_result, NULL),
+              PYR_OK);
+}
+
+/* Checks FLV-1. */
+TEST(feature_level, rises_only_when_asked_and_all_nodes_are_up)
+{
+    struct cluster_sim *cluster = cluster_sim_bootstrap(NODES, 1);
+    check_level(cluster, FEATURE_LEVEL_MAX);
+    lower_level(cluster);
+
     CHECK_INT(raise_level(cluster, true), PYR_OK);
     check_level(cluster, FEATURE_LEVEL_BASE);
 
@@ -64,10 +80,14 @@ TEST(feature_level, rises_only_when_asked_and_all_nodes_are_up_and_new)
 }
 
 /* Checks FLV-2. */
-TEST(feature_level, of_a_new_cluster_keeps_records_from_an_old_node)
+TEST(feature_level, keeps_records_from_an_old_node)
 {
     struct cluster_sim *cluster = cluster_sim_bootstrap(NODES, 1);
     check_level(cluster, FEATURE_LEVEL_MAX);
+    for (int32_t number = 0; number < LAST; number++) {
+        cluster_sim_broker(cluster, number, 0)->node->identity->feature_level =
+            FEATURE_LEVEL_MAX + 1;
+    }
 
     restart_as(cluster, WIRE_VERSION_MIN);
     cluster_sim_run(cluster, 5 * NS_PER_S);

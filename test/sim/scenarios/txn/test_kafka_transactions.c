@@ -324,36 +324,6 @@ TEST(kafka_transactions, offer_version_2)
     stop();
 }
 
-TEST(kafka_transactions, have_no_coordinator_below_the_feature_level)
-{
-    const char *advice = "pyralog cluster upgrade";
-    cluster = cluster_sim_create(&(struct cluster_sim_options){.nodes = 3,
-                                                               .seed = 1,
-                                                               .link_ns = NS_PER_MS / 5,
-                                                               .shards = {1, 1, 1}});
-    cluster_sim_set_version(cluster, 2, WIRE_VERSION_MIN);
-    cluster_sim_start_nodes(cluster, 3);
-    cluster_sim_run(cluster, 10 * NS_PER_S);
-    connect_peers();
-
-    for (int is_librdkafka = 0; is_librdkafka <= 1; is_librdkafka++) {
-        const struct bytes software = ask_text(is_librdkafka ? "librdkafka" : "apache-kafka-java");
-        CHECK_INT(
-            ASK(ApiVersions, api_versions, 3, software, ask_text("1"))->finalized_features_count,
-            0);
-        const struct kafka_find_coordinator_response *response =
-            ASK(FindCoordinator, find_coordinator, 3, .key = ask_text("a"), .key_type = 1);
-        CHECK_INT(response->error_code, is_librdkafka ? KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-                                                      : KAFKA_UNSUPPORTED_VERSION);
-        CHECK(memmem(response->error_message.data, response->error_message.count, advice,
-                     strlen(advice)));
-    }
-    struct log_id log;
-    int32_t leader = 0;
-    CHECK(!ask_partition(cluster, 0, TXN_TOPIC, &log, &leader));
-    stop();
-}
-
 TEST(kafka_transactions, hide_unstable_records_from_a_lookup_by_time)
 {
     enum { UNCOMMITTED, COMMITTED };
