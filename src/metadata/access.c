@@ -18,12 +18,6 @@ enum pyr_err cluster_access_alter(const struct controller_ctx *ctx,
                                                .is_tombstone = entry->is_deletion,
                                                .as.access = *entry};
         TRY(access_check(entry, reterr));
-        if (access_is_client_quota(entry) &&
-            metadata_image_counts(ctx->meta).feature_level < FEATURE_LEVEL_QUEUES) {
-            return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                           "quotas for client ids are not enabled yet: upgrade all nodes, and then "
-                           "run 'pyralog cluster upgrade'");
-        }
         if (!entry->is_deletion && !metadata_image_has_access(ctx->meta, entry) &&
             ++count > WIRE_ACCESS_ENTRIES_MAX) {
             return err_set(

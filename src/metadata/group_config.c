@@ -301,9 +301,6 @@ enum pyr_err group_config_alter(const struct controller_ctx *ctx,
                                 struct controller_result *ret_result,
                                 struct pyr_error *reterr)
 {
-    if (metadata_image_counts(ctx->meta).feature_level < FEATURE_LEVEL_QUEUES) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED, GROUP_CONFIG_DISABLED);
-    }
     TRY(cluster_begin_alteration(ctx, id, ret_result, reterr));
     if (ret_result->is_retry) {
         return PYR_OK;

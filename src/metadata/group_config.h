@@ -24,10 +24,6 @@ enum { GROUP_CONFIG_COUNT = 12 };
  * that settings which somebody else chose do not get the rights of the request's user. */
 #define GROUP_CONFIG_DEAD_LETTER_AUTHOR "errors.deadletterqueue.author"
 
-#define GROUP_CONFIG_DISABLED                                                               \
-    "group settings are not enabled yet: upgrade all nodes, and then run 'pyralog cluster " \
-    "upgrade'"
-
 /* The settings in effect for one group. */
 struct group_config {
     int64_t consumer_session_ms;
@@ -76,8 +72,8 @@ struct group_setting group_config_describe(const struct group_config *config,
 struct bytes group_config_dead_letter_author(struct bytes overrides);
 
 /** Make all of the untrusted changes of @alteration to its valid group, or none. A retry of the
- * request @id changes nothing. Fails with PYR_ERR_INVALID, with PYR_ERR_TOO_LARGE if too many
- * groups have settings, or with PYR_ERR_UNSUPPORTED below FEATURE_LEVEL_QUEUES. */
+ * request @id changes nothing. Fails with PYR_ERR_INVALID, or with PYR_ERR_TOO_LARGE if too many
+ * groups have settings. */
 MUST_CHECK enum pyr_err group_config_alter(const struct controller_ctx *ctx,
                                            const struct request_id *id,
                                            const struct group_alteration *alteration,

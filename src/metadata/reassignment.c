@@ -243,11 +243,6 @@ static enum pyr_err check_resize(const struct metadata_image *meta,
 {
     uint32_t count_max = MIN(cluster_active_node_count(meta), (uint32_t)REPLICATION_FACTOR_MAX);
 
-    if (metadata_image_counts(meta).feature_level < FEATURE_LEVEL_QUEUES) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "the replica count of a single partition cannot be changed yet: upgrade all "
-                       "nodes, and then run 'pyralog cluster upgrade'");
-    }
     if (cluster_topic_is_internal(bytes_of_text(topic->name))) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "the replica count of an internal topic follows the size of the cluster");

@@ -13,7 +13,7 @@
 #define RECORD_VERSION_KAFKA_ADDRESS   3 /* Also adds a field for a node's decommissioning. */
 #define RECORD_VERSION_REASSIGNMENT    3
 #define RECORD_VERSION_OVERRIDES       3
-#define RECORD_VERSION_ROUND_FLOOR     4 /* Needs FEATURE_LEVEL_QUEUES. */
+#define RECORD_VERSION_ROUND_FLOOR     4
 
 /* The bytes of a log id that precede the partition number. */
 #define LOG_ID_TOPIC_BYTES 12

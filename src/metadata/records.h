@@ -81,14 +81,11 @@ enum metadata_record_kind {
 
 /* The formats that the nodes of a cluster may write; see node/feature_level.h. */
 enum feature_level {
-    FEATURE_LEVEL_BASE,
-    FEATURE_LEVEL_TRANSACTIONS,
-    FEATURE_LEVEL_QUEUES,
-    FEATURE_LEVEL_TIERING,
-    /* The lowest level at which this version serves. The metadata log of an upgraded cluster may
-     * still hold cluster records with lower levels. */
-    FEATURE_LEVEL_MIN = FEATURE_LEVEL_TIERING,
-    FEATURE_LEVEL_MAX = FEATURE_LEVEL_TIERING
+    /* This version does not serve below FEATURE_LEVEL_MIN, but the metadata log of an upgraded
+     * cluster may still hold cluster records with levels from 0 on. */
+    FEATURE_LEVEL_BASE = 0,
+    FEATURE_LEVEL_MIN = 3, /* Those of version 0.2.0. */
+    FEATURE_LEVEL_MAX = FEATURE_LEVEL_MIN
 };
 
 /* How an operator brings a cluster to FEATURE_LEVEL_MIN. */
@@ -277,8 +274,7 @@ static inline bool cluster_partition_is_reassigning(const struct cluster_partiti
 }
 
 /** Return the bytes per second that @rate_code stands for, or 0 for no limit. The code is a small
- * floating-point number, so that it fits in a byte that version 0.1.0 ignores, and rewrites as
- * 1. */
+ * floating-point number, so that it fits in a byte. */
 static inline uint64_t cluster_copy_rate(uint8_t rate_code)
 {
     return rate_code <= 1 ? 0 : (8 + (uint64_t)rate_code % 8) << (10 + rate_code / 8);

@@ -419,8 +419,8 @@ static bool exceeds(const struct cluster_topic *topic,
     return limit > 0 && (number == -1 || number > limit);
 }
 
-/* Turn tiered storage on or off. Version 0.1.0 stored remote.storage.enable without acting on it,
- * so a stored value takes effect only when a request sets it again. */
+/* Turn tiered storage on or off. A topic from before version 0.2.0 may have remote.storage.enable
+ * without being tiered, so a stored value takes effect only when a request sets it again. */
 static enum pyr_err derive_tiering(struct editor *editor, struct pyr_error *reterr)
 {
     const enum topic_config key = TOPIC_CONFIG_REMOTE_STORAGE;
@@ -431,7 +431,7 @@ static enum pyr_err derive_tiering(struct editor *editor, struct pyr_error *rete
     bool was_on = phase % 2 == 1;
     bool is_on = topic_config_number(topic, key) != 0 &&
                  (was_on || (editor->is_changed[key] && !is_repeated));
-    const char *refusal = is_on && !was_on ? editor->edit->tiering_refusal : NULL;
+    const char *refusal = NULL;
 
     if (is_on && topic_config_number(topic, TOPIC_CONFIG_CLEANUP) != PYR_CLEANUP_DELETE) {
         refusal = "compacted topics and tables stay local; use cleanup.policy=delete";
@@ -446,6 +446,8 @@ static enum pyr_err derive_tiering(struct editor *editor, struct pyr_error *rete
     } else if (editor->is_changed[TOPIC_CONFIG_TIER_SOURCE] &&
                (!is_on || topic_source(topic).partition_count != topic->partition_count)) {
         refusal = "pyralog.remote.source is invalid; only 'pyralog cluster attach' should set it";
+    } else if (is_on && !was_on && !editor->edit->has_store) {
+        refusal = "the cluster needs an object store; set storage.remote.url on all nodes";
     }
     if (refusal) {
         return err_set(reterr, PYR_ERR_INVALID, "with remote.storage.enable=%s, %s",

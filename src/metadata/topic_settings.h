@@ -8,7 +8,7 @@
  * created.
  *
  * The topic's record also holds the numbers of the older settings (`rules` and `numbers`). They
- * preserve those defaults, and nodes of version 0.1.0 read them. A newer setting whose default is
+ * preserve those defaults, and nodes of version 0.2.0 read them. A newer setting whose default is
  * not the built-in one becomes an override instead.
  *
  * Invariants:
@@ -83,7 +83,7 @@ struct topic_edit {
     const struct wire_settings *fields;   /* NULL unless the client is a native one. */
     struct topic_config_changes configs;  /* These take precedence over `fields`. */
     bool is_creation;
-    const char *tiering_refusal; /* Why tiered storage cannot be turned on, or NULL. */
+    bool has_store; /* The cluster has an object store, so tiered storage can be turned on. */
 };
 
 /** Apply @edit to @topic and validate the result. Fails with PYR_ERR_INVALID, or with

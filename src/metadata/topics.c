@@ -158,7 +158,7 @@ static void raise_quorum_for_old_nodes(const struct controller_ctx *ctx,
     }
 }
 
-/* Apply @edit, whose `defaults` this function supplies, to @topic. */
+/* Apply @edit, whose `defaults` and `has_store` this function supplies, to @topic. */
 static enum pyr_err configure(const struct controller_ctx *ctx,
                               struct cluster_topic *topic,
                               struct topic_edit edit,
@@ -169,33 +169,8 @@ static enum pyr_err configure(const struct controller_ctx *ctx,
         topic_set_replication_factor(&defaults, topic->rules.voter_count);
     }
     edit.defaults = &defaults;
-    if (metadata_image_counts(ctx->meta).feature_level < FEATURE_LEVEL_TIERING) {
-        edit.tiering_refusal = "all nodes must be upgraded; then run 'pyralog cluster upgrade'";
-    } else if (!ctx->has_store) {
-        edit.tiering_refusal = "the cluster needs an object store; set storage.remote.url on all "
-                               "nodes";
-    }
-    TRY(blame(ctx, REQUEST_PART_CONFIG, topic_settings_change(topic, &edit, reterr)));
-    for (enum topic_config key = TOPIC_CONFIG_DEAD_LETTERS; key <= TOPIC_CONFIG_MIGRATION_SOURCE;
-         key++) {
-        const struct topic_config_info *info = topic_config_info(key);
-        const char *text = topic_config_override(topic, key);
-        if (!text || metadata_image_counts(ctx->meta).feature_level >= FEATURE_LEVEL_QUEUES) {
-            continue;
-        }
-        if (strcmp(text, info->standard) != 0) {
-            return blame(ctx, REQUEST_PART_CONFIG,
-                         err_set(reterr, PYR_ERR_INVALID,
-                                 "%s cannot be set yet; upgrade all nodes, and then run 'pyralog "
-                                 "cluster upgrade'",
-                                 info->name));
-        }
-        /* Tools write back the defaults that they read. Old nodes must not see the key. */
-        const struct wire_config_change reset = topic_config_pair(info->name, NULL);
-        const struct topic_edit undo = {.defaults = &defaults, .configs = {&reset, 1, false}};
-        TRY(topic_settings_change(topic, &undo, reterr));
-    }
-    return PYR_OK;
+    edit.has_store = ctx->has_store;
+    return blame(ctx, REQUEST_PART_CONFIG, topic_settings_change(topic, &edit, reterr));
 }
 
 static enum pyr_err check_replication_factor(const struct controller_ctx *ctx,
@@ -573,9 +548,6 @@ static int32_t floor_after(const struct controller_ctx *ctx, const struct cluste
 {
     int32_t round = MAX(topic->round_floor, inherited_floor(ctx->meta, topic->name)) + 1;
 
-    if (metadata_image_counts(ctx->meta).feature_level < FEATURE_LEVEL_QUEUES) {
-        return 0;
-    }
     for (int32_t number = 0; ctx->leader_epoch && number < topic->partition_count; number++) {
         const struct log_id log = cluster_log_id(&topic->id, number);
         int32_t known = epoch_round(ctx->leader_epoch(ctx->leaders, &log));

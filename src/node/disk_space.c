@@ -5,7 +5,6 @@
 #include <stdio.h>
 
 #include "base/time_units.h"
-#include "node/feature_level.h"
 #include "node/peer/heartbeat.h"
 #include "partition/cleanup/cleanup.h"
 #include "record/iterator.h"
@@ -189,9 +188,7 @@ static void update_state(struct broker_shard *broker)
         state = is_below(space, space->reserve_bytes / 2) ? DISK_EXHAUSTED : DISK_FULL;
         space->time_left_ns = 0;
     }
-    /* Older nodes would mistake the flag for an exhausted disk. */
-    bool has_flag = is_tight(space) && service_has_feature(broker, FEATURE_LEVEL_TIERING);
-    uint8_t flagged = (uint8_t)(has_flag ? state + DISK_TIGHT : state);
+    uint8_t flagged = (uint8_t)(is_tight(space) ? state + DISK_TIGHT : state);
     if (flagged == *own) {
         return;
     }

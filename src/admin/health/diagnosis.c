@@ -22,7 +22,6 @@ static const struct {
     {"group_topics_ignored", true},
     {"share_group_blocked", true},
     {"listener_missing", true},
-    {"listeners_disabled", true},
     {"link_slow", true},
     {"single_replica", true},
     {"transaction_open", true},

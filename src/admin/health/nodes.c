@@ -498,8 +498,6 @@ static const struct node_warning {
     {"listener_missing", "lacks a Kafka listener that another node has",
      "Use the same names in network.kafka_listeners on all nodes, and restart those that you "
      "change."},
-    {"listeners_disabled", "lists no brokers on its named Kafka listeners",
-     "Upgrade all nodes, and then run pyralog cluster upgrade."},
 };
 
 static const struct node_warning *warning_of(const struct view_problem *problem)

@@ -734,9 +734,6 @@ static enum pyr_err check_target_cluster(struct attach *attach, struct pyr_error
                                    .as.cluster_upgrade.is_dry_run = true};
 
     TRY(client_run(session->client, NULL, &message, &session->call, reterr));
-    if (session->call.response.as.cluster_upgrade_response.level < FEATURE_LEVEL_TIERING) {
-        return err_set(reterr, PYR_ERR_CONDITION, "run 'pyralog cluster upgrade' first");
-    }
     for (uint32_t index = 0; index < cluster->node_count; index++) {
         const struct view_node *node = &session->view->nodes[index];
         if (node->is_up &&

@@ -10,7 +10,6 @@
 #include "group/host/coordinator.h"
 #include "group/topic_regex.h"
 #include "kv/entry.h"
-#include "node/feature_level.h"
 #include "node/service/metadata_view.h"
 #include "node/service/settings.h"
 
@@ -422,13 +421,6 @@ bool members_heartbeat(struct groups *groups, struct group_op *op)
     /* An empty group is about to be unloaded. Until then, it may be deleted or change its kind. */
     if (!view_is_ready(service_metadata(broker)) || (group && group->member_count == 0)) {
         return false;
-    }
-    if (!service_has_feature(broker, FEATURE_LEVEL_QUEUES)) {
-        return service_metadata(broker)->is_current &&
-               refuse_heartbeat(
-                   groups, op, GROUP_UNSUPPORTED,
-                   "this kind of group is not enabled in this cluster yet; upgrade all nodes, "
-                   "and then run 'pyralog cluster upgrade'");
     }
     if (presence.exists &&
         (presence.kind == GROUP_KIND_SHARE) != (heartbeat->kind == GROUP_KIND_SHARE)) {

@@ -104,12 +104,6 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
     ASSERT_STATIC(sizeof *args->assigneds == sizeof *assignment.nodes, "a row is only a node id");
 
     string_copy(args->name, name, sizeof name);
-    if (op->kind == OP_TOPIC_CREATE && strcmp(name, TXN_TOPIC) == 0 &&
-        metadata_image_counts(ctx->meta).feature_level < FEATURE_LEVEL_TRANSACTIONS) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "transactions are not enabled yet: upgrade all nodes, and then run "
-                       "'pyralog cluster upgrade'");
-    }
     /* A coordinator's topic is created when the first client needs it, and has fixed settings. */
     if (op->kind == OP_TOPIC_CREATE && coordinator_is_topic(bytes_of_text(name))) {
         ASSERT_STATIC(TXN_PARTITIONS == OFFSETS_PARTITIONS, "both topics have the same settings");

@@ -2,7 +2,6 @@
 #include "node/controller/forwarder.h"
 
 #include "base/time_units.h"
-#include "metadata/group_config.h"
 #include "node/controller/metadata_manager.h"
 
 enum {
@@ -198,18 +197,6 @@ void forwarder_start(struct broker_shard *broker, struct op *op)
     if (wire_check_limits(&message, &error) != PYR_OK) {
         err_wrap(&error, "the change is too large for one request");
         op_fail(broker, op, &error, (struct node_id){0});
-        return;
-    }
-    const struct peer *controller = broker_find_peer(broker, manager_controller(broker->manager));
-    if (op->kind == OP_CONFIG_ALTER && controller &&
-        controller->version < WIRE_VERSION_CLUSTER_OPS) {
-        op_fail_as(broker, op, STATUS_UNSUPPORTED,
-                   "the controller runs version 0.1.0, which has no cluster settings; upgrade it");
-        return;
-    }
-    if (op->kind == OP_GROUP_CONFIG_ALTER && controller &&
-        controller->version < WIRE_VERSION_QUEUES) {
-        op_fail_as(broker, op, STATUS_UNSUPPORTED, GROUP_CONFIG_DISABLED);
         return;
     }
     while (actions[topic->args.action] != op->kind) {

@@ -80,18 +80,7 @@ void listeners_step(struct metadata_manager *manager)
         return;
     }
     const struct peer *controller = broker_find_peer(broker, manager_controller(manager));
-    bool is_enabled = metadata_image_counts(manager->meta).feature_level >= FEATURE_LEVEL_QUEUES;
-    if (!is_enabled) {
-        health_warn(broker, "listeners_disabled",
-                    "They need feature level 2, and the cluster's is lower.", broker->now_ns);
-    }
-    if (!is_enabled && !manager->has_warned_of_listeners) {
-        manager->has_warned_of_listeners = true;
-        broker_log_warning(
-            broker, "listeners_refused",
-            "clients cannot use network.kafka_listeners yet; upgrade all nodes, and then "
-            "run 'pyralog cluster upgrade'");
-    } else if (is_enabled && controller && controller->version >= WIRE_VERSION_QUEUES) {
+    if (controller) {
         struct wire_message message = {.kind = WIRE_LISTENERS,
                                        .as.listeners = {bytes_of_text(own_listeners(broker))}};
         broker_send(broker, controller->member.node, BROKER_PRIORITY_DATA, &message);
@@ -120,8 +109,7 @@ enum pyr_err listeners_register(struct metadata_manager *manager,
     if (peer) {
         peer->has_sent_listeners = false; /* The text may be outdated by the next time. */
     }
-    if (!is_known || is_registered(ctx->meta, id, text) ||
-        metadata_image_counts(ctx->meta).feature_level < FEATURE_LEVEL_QUEUES) {
+    if (!is_known || is_registered(ctx->meta, id, text)) {
         return PYR_OK;
     }
     struct metadata_record record = {.kind = METADATA_RECORD_LISTENERS,

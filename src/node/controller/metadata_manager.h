@@ -78,7 +78,6 @@ struct metadata_manager {
     struct forwarder forwarder;
     struct node_list node_list;
     uint64_t listeners_ns; /* When this node next compares its listeners with the metadata. */
-    bool has_warned_of_listeners;
 
     /* Controller state. */
     struct op_queue admin_requests; /* Admin requests in arrival order. */

@@ -3,7 +3,6 @@
  * DescribeQuorum, UnregisterBroker and UpdateFeatures. Kafka's clients send them to any node, which
  * relays them to the controller.
  */
-#include "node/feature_level.h"
 #include "protocol/kafka/admin.h"
 #include "quorum/epoch.h"
 
@@ -142,17 +141,19 @@ void kafka_handle_unregister_broker(struct kafka_call *call)
 
 /* -- Features -- */
 
-/* Kafka's features, sorted by the feature level that turns them on. */
+/* Rises whenever the list of features changes. */
+enum { FEATURES_EPOCH = 2 };
+
+/* Kafka's features, which are always turned on. */
 static const struct feature {
     const char *name;
     int16_t version_min;
     int16_t version;
-    enum feature_level level;
 } features[] = {
-    {"transaction.version", 1, 2, FEATURE_LEVEL_TRANSACTIONS},
-    {"group.version", 1, 1, FEATURE_LEVEL_QUEUES},
-    {"share.version", 1, 1, FEATURE_LEVEL_QUEUES},
-    {"metadata.version", 29, 29, FEATURE_LEVEL_QUEUES}, /* Tools show this as the release, 4.2. */
+    {"transaction.version", 1, 2},
+    {"group.version", 1, 1},
+    {"share.version", 1, 1},
+    {"metadata.version", 29, 29}, /* Tools show this as the release, 4.2. */
 };
 
 void kafka_list_features(struct kafka_call *call)
@@ -161,58 +162,44 @@ void kafka_list_features(struct kafka_call *call)
     int64_t *epoch = KAFKA_NEW(call, int64_t, 1);
 
     KAFKA_ROWS(call, response, supported_features, COUNT_OF(features));
-    KAFKA_RESERVE(call, response, finalized_features, COUNT_OF(features));
+    KAFKA_ROWS(call, response, finalized_features, COUNT_OF(features));
     for (size_t index = 0; index < COUNT_OF(features); index++) {
         const struct feature *feature = &features[index];
         const struct bytes name = bytes_of_text(feature->name);
         response->supported_features[index] =
             (struct kafka_supported_feature){name, feature->version_min, feature->version};
-        if (service_has_feature(call->broker, feature->level)) {
-            response->finalized_features[response->finalized_features_count++] =
-                (struct kafka_finalized_feature){name, feature->version, feature->version};
-            *epoch = feature->level;
-        }
+        response->finalized_features[index] =
+            (struct kafka_finalized_feature){name, feature->version, feature->version};
     }
+    *epoch = FEATURES_EPOCH;
     response->finalized_features_epoch = epoch;
-    response->finalized_features_epoch_count = response->finalized_features_count > 0;
+    response->finalized_features_epoch_count = 1;
 }
 
-/* Return the feature that @update turns on, or NULL if it asks for anything else. */
-static const struct feature *find_feature(const struct kafka_feature_update *update)
+/* Return whether @update asks for the version of a feature that is in effect. */
+static bool is_turned_on(const struct kafka_feature_update *update)
 {
     for (size_t index = 0; index < COUNT_OF(features); index++) {
         if (bytes_equal(update->feature, bytes_of_text(features[index].name)) &&
             update->max_version_level == features[index].version) {
-            return &features[index];
+            return true;
         }
     }
-    return NULL;
+    return false;
 }
 
-static void on_upgraded(struct kafka_call *call, struct op *op, void *ctx)
-{
-    (void)ctx;
-    report(KAFKA_OUTCOME(&call->response.update_features), op, KAFKA_INVALID_UPDATE_VERSION);
-    if (op->status != STATUS_OK) {
-        call->response.update_features.results_count = 0;
-    }
-}
-
-static void update_features(struct kafka_call *call)
+void kafka_handle_update_features(struct kafka_call *call)
 {
     const struct kafka_update_features_request *request = &call->request.update_features;
     struct kafka_update_features_response *response = &call->response.update_features;
-    bool rises = false;
 
-    if (!view_is_ready(service_metadata(call->broker))) {
-        kafka_report_missing(call, KAFKA_OUTCOME(response));
+    if (!kafka_check(call, OP_CLUSTER_UPGRADE, (struct bytes){0}, KAFKA_OUTCOME(response))) {
         return;
     }
     KAFKA_RESERVE(call, response, results, request->feature_updates_count);
     for (uint32_t index = 0; index < request->feature_updates_count; index++) {
         const struct kafka_feature_update *update = &request->feature_updates[index];
-        const struct feature *feature = find_feature(update);
-        if (!feature) {
+        if (!is_turned_on(update)) {
             response->error_code = KAFKA_INVALID_UPDATE_VERSION;
             response->error_message = kafka_format(
                 call,
@@ -222,20 +209,6 @@ static void update_features(struct kafka_call *call)
             return;
         }
         response->results[index].feature = update->feature;
-        rises |= !service_has_feature(call->broker, feature->level);
     }
     response->results_count = request->feature_updates_count;
-    if (rises) {
-        struct message_op *upgrade = relayed_op(call, OP_CLUSTER_UPGRADE);
-        upgrade->args.cluster_upgrade.is_dry_run = request->validate_only;
-        kafka_submit(call, &upgrade->op, on_upgraded, NULL);
-    }
-}
-
-void kafka_handle_update_features(struct kafka_call *call)
-{
-    if (kafka_check(call, OP_CLUSTER_UPGRADE, (struct bytes){0},
-                    KAFKA_OUTCOME(&call->response.update_features))) {
-        kafka_await_metadata(call, update_features);
-    }
 }

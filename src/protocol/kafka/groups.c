@@ -112,7 +112,7 @@ static const char *topic_of(struct kafka_call *call)
 {
     int8_t key_type = call->request.find_coordinator.key_type;
 
-    if (key_type == KEY_TYPE_TRANSACTION && !kafka_txn_is_disabled(call)) {
+    if (key_type == KEY_TYPE_TRANSACTION) {
         return TXN_TOPIC;
     }
     return key_type == KEY_TYPE_GROUP ? OFFSETS_TOPIC : NULL;
@@ -165,15 +165,7 @@ static void fill_coordinator(struct kafka_call *call, struct kafka_find_coordina
     const struct cluster_node *node =
         coordinator_of(call, service_metadata(call->broker), topic, result->key);
 
-    if (is_txn && !topic) {
-        /* With these codes, each client gives up at once and shows the message. */
-        result->error_code = kafka_is_librdkafka(call_state_of(call)->session)
-                                 ? KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-                                 : KAFKA_UNSUPPORTED_VERSION;
-        result->error_message =
-            bytes_of_text("transactions are not enabled in this cluster yet; upgrade all nodes, "
-                          "and then run 'pyralog cluster upgrade'");
-    } else if (!topic) {
+    if (!topic) {
         result->error_code = KAFKA_INVALID_REQUEST;
         result->error_message =
             kafka_format(call, "Pyralog has no coordinators for key type %d", key_type);

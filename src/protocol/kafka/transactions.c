@@ -2,21 +2,12 @@
 #include "protocol/kafka/transactions.h"
 
 #include "metadata/topics.h"
-#include "node/feature_level.h"
 #include "protocol/kafka/groups.h"
 #include "protocol/kafka/session.h"
 
 enum { END_TXN_VERSION_V2 = 5, ADD_VERSION_BATCHED = 4 };
 
 /* -- Routing and errors -- */
-
-bool kafka_txn_is_disabled(struct kafka_call *call)
-{
-    const struct metadata_view *view = service_metadata(call->broker);
-
-    return view_is_ready(view) && view->is_current &&
-           !service_has_feature(call->broker, FEATURE_LEVEL_TRANSACTIONS);
-}
 
 struct message_op *kafka_txn_op(struct kafka_call *call,
                                 enum op_kind kind,
@@ -36,8 +27,7 @@ struct message_op *kafka_txn_op(struct kafka_call *call,
         return NULL;
     }
     if (!partition || !view_is_ready(view)) {
-        *ret_error =
-            kafka_txn_is_disabled(call) ? KAFKA_UNSUPPORTED_VERSION : KAFKA_NOT_COORDINATOR;
+        *ret_error = KAFKA_NOT_COORDINATOR;
         return NULL;
     }
     struct message_op *request = KAFKA_NEW(call, struct message_op, 1);

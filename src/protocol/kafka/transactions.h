@@ -9,9 +9,6 @@
 #include "protocol/kafka/call.h"
 #include "wire/txn.h"
 
-/** Return whether this node knows that the cluster's feature level is too low for transactions. */
-bool kafka_txn_is_disabled(struct kafka_call *call);
-
 /** Return a new operation of @kind for the coordinator of the transactional @id, and set @ret_error
  * to KAFKA_NONE. If the request must fail at once, set @ret_error and return NULL. */
 struct message_op *kafka_txn_op(struct kafka_call *call,

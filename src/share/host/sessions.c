@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include "base/checksum.h"
-#include "node/feature_level.h"
 #include "node/internal.h"
 #include "share/host/ops.h"
 
@@ -122,13 +121,6 @@ void share_session_start(struct broker_shard *broker, struct op *op)
     struct share_sessions *sessions = &broker->service.share_sessions;
     uint64_t bytes_before = sessions->map.bytes;
 
-    /* The error is retriable, because this node may just be late to learn of the upgrade. */
-    if (!service_has_feature(broker, FEATURE_LEVEL_QUEUES)) {
-        op_fail_as(broker, op, STATUS_BUSY,
-                   "share groups are not enabled yet: upgrade all nodes, and then run "
-                   "'pyralog cluster upgrade'");
-        return;
-    }
     enum status status = update_session(sessions, request);
     sessions->user_bytes[request->account] += sessions->map.bytes - bytes_before;
     request->first = (uint32_t)prng_below(&broker->prng, MAX(request->slots.count, 1));

@@ -13,7 +13,6 @@
 #include "group/host/coordinator.h"
 #include "group/share_record.h"
 #include "metadata/topics.h"
-#include "node/feature_level.h"
 #include "node/service/metadata_view.h"
 #include "share/host/leader.h"
 
@@ -259,10 +258,6 @@ bool groups_share_alter(struct groups *groups, struct group_op *op)
     bool is_reset = op->op.kind == OP_SHARE_RESET;
     int64_t end = log_end(groups);
 
-    if (!service_has_feature(broker, FEATURE_LEVEL_QUEUES)) {
-        return view_is_ready(service_metadata(broker)) &&
-               answer(groups, op, STATUS_GROUP_UNSUPPORTED);
-    }
     if (offsets_end(groups->offsets) < MAX(groups->barrier_end, groups->growth_end) ||
         (group.is_saving && group.member_count == 0)) {
         return false;

@@ -6,7 +6,6 @@
 #include "base/checksum.h"
 #include "base/mutant.h"
 #include "base/time_units.h"
-#include "node/feature_level.h"
 #include "node/internal.h"
 #include "node/peer/leader_call.h"
 #include "node/service/produce.h"
@@ -112,17 +111,11 @@ static void complete(struct hosted_partition *hosted, struct op *op, enum status
     op_complete(hosted->broker, op, status);
 }
 
-/* Check that @op may write for a transaction here and now. */
-static enum status check_ready(struct hosted_partition *hosted, struct op *op)
+/* Check that this replica may write for a transaction now. */
+static enum status check_ready(struct hosted_partition *hosted)
 {
     if (!is_leader(hosted)) {
         return STATUS_NOT_LEADER;
-    }
-    if (!service_has_feature(hosted->broker, FEATURE_LEVEL_TRANSACTIONS)) {
-        /* The client has been to a coordinator, so this node's metadata probably lags. */
-        op->message = "this node does not allow transactions yet; retry, or run 'pyralog cluster "
-                      "upgrade' if the cluster was upgraded";
-        return STATUS_BUSY;
     }
     return require_txns(hosted) ? STATUS_OK : STATUS_NO_MEMORY;
 }
@@ -391,7 +384,7 @@ void txn_verify(struct hosted_partition *hosted,
 {
     bool is_valid = write->id.count > 0 && write->id.count <= WIRE_TXN_ID_BYTES_MAX &&
                     write->producer_id >= 0 && write->producer_epoch >= 0;
-    enum status status = is_valid ? check_ready(hosted, op) : STATUS_TXN_WRONG_PRODUCER;
+    enum status status = is_valid ? check_ready(hosted) : STATUS_TXN_WRONG_PRODUCER;
     if (status != STATUS_OK) {
         complete(hosted, op, status);
         return;
@@ -470,7 +463,7 @@ static enum status check_marker(struct hosted_partition *hosted, struct op *op)
         op->message = "a client may only abort a transaction, and must not give its number";
         return STATUS_INVALID_REQUEST;
     }
-    return check_ready(hosted, op);
+    return check_ready(hosted);
 }
 
 void txn_marker_start(struct hosted_partition *hosted, struct op *op)

@@ -13,18 +13,6 @@
 
 static const struct cluster_config unset;
 
-static struct fixture *cluster_at(enum feature_level level)
-{
-    struct fixture *cluster = fixture_create(1, 1, 0);
-    const struct controller_ctx ctx = fixture_controller_ctx(cluster);
-    const struct cluster_identity self = {.id = {{1}}, .name = "test", .feature_level = level};
-    struct controller_result result;
-
-    CHECK_INT(cluster_bootstrap(&ctx, &self, &result, NULL), PYR_OK);
-    CHECK(fixture_commit(cluster, &result));
-    return cluster;
-}
-
 /* Set @name, or unset it if @value is NULL. If @name is NULL, unset everything. */
 static enum pyr_err set(struct fixture *cluster,
                         const char *group,
@@ -51,7 +39,7 @@ static struct group_config get(const struct fixture *cluster, const char *group)
 
 TEST(group_config, changes_affect_one_setting_of_one_group)
 {
-    struct fixture *cluster = cluster_at(FEATURE_LEVEL_QUEUES);
+    struct fixture *cluster = fixture_create(1, 1, 0);
 
     CHECK_INT(set(cluster, "g", LOCK, "2000"), PYR_OK);
     CHECK_INT(set(cluster, "g", GROUP_CONFIG_DEAD_LETTER_TOPIC, "failed"), PYR_OK);
@@ -73,7 +61,7 @@ TEST(group_config, changes_affect_one_setting_of_one_group)
 
 TEST(group_config, every_default_is_a_valid_value)
 {
-    struct fixture *cluster = cluster_at(FEATURE_LEVEL_QUEUES);
+    struct fixture *cluster = fixture_create(1, 1, 0);
     const struct group_config before = get(cluster, "g");
 
     for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
@@ -100,7 +88,7 @@ TEST(group_config, durations_follow_iso_8601)
                                           "PT1.2.3S",
                                           "1H",
                                           "P99999999999999999999D"};
-    struct fixture *cluster = cluster_at(FEATURE_LEVEL_QUEUES);
+    struct fixture *cluster = fixture_create(1, 1, 0);
     char text[64];
 
     CHECK_INT(set(cluster, "g", RESET, "by_duration:P1DT2H3M4.5S"), PYR_OK);
@@ -118,7 +106,7 @@ TEST(group_config, durations_follow_iso_8601)
 
 TEST(group_config, the_number_of_groups_is_limited)
 {
-    struct fixture *cluster = cluster_at(FEATURE_LEVEL_QUEUES);
+    struct fixture *cluster = fixture_create(1, 1, 0);
     char name[16];
 
     for (int index = 0; index < WIRE_GROUP_CONFIGS_MAX; index++) {
@@ -129,13 +117,5 @@ TEST(group_config, the_number_of_groups_is_limited)
     CHECK_INT(set(cluster, "7", LOCK, "2000"), PYR_OK);
     CHECK_INT(set(cluster, "7", LOCK, NULL), PYR_OK);
     CHECK_INT(set(cluster, "g", LOCK, "1000"), PYR_OK);
-    fixture_destroy(cluster);
-}
-
-TEST(group_config, settings_need_the_feature_level)
-{
-    struct fixture *cluster = cluster_at(FEATURE_LEVEL_TRANSACTIONS);
-
-    CHECK_INT(set(cluster, "g", LOCK, "1000"), PYR_ERR_UNSUPPORTED);
     fixture_destroy(cluster);
 }

@@ -113,8 +113,8 @@ TEST(topic_config, accepts_the_values_that_it_reports)
 
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         CHECK_TEXT(topic_config_value(&test.topic, key).text, values[key].text);
-        /* This cluster's feature level is too low to store the newer settings. */
-        CHECK_INT(topic_config_override(&test.topic, key) != NULL, key < TOPIC_CONFIG_DEAD_LETTERS);
+        CHECK_INT(topic_config_override(&test.topic, key) != NULL,
+                  key <= TOPIC_CONFIG_MIGRATION_SOURCE);
     }
     CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_MS), 0);
     CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_SEGMENT_MS), 0);
@@ -122,7 +122,7 @@ TEST(topic_config, accepts_the_values_that_it_reports)
     CHECK_INT(test.topic.initial_rules.voter_count, 0);
     all.configs.count = 0;
     CHECK_INT(alter(&test, all), PYR_OK);
-    CHECK_INT(test.topic.overrides.bytes, 0);
+    CHECK_INT(test.topic.overrides.bytes, 2); /* The empty pyralog.migration.source stays. */
     fixture_destroy(test.fixture);
 }
 
@@ -360,26 +360,12 @@ static enum pyr_err resize(struct config_case *test, int32_t count)
 #define CHECK_REFUSED(test, item, text) \
     CHECK(change(test, item) == PYR_ERR_INVALID && strstr((test)->error.message, text))
 
-static void allow_tiering(struct config_case *test)
-{
-    static struct controller_result result;
-    const struct cluster_identity self = {.id = {{1}},
-                                          .name = "test",
-                                          .feature_level = FEATURE_LEVEL_TIERING};
-    CHECK_INT(cluster_bootstrap(&test->ctx, &self, &result, NULL), PYR_OK);
-    CHECK(fixture_commit(test->fixture, &result));
-    test->ctx.has_store = true;
-}
-
 TEST(topic_config, turns_tiering_on_and_off)
 {
     static struct config_case test;
     const struct wire_config_change on = set("remote.storage.enable", "true");
     case_begin(&test);
     CHECK_INT(create(&test, (struct cluster_create_request){0}), PYR_OK);
-    CHECK_REFUSED(&test, on, "cluster upgrade");
-    allow_tiering(&test);
-    test.ctx.has_store = false;
     CHECK_REFUSED(&test, on, "storage.remote.url");
     test.ctx.has_store = true;
     CHECK_INT(change(&test, on), PYR_OK);
@@ -406,7 +392,7 @@ TEST(topic_config, ignores_tiering_that_an_old_version_stored)
     static struct metadata_record record = {.kind = METADATA_RECORD_TOPIC};
     const struct wire_config_change on = set("remote.storage.enable", "true");
     case_begin(&test);
-    allow_tiering(&test);
+    test.ctx.has_store = true;
     CHECK_INT(create(&test, (struct cluster_create_request){.configs = {&on, 1, false}}), PYR_OK);
     record.as.topic = test.topic;
     record.as.topic.overrides.bytes = 1 + sizeof "true"; /* Without the phase. */
@@ -432,7 +418,7 @@ TEST(topic_config, attaches_a_topic_once_and_keeps_its_tombstone)
     const struct cluster_create_request creation = {.configs = {items, 2, false}};
     const struct cluster_topic_selector selector = {.name = "orders"};
     case_begin(&test);
-    allow_tiering(&test);
+    test.ctx.has_store = true;
     for (size_t index = 0; index < COUNT_OF(invalid); index++) {
         items[1] = set("pyralog.remote.source", invalid[index]);
         CHECK_INT(create(&test, creation), PYR_ERR_INVALID);
@@ -457,9 +443,6 @@ TEST(topic_config, holds_for_resized_partitions)
 {
     static struct config_case test;
     static struct controller_result result;
-    const struct cluster_identity self = {.id = {{1}},
-                                          .name = "test",
-                                          .feature_level = FEATURE_LEVEL_QUEUES};
     struct wire_settings fields = {.replication_factor = 3, .write_quorum = 2};
     const struct cluster_alter_request same = {.replication_factor = 3, .fields = &fields};
     const struct cluster_alter_request shrink_all = {
@@ -468,8 +451,6 @@ TEST(topic_config, holds_for_resized_partitions)
                        .partition_count = 2,
                        .replica_count = 1}};
     case_begin(&test);
-    CHECK_INT(cluster_bootstrap(&test.ctx, &self, &result, NULL), PYR_OK);
-    CHECK(fixture_commit(test.fixture, &result));
     CHECK_INT(create(&test, (struct cluster_create_request){.partition_count = 2}), PYR_OK);
 
     CHECK_INT(change(&test, set("min.insync.replicas", "2")), PYR_OK);

@@ -313,22 +313,18 @@ static int32_t epoch_in_round(const void *round, const struct log_id *log)
 TEST(cluster_topic_delete, passes_the_epochs_to_the_next_topic)
 {
     static const struct {
-        enum feature_level level;
         int32_t round;
         int purges;
         int32_t floor;
     } steps[] = {
-        {FEATURE_LEVEL_TRANSACTIONS, 5, 0, 0},
-        {FEATURE_LEVEL_QUEUES, 5, 0, 6},
-        {FEATURE_LEVEL_QUEUES, 20, 1, 21}, /* An older topic is purged after this deletion. */
-        {FEATURE_LEVEL_QUEUES, 0, 3, 23},  /* No epoch is known, and all topics are purged. */
-        {FEATURE_LEVEL_QUEUES, TOPIC_ROUND_FLOOR_MAX, 0, 0},
+        {5, 0, 6},
+        {20, 1, 21}, /* An older topic is purged after this deletion. */
+        {0, 2, 23},  /* No epoch is known, and all topics are purged. */
+        {TOPIC_ROUND_FLOOR_MAX, 0, 0},
     };
     static struct controller_result result;
     struct fixture *fixture = fixture_create(1, 3, 0);
     const struct cluster_topic_selector orders = {.name = "orders"};
-    struct metadata_record record = {.kind = METADATA_RECORD_CLUSTER,
-                                     .as.self = {.id = {{1}}, .name = "test"}};
     struct cluster_topic topic;
     CHECK_INT(fixture_create_topic(fixture, "orders", 3, 0, &topic), PYR_OK);
 
@@ -336,9 +332,6 @@ TEST(cluster_topic_delete, passes_the_epochs_to_the_next_topic)
         struct controller_ctx ctx = fixture_controller_ctx(fixture);
         ctx.leader_epoch = epoch_in_round;
         ctx.leaders = &steps[index].round;
-        record.as.self.feature_level = steps[index].level;
-        CHECK_INT(cluster_write_record(&ctx, &record, &result, NULL), PYR_OK);
-        CHECK(fixture_commit(fixture, &result));
         CHECK_INT(cluster_topic_delete(&ctx, &orders, &result, NULL), PYR_OK);
         CHECK(fixture_commit(fixture, &result));
         ctx.now_ms = metadata_image_time_ms(fixture->meta);
@@ -349,7 +342,7 @@ TEST(cluster_topic_delete, passes_the_epochs_to_the_next_topic)
         CHECK_INT(fixture_create_topic(fixture, "orders", 3, 0, &topic), PYR_OK);
         CHECK_INT(topic.round_floor, steps[index].floor);
     }
-    CHECK_INT(metadata_image_counts(fixture->meta).topics_purged, 4);
+    CHECK_INT(metadata_image_counts(fixture->meta).topics_purged, 3);
     fixture_destroy(fixture);
 }
 
@@ -359,13 +352,8 @@ TEST(cluster_topic_delete, gives_each_deletion_of_a_name_a_higher_floor)
     static struct controller_result result;
     struct fixture *fixture = fixture_create(1, 3, 0);
     const struct controller_ctx ctx = fixture_controller_ctx(fixture);
-    const struct metadata_record record = {
-        .kind = METADATA_RECORD_CLUSTER,
-        .as.self = {.id = {{1}}, .name = "test", .feature_level = FEATURE_LEVEL_QUEUES}};
     struct cluster_topic first;
     struct cluster_topic second;
-    CHECK_INT(cluster_write_record(&ctx, &record, &result, NULL), PYR_OK);
-    CHECK(fixture_commit(fixture, &result));
     CHECK_INT(fixture_create_topic(fixture, "orders", 3, 0, &first), PYR_OK);
     CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 1), PYR_OK);
     CHECK_INT(fixture_create_topic(fixture, "orders", 3, 0, &second), PYR_OK);
