@@ -347,7 +347,7 @@ static void resolve_voters(struct view *view)
     uint32_t count = 0;
     for (uint32_t index = 0; index < view->meta->all_replica_count; index++) {
         struct view_replica replica = replicas[index];
-        /* Version 0.1.0 does not report the voters. It chooses the nodes with the lowest IDs. */
+        /* If no node has reported the voters, assume the nodes with the lowest IDs. */
         if (replica.is_voter || (view->voter_count == 0 && index < METADATA_VOTERS_MAX)) {
             /* The vote of a learner belongs to its previous disk. */
             replica.status.is_joining |= replica.status.is_learner;

@@ -146,17 +146,6 @@ MUST_CHECK enum pyr_err client_topic_await_leaders(struct client *client,
                                                    const char *name,
                                                    struct pyr_error *reterr);
 
-/** Learn the controller's version by asking it about the topic @name, which need not exist. */
-MUST_CHECK enum pyr_err client_probe_controller(struct client *client,
-                                                const char *name,
-                                                struct pyr_error *reterr);
-
-/** Return the lowest protocol version of the nodes that have answered a handshake. */
-uint32_t client_oldest_version(struct client *client);
-
-/** Return false if the leader of @partition is known to be too old for Kafka transactions. */
-bool client_may_have_transactions(struct client *client, const struct client_partition *partition);
-
 /** Release @topic (NULL does nothing). No call on it may be in flight. */
 void client_topic_close(struct client *client, struct client_topic *topic);
 

@@ -335,30 +335,6 @@ void links_on_closed(struct client *client, uint64_t connection)
     }
 }
 
-uint32_t client_oldest_version(struct client *client)
-{
-    uint32_t version = WIRE_VERSION;
-
-    client_lock(client);
-    for (uint32_t index = 0; index < client->node_count; index++) {
-        if (client->nodes[index]->version > 0) {
-            version = MIN(version, client->nodes[index]->version);
-        }
-    }
-    client_unlock(client);
-    return version;
-}
-
-bool client_may_have_transactions(struct client *client, const struct client_partition *partition)
-{
-    client_lock(client);
-    const struct client_node *node =
-        partition->leader > 0 ? node_find(client, partition->leader) : NULL;
-    bool is_old = node && node->version > 0 && node->version < WIRE_VERSION_TRANSACTIONS;
-    client_unlock(client);
-    return !is_old;
-}
-
 enum pyr_err links_check_addresses(const struct client *client, struct pyr_error *reterr)
 {
     const struct client_node *wrong = NULL;
@@ -401,26 +377,6 @@ void links_on_response(struct client *client, struct client_link *link, uint64_t
     }
 }
 
-/* Fail the fetches that the node of @connection is too old for. A retry would only make it close
- * the next connection too. */
-static void fail_new_fetches(struct client *client,
-                             uint64_t connection,
-                             const struct pyr_error *error)
-{
-    for (uint32_t index = 0; index < client->slots_used; index++) {
-        struct client_call *call = client->slots[index].call;
-        struct frame frame;
-        if (call && call->state == CALL_SENT && call->connection == connection &&
-            frame_open((struct bytes){call->frame->data, call->frame->count}, &frame, NULL) ==
-                PYR_OK &&
-            frame.header.kind == WIRE_FETCH && frame.header.version >= WIRE_VERSION_TRANSACTIONS) {
-            call->error = *error;
-            call->is_outcome_unknown = false;
-            call_end_later(client, call);
-        }
-    }
-}
-
 static void on_handshake(struct client *client,
                          struct connection_id connection,
                          const struct wire_client_hello_response *response)
@@ -434,9 +390,6 @@ static void on_handshake(struct client *client,
                       (int)response->message.count, (const char *)response->message.data);
         client->last_error = error;
         client->was_rejected = true;
-        if (error.code == PYR_ERR_VERSION) {
-            fail_new_fetches(client, connection.value, &error);
-        }
         /* Delay reconnecting. If the node has never completed a handshake (version 0),
          * links_on_closed() adds the delay instead. */
         if (link && node->version > 0) {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Fetches a list of topics or offsets in pages. The whole list is requested first, because that
- * gives a consistent result, and because nodes of release 0.1.0 cannot send pages.
+ * gives a consistent result.
  */
 #include <string.h>
 

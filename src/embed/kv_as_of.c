@@ -161,12 +161,10 @@ static enum pyr_err replay_served(struct pyr_kv *view,
                                   struct pyr_error *reterr)
 {
     const struct served_table *table = view->base->served;
-    bool has_transactions = client_may_have_transactions(
-        table->client->client, table->partitions[replay->partition].route);
     const struct client_reader_options options = {.partition =
                                                       table->partitions[replay->partition].route,
                                                   .offset_end = replay->version,
-                                                  .reads_uncommitted = has_transactions};
+                                                  .reads_uncommitted = true};
     struct client_reader *reader = NULL;
     enum pyr_err err = client_reader_open(table->client->client, &options, &reader, reterr);
     while (err == PYR_OK && client_reader_offset(reader) < replay->version) {
@@ -212,11 +210,9 @@ static enum pyr_err find_served_end(const struct served_table *table,
                                     struct pyr_error *reterr)
 {
     struct client *client = table->client->client;
-    bool has_transactions =
-        client_may_have_transactions(client, table->partitions[partition].route);
     return client_find_offset(client, table->partitions[partition].route,
-                              client_position_for(CLIENT_POSITION_END, has_transactions), 0,
-                              &log->visible_end, reterr);
+                              client_position_for(CLIENT_POSITION_END, true), 0, &log->visible_end,
+                              reterr);
 }
 
 /* Fill the empty @view. Fail if the log lacks a record that the requested version needs. */

@@ -177,7 +177,7 @@ enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
     struct placement *placement = NULL;
     ASSERT(topic->state == CLUSTER_TOPIC_ACTIVE);
     enum pyr_err err = PYR_OK;
-    if ((uint32_t)most > cluster_active_node_count(ctx->meta) && !ctx->has_old_nodes) {
+    if ((uint32_t)most > cluster_active_node_count(ctx->meta)) {
         most = count;
     }
     if (assignment->partition_count > 0) {

@@ -149,15 +149,6 @@ enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr
     return PYR_OK;
 }
 
-/* A leader of version 0.1.0 enforces min.insync.replicas only through the write quorum. */
-static void raise_quorum_for_old_nodes(const struct controller_ctx *ctx,
-                                       struct cluster_topic *topic)
-{
-    if (ctx->has_old_nodes && topic->rules.write_quorum < topic_config_quorum_min(topic)) {
-        topic->rules.write_quorum = topic_config_quorum_min(topic);
-    }
-}
-
 /* Apply @edit, whose `defaults` and `has_store` this function supplies, to @topic. */
 static enum pyr_err configure(const struct controller_ctx *ctx,
                               struct cluster_topic *topic,
@@ -304,7 +295,6 @@ static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
     }
     TRY(check_new_topic(ctx, &topic, reterr));
     TRY(configure(ctx, &topic, edit, reterr));
-    raise_quorum_for_old_nodes(ctx, &topic);
     /* An attached topic keeps its id, which is part of its keys in the object store. */
     const struct topic_source source = topic_source(&topic);
     topic.id = source.generation > 0 ? source.id : generate_topic_id(ctx);
@@ -482,7 +472,6 @@ static enum pyr_err alter_topic(const struct controller_ctx *ctx,
     }
     TRY(configure(ctx, &topic, edit, reterr));
     if (topic_config_quorum_min(before) <= before->rules.write_quorum) {
-        raise_quorum_for_old_nodes(ctx, &topic);
     }
     bool is_same = topic.rules.voter_count == before->rules.voter_count &&
                    topic.rules.write_quorum == before->rules.write_quorum &&

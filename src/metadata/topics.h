@@ -54,7 +54,6 @@ struct controller_ctx {
     int32_t scatter_width;
     /* Nodes that are not responding. EPOCH_NODES elements, indexed by node id; may be NULL. */
     const bool *is_unresponsive;
-    bool has_old_nodes; /* Some node runs version 0.1.0, or its version is unknown. */
     /* Returns the last known leader epoch of @log, or EPOCH_NONE. May be NULL. */
     int32_t (*leader_epoch)(const void *leaders, const struct log_id *log);
     const void *leaders;

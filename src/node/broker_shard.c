@@ -272,9 +272,6 @@ static void on_manager_message(struct metadata_manager *manager, const struct wi
     case WIRE_LISTENERS:
         listeners_on_message(manager, message);
         break;
-    case WIRE_PRODUCER_BLOCK:
-        producer_ids_request(manager, message->sender.node, message->as.producer_block.nonce);
-        break;
     default: /* Ignore unknown kinds, which a newer version may send. */
         break;
     }

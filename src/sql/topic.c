@@ -171,8 +171,7 @@ static enum pyr_err start_partition(struct sql_cursor *cursor, struct pyr_error 
     TRY(find_offsets(cursor->vtab, number, scan->bounds, &offsets, reterr));
     struct client *client = cursor->vtab->catalog->client->client;
     int64_t local = 0;
-    if (cursor->skips_remote && offsets.first <= offsets.last &&
-        client_oldest_version(client) >= WIRE_VERSION_TIERING) {
+    if (cursor->skips_remote && offsets.first <= offsets.last) {
         TRY(client_find_offset(
             client, client_topic_partition(client, cursor->vtab->topic, (uint32_t)number),
             CLIENT_POSITION_DISK_START, 0, &local, reterr));
@@ -220,8 +219,7 @@ static enum pyr_err find_time_end(struct sql_cursor *cursor, struct pyr_error *r
         client_topic_partition(client, cursor->vtab->topic, (uint32_t)cursor->integers[PARTITION]);
     int64_t rows = scan->offset_last - cursor->integers[OFFSET];
     int64_t end = INT64_MAX;
-    bool can_ask = catalog->level != PYR_LEVEL_LOCAL &&
-                   client_oldest_version(client) >= WIRE_VERSION_CLUSTER_OPS;
+    bool can_ask = catalog->level != PYR_LEVEL_LOCAL;
 
     scan->has_time_end = true;
     scan->is_unbounded = false;

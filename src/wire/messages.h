@@ -67,23 +67,6 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 #define WIRE_VERSION_MIN 9
 #define WIRE_VERSION     10
 
-/* The versions from which METADATA lists all of a topic's settings by name, and TOPIC_CREATE
- * accepts them. Clients of 0.1.0 send both requests in version 4. */
-#define WIRE_VERSION_TOPIC_SETTINGS 5
-#define WIRE_VERSION_CREATE_CONFIGS 6
-
-/* The version that added the rate of PARTITION_MOVE and the address change of NODE_ADD. */
-#define WIRE_VERSION_CLUSTER_OPS 6
-
-/* The version that added transactions, feature levels and LEADER_CALL. */
-#define WIRE_VERSION_TRANSACTIONS 7
-
-/* The version that added KIP-848 groups, share groups and named listeners. */
-#define WIRE_VERSION_QUEUES 8
-
-/* The version that added tiered storage. */
-#define WIRE_VERSION_TIERING 9
-
 /* The first version in which a forwarded change names its author. */
 #define WIRE_VERSION_AUTHORS 10
 

@@ -108,35 +108,6 @@ bool topic_field_decode(const struct wire_settings *fields,
     return true;
 }
 
-enum pyr_err topic_fields_downgrade(struct wire_topic_create *create, struct pyr_error *reterr)
-{
-    for (uint32_t index = 0; index < create->config_count; index++) {
-        const struct wire_config_change *change = &create->configs[index];
-        enum topic_config key = topic_config_find(change->name);
-        int64_t number = 0;
-        if (change->action == TOPIC_CONFIG_ACTION_DELETE) {
-            continue;
-        }
-        if (key == TOPIC_CONFIG_COUNT || !rows[key].name) {
-            return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                           "a node of version 0.1.0 cannot create a topic with '%.80s'; create the "
-                           "topic first, and then alter it",
-                           topic_config_text(change->name).text);
-        }
-        TRY(topic_config_parse(key, topic_config_text(change->value).text, &number, reterr));
-        topic_field_encode(&create->settings, key, number, change->value);
-        if (is_retention(key) && number == 0) {
-            topic_field_put(&create->settings, key, PYR_FOREVER);
-        }
-    }
-    /* The node would ignore the other table fields without this one. */
-    if (create->settings.table == WIRE_TABLE_UNCHANGED) {
-        create->settings.table = WIRE_TABLE_OFF;
-    }
-    create->config_count = 0;
-    return PYR_OK;
-}
-
 static struct topic_setting read_setting(const struct wire_topic *topic, enum topic_config key)
 {
     const struct topic_config_info *info = topic_config_info(key);

@@ -2,9 +2,9 @@
 /*
  * Converts between topic settings and struct wire_settings.
  *
- * Version 0.1.0 had a typed field for each of the most common settings. Its messages, its backups,
- * its JSON and struct pyr_topic_options still have these fields, and all convert here. The list is
- * closed: a new setting travels only as a name and a text.
+ * Each of the most common settings has a typed field in messages, backups, JSON and struct
+ * pyr_topic_options, and all of them convert here. The list is closed: a new setting travels only
+ * as a name and a text.
  *
  * Threads: pure functions.
  */
@@ -34,11 +34,6 @@ bool topic_field_decode(const struct wire_settings *fields,
                         enum topic_config key,
                         bool is_creation,
                         struct topic_config_value *ret_value);
-
-/** Move the `configs` of @create into its fields, for a node of version 0.1.0. PYR_ERR_UNSUPPORTED:
- * a setting has no field. PYR_ERR_INVALID: a value is invalid. */
-MUST_CHECK enum pyr_err topic_fields_downgrade(struct wire_topic_create *create,
-                                               struct pyr_error *reterr);
 
 /* One setting of a topic, as clients show it. */
 struct topic_setting {

@@ -612,7 +612,7 @@ static enum pyr_err copy_group_configs(struct backup *backup, struct pyr_error *
         manifest_set(group, name, cJSON_CreateString(value));
     }
     client_call_release(backup->session->client, &call);
-    return err == PYR_ERR_UNSUPPORTED ? PYR_OK : err; /* Older nodes have no group settings. */
+    return err;
 }
 
 /* Start the manifest of a new backup, in a directory that has no other files. */

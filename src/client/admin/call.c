@@ -70,40 +70,6 @@ static enum pyr_err send_to_coordinator(struct client *client,
     return err;
 }
 
-enum pyr_err client_probe_controller(struct client *client,
-                                     const char *name,
-                                     struct pyr_error *reterr)
-{
-    struct wire_topic_name row = {bytes_of_text(name)};
-    struct wire_message probe = {.kind = WIRE_METADATA,
-                                 .as.metadata = {.topics = &row, .topic_count = 1}};
-    struct client_call call = {.target = CLIENT_CONTROLLER,
-                               .needs_controller = true,
-                               .is_idempotent = true};
-    enum pyr_err err = client_call_sync(client, &call, &probe, NULL, reterr);
-    client_call_release(client, &call);
-    return err;
-}
-
-/* A node closes the connection if it gets a kind of request that it does not know. */
-static enum pyr_err check_version(struct client *client,
-                                  const struct wire_op *op,
-                                  struct pyr_error *reterr)
-{
-    uint32_t since = wire_kind_row(op->request)->since;
-
-    if ((op->target != WIRE_TO_CONTROLLER && op->request != WIRE_SHARE_RESET) ||
-        since < WIRE_VERSION_CLUSTER_OPS) {
-        return PYR_OK;
-    }
-    TRY(client_probe_controller(client, "__offsets", reterr));
-    if (client_oldest_version(client) < since) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "a node is too old for the operation %s; upgrade all nodes first", op->name);
-    }
-    return PYR_OK;
-}
-
 enum pyr_err client_run(struct client *client,
                         const struct client_route *route,
                         struct wire_message *message,
@@ -127,7 +93,6 @@ enum pyr_err client_run(struct client *client,
                                  .node = to.node,
                                  .is_idempotent = to.node.value == 0,
                                  .deadline_ns = client_deadline_ns(client, to.timeout_ms)};
-    TRY(check_version(client, op, reterr));
     if (op->target == WIRE_TO_COORDINATOR && group && !to.partition) {
         err = send_to_coordinator(client, *group, message, call, reterr);
     } else {

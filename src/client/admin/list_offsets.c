@@ -6,7 +6,7 @@
  * Any replica can answer a FIND_OFFSET request, so the high watermark in the response may be stale.
  * To get the current one, the client asks the leader to fetch from offset INT64_MAX. That fails
  * with an out-of-range error, which carries the last stable offset or, if the fetch asks for 0
- * bytes, the high watermark. Unlike `reads_uncommitted`, that also works with older nodes.
+ * bytes, the high watermark.
  */
 #include "client/consumer/fetcher.h"
 #include "client/internal.h"

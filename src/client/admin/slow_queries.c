@@ -12,8 +12,7 @@ void client_report_query(struct pyr_client *client, const struct pyr_sql_profile
     struct wire_message report = {.kind = WIRE_QUERY_LOG,
                                   .as.query_log = {.reports = &row, .report_count = 1}};
 
-    if (api_check_fork(client, NULL) == PYR_OK &&
-        client_oldest_version(client->client) >= WIRE_VERSION_CLUSTER_OPS) {
+    if (api_check_fork(client, NULL) == PYR_OK) {
         struct client_call call = {.target = CLIENT_ANY,
                                    .deadline_ns = client_deadline_ns(client->client, REPORT_MS)};
         enum pyr_err ignored = client_call_sync(client->client, &call, &report, NULL, NULL);
@@ -33,17 +32,9 @@ static enum pyr_err read_node(struct client *client,
                               struct pyr_error *reterr)
 {
     const struct client_route route = {.node = {node}, .timeout_ms = READ_MS};
-    struct wire_message message = {.kind = WIRE_ACCESS_LIST,
-                                   .as.access_list = {.only_caller = true}};
+    struct wire_message message = {.kind = WIRE_QUERY_LOG, .as.query_log = {.report_count = 0}};
     struct client_call call;
 
-    /* Learn the node's version first: an old node closes the connection on an unknown request. */
-    TRY(client_run(client, &route, &message, NULL, reterr));
-    if (client_oldest_version(client) < WIRE_VERSION_CLUSTER_OPS) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "a node is too old to log slow queries; upgrade all nodes first");
-    }
-    message = (struct wire_message){.kind = WIRE_QUERY_LOG, .as.query_log = {.report_count = 0}};
     enum pyr_err err = client_run(client, &route, &message, &call, reterr);
     const struct wire_query_log_response *response = &call.response.as.query_log_response;
     for (uint32_t index = 0; err == PYR_OK && index < response->profile_count; index++) {
@@ -72,7 +63,7 @@ enum pyr_err pyr_sql_cluster_top(struct pyr_client *client,
     for (size_t index = 0; index < cluster->node_count && err == PYR_OK; index++) {
         err = read_node(client->client, cluster->nodes[index].id, log, reterr);
         missing += err != PYR_OK;
-        err = err == PYR_ERR_UNSUPPORTED || missing == cluster->node_count ? err : PYR_OK;
+        err = missing == cluster->node_count ? err : PYR_OK;
     }
     if (err == PYR_OK) {
         query_log_top(log, ret_top);

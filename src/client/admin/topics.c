@@ -251,12 +251,6 @@ enum pyr_err client_topic_create(struct client *client,
                             .config_count = change->config_count}};
 
     TRY(api_check_topic(change->name, reterr));
-    if (change->config_count > 0) {
-        TRY(client_probe_controller(client, change->name, reterr));
-        if (client_oldest_version(client) < WIRE_VERSION_CREATE_CONFIGS) {
-            TRY(topic_fields_downgrade(&message.as.topic_create, reterr));
-        }
-    }
     enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
     if (err != PYR_OK && !(err == PYR_ERR_EXISTS && change->may_exist)) {
         return err;
@@ -355,14 +349,9 @@ static enum pyr_err request_alter(struct client *client,
         fields->replication_factor = change->replication_factor;
         fields->write_quorum = fields->read_quorum = 0;
     }
-    /* If only `configs` added `delete` to the cleanup policy, a node of 0.1.0 would also activate
-     * retention limits that the request does not name. */
     for (uint32_t index = 0; index < change->config_count; index++) {
-        enum topic_config key = topic_config_find(change->configs[index].name);
-        sets_indexes |= key == TOPIC_CONFIG_TABLE_INDEXES;
-        if (key == TOPIC_CONFIG_CLEANUP) {
-            fields->cleanup_policy = PYR_CLEANUP_DELETE;
-        }
+        sets_indexes |=
+            topic_config_find(change->configs[index].name) == TOPIC_CONFIG_TABLE_INDEXES;
     }
     TRY(client_run(client, NULL, &message, NULL, reterr));
     if (change->partition_count > topic->partition_count) {

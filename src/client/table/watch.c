@@ -272,9 +272,7 @@ static void batch_finish(struct served_watch *watch)
     struct watched_partition *state = &watch->partitions[batch->partition];
 
     if (batch->is_partition_end && !state->is_unfiltered &&
-        batch->offset_next >= state->filtered_end &&
-        client_may_have_transactions(watch->table->client->client,
-                                     watch->table->partitions[batch->partition].route)) {
+        batch->offset_next >= state->filtered_end) {
         (void)drop_held(watch, state, batch->offset_next);
         state->is_unfiltered = true;
         state->read_end = batch->offset_next;

@@ -57,12 +57,10 @@ static int32_t leader_epoch(const void *broker, const struct log_id *log)
 static struct controller_ctx make_context(struct metadata_manager *manager)
 {
     struct cluster_node node = {0};
-    bool has_old_nodes = false;
     while (metadata_image_next_node(manager->meta, &node)) {
         const struct peer *peer = broker_find_peer(manager->broker, node.id);
         bool is_self = node_id_equal(node.id, manager->broker->node->self.node);
         manager->is_unreachable[node.id.value] = !is_self && !(peer && peer_is_alive(peer));
-        has_old_nodes |= !is_self && (!peer || peer->version < WIRE_VERSION_CLUSTER_OPS);
     }
 
     return (struct controller_ctx){
@@ -70,7 +68,6 @@ static struct controller_ctx make_context(struct metadata_manager *manager)
         .prng = &manager->broker->prng,
         .now_ms = partition_now_ms(manager->log->partition),
         .is_unresponsive = manager->is_unreachable,
-        .has_old_nodes = has_old_nodes,
         .leader_epoch = leader_epoch,
         .leaders = manager->broker,
         .requests_max = manager->broker->node->requests_max,

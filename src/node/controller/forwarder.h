@@ -11,9 +11,8 @@
  * Each operation gets a random request id, so the controller makes its change only once, however
  * often it is sent and whichever node is the controller by then (metadata/topics.h).
  *
- * Native clients find the controller themselves (`is_direct`). Their requests cannot be forwarded
- * while the controller may run release 0.1.0, whose ADMIN has no restore, topic version or quorum
- * sizes.
+ * Native clients find the controller themselves (`is_direct`). Their requests cannot be forwarded,
+ * because ADMIN has no restore, topic version or quorum sizes.
  *
  * Invariants:
  *   FWD-1  when a forwarded operation reports the controller's answer, this node's copy of the

@@ -47,9 +47,9 @@ enum manager_walk {
 struct producer_ids {
     int64_t next; /* The unused part of the current block. */
     int64_t end;
-    uint64_t block_count;         /* Blocks received since startup. */
-    uint64_t retry_ns;            /* Earliest time to ask the controller again. */
-    bool is_calling[EPOCH_NODES]; /* By node id: a call for that node's block is running. */
+    uint64_t block_count; /* Blocks received since startup. */
+    uint64_t retry_ns;    /* Earliest time to ask the controller again. */
+    bool is_calling;      /* A request for a block is in flight. */
 };
 
 struct metadata_manager {
@@ -152,10 +152,6 @@ void producer_id_start(struct broker_shard *broker, struct op *op);
 
 /** If this node is running out of producer ids, ask for a new block or start using it. */
 void producer_ids_step(struct metadata_manager *manager);
-
-/** Ask the controller for a block of producer ids for @node: this node, or an older peer that sent
- * PRODUCER_BLOCK. That node recognizes its block by @nonce. */
-void producer_ids_request(struct metadata_manager *manager, struct node_id node, uint64_t nonce);
 
 /** Evaluate OP_ALLOCATE_IDS. */
 MUST_CHECK enum pyr_err producer_ids_allocate(struct metadata_manager *manager,

@@ -46,20 +46,21 @@ static void on_id_block_received(struct op *call)
     *(bool *)call->ctx = false;
 }
 
-void producer_ids_request(struct metadata_manager *manager, struct node_id node, uint64_t nonce)
+/* Ask the controller for a block. This node recognizes the block by @nonce. */
+static void request_block(struct metadata_manager *manager, uint64_t nonce)
 {
-    bool *is_calling = manager->producer_ids.is_calling;
+    struct broker_shard *broker = manager->broker;
+    struct producer_ids *ids = &manager->producer_ids;
     struct message_op *call =
-        is_valid_node(node) && !is_calling[node.value]
-            ? leader_call_create(manager->broker, OP_ALLOCATE_IDS, &(struct log_id){0})
-            : NULL;
+        ids->is_calling ? NULL : leader_call_create(broker, OP_ALLOCATE_IDS, &(struct log_id){0});
 
     if (call) {
-        is_calling[node.value] = true;
-        call->args.producer_block = (struct wire_producer_block){.nonce = nonce, .node = node};
+        ids->is_calling = true;
+        call->args.producer_block =
+            (struct wire_producer_block){.nonce = nonce, .node = broker->node->self.node};
         call->op.timeout_ms = CALL_TIMEOUT_MS;
         call->op.done = on_id_block_received;
-        call->op.ctx = &is_calling[node.value];
+        call->op.ctx = &ids->is_calling;
         leader_call_start(call);
     }
 }
@@ -87,14 +88,7 @@ void producer_ids_step(struct metadata_manager *manager)
         return;
     }
     ids->retry_ns = broker->now_ns + ID_BLOCK_RETRY_NS;
-    const struct peer *peer = broker_find_peer(broker, controller);
-    if (!peer || peer->version >= WIRE_VERSION_QUEUES) {
-        producer_ids_request(manager, self, nonce);
-    } else { /* The controller runs version 0.1.0. */
-        struct wire_message message = {.kind = WIRE_PRODUCER_BLOCK,
-                                       .as.producer_block.nonce = nonce};
-        broker_send(broker, controller, BROKER_PRIORITY_DATA, &message);
-    }
+    request_block(manager, nonce);
 }
 
 void producer_id_start(struct broker_shard *broker, struct op *op)

@@ -325,11 +325,8 @@ static void advance_call(struct broker_shard *broker, struct call *call)
     const struct view_partition *partition =
         request_kind(op) == WIRE_ADMIN ? NULL : view_partition_by_log(view, &op->log);
     struct node_id leader = partition ? view_leader(partition).node : view->controller;
-    const struct peer *peer = broker_find_peer(broker, leader);
-    /* During an upgrade, the leadership can move to a node that does not know LEADER_CALL. */
     bool is_known =
-        node_id_equal(leader, broker->node->self.node) ||
-        (peer && (request_kind(op) == WIRE_ADMIN || peer->version >= WIRE_VERSION_TRANSACTIONS));
+        node_id_equal(leader, broker->node->self.node) || broker_find_peer(broker, leader);
     bool is_due = broker->now_ns >= call->resend_ns && !MUTANT(leader_call_sent_once);
 
     if (is_known && (is_due || !node_id_equal(leader, call->entry.peer))) {
@@ -415,12 +412,6 @@ static void on_relayed(struct op *call)
 
 void leader_call_relay(struct broker_shard *broker, struct message_op *op)
 {
-    const struct peer *controller = broker_find_peer(broker, service_metadata(broker)->controller);
-    if (controller && controller->version < WIRE_VERSION_QUEUES) {
-        op_fail_as(broker, &op->op, STATUS_UNSUPPORTED,
-                   "the controller runs an older version of pyralog; upgrade it first");
-        return;
-    }
     /* Clients must not use up the calls that the node needs for itself. */
     struct message_op *call = broker->calls.call_count < LEADER_CALLS_MAX / 2
                                   ? leader_call_create(broker, op->op.kind, &op->op.log)

@@ -10,7 +10,7 @@
  * request in a LEADER_CALL message with a random request id. The leader's node submits a copy of
  * the operation, without checking ACLs, and returns the result. If that node is the caller's, the
  * messages are function calls. Changes for the controller travel in ADMIN messages instead, which
- * version 0.1.0 understands (controller/forwarder.h).
+ * version 0.2.0 sends and expects (controller/forwarder.h).
  *
  * Until its deadline, a call is sent again if it gets no response, if the leader changes, or if the
  * node responds that it is not the leader, is busy or has timed out. So an operation may run more

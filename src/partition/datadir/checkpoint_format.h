@@ -77,7 +77,7 @@ struct log_state {
     int64_t retaining_to; /* See struct partition. */
     int64_t retaining_since_ms;
     /* The number of offsets just below `purged_to` and `retaining_to` in which only transaction
-     * markers are purged. Both are 0 in a log that never had any, so version 0.1.0 can read it. */
+     * markers are purged. Both are 0 in a log that never had any. */
     int64_t purged_marker_span;
     int64_t retaining_marker_span;
     const struct segment_epoch *epochs; /* Borrowed for encoding; NULL after decoding. */

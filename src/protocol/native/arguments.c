@@ -34,7 +34,7 @@ static void take(struct wire_message *message,
 
 /* -- Partitions -- */
 
-/* The value of `acks` in PRODUCE that marks a batch from a backup. Older nodes refuse it. */
+/* The value of `acks` in PRODUCE that marks a batch from a backup. */
 enum { WIRE_ACKS_RESTORE = 3 };
 
 static enum pyr_err produce_in(struct produce_op *produce,

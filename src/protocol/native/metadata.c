@@ -11,29 +11,25 @@
 /* The response points to the cached metadata's arrays of node ids instead of copying them. */
 ASSERT_STATIC(sizeof(struct wire_replica_node) == sizeof(struct node_id), "layouts must match");
 
-/* Fill the `settings` and `configs` of @row, for a response in protocol @version. */
+/* Fill the `settings` and `configs` of @row. */
 static void settings_out(struct region *rows,
                          const struct cluster_topic *topic,
-                         uint8_t version,
                          struct wire_topic *row)
 {
     struct wire_config_change found[TOPIC_CONFIG_COUNT];
-    bool lists_all = version >= WIRE_VERSION_TOPIC_SETTINGS;
     uint32_t count = 0;
 
     row->settings.replication_factor = (uint32_t)topic->rules.voter_count;
     row->settings.unclean_election = topic->rules.unclean_election;
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         const char *text = topic_config_override(topic, key);
-        bool has_field = topic_field_name(key) != NULL;
-        if (has_field) {
+        if (topic_field_name(key)) {
             topic_field_encode(&row->settings, key, topic_config_number(topic, key),
                                bytes_of_text(text ? text : ""));
         }
-        if (text && (lists_all || !has_field)) {
+        if (text) {
             found[count++] = topic_config_pair(topic_config_info(key)->name, text);
-        } else if (lists_all && key == TOPIC_CONFIG_SEGMENT_MS &&
-                   topic_config_number(topic, key) > 0) {
+        } else if (key == TOPIC_CONFIG_SEGMENT_MS && topic_config_number(topic, key) > 0) {
             /* This is the only inherited default that has neither a field nor an override. */
             found[count] = topic_config_pair(topic_config_info(key)->name, NULL);
             found[count++].value =
@@ -48,10 +44,7 @@ static void settings_out(struct region *rows,
     }
 }
 
-static void topic_fill(struct region *rows,
-                       const struct view_topic *topic,
-                       uint8_t version,
-                       struct wire_topic *row)
+static void topic_fill(struct region *rows, const struct view_topic *topic, struct wire_topic *row)
 {
     uint32_t count = (uint32_t)topic->topic.partition_count;
     struct wire_partition *partitions = region_alloc(rows, count, sizeof *partitions);
@@ -61,7 +54,7 @@ static void topic_fill(struct region *rows,
                                .partitions = partitions,
                                .partition_count = count};
     memcpy(row->topic.value, topic->topic.id.value, TOPIC_ID_BYTES);
-    settings_out(rows, &topic->topic, version, row);
+    settings_out(rows, &topic->topic, row);
     for (uint32_t number = 0; partitions && number < count; number++) {
         const struct view_partition *partition = &topic->partitions[number];
         const struct wire_replica_node *replicas = (const void *)partition->replicas;
@@ -105,7 +98,6 @@ static const struct view_topic *find_topic(const struct op *op,
 static void response_fill(struct region *rows,
                           struct broker_shard *broker,
                           const struct native_metadata *request,
-                          uint8_t version,
                           struct wire_metadata_response *response)
 {
     const struct metadata_view *view = service_metadata(broker);
@@ -138,7 +130,7 @@ static void response_fill(struct region *rows,
             topic = view->topics[index];
         }
         if (topic) {
-            topic_fill(rows, topic, version, row);
+            topic_fill(rows, topic, row);
         }
         if (topic || args->topic_count > 0) {
             response->topic_count++;
@@ -192,8 +184,7 @@ static void read_metadata(struct metadata_op *op, struct broker_shard *broker)
                "only once");
         return;
     }
-    response_fill(&rows, broker, &request->as.metadata, request->version,
-                  &response.as.metadata_response);
+    response_fill(&rows, broker, &request->as.metadata, &response.as.metadata_response);
     /* Clients trust the controller when it says that a topic does not exist, so this node names
      * itself as the controller only while it holds the leader lease. */
     if (has_missing && node_id_equal(view->controller, broker_node_of(broker)->self.node) &&

@@ -171,7 +171,7 @@ TEST(diagnose, warns_of_a_single_replica_in_a_larger_cluster)
     free(internal);
 }
 
-/* The pages have the keys of version 0.1.0, which a rolling upgrade depends on. */
+/* The pages have the keys of version 0.2.0, which a rolling upgrade depends on. */
 TEST(node_status, merges_the_shards_of_an_old_node)
 {
     static const char *const pages[] = {

@@ -329,15 +329,6 @@ TEST(topic_config, derives_the_write_quorum)
     CHECK_INT(alter(&test, (struct cluster_alter_request){.replication_factor = 5}), PYR_OK);
     CHECK_INT(test.topic.rules.write_quorum, 3);
     CHECK_INT(topic_config_quorum_min(&test.topic), 4);
-
-    /* An old leader would acknowledge at the write quorum. */
-    CHECK_INT(change(&test, unset("min.insync.replicas")), PYR_OK);
-    test.ctx.has_old_nodes = true;
-    CHECK_INT(change(&test, set("min.insync.replicas", "4")), PYR_OK);
-    CHECK_INT(test.topic.rules.write_quorum, 4);
-    test.ctx.has_old_nodes = false;
-    CHECK_INT(change(&test, set("min.insync.replicas", "4")), PYR_OK);
-    CHECK_INT(test.topic.rules.write_quorum, 3);
     CHECK(!topic_config_override(&test.topic, TOPIC_CONFIG_WRITE_QUORUM));
     fixture_destroy(test.fixture);
 }
@@ -519,27 +510,6 @@ TEST(topic_config, keeps_the_default_of_a_setting_that_has_no_number_in_the_reco
     CHECK_INT(change(&test, unset("max.message.bytes")), PYR_OK);
     CHECK_VALUE(&test, MAX_MESSAGE_BYTES, "200");
     fixture_destroy(test.fixture);
-}
-
-TEST(topic_config, downgrades_a_creation_for_old_nodes)
-{
-    const struct wire_config_change items[] = {set("retention.ms", "-1"),
-                                               set("compression.type", "producer"),
-                                               set("min.cleanable.dirty.ratio", "0.07"),
-                                               set("pyralog.table", "true"),
-                                               set("pyralog.table.indexes", "a:text"),
-                                               set("max.message.bytes", "100")};
-    struct wire_topic_create message = {.configs = items, .config_count = COUNT_OF(items) - 1};
-
-    CHECK_INT(topic_fields_downgrade(&message, NULL), PYR_OK);
-    CHECK_INT(message.config_count, 0);
-    CHECK(message.settings.retention_ms == PYR_FOREVER && message.settings.retention_bytes == 0);
-    CHECK_INT(message.settings.compression, 1);
-    CHECK_INT(message.settings.dirty_percent, 7);
-    CHECK_INT(message.settings.table, WIRE_TABLE_ON);
-    CHECK(bytes_equal(message.settings.table_indexes, bytes_of_text("a:text")));
-    message.config_count = COUNT_OF(items);
-    CHECK_INT(topic_fields_downgrade(&message, NULL), PYR_ERR_UNSUPPORTED);
 }
 
 TEST(topic_config, stores_a_long_throttle_list_as_a_wildcard)

@@ -76,7 +76,7 @@ TEST(checkpoint_entry, round_trips)
     CHECK_INT(got.epoch_count, put.epoch_count);
 }
 
-/* The spans take no space in a log without markers, whose entry version 0.1.0 must read. */
+/* The spans take no space in a log without markers. */
 TEST(checkpoint_entry, stores_marker_spans_only_if_needed)
 {
     uint8_t body[BODY_BYTES];

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests that a node writes its status in the form that clients of version 0.1.0 read.
+ * Tests that a node writes its status in the form that clients of version 0.2.0 read.
  */
 #include "lib/case.h"
 #include "stats/metrics.h"

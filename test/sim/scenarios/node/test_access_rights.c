@@ -189,7 +189,7 @@ SLOW_TEST(access_rights, dead_letter_settings_without_an_author_have_no_rights)
     open_queue();
     alter(allow(ACL_ALTER_CONFIGS, ACL_GROUP, GROUP), 0);
     alter(allow(ACL_WRITE, ACL_TOPIC, DEAD_LETTERS), 0);
-    restart_nodes(WIRE_VERSION_TIERING);
+    restart_nodes(WIRE_VERSION_MIN);
     configure_group("ann", GROUP_CONFIG_DEAD_LETTER_TOPIC, DEAD_LETTERS);
     configure_group("ann", GROUP_CONFIG_DEAD_LETTER_COPY, "true");
     restart_nodes(WIRE_VERSION);
@@ -212,7 +212,7 @@ SLOW_TEST(access_rights, dead_letters_need_no_author_while_the_controller_is_old
     const struct acl_action action = {ACL_WRITE, ACL_TOPIC, bytes_of_text(DEAD_LETTERS)};
     CHECK(!author_may(broker, (struct bytes){0}, action));
 
-    restart_nodes(WIRE_VERSION_TIERING);
+    restart_nodes(WIRE_VERSION_MIN);
 
     int32_t controller =
         service_metadata(cluster_sim_broker(world.cluster, 0, 0))->controller.value;
