@@ -15,6 +15,7 @@
 #include "server/host_facts.h"
 #include "server/memory_plan.h"
 #include "server/profiler.h"
+#include "tier/host/owner.h"
 #include "tier/index.h"
 
 /* Lock @pages, and complete @report with the node's current state. */
