@@ -114,7 +114,7 @@ static bool is_delay_expected(struct broker_shard *broker, const struct op *op)
     const struct hosted_partition *hosted = hosted_find(broker, log_of(op));
 
     if (hosted && op_is_table_read(op)) {
-        int64_t version_min = ((const struct table_read_op *)op)->args.query.version_min;
+        int64_t version_min = ((const struct table_read_op *)op)->args.table_read.query.version_min;
         return !hosted->table || !hosted->table->settings.is_enabled ||
                version_min > partition_record_bounds(hosted->partition).committed.value;
     }

@@ -223,7 +223,7 @@ static void report(struct broker_shard *broker, const struct op *op)
     } else if (op_is_table_read(op)) {
         const struct table_read_op *read = (const struct table_read_op *)op;
         trace.bytes = read->bytes;
-        string_copy(read->args.query.label, trace.label, sizeof trace.label);
+        string_copy(read->args.table_read.query.label, trace.label, sizeof trace.label);
     } else if (op_has_records(op)) {
         trace.bytes = produce->batch.count;
         trace.appended_ns = produce->appended_ns;

@@ -14,8 +14,9 @@ ASSERT_STATIC(ACKS_ALL == 2 && OFFSET_TIME_END == 3 && OFFSET_LOCAL_START == 6,
               "so do acks and offset queries");
 
 ASSERT_STATIC(offsetof(struct group_op, result) == offsetof(struct message_op, result) &&
-                  offsetof(struct login_op, result) == offsetof(struct message_op, result),
-              "group operations and logins start like a struct message_op");
+                  offsetof(struct login_op, result) == offsetof(struct message_op, result) &&
+                  offsetof(struct table_read_op, result) == offsetof(struct message_op, result),
+              "group operations, logins and table reads start like a struct message_op");
 
 /* Copy the field @name of @message to the @bytes at @to, if the message has that field. */
 static void take(struct wire_message *message,
@@ -107,9 +108,9 @@ static enum pyr_err table_read_in(struct table_read_op *read,
                                   const struct wire_message *message,
                                   struct pyr_error *reterr)
 {
-    struct wire_table_query *query = &read->args.query;
+    struct wire_table_query *query = &read->args.table_read.query;
 
-    memcpy(&read->args, &message->as, sizeof read->args);
+    read->args = message->as;
     /* The slow log needs the label after the frame has been released. */
     query->label = region_copy(&read->op.results, query->label);
     return level_check(query->level, reterr);

@@ -31,7 +31,7 @@ struct native_metadata {
 struct native_request {
     union {
         struct op op;
-        struct message_op message; /* `group` and `login` start with the same members. */
+        struct message_op message; /* `group`, `login` and `table_read` start like this. */
         struct produce_op produce;
         struct fetch_op fetch;
         struct find_offset_op find;

@@ -125,11 +125,6 @@ static void success_out(const struct native_request *request, union wire_any *bo
         body->find_offset_response.offset = request->as.find.offset.value;
         body->find_offset_response.timestamp_ms = request->as.find.timestamp_ms;
         break;
-    case OP_TABLE_READ:
-    case OP_TABLE_SCAN:
-    case OP_TABLE_STAT:
-        memcpy(body, &request->as.table_read.result, sizeof request->as.table_read.result);
-        break;
     case OP_GROUP_JOIN:
         body->group_join_response = (struct wire_group_join_response){
             .generation = group->view.generation,

@@ -27,7 +27,7 @@ struct bytes table_value_defer(struct table_read_op *read, const struct kv_entry
     size_t bytes = kv_entry_value_bytes(entry);
 
     if (!read->loads) {
-        bool is_single = read->op.kind == OP_TABLE_READ && read->args.read.key_count == 1;
+        bool is_single = read->op.kind == OP_TABLE_READ && read->args.table_read.key_count == 1;
         struct kv_value_read *items =
             region_alloc(region, is_single ? 1 : TABLE_LOADS_MAX, sizeof *items);
         read->loads = items ? region_alloc(region, 1, sizeof *read->loads) : NULL;

@@ -25,19 +25,10 @@ struct table_loads {
 /* OP_TABLE_READ, OP_TABLE_SCAN and OP_TABLE_STAT. */
 struct table_read_op {
     struct op op;
-
-    /* Arguments. The label must stay valid until service_release. */
-    union {
-        struct wire_table_query query; /* The first member of each of the others. */
-        struct wire_table_read read;
-        struct wire_table_scan scan;
-    } args;
-
-    /* Results, without the fields that struct op has. */
-    union {
-        struct wire_table_entries entries;
-        struct wire_table_stat_response stat;
-    } result;
+    /* As in struct message_op. All three requests start like `args.table_read`, with a query, whose
+     * label must stay valid until service_release. */
+    union wire_any args;
+    union wire_any result;
 
     size_t bytes; /* The size of the keys and values in the result. */
 

@@ -101,8 +101,8 @@ static enum pyr_err check_page(const struct table_host *table,
                                struct table_read_op *read,
                                struct pyr_error *reterr)
 {
-    const struct wire_table_scan *args = &read->args.scan;
-    struct wire_table_entries *page = &read->result.entries;
+    const struct wire_table_scan *args = &read->args.table_scan;
+    struct wire_table_entries *page = &read->result.table_entries;
     int64_t pinned = args->query.version_min;
 
     if (args->index.count > 0) { /* Any put may have moved a key out of the range. */
@@ -139,18 +139,18 @@ enum pyr_err table_check_pinned(const struct table_host *table,
                                 struct table_read_op *read,
                                 struct pyr_error *reterr)
 {
-    const struct wire_table_entries *result = &read->result.entries;
-    int64_t pinned = read->args.query.version_min;
+    const struct wire_table_entries *result = &read->result.table_entries;
+    int64_t pinned = read->args.table_read.query.version_min;
 
-    if (!read->args.query.is_pinned || pinned == table->published.version ||
+    if (!read->args.table_read.query.is_pinned || pinned == table->published.version ||
         read->op.results.has_failed) {
         return PYR_OK;
     }
-    if (read->op.kind == OP_TABLE_SCAN && !read->args.scan.is_estimate) {
+    if (read->op.kind == OP_TABLE_SCAN && !read->args.table_scan.is_estimate) {
         return check_page(table, read, reterr);
     }
     for (uint32_t index = 0; read->op.kind == OP_TABLE_READ && index < result->row_count; index++) {
-        struct bytes key = read->args.read.keys[index].key;
+        struct bytes key = read->args.table_read.keys[index].key;
         int64_t version = result->rows[index].version;
         if (version < 0 ? may_have_deleted(table, pinned, key, key, key)
                         : may_have_put(table, pinned, key, version)) {

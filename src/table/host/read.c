@@ -43,7 +43,7 @@ static bool has_space(const struct table_read_op *read, size_t bytes_max)
 
 static void read_keys(struct table_host *table, struct table_read_op *read)
 {
-    const struct wire_table_read *args = &read->args.read;
+    const struct wire_table_read *args = &read->args.table_read;
     struct wire_table_entry *rows = region_alloc(&read->op.results, args->key_count, sizeof *rows);
     uint32_t count = 0;
 
@@ -54,15 +54,15 @@ static void read_keys(struct table_host *table, struct table_read_op *read)
         rows[count].value = entry ? value_copy(read, entry) : (struct bytes){0};
     }
     kv_table_release(table->slot);
-    read->result.entries.rows = rows;
-    read->result.entries.row_count = count;
-    read->result.entries.has_more = count < args->key_count;
+    read->result.table_entries.rows = rows;
+    read->result.table_entries.row_count = count;
+    read->result.table_entries.has_more = count < args->key_count;
 }
 
 static void read_page(struct table_host *table, struct table_read_op *read, struct kv_scan *scan)
 {
-    const struct wire_table_scan *args = &read->args.scan;
-    struct wire_table_entries *result = &read->result.entries;
+    const struct wire_table_scan *args = &read->args.table_scan;
+    struct wire_table_entries *result = &read->result.table_entries;
     struct region *region = &read->op.results;
     struct wire_table_entry *rows = (void *)table->hosted->broker->rows;
     bool has_row_limit = args->rows_max > 0 && args->rows_max < WIRE_TABLE_ROWS_MAX;
@@ -101,7 +101,7 @@ static enum pyr_err read_range(struct table_host *table,
                                struct table_read_op *read,
                                struct pyr_error *reterr)
 {
-    const struct wire_table_scan *args = &read->args.scan;
+    const struct wire_table_scan *args = &read->args.table_scan;
     char index[WIRE_NAME_BYTES_MAX + 1];
     struct kv_scan scan = {0};
     const struct pyr_kv_range range = {.prefix = kv_key_of(args->prefix),
@@ -116,7 +116,7 @@ static enum pyr_err read_range(struct table_host *table,
     table->slot->skips_left = PAGE_SKIPS_MAX;
     enum pyr_err err = kv_scan_begin(&scan, &table->engine, table->slot, &range, reterr);
     if (err == PYR_OK && args->is_estimate) {
-        read->result.entries.estimate = kv_scan_estimate(&scan);
+        read->result.table_entries.estimate = kv_scan_estimate(&scan);
     } else if (err == PYR_OK) {
         read_page(table, read, &scan);
     }
@@ -163,7 +163,7 @@ static void read_stat(const struct table_host *table, struct table_read_op *read
     struct kv_table_stat stat;
 
     kv_table_stat(table->engine.table, &stat);
-    read->result.stat =
+    read->result.table_stat_response =
         (struct wire_table_stat_response){.version_end = stable,
                                           .open_span = table->published.version - stable,
                                           .compacted_end = MIN(compacted, stable),
@@ -213,7 +213,7 @@ static enum pyr_err read_check_ready(struct table_host *table,
                                      struct pyr_error *reterr)
 {
     struct hosted_partition *hosted = table->hosted;
-    const struct wire_table_query *query = &read->args.query;
+    const struct wire_table_query *query = &read->args.table_read.query;
     enum pyr_err err =
         read_check_poll(hosted, &read->op, (enum read_level)query->level, &read->check, reterr);
 
@@ -253,7 +253,7 @@ static enum pyr_err read_check_ready(struct table_host *table,
 static uint64_t read_deadline_ns(const struct hosted_partition *hosted,
                                  const struct table_read_op *read)
 {
-    const struct wire_table_query *query = &read->args.query;
+    const struct wire_table_query *query = &read->args.table_read.query;
     const struct op *op = &read->op;
     struct node_id leader = hosted_leader(hosted);
     bool is_follower = leader.value != 0 && !node_id_equal(leader, hosted->broker->node->self.node);
@@ -271,13 +271,13 @@ static enum pyr_err read_execute(struct table_host *table,
                                  struct pyr_error *reterr)
 {
     trace_enter(&read->op.timer, TRACE_READ, table->hosted->broker->now_ns);
-    read->result.entries.version_end = table->published.version;
+    read->result.table_entries.version_end = table->published.version;
     if (read->op.kind == OP_TABLE_READ) {
-        if (read->args.read.events_done != 0) {
-            TRY(release_events(table, read->args.read.events_done, reterr));
+        if (read->args.table_read.events_done != 0) {
+            TRY(release_events(table, read->args.table_read.events_done, reterr));
         }
-        if (read->args.read.key_count == 0) {
-            read->result.entries.open_span =
+        if (read->args.table_read.key_count == 0) {
+            read->result.table_entries.open_span =
                 table->published.version -
                 kv_pending_stable(&table->engine, table->published).version;
         }
