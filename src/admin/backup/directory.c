@@ -193,7 +193,8 @@ static enum pyr_err manifest_download(const struct backup *backup,
                        ", but this version of pyralog reads only format %d",
                        backup->store->url, request.key, format, BACKUP_FORMAT);
     }
-    if (!manifest_get(manifest, "run")) {
+    /* The first BACKUP_PARTIAL of a new backup has no run number either. */
+    if (strcmp(name, BACKUP_MANIFEST) == 0 && !manifest_get(manifest, "run")) {
         cJSON_Delete(manifest);
         return err_set(reterr, PYR_ERR_VERSION,
                        "backup '%s' is too old, and was not changed; restore it with version 0.2.0 "
