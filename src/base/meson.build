@@ -8,6 +8,7 @@ base_sources = files(
   'prng.c',
   'mpsc_queue.c',
   'strbuf.c',
+  'timer_heap.c',
   'varint.c')
 base_sources += host_machine.cpu_family() == 'x86_64' ? files('checksum_x86.c') : files('checksum_other.c')
 if get_option('mutants')

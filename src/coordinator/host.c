@@ -92,7 +92,6 @@ enum pyr_err coordinator_host_open(struct hosted_partition *hosted, struct pyr_e
     }
     host->kind = kind;
     host->hosted = hosted;
-    host->due_ns = UINT64_MAX;
     host->applier = (struct applier){.hosted = hosted,
                                      .error_event = kind->error_event,
                                      .bytes_max = READ_BYTES_MAX,
@@ -129,33 +128,6 @@ void coordinator_host_close(struct coordinator_host *host)
         list_remove(&host->link);
         host->kind->close(host);
         io_free(host->hosted->broker->io, host);
-    }
-}
-
-/* -- Timers -- */
-
-void coordinator_host_wake_at(struct coordinator_host *host, uint64_t due_ns)
-{
-    struct broker_shard *broker = host->hosted->broker;
-
-    host->due_ns = MIN(due_ns, host->due_ns);
-    broker->coordinators_ns = MIN(due_ns, broker->coordinators_ns);
-}
-
-void coordinator_hosts_fire_timers(struct broker_shard *broker)
-{
-    if (broker->coordinators_ns > broker->now_ns) {
-        return;
-    }
-    broker->coordinators_ns = UINT64_MAX;
-    LIST_FOREACH (link, &broker->coordinators) {
-        struct coordinator_host *host = container_of(link, struct coordinator_host, link);
-        if (host->due_ns <= broker->now_ns) {
-            host->due_ns = UINT64_MAX;
-            hosted_wake(host->hosted);
-        } else {
-            coordinator_host_wake_at(host, host->due_ns);
-        }
     }
 }
 

@@ -65,7 +65,6 @@ struct coordinator_host {
     bool is_loaded;
     int32_t epoch;     /* Leader epoch of the running coordinator; 0 if none. */
     uint64_t since_ns; /* When this node first saw that it leads the partition, or 0. */
-    uint64_t due_ns;   /* The earliest timer. */
     struct op_queue queued;
     struct op_queue committing;
 };
@@ -94,12 +93,6 @@ void coordinator_host_enqueue(struct hosted_partition *hosted,
 
 /** Run pending work. Return whether @host must be polled again soon. */
 bool coordinator_host_poll(struct coordinator_host *host);
-
-/** Poll @host at @due_ns at the latest. A poll must set again all timers that it still needs. */
-void coordinator_host_wake_at(struct coordinator_host *host, uint64_t due_ns);
-
-/** Wake the coordinators of @broker whose timers are due. */
-void coordinator_hosts_fire_timers(struct broker_shard *broker);
 
 /** Return the owner against whose share the requests of @session count (coordinator/owner_shares.h). */
 uint32_t coordinator_owner_of(const struct session *session);

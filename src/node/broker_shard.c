@@ -13,7 +13,6 @@
 #include <string.h>
 
 #include "base/time_units.h"
-#include "coordinator/host.h"
 #include "io/grow.h"
 #include "node/controller/metadata_manager.h"
 #include "node/feature_level.h"
@@ -358,8 +357,7 @@ void broker_step(struct broker_shard *broker)
     shard_replicas_step(broker->shard);
     io_turn_end_phase("running replicas");
     leader_calls_step(broker);
-    coordinator_hosts_fire_timers(broker);
-    hosted_fire_timers(broker);
+    timer_heap_fire(&broker->timers, broker->now_ns);
     backlog_step(broker);
     in_sync_step(broker);
     health_step(broker);
@@ -395,8 +393,7 @@ uint64_t broker_deadline_ns(const struct broker_shard *broker)
     uint64_t poll_ns = has_waiting ? broker->now_ns + BROKER_POLL_NS : UINT64_MAX;
     poll_ns = MIN(poll_ns, routing_ns);
     poll_ns = MIN(poll_ns, broker->calls.sweep_ns);
-    poll_ns = MIN(poll_ns, broker->coordinators_ns);
-    poll_ns = MIN(poll_ns, broker->next_timer_ns);
+    poll_ns = MIN(poll_ns, timer_heap_next_ns(&broker->timers));
     poll_ns = MIN(poll_ns, broker->outbox_ns);
     return MIN(poll_ns, broker->heartbeat_ns);
 }

@@ -49,61 +49,21 @@ void hosted_wake(struct hosted_partition *hosted)
     }
 }
 
-/* -- Timer wheel -- */
-
-static void cancel_timer(struct hosted_partition *hosted)
+static void on_hosted_timer(struct timer *timer)
 {
-    if (hosted->timer_ns != 0) {
-        list_remove(&hosted->timer_link);
-        hosted->timer_ns = 0;
-    }
+    hosted_wake(container_of(timer, struct hosted_partition, timer));
 }
 
 void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
 {
-    struct broker_shard *broker = hosted->broker;
-    uint64_t slot = (due_ns / BROKER_POLL_NS) + 1; /* Rounded up, so that it never fires early. */
-
-    if (hosted->timer_ns != 0 && hosted->timer_ns <= due_ns) {
-        /* An earlier timer is already set; when it fires, the caller will request @due_ns again. */
+    if (due_ns > UINT64_MAX - BROKER_POLL_NS) {
         return;
     }
-    cancel_timer(hosted);
-    hosted->timer_ns = due_ns;
-    list_push_front(&broker->timers[slot % TIMER_SLOTS], &hosted->timer_link);
-    uint64_t poll_ns = slot * BROKER_POLL_NS;
-    broker->next_timer_ns = MIN(poll_ns, broker->next_timer_ns);
-}
-
-/* Wake the partitions in timer wheel @slot whose timers have expired. The others are due in a later
- * rotation. */
-static void slot_wake(struct broker_shard *broker, uint64_t slot)
-{
-    LIST_FOREACH (node, &broker->timers[slot % TIMER_SLOTS]) {
-        struct hosted_partition *hosted = container_of(node, struct hosted_partition, timer_link);
-        ASSERT(hosted->timer_ns > 0);
-        if (hosted->timer_ns <= broker->now_ns) {
-            cancel_timer(hosted);
-            hosted_wake(hosted);
-        }
+    /* Round up, so that many partitions share one wake-up of the shard. */
+    uint64_t wake_ns = ((due_ns / BROKER_POLL_NS) + 1) * BROKER_POLL_NS;
+    if (!hosted->timer.is_set || hosted->timer.due_ns > wake_ns) {
+        timer_set(&hosted->broker->timers, &hosted->timer, wake_ns);
     }
-}
-
-void hosted_fire_timers(struct broker_shard *broker)
-{
-    uint64_t slot = broker->next_timer_ns / BROKER_POLL_NS;
-    uint64_t next = (broker->now_ns / BROKER_POLL_NS) + 1;
-    if (broker->next_timer_ns > broker->now_ns) {
-        return;
-    }
-    slot = next - slot > TIMER_SLOTS ? next - TIMER_SLOTS : slot;
-    while (slot < next) {
-        slot_wake(broker, slot++);
-    }
-    while (slot < next + TIMER_SLOTS && list_is_empty(&broker->timers[slot % TIMER_SLOTS])) {
-        slot++;
-    }
-    broker->next_timer_ns = slot < next + TIMER_SLOTS ? slot * BROKER_POLL_NS : UINT64_MAX;
 }
 
 /* -- Hosted partitions -- */
@@ -318,6 +278,7 @@ static enum pyr_err open_start(struct broker_shard *broker,
     }
     hosted->broker = broker;
     hosted->id = options->id;
+    hosted->timer.fire = on_hosted_timer;
     hosted->last_leader = -1;
     hosted->leader_ns = broker->now_ns;
     hosted->key = dir_shard_key(name);
@@ -433,7 +394,7 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     heartbeat_remove_partition(hosted);
     shard_partition_release(hosted->partition);
     deactivate_partition(hosted);
-    cancel_timer(hosted);
+    timer_cancel(&broker->timers, &hosted->timer);
     if (broker->manager) {
         manager_on_partition_closed(broker->manager, hosted);
     }

@@ -8,6 +8,7 @@
  */
 #pragma once
 
+#include "base/timer_heap.h"
 #include "node/peer/leaders.h"
 #include "node/service/op.h"
 #include "partition/log/reader.h"
@@ -61,9 +62,7 @@ struct hosted_partition {
     struct hosted_partition *active_next;
     struct hosted_partition **active_link; /* The pointer to this entry in the active list. */
 
-    /* Timer wheel entry. */
-    uint64_t timer_ns; /* Wake-up time; 0 if no timer is set. */
-    struct list_node timer_link;
+    struct timer timer; /* See hosted_wake_at. */
 
     struct deferred_msg *deferred_first; /* Deferred replication messages, oldest first. */
     struct deferred_msg *deferred_last;
@@ -130,9 +129,6 @@ struct hosted_partition {
 /* Number of buckets in the table of hosted partitions. */
 #define HOSTED_BUCKETS 16384
 
-/* Number of timer wheel slots, each BROKER_POLL_NS wide. */
-#define TIMER_SLOTS 128
-
 /** Return the hosted partition with log id @id, or NULL. */
 struct hosted_partition *hosted_find(const struct broker_shard *broker, const struct log_id *id);
 
@@ -170,11 +166,9 @@ MUST_CHECK enum pyr_err hosted_read(struct hosted_partition *hosted,
                                     hosted_read_fn done,
                                     struct pyr_error *reterr);
 
-/** Set a timer that wakes @hosted at @due_ns. A waiting partition uses no CPU time. */
+/** Poll @hosted soon after @due_ns at the latest; UINT64_MAX means never. Only the earliest time is
+ * kept, so each poll must ask again for the times that it still needs. */
 void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns);
-
-/** Wake the partitions whose timers have expired. */
-void hosted_fire_timers(struct broker_shard *broker);
 
 /** Reserve space, copy @batch there, and call replica_append_if(). */
 MUST_CHECK enum pyr_err hosted_append_if(struct hosted_partition *hosted,

@@ -75,8 +75,7 @@ struct broker_shard {
     struct hosted_partition *all;
     uint32_t hosted_count;
     struct hosted_partition *active;
-    struct list timers[TIMER_SLOTS];
-    uint64_t next_timer_ns; /* No partition timer expires before this time. */
+    struct timer_heap timers;
 
     struct service service;
     struct fetch_memory fetch_memory;
@@ -110,7 +109,6 @@ struct broker_shard {
     struct query_log *query_log; /* NULL until shard 0 gets a report of a slow SQL statement. */
     struct leader_changes leader_changes;
     struct list coordinators;         /* See coordinator/host.h. */
-    uint64_t coordinators_ns;         /* Their earliest timer. */
     struct metadata_manager *manager; /* Manages the cluster metadata; NULL except on shard 0. */
     /* The shard must poll, because it has pending work for which no event will wake it. */
     bool needs_poll;

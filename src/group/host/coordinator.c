@@ -313,7 +313,7 @@ static bool end_step(struct coordinator_host *host)
     struct groups *groups = (struct groups *)host;
     const struct broker_shard *broker = host->hosted->broker;
 
-    coordinator_host_wake_at(host, coordinator_step(groups->coordinator, broker->now_ns));
+    hosted_wake_at(host->hosted, coordinator_step(groups->coordinator, broker->now_ns));
     poll_waiting(groups); /* Respond to members that the step evicted. */
     if (groups->pause_ns <= broker->now_ns) {
         start_saves(groups);
@@ -321,11 +321,11 @@ static bool end_step(struct coordinator_host *host)
     bool has_work = members_step(groups);
     expire_idle_group(groups);
     share_state_step(groups);
-    coordinator_host_wake_at(host, groups->waiting_ns);
+    hosted_wake_at(host->hosted, groups->waiting_ns);
     /* Set a timer for the next check for expired groups. While offset commits are paused, this
      * function is called on every event loop iteration anyway, so no timer is needed. */
     if (groups->pause_ns == 0) {
-        coordinator_host_wake_at(host, groups->expiry_ns);
+        hosted_wake_at(host->hosted, groups->expiry_ns);
     }
     return has_work || groups->save_count > 0 || groups->unsaved || groups->pause_ns != 0;
 }

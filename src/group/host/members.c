@@ -113,8 +113,8 @@ bool members_step(struct groups *groups)
 {
     struct op_queue queue = groups->saving;
 
-    coordinator_host_wake_at(
-        &groups->host, memberships_expire(&groups->memberships, groups->hosted->broker->now_ns));
+    hosted_wake_at(groups->hosted,
+                   memberships_expire(&groups->memberships, groups->hosted->broker->now_ns));
     LIST_FOREACH (node, &groups->memberships.active) {
         struct membership *group = container_of(node, struct membership, active);
         /* An empty group is always saved, because its deletion may be waiting for that. */

@@ -200,7 +200,7 @@ void share_state_step(struct groups *groups)
         }
     }
     if (store->clean_end <= store->archiving_end) {
-        coordinator_host_wake_at(&groups->host, store->search_ns);
+        hosted_wake_at(groups->host.hosted, store->search_ns);
     }
 }
 

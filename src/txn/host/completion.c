@@ -326,7 +326,7 @@ static void start_prepared(struct txn_host *txns)
 
     for (int count = 0; txn_table_next(&txns->table, &cursor); count++) {
         if (count == TXN_MARKERS_MAX || !completion_start(txns, &cursor.txn)) {
-            coordinator_host_wake_at(&txns->host, txns->host.hosted->broker->now_ns + TXN_RETRY_NS);
+            hosted_wake_at(txns->host.hosted, txns->host.hosted->broker->now_ns + TXN_RETRY_NS);
             return;
         }
         txns->completions.next_offset = cursor.position + 1;
@@ -350,7 +350,7 @@ static void wake_for_first(struct txn_host *txns, struct list *queue)
     const struct completion *first = LIST_FRONT(queue, struct completion, queue_link);
 
     if (first) {
-        coordinator_host_wake_at(&txns->host, first->retry_ns);
+        hosted_wake_at(txns->host.hosted, first->retry_ns);
     }
 }
 

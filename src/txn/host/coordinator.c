@@ -27,7 +27,7 @@ static void on_spare_producer(struct op *op)
     if (txns && op->status == STATUS_OK) {
         txns->spare_producer = ((struct message_op *)op)->result.producer_id_response.producer;
         txns->spare_retry_ns = 0;
-        coordinator_host_wake_at(&txns->host, op->origin->now_ns);
+        hosted_wake_at(txns->host.hosted, op->origin->now_ns);
     }
     if (txns) {
         txns->spare_op = NULL;
@@ -185,7 +185,7 @@ static void run_due(struct txn_host *txns, enum txn_order order, enum txn_action
     for (int count = 0; count < TXN_DUE_MAX && txn_table_next(&txns->table, &cursor); count++) {
         if (cursor.position > now_ms) {
             uint64_t wait_ms = (uint64_t)MIN(cursor.position - now_ms, TXN_IDLE_MS);
-            coordinator_host_wake_at(&txns->host, broker->now_ns + (wait_ms * NS_PER_MS));
+            hosted_wake_at(txns->host.hosted, broker->now_ns + (wait_ms * NS_PER_MS));
             return;
         }
         if (!txn_table_is_current(&txns->table)) {
@@ -197,7 +197,7 @@ static void run_due(struct txn_host *txns, enum txn_order order, enum txn_action
                           ? latest.state == TXN_ONGOING && !MUTANT(txn_never_times_out)
                           : txn_table_pending_end(&txns->table, latest.id) == 0;
         if (is_due && !txn_host_run(txns, action, latest.id)) {
-            coordinator_host_wake_at(&txns->host, broker->now_ns + TXN_RETRY_NS);
+            hosted_wake_at(txns->host.hosted, broker->now_ns + TXN_RETRY_NS);
         } else if (is_due && action == TXN_ACTION_TIME_OUT && broker->counters) {
             broker->counters->txn_timeouts++;
         }
@@ -220,7 +220,7 @@ static void save_clock(struct txn_host *txns)
         (void)txn_host_run(txns, TXN_ACTION_SAVE_CLOCK, cursor.txn.id);
         wait_ms = TXN_CLOCK_SAVE_MS;
     }
-    coordinator_host_wake_at(&txns->host, now_ns + ((uint64_t)wait_ms * NS_PER_MS));
+    hosted_wake_at(txns->host.hosted, now_ns + ((uint64_t)wait_ms * NS_PER_MS));
 }
 
 /* -- Requests that can change a transaction -- */

@@ -10,5 +10,6 @@ test('base', executable('test_base',
   'test_prng.c',
   'test_mpsc_queue.c',
   'test_strbuf.c',
+  'test_timer_heap.c',
   'test_varint.c',
   dependencies: [base_dep, optimized_case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'])
