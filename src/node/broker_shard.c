@@ -361,7 +361,9 @@ void broker_step(struct broker_shard *broker)
     backlog_step(broker);
     in_sync_step(broker);
     health_step(broker);
+    tasks_step(broker);
     poll_active_partitions(broker);
+    tasks_step(broker); /* Run the tasks that the partitions have woken. */
     validator_step(broker);
     io_turn_end_phase("serving partitions, groups and tables");
     broker->needs_poll = broker->leaders && leaders_step(broker);
@@ -386,7 +388,7 @@ uint64_t broker_deadline_ns(const struct broker_shard *broker)
     if (broker->is_halted) {
         return routing_ns;
     }
-    if (broker->backlog.is_behind) {
+    if (broker->backlog.is_behind || !list_is_empty(&broker->tasks.ready)) {
         return broker->now_ns;
     }
     bool has_waiting = broker->active || broker->needs_poll || broker->replica_ops;
@@ -527,6 +529,7 @@ void broker_halt(struct broker_shard *broker)
     if (broker->shard) {
         replica_manager_close(broker);
     }
+    tasks_end_all(&broker->tasks.scoped);
     if (broker->manager) {
         manager_fail_requests(broker->manager);
         file_write_free(&broker->manager->node_list.write);
@@ -543,6 +546,7 @@ void broker_close(struct broker_shard *broker)
     broker_halt(broker);
     disk_space_close(broker);
     tier_close(broker);
+    tasks_close(broker);
     routing_close(broker);
     manager_close(broker->manager);
     leaders_close(broker);

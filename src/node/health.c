@@ -90,6 +90,9 @@ static bool has_ended(struct broker_shard *broker, const struct failure_series *
     if (!hosted && !log_id_equal(&series->log, &no_log)) {
         return true;
     }
+    if (series->kind == FAILURE_TASK) { /* It lasts if the latest check has renewed it. */
+        return series->last_ns + NS_PER_S < broker->health.check_ns;
+    }
     if (hosted && is_of_requests(series) && hosted->last_leader > 0 &&
         hosted->leader_ns >= series->last_ns) {
         return quiet_ns >= RECOVERED_NS; /* The clients have moved on to a new leader. */
@@ -259,6 +262,51 @@ static void check_share_groups(const struct hosted_partition *hosted)
     }
 }
 
+/* Report @task, which has been failing for a second or more. */
+static void report_task(const struct task *task)
+{
+    struct broker_shard *broker = task->broker;
+    const struct log_id *log = task->hosted ? &task->hosted->id : &no_log;
+    const char *activity = task->kind->activity;
+
+    if (task->kind->is_warning) {
+        if (broker->now_ns >= task->failing_ns + PROBLEM_NS) {
+            health_warn(broker, activity, task->failure, broker->now_ns);
+        }
+        return;
+    }
+    record_failure(broker, log, activity, FAILURE_TASK, CAUSE_UNKNOWN, task->failure);
+    struct failure_series *series = series_find(&broker->health, log, activity);
+    if (series) {
+        series->first_ns = MIN(series->first_ns, task->failing_ns);
+    }
+}
+
+static void check_tasks(struct broker_shard *broker)
+{
+    enum { LOG_LINES_MAX = 8 }; /* Later checks log the other tasks. */
+
+    uint32_t line_count = 0;
+
+    LIST_FOREACH (link, &broker->tasks.failing) {
+        struct task *task = container_of(link, struct task, failing_link);
+        if (broker->now_ns < task->failing_ns + NS_PER_S) {
+            return; /* The remaining tasks began to fail even later. */
+        }
+        report_task(task);
+        if (task->is_logged || ++line_count > LOG_LINES_MAX) {
+            continue;
+        }
+        task->is_logged = true;
+        if (task->hosted) {
+            broker_log_warning(broker, "task_retrying", "log '%s': %s", task->hosted->name,
+                               task->failure);
+        } else {
+            broker_log_warning(broker, "task_retrying", "%s", task->failure);
+        }
+    }
+}
+
 /* All shards share the count, so only one of them reports it. */
 static void check_open_files(struct broker_shard *broker)
 {
@@ -282,6 +330,7 @@ void health_step(struct broker_shard *broker)
         return;
     }
     health->check_ns = broker->now_ns + NS_PER_S;
+    check_tasks(broker);
     for (uint32_t index = health->count; index > 0; index--) {
         if (has_ended(broker, &health->series[index - 1])) {
             health->series[index - 1] = health->series[--health->count];

@@ -6,8 +6,8 @@
  * or "compaction". A series that has lasted three seconds is a problem, which the node's status
  * lists with the text of its last error. A series ends with a success, or when the failures stop.
  *
- * Failures come from three places: operations that fail or stall through the server's fault, the
- * results of background jobs, and code that reports only its failures, usually by calling
+ * Failures come from four places: operations that fail or stall through the server's fault, tasks,
+ * the results of background jobs, and code that reports only its failures, usually by calling
  * broker_log_failure. The server adds the requests that it refuses or leaves unread, which never
  * become operations.
  *
@@ -26,6 +26,7 @@ enum failure_kind {
     FAILURE_REFUSAL, /* A request fails, although others may succeed, such as smaller writes. */
     FAILURE_EVENT,   /* Background work fails, and nothing will report its success. */
     FAILURE_JOB,     /* A background job fails. Its next attempt may be minutes away. */
+    FAILURE_TASK,    /* A task keeps failing. Each check finds out whether it still does. */
     FAILURE_WARNING, /* A setting hinders some clients. It is listed, but is not a problem. */
 };
 

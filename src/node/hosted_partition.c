@@ -380,6 +380,7 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
                    (struct node_id){0});
     table_drop_waiting(hosted, &error);
     coordinator_host_drop(hosted->coordinator, STATUS_NOT_LEADER, error.message);
+    tasks_end_all(&hosted->tasks.scoped);
     replica_stop(hosted->replica);
     if (hosted->pending_reads > 0 || !replica_is_idle(hosted->replica)) {
         return PYR_ERR_BUSY;
@@ -409,6 +410,7 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
         hosted->all_next->all_prev = hosted->all_prev;
     }
     broker->hosted_count--;
+    ASSERT(list_is_empty(&hosted->tasks.scoped)); /* TSK-2 */
     io_free(broker->io, hosted->time_minimums);
     io_free(broker->io, hosted);
     return PYR_OK;
@@ -477,6 +479,7 @@ uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct 
 
 bool hosted_poll(struct hosted_partition *hosted)
 {
+    tasks_poll_partition(hosted);
     rpc_retry_deferred(hosted);
     bool has_appends = produce_poll(hosted);
     bool has_fetches = fetch_poll(hosted);

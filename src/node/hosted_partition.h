@@ -11,6 +11,7 @@
 #include "base/timer_heap.h"
 #include "node/peer/leaders.h"
 #include "node/service/op.h"
+#include "node/task.h"
 #include "partition/log/reader.h"
 #include "partition/replica/replica.h"
 #include "record/table_indexes.h"
@@ -63,6 +64,7 @@ struct hosted_partition {
     struct hosted_partition **active_link; /* The pointer to this entry in the active list. */
 
     struct timer timer; /* See hosted_wake_at. */
+    struct hosted_tasks tasks;
 
     struct deferred_msg *deferred_first; /* Deferred replication messages, oldest first. */
     struct deferred_msg *deferred_last;

@@ -76,6 +76,7 @@ struct broker_shard {
     uint32_t hosted_count;
     struct hosted_partition *active;
     struct timer_heap timers;
+    struct shard_tasks tasks;
 
     struct service service;
     struct fetch_memory fetch_memory;

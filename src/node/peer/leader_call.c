@@ -26,6 +26,7 @@ struct call {
     struct message_op base;
     struct request_entry entry; /* It is in `waiting` until the call has ended. */
     uint64_t resend_ns;
+    bool is_kept; /* See leader_call_keep. */
 };
 
 ASSERT_STATIC(sizeof(struct call) <= OP_BLOCK_BYTES, "a call fits into an operation's block");
@@ -377,6 +378,11 @@ void leader_call_start(struct message_op *op)
     }
 }
 
+void leader_call_keep(struct message_op *op)
+{
+    ((struct call *)op)->is_kept = true;
+}
+
 void leader_call_cancel(struct message_op *op)
 {
     struct call *call = (struct call *)op;
@@ -455,7 +461,7 @@ void leader_calls_step(struct broker_shard *broker)
         } else {
             op->message = op->message ? op->message : status_text(op->status);
             op->done(op);
-            leader_call_cancel(&call->base);
+            leader_call_cancel(call->is_kept ? NULL : &call->base);
         }
     }
     if (broker->now_ns >= calls->sweep_ns) { /* This comes last, so that new calls go in order. */

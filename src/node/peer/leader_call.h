@@ -54,7 +54,10 @@ struct message_op *leader_call_create(struct broker_shard *broker,
  * status, message and result in @op, or STATUS_TIMEOUT, or STATUS_CANCELED if the shard halts. */
 void leader_call_start(struct message_op *op);
 
-/** Free the call @op, whose `done` has not been called, and never call it. NULL does nothing. */
+/** From the `done` of @op: do not free the call until leader_call_cancel. */
+void leader_call_keep(struct message_op *op);
+
+/** Free the call @op. If its `done` has not been called, it never is. NULL does nothing. */
 void leader_call_cancel(struct message_op *op);
 
 /** Run a client's authorized @op on the controller, and complete it with the controller's result.
