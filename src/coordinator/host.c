@@ -72,11 +72,6 @@ static const struct coordinator_kind *kind_of(struct bytes topic)
                                                                       : NULL;
 }
 
-bool coordinator_is_topic(struct bytes name)
-{
-    return kind_of(name) != NULL;
-}
-
 enum pyr_err coordinator_host_open(struct hosted_partition *hosted, struct pyr_error *reterr)
 {
     const struct bytes topic = {(const uint8_t *)hosted->name, strcspn(hosted->name, "-")};

@@ -72,9 +72,6 @@ struct coordinator_host {
 extern const struct coordinator_kind group_coordinator;
 extern const struct coordinator_kind txn_coordinator;
 
-/** Return whether the topic @name has coordinators. Any user may create it and look it up. */
-bool coordinator_is_topic(struct bytes name);
-
 /** Create the coordinator of @hosted if its topic has coordinators. Fails with
  * PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err coordinator_host_open(struct hosted_partition *hosted,

@@ -133,11 +133,9 @@ static struct bytes group_of(struct bytes key)
     return (struct bytes){.data = key.data + 1, .count = key.count - 1 - ROW_TAIL_BYTES};
 }
 
-/* A name cannot contain a NUL, which terminates it in keys. */
 static bool is_group_name(struct bytes name)
 {
-    return name.count > 0 && name.count <= GROUP_NAME_BYTES_MAX &&
-           memchr(name.data, 0, name.count) == NULL;
+    return group_name_check(name, NULL) == PYR_OK;
 }
 
 /* Validate a membership record. */
@@ -580,7 +578,7 @@ enum pyr_err offsets_check_commit(const struct offsets *offsets,
                                   size_t *ret_added_bytes,
                                   struct pyr_error *reterr)
 {
-    TRY(offsets_group_check(commit->group, reterr));
+    TRY(group_name_check(commit->group, reterr));
     uint32_t new_rows = 0;
     size_t added_bytes = 0;
     for (size_t index = 0; index < commit->row_count; index++) {
@@ -702,16 +700,6 @@ bool offsets_group_next(const struct offsets *offsets, struct bytes *group)
     }
     *group = view.key;
     return true;
-}
-
-enum pyr_err offsets_group_check(struct bytes group, struct pyr_error *reterr)
-{
-    if (!is_group_name(group)) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "a group name must be 1 to %d bytes long and contain no NUL",
-                       GROUP_NAME_BYTES_MAX);
-    }
-    return PYR_OK;
 }
 
 bool offsets_has_group(const struct offsets *offsets, struct bytes group)

@@ -34,14 +34,10 @@
 #include "group/group_record.h"
 #include "group/member_record.h"
 #include "kv/skiplist.h"
-#include "metadata/records.h"
+#include "metadata/group_config.h"
+#include "metadata/topics.h"
 #include "record/builder.h"
 #include "wire/messages.h"
-
-/* The internal topic that stores offsets and group records. */
-#define OFFSETS_TOPIC "__offsets"
-/* The name under which Kafka clients see that topic; see protocol/kafka/consumer_offsets.h. */
-#define OFFSETS_KAFKA_TOPIC "__consumer_offsets"
 
 /* Upper bounds on the encoding overhead per batch and per record. */
 #define OFFSETS_BATCH_HEAD_BYTES ((size_t)256)
@@ -173,9 +169,6 @@ MUST_CHECK enum pyr_err offsets_delete_group(const struct offsets *offsets,
                                              struct pyr_error *reterr);
 
 /* -- Groups and their membership records (see coordinator.h) -- */
-
-/** Validate the group name @group. Fails with PYR_ERR_INVALID. */
-MUST_CHECK enum pyr_err offsets_group_check(struct bytes group, struct pyr_error *reterr);
 
 /** Return whether @group has offsets or a membership record. */
 bool offsets_has_group(const struct offsets *offsets, struct bytes group);

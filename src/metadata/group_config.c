@@ -331,3 +331,14 @@ enum pyr_err group_config_alter(const struct controller_ctx *ctx,
     controller_result_finish(ret_result);
     return PYR_OK;
 }
+
+enum pyr_err group_name_check(struct bytes group, struct pyr_error *reterr)
+{
+    if (group.count == 0 || group.count > GROUP_NAME_BYTES_MAX ||
+        memchr(group.data, 0, group.count)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a group name must be 1 to %d bytes long and contain no NUL",
+                       GROUP_NAME_BYTES_MAX);
+    }
+    return PYR_OK;
+}

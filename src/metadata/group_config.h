@@ -79,3 +79,6 @@ MUST_CHECK enum pyr_err group_config_alter(const struct controller_ctx *ctx,
                                            const struct group_alteration *alteration,
                                            struct controller_result *ret_result,
                                            struct pyr_error *reterr);
+
+/** Validate the group name @group. Fails with PYR_ERR_INVALID. */
+MUST_CHECK enum pyr_err group_name_check(struct bytes group, struct pyr_error *reterr);

@@ -10,6 +10,7 @@
 #include "metadata/decommission.h"
 #include "metadata/partitions.h"
 #include "quorum/epoch.h"
+#include "wire/txn.h"
 
 static void init_result(const struct controller_ctx *ctx, struct controller_result *ret_result)
 {
@@ -106,6 +107,12 @@ static enum pyr_err blame(const struct controller_ctx *ctx,
         *ctx->ret_rejected = part;
     }
     return err;
+}
+
+bool cluster_topic_has_coordinators(struct bytes name)
+{
+    return bytes_equal(name, bytes_of_text(OFFSETS_TOPIC)) ||
+           bytes_equal(name, bytes_of_text(TXN_TOPIC));
 }
 
 bool cluster_topic_is_internal(struct bytes name)

@@ -110,6 +110,17 @@ struct cluster_alter_request {
     struct cluster_assignment assignment;
 };
 
+/* The internal topic that stores offsets and group records. */
+#define OFFSETS_TOPIC "__offsets"
+/* The name under which Kafka clients see that topic; see protocol/kafka/consumer_offsets.h. */
+#define OFFSETS_KAFKA_TOPIC "__consumer_offsets"
+
+/* Partitions of `__offsets`. Groups in the same partition share a coordinator. */
+#define OFFSETS_PARTITIONS 16
+
+/** Return whether the topic @name has coordinators. Any user may create it and look it up. */
+bool cluster_topic_has_coordinators(struct bytes name);
+
 /** Return whether @name belongs to one of Pyralog's internal topics, or to one of Kafka's. */
 bool cluster_topic_is_internal(struct bytes name);
 

@@ -16,6 +16,7 @@
 #include "io/grow.h"
 #include "node/controller/metadata_manager.h"
 #include "node/feature_level.h"
+#include "node/handlers.h"
 #include "node/leadership.h"
 #include "node/peer/cluster_clock.h"
 #include "node/peer/heartbeat.h"
@@ -471,8 +472,10 @@ enum pyr_err broker_open(struct io_loop *loop,
         options->fetch_bytes_max > 0 ? options->fetch_bytes_max : FETCH_MEMORY_BYTES_DEFAULT;
     view_release(broker);
     leader_calls_open(broker);
-    bool has_memory = routing_open(broker) && leadership_init(broker) && broker->scratch &&
-                      broker->rows && (broker->index > 0 || leaders_open(broker));
+    node_bind_handlers(broker);
+    bool has_memory = routing_open(broker) && features_open_shard(broker) &&
+                      leadership_init(broker) && broker->scratch && broker->rows &&
+                      (broker->index > 0 || leaders_open(broker));
     if (!has_memory) {
         broker_close(broker);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening a shard");
@@ -547,6 +550,7 @@ void broker_close(struct broker_shard *broker)
     disk_space_close(broker);
     tier_close(broker);
     tasks_close(broker);
+    features_close_shard(broker);
     routing_close(broker);
     manager_close(broker->manager);
     leaders_close(broker);

@@ -35,6 +35,7 @@
 
 #include "metadata/cluster_config.h"
 #include "metadata/topic_settings.h"
+#include "node/feature.h"
 #include "node/identity.h"
 #include "partition/lifecycle.h"
 #include "stats/snapshot.h"
@@ -120,6 +121,7 @@ struct seed_node {
 
 /* Settings shared by all shards of a node. Must outlive them. */
 struct broker_node {
+    struct feature_list features;
     struct dir *dir; /* The data directory, which determines the number of shards. */
     struct replica_id self;
     struct identity *identity;    /* The node's persistent identity. Only shard 0 modifies it. */

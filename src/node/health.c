@@ -105,16 +105,16 @@ static bool has_ended(struct broker_shard *broker, const struct failure_series *
 
 /* -- Requests -- */
 
-static const struct log_id *log_of(const struct op *op)
+static const struct log_id *log_of(const struct broker_shard *broker, const struct op *op)
 {
-    return op_rules_of(op)->start_on ? &op->log : &no_log;
+    return op_handler_of(broker, op)->start_on ? &op->log : &no_log;
 }
 
 /* Return whether @op can wait, or be told to retry, although the server works. */
 static bool is_delay_expected(struct broker_shard *broker, const struct op *op)
 {
     const struct op_rules *rule = op_rules_of(op);
-    const struct hosted_partition *hosted = hosted_find(broker, log_of(op));
+    const struct hosted_partition *hosted = hosted_find(broker, log_of(broker, op));
 
     if (hosted && op_is_table_read(op)) {
         int64_t version_min = ((const struct table_read_op *)op)->args.table_read.query.version_min;
@@ -122,15 +122,15 @@ static bool is_delay_expected(struct broker_shard *broker, const struct op *op)
                version_min > partition_record_bounds(hosted->partition).committed.value;
     }
     /* Failed logins are slowed down, and changes to the cluster wait for earlier ones. */
-    return (rule->start_on && !hosted) || op->kind == OP_LOGIN || rule->operation == ACL_ALTER ||
-           op->status == STATUS_NOT_A_TABLE;
+    return (op_handler_of(broker, op)->start_on && !hosted) || op->kind == OP_LOGIN ||
+           rule->operation == ACL_ALTER || op->status == STATUS_NOT_A_TABLE;
 }
 
 /* Return whether a client that this node rejects as "not the leader" has nowhere else to go. */
 static bool lacks_other_leader(struct broker_shard *broker, const struct op *op)
 {
     const struct view_partition *partition =
-        view_partition_by_log(service_metadata(broker), log_of(op));
+        view_partition_by_log(service_metadata(broker), log_of(broker, op));
     if (!partition || op->status != STATUS_NOT_LEADER) {
         return false;
     }
@@ -157,7 +157,7 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
     switch ((int)status_error(op->status)) {
     case PYR_OK:
         if (!op_is_watch(op) && !is_remote_miss(op)) {
-            record_success(broker, log_of(op), op_rules_of(op)->name);
+            record_success(broker, log_of(broker, op), op_rules_of(op)->name);
         }
         return;
     case PYR_ERR_TIMEOUT:
@@ -182,7 +182,7 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
     if (is_refusal || (is_stall && !is_delay_expected(broker, op))) {
         bool is_remote =
             op->status == STATUS_REMOTE_UNAVAILABLE || op->status == STATUS_REMOTE_LOST;
-        record_failure(broker, log_of(op), op_rules_of(op)->name,
+        record_failure(broker, log_of(broker, op), op_rules_of(op)->name,
                        is_refusal ? FAILURE_REFUSAL : FAILURE_STALL,
                        is_remote ? CAUSE_REMOTE_READ : CAUSE_UNKNOWN, op->message);
     }
@@ -207,7 +207,7 @@ static void find_stalled_ops(struct broker_shard *broker)
         }
         if (due_ns + NS_PER_S <= broker->now_ns && op->kind != OP_GROUP_JOIN &&
             op->kind != OP_GROUP_SYNC && !is_delay_expected(broker, op)) {
-            record_failure(broker, log_of(op), rule->name, FAILURE_STALL, CAUSE_UNKNOWN,
+            record_failure(broker, log_of(broker, op), rule->name, FAILURE_STALL, CAUSE_UNKNOWN,
                            "requests are waiting, and none completes");
         }
     }

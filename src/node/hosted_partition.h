@@ -9,6 +9,7 @@
 #pragma once
 
 #include "base/timer_heap.h"
+#include "node/feature.h"
 #include "node/peer/leaders.h"
 #include "node/service/op.h"
 #include "node/task.h"
@@ -65,6 +66,7 @@ struct hosted_partition {
 
     struct timer timer; /* See hosted_wake_at. */
     struct hosted_tasks tasks;
+    void *features[FEATURES_MAX]; /* The private state of each feature, or NULL. */
 
     struct deferred_msg *deferred_first; /* Deferred replication messages, oldest first. */
     struct deferred_msg *deferred_last;

@@ -8,7 +8,6 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "base/prng.h"
-#include "group/coordinator.h"
 #include "node/broker_shard.h"
 #include "node/disk_space.h"
 #include "node/health.h"
@@ -77,6 +76,7 @@ struct broker_shard {
     struct hosted_partition *active;
     struct timer_heap timers;
     struct shard_tasks tasks;
+    void *features[FEATURES_MAX]; /* The private state of each feature, or NULL. */
 
     struct service service;
     struct fetch_memory fetch_memory;

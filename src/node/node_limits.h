@@ -17,9 +17,6 @@
  * data stays on disk. */
 #define METADATA_SEGMENT_BYTES ((uint64_t)(16 * MIB))
 
-/* Partitions of `__offsets`. Groups in the same partition share a coordinator. */
-#define OFFSETS_PARTITIONS 16
-
 /* A consumer group without members expires GROUP_IDLE_MS after its last commit. Expiry is checked
  * every GROUP_EXPIRY_CHECK_NS. */
 #define GROUP_IDLE_MS         INT64_C(604800000)

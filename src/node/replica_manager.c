@@ -156,6 +156,7 @@ static enum pyr_err start_replica(struct broker_shard *broker,
     tier_configure(hosted, &msg->tier);
     replica_set_copy_rate(hosted->replica, msg->copy_bytes_per_s);
     hosted->is_closing = false;
+    TRY(features_configure(hosted, msg, reterr));
     TRY(table_configure(hosted, &msg->table, reterr));
     if (msg->is_current) {
         hosted->is_confirmed = true; /* NOD-7 */

@@ -11,6 +11,7 @@
 #include "config/nodes.h"
 #include "config/validate.h"
 #include "embed/embed_limits.h"
+#include "features/features.h"
 #include "io/process.h"
 #include "io/system.h"
 #include "node/disk_space.h"
@@ -345,6 +346,7 @@ static void node_fill(struct server *server)
     const struct config_nodes *nodes = &config->cluster_nodes;
     int64_t grace_ms = config->silence_timeout_ms - config->election_timeout_ms;
     server->node = (struct broker_node){
+        .features = all_features,
         .dir = &server->dir,
         .self = {.node = {(int32_t)config->node_id}},
         .identity = &server->identity,

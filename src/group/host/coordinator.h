@@ -72,6 +72,20 @@ struct groups {
     uint8_t lag_cursor[GROUP_ID_BYTES_MAX]; /* The name of the last group that was measured. */
 };
 
+extern const struct feature group_feature;
+
+/* -- feature.c -- */
+
+/** Return the group that the struct group_op @op addresses. */
+struct bytes group_op_name(const struct op *op);
+
+/** Check the permission of @op for its group, and for each topic in `args.offsets`. */
+MUST_CHECK enum status group_authorize_offsets(const struct op *op,
+                                               struct acl_action action,
+                                               struct pyr_error *reterr);
+
+/* -- coordinator.c -- */
+
 /** Park @op until the other members of its consumer group arrive or the request times out. */
 void groups_wait(struct groups *groups, struct group_op *op);
 
@@ -142,8 +156,8 @@ void group_generate_member_id(struct group_op *op, struct prng *prng);
 /** Load the group @name, which then counts against @owner, if it has a membership record. */
 void group_load(struct groups *groups, struct bytes name, uint32_t owner);
 
-/** Queue the group operation @op on @hosted. */
-void group_enqueue(struct hosted_partition *hosted, struct op *op);
+/** Queue the struct group_op @op on @hosted, whose coordinator passes it to @process. */
+void group_enqueue(struct hosted_partition *hosted, struct op *op, group_process_fn *process);
 
 /** Process the queued @op. Return false if it must be retried. */
 bool group_process(struct groups *groups, struct group_op *op);
@@ -151,7 +165,7 @@ bool group_process(struct groups *groups, struct group_op *op);
 /** Complete @op with the coordinator's result. */
 void group_respond(struct groups *groups, struct group_op *op);
 
-/* -- The handlers in wire/ops.def. Each returns false to be called again later. -- */
+/* -- The handlers in feature.c. Each returns false to be called again later. -- */
 
 /** Store the offsets of a group. */
 bool groups_commit_offsets(struct groups *groups, struct group_op *op);
@@ -174,19 +188,5 @@ bool groups_describe(struct groups *groups, struct group_op *op);
 /** Delete a group that has no members, and its offsets. */
 bool groups_delete(struct groups *groups, struct group_op *op);
 
-/* -- share_state.c. The handlers return false to be called again later. -- */
-
-/** Queue OP_SHARE_STATE on @hosted. */
-void share_state_start(struct hosted_partition *hosted, struct op *op);
-
 /** Remind partition leaders of the dead letters in the stored states, if that is due. */
 void share_state_step(struct groups *groups);
-
-/** Open or store the state of a share partition. */
-bool groups_share_state(struct groups *groups, struct group_op *op);
-
-/** Reset or delete share partitions of a group that has no members. */
-bool groups_share_alter(struct groups *groups, struct group_op *op);
-
-/** Return the starts and lags of a group's share partitions. */
-bool groups_share_describe(struct groups *groups, struct group_op *op);

@@ -217,7 +217,7 @@ static enum pyr_err continue_scan(const struct resolution *work,
         if (may_describe(work, topic)) { /* The time that a match takes would reveal the name. */
             TRY(topic_regex_match(regex, name, &matches, reterr));
         }
-        if (matches && !coordinator_is_topic(name)) {
+        if (matches && !cluster_topic_has_coordinators(name)) {
             TRY(grow_scan(group, scan->regex_bytes + ((scan->id_count + 1) * TOPIC_ID_BYTES),
                           reterr));
             scan = scan_of(group);

@@ -16,8 +16,15 @@
  * the partition. */
 enum { GROUP_OFFSET_UNSTABLE = -2 };
 
+struct group_op;
+struct groups;
+
+/* Handles @op on the loaded coordinator of its group. Returns false to be called again. */
+typedef bool group_process_fn(struct groups *groups, struct group_op *op);
+
 /* The arguments and results of any consumer group operation. A join or sync that is still waiting
- * for other members after op.timeout_ms completes with STATUS_GROUP_PENDING. */
+ * for other members after op.timeout_ms completes with STATUS_GROUP_PENDING. With
+ * op.has_no_timeout, it waits for the longest rebalance timeout of any member. */
 struct group_op {
     struct op op;
 
@@ -30,9 +37,6 @@ struct group_op {
     struct bytes member;
     struct bytes instance;
     int32_t generation;
-    /* Ignore op.timeout_ms and wait as long as the rebalance takes. The coordinator limits that to
-     * the longest rebalance timeout of any member. */
-    bool waits_for_rebalance;
 
     /* If a new member joins with an empty id, this node generates one and stores it in `member`.
      * With this flag, the join ends there, and the client must join again with that id. */
@@ -69,6 +73,7 @@ struct group_op {
     int32_t target_epoch;
 
     /* Private to the service. */
+    group_process_fn *process;
     const struct wire_group_offset *skipped; /* A commit's nonexistent partition, or NULL. */
     struct group_wait wait;
     int64_t saved_end; /* See `saving` in struct groups. INT64_MAX until the append. */

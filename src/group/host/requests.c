@@ -17,10 +17,11 @@ static void enqueue(struct hosted_partition *hosted, struct op *op)
     coordinator_host_enqueue(hosted, &group_coordinator, op);
 }
 
-void group_enqueue(struct hosted_partition *hosted, struct op *op)
+void group_enqueue(struct hosted_partition *hosted, struct op *op, group_process_fn *process)
 {
     struct txn_write *txn = &((struct group_op *)op)->txn;
 
+    ((struct group_op *)op)->process = process;
     if (txn->id.count > 0) {
         txn_verify(hosted, op, txn, enqueue);
     } else {
@@ -671,7 +672,7 @@ bool groups_serve_member(struct groups *groups, struct group_op *op)
         is_handled = coordinator_heartbeat(groups->coordinator, &caller, &op->wait);
     }
     if (is_handled && op->wait.result == GROUP_PENDING) {
-        bool is_unlimited = op->waits_for_rebalance && !op->op.is_canceled;
+        bool is_unlimited = op->op.has_no_timeout && !op->op.is_canceled;
         op->op.deadline_ns = is_unlimited ? UINT64_MAX : op_timeout_ns(&op->op);
         groups_wait(groups, op);
     } else if (is_handled) {
@@ -815,7 +816,7 @@ bool groups_commit_offsets(struct groups *groups, struct group_op *op)
  * created in the wrong partition. */
 static enum pyr_err check_group(const struct group_op *op, struct pyr_error *reterr)
 {
-    TRY(offsets_group_check(op->group, reterr));
+    TRY(group_name_check(op->group, reterr));
     if (op->op.kind != OP_OFFSETS_COMMIT && op->op.kind != OP_GROUP_JOIN &&
         op->op.kind != OP_SHARE_RESET) {
         return PYR_OK;
@@ -840,5 +841,5 @@ bool group_process(struct groups *groups, struct group_op *op)
         op_fail(groups->hosted->broker, &op->op, &error, (struct node_id){0});
         return true;
     }
-    return members_load(groups, op->group) && op_rules_of(&op->op)->process(groups, op);
+    return members_load(groups, op->group) && op->process(groups, op);
 }

@@ -13,8 +13,8 @@
 #include <string.h>
 
 #include "base/time_units.h"
-#include "group/offsets.h"
 #include "metadata/access.h"
+#include "metadata/topics.h"
 #include "node/controller/metadata_manager.h"
 #include "node/feature_level.h"
 #include "node/peer/heartbeat.h"
@@ -22,7 +22,7 @@
 #include "node/reassignment.h"
 #include "node/service/settings.h"
 #include "tier/host/collect.h"
-#include "txn/host/coordinator.h"
+#include "wire/txn.h"
 
 #define PERIODIC_NS UINT64_C(1000000000)
 
@@ -102,7 +102,7 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
 
     string_copy(args->name, name, sizeof name);
     /* A coordinator's topic is created when the first client needs it, and has fixed settings. */
-    if (op->kind == OP_TOPIC_CREATE && coordinator_is_topic(bytes_of_text(name))) {
+    if (op->kind == OP_TOPIC_CREATE && cluster_topic_has_coordinators(bytes_of_text(name))) {
         ASSERT_STATIC(TXN_PARTITIONS == OFFSETS_PARTITIONS, "both topics have the same settings");
         /* The segment size is the default, except in tests that want the log compacted early. */
         const struct wire_settings compacted = {.cleanup_policy = PYR_CLEANUP_COMPACT,
@@ -192,7 +192,7 @@ enum pyr_err controller_change_config(struct metadata_manager *manager,
     enum pyr_err err;
     if (op->kind == OP_GROUP_CONFIG_ALTER) {
         const struct group_alteration alteration = {args->group, changes, args->author};
-        TRY(offsets_group_check(args->group, reterr));
+        TRY(group_name_check(args->group, reterr));
         err = group_config_alter(ctx, &request, &alteration, &manager->change, reterr);
     } else {
         err = cluster_config_alter(ctx, &request, changes, &manager->change, reterr);
@@ -221,7 +221,7 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
         topic->rejected = REQUEST_PART_NONE;
         ctx.ret_rejected = &topic->rejected;
     }
-    enum pyr_err err = op_rules_of(op)->evaluate(manager, &ctx, op, reterr);
+    enum pyr_err err = op_handler_of(manager->broker, op)->evaluate(manager, &ctx, op, reterr);
     if (topic && topic->args.is_dry_run) {
         manager->change.batch.count = 0;
     }

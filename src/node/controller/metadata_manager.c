@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "group/offsets.h"
+#include "metadata/topics.h"
 #include "node/feature_level.h"
 #include "node/service/view_publisher.h"
 

@@ -2,16 +2,15 @@
 /*
  * Decides what a session may do, and writes the audit log. The permission that each kind of
  * operation needs is in its row of wire/ops.def. This file finds the resource, and handles the
- * operations whose permission depends on their arguments.
+ * node's own operations whose permission depends on their arguments. Features do that for theirs
+ * in struct op_handler.
  */
 #include <inttypes.h>
 
-#include "coordinator/host.h"
-#include "group/host/ops.h"
 #include "metadata/group_config.h"
+#include "metadata/topics.h"
 #include "node/internal.h"
 #include "node/service/settings.h"
-#include "share/host/ops.h"
 #include "wire/text.h"
 
 #define ON_CLUSTER(operation) ((struct acl_action){(operation), ACL_CLUSTER, {0}})
@@ -258,16 +257,13 @@ static const struct view_topic *topic_of(const struct op *op)
 static struct bytes resource_name(const struct op *op)
 {
     const struct topic_op *admin = (const struct topic_op *)op;
+    const struct op_handler *handler = op_handler_of(op->origin, op);
     struct bytes name = {0};
 
-    if (op->kind == OP_GROUP_CONFIG_ALTER) {
+    if (handler->resource_name) {
+        name = handler->resource_name(op);
+    } else if (op->kind == OP_GROUP_CONFIG_ALTER) {
         name = admin->args.group;
-    } else if (op->kind == OP_SHARE_SESSION) {
-        name = ((const struct share_session_op *)op)->group;
-    } else if (op_rules_of(op)->resource == ACL_GROUP) {
-        name = ((const struct group_op *)op)->group;
-    } else if (op_rules_of(op)->resource == ACL_TRANSACTIONAL_ID) {
-        name = ((const struct message_op *)op)->args.txn.id;
     } else if (is_topic_op(op) && (op->kind == OP_TOPIC_CREATE ||
                                    topic_id_equal(&admin->args.topic, &(struct topic_id){0}))) {
         name = admin->args.name;
@@ -278,9 +274,7 @@ static struct bytes resource_name(const struct op *op)
     return name.data ? name : bytes_of_text("");
 }
 
-/* Like session_check. If the client gave only the id of a topic that it may not see, the refusal
- * does not name that topic. */
-static enum status op_check(const struct op *op, struct acl_action action, struct pyr_error *reterr)
+enum status op_check_acl(const struct op *op, struct acl_action action, struct pyr_error *reterr)
 {
     enum status status = session_check(op->session, action, reterr);
     bool is_named =
@@ -290,27 +284,6 @@ static enum status op_check(const struct op *op, struct acl_action action, struc
         (void)err_set(reterr, PYR_ERR_DENIED,
                       "permission denied: user '%s' needs an ACL that allows '%s' on the topic",
                       op->session->user, acl_operation_names[action.operation]);
-    }
-    return status;
-}
-
-/* Check the permission for each topic in the offsets of @group. An unknown topic has no name that
- * an ACL could match, but its offsets tell nothing about any record, and cannot be committed. */
-static enum status check_offsets(const struct group_op *group, struct pyr_error *reterr)
-{
-    const struct op *op = &group->op;
-    const struct wire_offsets *args = &group->args.offsets;
-    enum acl_operation operation =
-        op_rules_of(op)->operation == ACL_DESCRIBE ? ACL_DESCRIBE : ACL_READ;
-    enum status status = STATUS_OK;
-
-    for (uint32_t index = 0; index < args->offset_count && status == STATUS_OK; index++) {
-        const struct topic_id *id = &args->offsets[index].topic;
-        const struct view_topic *topic = view_topic_by_id(service_metadata(op->origin), id);
-        if (topic && (index == 0 || !topic_id_equal(id, &args->offsets[index - 1].topic))) {
-            const struct acl_action action = {operation, ACL_TOPIC, topic->name};
-            status = op_check(op, action, reterr);
-        }
     }
     return status;
 }
@@ -358,14 +331,14 @@ static enum status check_alter(const struct topic_op *alter,
     enum status status = STATUS_OK;
 
     if (alter->is_direct || !(adds_partitions || moves_replicas)) {
-        status = op_check(op, action, reterr);
+        status = op_check_acl(op, action, reterr);
     }
     action.operation = ACL_ALTER;
     if (status == STATUS_OK && adds_partitions) {
-        status = op_check(op, action, reterr);
+        status = op_check_acl(op, action, reterr);
     }
     if (status == STATUS_OK && moves_replicas) {
-        return op_check(op, ON_CLUSTER(ACL_ALTER), reterr);
+        return op_check_acl(op, ON_CLUSTER(ACL_ALTER), reterr);
     }
     return status;
 }
@@ -389,54 +362,6 @@ static enum status check_group_config(const struct topic_op *alter,
     return status;
 }
 
-/* Check @op, a share fetch or an acknowledgement for @group. A consumer decides which records
- * become dead letters, even by only letting their locks expire, so it writes to that topic. */
-static enum status check_share_consumer(const struct op *op,
-                                        struct bytes group,
-                                        struct acl_action action,
-                                        struct pyr_error *reterr)
-{
-    const struct group_config config = service_group_config(op->origin, group);
-    const struct bytes name = group.data ? group : bytes_of_text("");
-    enum status status = op_check(op, op_permission(OP_SHARE_SESSION, name), reterr);
-
-    if (status == STATUS_OK) {
-        status = op_check(op, action, reterr);
-    }
-    if (status != STATUS_OK || config.dead_letter_topic[0] == '\0') {
-        return status;
-    }
-    action = (struct acl_action){ACL_WRITE, ACL_TOPIC, bytes_of_text(config.dead_letter_topic)};
-    status = session_check(op->session, action, reterr);
-    if (status == STATUS_TOPIC_DENIED) { /* The user may not be allowed to see the name. */
-        (void)err_set(reterr, PYR_ERR_DENIED,
-                      "permission denied: user '%s' needs an ACL that allows 'write' on the "
-                      "group's dead-letter topic",
-                      op->session->user);
-    }
-    return status;
-}
-
-/* Check @op, which adds partitions to a transaction. A group's offsets are checked when they are
- * committed, because @op names only the partition of the coordinator. */
-static enum status check_txn_partitions(const struct op *op,
-                                        struct acl_action action,
-                                        struct pyr_error *reterr)
-{
-    const struct wire_txn *args = &((const struct message_op *)op)->args.txn;
-    enum status status = op_check(op, action, reterr);
-
-    for (uint32_t index = 0; index < args->partition_count && status == STATUS_OK; index++) {
-        int32_t number = 0;
-        const struct topic_id id = cluster_log_topic(&args->partitions[index].log, &number);
-        const struct view_topic *topic = view_topic_by_id(service_metadata(op->origin), &id);
-        if (topic && !coordinator_is_topic(topic->name)) {
-            status = op_check(op, op_permission(OP_PRODUCE, topic->name), reterr);
-        }
-    }
-    return status;
-}
-
 static enum status check_create(const struct op *op,
                                 struct acl_action action,
                                 struct pyr_error *reterr)
@@ -447,13 +372,13 @@ static enum status check_create(const struct op *op,
     for (uint32_t index = 0; index < args->config_count; index++) {
         if (args->configs[index].value.count > 0 &&
             topic_config_find(args->configs[index].name) == TOPIC_CONFIG_TIER_SOURCE) {
-            return op_check(op, ON_CLUSTER(ACL_ALTER), reterr);
+            return op_check_acl(op, ON_CLUSTER(ACL_ALTER), reterr);
         }
     }
     /* A coordinator's first client creates its topic, with fixed settings. */
-    bool is_allowed = coordinator_is_topic(action.name) ||
+    bool is_allowed = cluster_topic_has_coordinators(action.name) ||
                       session_may(op->session, op->origin, ON_CLUSTER(ACL_CREATE));
-    return is_allowed ? STATUS_OK : op_check(op, action, reterr);
+    return is_allowed ? STATUS_OK : op_check_acl(op, action, reterr);
 }
 
 /* Check @op, whose rules ask for @action. */
@@ -472,12 +397,6 @@ static enum status check_arguments(const struct op *op,
         return check_group_config((const struct topic_op *)op, action, reterr);
     case OP_TOPIC_CREATE:
         return check_create(op, action, reterr);
-    case OP_SHARE_FETCH:
-        return check_share_consumer(op, ((const struct share_fetch_op *)op)->group, action, reterr);
-    case OP_SHARE_ACK:
-        return check_share_consumer(op, ((const struct share_ack_op *)op)->group, action, reterr);
-    case OP_TXN_ADD:
-        return check_txn_partitions(op, action, reterr);
     case OP_PRODUCER_ID:
         if (session_may(session, op->origin, (struct acl_action){ACL_WRITE, ACL_TOPIC, {0}})) {
             return STATUS_OK;
@@ -490,18 +409,13 @@ static enum status check_arguments(const struct op *op,
         if (list->only_caller) {
             return STATUS_OK;
         }
-        return op_check(op, action, reterr);
+        return op_check_acl(op, action, reterr);
     case OP_FETCH: /* No record has this offset: it is how a client asks for the end offset. */
         action.operation = second.operation =
             ((const struct fetch_op *)op)->offset.value == INT64_MAX ? ACL_DESCRIBE : ACL_READ;
         break;
     case OP_PRODUCE: /* A batch from a backup can skip offsets. */
         second.operation = ((const struct produce_op *)op)->is_restored ? ACL_ALTER : ACL_WRITE;
-        break;
-    case OP_SHARE_STAT:
-        second.resource = ACL_GROUP;
-        second.name = ((const struct message_op *)op)->args.share_stat.group;
-        second.name = second.name.data ? second.name : bytes_of_text("");
         break;
     case OP_TABLE_WRITE:
         second.operation =
@@ -510,30 +424,18 @@ static enum status check_arguments(const struct op *op,
     default:
         break;
     }
-    enum status status = op_check(op, action, reterr);
-    if (status == STATUS_OK &&
-        (second.operation != action.operation || second.resource != action.resource)) {
-        return op_check(op, second, reterr);
-    }
-    bool has_offsets = (op->kind >= OP_OFFSETS_COMMIT && op->kind <= OP_OFFSETS_DELETE) ||
-                       (op->kind >= OP_SHARE_DESCRIBE && op->kind <= OP_SHARE_DELETE);
-    if (status == STATUS_OK && has_offsets) {
-        return check_offsets((const struct group_op *)op, reterr);
+    enum status status = op_check_acl(op, action, reterr);
+    if (status == STATUS_OK && second.operation != action.operation) {
+        return op_check_acl(op, second, reterr);
     }
     return status;
 }
 
-/* Check that the client may use the transactional id in which @op writes, if there is one. */
-static enum status check_transaction(const struct op *op, struct pyr_error *reterr)
+enum status op_check_txn_id(const struct op *op, struct bytes id, struct pyr_error *reterr)
 {
-    struct acl_action action = {ACL_WRITE, ACL_TRANSACTIONAL_ID, {0}};
+    const struct acl_action action = {ACL_WRITE, ACL_TRANSACTIONAL_ID, id};
 
-    if (op->kind == OP_PRODUCE) {
-        action.name = ((const struct produce_op *)op)->txn.id;
-    } else if (op->kind == OP_OFFSETS_COMMIT) {
-        action.name = ((const struct group_op *)op)->txn.id;
-    }
-    return action.name.count > 0 ? session_check(op->session, action, reterr) : STATUS_OK;
+    return id.count > 0 ? session_check(op->session, action, reterr) : STATUS_OK;
 }
 
 enum status op_authorize(const struct op *op, struct pyr_error *reterr)
@@ -567,7 +469,14 @@ enum status op_authorize(const struct op *op, struct pyr_error *reterr)
         return is_topic_op(op) && !((const struct topic_op *)op)->is_direct ? STATUS_NOT_FOUND
                                                                             : STATUS_NOT_LEADER;
     }
-    enum status status = check_transaction(op, reterr);
+    const struct op_handler *handler = op_handler_of(op->origin, op);
+    if (handler->authorize) {
+        return handler->authorize(op, action, reterr);
+    }
+    enum status status = STATUS_OK;
+    if (op->kind == OP_PRODUCE) {
+        status = op_check_txn_id(op, ((const struct produce_op *)op)->txn.id, reterr);
+    }
     return status == STATUS_OK ? check_arguments(op, action, reterr) : status;
 }
 
@@ -705,7 +614,7 @@ void op_audit(const struct op *op)
         return;
     }
     /* Any user may create a coordinator's topic, and could fill the log by repeating that. */
-    if (op->kind == OP_TOPIC_CREATE && coordinator_is_topic(resource_name(op))) {
+    if (op->kind == OP_TOPIC_CREATE && cluster_topic_has_coordinators(resource_name(op))) {
         return;
     }
     if (op->kind == OP_ACCESS_ALTER) {

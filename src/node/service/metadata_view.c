@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "group/offsets.h"
 #include "kv/entry.h"
 #include "metadata/topic_settings.h"
+#include "metadata/topics.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/leaders.h"
 #include "node/service/view_publisher.h"

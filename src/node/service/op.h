@@ -16,8 +16,6 @@ struct op_queue {
 };
 
 struct controller_ctx;
-struct group_op;
-struct groups;
 struct metadata_manager;
 
 /* Checks @op against the controller's metadata, and builds the records that carry it out in
@@ -27,17 +25,32 @@ typedef enum pyr_err controller_op_fn(struct metadata_manager *manager,
                                       struct op *op,
                                       struct pyr_error *reterr);
 
-/* Where and how one kind of operation runs. Exactly one of the start functions is set. */
-struct op_rules {
-    const char *name; /* For traces and the slow log. */
-    /* Starts an operation that addresses a partition. */
+/* The code that runs one kind of operation. Exactly one of the start functions is set. */
+struct op_handler {
+    enum op_kind kind;
+
+    /* These run on the shard that the operation addresses. */
+    /** Start an operation that addresses a partition. */
     void (*start_on)(struct hosted_partition *hosted, struct op *op);
     void (*start)(struct broker_shard *broker, struct op *op);
     /** Called if @op is canceled while it is in any queue. May be NULL. */
     void (*cancel)(struct hosted_partition *hosted, struct op *op);
-    /** Handles a consumer group operation on its coordinator. Returns false to be called again. */
-    bool (*process)(struct groups *groups, struct group_op *op);
     controller_op_fn *evaluate;
+
+    /* These are optional, and run on the shard of the client's connection. */
+    /** Return the name of the ACL resource of @op, if that is not the topic of its partition. */
+    struct bytes (*resource_name)(const struct op *op);
+    /** Check the permissions that @op needs, in place of op_check_acl for the @action of its row. */
+    enum status (*authorize)(const struct op *op,
+                             struct acl_action action,
+                             struct pyr_error *reterr);
+    /** Charge the completed @op to its user, or withhold its results; see op_is_still_allowed. */
+    void (*finish)(struct op *op);
+};
+
+/* What the row in wire/ops.def says about one kind of operation. */
+struct op_rules {
+    const char *name;    /* For traces and the slow log. */
     bool is_forwardable; /* The operation is a struct topic_op; see controller/forwarder.h. */
     bool is_large;       /* A request of a few bytes can have a response of megabytes. */
     bool needs_shard_0;
@@ -63,6 +76,14 @@ enum status status_of(enum pyr_err err);
 
 /** Return the rules for the kind of @op. */
 const struct op_rules *op_rules_of(const struct op *op);
+
+/** Make @broker run the @count @handlers. Each kind of operation has one handler at most. */
+void service_bind_handlers(struct broker_shard *broker,
+                           const struct op_handler *handlers,
+                           size_t count);
+
+/** Return the handler for the kind of @op. It is zeroed if the node lacks the feature. */
+const struct op_handler *op_handler_of(const struct broker_shard *broker, const struct op *op);
 
 /** Check @op and pass it to its handler. */
 void op_dispatch(struct broker_shard *broker, struct op *op);
@@ -116,10 +137,27 @@ void queue_fail_all(struct broker_shard *broker,
                     const char *message,
                     struct node_id leader);
 
+/* -- routing.c -- */
+
+/** Return whether the completed @op has succeeded, and its user may still run it. If the permission
+ * was revoked while @op waited, make it fail. */
+bool op_is_still_allowed(struct op *op);
+
 /* -- authorize.c -- */
 
 /** Decide whether the session of @op may run it. This is the only place that does so. */
 MUST_CHECK enum status op_authorize(const struct op *op, struct pyr_error *reterr);
+
+/** Check that the session of @op may perform @action. If the client gave only the id of a topic that
+ * it may not see, the refusal does not name that topic. */
+MUST_CHECK enum status op_check_acl(const struct op *op,
+                                    struct acl_action action,
+                                    struct pyr_error *reterr);
+
+/** Check that the session of @op may write in the transactional id @id, unless that is empty. */
+MUST_CHECK enum status op_check_txn_id(const struct op *op,
+                                       struct bytes id,
+                                       struct pyr_error *reterr);
 
 /** Set @ret_author to "user@host:port", in the results of @op, or to "superuser" if ACLs do not
  * apply to its client. Leave it unchanged if a node sent @op. Return false if out of memory. */

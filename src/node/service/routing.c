@@ -9,7 +9,6 @@
 #include "node/service/tracing.h"
 #include "node/shard_msg.h"
 #include "record/compress.h"
-#include "share/host/ops.h"
 
 enum {
     /* A `done` callback may complete further operations. One event loop step runs at most this many
@@ -170,12 +169,6 @@ static void op_attach(struct broker_shard *broker, struct op *op)
     op->results.bytes_max = OP_RESULTS_BYTES_MAX;
 }
 
-static bool waits_for_rebalance(const struct op *op)
-{
-    return (op->kind == OP_GROUP_JOIN || op->kind == OP_GROUP_SYNC) &&
-           ((const struct group_op *)op)->waits_for_rebalance;
-}
-
 /* Count the untrusted @batch as more than its size if it expands unusually far. Otherwise a client
  * could keep a core busy within a small quota. */
 static void charge_expansion(struct session *session, struct bytes batch)
@@ -195,12 +188,26 @@ static void charge_expansion(struct session *session, struct bytes batch)
     session_charge(session, QUOTA_PRODUCE_BYTES, (bytes - FREE_BYTES) / RATIO_MAX - batch.count);
 }
 
+static enum status op_admit(const struct broker_shard *broker,
+                            const struct op *op,
+                            struct pyr_error *reterr)
+{
+    const struct op_handler *handler = op_handler_of(broker, op);
+
+    if (!handler->start && !handler->start_on) {
+        return status_of(err_set(reterr, PYR_ERR_UNSUPPORTED,
+                                 "this node was built without the operation '%s'",
+                                 op_rules_of(op)->name));
+    }
+    return op_authorize(op, reterr);
+}
+
 void service_submit(struct session *session, struct op *op)
 {
     struct broker_shard *broker = session->broker;
     struct service *service = &broker->service;
     const struct op_rules *rule = op_rules_of(op);
-    bool would_wait = rule->is_long_poll && (op->timeout_ms > 0 || waits_for_rebalance(op));
+    bool would_wait = rule->is_long_poll && (op->timeout_ms > 0 || op->has_no_timeout);
     ASSERT(!op->session); /* An operation is submitted only once. */
 
     op_attach(broker, op);
@@ -209,7 +216,7 @@ void service_submit(struct session *session, struct op *op)
     trace_enter(&op->timer, TRACE_QUEUE, broker->now_ns);
     op->session = session;
     struct pyr_error error;
-    enum status verdict = op_authorize(op, &error);
+    enum status verdict = op_admit(broker, op, &error);
     op->shard = rule->needs_shard_0 ? 0 : op->shard_key % broker->node->dir->shards;
     op->shard = verdict != STATUS_OK || op->kind == OP_LOGIN ? broker->index : op->shard;
     if (op->kind == OP_PRODUCE) {
@@ -241,7 +248,7 @@ void service_cancel(struct op *op)
 {
     struct broker_shard *broker = op->origin;
 
-    if (op->away_count == 0 || op->was_cancel_called || !op_rules_of(op)->cancel) {
+    if (op->away_count == 0 || op->was_cancel_called || !op_handler_of(broker, op)->cancel) {
         return;
     }
     op->was_cancel_called = true;
@@ -330,8 +337,7 @@ static void overrule(struct op *op, enum status status, const char *message)
     op->message = op->message ? op->message : status_text(status);
 }
 
-/* Check the permission for the completed @op again, because it may have waited for minutes. */
-static bool is_still_allowed(struct op *op)
+bool op_is_still_allowed(struct op *op)
 {
     struct pyr_error error;
     if (op->status != STATUS_OK) {
@@ -353,28 +359,24 @@ static bool fits_quota(const struct op *op, size_t bytes)
 /* Withhold the results of the completed @op if its user may not have them now, or audit it. */
 static void account_for(struct op *op)
 {
-    if (op->kind == OP_FETCH && !op->session->is_internal) {
+    const struct op_handler *handler = op_handler_of(op->origin, op);
+
+    if (handler->finish) {
+        handler->finish(op);
+    } else if (op->kind == OP_FETCH && !op->session->is_internal) {
         struct fetch_op *fetch = (struct fetch_op *)op;
-        if (!is_still_allowed(op) || !fits_quota(op, fetch->bytes)) {
+        if (!op_is_still_allowed(op) || !fits_quota(op, fetch->bytes)) {
             fetch->piece_count = 0;
             fetch->bytes = 0;
             fetch->offset_next = fetch->offset;
             fetch->cleaned_to = fetch->cleaned_to_given;
         }
-    } else if (op->kind == OP_SHARE_FETCH) {
-        /* Records that were withheld for a quota would still count as delivered. */
-        struct share_fetch_op *share = (struct share_fetch_op *)op;
-        if (!is_still_allowed(op)) {
-            share->acquired_count = share->fetch.piece_count = 0;
-            share->fetch.bytes = 0;
-        }
-        session_charge(op->session, QUOTA_FETCH_BYTES, share->fetch.bytes);
     } else if (op_is_table_read(op)) {
-        if (is_still_allowed(op) && !fits_quota(op, ((struct table_read_op *)op)->bytes)) {
+        if (op_is_still_allowed(op) && !fits_quota(op, ((struct table_read_op *)op)->bytes)) {
             overrule(op, STATUS_BUSY, "the user is over its quota of fetched bytes; retry");
         }
     } else if (op_rules_of(op)->is_long_poll) {
-        (void)is_still_allowed(op);
+        (void)op_is_still_allowed(op);
     } else if (op_rules_of(op)->is_audited) {
         op_audit(op);
     }
@@ -424,7 +426,6 @@ bool routing_open(struct broker_shard *broker)
     size_t bytes = broker->node->dir->shards * sizeof(struct mail_queue);
 
     list_init(&broker->service.running);
-    kv_map_init(&broker->service.share_sessions.map, broker->io, 0, SHARE_SESSION_BYTES_MAX);
     broker->service.outboxes = io_alloc(broker->io, bytes, alignof(struct mail_queue));
     return broker->service.outboxes != NULL;
 }
@@ -439,6 +440,5 @@ void routing_close(struct broker_shard *broker)
         io_free(broker->io, service->spare_ops);
         service->spare_ops = next;
     }
-    kv_map_clear(&service->share_sessions.map);
     io_free(broker->io, service->outboxes);
 }

@@ -13,7 +13,7 @@
 #pragma once
 
 #include "node/service/login.h"
-#include "share/host/sessions.h"
+#include "node/service/op.h"
 
 struct mail_queue {
     struct op_mail *first;
@@ -22,6 +22,7 @@ struct mail_queue {
 
 /* A shard's state for routing operations between shards. */
 struct service {
+    struct op_handler handlers[OP_KIND_COUNT];
     uint64_t session_count;      /* Sessions started so far. */
     uint64_t submitted_count;    /* Operations submitted on this shard so far. */
     uint32_t pending_count;      /* Operations submitted on this shard and not completed. */
@@ -36,7 +37,6 @@ struct service {
     struct op *spare_ops;
     uint32_t spare_count;
     struct fetch_session_cache fetch_sessions;
-    struct share_sessions share_sessions;
     struct login_bucket logins[LOGIN_HOSTS];
     struct password_check checks[LOGIN_CHECKS];
     uint32_t check_next; /* The entry of `checks` that is replaced next. */

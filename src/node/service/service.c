@@ -9,19 +9,8 @@
 
 #include "base/time_units.h"
 #include "config/config_limits.h"
-#include "group/host/coordinator.h"
 #include "node/controller/metadata_manager.h"
-#include "node/feature_level.h"
-#include "node/leadership.h"
-#include "node/service/fetch.h"
-#include "node/service/produce.h"
-#include "node/service/settings.h"
-#include "node/service/slow_queries.h"
 #include "node/service/tracing.h"
-#include "share/host/leader.h"
-#include "table/host/table.h"
-#include "txn/host/coordinator.h"
-#include "txn/host/partition.h"
 #include "wire/schema.h"
 
 /* -- Statuses -- */
@@ -58,29 +47,17 @@ enum status status_of(enum pyr_err err)
 
 /* -- The kinds of operation -- */
 
-static void metadata_start(struct broker_shard *broker, struct op *op)
-{
-    struct metadata_op *metadata = (struct metadata_op *)op;
-
-    metadata->read(metadata, broker);
-    op_complete(broker, op, op->status);
-}
-
 /* The abbreviations that wire/ops.def uses. */
-#define NEEDS(what, on)  .operation = ACL_##what, .resource = ACL_##on
-#define LISTING          .is_listing = true
-#define AUDITED          .is_audited = true
-#define BY_PEERS         .is_called_by_peers = true
-#define LARGE            .is_large = true
-#define APPENDS          .start_on = produce_start, .cancel = produce_cancel, .is_write = true
-#define READS_TABLE      .start_on = table_read_start, .cancel = table_read_cancel, .is_read = true
-#define AWAITS_REBALANCE .cancel = group_cancel, .is_long_poll = true
-
-#define ON_COORDINATOR(handler) .start_on = group_enqueue, .process = (handler)
-#define ON_CONTROLLER(handler) \
-    .start = controller_enqueue, .evaluate = (handler), .needs_shard_0 = true
-#define FORWARDABLE(handler) \
-    .start = forwarder_start, .evaluate = (handler), .needs_shard_0 = true, .is_forwardable = true
+#define NEEDS(what, on) .operation = ACL_##what, .resource = ACL_##on
+#define LISTING         .is_listing = true
+#define AUDITED         .is_audited = true
+#define BY_PEERS        .is_called_by_peers = true
+#define LARGE           .is_large = true
+#define APPENDS         .is_write = true
+#define READS           .is_read = true
+#define LONG_POLL       .is_long_poll = true
+#define ON_SHARD_0      .needs_shard_0 = true
+#define FORWARDABLE     ON_SHARD_0, .is_forwardable = true
 
 static const struct op_rules rules[OP_KIND_COUNT] = {
 #define OP(kind, text, request, target, callers, ...) {.name = (text), __VA_ARGS__},
@@ -99,6 +76,26 @@ const struct op_rules *op_rules_of(const struct op *op)
     ASSERT(op->kind < OP_KIND_COUNT);
 
     return &rules[op->kind];
+}
+
+void service_bind_handlers(struct broker_shard *broker,
+                           const struct op_handler *handlers,
+                           size_t count)
+{
+    for (size_t index = 0; index < count; index++) {
+        const struct op_handler *handler = &handlers[index];
+        struct op_handler *bound = &broker->service.handlers[handler->kind];
+        ASSERT(!handler->start != !handler->start_on);
+        ASSERT(!bound->start && !bound->start_on);
+        *bound = *handler;
+    }
+}
+
+const struct op_handler *op_handler_of(const struct broker_shard *broker, const struct op *op)
+{
+    ASSERT(op->kind < OP_KIND_COUNT);
+
+    return &broker->service.handlers[op->kind];
 }
 
 void op_copy_message(struct op *op, struct wire_message *message, bool with_texts)
@@ -200,14 +197,15 @@ static void dispatch_to_partition(struct hosted_partition *hosted, struct op *op
         op->leader = hosted_leader(hosted);
         op_complete(hosted->broker, op, status);
     } else {
-        rules[op->kind].start_on(hosted, op);
+        op_handler_of(hosted->broker, op)->start_on(hosted, op);
     }
 }
 
 void op_dispatch(struct broker_shard *broker, struct op *op)
 {
     const struct op_rules *rule = op_rules_of(op);
-    struct hosted_partition *hosted = rule->start_on ? hosted_find(broker, &op->log) : NULL;
+    const struct op_handler *handler = op_handler_of(broker, op);
+    struct hosted_partition *hosted = handler->start_on ? hosted_find(broker, &op->log) : NULL;
     struct pyr_error error;
 
     /* A group join or sync waits for the other members. A fetch sets its own stages. */
@@ -223,26 +221,26 @@ void op_dispatch(struct broker_shard *broker, struct op *op)
         dispatch_to_partition(hosted, op);
     } else if (op->is_relayed) {
         leader_call_relay(broker, (struct message_op *)op);
-    } else if (rule->start_on && rule->is_called_by_peers && is_deleted(broker, &op->log)) {
+    } else if (handler->start_on && rule->is_called_by_peers && is_deleted(broker, &op->log)) {
         op_complete(broker, op, STATUS_NOT_FOUND);
-    } else if (rule->start_on) {
+    } else if (handler->start_on) {
         /* Respond NOT_LEADER so that the client retries: the replica may be about to open, and only
          * the controller can tell that a log does not exist. */
         op_fail_as(broker, op, STATUS_NOT_LEADER, "this node has no open replica of that log");
     } else {
-        rule->start(broker, op);
+        handler->start(broker, op);
     }
 }
 
 void op_cancel(struct broker_shard *broker, struct op *op)
 {
-    const struct op_rules *rule = op_rules_of(op);
+    const struct op_handler *handler = op_handler_of(broker, op);
     struct hosted_partition *hosted =
-        op->queue && rule->cancel ? hosted_find(broker, &op->log) : NULL;
+        op->queue && handler->cancel ? hosted_find(broker, &op->log) : NULL;
 
     op->is_canceled = true;
     if (hosted) {
-        rule->cancel(hosted, op);
+        handler->cancel(hosted, op);
     }
 }
 

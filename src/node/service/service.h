@@ -112,7 +112,8 @@ struct op {
     /* The leader epoch that the client expects. It is checked only if `has_leader_epoch` is set. */
     int32_t leader_epoch;
     bool has_leader_epoch;
-    bool is_relayed; /* Pass the operation on to the controller; see leader_call_relay. */
+    bool has_no_timeout; /* A long poll ignores `timeout_ms`, and its handler limits the wait. */
+    bool is_relayed;     /* Pass the operation on to the controller; see leader_call_relay. */
     /* The front end may set timer.start_ns to the time at which it began to decode the request. */
     struct trace_timer timer;
 
@@ -199,7 +200,7 @@ bool service_lacks_fetch_memory(const struct broker_shard *broker);
 struct fetch_session_cache *service_fetch_sessions(struct broker_shard *broker);
 
 /* The size of the memory that service_op_create returns. */
-#define OP_BLOCK_BYTES 1472
+#define OP_BLOCK_BYTES 1488
 
 /** Return a zeroed block of OP_BLOCK_BYTES that starts with a struct op, or NULL if out of memory.
  * The block comes from a pool in @broker; callers may also allocate operations themselves. The

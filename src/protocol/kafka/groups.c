@@ -68,7 +68,7 @@ struct group_op *kafka_group_op(struct kafka_call *call,
     if (*ret_error != KAFKA_NONE) {
         return NULL;
     }
-    if (offsets_group_check(group, NULL) != PYR_OK) {
+    if (group_name_check(group, NULL) != PYR_OK) {
         *ret_error = KAFKA_INVALID_GROUP_ID;
         return NULL;
     }

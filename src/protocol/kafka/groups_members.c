@@ -66,7 +66,7 @@ void kafka_handle_join_group(struct kafka_call *call)
         protocols[index] = (struct wire_group_protocol){request->protocols[index].name,
                                                         request->protocols[index].metadata};
     }
-    join->waits_for_rebalance = true;
+    join->op.has_no_timeout = true;
     join->member = request->member_id;
     join->instance = request->group_instance_id;
     join->only_reserves_id =
@@ -122,7 +122,7 @@ void kafka_handle_sync_group(struct kafka_call *call)
         rows[index] = (struct wire_group_assignment){request->assignments[index].member_id,
                                                      request->assignments[index].assignment};
     }
-    sync->waits_for_rebalance = true;
+    sync->op.has_no_timeout = true;
     sync->member = request->member_id;
     sync->instance = request->group_instance_id;
     sync->generation = request->generation_id;

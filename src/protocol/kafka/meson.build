@@ -7,7 +7,7 @@ kafka_codec_dep = declare_dependency(link_with: kafka_codec_lib, include_directo
 
 # Connections. Their test links them without the handlers.
 kafka_session_lib = static_library('kafka_session', 'call.c', 'errors.c', 'handshake.c', 'sasl.c', 'session.c',
-  include_directories: includes, implicit_include_directories: false, dependencies: [kafka_codec_dep, node_dep], kwargs: module)
+  include_directories: includes, implicit_include_directories: false, dependencies: [kafka_codec_dep, features_dep], kwargs: module)
 
 kafka_lib = static_library('kafka',
   'route.c',
@@ -44,6 +44,6 @@ kafka_lib = static_library('kafka',
   'topics.c',
 
   objects: kafka_session_lib.extract_all_objects(recursive: false),
-  include_directories: includes, implicit_include_directories: false, dependencies: [kafka_codec_dep, node_dep], kwargs: module)
+  include_directories: includes, implicit_include_directories: false, dependencies: [kafka_codec_dep, features_dep], kwargs: module)
 kafka_dep = declare_dependency(link_with: kafka_lib, include_directories: includes,
-  dependencies: [kafka_codec_dep, node_dep])
+  dependencies: [kafka_codec_dep, features_dep])

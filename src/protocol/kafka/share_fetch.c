@@ -298,7 +298,7 @@ static const char *check_share_request(const struct kafka_share_fetch_request *r
             has_acks |= request->topics[at].partitions[index].acknowledgement_batches_count > 0;
         }
     }
-    if (offsets_group_check(request->group_id, NULL) != PYR_OK) {
+    if (group_name_check(request->group_id, NULL) != PYR_OK) {
         return "the group id must be 1 to 255 bytes long and contain no NUL";
     }
     if (request->member_id.count == 0 || request->member_id.count > MEMBER_ID_BYTES_MAX) {

@@ -227,7 +227,7 @@ static enum pyr_err arguments_in(struct native_request *request,
         }
         break;
     }
-    if (op_rules_of(op)->process) {
+    if (wire_ops[op->kind].target == WIRE_TO_COORDINATOR) {
         group_in(&request->as.group, message);
     }
     return PYR_OK;

@@ -2,8 +2,9 @@
 /* Builds the response to a METADATA request from this node's copy of the cluster metadata. */
 #include <string.h>
 
-#include "coordinator/host.h"
 #include "kv/entry.h"
+#include "metadata/topics.h"
+#include "node/internal.h"
 #include "node/service/metadata_view.h"
 #include "protocol/native/request.h"
 #include "wire/topic_fields.h"
@@ -76,7 +77,7 @@ static void topic_fill(struct region *rows, const struct view_topic *topic, stru
 /* Every client needs to find the coordinators of its groups and transactions. */
 static bool is_visible(const struct op *op, struct broker_shard *broker, struct bytes name)
 {
-    return coordinator_is_topic(name) || session_sees_topic(op->session, broker, name);
+    return cluster_topic_has_coordinators(name) || session_sees_topic(op->session, broker, name);
 }
 
 /* Return the topic called @name. If it is missing or hidden, describe that in @row. */

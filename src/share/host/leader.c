@@ -199,7 +199,7 @@ static enum pyr_err create_share(struct hosted_partition *hosted,
     struct broker_shard *broker = hosted->broker;
 
     TRY(check_leader(hosted, reterr));
-    TRY(offsets_group_check(group, reterr));
+    TRY(group_name_check(group, reterr));
     LIST_FOREACH (link, &hosted->shares) { /* Groups that do not exist must not keep others out. */
         struct hosted_share *other = container_of(link, struct hosted_share, link);
         if (is_full(hosted) && !other->is_loaded && other->save_retry.due_ns > 0) {

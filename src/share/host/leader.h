@@ -33,6 +33,9 @@
 #include "metadata/group_config.h"
 #include "node/hosted_partition.h"
 #include "share/host/ops.h"
+#include "share/host/sessions.h"
+
+extern const struct feature share_feature;
 
 /* The failures of a task that is retried until it succeeds. All zeros after a success. */
 struct share_retry {
@@ -91,6 +94,17 @@ struct share_status {
     const char *stall;   /* Why loading, saving or a dead letter keeps failing, or NULL. */
     bool is_dead_letter_stall;
 };
+
+/* The feature's state for a shard. */
+struct share_shard {
+    struct share_sessions sessions;
+};
+
+/** Return the feature's state for @broker. */
+static inline struct share_shard *share_shard_of(const struct broker_shard *broker)
+{
+    return feature_shard_state(broker, &share_feature);
+}
 
 /* -- leader.c -- */
 
@@ -171,3 +185,14 @@ void dead_letters_cancel(struct hosted_share *share);
 
 /** Start OP_DEAD_LETTER on the leader of a partition of the dead-letter topic. */
 void dead_letter_start(struct hosted_partition *hosted, struct op *op);
+
+/* -- stored_state.c -- */
+
+/** Start OP_SHARE_STATE, which opens or stores the state of a share partition. */
+void share_state_start(struct hosted_partition *hosted, struct op *op);
+
+/** Start OP_SHARE_RESET or OP_SHARE_DELETE. */
+void share_alter_start(struct hosted_partition *hosted, struct op *op);
+
+/** Start OP_SHARE_DESCRIBE. */
+void share_describe_start(struct hosted_partition *hosted, struct op *op);

@@ -5,7 +5,7 @@
 
 #include "base/checksum.h"
 #include "node/internal.h"
-#include "share/host/ops.h"
+#include "share/host/leader.h"
 
 /* A value in the map. The entry's version is the epoch that the next request must have. */
 struct stored_session {
@@ -118,7 +118,7 @@ static enum status update_session(struct share_sessions *sessions, struct share_
 void share_session_start(struct broker_shard *broker, struct op *op)
 {
     struct share_session_op *request = (struct share_session_op *)op;
-    struct share_sessions *sessions = &broker->service.share_sessions;
+    struct share_sessions *sessions = &share_shard_of(broker)->sessions;
     uint64_t bytes_before = sessions->map.bytes;
 
     enum status status = update_session(sessions, request);

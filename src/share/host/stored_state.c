@@ -43,14 +43,6 @@ static bool answer(const struct groups *groups, struct group_op *op, enum status
 
 /* -- Opening and saving -- */
 
-void share_state_start(struct hosted_partition *hosted, struct op *op)
-{
-    struct group_op *call = (struct group_op *)op;
-
-    call->group = call->args.share_state.group;
-    group_enqueue(hosted, op);
-}
-
 static bool open_state(struct groups *groups, struct group_op *op, struct wire_group_offset row)
 {
     const struct wire_share_state *args = &op->args.share_state;
@@ -104,7 +96,7 @@ static bool save_state(struct groups *groups, struct group_op *op, struct wire_g
     return groups_write_offsets(groups, op, &row, 1, &record);
 }
 
-bool groups_share_state(struct groups *groups, struct group_op *op)
+static bool groups_share_state(struct groups *groups, struct group_op *op)
 {
     const struct wire_share_state *args = &op->args.share_state;
     uint32_t hash = checksum_crc32c(checksum_crc32c(0, op->group),
@@ -125,6 +117,14 @@ bool groups_share_state(struct groups *groups, struct group_op *op)
     *row_end = log_end(groups) > end ? log_end(groups) : *row_end;
     groups->shares.archiving_end = has_archiving ? log_end(groups) : groups->shares.archiving_end;
     return is_handled;
+}
+
+void share_state_start(struct hosted_partition *hosted, struct op *op)
+{
+    struct group_op *call = (struct group_op *)op;
+
+    call->group = call->args.share_state.group;
+    group_enqueue(hosted, op, groups_share_state);
 }
 
 /* -- Dead letters that no leader is writing -- */
@@ -251,7 +251,7 @@ static bool has_internal_topic(const struct metadata_view *view, const struct wi
     return false;
 }
 
-bool groups_share_alter(struct groups *groups, struct group_op *op)
+static bool groups_share_alter(struct groups *groups, struct group_op *op)
 {
     struct broker_shard *broker = groups->hosted->broker;
     const struct group_presence group = groups_presence(groups, op->group);
@@ -277,6 +277,11 @@ bool groups_share_alter(struct groups *groups, struct group_op *op)
                  : delete_topics(groups, op);
     groups->barrier_end = log_end(groups) > end ? log_end(groups) : groups->barrier_end;
     return is_handled;
+}
+
+void share_alter_start(struct hosted_partition *hosted, struct op *op)
+{
+    group_enqueue(hosted, op, groups_share_alter);
 }
 
 /* -- Describing -- */
@@ -340,7 +345,7 @@ static void on_end(struct op *op)
     }
 }
 
-bool groups_share_describe(struct groups *groups, struct group_op *op)
+static bool groups_share_describe(struct groups *groups, struct group_op *op)
 {
     enum { LANES_MAX = 64, QUERY_MS = 2000 };
 
@@ -367,4 +372,9 @@ bool groups_share_describe(struct groups *groups, struct group_op *op)
         (void)ask_next(broker, &lanes[index]);
     }
     return query->call_count > 0 || answer(groups, op, STATUS_OK);
+}
+
+void share_describe_start(struct hosted_partition *hosted, struct op *op)
+{
+    group_enqueue(hosted, op, groups_share_describe);
 }

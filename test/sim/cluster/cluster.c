@@ -11,6 +11,7 @@
 
 #include "base/endian.h"
 #include "base/time_units.h"
+#include "features/features.h"
 #include "io/testing.h"
 #include "partition/shard/internal.h"
 #include "sim/cluster/internal.h"
@@ -197,30 +198,31 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
         err = identity_start(&node->dir, (struct node_id){node->number + 1}, cluster->seed_count,
                              &node->identity, reterr);
     }
-    node->node =
-        (struct broker_node){.dir = &node->dir,
-                             .self = {.node = {node->number + 1}},
-                             .identity = &node->identity,
-                             .views = &node->views,
-                             .tables = &node->tables,
-                             .heartbeats = &node->heartbeats,
-                             .disk = &node->space,
-                             .start_ns = cluster->now_ns,
-                             .access = cluster->options.access,
-                             .boot_id = prng_next(&cluster->prng),
-                             .timeout_ns = cluster->options.timeout_ns,
-                             .silence_grace_ns = cluster->options.silence_grace_ns,
-                             .heartbeat_ns = cluster->options.timeout_ns / 10,
-                             .cluster_name = "test",
-                             .client_address = node->address,
-                             .kafka_address = node->kafka_address,
-                             .rack = "",
-                             .seeds = cluster->seats,
-                             .seed_count = cluster->seed_count,
-                             .can_grow = cluster->options.can_grow,
-                             .tier = cluster->options.tier,
-                             .metadata_segment_bytes = cluster->options.metadata_segment_bytes,
-                             .requests_max = cluster->options.requests_max};
+    node->node = (struct broker_node){
+        .features = cluster->options.features ? *cluster->options.features : all_features,
+        .dir = &node->dir,
+        .self = {.node = {node->number + 1}},
+        .identity = &node->identity,
+        .views = &node->views,
+        .tables = &node->tables,
+        .heartbeats = &node->heartbeats,
+        .disk = &node->space,
+        .start_ns = cluster->now_ns,
+        .access = cluster->options.access,
+        .boot_id = prng_next(&cluster->prng),
+        .timeout_ns = cluster->options.timeout_ns,
+        .silence_grace_ns = cluster->options.silence_grace_ns,
+        .heartbeat_ns = cluster->options.timeout_ns / 10,
+        .cluster_name = "test",
+        .client_address = node->address,
+        .kafka_address = node->kafka_address,
+        .rack = "",
+        .seeds = cluster->seats,
+        .seed_count = cluster->seed_count,
+        .can_grow = cluster->options.can_grow,
+        .tier = cluster->options.tier,
+        .metadata_segment_bytes = cluster->options.metadata_segment_bytes,
+        .requests_max = cluster->options.requests_max};
     int64_t *settings = node->node.config.numbers;
     settings[CLUSTER_CONFIG_DELETE_GRACE_MS] = (int64_t)(cluster->options.grace_ns / NS_PER_MS);
     settings[CLUSTER_CONFIG_REPLACE_AFTER_MS] =

@@ -48,10 +48,11 @@ struct cluster_sim_options {
     uint64_t fetch_bytes_max;        /* See struct broker_options. */
     uint64_t metadata_segment_bytes; /* This and the next: see struct broker_node. */
     uint32_t requests_max;
-    uint32_t inline_from;          /* See struct shard_options. */
-    uint64_t scrub_interval_ns;    /* Time between two scrub passes; 0: no scrub. */
-    struct access_control *access; /* Shared by all nodes; may be NULL. */
-    bool is_verbose;               /* Print the nodes' log messages. */
+    uint32_t inline_from;                /* See struct shard_options. */
+    uint64_t scrub_interval_ns;          /* Time between two scrub passes; 0: no scrub. */
+    struct access_control *access;       /* Shared by all nodes; may be NULL. */
+    const struct feature_list *features; /* NULL for all features. */
+    bool is_verbose;                     /* Print the nodes' log messages. */
     /* Like real nodes, two nodes are connected only while each has the other in its configuration
      * or has learned that it was added. */
     bool refuses_unknown_nodes;

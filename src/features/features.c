@@ -1,0 +1,14 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "features/features.h"
+
+#define FEATURE(name) extern const struct feature name##_feature;
+#include "features/features.def"
+
+static const struct feature *const feature_rows[] = {
+#define FEATURE(name) &name##_feature,
+#include "features/features.def"
+};
+
+ASSERT_STATIC(COUNT_OF(feature_rows) <= FEATURES_MAX, "the node has a slot for each feature");
+
+const struct feature_list all_features = {feature_rows, COUNT_OF(feature_rows)};

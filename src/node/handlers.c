@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/handlers.h"
+
+#include "node/controller/metadata_manager.h"
+#include "node/feature_level.h"
+#include "node/leadership.h"
+#include "node/service/fetch.h"
+#include "node/service/produce.h"
+#include "node/service/settings.h"
+#include "node/service/slow_queries.h"
+#include "table/host/table.h"
+
+static void metadata_start(struct broker_shard *broker, struct op *op)
+{
+    struct metadata_op *metadata = (struct metadata_op *)op;
+
+    metadata->read(metadata, broker);
+    op_complete(broker, op, op->status);
+}
+
+static const struct op_handler node_handlers[] = {
+    {OP_PRODUCE, .start_on = produce_start, .cancel = produce_cancel},
+    {OP_RAISE_TOKEN, .start_on = produce_start, .cancel = produce_cancel},
+    {OP_DELETE_RECORDS, .start_on = produce_start, .cancel = produce_cancel},
+    {OP_FETCH, .start_on = fetch_start, .cancel = fetch_cancel},
+    {OP_FIND_OFFSET, .start_on = list_offsets_start},
+    {OP_PRODUCER_ID, .start = producer_id_start},
+    {OP_ALLOCATE_IDS, .start = controller_enqueue, .evaluate = producer_ids_allocate},
+    {OP_TABLE_READ, .start_on = table_read_start, .cancel = table_read_cancel},
+    {OP_TABLE_SCAN, .start_on = table_read_start, .cancel = table_read_cancel},
+    {OP_TABLE_STAT, .start_on = table_read_start, .cancel = table_read_cancel},
+    {OP_TABLE_WRITE, .start_on = produce_start, .cancel = produce_cancel},
+    {OP_TOPIC_CREATE, .start = forwarder_start, .evaluate = controller_change_topic},
+    {OP_TOPIC_ALTER, .start = forwarder_start, .evaluate = controller_change_topic},
+    {OP_TOPIC_DELETE, .start = forwarder_start, .evaluate = controller_change_topic},
+    {OP_TOPIC_RESTORE, .start = forwarder_start, .evaluate = controller_change_topic},
+    {OP_REASSIGN, .start = forwarder_start, .evaluate = controller_reassign},
+    {OP_FORCE_RECONFIGURE, .start_on = force_reconfigure_start},
+    {OP_LEADER_MOVE, .start_on = leader_move_start},
+    {OP_LEADER_REQUEST, .start = leader_request_start},
+    {OP_DECOMMISSION, .start = controller_enqueue, .evaluate = node_list_decommission},
+    {OP_NODE_ADD, .start = controller_enqueue, .evaluate = node_list_add},
+    {OP_CLUSTER_UPGRADE, .start = controller_enqueue, .evaluate = feature_level_raise},
+    {OP_QUORUM, .start = metadata_quorum_start},
+    {OP_NODE_STATUS, .start = node_status_start},
+    {OP_LOG_USAGE, .start = log_usage_start},
+    {OP_METADATA, .start = metadata_start},
+    {OP_CONFIG_ALTER, .start = forwarder_start, .evaluate = controller_change_config},
+    {OP_CONFIG_LIST, .start = settings_list_start},
+    {OP_GROUP_CONFIG_ALTER, .start = forwarder_start, .evaluate = controller_change_config},
+    {OP_GROUP_CONFIG_LIST, .start = group_settings_list_start},
+    {OP_QUERY_LOG, .start = slow_queries_start},
+    {OP_ACCESS_ALTER, .start = forwarder_start, .evaluate = controller_change_access},
+    {OP_ACCESS_LIST, .start = access_list_start},
+    {OP_LOGIN, .start = login_start},
+};
+
+void node_bind_handlers(struct broker_shard *broker)
+{
+    service_bind_handlers(broker, node_handlers, COUNT_OF(node_handlers));
+}
