@@ -21,17 +21,6 @@
 /* How long a rebalance waits for a client that has been given a member id to join with it. */
 #define GROUP_PENDING_NS UINT64_C(3000000000)
 
-/* A share partition delivers no record that lies this far or further beyond its start, whatever the
- * lock limit and the size of a batch. Its stored runs take at most two bytes for each of those
- * offsets, plus a final gap. */
-#define SHARE_WINDOW_MAX     32768
-#define SHARE_RUNS_BYTES_MAX (2 * SHARE_WINDOW_MAX + 32)
-
-/* While a shard's share partitions use more memory than this, no new one is loaded, and none grows
- * beyond SHARE_RUNS_FREE runs. */
-#define SHARE_MEMORY_BYTES_MAX ((size_t)(64 * MIB))
-#define SHARE_RUNS_FREE        64
-
 /* The partitions, and the members times the topics, of a group whose coordinator assigns them.
  * These limits bound the time that one assignment takes. */
 #define TARGET_PARTITIONS_MAX OFFSETS_GROUP_ROWS_MAX

@@ -54,17 +54,6 @@
 #define FETCH_MEMORY_BYTES_DEFAULT ((uint64_t)(64 * MIB))
 #define FETCH_ACCOUNTS             4093
 
-/* A shard's memory for share sessions, at about 32 bytes per partition. A user who is not a
- * superuser may take a quarter, which is tracked in SHARE_SESSION_ACCOUNTS counters. */
-#define SHARE_SESSION_BYTES_MAX ((uint64_t)(8 * MIB))
-#define SHARE_SESSION_ACCOUNTS  509
-
-/* A ShareFetch can have two operations per partition pending, and must stay below REQUESTS_MAX. */
-#define SHARE_SESSION_PARTITIONS_MAX 10000
-
-/* A consumer opens one share session on its connection. */
-#define SHARE_SESSIONS_PER_CONNECTION 8
-
 /* How long a shard serves reads before it does its other work; see node/service/backlog.h. */
 #define READ_SLICE_NS UINT64_C(10000000)
 
@@ -102,13 +91,6 @@
 
 /* Memory for the table of partition leaders that serves metadata requests. */
 #define LEADER_TABLE_BYTES_MAX ((uint64_t)(32 * MIB))
-
-/* The share groups that can read one partition at a time. Each commit polls them all. */
-#define SHARE_GROUPS_MAX 1024
-
-/* How often a share partition in use checks its state epoch, and how often a coordinator reminds
- * leaders of pending dead letters. */
-#define SHARE_CHECK_NS UINT64_C(5000000000)
 
 /* A dead letter may exceed max.message.bytes by this much, which covers its headers. */
 #define DEAD_LETTER_HEADER_BYTES ((size_t)1024)

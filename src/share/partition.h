@@ -20,8 +20,8 @@
  */
 #pragma once
 
-#include "group/group_limits.h"
 #include "io/io.h"
+#include "share/share_limits.h"
 
 enum share_ack_type { SHARE_GAP, SHARE_ACCEPT, SHARE_RELEASE, SHARE_REJECT, SHARE_RENEW };
 

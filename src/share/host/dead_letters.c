@@ -1,13 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Writes dead letters (KIP-1191), one batch at a time for each share partition:
- *
- *   1. List the first archiving records, and wait until that state is stored.
- *   2. If the group copies records, read the originals.
- *   3. Build the batch on the job pool, because the originals may have to be decompressed.
- *   4. Send it to the leader of the dead-letter topic's partition, and finish the records.
- *
- * After any failure, the records are still archiving and the write starts over (SHR-4).
+ * Writes dead letters (KIP-1191). A share partition with archiving records has one task for that,
+ * which writes one batch per attempt. After any failure, the records are still archiving (SHR-4).
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -26,18 +20,16 @@ enum {
     WRITE_BYTES_MAX = 256 << 10, /* The limit of a batch with several dead letters. */
     COPYING_WRITES_MAX = 8,      /* Per shard. Each can hold a batch of the largest size. */
     NUMBER_BYTES = 24,
+    BYTES_PER_MS = 1000, /* A large batch gets more time to be written. */
 };
 
 struct dead_letter_write {
-    struct hosted_share *share; /* NULL if it has abandoned the write. */
-    struct broker_shard *broker;
-    struct hosted_partition *hosted;
-    uint64_t sequence;
-    bool is_started;
-    struct fetch_op *read;
-    struct io_job job;
-    struct message_op *call;
+    struct task task;
+    struct hosted_share *share;
+    uint32_t halvings; /* How often a batch of several dead letters was too large. */
+    uint64_t sequence; /* The state of the share partition that must be stored first. */
     struct log_id target;
+    const struct fetch_op *read; /* The original records, or NULL. */
 
     /* The job's arguments. It shortens the list to the dead letters that are in `batch`. */
     char group[GROUP_NAME_BYTES_MAX + 1];
@@ -46,7 +38,7 @@ struct dead_letter_write {
     int64_t now_ms;
     size_t bytes_max;
     bool copies;
-    bool is_oversized; /* The only dead letter must go without its copy. */
+    bool is_oversized; /* The first record is too large to copy, and is written alone. */
     uint32_t count;
     struct dead_letter records[WRITE_RECORDS_MAX];
 
@@ -94,7 +86,7 @@ static enum pyr_err add_record(struct dead_letter_write *write,
     if (!write->batch.data) {
         size_t bytes = BATCH_HEADER_BYTES + builder_record_bytes_max(&record);
         bytes = MAX(bytes, MIN(write->bytes_max, WRITE_BYTES_MAX));
-        write->batch = (struct bytes_mut){io_alloc_raw(write->broker->io, bytes, 1), bytes};
+        write->batch = (struct bytes_mut){io_alloc_raw(write->task.broker->io, bytes, 1), bytes};
         if (!write->batch.data) {
             return err_set(&write->error, PYR_ERR_NO_MEMORY, "out of memory");
         }
@@ -114,7 +106,7 @@ static void add_records(struct dead_letter_write *write,
     struct record_view record = {.offset = -1};
     enum pyr_err err = PYR_OK;
 
-    kv_replay_begin(&replay, write->broker->io, batches, write->records[0].offset);
+    kv_replay_begin(&replay, write->task.broker->io, batches, write->records[0].offset);
     for (uint32_t index = 0;
          index < write->count && write->records[index].offset < end && err == PYR_OK; index++) {
         int64_t offset = write->records[index].offset;
@@ -129,7 +121,7 @@ static void add_records(struct dead_letter_write *write,
 /* The original may have fit into its own topic only because it was compressed. */
 static void compress_batch(struct dead_letter_write *write)
 {
-    struct io *io = write->broker->io;
+    struct io *io = write->task.broker->io;
     enum batch_codec codec =
         compress_is_built_in(BATCH_CODEC_ZSTD) ? BATCH_CODEC_ZSTD : BATCH_CODEC_GZIP;
     size_t workspace_bytes = compress_copy_workspace_bytes(codec);
@@ -149,11 +141,11 @@ static void compress_batch(struct dead_letter_write *write)
     io_free(io, memory);
 }
 
-static void build_batch(struct io_job *job)
+static void build_batch(struct task *task)
 {
-    struct dead_letter_write *write = job->ctx;
+    struct dead_letter_write *write = (struct dead_letter_write *)task;
     const struct fetch_op *read = write->read;
-    uint8_t *originals = io_alloc_raw(write->broker->io, (read ? read->bytes : 0) + 1, 1);
+    uint8_t *originals = io_alloc_raw(write->task.broker->io, (read ? read->bytes : 0) + 1, 1);
     struct builder builder = {0};
     size_t bytes = 0;
 
@@ -167,7 +159,7 @@ static void build_batch(struct io_job *job)
     }
     add_records(write, &builder, (struct bytes){originals, bytes},
                 read ? read->offset_next.value : INT64_MAX);
-    io_free(write->broker->io, originals);
+    io_free(write->task.broker->io, originals);
     write->count = (uint32_t)builder.record_count;
     if (write->error.code != PYR_OK) {
         return;
@@ -179,113 +171,6 @@ static void build_batch(struct io_job *job)
 }
 
 /* -- The steps of a write -- */
-
-static void free_write(struct dead_letter_write *write)
-{
-    struct broker_shard *broker = write->broker;
-
-    if (write->read) {
-        service_op_destroy(&write->read->op);
-    }
-    leader_call_cancel(write->call);
-    broker->dead_letter_copy_count -= write->copies;
-    io_free(broker->io, write->batch.data);
-    io_free(broker->io, write);
-}
-
-/* End @write with the result @err, which @reason explains. */
-static void end_write(struct dead_letter_write *write, enum pyr_err err, const char *reason)
-{
-    struct hosted_share *share = write->share;
-    struct stats_counters *counters = write->broker->counters;
-    char task[PYR_ERROR_MESSAGE_MAX];
-
-    if (err == PYR_OK || MUTANT(dead_letter_dropped)) {
-        share_partition_archive(&share->state, write->records, write->count);
-        share->write_retry = (struct share_retry){0};
-    } else {
-        (void)snprintf(task, sizeof task,
-                       "write the dead letter for offset %" PRId64 " to topic '%s'",
-                       write->records[0].offset, share->config.dead_letter_topic);
-        share_host_retry(share, &share->write_retry, task, reason);
-        /* Check the state epoch, so that the retries end if the group is reset or deleted. */
-        share->wanted_ns = MAX(share->wanted_ns, write->broker->now_ns);
-    }
-    bool is_oversized = err == PYR_ERR_TOO_LARGE && write->count <= 1;
-    share->write_halvings += err == PYR_ERR_TOO_LARGE && !is_oversized;
-    share->oversized_offset = is_oversized ? write->records[0].offset : -1;
-    if (counters) {
-        counters->dead_letters += err == PYR_OK && write->is_started ? write->count : 0;
-        counters->dead_letter_failures += err != PYR_OK;
-    }
-    share->write = NULL;
-    share_host_wake(share);
-    free_write(write);
-}
-
-static void on_written(struct op *op)
-{
-    struct dead_letter_write *write = op->ctx;
-
-    write->call = NULL;
-    end_write(write, status_error(op->status),
-              op->status == STATUS_TIMEOUT ? "its leader has not confirmed the write"
-                                           : op->message);
-}
-
-static void on_built(struct io_job *job)
-{
-    enum { BYTES_PER_MS = 1000 };
-
-    struct dead_letter_write *write = job->ctx;
-
-    write->hosted->pending_reads--;
-    if (!write->share) {
-        free_write(write);
-        return;
-    }
-    if (write->error.code != PYR_OK) {
-        end_write(write, write->error.code, write->error.message);
-        return;
-    }
-    write->call =
-        share_call_create(write->broker, OP_DEAD_LETTER, &write->target, on_written, write);
-    if (!write->call) {
-        end_write(write, PYR_ERR_BUSY, "the node is overloaded");
-        return;
-    }
-    write->call->op.timeout_ms += (uint32_t)(write->batch.count / BYTES_PER_MS);
-    write->call->args.dead_letter =
-        (struct wire_dead_letter){write->target, {write->batch.data, write->batch.count}};
-    leader_call_start(write->call);
-    io_free(write->broker->io, write->batch.data);
-    write->batch.data = NULL;
-    if (write->read) {
-        service_release(&write->read->op);
-    }
-}
-
-static void start_job(struct dead_letter_write *write)
-{
-    write->hosted->pending_reads++; /* This keeps the replica from closing. */
-    write->job = (struct io_job){.run = build_batch, .done = on_built, .ctx = write};
-    io_job_start(write->broker->loop, &write->job);
-}
-
-static void on_read(struct op *op)
-{
-    struct dead_letter_write *write = op->ctx;
-
-    if (!write->share) {
-        free_write(write);
-    } else if (op->status != STATUS_OK) {
-        end_write(write, PYR_ERR_FAILED, op->message);
-    } else if (write->read->offset_next.value <= write->records[0].offset) {
-        end_write(write, PYR_ERR_BUSY, "the node has no memory for reading the record");
-    } else {
-        start_job(write);
-    }
-}
 
 /* Return what keeps @topic, which may be NULL, from taking dead letters, or NULL. */
 static const char *target_fault(const struct view_topic *topic)
@@ -324,11 +209,75 @@ static const char *permission_fault(const struct hosted_share *share, struct byt
     return NULL;
 }
 
-static void start_write(struct hosted_share *share, struct dead_letter_write *write)
+static enum task_result finish_records(struct dead_letter_write *write)
 {
-    struct hosted_partition *hosted = share->hosted;
-    const struct metadata_view *view = service_metadata(hosted->broker);
-    const struct topic_id id = cluster_log_topic(&hosted->id, &write->partition);
+    share_partition_archive(&write->share->state, write->records, write->count);
+    write->is_oversized = false;
+    share_host_wake(write->share);
+    return TASK_REPEAT;
+}
+
+static enum task_result fail_write(struct dead_letter_write *write, const char *reason)
+{
+    struct hosted_share *share = write->share;
+    struct broker_shard *broker = write->task.broker;
+
+    if (MUTANT(dead_letter_dropped)) {
+        return finish_records(write);
+    }
+    if (broker->counters) {
+        broker->counters->dead_letter_failures++;
+    }
+    /* Check the state epoch, so that the retries end if the group is reset or deleted. */
+    share->wanted_ns = MAX(share->wanted_ns, broker->now_ns);
+    share_host_wake(share);
+    return task_fail(
+        &write->task,
+        "share group '%.64s' cannot write the dead letter for offset %" PRId64 " to topic '%s': %s",
+        share->group, write->records[0].offset, share->config.dead_letter_topic, reason);
+}
+
+static enum task_result list_records(struct task *task)
+{
+    struct dead_letter_write *write = (struct dead_letter_write *)task;
+    const struct share_partition *state = &write->share->state;
+    int64_t last_first = write->records[0].offset;
+
+    write->sequence = state->sequence;
+    write->count = share_partition_list_archiving(state, write->records,
+                                                  (uint32_t)WRITE_RECORDS_MAX >> write->halvings);
+    if (write->count == 0) {
+        return TASK_DONE;
+    }
+    write->is_oversized = write->is_oversized && write->records[0].offset == last_first;
+    write->count = write->is_oversized ? 1 : write->count;
+    return TASK_NEXT;
+}
+
+/* Wait until the records are stored as archiving, and then for a turn to copy them. */
+static enum task_result await_turn(struct task *task)
+{
+    struct dead_letter_write *write = (struct dead_letter_write *)task;
+    const struct hosted_share *share = write->share;
+
+    if (write->sequence > share->saved_sequence) {
+        return TASK_WAIT;
+    }
+    if (!share->state.rules.has_dead_letters) { /* An operator has turned dead letters off. */
+        return finish_records(write);
+    }
+    write->copies = share->config.copies_dead_letters != 0;
+    return write->copies
+               ? task_acquire(task, &share_shard_of(task->broker)->copying, COPYING_WRITES_MAX)
+               : TASK_NEXT;
+}
+
+static enum task_result choose_target(struct task *task)
+{
+    struct dead_letter_write *write = (struct dead_letter_write *)task;
+    const struct hosted_share *share = write->share;
+    const struct metadata_view *view = service_metadata(task->broker);
+    const struct topic_id id = cluster_log_topic(&task->hosted->id, &write->partition);
     const struct view_topic *source = view_topic_by_id(view, &id);
     const struct view_topic *target =
         view_topic_by_name(view, bytes_of_text(share->config.dead_letter_topic));
@@ -336,86 +285,135 @@ static void start_write(struct hosted_share *share, struct dead_letter_write *wr
 
     fault = fault ? fault : permission_fault(share, source->name);
     if (fault) {
-        end_write(write, PYR_ERR_INVALID, fault);
-        return;
+        return fail_write(write, fault);
     }
-    write->is_started = true;
     write->target = target->partitions[write->partition % target->topic.partition_count].log;
     write->bytes_max = (size_t)topic_config_number(&target->topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES);
-    write->now_ms = io_now_wall_ms(hosted->broker->io);
+    write->now_ms = io_now_wall_ms(task->broker->io);
     memcpy(write->group, share->group, sizeof write->group);
     string_copy(source->name, write->topic, sizeof write->topic);
-    write->copies = share->config.copies_dead_letters != 0;
-    hosted->broker->dead_letter_copy_count += write->copies;
-    write->is_oversized = write->records[0].offset == share->oversized_offset;
-    write->count = write->is_oversized ? 1 : write->count;
+    return TASK_NEXT;
+}
 
-    int64_t log_start = hosted_bounds(hosted).start.value;
+static enum task_result read_originals(struct task *task)
+{
+    const struct dead_letter_write *write = (struct dead_letter_write *)task;
+    int64_t log_start = hosted_bounds(task->hosted).start.value;
+    const struct fetch_op read = {.op = {.kind = OP_FETCH, .timeout_ms = SHARE_CALL_MS},
+                                  .offset = {MAX(write->records[0].offset, log_start)},
+                                  .bytes_max = WRITE_BYTES_MAX,
+                                  .cleaned_to = INT64_MAX};
+
     if (!write->copies || write->is_oversized ||
         write->records[write->count - 1].offset < log_start) {
-        start_job(write);
-        return;
+        return TASK_NEXT;
     }
-    write->read = (struct fetch_op *)share_child_create(hosted, OP_FETCH, on_read, write);
-    if (!write->read) {
-        end_write(write, PYR_ERR_NO_MEMORY, "out of memory");
-        return;
-    }
-    write->read->offset.value = MAX(write->records[0].offset, log_start);
-    write->read->bytes_max = WRITE_BYTES_MAX;
-    write->read->cleaned_to = INT64_MAX;
-    service_submit(&hosted->broker->calls.session, &write->read->op);
+    return task_submit(task, &read.op, sizeof read);
 }
 
-bool dead_letters_poll(struct hosted_share *share)
+/* The batch is built on the job pool, because the originals may have to be decompressed. */
+static enum task_result start_building(struct task *task)
 {
-    struct broker_shard *broker = share->hosted->broker;
-    struct dead_letter_write *write = share->write;
+    struct dead_letter_write *write = (struct dead_letter_write *)task;
 
-    if (share->state.archiving_count == 0) {
-        return false;
+    write->read = (const struct fetch_op *)task_response(task);
+    if (write->read && write->read->op.status != STATUS_OK) {
+        return fail_write(write, write->read->op.message);
     }
-    if (share->write_retry.due_ns > broker->now_ns) {
-        hosted_wake_at(share->hosted, share->write_retry.due_ns);
-        return false;
+    if (write->read && write->read->offset_next.value <= write->records[0].offset) {
+        return fail_write(write, "the node has no memory for reading the record");
     }
-    if (!write) {
-        write = share->write =
-            io_alloc(broker->io, sizeof *write, _Alignof(struct dead_letter_write));
-        if (!write) {
-            return true;
-        }
+    return task_job(task, build_batch);
+}
+
+static void clear_write(struct task *task)
+{
+    struct dead_letter_write *write = (struct dead_letter_write *)task;
+
+    io_free(task->broker->io, write->batch.data);
+    write->batch = (struct bytes_mut){0};
+    write->error.code = PYR_OK;
+}
+
+/* Fail the write, and make the next one smaller if @err says that this one was too large. */
+static enum task_result fail_batch(struct dead_letter_write *write,
+                                   enum pyr_err err,
+                                   const char *reason)
+{
+    if (err == PYR_ERR_TOO_LARGE && write->count > 1) {
+        write->halvings++;
+    } else if (err == PYR_ERR_TOO_LARGE) {
+        write->is_oversized = true;
+    }
+    return fail_write(write, reason);
+}
+
+static enum task_result send_batch(struct task *task)
+{
+    struct dead_letter_write *write = (struct dead_letter_write *)task;
+    const struct bytes batch = {write->batch.data, write->batch.count};
+    const struct task_call call = {.kind = OP_DEAD_LETTER,
+                                   .log = write->target,
+                                   .timeout_ms =
+                                       SHARE_CALL_MS + (uint32_t)(batch.count / BYTES_PER_MS),
+                                   .args.dead_letter = {write->target, batch}};
+
+    if (write->error.code != PYR_OK) {
+        return fail_batch(write, write->error.code, write->error.message);
+    }
+    enum task_result result = task_call(task, &call);
+    /* The call has its own copy, so free the batch and the originals. */
+    clear_write(task);
+    (void)task_response(task);
+    return result;
+}
+
+static enum task_result check_written(struct task *task)
+{
+    struct dead_letter_write *write = (struct dead_letter_write *)task;
+    const struct op *response = task_response(task);
+
+    if (response->status == STATUS_TIMEOUT) {
+        return fail_write(write, "its leader has not confirmed the write");
+    }
+    if (response->status != STATUS_OK) {
+        return fail_batch(write, status_error(response->status), response->message);
+    }
+    if (task->broker->counters) {
+        task->broker->counters->dead_letters += write->count;
+    }
+    return finish_records(write);
+}
+
+static void stop_write(struct task *task)
+{
+    ((struct dead_letter_write *)task)->share->dead_letters = NULL;
+}
+
+/* A failure is only a warning: a group's owner chooses the topic, and a fault of the cluster in
+ * that topic has a report of its own. */
+static const struct task_kind dead_letter_task = {
+    .activity = "dead_letters_blocked",
+    .is_warning = true,
+    .scope = TASK_SCOPE_EPOCH,
+    .bytes = sizeof(struct dead_letter_write),
+    .steps = {list_records, await_turn, choose_target, read_originals, start_building, send_batch,
+              check_written},
+    .stop = stop_write,
+    .clear = clear_write,
+    .calls_max = SHARE_CALLS_MAX,
+};
+
+bool dead_letters_start(struct hosted_share *share)
+{
+    ASSERT(share->is_loaded && !share->dead_letters);
+
+    struct dead_letter_write *write = task_start(&dead_letter_task, share->hosted);
+    if (write) {
         write->share = share;
-        write->broker = broker;
-        write->hosted = share->hosted;
-        write->sequence = share->state.sequence;
-        write->count = share_partition_list_archiving(
-            &share->state, write->records, (uint32_t)WRITE_RECORDS_MAX >> share->write_halvings);
+        share->dead_letters = &write->task;
     }
-    if (write->is_started || write->sequence > share->saved_sequence) {
-        return false;
-    }
-    if (share->config.copies_dead_letters && broker->dead_letter_copy_count >= COPYING_WRITES_MAX) {
-        return true;
-    }
-    if (share->state.rules.has_dead_letters) {
-        start_write(share, write);
-    } else { /* An operator has turned dead letters off. */
-        end_write(write, PYR_OK, NULL);
-    }
-    return false;
-}
-
-void dead_letters_cancel(struct hosted_share *share)
-{
-    struct dead_letter_write *write = share->write;
-
-    share->write = NULL;
-    if (write && write->is_started && !write->call) {
-        write->share = NULL; /* The read or the job frees it. */
-    } else if (write) {
-        free_write(write);
-    }
+    return write != NULL;
 }
 
 /* -- On the leader of the dead-letter topic -- */
@@ -443,12 +441,17 @@ void dead_letter_start(struct hosted_partition *hosted, struct op *op)
         op_fail_as(broker, op, STATUS_INVALID_REQUEST, fault);
         return;
     }
-    struct produce_op *produce =
-        (struct produce_op *)share_child_create(hosted, OP_PRODUCE, on_produced, op);
+    struct produce_op *produce = (struct produce_op *)service_op_create(broker);
     if (!produce) {
         op_complete(broker, op, STATUS_NO_MEMORY);
         return;
     }
+    produce->op.kind = OP_PRODUCE;
+    produce->op.log = hosted->id;
+    produce->op.shard_key = hosted->key;
+    produce->op.timeout_ms = SHARE_CALL_MS;
+    produce->op.done = on_produced;
+    produce->op.ctx = op;
     produce->batch = ((struct message_op *)op)->args.dead_letter.batch;
     produce->acks = ACKS_ALL;
     produce->token = produce->expected_end.value = -1;

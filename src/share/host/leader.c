@@ -127,10 +127,11 @@ static void unload(struct hosted_share *share, enum status status)
     struct broker_shard *broker = share->hosted->broker;
 
     queue_fail_all(broker, &share->acks, status, status_text(status), hosted_leader(share->hosted));
-    dead_letters_cancel(share);
+    if (share->dead_letters) {
+        task_cancel(share->dead_letters);
+    }
     share_partition_clear(&share->state);
     share->is_loaded = false;
-    share->write_retry = (struct share_retry){0};
     share->opener = prng_next(&broker->prng) | 1;
 }
 
@@ -221,8 +222,7 @@ static enum pyr_err create_share(struct hosted_partition *hosted,
                               .state = {.io = broker->io, .memory_bytes = &broker->share_bytes},
                               .used_ns = broker->now_ns,
                               .first_start = -1,
-                              .opener = prng_next(&broker->prng) | 1,
-                              .oversized_offset = -1};
+                              .opener = prng_next(&broker->prng) | 1};
     (void)replica_leads(hosted->replica, &share->leader_epoch);
     string_copy(group, share->group, sizeof share->group);
     list_push_back(&hosted->shares, &share->link);
@@ -313,6 +313,9 @@ static void on_saved(struct op *op)
         share->save_retry = (struct share_retry){0};
         share->confirmed_ns = share->call_ns;
         share->saved_sequence = ((struct message_op *)op)->args.share_state.sequence;
+        if (share->dead_letters) {
+            task_wake(share->dead_letters);
+        }
     }
 }
 
@@ -585,7 +588,9 @@ static bool poll_share(struct hosted_share *share)
     if (share->is_loaded) {
         read_config(share);
         share_partition_release(state, (struct share_caller){.now_ns = now_ns});
-        needs_poll = dead_letters_poll(share);
+    }
+    if (share->is_loaded && state->archiving_count > 0 && !share->dead_letters) {
+        needs_poll = !dead_letters_start(share);
     }
     needs_poll |= share_fetch_poll(share);
     needs_poll |= poll_call(share);
@@ -632,8 +637,7 @@ bool share_host_next(const struct hosted_partition *hosted, struct share_status 
     }
     const struct hosted_share *share = container_of(link, struct hosted_share, link);
     const struct share_partition *state = &share->state;
-    const struct share_retry *retry =
-        share->save_retry.error.code != PYR_OK ? &share->save_retry : &share->write_retry;
+    const struct share_retry *retry = &share->save_retry;
     bool is_failing = retry->error.code != PYR_OK;
 
     *status = (struct share_status){
@@ -646,6 +650,6 @@ bool share_host_next(const struct hosted_partition *hosted, struct share_status 
         .is_window_full = share->is_loaded && share_partition_is_full(state),
         .stalled_ns = is_failing ? hosted->broker->now_ns - retry->since_ns : 0,
         .stall = is_failing ? retry->error.message : NULL,
-        .is_dead_letter_stall = is_failing && retry == &share->write_retry};
+        .is_dead_letter_stall = false};
     return true;
 }

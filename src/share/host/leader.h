@@ -76,10 +76,7 @@ struct hosted_share {
     uint32_t record_bytes;          /* Estimates from which the size of a read is chosen. */
     uint32_t batch_bytes;
 
-    struct dead_letter_write *write; /* The dead letters being written, or NULL. */
-    struct share_retry write_retry;
-    uint32_t write_halvings;  /* How often a batch of several dead letters was too large. */
-    int64_t oversized_offset; /* The record whose copy the dead-letter topic has refused, or -1. */
+    struct task *dead_letters; /* Writes the dead letters; NULL if there are none. */
 };
 
 struct share_status {
@@ -98,6 +95,7 @@ struct share_status {
 /* The feature's state for a shard. */
 struct share_shard {
     struct share_sessions sessions;
+    struct task_gate copying; /* The writes of dead letters that hold copies of records. */
 };
 
 /** Return the feature's state for @broker. */
@@ -177,11 +175,8 @@ void share_fetch_on_read(struct hosted_partition *hosted,
 
 /* -- dead_letters.c -- */
 
-/** Write the dead letters that the loaded @share owes. Return whether to poll again soon. */
-bool dead_letters_poll(struct hosted_share *share);
-
-/** Abandon the write of dead letters that is in progress, if any. */
-void dead_letters_cancel(struct hosted_share *share);
+/** Start the task that writes the dead letters of @share. Return false if out of memory. */
+bool dead_letters_start(struct hosted_share *share);
 
 /** Start OP_DEAD_LETTER on the leader of a partition of the dead-letter topic. */
 void dead_letter_start(struct hosted_partition *hosted, struct op *op);

@@ -16,6 +16,7 @@
 
 #include "kv/skiplist.h"
 #include "node/service/service.h"
+#include "share/share_limits.h"
 
 enum { SHARE_EPOCH_OPEN = 0, SHARE_EPOCH_CLOSE = -1 };
 
