@@ -16,7 +16,6 @@
 #include "node/peer/heartbeat.h"
 #include "partition/cleanup/cleanup.h"
 #include "partition/replica/transactions.h"
-#include "share/host/leader.h"
 #include "stats/metrics.h"
 #include "table/host/table.h"
 #include "tier/host/cache.h"
@@ -180,12 +179,7 @@ static void collect_partition(const struct hosted_partition *hosted, struct stat
     if (hosted->table) {
         collect_table(hosted->table, row->replica.committed, &rows->summary);
     }
-    struct share_status share = {0};
-    while (share_host_next(hosted, &share)) {
-        rows->summary.share_locked += share.acquired;
-        rows->summary.dead_letters_pending += share.archiving;
-        rows->summary.share_full += share.is_window_full;
-    }
+    features_report(hosted, &rows->summary);
     rows->summary.remote_bytes += row->replica.remote_bytes;
     rows->summary.remote_backlog_bytes += row->replica.backlog_bytes;
     rows->summary.remote_backlog_ns =

@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/time_units.h"
-#include "share/host/leader.h"
 #include "stats/metrics.h"
 #include "table/host/table.h"
 
@@ -232,36 +231,6 @@ void health_on_failure(struct broker_shard *broker,
     record_failure(broker, &no_log, activity, FAILURE_EVENT, cause, error);
 }
 
-/* Report the share groups of @hosted that cannot store their state or write a dead letter. The
- * latter is only a warning: a group's owner chooses the topic, and a fault of the cluster in that
- * topic has a report of its own. */
-static void check_share_groups(const struct hosted_partition *hosted)
-{
-    static const char activity[] = "share groups";
-    struct broker_shard *broker = hosted->broker;
-    struct share_status share = {0};
-    struct pyr_error error;
-    bool is_failing = false;
-
-    while (share_host_next(hosted, &share)) {
-        if (!share.stall) {
-            continue;
-        }
-        (void)err_set(&error, PYR_ERR_FAILED, "share group '%.*s' %s",
-                      (int)MIN(share.group.count, 64), (const char *)share.group.data, share.stall);
-        if (!share.is_dead_letter_stall) {
-            record_failure(broker, &hosted->id, activity, FAILURE_EVENT, CAUSE_UNKNOWN,
-                           error.message);
-            is_failing = true;
-        } else if (share.stalled_ns >= PROBLEM_NS) {
-            health_warn(broker, "dead_letters_blocked", error.message, broker->now_ns);
-        }
-    }
-    if (!is_failing) {
-        record_success(broker, &hosted->id, activity);
-    }
-}
-
 /* Report @task, which has been failing for a second or more. */
 static void report_task(const struct task *task)
 {
@@ -338,11 +307,6 @@ void health_step(struct broker_shard *broker)
     }
     find_stalled_ops(broker);
     check_open_files(broker);
-    for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {
-        if (one->share_count > 0) {
-            check_share_groups(one);
-        }
-    }
     /* Without current metadata, the Kafka front end rejects requests before they are operations. */
     const struct metadata_view *view = service_metadata(broker);
     bool is_stale = broker->manager && view->controller.value != 0 && !view->is_current;

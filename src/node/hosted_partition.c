@@ -13,7 +13,6 @@
 #include "node/service/fetch.h"
 #include "node/service/produce.h"
 #include "node/service/validator.h"
-#include "share/host/leader.h"
 #include "table/host/table.h"
 
 /* Return the hash bucket of @id. Ids are random except for the last four bytes, which hold the
@@ -312,6 +311,7 @@ static enum pyr_err open_start(struct broker_shard *broker,
 void hosted_cancel_open(struct hosted_partition *hosted)
 {
     if (hosted) {
+        features_close(hosted);
         replica_close(hosted->opening);
         shard_partition_release(hosted->partition);
         io_free(hosted->broker->io, hosted);
@@ -337,6 +337,9 @@ enum pyr_err hosted_open(struct broker_shard *broker,
     if (err == PYR_OK) {
         hosted->replica = hosted->opening;
         err = coordinator_host_open(hosted, reterr);
+    }
+    if (err == PYR_OK) {
+        err = features_open(hosted, reterr);
     }
     if (err != PYR_OK) {
         hosted_cancel_open(hosted);
@@ -372,7 +375,7 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     queue_fail_all(broker, &hosted->awaiting_space, STATUS_NOT_LEADER, error.message,
                    (struct node_id){0});
     produce_abandon(hosted);
-    share_host_close(hosted);
+    features_stop(hosted);
     fetch_drop(hosted, &error);
     queue_fail_all(hosted->broker, &hosted->awaiting_end, STATUS_NOT_LEADER, error.message,
                    (struct node_id){0});
@@ -380,11 +383,11 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
                    (struct node_id){0});
     table_drop_waiting(hosted, &error);
     coordinator_host_drop(hosted->coordinator, STATUS_NOT_LEADER, error.message);
-    tasks_end_all(&hosted->tasks.scoped);
     replica_stop(hosted->replica);
     if (hosted->pending_reads > 0 || !replica_is_idle(hosted->replica)) {
         return PYR_ERR_BUSY;
     }
+    features_close(hosted);
     coordinator_host_close(hosted->coordinator);
     table_close(hosted);
     tier_forget(hosted);
@@ -410,7 +413,6 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
         hosted->all_next->all_prev = hosted->all_prev;
     }
     broker->hosted_count--;
-    ASSERT(list_is_empty(&hosted->tasks.scoped)); /* TSK-2 */
     io_free(broker->io, hosted->time_minimums);
     io_free(broker->io, hosted);
     return PYR_OK;
@@ -484,8 +486,8 @@ bool hosted_poll(struct hosted_partition *hosted)
     bool has_appends = produce_poll(hosted);
     bool has_fetches = fetch_poll(hosted);
     has_fetches |= list_offsets_poll(hosted);
-    has_fetches |= hosted->share_count > 0 && share_host_poll(hosted);
     bool is_coordinating = hosted->coordinator && coordinator_host_poll(hosted->coordinator);
+    has_fetches |= features_poll(hosted);
     bool has_reads = hosted->table && table_poll(hosted);
     if (hosted->tier.phase > 0) {
         tier_poll(hosted);

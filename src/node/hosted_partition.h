@@ -88,8 +88,6 @@ struct hosted_partition {
     struct table_host *table;             /* NULL unless this is a partition of a served table. */
     struct time_minimums *time_minimums;  /* NULL until the first OFFSET_TIME_END. */
     struct txn_partition *txn_partition;  /* NULL until the replica leads a transaction. */
-    struct list shares;                   /* Share partitions; see share/host/leader.h. */
-    uint32_t share_count;
     struct tier_settings tier;
     struct tier_leader *tier_leader;   /* NULL until the replica leads a tiered partition. */
     struct tier_garbage *tier_garbage; /* See tier/collect.h. */

@@ -81,7 +81,6 @@ struct broker_shard {
     struct service service;
     struct fetch_memory fetch_memory;
     size_t extraction_bytes; /* Batches that jobs hold for table reads; see evicted_values.c. */
-    size_t share_bytes;      /* The memory of share partitions; see share/host/leader.h. */
     struct validator validator;
     struct cluster_clock clock;
     struct backlog backlog;

@@ -65,7 +65,6 @@ static void resign_groups(struct coordinator_host *host, enum status status, con
     groups->unsaved = NULL;
     groups->pause_ns = 0;
     groups->growth_end = 0;
-    groups->shares = (struct share_store){0};
     groups->load_cursor_bytes = 0;
     queue_fail_all(hosted->broker, &groups->saving, status, message, hosted_leader(hosted));
     queue_fail_all(hosted->broker, &groups->waiting, status, message, hosted_leader(hosted));
@@ -320,7 +319,6 @@ static bool end_step(struct coordinator_host *host)
     }
     bool has_work = members_step(groups);
     expire_idle_group(groups);
-    share_state_step(groups);
     hosted_wake_at(host->hosted, groups->waiting_ns);
     /* Set a timer for the next check for expired groups. While offset commits are paused, this
      * function is called on every event loop iteration anyway, so no timer is needed. */

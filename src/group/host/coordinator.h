@@ -24,19 +24,6 @@ struct group_save {
     struct replica_response response;
 };
 
-enum { SHARE_ROW_BUCKETS = 256 };
-
-/* What a coordinator keeps about the rows of share partitions. All zeros when it starts. */
-struct share_store {
-    int64_t row_ends[SHARE_ROW_BUCKETS]; /* By a hash of the key: where the last write ends. */
-    /* The rows are searched for dead letters while `clean_end` is at most `archiving_end`. */
-    int64_t archiving_end; /* Where the last write of a row with dead letters ends. */
-    int64_t clean_end;     /* 1 + the applied end when the last search began; 0 if it found any. */
-    uint64_t search_ns;    /* The earliest time for the next search. */
-    char group[GROUP_NAME_BYTES_MAX + 1]; /* The position of the search; empty if none runs. */
-    struct wire_group_offset row;
-};
-
 struct groups {
     struct coordinator_host host;
     struct hosted_partition *hosted; /* Short for host.hosted. */
@@ -48,7 +35,6 @@ struct groups {
     /* The records before this offset may delete a group or change its kind. Until they are applied,
      * no group is created and no offset is written. */
     int64_t barrier_end;
-    struct share_store shares;
     uint64_t expiry_ns; /* Next check for expired groups. */
     /* Offset commits are paused until this time so that an expired group can be deleted. The
      * deletion fails if any other group commits first, so steady commits would block it forever. */
@@ -75,6 +61,9 @@ struct groups {
 extern const struct feature group_feature;
 
 /* -- feature.c -- */
+
+/** Return the groups of @hosted, or NULL unless it is a partition of `__offsets`. */
+struct groups *groups_of(const struct hosted_partition *hosted);
 
 /** Return the group that the struct group_op @op addresses. */
 struct bytes group_op_name(const struct op *op);
@@ -187,6 +176,3 @@ bool groups_describe(struct groups *groups, struct group_op *op);
 
 /** Delete a group that has no members, and its offsets. */
 bool groups_delete(struct groups *groups, struct group_op *op);
-
-/** Remind partition leaders of the dead letters in the stored states, if that is due. */
-void share_state_step(struct groups *groups);

@@ -80,6 +80,13 @@ static const struct op_handler group_handlers[] = {
     {OP_GROUP_DELETE, ON_COORDINATOR},
 };
 
+/* -- State -- */
+
+struct groups *groups_of(const struct hosted_partition *hosted)
+{
+    return hosted->groups;
+}
+
 const struct feature group_feature = {
     .handlers = group_handlers,
     .handler_count = COUNT_OF(group_handlers),

@@ -7,7 +7,6 @@
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
 #include "partition/replica/transactions.h"
-#include "share/host/leader.h"
 #include "tier/host/read.h"
 
 /* How long a fetch waits for a repair, and how often it retries in that time. */
@@ -63,8 +62,8 @@ static void fetch_complete(struct hosted_partition *hosted,
     if (status != STATUS_OK) {
         fetch->op.leader = hosted_leader(hosted);
     }
-    if (fetch->op.kind == OP_SHARE_FETCH) {
-        share_fetch_on_read(hosted, fetch, status);
+    if (fetch->on_read) {
+        fetch->on_read(hosted, fetch, status);
     } else {
         op_complete(hosted->broker, &fetch->op, status);
     }

@@ -14,6 +14,7 @@
 #include "segment/aborted.h"
 
 struct fetch_result;
+struct hosted_partition;
 
 enum acks {
     ACKS_NONE,   /* The client gets no response, but the operation completes as with ACKS_LEADER. */
@@ -168,6 +169,8 @@ struct fetch_op {
     bool is_remote; /* The offset is in the object store. */
 
     /* Private to the service. */
+    /* If a feature has called fetch_start, this receives the outcome in place of op_complete. */
+    void (*on_read)(struct hosted_partition *hosted, struct fetch_op *fetch, enum status status);
     struct fetch_result *result;
     struct read_check check;
     uint64_t repair_deadline_ns; /* When to stop waiting for the repair of corrupt data, or 0. */

@@ -111,8 +111,40 @@ static void close_share_shard(struct broker_shard *broker, void *state)
 {
     struct share_shard *shard = state;
     (void)broker;
+    ASSERT(shard->bytes == 0 && shard->copying.holder_count == 0);
 
     kv_map_clear(&shard->sessions.map);
+}
+
+/* A partition that stores groups needs the state at once. Any other gets it with its first group. */
+static enum pyr_err open_shares(struct hosted_partition *hosted, struct pyr_error *reterr)
+{
+    if (groups_of(hosted) && !feature_create_state(hosted, &share_feature, reterr)) {
+        return PYR_ERR_NO_MEMORY;
+    }
+    return PYR_OK;
+}
+
+static bool poll_shares(struct hosted_partition *hosted, void *state)
+{
+    bool needs_poll = share_host_poll(state);
+
+    return !share_store_poll(hosted, state) || needs_poll;
+}
+
+static void report_shares(const struct hosted_partition *hosted,
+                          const void *state,
+                          struct stats_summary *summary)
+{
+    const struct partition_shares *shares = state;
+    (void)hosted;
+
+    LIST_FOREACH (link, &shares->all) {
+        const struct hosted_share *share = container_of(link, struct hosted_share, link);
+        summary->share_locked += (uint64_t)share->state.acquired_count;
+        summary->dead_letters_pending += (uint64_t)share->state.archiving_count;
+        summary->share_full += share->is_loaded && share_partition_is_full(&share->state);
+    }
 }
 
 const struct feature share_feature = {
@@ -121,4 +153,8 @@ const struct feature share_feature = {
     .shard_bytes = sizeof(struct share_shard),
     .open_shard = open_share_shard,
     .close_shard = close_share_shard,
+    .partition_bytes = sizeof(struct partition_shares),
+    .open = open_shares,
+    .poll = poll_shares,
+    .report = report_shares,
 };

@@ -45,7 +45,8 @@ static void select_piece(struct selection *selection, struct bytes piece)
 }
 
 /* Offer the batches that @op has read to @acquisition, and select those with acquired records. */
-static void select_batches(const struct share_fetch_op *op,
+static void select_batches(struct hosted_share *share,
+                           const struct share_fetch_op *op,
                            struct share_acquisition *acquisition,
                            struct selection *selection)
 {
@@ -73,8 +74,8 @@ static void select_batches(const struct share_fetch_op *op,
         if (has_records_to_acquire && share_acquisition_add(acquisition, first, first + count)) {
             select_piece(selection, head);
             select_piece(selection, body);
-            op->share->batch_bytes = (uint32_t)(HEAD + body.count);
-            op->share->record_bytes = (op->share->batch_bytes / count) + 1;
+            share->batch_bytes = (uint32_t)(HEAD + body.count);
+            share->record_bytes = (share->batch_bytes / count) + 1;
         }
     }
     (void)share_acquisition_add(acquisition, fetch->offset_next.value, fetch->offset_next.value);
@@ -99,7 +100,7 @@ static enum status acquire(struct hosted_share *share, struct share_fetch_op *op
                                             .ranges = selection->ranges};
 
     share_acquisition_begin(&acquisition, &share->state, fetch->offset.value);
-    select_batches(op, &acquisition, selection);
+    select_batches(share, op, &acquisition, selection);
     op->acquired = copy_result(&fetch->op, selection->ranges,
                                acquisition.range_count * sizeof *selection->ranges);
     fetch->pieces = copy_result(&fetch->op, selection->pieces,
@@ -133,12 +134,28 @@ static void settle_read(struct broker_shard *broker, struct share_fetch_op *op, 
     }
 }
 
-void share_fetch_on_read(struct hosted_partition *hosted,
-                         struct fetch_op *fetch,
-                         enum status status)
+/* Return the share partition for which @op reads, or NULL if that has ended meanwhile. */
+static struct hosted_share *find_reader(const struct hosted_partition *hosted,
+                                        const struct share_fetch_op *op)
+{
+    const struct partition_shares *shares = feature_state(hosted, &share_feature);
+
+    LIST_FOREACH (link, &shares->all) {
+        struct hosted_share *share = container_of(link, struct hosted_share, link);
+        if (share->reading == op) {
+            return share;
+        }
+    }
+    return NULL;
+}
+
+/* Continue the OP_SHARE_FETCH @fetch, whose read of the log has ended with @status. */
+static void share_fetch_on_read(struct hosted_partition *hosted,
+                                struct fetch_op *fetch,
+                                enum status status)
 {
     struct share_fetch_op *op = (struct share_fetch_op *)fetch;
-    struct hosted_share *share = op->share;
+    struct hosted_share *share = find_reader(hosted, op);
     size_t read_bytes = fetch->bytes;
     /* A larger read does not help if the first batch exceeds the client's own limits. */
     bool may_retry =
@@ -149,7 +166,7 @@ void share_fetch_on_read(struct hosted_partition *hosted,
         share->reading = NULL;
         share_host_wake(share);
     }
-    if (!share || !share_host_leads(share)) {
+    if (!share || !task_is_in_scope(&share->task)) {
         status = STATUS_NOT_LEADER;
         fetch->op.leader = hosted_leader(hosted);
     } else if (status == STATUS_OFFSET_OUT_OF_RANGE) { /* Retention has overtaken the read. */
@@ -207,7 +224,7 @@ static void start_read(struct hosted_share *share, struct share_fetch_op *op, in
     fetch->cleaned_to = INT64_MAX;
     fetch->check.is_allowed = false;
     share->reading = op;
-    op->share = share;
+    fetch->on_read = share_fetch_on_read;
     queue_remove(&fetch->op);
     fetch_start(share->hosted, &fetch->op);
 }
@@ -267,7 +284,7 @@ void share_fetch_start(struct hosted_partition *hosted, struct op *op)
     fetch->bytes_limit = (uint32_t)MIN(fetch->fetch.bytes_max, FETCH_BYTES_MAX);
     /* A session can outlast its membership, so even old sessions check the state epoch at times. */
     bool is_due = !share->is_loaded || now_ns > share->confirmed_ns + SHARE_CHECK_NS;
-    share->wanted_ns = MAX(share->wanted_ns, is_due && !share->call ? now_ns : 0);
+    share->wanted_ns = MAX(share->wanted_ns, is_due && share->task.request_count == 0 ? now_ns : 0);
     share->wanted_ns = MAX(share->wanted_ns, fetch->joined_ns);
     queue_push(&share->fetches, op);
     (void)serve_share_fetch(share, fetch,

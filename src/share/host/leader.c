@@ -10,27 +10,14 @@
 #include "tier/host/attach.h"
 #include "tier/host/read.h"
 
-#define RETRY_NS_MIN (20 * NS_PER_MS)
-#define RETRY_NS_MAX NS_PER_S
-#define STALL_NS     NS_PER_S /* A task that has failed for this long is logged. */
-#define BLOCKED_NS   (5 * NS_PER_S)
+#define REOPEN_NS  (250 * NS_PER_MS) /* Between attempts to open a group that does not exist. */
+#define BLOCKED_NS (5 * NS_PER_S)
 
 #define ACK_NS           (10 * NS_PER_S) /* Long enough for a failover of the coordinator. */
 #define IDLE_NS          (60 * NS_PER_S)
 #define UNLOADED_IDLE_NS (2 * NS_PER_S)
 
-enum { CALL_MS = 5000 };
-
 ASSERT_STATIC(SHARE_RUNS_BYTES_MAX <= WIRE_SHARE_RUNS_BYTES_MAX, "any state fits into a message");
-
-/* -- Helpers for the tasks of a share partition -- */
-
-bool share_host_leads(const struct hosted_share *share)
-{
-    int32_t epoch = 0;
-
-    return replica_leads(share->hosted->replica, &epoch) && epoch == share->leader_epoch;
-}
 
 void share_host_wake(const struct hosted_share *share)
 {
@@ -38,61 +25,7 @@ void share_host_wake(const struct hosted_share *share)
     share->hosted->broker->service.needs_step = true;
 }
 
-void share_host_retry(const struct hosted_share *share,
-                      struct share_retry *retry,
-                      const char *task,
-                      const char *reason)
-{
-    struct broker_shard *broker = share->hosted->broker;
-
-    retry->since_ns = retry->due_ns > 0 ? retry->since_ns : broker->now_ns;
-    uint64_t failing_ns = broker->now_ns - retry->since_ns;
-    retry->due_ns = broker->now_ns + MIN(RETRY_NS_MIN + (failing_ns / 2), RETRY_NS_MAX);
-    (void)err_set(&retry->error, PYR_ERR_FAILED, "cannot %s: %s", task, reason);
-    if (failing_ns >= STALL_NS && !retry->is_logged) {
-        retry->is_logged = true;
-        broker_log(broker, "share_group_retrying", "share group '%s' on log '%s' %s", share->group,
-                   share->hosted->name, retry->error.message);
-    }
-    hosted_wake_at(share->hosted, retry->due_ns);
-}
-
-struct message_op *share_call_create(struct broker_shard *broker,
-                                     enum op_kind kind,
-                                     const struct log_id *log,
-                                     void (*done)(struct op *op),
-                                     void *ctx)
-{
-    bool has_space = broker->calls.call_count < LEADER_CALLS_MAX / (kind == OP_SHARE_END ? 4U : 2U);
-    struct message_op *call = has_space ? leader_call_create(broker, kind, log) : NULL;
-
-    if (call) {
-        call->op.timeout_ms = CALL_MS;
-        call->op.done = done;
-        call->op.ctx = ctx;
-    }
-    return call;
-}
-
-struct op *share_child_create(const struct hosted_partition *hosted,
-                              enum op_kind kind,
-                              void (*done)(struct op *op),
-                              void *ctx)
-{
-    struct op *op = service_op_create(hosted->broker);
-
-    if (op) {
-        op->kind = kind;
-        op->log = hosted->id;
-        op->shard_key = hosted->key;
-        op->timeout_ms = CALL_MS;
-        op->done = done;
-        op->ctx = ctx;
-    }
-    return op;
-}
-
-/* -- Creating and dropping -- */
+/* -- Loading and saving -- */
 
 /* Return whether @hosted leads, and its high watermark includes what earlier leaders committed. */
 static bool knows_end(const struct hosted_partition *hosted)
@@ -135,46 +68,249 @@ static void unload(struct hosted_share *share, enum status status)
     share->opener = prng_next(&broker->prng) | 1;
 }
 
-static void drop(struct hosted_share *share)
+static enum pyr_err load(struct hosted_share *share,
+                         const struct wire_share_state_response *stored,
+                         struct pyr_error *reterr)
 {
-    struct broker_shard *broker = share->hosted->broker;
+    struct hosted_partition *hosted = share->hosted;
+    int64_t end = partition_record_bounds(hosted->partition).committed.value;
+    bool has_archiving = false;
+
+    if (!share_runs_check(stored->start, stored->runs, &has_archiving)) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "it is malformed; reset the group's offsets");
+    }
+    share->state.sequence = stored->sequence;
+    share->saved_sequence = stored->sequence;
+    share->state_epoch = stored->state_epoch;
+    share->is_loaded = share_partition_load(&share->state, stored->start, stored->runs, end);
+    if (!share->is_loaded) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory");
+    }
+    if (share->state.sequence != stored->sequence) {
+        broker_log(hosted->broker, "share_group_rewound",
+                   "the position of share group '%s' was past the end of log '%s', and was moved "
+                   "back to offset %" PRId64,
+                   share->group, hosted->name, end);
+    }
+    return PYR_OK;
+}
+
+static enum task_result fail_share(struct hosted_share *share,
+                                   const char *action,
+                                   const char *reason)
+{
+    return task_fail(&share->task, "share group '%.64s' cannot %s: %s", share->group, action,
+                     reason);
+}
+
+/* Return whether the coordinator must open or store the state, or confirm its epoch. */
+static bool needs_call(const struct hosted_share *share)
+{
+    bool has_work = share->is_loaded ? share->state.sequence > share->saved_sequence
+                                     : share->fetches.first != NULL;
+
+    return has_work || share->wanted_ns > share->confirmed_ns;
+}
+
+static enum task_result await_work(struct task *task)
+{
+    const struct hosted_share *share = (struct hosted_share *)task;
+
+    if (!needs_call(share)) {
+        return TASK_WAIT;
+    }
+    return share->reopen_ns > task->broker->now_ns ? task_sleep(task, share->reopen_ns) : TASK_NEXT;
+}
+
+/* Apply share.auto.offset.reset. Stale metadata could lack that setting, or the dead-letter topic,
+ * and either would lose records. */
+static enum task_result choose_first_start(struct task *task)
+{
+    struct hosted_share *share = (struct hosted_share *)task;
+    const struct metadata_view *view = service_metadata(task->broker);
+
+    if (share->is_loaded) {
+        return TASK_NEXT;
+    }
+    if (!view_is_ready(view) || !view->is_current) {
+        return fail_share(share, "load its settings",
+                          "this node has not caught up with the controller");
+    }
+    if (share->has_first_start) {
+        return TASK_NEXT;
+    }
+    if (!knows_end(task->hosted) || view->applied_end < view->received_end) {
+        return task_sleep(task, task->broker->now_ns + BROKER_POLL_NS);
+    }
+    read_config(share);
+    int64_t reset_ms = share->config.reset_ms;
+    if (reset_ms < 0) {
+        const struct record_bounds bounds = hosted_bounds(task->hosted);
+        share->has_first_start = true;
+        share->first_start =
+            reset_ms == SHARE_RESET_LATEST ? bounds.committed.value : bounds.start.value;
+        return TASK_NEXT;
+    }
+    int64_t since_ms = io_now_wall_ms(task->broker->io) - reset_ms;
+    const struct find_offset_op find = {.op = {.kind = OP_FIND_OFFSET, .timeout_ms = SHARE_CALL_MS},
+                                        .query = OFFSET_AT_TIME,
+                                        .timestamp_ms = MAX(since_ms, 0)};
+    return task_submit(task, &find.op, sizeof find);
+}
+
+static enum task_result take_first_start(struct task *task)
+{
+    struct hosted_share *share = (struct hosted_share *)task;
+    const struct find_offset_op *find = (const struct find_offset_op *)task_response(task);
+
+    if (find && find->op.status != STATUS_OK) {
+        return fail_share(share, "find its first offset", find->op.message);
+    }
+    if (find) {
+        share->has_first_start = true;
+        share->first_start = find->offset.value;
+    }
+    return TASK_NEXT;
+}
+
+/* Ask the coordinator to open or store the state. */
+static enum task_result send_state(struct task *task)
+{
+    struct hosted_share *share = (struct hosted_share *)task;
+    const struct share_partition *state = &share->state;
+    const struct bytes group = bytes_of_text(share->group);
+    const struct view_partition *coordinator = view_partition(
+        view_topic_by_name(service_metadata(task->broker), bytes_of_text(OFFSETS_TOPIC)),
+        offsets_partition(group, OFFSETS_PARTITIONS));
+    ASSERT(share->is_loaded || share->has_first_start); /* SHR-3 */
+
+    if (!coordinator) { /* No group exists yet, or this node's metadata lags. */
+        return task_sleep(task, task->broker->now_ns + BROKER_POLL_NS);
+    }
+    const struct task_call call = {
+        .kind = OP_SHARE_STATE,
+        .log = coordinator->log,
+        .timeout_ms = SHARE_CALL_MS,
+        .args.share_state = {.log = coordinator->log,
+                             .group = group,
+                             .partition = task->hosted->id,
+                             .is_open = !share->is_loaded,
+                             .leader_epoch = task->epoch,
+                             .opener = share->opener,
+                             .state_epoch = share->state_epoch,
+                             .sequence = state->sequence,
+                             .start = share->is_loaded ? state->start : share->first_start,
+                             .finished = (uint32_t)MIN(state->finished_count, UINT32_MAX),
+                             .runs = share_partition_encode(state, task->broker->rows)}};
+    share->call_ns = task->broker->now_ns;
+    return task_call(task, &call);
+}
+
+static enum task_result on_opened(struct hosted_share *share, const struct message_op *response)
+{
+    enum status status = response->op.status;
+    struct pyr_error error;
+
+    /* After a timeout, the coordinator may have stored that start, so the retry must repeat it. */
+    share->has_first_start = status == STATUS_TIMEOUT;
+    share->reopen_ns = 0;
+    if (status == STATUS_GROUP_NOT_FOUND) { /* Only the client can change that. */
+        share->wanted_ns = 0;
+        share->reopen_ns = share->task.broker->now_ns + REOPEN_NS;
+        return TASK_REPEAT;
+    }
+    if (status != STATUS_OK) {
+        return fail_share(share, "load its state from " OFFSETS_TOPIC, response->op.message);
+    }
+    if (load(share, &response->result.share_state_response, &error) != PYR_OK) {
+        return fail_share(share, "load its state", error.message);
+    }
+    share->confirmed_ns = share->call_ns;
+    return TASK_REPEAT;
+}
+
+static enum task_result on_saved(struct hosted_share *share, const struct message_op *response)
+{
+    uint64_t sequence = response->args.share_state.sequence;
+    ASSERT(share->saved_sequence <= sequence && sequence <= share->state.sequence);
+
+    if (response->op.status == STATUS_SHARE_FENCED) {
+        unload(share, STATUS_SHARE_FENCED);
+        return TASK_REPEAT;
+    }
+    if (response->op.status != STATUS_OK) {
+        return fail_share(share, "store its state in " OFFSETS_TOPIC, response->op.message);
+    }
+    share->confirmed_ns = share->call_ns;
+    share->saved_sequence = sequence;
+    if (share->dead_letters) {
+        task_wake(share->dead_letters);
+    }
+    return TASK_REPEAT;
+}
+
+static enum task_result apply_response(struct task *task)
+{
+    struct hosted_share *share = (struct hosted_share *)task;
+    const struct message_op *response = (const struct message_op *)task_response(task);
+    ASSERT(response->args.share_state.is_open == !share->is_loaded);
+
+    share_host_wake(share);
+    return share->is_loaded ? on_saved(share, response) : on_opened(share, response);
+}
+
+/* -- Creating and dropping -- */
+
+static void stop_share(struct task *task)
+{
+    struct hosted_share *share = (struct hosted_share *)task;
+    struct partition_shares *shares = feature_state(task->hosted, &share_feature);
+    ASSERT(shares->count > 0);
 
     unload(share, STATUS_NOT_LEADER);
-    leader_call_cancel(share->call);
-    queue_fail_all(broker, &share->fetches, STATUS_NOT_LEADER, status_text(STATUS_NOT_LEADER),
-                   hosted_leader(share->hosted));
-    if (share->reading) {
-        share->reading->share = NULL;
-    }
-    if (share->lookup) {
-        share->lookup->ctx = NULL;
-    }
+    queue_fail_all(task->broker, &share->fetches, STATUS_NOT_LEADER, status_text(STATUS_NOT_LEADER),
+                   hosted_leader(task->hosted));
     list_remove(&share->link);
-    share->hosted->share_count--;
-    broker->share_bytes -= sizeof *share;
-    io_free(broker->io, share);
+    shares->count--;
+    share_shard_of(task->broker)->bytes -= sizeof *share;
 }
 
-void share_host_close(struct hosted_partition *hosted)
+static const struct task_kind share_task = {
+    .activity = "share groups",
+    .scope = TASK_SCOPE_EPOCH,
+    .bytes = sizeof(struct hosted_share),
+    .steps = {await_work, choose_first_start, take_first_start, send_state, apply_response},
+    .stop = stop_share,
+    .calls_max = SHARE_CALLS_MAX,
+};
+
+/* Return the share partition of @group, or NULL. */
+static struct hosted_share *lookup_share(const struct hosted_partition *hosted, struct bytes group)
 {
-    LIST_FOREACH (link, &hosted->shares) {
-        drop(container_of(link, struct hosted_share, link));
+    const struct partition_shares *shares = feature_state(hosted, &share_feature);
+    if (!shares) {
+        return NULL;
     }
-}
-
-/* Return the share partition of @group for a new request, or NULL. */
-static struct hosted_share *find_share(struct hosted_partition *hosted, struct bytes group)
-{
-    LIST_FOREACH (link, &hosted->shares) {
+    LIST_FOREACH (link, &shares->all) {
         struct hosted_share *share = container_of(link, struct hosted_share, link);
-        if (bytes_equal(group, bytes_of_text(share->group)) && share_host_leads(share)) {
-            share->used_ns = hosted->broker->now_ns;
-            read_config(share);
-            share_host_wake(share);
+        if (bytes_equal(group, bytes_of_text(share->group)) && task_is_in_scope(&share->task)) {
             return share;
         }
     }
     return NULL;
+}
+
+/* Like lookup_share, for a request that uses the share partition. */
+static struct hosted_share *find_share(struct hosted_partition *hosted, struct bytes group)
+{
+    struct hosted_share *share = lookup_share(hosted, group);
+
+    if (share) {
+        share->used_ns = hosted->broker->now_ns;
+        read_config(share);
+        share_host_wake(share);
+    }
+    return share;
 }
 
 static enum pyr_err check_leader(const struct hosted_partition *hosted, struct pyr_error *reterr)
@@ -186,10 +322,9 @@ static enum pyr_err check_leader(const struct hosted_partition *hosted, struct p
     return PYR_OK;
 }
 
-static bool is_full(const struct hosted_partition *hosted)
+static bool is_full(const struct share_shard *shard, const struct partition_shares *shares)
 {
-    return hosted->share_count >= SHARE_GROUPS_MAX ||
-           hosted->broker->share_bytes > SHARE_MEMORY_BYTES_MAX;
+    return shares->count >= SHARE_GROUPS_MAX || shard->bytes > SHARE_MEMORY_BYTES_MAX;
 }
 
 static enum pyr_err create_share(struct hosted_partition *hosted,
@@ -198,36 +333,40 @@ static enum pyr_err create_share(struct hosted_partition *hosted,
                                  struct pyr_error *reterr)
 {
     struct broker_shard *broker = hosted->broker;
+    struct share_shard *shard = share_shard_of(broker);
 
     TRY(check_leader(hosted, reterr));
     TRY(group_name_check(group, reterr));
-    LIST_FOREACH (link, &hosted->shares) { /* Groups that do not exist must not keep others out. */
+    struct partition_shares *shares = feature_create_state(hosted, &share_feature, reterr);
+    if (!shares) {
+        return PYR_ERR_NO_MEMORY;
+    }
+    LIST_FOREACH (link, &shares->all) { /* Groups that do not exist must not keep others out. */
         struct hosted_share *other = container_of(link, struct hosted_share, link);
-        if (is_full(hosted) && !other->is_loaded && other->save_retry.due_ns > 0) {
-            drop(other);
+        bool cannot_load =
+            !other->is_loaded && (other->reopen_ns > 0 || other->task.failure_count > 0);
+        if (cannot_load && is_full(shard, shares)) {
+            task_cancel(&other->task);
         }
     }
-    if (is_full(hosted)) {
+    if (is_full(shard, shares)) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "too many share groups are reading log '%s' or others on its shard; stop "
                        "some, and retry",
                        hosted->name);
     }
-    struct hosted_share *share = io_alloc(broker->io, sizeof *share, _Alignof(struct hosted_share));
+    struct hosted_share *share = task_start(&share_task, hosted);
     if (!share) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory loading a share partition; retry");
     }
-    *share =
-        (struct hosted_share){.hosted = hosted,
-                              .state = {.io = broker->io, .memory_bytes = &broker->share_bytes},
-                              .used_ns = broker->now_ns,
-                              .first_start = -1,
-                              .opener = prng_next(&broker->prng) | 1};
-    (void)replica_leads(hosted->replica, &share->leader_epoch);
+    share->hosted = hosted;
+    share->state = (struct share_partition){.io = broker->io, .memory_bytes = &shard->bytes};
+    share->used_ns = broker->now_ns;
+    share->opener = prng_next(&broker->prng) | 1;
     string_copy(group, share->group, sizeof share->group);
-    list_push_back(&hosted->shares, &share->link);
-    hosted->share_count++;
-    broker->share_bytes += sizeof *share;
+    list_push_back(&shares->all, &share->link);
+    shares->count++;
+    shard->bytes += sizeof *share;
     share_host_wake(share);
     *ret_share = share;
     return PYR_OK;
@@ -244,174 +383,6 @@ struct hosted_share *share_host_get(struct hosted_partition *hosted,
         op_fail(hosted->broker, op, &error, hosted_leader(hosted));
     }
     return share;
-}
-
-/* -- Loading and saving -- */
-
-static enum pyr_err load(struct hosted_share *share,
-                         const struct wire_share_state_response *stored,
-                         struct pyr_error *reterr)
-{
-    struct hosted_partition *hosted = share->hosted;
-    int64_t end = partition_record_bounds(hosted->partition).committed.value;
-    bool has_archiving = false;
-
-    if (!share_runs_check(stored->start, stored->runs, &has_archiving)) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "it is malformed; reset the group's offsets");
-    }
-    share->state.sequence = share->saved_sequence = stored->sequence;
-    share->state_epoch = stored->state_epoch;
-    share->is_loaded = share_partition_load(&share->state, stored->start, stored->runs, end);
-    if (!share->is_loaded) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory");
-    }
-    if (share->state.sequence != stored->sequence) {
-        broker_log(hosted->broker, "share_group_rewound",
-                   "the position of share group '%s' was past the end of log '%s', and was moved "
-                   "back to offset %" PRId64,
-                   share->group, hosted->name, end);
-    }
-    return PYR_OK;
-}
-
-static void on_opened(struct op *op)
-{
-    const struct message_op *call = (const struct message_op *)op;
-    struct hosted_share *share = op->ctx;
-    struct pyr_error error;
-
-    share->call = NULL;
-    share->first_start = op->status == STATUS_TIMEOUT ? share->first_start : -1;
-    share_host_wake(share);
-    if (op->status == STATUS_GROUP_NOT_FOUND) { /* Only the client can change that. */
-        share->wanted_ns = 0;
-        share->save_retry = (struct share_retry){.since_ns = op->origin->now_ns,
-                                                 .due_ns = op->origin->now_ns + RETRY_NS_MAX / 4};
-    } else if (op->status != STATUS_OK) {
-        share_host_retry(share, &share->save_retry, "load its state from " OFFSETS_TOPIC,
-                         op->message);
-    } else if (load(share, &call->result.share_state_response, &error) != PYR_OK) {
-        share_host_retry(share, &share->save_retry, "load its state", error.message);
-    } else {
-        share->save_retry = (struct share_retry){0};
-        share->confirmed_ns = share->call_ns;
-    }
-}
-
-static void on_saved(struct op *op)
-{
-    struct hosted_share *share = op->ctx;
-
-    share->call = NULL;
-    share_host_wake(share);
-    if (op->status == STATUS_SHARE_FENCED) {
-        unload(share, STATUS_SHARE_FENCED);
-    } else if (op->status != STATUS_OK) {
-        share_host_retry(share, &share->save_retry, "store its state in " OFFSETS_TOPIC,
-                         op->message);
-    } else {
-        share->save_retry = (struct share_retry){0};
-        share->confirmed_ns = share->call_ns;
-        share->saved_sequence = ((struct message_op *)op)->args.share_state.sequence;
-        if (share->dead_letters) {
-            task_wake(share->dead_letters);
-        }
-    }
-}
-
-static void on_lookup(struct op *op)
-{
-    struct hosted_share *share = op->ctx; /* NULL if it was dropped. */
-
-    if (share && op->status == STATUS_OK) {
-        share->first_start = ((struct find_offset_op *)op)->offset.value;
-    } else if (share) {
-        share_host_retry(share, &share->save_retry, "find its first offset", op->message);
-    }
-    if (share) {
-        share->lookup = NULL;
-        share_host_wake(share);
-    }
-    service_op_destroy(op);
-}
-
-/* Apply share.auto.offset.reset, and return whether the offset is known. Stale metadata could lack
- * that setting, or the dead-letter topic, and either would lose records. */
-static bool choose_first_start(struct hosted_share *share)
-{
-    struct hosted_partition *hosted = share->hosted;
-    const struct metadata_view *view = service_metadata(hosted->broker);
-    const struct record_bounds bounds = hosted_bounds(hosted);
-
-    if (!view_is_ready(view) || !view->is_current) {
-        share_host_retry(share, &share->save_retry, "load its settings",
-                         "this node has not caught up with the controller");
-        return false;
-    }
-    if (share->first_start >= 0 || share->lookup || !knows_end(hosted) ||
-        view->applied_end < view->received_end) {
-        return share->first_start >= 0;
-    }
-    read_config(share);
-    int64_t reset_ms = share->config.reset_ms;
-    if (reset_ms < 0) {
-        share->first_start =
-            reset_ms == SHARE_RESET_LATEST ? bounds.committed.value : bounds.start.value;
-        return true;
-    }
-    share->lookup = share_child_create(hosted, OP_FIND_OFFSET, on_lookup, share);
-    if (share->lookup) {
-        struct find_offset_op *find = (struct find_offset_op *)share->lookup;
-        int64_t since_ms = io_now_wall_ms(hosted->broker->io) - reset_ms;
-        find->query = OFFSET_AT_TIME;
-        find->timestamp_ms = MAX(since_ms, 0);
-        service_submit(&hosted->broker->calls.session, share->lookup);
-    }
-    return false;
-}
-
-/* Ask the coordinator to open or store the state, if that is due. Return whether to try again. */
-static bool poll_call(struct hosted_share *share)
-{
-    struct broker_shard *broker = share->hosted->broker;
-    const struct share_partition *state = &share->state;
-    const struct bytes group = bytes_of_text(share->group);
-    bool has_work =
-        share->is_loaded ? state->sequence > share->saved_sequence : share->fetches.first != NULL;
-
-    if (share->call || (!has_work && share->wanted_ns <= share->confirmed_ns)) {
-        return false;
-    }
-    if (share->save_retry.due_ns > broker->now_ns) {
-        hosted_wake_at(share->hosted, share->save_retry.due_ns);
-        return false;
-    }
-    const struct view_partition *coordinator =
-        view_partition(view_topic_by_name(service_metadata(broker), bytes_of_text(OFFSETS_TOPIC)),
-                       offsets_partition(group, OFFSETS_PARTITIONS));
-    if (!coordinator || (!share->is_loaded && !choose_first_start(share))) {
-        return true;
-    }
-    share->call = share_call_create(broker, OP_SHARE_STATE, &coordinator->log,
-                                    share->is_loaded ? on_saved : on_opened, share);
-    if (!share->call) {
-        return true;
-    }
-    share->call->args.share_state =
-        (struct wire_share_state){.log = coordinator->log,
-                                  .group = group,
-                                  .partition = share->hosted->id,
-                                  .is_open = !share->is_loaded,
-                                  .leader_epoch = share->leader_epoch,
-                                  .opener = share->opener,
-                                  .state_epoch = share->state_epoch,
-                                  .sequence = state->sequence,
-                                  .start = share->is_loaded ? state->start : share->first_start,
-                                  .finished = (uint32_t)MIN(state->finished_count, UINT32_MAX),
-                                  .runs = share_partition_encode(state, broker->rows)};
-    share->call_ns = broker->now_ns;
-    leader_call_start(share->call);
-    return false;
 }
 
 /* -- Requests -- */
@@ -531,11 +502,10 @@ void share_stat_start(struct hosted_partition *hosted, struct op *op)
         return;
     }
     result->log_start = hosted_bounds(hosted).start.value;
-    for (struct share_status status = {0}; share_host_next(hosted, &status);) {
-        if (bytes_equal(status.group, call->args.share_stat.group)) {
-            result->locked = status.acquired;
-            result->dead_letters = status.archiving;
-        }
+    const struct hosted_share *share = lookup_share(hosted, call->args.share_stat.group);
+    if (share) {
+        result->locked = (uint32_t)share->state.acquired_count;
+        result->dead_letters = (uint32_t)share->state.archiving_count;
     }
     op_complete(hosted->broker, op, STATUS_OK);
 }
@@ -593,63 +563,34 @@ static bool poll_share(struct hosted_share *share)
         needs_poll = !dead_letters_start(share);
     }
     needs_poll |= share_fetch_poll(share);
-    needs_poll |= poll_call(share);
+    if (needs_call(share)) {
+        task_wake(&share->task);
+    }
     check_blocked(share);
     count_events(&state->events, hosted->broker->counters);
 
     bool is_unsaved = share->is_loaded && state->sequence > share->saved_sequence;
     bool is_busy =
-        is_unsaved || state->archiving_count > 0 || share->call || share->lookup || share->reading;
+        is_unsaved || state->archiving_count > 0 || share->task.request_count > 0 || share->reading;
     uint64_t idle_ns = share->used_ns + (share->is_loaded ? IDLE_NS : UNLOADED_IDLE_NS);
     if (state->acquired_count > 0) {
         hosted_wake_at(hosted, MAX(state->expiry_ns, now_ns));
     } else if (idle_ns > now_ns) {
         hosted_wake_at(hosted, idle_ns);
     } else if (!is_busy) {
-        drop(share);
+        task_cancel(&share->task);
     }
     return needs_poll;
 }
 
-bool share_host_poll(struct hosted_partition *hosted)
+bool share_host_poll(struct partition_shares *shares)
 {
     bool needs_poll = false;
 
-    LIST_FOREACH (link, &hosted->shares) {
+    LIST_FOREACH (link, &shares->all) {
         struct hosted_share *share = container_of(link, struct hosted_share, link);
         complete_acks(share);
-        if (share_host_leads(share)) {
-            needs_poll |= poll_share(share);
-        } else {
-            drop(share);
-        }
+        needs_poll |= poll_share(share);
     }
     return needs_poll;
-}
-
-bool share_host_next(const struct hosted_partition *hosted, struct share_status *status)
-{
-    struct list_node *link = status->share ? list_next(&hosted->shares, &status->share->link)
-                                           : list_first(&hosted->shares);
-
-    if (!link) {
-        return false;
-    }
-    const struct hosted_share *share = container_of(link, struct hosted_share, link);
-    const struct share_partition *state = &share->state;
-    const struct share_retry *retry = &share->save_retry;
-    bool is_failing = retry->error.code != PYR_OK;
-
-    *status = (struct share_status){
-        .share = share,
-        .group = bytes_of_text(share->group),
-        .start = state->start,
-        .end = state->end,
-        .acquired = (uint32_t)state->acquired_count,
-        .archiving = (uint32_t)state->archiving_count,
-        .is_window_full = share->is_loaded && share_partition_is_full(state),
-        .stalled_ns = is_failing ? hosted->broker->now_ns - retry->since_ns : 0,
-        .stall = is_failing ? retry->error.message : NULL,
-        .is_dead_letter_stall = false};
-    return true;
 }

@@ -14,6 +14,7 @@
  *     fetch.c          fetches
  *     dead_letters.c   writing to the dead-letter topic
  *     stored_state.c   the coordinator's side
+ *     feature.c        the binding to the node
  *
  * Invariants:
  *   SHR-2  A fetch that is sent after an accept or reject was confirmed never acquires that record,
@@ -37,19 +38,12 @@
 
 extern const struct feature share_feature;
 
-/* The failures of a task that is retried until it succeeds. All zeros after a success. */
-struct share_retry {
-    uint64_t since_ns;
-    uint64_t due_ns;
-    bool is_logged;
-    struct pyr_error error;
-};
-
-/* The leader's copy of a share partition. */
+/* The leader's copy of a share partition. It is the task that loads and saves the state, so it ends
+ * with the leader's epoch. */
 struct hosted_share {
-    struct list_node link; /* In hosted->shares. */
-    struct hosted_partition *hosted;
-    int32_t leader_epoch;
+    struct task task;
+    struct list_node link;           /* In struct partition_shares. */
+    struct hosted_partition *hosted; /* Short for task.hosted. */
     char group[GROUP_NAME_BYTES_MAX + 1];
     struct group_config config;
     uint32_t config_version;
@@ -59,16 +53,15 @@ struct hosted_share {
     uint64_t blocked_ns;   /* 0 if there is none. */
 
     bool is_loaded;
-    int64_t first_start; /* The start in case no state is stored; -1 until it is chosen. */
-    struct op *lookup;   /* The search for that offset by time, or NULL. */
+    bool has_first_start;
+    int64_t first_start; /* The start in case no state is stored. */
+    uint64_t reopen_ns;  /* If the group did not exist, when to ask again; otherwise 0. */
     uint64_t opener;     /* Random. The coordinator recognizes a repeated opening by it. */
     int64_t state_epoch;
     uint64_t saved_sequence;
-    struct message_op *call; /* The pending OP_SHARE_STATE, or NULL. */
-    uint64_t call_ns;        /* When that call began. */
-    uint64_t confirmed_ns;   /* When the last successful call began. */
-    uint64_t wanted_ns;      /* Calls continue until `confirmed_ns` has reached this time. */
-    struct share_retry save_retry;
+    uint64_t call_ns;      /* When the latest OP_SHARE_STATE began. */
+    uint64_t confirmed_ns; /* When the last successful call began. */
+    uint64_t wanted_ns;    /* Calls continue until `confirmed_ns` has reached this time. */
     struct op_queue acks;
 
     struct op_queue fetches;
@@ -79,22 +72,17 @@ struct hosted_share {
     struct task *dead_letters; /* Writes the dead letters; NULL if there are none. */
 };
 
-struct share_status {
-    const struct hosted_share *share;
-    struct bytes group;
-    int64_t start;
-    int64_t end;
-    uint32_t acquired;
-    uint32_t archiving;
-    bool is_window_full;
-    uint64_t stalled_ns; /* For how long `stall` has applied. */
-    const char *stall;   /* Why loading, saving or a dead letter keeps failing, or NULL. */
-    bool is_dead_letter_stall;
+/* The feature's state for a partition. */
+struct partition_shares {
+    struct list all; /* The struct hosted_share of each group that reads the partition. */
+    uint32_t count;
+    struct share_store *store; /* NULL unless the replica coordinates groups; see stored_state.c. */
 };
 
 /* The feature's state for a shard. */
 struct share_shard {
     struct share_sessions sessions;
+    size_t bytes;             /* The memory of all share partitions. */
     struct task_gate copying; /* The writes of dead letters that hold copies of records. */
 };
 
@@ -106,15 +94,8 @@ static inline struct share_shard *share_shard_of(const struct broker_shard *brok
 
 /* -- leader.c -- */
 
-/** Advance @status, which is zeroed at first, to the next share partition of @hosted, or return
- * false. It is valid until the shard returns to its event loop. */
-bool share_host_next(const struct hosted_partition *hosted, struct share_status *status);
-
-/** Run the pending work of the share partitions. Return whether they must be polled again soon. */
-bool share_host_poll(struct hosted_partition *hosted);
-
-/** Drop all share partitions of @hosted, and fail their requests. */
-void share_host_close(struct hosted_partition *hosted);
+/** Run the pending work of @shares. Return whether they must be polled again soon. */
+bool share_host_poll(struct partition_shares *shares);
 
 /** Return the share partition of @group, which is created if necessary. If that is not possible,
  * fail @op and return NULL. */
@@ -122,31 +103,8 @@ struct hosted_share *share_host_get(struct hosted_partition *hosted,
                                     struct op *op,
                                     struct bytes group);
 
-/** Return whether this node still leads in the epoch in which it created @share. */
-bool share_host_leads(const struct hosted_share *share);
-
 /** Poll @share without sleeping first. */
 void share_host_wake(const struct hosted_share *share);
-
-/** Record in @retry that a task of @share has failed. The message is "cannot @task: @reason". */
-void share_host_retry(const struct hosted_share *share,
-                      struct share_retry *retry,
-                      const char *task,
-                      const char *reason);
-
-/** Like leader_call_create(), but set the callback and a timeout, and leave half of the shard's
- * calls to other users. OP_SHARE_END leaves more, so that it cannot delay acknowledgements. */
-struct message_op *share_call_create(struct broker_shard *broker,
-                                     enum op_kind kind,
-                                     const struct log_id *log,
-                                     void (*done)(struct op *op),
-                                     void *ctx);
-
-/** Like service_op_create(), for an operation on @hosted that the node itself submits. */
-struct op *share_child_create(const struct hosted_partition *hosted,
-                              enum op_kind kind,
-                              void (*done)(struct op *op),
-                              void *ctx);
 
 /** Start OP_SHARE_ACK. */
 void share_ack_start(struct hosted_partition *hosted, struct op *op);
@@ -168,11 +126,6 @@ void share_fetch_cancel(struct hosted_partition *hosted, struct op *op);
 /** Serve the waiting fetches of @share. Return whether they must be polled again soon. */
 bool share_fetch_poll(struct hosted_share *share);
 
-/** Continue the OP_SHARE_FETCH @fetch, whose read of the log has ended with @status. */
-void share_fetch_on_read(struct hosted_partition *hosted,
-                         struct fetch_op *fetch,
-                         enum status status);
-
 /* -- dead_letters.c -- */
 
 /** Start the task that writes the dead letters of @share. Return false if out of memory. */
@@ -182,6 +135,10 @@ bool dead_letters_start(struct hosted_share *share);
 void dead_letter_start(struct hosted_partition *hosted, struct op *op);
 
 /* -- stored_state.c -- */
+
+/** Start the task that keeps the stored states of @hosted, if it has begun to coordinate groups.
+ * Return false if that must be tried again soon. */
+bool share_store_poll(struct hosted_partition *hosted, struct partition_shares *shares);
 
 /** Start OP_SHARE_STATE, which opens or stores the state of a share partition. */
 void share_state_start(struct hosted_partition *hosted, struct op *op);

@@ -33,8 +33,7 @@ struct share_fetch_op {
     uint32_t acquired_count;
 
     /* Private to the service. */
-    uint32_t bytes_limit;       /* The argument `bytes_max`, which each read lowers. */
-    struct hosted_share *share; /* NULL if it was dropped during the read. */
+    uint32_t bytes_limit; /* The argument `bytes_max`, which each read lowers. */
 };
 
 /* OP_SHARE_ACK. Success means that the acknowledgements are committed. After STATUS_TIMEOUT,

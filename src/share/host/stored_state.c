@@ -18,6 +18,23 @@
 
 ASSERT_STATIC(sizeof(struct group_op) <= OP_BLOCK_BYTES, "a peer's call can be a group operation");
 
+enum { SHARE_ROW_BUCKETS = 256 };
+
+/* What a coordinator keeps about the rows of share partitions during its epoch. It is also the task
+ * that searches those rows for dead letters. */
+struct share_store {
+    struct task task;
+    struct groups *groups;
+    int64_t row_ends[SHARE_ROW_BUCKETS]; /* By a hash of the key: where the last write ends. */
+
+    int64_t archiving_end; /* Where the last write of a row with dead letters ends. */
+    int64_t searched_end;  /* The applied end when the last search began. */
+    bool is_clean;         /* That search has found no dead letters. */
+    uint64_t search_ns;    /* The earliest time for the next search. */
+    char group[GROUP_NAME_BYTES_MAX + 1]; /* The position of the search. */
+    struct wire_group_offset row;
+};
+
 static bool find_record(const struct groups *groups,
                         struct bytes group,
                         const struct wire_group_offset *row,
@@ -101,7 +118,12 @@ static bool groups_share_state(struct groups *groups, struct group_op *op)
     const struct wire_share_state *args = &op->args.share_state;
     uint32_t hash = checksum_crc32c(checksum_crc32c(0, op->group),
                                     (struct bytes){args->partition.value, LOG_ID_BYTES});
-    int64_t *row_end = &groups->shares.row_ends[hash % SHARE_ROW_BUCKETS];
+    struct partition_shares *shares = feature_state(groups->hosted, &share_feature);
+    if (!share_store_poll(groups->hosted, shares)) {
+        return false;
+    }
+    struct share_store *store = shares->store;
+    int64_t *row_end = &store->row_ends[hash % SHARE_ROW_BUCKETS];
     struct wire_group_offset row = {.offset = args->start};
     int64_t end = log_end(groups);
     bool has_archiving = false;
@@ -115,7 +137,10 @@ static bool groups_share_state(struct groups *groups, struct group_op *op)
     row.topic = cluster_log_topic(&args->partition, &row.partition);
     bool is_handled = args->is_open ? open_state(groups, op, row) : save_state(groups, op, row);
     *row_end = log_end(groups) > end ? log_end(groups) : *row_end;
-    groups->shares.archiving_end = has_archiving ? log_end(groups) : groups->shares.archiving_end;
+    if (has_archiving) {
+        store->archiving_end = log_end(groups);
+        task_wake(&store->task);
+    }
     return is_handled;
 }
 
@@ -129,79 +154,118 @@ void share_state_start(struct hosted_partition *hosted, struct op *op)
 
 /* -- Dead letters that no leader is writing -- */
 
-static void ignore_result(struct op *op)
+/* If the state in the current row has dead letters to write, make the partition's leader load it. */
+static void remind_leader(struct share_store *store, struct bytes group)
 {
-    (void)op;
-}
-
-/* If the state in @row has dead letters to write, make the partition's leader load it. */
-static void remind_leader(struct groups *groups,
-                          struct bytes group,
-                          const struct wire_group_offset *row)
-{
-    struct broker_shard *broker = groups->hosted->broker;
-    const struct log_id log = cluster_log_id(&row->topic, row->partition);
-    const struct metadata_view *view = service_metadata(broker);
+    const struct log_id log = cluster_log_id(&store->row.topic, store->row.partition);
+    const struct metadata_view *view = service_metadata(store->task.broker);
     bool is_deleted = view_is_ready(view) && view->is_current && !view_partition_by_log(view, &log);
     struct share_record record;
     bool has_archiving = false;
 
-    if (!find_record(groups, group, row, &record) ||
+    if (!find_record(store->groups, group, &store->row, &record) ||
         !share_runs_check(record.start, record.runs, &has_archiving) || !has_archiving) {
         return;
     }
     /* Repeat the search for dead letters even if the topic is deleted: it may be restored. */
     if (!(is_deleted && MUTANT(dead_letter_search_ends))) {
-        groups->shares.clean_end = 0;
+        store->is_clean = false;
     }
-    struct message_op *call =
-        is_deleted ? NULL : share_call_create(broker, OP_SHARE_END, &log, ignore_result, NULL);
-    if (call) {
-        call->args.share_end = (struct wire_share_end){log, group};
-        leader_call_start(call);
+    if (!is_deleted) { /* If the reminder fails, the next search sends another. */
+        (void)task_call(&store->task, &(struct task_call){.kind = OP_SHARE_END,
+                                                          .log = log,
+                                                          .timeout_ms = SHARE_CALL_MS,
+                                                          .args.share_end = {log, group}});
     }
 }
 
 /* Search the next row or group. Return false at the end of the table. */
-static bool search_next(struct groups *groups)
+static bool search_next(struct share_store *store)
 {
-    struct share_store *store = &groups->shares;
+    const struct offsets *offsets = store->groups->offsets;
     struct bytes group = bytes_of_text(store->group);
 
-    if (group.count > 0 && offsets_group_kind(groups->offsets, group) == GROUP_KIND_SHARE &&
-        offsets_next(groups->offsets, group, &store->row)) {
-        remind_leader(groups, group, &store->row);
+    if (group.count > 0 && offsets_group_kind(offsets, group) == GROUP_KIND_SHARE &&
+        offsets_next(offsets, group, &store->row)) {
+        remind_leader(store, group);
         return true;
     }
-    bool has_next = offsets_group_next(groups->offsets, &group);
+    bool has_next = offsets_group_next(offsets, &group);
     string_copy(has_next ? group : bytes_of_text(""), store->group, sizeof store->group);
     store->row = (struct wire_group_offset){.partition = -1};
     return has_next;
 }
 
-void share_state_step(struct groups *groups)
+static enum task_result await_search(struct task *task)
+{
+    struct share_store *store = (struct share_store *)task;
+
+    if (store->is_clean && store->archiving_end <= store->searched_end) {
+        return TASK_WAIT;
+    }
+    if (store->search_ns > task->broker->now_ns) {
+        return task_sleep(task, store->search_ns);
+    }
+    ASSERT(store->group[0] == '\0');
+    store->is_clean = true;
+    store->searched_end = offsets_end(store->groups->offsets);
+    store->search_ns = task->broker->now_ns + SHARE_CHECK_NS;
+    return TASK_NEXT;
+}
+
+static enum task_result search_rows(struct task *task)
 {
     enum { ROWS_PER_CHECK = 16 };
 
-    struct share_store *store = &groups->shares;
-    struct broker_shard *broker = groups->hosted->broker;
-    bool is_searching = store->group[0] != 0;
+    struct share_store *store = (struct share_store *)task;
 
-    if (!is_searching && store->clean_end <= store->archiving_end &&
-        store->search_ns <= broker->now_ns) {
-        is_searching = true;
-        store->clean_end = offsets_end(groups->offsets) + 1;
-        store->search_ns = broker->now_ns + SHARE_CHECK_NS;
+    if (!store->groups->host.is_loaded) { /* The table is being rebuilt; start over afterward. */
+        return TASK_DONE;
     }
-    for (uint32_t count = 1; is_searching && search_next(groups); count++) {
-        if (count % ROWS_PER_CHECK == 0 && backlog_slice_is_over(broker)) {
-            hosted_wake(groups->hosted);
-            return;
+    for (uint32_t count = 1; search_next(store); count++) {
+        if (count % ROWS_PER_CHECK == 0 && backlog_slice_is_over(task->broker)) {
+            task_wake(task);
+            return TASK_WAIT;
         }
     }
-    if (store->clean_end <= store->archiving_end) {
-        hosted_wake_at(groups->host.hosted, store->search_ns);
+    return TASK_NEXT;
+}
+
+static enum task_result end_search(struct task *task)
+{
+    (void)task;
+    return TASK_REPEAT;
+}
+
+static void stop_store(struct task *task)
+{
+    struct partition_shares *shares = feature_state(task->hosted, &share_feature);
+    ASSERT(&shares->store->task == task);
+
+    shares->store = NULL;
+}
+
+static const struct task_kind share_store_task = {
+    .activity = "searching for dead letters",
+    .scope = TASK_SCOPE_EPOCH,
+    .bytes = sizeof(struct share_store),
+    .steps = {await_search, search_rows, end_search},
+    .stop = stop_store,
+    .calls_max = SHARE_END_CALLS_MAX,
+};
+
+bool share_store_poll(struct hosted_partition *hosted, struct partition_shares *shares)
+{
+    struct groups *groups = shares->store ? NULL : groups_of(hosted);
+
+    if (!groups || !groups->host.is_loaded) {
+        return true;
     }
+    shares->store = task_start(&share_store_task, hosted);
+    if (shares->store) {
+        shares->store->groups = groups;
+    }
+    return shares->store != NULL;
 }
 
 /* -- Resetting and deleting -- */
@@ -288,66 +352,81 @@ void share_alter_start(struct hosted_partition *hosted, struct op *op)
 
 /* Asks the leaders of the partitions in the result of `op` where their logs end. */
 struct lag_query {
+    struct task task;
     struct group_op *op;
     int64_t *lags;
-    uint32_t next; /* The first row that no lane has taken. */
-    uint32_t call_count;
+    uint32_t next; /* The first row that has not been asked about. */
     uint64_t deadline_ns;
 };
 
-/* One of the concurrent calls of a query. */
-struct lag_lane {
-    struct lag_query *query;
-    uint32_t index;
+static void store_lag(struct lag_query *query, const struct message_op *response)
+{
+    int64_t *lag = response->op.ctx;
+    const struct wire_group_offset *row =
+        &query->op->result.offsets_response.offsets[lag - query->lags];
+
+    if (response->op.status == STATUS_OK) {
+        int64_t count = response->result.find_offset_response.offset - row->offset;
+        *lag = MAX(count - (int64_t)row->finished, 0);
+    }
+}
+
+/* Ask about the row @index, if it has state and a leader. Otherwise its lag stays unknown. */
+static void ask_leader(struct lag_query *query, uint32_t index)
+{
+    struct broker_shard *broker = query->task.broker;
+    const struct wire_group_offset *row = &query->op->result.offsets_response.offsets[index];
+    const struct view_partition *partition =
+        view_partition(view_topic_by_id(service_metadata(broker), &row->topic), row->partition);
+
+    if (row->offset < 0 || !partition || view_leader(partition).node.value == 0) {
+        return;
+    }
+    const struct task_call call = {
+        .kind = OP_SHARE_END,
+        .log = partition->log,
+        .timeout_ms = (uint32_t)((query->deadline_ns - broker->now_ns) / NS_PER_MS),
+        .ctx = &query->lags[index],
+        .args.share_end.log = partition->log};
+    (void)task_call(&query->task, &call);
+}
+
+static enum task_result ask_leaders(struct task *task)
+{
+    enum { CONCURRENT_CALLS_MAX = 64 };
+
+    struct lag_query *query = (struct lag_query *)task;
+    uint32_t row_count = query->op->result.offsets_response.offset_count;
+    const struct op *response;
+
+    while ((response = task_response(task))) {
+        store_lag(query, (const struct message_op *)response);
+    }
+    while (query->next < row_count && task->request_count < CONCURRENT_CALLS_MAX &&
+           query->deadline_ns > task->broker->now_ns) {
+        ask_leader(query, query->next++);
+    }
+    return task->request_count > 0 ? TASK_WAIT : TASK_DONE;
+}
+
+/* However the query ends, the client gets the lags that are known by then. */
+static void stop_query(struct task *task)
+{
+    op_complete(task->broker, &((struct lag_query *)task)->op->op, STATUS_OK);
+}
+
+static const struct task_kind lag_query_task = {
+    .activity = "measuring the lag of a share group",
+    .scope = TASK_SCOPE_REPLICA,
+    .bytes = sizeof(struct lag_query),
+    .steps = {ask_leaders},
+    .stop = stop_query,
+    .calls_max = SHARE_END_CALLS_MAX,
 };
-
-static void on_end(struct op *op);
-
-/* Start the call for the next row that has state and a leader. Return false if there is none. */
-static bool ask_next(struct broker_shard *broker, struct lag_lane *lane)
-{
-    struct lag_query *query = lane->query;
-    const struct wire_offsets_response *result = &query->op->result.offsets_response;
-    struct message_op *call = NULL;
-
-    while (!call && query->next < result->offset_count && query->deadline_ns > broker->now_ns &&
-           !broker->is_halted) {
-        lane->index = query->next++;
-        const struct wire_group_offset *row = &result->offsets[lane->index];
-        const struct view_partition *partition =
-            view_partition(view_topic_by_id(service_metadata(broker), &row->topic), row->partition);
-        if (row->offset >= 0 && partition && view_leader(partition).node.value != 0) {
-            call = share_call_create(broker, OP_SHARE_END, &partition->log, on_end, lane);
-        }
-    }
-    if (call) {
-        call->op.timeout_ms = (uint32_t)((query->deadline_ns - broker->now_ns) / NS_PER_MS);
-        call->args.share_end.log = call->op.log;
-        query->call_count++;
-        leader_call_start(call);
-    }
-    return call != NULL;
-}
-
-static void on_end(struct op *op)
-{
-    struct lag_lane *lane = op->ctx;
-    struct lag_query *query = lane->query;
-    const struct wire_group_offset *row = &query->op->result.offsets_response.offsets[lane->index];
-
-    if (op->status == STATUS_OK) {
-        int64_t count = ((struct message_op *)op)->result.find_offset_response.offset - row->offset;
-        query->lags[lane->index] = count > row->finished ? count - row->finished : 0;
-    }
-    query->call_count--;
-    if (!ask_next(op->origin, lane) && query->call_count == 0) {
-        op_complete(op->origin, &query->op->op, STATUS_OK);
-    }
-}
 
 static bool groups_share_describe(struct groups *groups, struct group_op *op)
 {
-    enum { LANES_MAX = 64, QUERY_MS = 2000 };
+    enum { QUERY_MS = 2000 };
 
     struct broker_shard *broker = groups->hosted->broker;
     const struct group_presence group = groups_presence(groups, op->group);
@@ -358,20 +437,18 @@ static bool groups_share_describe(struct groups *groups, struct group_op *op)
     groups_find_offsets(groups, op);
     uint32_t count = op->result.offsets_response.offset_count;
     int64_t *lags = region_alloc(&op->op.results, count, sizeof *lags);
-    struct lag_lane *lanes = region_alloc(&op->op.results, LANES_MAX, sizeof *lanes);
-    struct lag_query *query = region_alloc(&op->op.results, 1, sizeof *query);
-    if (!lags || !lanes || !query) {
+    struct lag_query *query = lags ? task_start(&lag_query_task, groups->hosted) : NULL;
+    if (!query) {
         return answer(groups, op, STATUS_NO_MEMORY);
     }
-    ((struct share_describe_op *)op)->lags = memset(lags, UINT8_MAX, count * sizeof *lags); /* -1 */
-    *query = (struct lag_query){.op = op,
-                                .lags = lags,
-                                .deadline_ns = broker->now_ns + (QUERY_MS * NS_PER_MS)};
-    for (uint32_t index = 0; index < LANES_MAX; index++) {
-        lanes[index].query = query;
-        (void)ask_next(broker, &lanes[index]);
+    for (uint32_t index = 0; index < count; index++) {
+        lags[index] = -1;
     }
-    return query->call_count > 0 || answer(groups, op, STATUS_OK);
+    ((struct share_describe_op *)op)->lags = lags;
+    query->op = op;
+    query->lags = lags;
+    query->deadline_ns = broker->now_ns + (QUERY_MS * NS_PER_MS);
+    return true;
 }
 
 void share_describe_start(struct hosted_partition *hosted, struct op *op)
