@@ -9,13 +9,15 @@
  * takes 1 to 2 ms. */
 #define READ_BYTES_MAX ((size_t)128 << 10)
 
+/* How long a request may wait for a group's or a transaction's coordinator to process it. */
+#define COORDINATOR_RESPONSE_NS UINT64_C(5000000000)
+
 static void stop_coordinating(struct coordinator_host *host,
                               enum status status,
                               const char *message)
 {
+    host->state = COORDINATOR_FOLLOWING;
     host->epoch = 0;
-    host->since_ns = 0;
-    host->is_loaded = false;
     host->kind->resign(host, status, message);
 }
 
@@ -65,26 +67,13 @@ static int64_t applied_end(void *ctx)
 
 /* -- Opening and closing -- */
 
-static const struct coordinator_kind *kind_of(struct bytes topic)
+enum pyr_err coordinator_host_open(struct coordinator_host *host,
+                                   const struct coordinator_kind *kind,
+                                   struct hosted_partition *hosted,
+                                   struct pyr_error *reterr)
 {
-    return bytes_equal(topic, bytes_of_text(group_coordinator.topic)) ? &group_coordinator
-           : bytes_equal(topic, bytes_of_text(txn_coordinator.topic)) ? &txn_coordinator
-                                                                      : NULL;
-}
+    ASSERT(host->state == COORDINATOR_FOLLOWING && !host->kind);
 
-enum pyr_err coordinator_host_open(struct hosted_partition *hosted, struct pyr_error *reterr)
-{
-    const struct bytes topic = {(const uint8_t *)hosted->name, strcspn(hosted->name, "-")};
-    const struct coordinator_kind *kind = hosted->is_internal ? kind_of(topic) : NULL;
-    if (!kind) {
-        return PYR_OK;
-    }
-    struct coordinator_host *host =
-        io_alloc(hosted->broker->io, kind->bytes, _Alignof(max_align_t));
-    if (!host) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the coordinator of '%s'",
-                       hosted->name);
-    }
     host->kind = kind;
     host->hosted = hosted;
     host->applier = (struct applier){.hosted = hosted,
@@ -94,36 +83,31 @@ enum pyr_err coordinator_host_open(struct hosted_partition *hosted, struct pyr_e
                                      .end = applied_end,
                                      .apply = apply_batches,
                                      .reset = reset_state};
-    list_push_front(&hosted->broker->coordinators, &host->link);
-    enum pyr_err err = kind->open(host, reterr);
-    if (err != PYR_OK) {
-        coordinator_host_close(host);
-        return err;
-    }
-    hosted->coordinator = host;
-    return PYR_OK;
+    return kind->open(host, reterr);
 }
 
-void coordinator_host_drop(struct coordinator_host *host, enum status status, const char *message)
+/* Stop coordinating, and fail all pending requests. */
+static void fail_requests(struct coordinator_host *host, enum status status, const char *message)
 {
-    if (!host) {
-        return;
-    }
     struct broker_shard *broker = host->hosted->broker;
+
     stop_coordinating(host, status, message);
     queue_fail_all(broker, &host->queued, status, message, (struct node_id){0});
     queue_fail_all(broker, &host->committing, STATUS_TIMEOUT,
                    "the replica was closed; the write may still commit", (struct node_id){0});
 }
 
+void coordinator_host_stop(struct coordinator_host *host)
+{
+    fail_requests(host, STATUS_NOT_LEADER, "the replica is closed");
+}
+
 void coordinator_host_close(struct coordinator_host *host)
 {
-    if (host) {
-        ASSERT(!host->queued.first && !host->committing.first);
-        list_remove(&host->link);
-        host->kind->close(host);
-        io_free(host->hosted->broker->io, host);
-    }
+    ASSERT(host->state == COORDINATOR_FOLLOWING);
+    ASSERT(!host->queued.first && !host->committing.first);
+
+    host->kind->close(host);
 }
 
 /* -- Leadership -- */
@@ -145,22 +129,26 @@ static void poll_leadership(struct coordinator_host *host)
     bool is_leading = replica_leads(hosted->replica, &epoch);
     ASSERT(!is_leading || epoch > 0);
 
-    if (host->epoch != 0 && (!is_leading || epoch != host->epoch)) {
+    if (host->state != COORDINATOR_FOLLOWING && (!is_leading || epoch != host->epoch)) {
         stop_coordinating(host, STATUS_NOT_LEADER, host->kind->not_leader);
     }
     if (!is_leading) {
-        host->since_ns = 0;
         queue_fail_all(hosted->broker, &host->queued, STATUS_NOT_LEADER, host->kind->not_leader,
                        hosted_leader(hosted));
         return;
     }
-    if (host->epoch == 0) {
-        host->since_ns = host->since_ns ? host->since_ns : hosted->broker->now_ns;
-        host->epoch = is_caught_up(host, host->since_ns) ? epoch : 0;
+    if (host->state == COORDINATOR_FOLLOWING) {
+        host->state = COORDINATOR_CATCHING_UP;
+        host->epoch = epoch;
+        host->since_ns = hosted->broker->now_ns;
     }
-    if (host->epoch != 0 && !host->is_loaded) {
-        host->is_loaded = host->kind->load(host);
+    if (host->state == COORDINATOR_CATCHING_UP && is_caught_up(host, host->since_ns)) {
+        host->state = COORDINATOR_LOADING;
     }
+    if (host->state == COORDINATOR_LOADING && host->kind->load(host)) {
+        host->state = COORDINATOR_SERVING;
+    }
+    ASSERT(host->epoch == epoch); /* CRD-1 */
 }
 
 /* -- Requests -- */
@@ -171,19 +159,21 @@ uint32_t coordinator_owner_of(const struct session *session)
 }
 
 void coordinator_host_enqueue(struct hosted_partition *hosted,
+                              struct coordinator_host *host,
                               const struct coordinator_kind *kind,
                               struct op *op)
 {
     struct pyr_error error;
 
-    if (!hosted->coordinator || hosted->coordinator->kind != kind) {
+    if (!host) {
         (void)err_set(&error, PYR_ERR_INVALID, "log '%s' does not store %s", hosted->name,
                       kind->subject);
         op_fail(hosted->broker, op, &error, (struct node_id){0});
         return;
     }
+    ASSERT(host->kind == kind && host->hosted == hosted);
     op->deadline_ns = op->since_ns + COORDINATOR_RESPONSE_NS;
-    queue_push(&hosted->coordinator->queued, op);
+    queue_push(&host->queued, op);
     hosted_wake(hosted);
 }
 
@@ -191,12 +181,12 @@ static void process_queued(struct coordinator_host *host)
 {
     struct broker_shard *broker = host->hosted->broker;
     struct op_queue queue = host->queued;
-    bool is_ready = host->is_loaded;
+    bool is_ready = coordinator_host_is_serving(host);
     host->queued = (struct op_queue){0};
 
     while (queue.first) {
         struct op *op = queue_pop(&queue);
-        is_ready = is_ready && is_caught_up(host, op->since_ns);
+        is_ready = is_ready && is_caught_up(host, op->since_ns); /* CRD-2 */
         if (is_ready && host->kind->process(host, op)) {
             is_ready = !backlog_slice_is_over(broker);
         } else if (op->deadline_ns > broker->now_ns) {
@@ -242,16 +232,18 @@ bool coordinator_host_poll(struct coordinator_host *host)
         struct pyr_error error;
         (void)err_set(&error, PYR_ERR_FAILED, "cannot read the %s stored on this node",
                       host->kind->subject);
-        coordinator_host_drop(host, status_of(error.code), error.message);
+        fail_requests(host, status_of(error.code), error.message);
         return false;
     }
     poll_leadership(host);
-    if (host->is_loaded) {
+    if (coordinator_host_is_serving(host)) {
         host->kind->begin_step(host);
     }
     process_queued(host);
-    bool has_work =
-        host->is_loaded ? host->kind->end_step && host->kind->end_step(host) : host->since_ns != 0;
+    bool has_work = host->state != COORDINATOR_FOLLOWING;
+    if (coordinator_host_is_serving(host)) {
+        has_work = host->kind->end_step && host->kind->end_step(host);
+    }
     respond_to_committed(host);
     return has_work || host->queued.first || host->committing.first;
 }

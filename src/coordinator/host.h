@@ -9,6 +9,12 @@
  * `committing` until the records on which its response depends are committed. A node that loses the
  * leadership redirects its clients, and discards what it has not applied.
  *
+ * Invariants:
+ *   CRD-1  a coordinator serves during one leader epoch only, and keeps no uncommitted state from
+ *          an earlier one
+ *   CRD-2  a coordinator processes a request only after it has applied all records that were
+ *          committed when the request arrived
+ *
  * Threads: the shard's thread only.
  */
 #pragma once
@@ -18,12 +24,10 @@
 struct coordinator_host;
 
 struct coordinator_kind {
-    const char *topic;
     const char *subject;     /* What the topic stores, for messages. */
     const char *error_event; /* Logged if the topic cannot be applied. */
     const char *not_leader;  /* The messages of STATUS_NOT_LEADER and STATUS_BUSY. */
     const char *not_ready;
-    size_t bytes; /* The size of the coordinator's struct, which starts with its host. */
 
     /** Initialize the zeroed coordinator. `close` is called even if this fails. */
     enum pyr_err (*open)(struct coordinator_host *host, struct pyr_error *reterr);
@@ -55,38 +59,52 @@ struct coordinator_kind {
     void (*respond)(struct coordinator_host *host, struct op *op);
 };
 
+enum coordinator_state {
+    COORDINATOR_FOLLOWING,   /* The replica does not lead, and only applies the log. */
+    COORDINATOR_CATCHING_UP, /* It leads, but has not applied all earlier commits. */
+    COORDINATOR_LOADING,     /* It builds the leader's state; see `load`. */
+    COORDINATOR_SERVING,
+};
+
+/* The first member of a coordinator's struct. */
 struct coordinator_host {
     const struct coordinator_kind *kind;
     struct hosted_partition *hosted;
-    struct list_node link; /* In the shard's list of coordinators. */
     struct applier applier;
     uint64_t applied_turn; /* The last event loop iteration that applied batches. */
     bool has_failed;       /* The log could not be applied, so all requests fail. */
-    bool is_loaded;
-    int32_t epoch;     /* Leader epoch of the running coordinator; 0 if none. */
-    uint64_t since_ns; /* When this node first saw that it leads the partition, or 0. */
+    enum coordinator_state state;
+    int32_t epoch;     /* The epoch in which the replica leads; 0 while it follows. */
+    uint64_t since_ns; /* When this node first saw that it leads in that epoch. */
     struct op_queue queued;
     struct op_queue committing;
 };
 
-extern const struct coordinator_kind group_coordinator;
-extern const struct coordinator_kind txn_coordinator;
-
-/** Create the coordinator of @hosted if its topic has coordinators. Fails with
- * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err coordinator_host_open(struct hosted_partition *hosted,
+/** Make the zeroed @host a coordinator of @kind for @hosted. Fails with PYR_ERR_NO_MEMORY. The caller
+ * must call coordinator_host_close even then. */
+MUST_CHECK enum pyr_err coordinator_host_open(struct coordinator_host *host,
+                                              const struct coordinator_kind *kind,
+                                              struct hosted_partition *hosted,
                                               struct pyr_error *reterr);
 
-/** Stop coordinating, and fail all pending requests. @host may be NULL. */
-void coordinator_host_drop(struct coordinator_host *host, enum status status, const char *message);
+/** Stop coordinating and fail all pending requests, because the replica is closing. */
+void coordinator_host_stop(struct coordinator_host *host);
 
-/** Free @host, which is NULL or has been dropped. */
+/** Free the state of @host, which has been stopped or was never polled. */
 void coordinator_host_close(struct coordinator_host *host);
 
-/** Queue @op on @hosted, or fail it unless that partition has a coordinator of @kind. */
+/** Queue @op on @host, the coordinator of @hosted. If @host is NULL, fail @op because that
+ * partition has no coordinator of @kind. */
 void coordinator_host_enqueue(struct hosted_partition *hosted,
+                              struct coordinator_host *host,
                               const struct coordinator_kind *kind,
                               struct op *op);
+
+/** Return whether @host leads its partition and has loaded its state. */
+static inline bool coordinator_host_is_serving(const struct coordinator_host *host)
+{
+    return host->state == COORDINATOR_SERVING;
+}
 
 /** Run pending work. Return whether @host must be polled again soon. */
 bool coordinator_host_poll(struct coordinator_host *host);

@@ -18,6 +18,18 @@
 #define GROUP_DELAY_NS UINT64_C(200000000)
 #define GROUP_POLL_NS  UINT64_C(50000000)
 
+/* A consumer group without members expires GROUP_IDLE_MS after its last commit. Expiry is checked
+ * every GROUP_EXPIRY_CHECK_NS. */
+#define GROUP_IDLE_MS         INT64_C(604800000)
+#define GROUP_EXPIRY_CHECK_NS UINT64_C(10000000000)
+
+/* How long new offset commits may be delayed while the deletion of a consumer group waits for
+ * writes in flight. */
+#define GROUP_DRAIN_NS UINT64_C(1000000000)
+
+/* The uncommitted group membership records per `__offsets` partition. */
+#define GROUP_SAVES_MAX 64
+
 /* How long a rebalance waits for a client that has been given a member id to join with it. */
 #define GROUP_PENDING_NS UINT64_C(3000000000)
 

@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "base/time_units.h"
-#include "group/host/coordinator.h"
 #include "node/controller/metadata_manager.h"
 #include "node/leadership.h"
 #include "node/peer/heartbeat.h"
@@ -20,10 +19,6 @@
 #include "table/host/table.h"
 #include "tier/host/cache.h"
 #include "tier/host/read.h"
-#include "txn/host/coordinator.h"
-
-/* One call measures the lag of about this many committed offsets. The next call continues. */
-enum { LAG_OFFSETS_PER_CALL = 2048 };
 
 /* -- Partitions -- */
 
@@ -170,12 +165,6 @@ static void collect_partition(const struct hosted_partition *hosted, struct stat
         rows->summary.txn_oldest_ns =
             MAX(row->replica.txn_age_ms * NS_PER_MS, rows->summary.txn_oldest_ns);
     }
-    if (hosted->coordinator && hosted->coordinator->kind == &txn_coordinator &&
-        hosted->coordinator->is_loaded) {
-        const struct txn_table *table = &((const struct txn_host *)hosted->coordinator)->table;
-        rows->summary.txn_ids += table->rows.count;
-        rows->summary.txn_open += table->open_count;
-    }
     if (hosted->table) {
         collect_table(hosted->table, row->replica.committed, &rows->summary);
     }
@@ -199,81 +188,6 @@ static void collect_offline(const struct metadata_view *view, struct stats_summa
             summary->offline += view_leader(&topic->partitions[number]).node.value == 0;
         }
     }
-}
-
-/* -- Consumer groups -- */
-
-/* Add a row for each topic in which the group @name has offsets. Return the number of offsets. */
-static uint32_t collect_group(const struct groups *groups,
-                              struct bytes name,
-                              struct stats_rows *rows)
-{
-    struct broker_shard *broker = groups->hosted->broker;
-    const struct metadata_view *view = service_metadata(broker);
-    const struct group_presence group = groups_presence(groups, name);
-    const struct view_topic *previous = NULL;
-    struct wire_group_offset offset = {.partition = -1};
-    struct stats_group *row = NULL;
-    uint32_t count = 0;
-
-    for (; offsets_next(groups->offsets, name, &offset); count++) {
-        const struct view_topic *topic = view_topic_by_id(view, &offset.topic);
-        const struct view_partition *partition = view_partition(topic, offset.partition);
-        if (!partition || offset.offset < 0) {
-            continue;
-        }
-        row = topic == previous ? row : stats_add_group(broker->io, rows);
-        if (row && topic != previous) {
-            memcpy(row->name, name.data, name.count);
-            row->name_bytes = (uint32_t)name.count;
-            string_copy(topic->name, row->topic, sizeof row->topic);
-            row->members = group.member_count;
-            row->type = group.kind;
-        }
-        previous = topic;
-        /* The committed offset may be newer than the high watermark that the leader reported. */
-        int64_t end = atomic_load_explicit(&partition->high_watermark, memory_order_relaxed);
-        end -= offset.finished;
-        uint64_t lag = end > offset.offset ? (uint64_t)(end - offset.offset) : 0;
-        rows->summary.group_lag += lag;
-        if (row) {
-            row->lag += lag;
-            row->lag_max = MAX(lag, row->lag_max);
-        }
-    }
-    return count;
-}
-
-/* Continue the pass over the groups that this shard coordinates. Return whether it is complete. */
-static bool collect_groups(struct broker_shard *broker, struct stats_rows *rows)
-{
-    uint32_t count = 0;
-    LIST_FOREACH (link, &broker->coordinators) {
-        struct groups *groups = container_of(link, struct coordinator_host, link)->hosted->groups;
-        if (!groups) {
-            continue;
-        }
-        struct bytes name = {groups->lag_cursor, groups->lag_cursor_bytes};
-        while (count < LAG_OFFSETS_PER_CALL && !groups->is_lag_measured &&
-               groups->host.epoch != 0 && offsets_group_next(groups->offsets, &name)) {
-            count += 1 + collect_group(groups, name, rows);
-        }
-        if (count >= LAG_OFFSETS_PER_CALL) {
-            memcpy(groups->lag_cursor, name.data, name.count);
-            groups->lag_cursor_bytes = name.count;
-            return false;
-        }
-        groups->is_lag_measured = true;
-    }
-    LIST_FOREACH (link, &broker->coordinators) {
-        struct groups *groups = container_of(link, struct coordinator_host, link)->hosted->groups;
-        if (!groups) {
-            continue;
-        }
-        groups->is_lag_measured = false;
-        groups->lag_cursor_bytes = 0;
-    }
-    return true;
 }
 
 /* -- The cluster -- */
@@ -357,7 +271,7 @@ void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
 {
     broker_collect_counters(broker);
     struct stats_rows *rows = stats_draft_rows(slot, broker->now_ns);
-    if (!rows || !collect_groups(broker, rows)) {
+    if (!rows || !features_report_shard(broker, rows)) {
         return;
     }
     for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {

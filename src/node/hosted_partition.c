@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/endian.h"
-#include "coordinator/host.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
@@ -146,6 +145,15 @@ static void report_recovery(struct hosted_partition *hosted)
                    name);
     }
     hosted->is_recovering = is_recovering;
+}
+
+bool hosted_is_of_topic(const struct hosted_partition *hosted, const char *topic)
+{
+    const char *dash = strrchr(hosted->name, '-'); /* The name is "<topic>-<partition>". */
+
+    return dash &&
+           bytes_equal((struct bytes){(const uint8_t *)hosted->name, (size_t)(dash - hosted->name)},
+                       bytes_of_text(topic));
 }
 
 bool hosted_is_metadata(const struct hosted_partition *hosted)
@@ -336,9 +344,6 @@ enum pyr_err hosted_open(struct broker_shard *broker,
     enum pyr_err err = replica_open_finish(hosted->opening, reterr);
     if (err == PYR_OK) {
         hosted->replica = hosted->opening;
-        err = coordinator_host_open(hosted, reterr);
-    }
-    if (err == PYR_OK) {
         err = features_open(hosted, reterr);
     }
     if (err != PYR_OK) {
@@ -382,13 +387,11 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     queue_fail_all(broker, &hosted->awaiting_store, STATUS_NOT_LEADER, error.message,
                    (struct node_id){0});
     table_drop_waiting(hosted, &error);
-    coordinator_host_drop(hosted->coordinator, STATUS_NOT_LEADER, error.message);
     replica_stop(hosted->replica);
     if (hosted->pending_reads > 0 || !replica_is_idle(hosted->replica)) {
         return PYR_ERR_BUSY;
     }
     features_close(hosted);
-    coordinator_host_close(hosted->coordinator);
     table_close(hosted);
     tier_forget(hosted);
     validator_release(hosted);
@@ -486,8 +489,7 @@ bool hosted_poll(struct hosted_partition *hosted)
     bool has_appends = produce_poll(hosted);
     bool has_fetches = fetch_poll(hosted);
     has_fetches |= list_offsets_poll(hosted);
-    bool is_coordinating = hosted->coordinator && coordinator_host_poll(hosted->coordinator);
-    has_fetches |= features_poll(hosted);
+    bool has_work = features_poll(hosted);
     bool has_reads = hosted->table && table_poll(hosted);
     if (hosted->tier.phase > 0) {
         tier_poll(hosted);
@@ -498,7 +500,7 @@ bool hosted_poll(struct hosted_partition *hosted)
         hosted->leader_ns = hosted->broker->now_ns;
     }
     bool has_reported = in_sync_report(hosted);
-    return has_appends || has_fetches || is_coordinating || has_reads || hosted->deferred_first ||
+    return has_appends || has_fetches || has_work || has_reads || hosted->deferred_first ||
            !has_reported;
 }
 

@@ -79,15 +79,12 @@ struct hosted_partition {
     struct op_queue awaiting_trim;
     int64_t
         acknowledged_end; /* The raw end of the last batch that a producer was told is written. */
-    struct op_queue awaiting_end;         /* Offset lookups waiting for such batches to commit. */
-    struct op_queue awaiting_store;       /* Offset lookups waiting for the object store. */
-    struct op_queue fetching;             /* Fetches waiting for records. */
-    uint32_t pending_reads;               /* Reads, searches and validation jobs in progress. */
-    struct coordinator_host *coordinator; /* NULL unless the topic has coordinators. */
-    struct groups *groups;                /* NULL unless this is a partition of `__offsets`. */
-    struct table_host *table;             /* NULL unless this is a partition of a served table. */
-    struct time_minimums *time_minimums;  /* NULL until the first OFFSET_TIME_END. */
-    struct txn_partition *txn_partition;  /* NULL until the replica leads a transaction. */
+    struct op_queue awaiting_end;        /* Offset lookups waiting for such batches to commit. */
+    struct op_queue awaiting_store;      /* Offset lookups waiting for the object store. */
+    struct op_queue fetching;            /* Fetches waiting for records. */
+    uint32_t pending_reads;              /* Reads, searches and validation jobs in progress. */
+    struct table_host *table;            /* NULL unless this is a partition of a served table. */
+    struct time_minimums *time_minimums; /* NULL until the first OFFSET_TIME_END. */
     struct tier_settings tier;
     struct tier_leader *tier_leader;   /* NULL until the replica leads a tiered partition. */
     struct tier_garbage *tier_garbage; /* See tier/collect.h. */
@@ -186,6 +183,9 @@ MUST_CHECK enum pyr_err hosted_append(struct hosted_partition *hosted,
                                       int64_t expected_end,
                                       struct replica_response *ret_response,
                                       struct pyr_error *reterr);
+
+/** Return whether @hosted is a partition of the topic with the name @topic. */
+bool hosted_is_of_topic(const struct hosted_partition *hosted, const char *topic);
 
 /** Return whether @hosted is the replica of the metadata log. */
 bool hosted_is_metadata(const struct hosted_partition *hosted);

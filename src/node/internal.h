@@ -107,7 +107,6 @@ struct broker_shard {
     struct balance *balance;
     struct query_log *query_log; /* NULL until shard 0 gets a report of a slow SQL statement. */
     struct leader_changes leader_changes;
-    struct list coordinators;         /* See coordinator/host.h. */
     struct metadata_manager *manager; /* Manages the cluster metadata; NULL except on shard 0. */
     /* The shard must poll, because it has pending work for which no event will wake it. */
     bool needs_poll;

@@ -17,21 +17,6 @@
  * data stays on disk. */
 #define METADATA_SEGMENT_BYTES ((uint64_t)(16 * MIB))
 
-/* A consumer group without members expires GROUP_IDLE_MS after its last commit. Expiry is checked
- * every GROUP_EXPIRY_CHECK_NS. */
-#define GROUP_IDLE_MS         INT64_C(604800000)
-#define GROUP_EXPIRY_CHECK_NS UINT64_C(10000000000)
-
-/* How long new offset commits may be delayed while the deletion of a consumer group waits for
- * writes in flight. */
-#define GROUP_DRAIN_NS UINT64_C(1000000000)
-
-/* The uncommitted group membership records per `__offsets` partition. */
-#define GROUP_SAVES_MAX 64
-
-/* How long a request may wait for a group's or a transaction's coordinator to process it. */
-#define COORDINATOR_RESPONSE_NS UINT64_C(5000000000)
-
 /* The nodes with the lowest ids form a new cluster, at most this many. The others join it. */
 #define CLUSTER_FOUNDERS_MAX 16
 

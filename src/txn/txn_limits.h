@@ -37,7 +37,7 @@
 #define TXN_LEASE_NS      (2000 * NS_PER_MS)
 #define TXN_LEASE_WAIT_NS (2500 * NS_PER_MS)
 
-/* The delay after a marker, an append or a request for a producer id has failed. */
+/* How soon a coordinator tries again to append the record of a timeout or an expiry. */
 #define TXN_RETRY_NS (50 * NS_PER_MS)
 
 /* How often a coordinator checks whether a deleted topic that still needs a commit marker has been

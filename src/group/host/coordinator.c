@@ -32,7 +32,6 @@ static enum pyr_err open_groups(struct coordinator_host *host, struct pyr_error 
 
     groups->hosted = host->hosted;
     groups->waiting_ns = UINT64_MAX;
-    host->hosted->groups = groups;
     TRY(offsets_create(broker->io, prng_next(&broker->prng), &groups->offsets, reterr));
     uint64_t seed = prng_next(&broker->prng);
     TRY(coordinator_create(broker->io, seed, &groups->coordinator, reterr));
@@ -47,7 +46,6 @@ static void close_groups(struct coordinator_host *host)
     struct groups *groups = (struct groups *)host;
     ASSERT(!groups->waiting.first);
 
-    host->hosted->groups = NULL;
     coordinator_destroy(groups->coordinator);
     offsets_destroy(groups->offsets);
 }
@@ -246,9 +244,11 @@ void groups_wait(struct groups *groups, struct group_op *op)
 
 void group_cancel(struct hosted_partition *hosted, struct op *op)
 {
-    if (hosted->groups && op->queue == &hosted->groups->waiting) {
+    struct groups *groups = groups_of(hosted);
+
+    if (groups && op->queue == &groups->waiting) {
         op->deadline_ns = 0;
-        hosted->groups->waiting_ns = 0;
+        groups->waiting_ns = 0;
         hosted_wake(hosted);
     }
 }
@@ -340,12 +340,10 @@ static void respond_to_group_op(struct coordinator_host *host, struct op *op)
 }
 
 const struct coordinator_kind group_coordinator = {
-    .topic = OFFSETS_TOPIC,
     .subject = "consumer groups",
     .error_event = "groups_unreadable",
     .not_leader = "this node is not the group's coordinator",
     .not_ready = "the group's coordinator is not ready",
-    .bytes = sizeof(struct groups),
     .open = open_groups,
     .close = close_groups,
     .end = groups_applied_end,

@@ -15,6 +15,7 @@
 #pragma once
 
 #include "coordinator/host.h"
+#include "group/group_limits.h"
 #include "group/host/ops.h"
 #include "group/share_record.h"
 
@@ -27,6 +28,7 @@ struct group_save {
 struct groups {
     struct coordinator_host host;
     struct hosted_partition *hosted; /* Short for host.hosted. */
+    struct list_node link;           /* In the shard's list of them. */
     struct offsets *offsets;
     struct coordinator *coordinator;
     struct memberships memberships;
@@ -52,13 +54,14 @@ struct groups {
     /* Until it is loaded, the coordinator has only the groups up to this name. */
     size_t load_cursor_bytes;
     uint8_t load_cursor[GROUP_NAME_BYTES_MAX];
-    /* The progress of the current pass that measures consumer lag; see node/collect_stats.c. */
+    /* The progress of the current pass that measures consumer lag; see lag.c. */
     bool is_lag_measured;
     size_t lag_cursor_bytes;
     uint8_t lag_cursor[GROUP_ID_BYTES_MAX]; /* The name of the last group that was measured. */
 };
 
 extern const struct feature group_feature;
+extern const struct coordinator_kind group_coordinator;
 
 /* -- feature.c -- */
 
@@ -72,6 +75,12 @@ struct bytes group_op_name(const struct op *op);
 MUST_CHECK enum status group_authorize_offsets(const struct op *op,
                                                struct acl_action action,
                                                struct pyr_error *reterr);
+
+/* -- lag.c -- */
+
+/** Continue the pass that adds the lag of each group in @all, a list of struct groups, to @rows.
+ * Return whether it is complete. */
+bool groups_report_lag(struct list *all, struct stats_rows *rows);
 
 /* -- coordinator.c -- */
 

@@ -84,10 +84,57 @@ static const struct op_handler group_handlers[] = {
 
 struct groups *groups_of(const struct hosted_partition *hosted)
 {
-    return hosted->groups;
+    return feature_state(hosted, &group_feature);
+}
+
+static enum pyr_err open_group_partition(struct hosted_partition *hosted, struct pyr_error *reterr)
+{
+    if (!hosted_is_of_topic(hosted, OFFSETS_TOPIC)) {
+        return PYR_OK;
+    }
+    struct groups *groups = feature_create_state(hosted, &group_feature, reterr);
+    if (!groups) {
+        return PYR_ERR_NO_MEMORY;
+    }
+    list_push_front(feature_shard_state(hosted->broker, &group_feature), &groups->link);
+    return coordinator_host_open(&groups->host, &group_coordinator, hosted, reterr);
+}
+
+static bool poll_group_partition(struct hosted_partition *hosted, void *state)
+{
+    (void)hosted;
+    return coordinator_host_poll(state);
+}
+
+static void stop_group_partition(struct hosted_partition *hosted, void *state)
+{
+    (void)hosted;
+    coordinator_host_stop(state);
+}
+
+static void close_group_partition(struct hosted_partition *hosted, void *state)
+{
+    struct groups *groups = state;
+    (void)hosted;
+
+    list_remove(&groups->link);
+    coordinator_host_close(&groups->host);
+}
+
+static bool report_groups(struct broker_shard *broker, void *state, struct stats_rows *rows)
+{
+    (void)broker;
+    return groups_report_lag(state, rows);
 }
 
 const struct feature group_feature = {
     .handlers = group_handlers,
     .handler_count = COUNT_OF(group_handlers),
+    .shard_bytes = sizeof(struct list), /* Of the shard's struct groups. */
+    .report_shard = report_groups,
+    .partition_bytes = sizeof(struct groups),
+    .open = open_group_partition,
+    .poll = poll_group_partition,
+    .stop = stop_group_partition,
+    .close = close_group_partition,
 };

@@ -14,7 +14,8 @@
 
 static void enqueue(struct hosted_partition *hosted, struct op *op)
 {
-    coordinator_host_enqueue(hosted, &group_coordinator, op);
+    coordinator_host_enqueue(hosted, (struct coordinator_host *)groups_of(hosted),
+                             &group_coordinator, op);
 }
 
 void group_enqueue(struct hosted_partition *hosted, struct op *op, group_process_fn *process)

@@ -13,7 +13,6 @@
 #include "table/host/table.h"
 #include "tier/host/attach.h"
 #include "tier/host/read.h"
-#include "txn/host/partition.h"
 
 /* -- min.insync.replicas -- */
 
@@ -206,7 +205,6 @@ void produce_abandon(struct hosted_partition *hosted)
     const char *message = "the replica was closed; the write may still commit";
     queue_fail_all(broker, &hosted->awaiting_commit, STATUS_TIMEOUT, message, (struct node_id){0});
     queue_fail_all(broker, &hosted->awaiting_trim, STATUS_TIMEOUT, message, (struct node_id){0});
-    txn_partition_close(hosted);
 }
 
 /* -- Appends -- */
@@ -417,7 +415,7 @@ static void append_queued(struct hosted_partition *hosted)
         }
         (void)queue_pop(queue);
         validator_release(hosted);
-        txn_append_markers(hosted);
+        features_between_writes(hosted);
         if (status == STATUS_NOT_LEADER) {
             status = not_leader_status(hosted, &error);
         }
@@ -522,7 +520,7 @@ static enum status check_batch(const struct hosted_partition *hosted,
     return validator_status(err);
 }
 
-static void enqueue_produce(struct hosted_partition *hosted, struct op *op)
+void produce_enqueue(struct hosted_partition *hosted, struct op *op)
 {
     queue_push(&hosted->awaiting_space, op);
     if (hosted->awaiting_space.first == op) {
@@ -555,8 +553,7 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
                    "records cannot be deleted from the start of a table; delete its keys instead");
         return;
     }
-    const struct batch_header *header = &produce->validation.header;
-    bool is_transactional = batch_is_transactional(header);
+    bool is_transactional = batch_is_transactional(&produce->validation.header);
     if (is_transactional) { /* The producer must not commit a batch that can still be lost. */
         produce->acks = ACKS_ALL;
     }
@@ -570,12 +567,14 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
     }
     produce->append_time_ms = -1;
     op->deadline_ns = op_timeout_ns(op);
-    if (is_transactional) {
-        produce->txn.producer_id = header->producer_id;
-        produce->txn.producer_epoch = header->producer_epoch;
-        txn_verify(hosted, op, &produce->txn, enqueue_produce);
+    if (features_admit_write(hosted, produce)) {
+        return;
+    }
+    if (is_transactional) { /* Nothing would ever end its transaction. */
+        op_fail_as(hosted->broker, op, STATUS_UNSUPPORTED,
+                   "this node was built without transactions");
     } else {
-        enqueue_produce(hosted, op);
+        produce_enqueue(hosted, op);
     }
 }
 
@@ -586,10 +585,10 @@ bool produce_poll(struct hosted_partition *hosted)
         hosted->traced_sync_ns = status.last_sync->end_ns;
         tracing_on_ack(hosted, hosted->self.node, status.durable, *status.last_sync);
     }
-    txn_append_markers(hosted);
+    features_between_writes(hosted);
     append_queued(hosted);
     respond_to_committed_appends(hosted);
     respond_to_trims(hosted);
-    return txn_partition_poll(hosted) || hosted->awaiting_space.first ||
-           hosted->awaiting_commit.first || hosted->awaiting_trim.first;
+    return hosted->awaiting_space.first || hosted->awaiting_commit.first ||
+           hosted->awaiting_trim.first;
 }

@@ -29,6 +29,9 @@ MUST_CHECK enum pyr_err produce_append(struct hosted_partition *hosted,
 /** Start OP_PRODUCE, OP_RAISE_TOKEN, OP_DELETE_RECORDS or OP_TABLE_WRITE. */
 void produce_start(struct hosted_partition *hosted, struct op *op);
 
+/** Queue the write @op, which a feature has held back; see `admit_write` in feature.h. */
+void produce_enqueue(struct hosted_partition *hosted, struct op *op);
+
 /** If the write @op is already appended and is waiting to be committed, complete it now with
  * STATUS_CANCELED. The write itself is not undone. */
 void produce_cancel(struct hosted_partition *hosted, struct op *op);

@@ -219,7 +219,8 @@ static enum task_result search_rows(struct task *task)
 
     struct share_store *store = (struct share_store *)task;
 
-    if (!store->groups->host.is_loaded) { /* The table is being rebuilt; start over afterward. */
+    if (!coordinator_host_is_serving(
+            &store->groups->host)) { /* The table is being rebuilt; start over afterward. */
         return TASK_DONE;
     }
     for (uint32_t count = 1; search_next(store); count++) {
@@ -258,7 +259,7 @@ bool share_store_poll(struct hosted_partition *hosted, struct partition_shares *
 {
     struct groups *groups = shares->store ? NULL : groups_of(hosted);
 
-    if (!groups || !groups->host.is_loaded) {
+    if (!groups || !coordinator_host_is_serving(&groups->host)) {
         return true;
     }
     shares->store = task_start(&share_store_task, hosted);

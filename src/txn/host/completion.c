@@ -3,48 +3,59 @@
  * Completes prepared transactions: sends a marker to each of their partitions until it is
  * committed, and then appends the record that lets the next transaction begin.
  *
- * A transaction sends its missing markers in rounds, and waits for TXN_RETRY_NS between rounds.
- * Transactions take turns, so an offline partition does not delay those that do not include it.
+ * Each such transaction is a task, and each attempt sends the markers that are still missing. The
+ * tasks take turns, so an offline partition does not delay the transactions that do not include it.
  *
  * A remainder (txn/transaction.h) sends its markers once their topics are restored. It ends when it
  * has sent them all, or when the topics can no longer be restored.
  */
+#include <inttypes.h>
+
 #include "base/mutant.h"
-#include "node/peer/leader_call.h"
 #include "node/service/settings.h"
 #include "txn/host/coordinator.h"
 
-struct completion;
+enum marker_state {
+    MARKER_MISSING,
+    MARKER_IN_FLIGHT,
+    MARKER_WRITTEN,
+    MARKER_DROPPED, /* It was given up, because its topic is deleted. */
+};
 
 struct marker_target {
-    struct completion *completion;
     struct log_id log;
-    struct log_id next;      /* See struct marker. Zero if the marker names no partition. */
-    struct message_op *call; /* The marker in flight, or NULL. */
-    bool is_done;
-    bool is_dropped; /* It is done only because its topic is deleted. */
+    struct log_id next; /* See struct marker. Zero if the marker names no partition. */
+    enum marker_state state;
 };
 
 struct completion {
+    struct task task;
     struct txn_host *txns;
-    struct list_node all_link;
-    struct list_node queue_link; /* In one of the queues, unless it only waits for responses. */
-    struct bytes id;             /* Stored after `targets`. */
+    struct list_node link; /* In struct txn_completions. */
+    struct bytes id;       /* Stored after the elements of `targets`. */
     struct wire_txn_marker marker;
-    uint64_t decided_ns;  /* When the prepared record was appended, to the millisecond. */
-    uint64_t prepared_ns; /* When that record was applied. */
-    uint64_t dropped_ns;  /* When a marker was last given up. */
-    uint64_t seen_ns;     /* When this completion began, or last found one of its partitions. */
-    uint64_t retry_ns;
+    uint64_t decided_ns;    /* When the prepared record was appended, to the millisecond. */
+    uint64_t prepared_ns;   /* When that record was applied. */
+    uint64_t dropped_ns;    /* When a marker was last given up. */
+    uint64_t seen_ns;       /* When this completion began, or last found one of its partitions. */
+    uint64_t check_ns;      /* When a remainder next looks whether its topics are restored. */
     struct log_id last_log; /* The partition whose marker was committed last. */
-    bool has_dropped;       /* A marker was given up, because its topic is deleted. */
+    bool has_dropped;       /* Some marker is MARKER_DROPPED. */
     bool has_remainder;     /* The record of its remainder has been appended. */
-    uint32_t call_count;
-    uint32_t done_count;
-    uint32_t next_target; /* The progress of the current round. */
+    uint32_t call_count;    /* The markers that are MARKER_IN_FLIGHT. */
+    uint32_t done_count;    /* Those that are written or dropped. */
     uint32_t target_count;
-    struct marker_target targets[];
+    struct marker_target *targets;
+
+    /* The current attempt. */
+    uint32_t next_target;
+    bool has_failed; /* A marker is missing for another reason than a deleted topic. */
 };
+
+static bool is_marked(const struct marker_target *target)
+{
+    return target->state == MARKER_WRITTEN || target->state == MARKER_DROPPED;
+}
 
 static bool is_log_tiered(struct broker_shard *broker, const struct log_id *log)
 {
@@ -62,7 +73,7 @@ static void link_tiered_targets(struct completion *completion)
 
     for (uint32_t index = 0; index < completion->target_count; index++) {
         struct marker_target *target = &completion->targets[index];
-        if (!is_log_tiered(completion->txns->host.hosted->broker, &target->log)) {
+        if (!is_log_tiered(completion->task.broker, &target->log)) {
             continue;
         }
         target->next = last ? last->next : target->log;
@@ -71,57 +82,6 @@ static void link_tiered_targets(struct completion *completion)
         }
         last = target;
     }
-}
-
-/* Begin to complete @txn, whose prepared record is committed (TXC-3). */
-static bool completion_start(struct txn_host *txns, const struct txn *txn)
-{
-    struct broker_shard *broker = txns->host.hosted->broker;
-    size_t bytes =
-        sizeof(struct completion) + (txn->partition_count * sizeof(struct marker_target));
-    struct completion *completion =
-        io_alloc(broker->io, bytes + txn->id.count, _Alignof(struct completion));
-    if (!completion) {
-        return false;
-    }
-    int64_t age_ms = MAX(txn_table_now_ms(&txns->table, broker->now_ns) - txn->updated_ms, 0);
-    completion->txns = txns;
-    completion->id.data = memcpy((uint8_t *)completion + bytes, txn->id.data, txn->id.count);
-    completion->id.count = txn->id.count;
-    completion->marker = (struct wire_txn_marker){.timeout_ms = TXN_MARKER_TIMEOUT_MS,
-                                                  .producer = txn->producer,
-                                                  .epoch = txn->epoch,
-                                                  .coordinator_epoch = txns->host.epoch,
-                                                  .number = txn->number,
-                                                  .dropped_number = txn->dropped_number,
-                                                  .is_commit = txn->state == TXN_PREPARE_COMMIT};
-    completion->prepared_ns = broker->now_ns;
-    completion->seen_ns = broker->now_ns;
-    completion->decided_ns = broker->now_ns - MIN((uint64_t)age_ms * NS_PER_MS, broker->now_ns);
-    completion->target_count = txn->partition_count;
-    for (uint32_t index = 0; index < txn->partition_count; index++) {
-        completion->targets[index].completion = completion;
-        completion->targets[index].log = txn->partitions[index].log;
-    }
-    if (completion->marker.is_commit) {
-        link_tiered_targets(completion);
-    }
-    list_push_back(&txns->completions.all, &completion->all_link);
-    list_push_back(&txns->completions.ready, &completion->queue_link);
-    return true;
-}
-
-static void completion_free(struct completion *completion)
-{
-    for (uint32_t index = 0; index < completion->target_count; index++) {
-        leader_call_cancel(completion->targets[index].call);
-    }
-    completion->txns->completions.call_count -= completion->call_count;
-    if (list_is_linked(&completion->queue_link)) {
-        list_remove(&completion->queue_link);
-    }
-    list_remove(&completion->all_link);
-    io_free(completion->txns->host.hosted->broker->io, completion);
 }
 
 /* Count the finished @completion, and pass it to the slow log. */
@@ -154,47 +114,71 @@ static void completion_report(const struct completion *completion)
 /* Return whether @completion is a remainder whose deleted topics may still be restored. */
 static bool awaits_restore(const struct completion *completion)
 {
-    struct broker_shard *broker = completion->txns->host.hosted->broker;
+    struct broker_shard *broker = completion->task.broker;
 
     return txn_is_remainder(completion->id) &&
            (int64_t)((broker->now_ns - completion->seen_ns) / NS_PER_MS) <=
                service_setting(broker, CLUSTER_CONFIG_DELETE_GRACE_MS);
 }
 
-static void on_marker_done(struct op *op)
-{
-    struct marker_target *target = op->ctx;
-    struct completion *completion = target->completion;
-    struct txn_completions *completions = &completion->txns->completions;
+/* -- Sending markers -- */
 
-    target->call = NULL;
-    completion->call_count--;
-    completions->call_count--;
-    bool is_deleted = op->status == STATUS_NOT_FOUND && !awaits_restore(completion);
-    if (op->status == STATUS_OK || is_deleted || MUTANT(txn_marker_given_up)) {
-        target->is_done = true;
-        target->is_dropped = is_deleted;
-        completion->done_count++;
-        completion->has_dropped |= is_deleted;
-        completion->last_log = target->log;
-    }
-    if (is_deleted) {
-        completion->dropped_ns = io_now_mono_ns(op->origin->io);
-    }
-    if (completion->call_count == 0 && !list_is_linked(&completion->queue_link)) {
-        list_push_front(&completions->ready, &completion->queue_link);
-    }
-    hosted_wake(completion->txns->host.hosted);
+/* Note that the marker of @target is still missing because of @reason. */
+static void miss_marker(struct completion *completion,
+                        const struct marker_target *target,
+                        const char *reason)
+{
+    int32_t number = 0;
+    const struct topic_id id = cluster_log_topic(&target->log, &number);
+    const struct view_topic *topic =
+        view_topic_by_id(service_metadata(completion->task.broker), &id);
+    const struct bytes name = topic ? topic->name : bytes_of_text("(unknown)");
+
+    completion->has_failed = true;
+    (void)task_fail(&completion->task,
+                    "cannot end the transaction of producer %" PRId64 " in partition %" PRId32
+                    " of topic '%.*s': %s",
+                    completion->marker.producer, number, (int)name.count, (const char *)name.data,
+                    reason);
 }
 
-/* Send the marker of @target, or leave it for the next round. */
-static void send_marker(struct marker_target *target)
+static void take_marker_response(struct completion *completion, const struct op *response)
 {
-    struct completion *completion = target->completion;
+    struct marker_target *target = response->ctx;
+    ASSERT(target->state == MARKER_IN_FLIGHT);
+    ASSERT(completion->call_count > 0);
+
+    target->state = MARKER_MISSING;
+    completion->call_count--;
+    completion->txns->completions.call_count--;
+    if (response->status == STATUS_NOT_FOUND && !awaits_restore(completion)) {
+        target->state = MARKER_DROPPED;
+        completion->has_dropped = true;
+        completion->dropped_ns = io_now_mono_ns(completion->task.broker->io);
+    } else if (response->status == STATUS_OK || MUTANT(txn_marker_given_up)) {
+        target->state = MARKER_WRITTEN;
+    } else if (response->status != STATUS_NOT_FOUND) {
+        miss_marker(completion, target, response->message);
+    }
+    if (is_marked(target)) {
+        completion->done_count++;
+        completion->last_log = target->log;
+    }
+}
+
+/* Send the marker of @target, or leave it for the next attempt. */
+static void send_marker(struct completion *completion, struct marker_target *target)
+{
     struct txn_completions *completions = &completion->txns->completions;
-    struct broker_shard *broker = completion->txns->host.hosted->broker;
+    struct broker_shard *broker = completion->task.broker;
     const struct view_partition *partition =
         view_partition_by_log(service_metadata(broker), &target->log);
+    struct task_call call = {.kind = OP_TXN_MARKER,
+                             .log = target->log,
+                             .timeout_ms = TXN_MARKER_TIMEOUT_MS,
+                             .ctx = target,
+                             .args.txn_marker = completion->marker};
+    ASSERT(target->state == MARKER_MISSING);
 
     if (partition) {
         completion->seen_ns = broker->now_ns;
@@ -204,21 +188,82 @@ static void send_marker(struct marker_target *target)
     /* Keep half of the calls for online partitions. */
     if (completions->call_count >= TXN_MARKERS_MAX / 2 && partition &&
         view_leader(partition).node.value == 0) {
+        miss_marker(completion, target, "the partition has no leader");
         return;
     }
-    struct message_op *call = leader_call_create(broker, OP_TXN_MARKER, &target->log);
-    if (call) {
-        call->args.txn_marker = completion->marker;
-        call->args.txn_marker.log = target->log;
-        call->args.txn_marker.next = target->next;
-        call->op.timeout_ms = TXN_MARKER_TIMEOUT_MS;
-        call->op.done = on_marker_done;
-        call->op.ctx = target;
-        target->call = call;
-        completion->call_count++;
-        completions->call_count++;
-        leader_call_start(call);
+    call.args.txn_marker.log = target->log;
+    call.args.txn_marker.next = target->next;
+    if (task_call(&completion->task, &call) == TASK_FAILED) {
+        completion->has_failed = true;
+        return;
     }
+    target->state = MARKER_IN_FLIGHT;
+    completion->call_count++;
+    completions->call_count++;
+}
+
+static enum task_result begin_attempt(struct task *task)
+{
+    struct completion *completion = (struct completion *)task;
+    ASSERT(completion->call_count == 0);
+
+    completion->next_target = 0;
+    completion->has_failed = false;
+    return completion->check_ns > task->broker->now_ns ? task_sleep(task, completion->check_ns)
+                                                       : TASK_NEXT;
+}
+
+static enum task_result send_markers(struct task *task)
+{
+    struct completion *completion = (struct completion *)task;
+    struct txn_completions *completions = &completion->txns->completions;
+    const struct op *response;
+
+    while ((response = task_response(task))) {
+        take_marker_response(completion, response);
+    }
+    if (completions->call_count < TXN_MARKERS_MAX && task_is_first(task, &completions->senders)) {
+        while (completion->next_target < completion->target_count &&
+               completions->call_count < TXN_MARKERS_MAX) {
+            struct marker_target *target = &completion->targets[completion->next_target++];
+            if (!is_marked(target)) {
+                send_marker(completion, target);
+            }
+        }
+        task_leave_queue(task); /* Its turn is over, even if it has more to send. */
+    }
+    if (completions->call_count < TXN_MARKERS_MAX) {
+        task_wake_first(&completions->senders);
+    }
+    if (completion->next_target < completion->target_count) {
+        return task_wait_in(task, &completions->senders);
+    }
+    return completion->call_count > 0 ? TASK_WAIT : TASK_NEXT;
+}
+
+static enum task_result check_markers(struct task *task)
+{
+    struct completion *completion = (struct completion *)task;
+
+    if (completion->done_count == completion->target_count) {
+        return TASK_NEXT;
+    }
+    if (completion->has_failed) {
+        return TASK_FAILED;
+    }
+    ASSERT(txn_is_remainder(completion->id));
+    completion->check_ns = task->broker->now_ns + TXN_RESTORE_CHECK_NS;
+    return TASK_REPEAT;
+}
+
+/* -- Recording the end -- */
+
+static enum task_result fail_to_append(struct completion *completion)
+{
+    return task_fail(&completion->task,
+                     "cannot record the end of the transaction of producer %" PRId64
+                     ": the log accepts no writes, or the node is out of memory",
+                     completion->marker.producer);
 }
 
 /* Append the remainder of @completion under @id. Return false if that must be retried. */
@@ -236,7 +281,7 @@ static bool append_remainder(const struct completion *completion, struct bytes i
     remainder.partitions = partitions;
     remainder.partition_count = 0;
     for (uint32_t index = 0; index < completion->target_count; index++) {
-        if (completion->targets[index].is_dropped) {
+        if (completion->targets[index].state == MARKER_DROPPED) {
             partitions[remainder.partition_count++].log = completion->targets[index].log;
         }
     }
@@ -245,149 +290,155 @@ static bool append_remainder(const struct completion *completion, struct bytes i
     return is_stored;
 }
 
-/* Store the remainder of @completion, unless an earlier coordinator has. Return whether it is
- * committed, so that the producer's next transaction finds it (TXC-4). */
-static bool store_remainder(struct completion *completion)
+/* If a commit has dropped markers, store them as a remainder, unless an earlier coordinator has.
+ * Wait for its commit, so that the producer's next transaction finds it (TXC-4). */
+static enum task_result store_remainder(struct task *task)
 {
+    struct completion *completion = (struct completion *)task;
     const struct txn_table *table = &completion->txns->table;
     char text[TXN_REMAINDER_ID_BYTES];
+
+    if (!completion->has_dropped || !completion->marker.is_commit ||
+        txn_is_remainder(completion->id)) {
+        return TASK_NEXT;
+    }
     const struct bytes id =
         txn_remainder_id(completion->marker.producer, completion->marker.number, text);
-
     if (!completion->has_remainder && txn_table_is_current(table)) {
-        completion->has_remainder =
-            txn_table_latest(table, id).producer >= 0 || append_remainder(completion, id);
+        if (txn_table_latest(table, id).producer < 0 && !append_remainder(completion, id)) {
+            return fail_to_append(completion);
+        }
+        completion->has_remainder = true;
     }
-    return completion->has_remainder && txn_table_pending_end(table, id) == 0;
+    bool is_committed = completion->has_remainder && txn_table_pending_end(table, id) == 0;
+    return is_committed ? TASK_NEXT : task_await_partition(task);
 }
 
-/* Record the end of the transaction of @completion, once each of its markers is written or given
- * up. Return false if that must be retried. */
-static bool completion_finish(struct completion *completion)
+/* Until its lease ends, a leader that got no marker would add the next transaction to this one. */
+static enum task_result await_leases(struct task *task)
 {
-    struct txn_host *txns = completion->txns;
+    const struct completion *completion = (struct completion *)task;
+    uint64_t end_ns = completion->dropped_ns + TXN_LEASE_WAIT_NS;
+    bool must_wait = completion->has_dropped && !txn_is_remainder(completion->id) &&
+                     task->broker->now_ns < end_ns;
 
+    return must_wait ? task_sleep(task, end_ns) : TASK_NEXT;
+}
+
+static enum task_result record_end(struct task *task)
+{
+    struct completion *completion = (struct completion *)task;
+    struct txn_host *txns = completion->txns;
+    ASSERT(completion->done_count == completion->target_count); /* TXC-1 */
+
+    if (!txn_table_is_current(&txns->table)) {
+        return task_await_partition(task);
+    }
     if (txn_is_remainder(completion->id)) {
-        return txn_host_store(txns, &(struct txn){.id = completion->id, .producer = -1});
-    }
-    if (completion->has_dropped && completion->marker.is_commit && !store_remainder(completion)) {
-        return false;
-    }
-    /* Until its lease ends, a leader that got no marker would add the next transaction to this. */
-    if (completion->has_dropped &&
-        txns->host.hosted->broker->now_ns < completion->dropped_ns + TXN_LEASE_WAIT_NS) {
-        return false;
+        const struct txn deletion = {.id = completion->id, .producer = -1};
+        return txn_host_store(txns, &deletion) ? TASK_DONE : fail_to_append(completion);
     }
     enum txn_action action =
         completion->has_dropped ? TXN_ACTION_COMPLETE_DROPPED : TXN_ACTION_COMPLETE;
     if (!txn_host_run(txns, action, completion->id)) {
-        return false;
+        return fail_to_append(completion);
     }
     completion_report(completion);
+    return TASK_DONE;
+}
+
+/* -- Starting and stopping -- */
+
+static void stop_completion(struct task *task)
+{
+    struct completion *completion = (struct completion *)task;
+    struct txn_completions *completions = &completion->txns->completions;
+    ASSERT(completions->call_count >= completion->call_count);
+
+    completions->call_count -= completion->call_count;
+    list_remove(&completion->link);
+    io_free(task->broker->io, completion->targets);
+    hosted_wake(task->hosted); /* Requests may be waiting for the end of the transaction. */
+}
+
+static const struct task_kind completion_task = {
+    .activity = "ending transactions",
+    .scope = TASK_SCOPE_EPOCH,
+    .bytes = sizeof(struct completion),
+    .steps = {begin_attempt, send_markers, check_markers, store_remainder, await_leases,
+              record_end},
+    .stop = stop_completion,
+};
+
+/* Begin to complete @txn, whose prepared record is committed (TXC-3). */
+static bool completion_start(struct txn_host *txns, const struct txn *txn)
+{
+    struct broker_shard *broker = txns->host.hosted->broker;
+    size_t bytes = txn->partition_count * sizeof(struct marker_target);
+    struct marker_target *targets =
+        io_alloc(broker->io, bytes + txn->id.count, _Alignof(struct marker_target));
+    struct completion *completion =
+        targets ? task_start(&completion_task, txns->host.hosted) : NULL;
+    ASSERT(txn_state_is_prepared(txn->state));
+
+    if (!completion) {
+        io_free(broker->io, targets);
+        return false;
+    }
+    int64_t age_ms = MAX(txn_table_now_ms(&txns->table, broker->now_ns) - txn->updated_ms, 0);
+    completion->txns = txns;
+    completion->targets = targets;
+    completion->id.data = memcpy((uint8_t *)targets + bytes, txn->id.data, txn->id.count);
+    completion->id.count = txn->id.count;
+    completion->marker = (struct wire_txn_marker){.timeout_ms = TXN_MARKER_TIMEOUT_MS,
+                                                  .producer = txn->producer,
+                                                  .epoch = txn->epoch,
+                                                  .coordinator_epoch = txns->host.epoch,
+                                                  .number = txn->number,
+                                                  .dropped_number = txn->dropped_number,
+                                                  .is_commit = txn->state == TXN_PREPARE_COMMIT};
+    completion->prepared_ns = broker->now_ns;
+    completion->seen_ns = broker->now_ns;
+    completion->decided_ns = broker->now_ns - MIN((uint64_t)age_ms * NS_PER_MS, broker->now_ns);
+    completion->target_count = txn->partition_count;
+    for (uint32_t index = 0; index < txn->partition_count; index++) {
+        completion->targets[index].log = txn->partitions[index].log;
+    }
+    if (completion->marker.is_commit) {
+        link_tiered_targets(completion);
+    }
+    list_push_back(&txns->completions.all, &completion->link);
     return true;
 }
 
-/* Continue the round of @completion, which is in no queue. This may free it. */
-static void completion_step(struct completion *completion)
+void txn_completions_start(struct txn_host *txns)
 {
-    struct txn_host *txns = completion->txns;
-    struct txn_completions *completions = &txns->completions;
-
-    for (; completion->next_target < completion->target_count; completion->next_target++) {
-        if (completions->call_count >= TXN_MARKERS_MAX) {
-            list_push_back(&completions->ready, &completion->queue_link);
-            return;
-        }
-        if (!completion->targets[completion->next_target].is_done) {
-            send_marker(&completion->targets[completion->next_target]);
-        }
-    }
-    if (completion->call_count > 0) {
-        return;
-    }
-    if (completion->done_count == completion->target_count && /* TXC-1 */
-        completion_finish(completion)) {
-        completion_free(completion);
-        return;
-    }
-    bool is_remainder = txn_is_remainder(completion->id);
-    completion->next_target = 0;
-    completion->retry_ns =
-        txns->host.hosted->broker->now_ns + (is_remainder ? TXN_RESTORE_CHECK_NS : TXN_RETRY_NS);
-    list_push_back(is_remainder ? &completions->remainders : &completions->delayed,
-                   &completion->queue_link);
-}
-
-/* Start completing the transactions that were prepared since the last call. */
-static void start_prepared(struct txn_host *txns)
-{
+    struct hosted_partition *hosted = txns->host.hosted;
     struct txn_cursor cursor = {.order = TXN_ORDER_PREPARED,
                                 .position = txns->completions.next_offset};
 
     for (int count = 0; txn_table_next(&txns->table, &cursor); count++) {
         if (count == TXN_MARKERS_MAX || !completion_start(txns, &cursor.txn)) {
-            hosted_wake_at(txns->host.hosted, txns->host.hosted->broker->now_ns + TXN_RETRY_NS);
+            hosted_wake_at(hosted, hosted->broker->now_ns);
             return;
         }
         txns->completions.next_offset = cursor.position + 1;
     }
 }
 
-/* Make the completions in @queue ready whose delay is over. */
-static void release_due(struct txn_host *txns, struct list *queue)
-{
-    struct completion *first;
-
-    while ((first = LIST_FRONT(queue, struct completion, queue_link)) &&
-           first->retry_ns <= txns->host.hosted->broker->now_ns) {
-        list_remove(&first->queue_link);
-        list_push_back(&txns->completions.ready, &first->queue_link);
-    }
-}
-
-static void wake_for_first(struct txn_host *txns, struct list *queue)
-{
-    const struct completion *first = LIST_FRONT(queue, struct completion, queue_link);
-
-    if (first) {
-        hosted_wake_at(txns->host.hosted, first->retry_ns);
-    }
-}
-
-void txn_completions_step(struct txn_host *txns)
-{
-    struct txn_completions *completions = &txns->completions;
-    struct broker_shard *broker = txns->host.hosted->broker;
-    struct completion *first;
-
-    start_prepared(txns);
-    release_due(txns, &completions->delayed);
-    release_due(txns, &completions->remainders);
-    while (completions->call_count < TXN_MARKERS_MAX &&
-           (first = LIST_FRONT(&completions->ready, struct completion, queue_link))) {
-        list_remove(&first->queue_link);
-        completion_step(first);
-        if (backlog_slice_is_over(broker)) {
-            hosted_wake(txns->host.hosted);
-            break;
-        }
-    }
-    wake_for_first(txns, &completions->delayed);
-    wake_for_first(txns, &completions->remainders);
-}
-
 void txn_completions_clear(struct txn_host *txns)
 {
     LIST_FOREACH (link, &txns->completions.all) {
-        completion_free(container_of(link, struct completion, all_link));
+        task_cancel(&container_of(link, struct completion, link)->task);
     }
+    ASSERT(txns->completions.call_count == 0);
     txns->completions.next_offset = 0;
 }
 
 static const struct completion *find_completion(const struct txn_host *txns, const struct txn *txn)
 {
     LIST_FOREACH (link, &txns->completions.all) {
-        const struct completion *completion = container_of(link, struct completion, all_link);
+        const struct completion *completion = container_of(link, struct completion, link);
         if (bytes_equal(completion->id, txn->id)) {
             return completion;
         }
@@ -405,7 +456,7 @@ uint32_t txn_unmarked_partitions(const struct txn_host *txns,
     ASSERT(!completion || completion->target_count == txn->partition_count);
 
     for (uint32_t index = 0; index < txn->partition_count; index++) {
-        if (!completion || !completion->targets[index].is_done) {
+        if (!completion || !is_marked(&completion->targets[index])) {
             ret_partitions[count++] = txn->partitions[index];
         }
     }

@@ -15,44 +15,44 @@ const struct view_partition *txn_coordinator_of(const struct metadata_view *view
 
 void txn_enqueue(struct hosted_partition *hosted, struct op *op)
 {
-    coordinator_host_enqueue(hosted, &txn_coordinator, op);
+    coordinator_host_enqueue(hosted, (struct coordinator_host *)txn_host_of(hosted),
+                             &txn_coordinator, op);
 }
 
 /* -- Producer ids, which shard 0 hands out -- */
 
-static void on_spare_producer(struct op *op)
+static enum task_result ask_for_producer(struct task *task)
 {
-    struct txn_host *txns = op->ctx; /* NULL if the replica has closed. */
+    const struct message_op request = {.op.kind = OP_PRODUCER_ID, .args.producer_id.producer = -1};
 
-    if (txns && op->status == STATUS_OK) {
-        txns->spare_producer = ((struct message_op *)op)->result.producer_id_response.producer;
-        txns->spare_retry_ns = 0;
-        hosted_wake_at(txns->host.hosted, op->origin->now_ns);
-    }
-    if (txns) {
-        txns->spare_op = NULL;
-    }
-    service_op_destroy(op);
+    return task_submit(task, &request.op, sizeof request);
 }
 
-static void request_spare_producer(struct txn_host *txns)
+static enum task_result keep_producer(struct task *task)
 {
-    struct broker_shard *broker = txns->host.hosted->broker;
+    const struct message_op *response = (const struct message_op *)task_response(task);
 
-    if (txns->spare_op || txns->spare_retry_ns > broker->now_ns) {
-        return;
+    if (response->op.status != STATUS_OK) {
+        return task_fail(task, "cannot get a producer id for a transaction: %s",
+                         response->op.message);
     }
-    struct op *op = service_op_create(broker);
-    txns->spare_retry_ns = broker->now_ns + TXN_RETRY_NS;
-    txns->spare_op = op;
-    if (op) {
-        op->kind = OP_PRODUCER_ID;
-        op->done = on_spare_producer;
-        op->ctx = txns;
-        ((struct message_op *)op)->args.producer_id.producer = -1;
-        service_submit(&broker->calls.session, op);
-    }
+    txn_host_of(task->hosted)->spare_producer = response->result.producer_id_response.producer;
+    hosted_wake(task->hosted);
+    return TASK_DONE;
 }
+
+static void stop_producer_request(struct task *task)
+{
+    txn_host_of(task->hosted)->spare_request = NULL;
+}
+
+static const struct task_kind producer_id_task = {
+    .activity = "getting a producer id",
+    .scope = TASK_SCOPE_EPOCH,
+    .bytes = sizeof(struct task),
+    .steps = {ask_for_producer, keep_producer},
+    .stop = stop_producer_request,
+};
 
 /* -- Changes -- */
 
@@ -93,8 +93,8 @@ static enum status store_decision(struct txn_host *txns,
                                            [TXN_OLD_CONNECTION] = STATUS_TXN_OLD_CONNECTION,
                                            [TXN_NEEDS_PRODUCER] = STATUS_BUSY};
 
-    if (decision->result == TXN_NEEDS_PRODUCER) {
-        request_spare_producer(txns);
+    if (decision->result == TXN_NEEDS_PRODUCER && !txns->spare_request) {
+        txns->spare_request = task_start(&producer_id_task, txns->host.hosted);
     }
     if (!decision->is_changed) {
         return statuses[decision->result];
@@ -495,7 +495,7 @@ static void begin_txn_step(struct coordinator_host *host)
     struct txn_host *txns = (struct txn_host *)host;
 
     txns->held_count = 0;
-    txn_completions_step(txns);
+    txn_completions_start(txns);
     run_due(txns, TXN_ORDER_TIMEOUT, TXN_ACTION_TIME_OUT);
     run_due(txns, TXN_ORDER_EXPIRY, TXN_ACTION_EXPIRE);
     save_clock(txns);
@@ -559,19 +559,16 @@ static void close_host(struct coordinator_host *host)
 {
     struct txn_host *txns = (struct txn_host *)host;
 
-    if (txns->spare_op) {
-        txns->spare_op->ctx = NULL;
-    }
+    ASSERT(!txns->spare_request && list_is_empty(&txns->completions.all));
+
     txn_table_reset(&txns->table, 0);
 }
 
 const struct coordinator_kind txn_coordinator = {
-    .topic = TXN_TOPIC,
     .subject = "transactions",
     .error_event = "transactions_unreadable",
     .not_leader = "this node is not the transaction's coordinator",
     .not_ready = "the transaction's coordinator is not ready",
-    .bytes = sizeof(struct txn_host),
     .open = open_host,
     .close = close_host,
     .end = txn_applied_end,

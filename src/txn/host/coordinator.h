@@ -21,22 +21,24 @@
 /* The prepared transactions whose markers are being written. */
 struct txn_completions {
     struct list all;
-    struct list ready;      /* Transactions that can send markers, or be marked as complete. */
-    struct list delayed;    /* Transactions that wait after a failure, oldest first. */
-    struct list remainders; /* Like `delayed`, with the longer delay of remainders. */
-    int64_t next_offset;    /* All prepared records before this offset have been picked up. */
-    uint32_t call_count;    /* Markers in flight. */
+    struct task_queue senders; /* The completions that wait for a turn to send markers. */
+    int64_t next_offset;       /* All prepared records before this offset have been picked up. */
+    uint32_t call_count;       /* Markers in flight. */
 };
 
 struct txn_host {
     struct coordinator_host host;
     struct txn_table table;
     struct txn_completions completions;
-    uint32_t held_count;    /* Requests that the current poll has left waiting. */
-    int64_t spare_producer; /* An unused producer id, or -1. */
-    struct op *spare_op;    /* The pending request for one, or NULL. */
-    uint64_t spare_retry_ns;
+    uint32_t held_count;        /* Requests that the current poll has left waiting. */
+    int64_t spare_producer;     /* An unused producer id, or -1. */
+    struct task *spare_request; /* Asks for one; may be NULL. */
 };
+
+extern const struct coordinator_kind txn_coordinator;
+
+/** Return the coordinator of @hosted, or NULL unless it is a partition of `__transaction_state`. */
+struct txn_host *txn_host_of(const struct hosted_partition *hosted);
 
 /** Return the partition that coordinates the transactional id @id, or NULL if `__transaction_state`
  * does not exist yet. */
@@ -54,8 +56,8 @@ bool txn_host_store(struct txn_host *txns, const struct txn *txn);
 
 /* -- completion.c -- */
 
-/** Send the markers of prepared transactions, and complete those that have all of them. */
-void txn_completions_step(struct txn_host *txns);
+/** Start completing the transactions that were prepared since the last call. */
+void txn_completions_start(struct txn_host *txns);
 
 /** Stop sending markers. The next coordinator sends them all again. */
 void txn_completions_clear(struct txn_host *txns);

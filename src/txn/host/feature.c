@@ -2,6 +2,7 @@
 /*
  * Binds transactions to the node: their operations, permissions and state.
  */
+#include "node/service/produce.h"
 #include "txn/host/coordinator.h"
 #include "txn/host/partition.h"
 
@@ -46,7 +47,109 @@ static const struct op_handler txn_handlers[] = {
     {OP_PRODUCER_LIST, .start_on = producer_list_start},
 };
 
+/* -- Writes -- */
+
+static bool admit_txn_write(struct hosted_partition *hosted,
+                            void *state,
+                            struct produce_op *produce)
+{
+    const struct batch_header *header = &produce->validation.header;
+    (void)state;
+
+    if (!batch_is_transactional(header)) {
+        return false;
+    }
+    produce->txn.producer_id = header->producer_id;
+    produce->txn.producer_epoch = header->producer_epoch;
+    txn_verify(hosted, &produce->op, &produce->txn, produce_enqueue);
+    return true;
+}
+
+static void append_waiting_markers(struct hosted_partition *hosted, void *state)
+{
+    txn_append_markers(hosted, state);
+}
+
+/* -- State -- */
+
+struct txn_host *txn_host_of(const struct hosted_partition *hosted)
+{
+    return ((const struct txn_partition *)feature_state(hosted, &txn_feature))->coordinator;
+}
+
+/* Any replica can become the leader of an open transaction, so each has the state. */
+static enum pyr_err open_txns(struct hosted_partition *hosted, struct pyr_error *reterr)
+{
+    struct broker_shard *broker = hosted->broker;
+    struct txn_partition *txns = feature_create_state(hosted, &txn_feature, reterr);
+    if (!txns) {
+        return PYR_ERR_NO_MEMORY;
+    }
+    txns->hash_seed = prng_next(&broker->prng);
+    if (!hosted_is_of_topic(hosted, TXN_TOPIC)) {
+        return PYR_OK;
+    }
+    txns->coordinator = io_alloc(broker->io, sizeof *txns->coordinator, _Alignof(struct txn_host));
+    if (!txns->coordinator) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the coordinator of '%s'",
+                       hosted->name);
+    }
+    return coordinator_host_open(&txns->coordinator->host, &txn_coordinator, hosted, reterr);
+}
+
+static bool poll_txns(struct hosted_partition *hosted, void *state)
+{
+    struct txn_partition *txns = state;
+    bool needs_poll = txn_partition_poll(hosted, txns);
+
+    return (txns->coordinator && coordinator_host_poll(&txns->coordinator->host)) || needs_poll;
+}
+
+static void stop_txns(struct hosted_partition *hosted, void *state)
+{
+    struct txn_partition *txns = state;
+
+    txn_fail_markers(hosted, txns);
+    if (txns->coordinator) {
+        coordinator_host_stop(&txns->coordinator->host);
+    }
+}
+
+static void close_txns(struct hosted_partition *hosted, void *state)
+{
+    struct txn_partition *txns = state;
+    ASSERT(list_is_empty(&txns->verifications) && !txns->suspect);
+    ASSERT(list_is_empty(&txns->markers_to_append) && list_is_empty(&txns->markers_to_commit));
+
+    if (txns->coordinator) {
+        coordinator_host_close(&txns->coordinator->host);
+    }
+    io_free(hosted->broker->io, txns->coordinator);
+    io_free(hosted->broker->io, txns->leases);
+}
+
+static void report_txns(const struct hosted_partition *hosted,
+                        const void *state,
+                        struct stats_summary *summary)
+{
+    const struct txn_host *coordinator = ((const struct txn_partition *)state)->coordinator;
+    (void)hosted;
+
+    if (coordinator && coordinator_host_is_serving(&coordinator->host)) {
+        summary->txn_ids += coordinator->table.rows.count;
+        summary->txn_open += coordinator->table.open_count;
+    }
+}
+
 const struct feature txn_feature = {
     .handlers = txn_handlers,
     .handler_count = COUNT_OF(txn_handlers),
+    .partition_bytes = sizeof(struct txn_partition),
+    .open = open_txns,
+    .poll = poll_txns,
+    .stop = stop_txns,
+    .close = close_txns,
+    .report = report_txns,
+    .admit_write = admit_txn_write,
+    .between_writes = append_waiting_markers,
 };

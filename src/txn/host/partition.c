@@ -7,7 +7,6 @@
 #include "base/mutant.h"
 #include "base/time_units.h"
 #include "node/internal.h"
-#include "node/peer/leader_call.h"
 #include "node/service/produce.h"
 #include "partition/replica/transactions.h"
 #include "partition/state/state.h"
@@ -28,12 +27,11 @@ struct write_wait {
     txn_resume_fn *resume;
 };
 
-/* The waiting writes of one producer. `call` asks about the first. */
+/* The task that holds the waiting writes of one producer, and asks about the first. */
 struct verification {
+    struct task task;
     struct list_node link;
-    struct hosted_partition *hosted;
     int64_t producer_id;
-    struct message_op *call;
     uint64_t asked_ns;
     struct list writes;
 };
@@ -52,43 +50,20 @@ struct marker_wait {
     struct replica_response response;
 };
 
-/* The oldest open transaction. A log does not store transactional ids, so the leader has to ask
- * each coordinator in turn whether it knows the producer. */
+/* The task that watches the oldest open transaction. A log does not store transactional ids, so the
+ * leader has to ask each coordinator in turn whether it knows the producer. */
 struct suspect {
-    int32_t leader_epoch;
-    int64_t first;
+    struct task task;
+    int64_t first; /* The raw offset at which the transaction begins. */
     int64_t producer_id;
     uint64_t ask_ns;
-    struct message_op *call;
-    int32_t coordinator;  /* The coordinator to ask next. */
     int32_t denial_count; /* How many coordinators do not know the transaction. */
 };
 
-struct txn_partition {
-    struct list verifications; /* At most LEADER_CALLS_MAX. */
-    struct list markers_to_append;
-    struct list markers_to_commit;
-    struct suspect suspect;
-    uint64_t hash_seed;
-    struct txn_lease *leases;
-    uint32_t lease_count; /* At most STATE_TRANSACTIONS_MAX, including those that have ended. */
-};
-
-/* Create hosted->txn_partition on first use. Return NULL if out of memory. */
-static struct txn_partition *require_txns(struct hosted_partition *hosted)
+static struct txn_partition *txns_of(const struct hosted_partition *hosted)
 {
-    if (hosted->txn_partition) {
-        return hosted->txn_partition;
-    }
-    struct txn_partition *txns =
-        io_alloc(hosted->broker->io, sizeof *txns, _Alignof(struct txn_partition));
-    if (txns) {
-        txns->hash_seed = prng_next(&hosted->broker->prng);
-        list_init(&txns->verifications);
-        list_init(&txns->markers_to_append);
-        list_init(&txns->markers_to_commit);
-    }
-    hosted->txn_partition = txns;
+    struct txn_partition *txns = feature_state(hosted, &txn_feature);
+    ASSERT(txns);
     return txns;
 }
 
@@ -109,15 +84,6 @@ static void complete(struct hosted_partition *hosted, struct op *op, enum status
         op->leader = hosted_leader(hosted);
     }
     op_complete(hosted->broker, op, status);
-}
-
-/* Check that this replica may write for a transaction now. */
-static enum status check_ready(struct hosted_partition *hosted)
-{
-    if (!is_leader(hosted)) {
-        return STATUS_NOT_LEADER;
-    }
-    return require_txns(hosted) ? STATUS_OK : STATUS_NO_MEMORY;
 }
 
 /* A table applies a large batch in several steps before it appends the batch. */
@@ -163,17 +129,17 @@ static void grow_leases(struct txn_partition *txns, struct io *io)
 /* Record the successful @verification. A lease that is lost only costs another verification. */
 static void renew_lease(const struct verification *verification, struct bytes id)
 {
-    const struct hosted_partition *hosted = verification->hosted;
+    const struct hosted_partition *hosted = verification->task.hosted;
     int64_t producer_id = verification->producer_id;
-    struct txn_lease *lease = find_lease(hosted->txn_partition, producer_id);
+    struct txn_lease *lease = find_lease(txns_of(hosted), producer_id);
 
     if (!lease || (lease->producer_id != producer_id && lease->end_ns > hosted->broker->now_ns)) {
-        grow_leases(hosted->txn_partition, hosted->broker->io);
-        lease = find_lease(hosted->txn_partition, producer_id);
+        grow_leases(txns_of(hosted), hosted->broker->io);
+        lease = find_lease(txns_of(hosted), producer_id);
     }
     if (lease) {
         *lease = (struct txn_lease){producer_id, verification->asked_ns + TXN_LEASE_NS,
-                                    checksum_hash64(hosted->txn_partition->hash_seed, id)};
+                                    checksum_hash64(txns_of(hosted)->hash_seed, id)};
     }
 }
 
@@ -187,10 +153,10 @@ static bool may_be_stale(const struct hosted_partition *hosted,
     if (!row || !row->txn.is_open || MUTANT(txn_stale_joined)) {
         return false;
     }
-    const struct txn_lease *lease = find_lease(hosted->txn_partition, row->id);
+    const struct txn_lease *lease = find_lease(txns_of(hosted), row->id);
     /* Read the clock, because the process may have been paused since this step began. */
     bool has_lease = lease && lease->producer_id == row->id &&
-                     lease->id_hash == checksum_hash64(hosted->txn_partition->hash_seed, id) &&
+                     lease->id_hash == checksum_hash64(txns_of(hosted)->hash_seed, id) &&
                      lease->end_ns > io_now_mono_ns(hosted->broker->io);
     /* Another leader may have truncated the marker of abort_dropped(). */
     int64_t epoch_start = replica_status(hosted->replica).epoch_start;
@@ -278,7 +244,7 @@ static struct write_wait *first_write(const struct verification *verification)
 /* Resume or fail the first write of @verification, according to the coordinator's @status. */
 static void release_write(struct verification *verification, enum status status)
 {
-    struct hosted_partition *hosted = verification->hosted;
+    struct hosted_partition *hosted = verification->task.hosted;
     struct write_wait *wait = first_write(verification);
 
     list_remove(&wait->link);
@@ -300,81 +266,109 @@ static void release_write(struct verification *verification, enum status status)
     }
 }
 
-static void on_verified(struct op *op);
-
 /* Ask the coordinator about the first write of @verification. Return false if that fails. */
 static bool start_verify_call(struct verification *verification)
 {
-    struct broker_shard *broker = verification->hosted->broker;
+    struct task *task = &verification->task;
+    struct broker_shard *broker = task->broker;
     const struct write_wait *wait = first_write(verification);
     const struct view_partition *coordinator =
         txn_coordinator_of(service_metadata(broker), wait->write->id);
     uint64_t deadline_ns = wait->op->since_ns + WAIT_MS * NS_PER_MS;
-    if (!coordinator || deadline_ns <= broker->now_ns || !is_leader(verification->hosted)) {
+    if (!coordinator || deadline_ns <= broker->now_ns) {
         return false;
     }
-    struct message_op *call = leader_call_create(broker, OP_TXN_VERIFY, &coordinator->log);
-    if (!call) {
-        return false;
-    }
-    const struct wire_txn_partition partition = {.log = verification->hosted->id};
-    call->args.txn = (struct wire_txn){.log = coordinator->log,
-                                       .id = wait->write->id,
-                                       .producer = wait->write->producer_id,
-                                       .epoch = wait->write->producer_epoch,
-                                       .is_v2 = wait->write->adds_partition,
-                                       .partitions = &partition,
-                                       .partition_count = 1};
-    call->op.timeout_ms = (uint32_t)((deadline_ns - broker->now_ns) / NS_PER_MS);
-    call->op.done = on_verified;
-    call->op.ctx = verification;
-    verification->call = call;
+    const struct wire_txn_partition partition = {.log = task->hosted->id};
+    const struct task_call call = {.kind = OP_TXN_VERIFY,
+                                   .log = coordinator->log,
+                                   .timeout_ms =
+                                       (uint32_t)((deadline_ns - broker->now_ns) / NS_PER_MS),
+                                   .args.txn = {.log = coordinator->log,
+                                                .id = wait->write->id,
+                                                .producer = wait->write->producer_id,
+                                                .epoch = wait->write->producer_epoch,
+                                                .is_v2 = wait->write->adds_partition,
+                                                .partitions = &partition,
+                                                .partition_count = 1}};
     verification->asked_ns = broker->now_ns;
-    leader_call_start(call);
-    return true;
+    return task_call(task, &call) == TASK_NEXT;
 }
 
-/* Release writes until one has to wait for the coordinator. Free @verification if none is left. */
-static void verification_advance(struct verification *verification)
+/* Release writes until one has to wait for the coordinator. The task never fails, because a write
+ * that cannot be verified goes back to its producer, which retries. */
+static enum task_result ask_coordinator(struct task *task)
 {
+    struct verification *verification = (struct verification *)task;
+
     while (!list_is_empty(&verification->writes)) {
         const struct write_wait *wait = first_write(verification);
-        bool must_ask = needs_coordinator(verification->hosted, wait->op, wait->write);
+        bool must_ask = needs_coordinator(task->hosted, wait->op, wait->write);
         if (must_ask && start_verify_call(verification)) {
-            return;
+            return TASK_NEXT;
         }
         release_write(verification, must_ask ? STATUS_BUSY : STATUS_OK);
     }
-    list_remove(&verification->link);
-    io_free(verification->hosted->broker->io, verification);
+    return TASK_DONE;
 }
 
-static void on_verified(struct op *op)
+static enum task_result apply_verdict(struct task *task)
 {
-    struct verification *verification = op->ctx;
-    const struct wire_txn_response *response = &((struct message_op *)op)->result.txn_response;
+    struct verification *verification = (struct verification *)task;
+    const struct message_op *response = (const struct message_op *)task_response(task);
     struct txn_write *write = first_write(verification)->write;
+    enum status status = response->op.status;
 
-    write->number = response->number;
-    write->dropped_number = response->dropped_number;
-    enum status status =
-        op->status == STATUS_OK ? abort_dropped(verification->hosted, write) : op->status;
+    write->number = response->result.txn_response.number;
+    write->dropped_number = response->result.txn_response.dropped_number;
+    if (status == STATUS_OK) {
+        status = abort_dropped(task->hosted, write);
+    }
     if (status == STATUS_OK) {
         renew_lease(verification, write->id);
     }
     release_write(verification, status);
-    verification_advance(verification);
+    return list_is_empty(&verification->writes) ? TASK_DONE : TASK_REPEAT;
 }
+
+static void stop_verification(struct task *task)
+{
+    struct verification *verification = (struct verification *)task;
+
+    list_remove(&verification->link);
+    LIST_FOREACH (link, &verification->writes) {
+        list_remove(link);
+        complete(task->hosted, container_of(link, struct write_wait, link)->op, STATUS_NOT_LEADER);
+    }
+}
+
+static const struct task_kind verification_task = {
+    .activity = "verifying transactional writes",
+    .scope = TASK_SCOPE_EPOCH,
+    .bytes = sizeof(struct verification),
+    .steps = {ask_coordinator, apply_verdict},
+    .stop = stop_verification,
+};
 
 static struct verification *find_verification(struct txn_partition *txns, int64_t producer_id)
 {
     LIST_FOREACH (link, &txns->verifications) {
         struct verification *verification = container_of(link, struct verification, link);
-        if (verification->producer_id == producer_id) {
+        if (verification->producer_id == producer_id && task_is_in_scope(&verification->task)) {
             return verification;
         }
     }
     return NULL;
+}
+
+static struct verification *start_verification(struct hosted_partition *hosted, int64_t producer_id)
+{
+    struct verification *verification = task_start(&verification_task, hosted);
+
+    if (verification) {
+        verification->producer_id = producer_id;
+        list_push_back(&txns_of(hosted)->verifications, &verification->link);
+    }
+    return verification;
 }
 
 void txn_verify(struct hosted_partition *hosted,
@@ -384,21 +378,18 @@ void txn_verify(struct hosted_partition *hosted,
 {
     bool is_valid = write->id.count > 0 && write->id.count <= WIRE_TXN_ID_BYTES_MAX &&
                     write->producer_id >= 0 && write->producer_epoch >= 0;
-    enum status status = is_valid ? check_ready(hosted) : STATUS_TXN_WRONG_PRODUCER;
-    if (status != STATUS_OK) {
-        complete(hosted, op, status);
+    if (!is_valid || !is_leader(hosted)) {
+        complete(hosted, op, is_valid ? STATUS_NOT_LEADER : STATUS_TXN_WRONG_PRODUCER);
         return;
     }
-    struct verification *verification =
-        find_verification(hosted->txn_partition, write->producer_id);
+    struct verification *verification = find_verification(txns_of(hosted), write->producer_id);
     if (!verification && !needs_coordinator(hosted, op, write)) {
         resume(hosted, op);
         return;
     }
     struct write_wait *wait = region_alloc(&op->results, 1, sizeof *wait);
     if (wait && !verification) {
-        verification =
-            io_alloc(hosted->broker->io, sizeof *verification, _Alignof(struct verification));
+        verification = start_verification(hosted, write->producer_id);
     }
     if (!wait || !verification) {
         complete(hosted, op, STATUS_NO_MEMORY);
@@ -406,16 +397,7 @@ void txn_verify(struct hosted_partition *hosted,
     }
     trace_enter(&op->timer, TRACE_QUEUE, hosted->broker->now_ns);
     *wait = (struct write_wait){.op = op, .write = write, .resume = resume};
-    if (verification->call) {
-        list_push_back(&verification->writes, &wait->link);
-        return;
-    }
-    verification->hosted = hosted;
-    verification->producer_id = write->producer_id;
-    list_init(&verification->writes);
     list_push_back(&verification->writes, &wait->link);
-    list_push_back(&hosted->txn_partition->verifications, &verification->link);
-    verification_advance(verification);
 }
 
 enum status txn_append(struct hosted_partition *hosted,
@@ -463,7 +445,7 @@ static enum status check_marker(struct hosted_partition *hosted, struct op *op)
         op->message = "a client may only abort a transaction, and must not give its number";
         return STATUS_INVALID_REQUEST;
     }
-    return check_ready(hosted);
+    return is_leader(hosted) ? STATUS_OK : STATUS_NOT_LEADER;
 }
 
 void txn_marker_start(struct hosted_partition *hosted, struct op *op)
@@ -471,7 +453,8 @@ void txn_marker_start(struct hosted_partition *hosted, struct op *op)
     const struct wire_txn_marker *args = &((struct message_op *)op)->args.txn_marker;
     enum status status = check_marker(hosted, op);
     /* The only internal logs that can have a transaction to end are those of consumer groups. */
-    if (status != STATUS_OK || (hosted->is_internal && !hosted->groups)) {
+    if (status != STATUS_OK ||
+        (hosted->is_internal && !hosted_is_of_topic(hosted, OFFSETS_TOPIC))) {
         complete(hosted, op, status);
         return;
     }
@@ -490,15 +473,14 @@ void txn_marker_start(struct hosted_partition *hosted, struct op *op)
                                             .has_next = !log_id_equal(&args->next, &none),
                                             .next = args->next}};
     op->deadline_ns = op->since_ns + WAIT_MS * NS_PER_MS;
-    list_push_back(&hosted->txn_partition->markers_to_append, &wait->link);
-    txn_append_markers(hosted);
+    list_push_back(&txns_of(hosted)->markers_to_append, &wait->link);
+    txn_append_markers(hosted, txns_of(hosted));
     hosted_wake(hosted);
 }
 
-void txn_append_markers(struct hosted_partition *hosted)
+void txn_append_markers(struct hosted_partition *hosted, struct txn_partition *txns)
 {
-    struct txn_partition *txns = hosted->txn_partition;
-    if (!txns || !may_append_marker(hosted)) {
+    if (list_is_empty(&txns->markers_to_append) || !may_append_marker(hosted)) {
         return;
     }
     LIST_FOREACH (link, &txns->markers_to_append) {
@@ -518,9 +500,9 @@ void txn_append_markers(struct hosted_partition *hosted)
     }
 }
 
-static void respond_to_markers(struct hosted_partition *hosted)
+static void respond_to_markers(struct hosted_partition *hosted, struct txn_partition *txns)
 {
-    LIST_FOREACH (link, &hosted->txn_partition->markers_to_commit) {
+    LIST_FOREACH (link, &txns->markers_to_commit) {
         struct marker_wait *wait = container_of(link, struct marker_wait, link);
         enum replica_commit_status fate = replica_response_status(hosted->replica, &wait->response);
         if (fate == COMMIT_STATUS_PENDING &&
@@ -542,34 +524,13 @@ static void fail_markers(struct hosted_partition *hosted, struct list *markers, 
     }
 }
 
-/* -- Hanging transactions -- */
-
-static void on_listed(struct op *op);
-
-/* Ask the next coordinator about the suspect. */
-static void start_list_call(struct hosted_partition *hosted)
+void txn_fail_markers(struct hosted_partition *hosted, struct txn_partition *txns)
 {
-    struct suspect *suspect = &hosted->txn_partition->suspect;
-    const struct view_topic *topic =
-        view_topic_by_name(service_metadata(hosted->broker), bytes_of_text(TXN_TOPIC));
-
-    suspect->ask_ns = hosted->broker->now_ns + SUSPECT_MS * NS_PER_MS;
-    if (!topic || !view_partition(topic, suspect->coordinator)) {
-        return;
-    }
-    const struct log_id *log = &view_partition(topic, suspect->coordinator)->log;
-    suspect->call = leader_call_create(hosted->broker, OP_TXN_LIST, log);
-    if (suspect->call) {
-        suspect->call->args.txn_list = (struct wire_txn_list){.log = *log,
-                                                              .only_open = true,
-                                                              .has_producer = true,
-                                                              .producer = suspect->producer_id};
-        suspect->call->op.timeout_ms = WAIT_MS;
-        suspect->call->op.done = on_listed;
-        suspect->call->op.ctx = hosted;
-        leader_call_start(suspect->call);
-    }
+    fail_markers(hosted, &txns->markers_to_append, STATUS_NOT_LEADER);
+    fail_markers(hosted, &txns->markers_to_commit, STATUS_TIMEOUT);
 }
+
+/* -- Hanging transactions -- */
 
 static bool lists_log(const struct wire_txn_rows *page, const struct log_id *log)
 {
@@ -582,73 +543,134 @@ static bool lists_log(const struct wire_txn_rows *page, const struct log_id *log
     return is_listed && !MUTANT(txn_live_aborted);
 }
 
-static void on_listed(struct op *op)
+static bool is_oldest(const struct suspect *suspect)
 {
-    struct hosted_partition *hosted = op->ctx;
-    struct suspect *suspect = &hosted->txn_partition->suspect;
-    const struct wire_txn_rows *page = &((struct message_op *)op)->result.txn_rows;
+    const struct producers *producers = producers_of(suspect->task.hosted);
 
-    suspect->call = NULL;
-    hosted_wake(hosted);
-    if (op->status != STATUS_OK || lists_log(page, &hosted->id)) {
-        return;
-    }
-    suspect->coordinator = (suspect->coordinator + 1) % TXN_PARTITIONS;
-    suspect->denial_count++;
-    if (suspect->denial_count < TXN_PARTITIONS) {
-        start_list_call(hosted);
-    }
+    return producers->txns.open_count > 0 && producers->txns.oldest.raw == suspect->first;
 }
 
-static void abort_hanging(struct hosted_partition *hosted, const struct producer_row *row)
+/* The suspect is not known to hang, so look at it again later. */
+static enum task_result acquit(struct suspect *suspect)
 {
+    suspect->ask_ns = suspect->task.broker->now_ns + SUSPECT_MS * NS_PER_MS;
+    return TASK_REPEAT;
+}
+
+static enum task_result ask_next_coordinator(struct task *task)
+{
+    struct suspect *suspect = (struct suspect *)task;
+
+    if (suspect->ask_ns > task->broker->now_ns) {
+        return task_sleep(task, suspect->ask_ns);
+    }
+    if (suspect->denial_count == TXN_PARTITIONS) { /* Only the abort has failed. */
+        return TASK_NEXT;
+    }
+    const struct view_partition *coordinator =
+        view_partition(view_topic_by_name(service_metadata(task->broker), bytes_of_text(TXN_TOPIC)),
+                       txns_of(task->hosted)->next_coordinator);
+    if (!coordinator) {
+        return acquit(suspect);
+    }
+    const struct task_call call = {.kind = OP_TXN_LIST,
+                                   .log = coordinator->log,
+                                   .timeout_ms = WAIT_MS,
+                                   .args.txn_list = {.log = coordinator->log,
+                                                     .only_open = true,
+                                                     .has_producer = true,
+                                                     .producer = suspect->producer_id}};
+    return task_call(task, &call);
+}
+
+static enum task_result count_denial(struct task *task)
+{
+    struct suspect *suspect = (struct suspect *)task;
+    struct txn_partition *txns = txns_of(task->hosted);
+    const struct message_op *response = (const struct message_op *)task_response(task);
+
+    if (!response) {
+        return TASK_NEXT;
+    }
+    if (response->op.status != STATUS_OK) {
+        return task_fail(task,
+                         "cannot ask partition %" PRId32 " of " TXN_TOPIC
+                         " about the open transaction of producer %" PRId64 ": %s",
+                         txns->next_coordinator, suspect->producer_id, response->op.message);
+    }
+    if (lists_log(&response->result.txn_rows, &task->hosted->id)) {
+        return acquit(suspect);
+    }
+    txns->next_coordinator = (txns->next_coordinator + 1) % TXN_PARTITIONS;
+    suspect->denial_count++;
+    return suspect->denial_count < TXN_PARTITIONS ? TASK_REPEAT : TASK_NEXT;
+}
+
+static enum task_result abort_hanging(struct task *task)
+{
+    const struct suspect *suspect = (struct suspect *)task;
+    struct hosted_partition *hosted = task->hosted;
+    const struct producers *producers = producers_of(hosted);
+    struct replica_response response;
+    struct pyr_error error;
+    ASSERT(suspect->denial_count == TXN_PARTITIONS);
+
+    if (!is_oldest(suspect)) {
+        return TASK_DONE;
+    }
+    if (!may_append_marker(hosted)) {
+        return task_await_partition(task);
+    }
+    const struct producer_row *row = &producers->rows[producers->txns.oldest_row];
     const struct marker marker = {.producer_id = row->id,
                                   .producer_epoch = row->epoch,
                                   .coordinator_epoch = row->txn.coordinator_epoch};
     struct record_offset first = row->txn.first.record;
-    struct replica_response response;
-
-    if (may_append_marker(hosted) &&
-        replica_append_marker(hosted->replica, &marker, &response, NULL) == PYR_OK) {
-        broker_log(hosted->broker, "transaction_hanging",
-                   "log '%s': aborted the transaction of producer %" PRId64 " at offset %" PRId64
-                   ", because no transaction coordinator knows it",
-                   hosted->name, marker.producer_id, first.value);
+    if (replica_append_marker(hosted->replica, &marker, &response, &error) != PYR_OK) {
+        return task_fail(task, "cannot abort the hanging transaction of producer %" PRId64 ": %s",
+                         marker.producer_id, error.message);
     }
+    broker_log(hosted->broker, "transaction_hanging",
+               "log '%s': aborted the transaction of producer %" PRId64 " at offset %" PRId64
+               ", because no transaction coordinator knows it",
+               hosted->name, marker.producer_id, first.value);
+    return TASK_DONE;
 }
 
-/* Watch the oldest open transaction. Return whether to do so again in the next step. */
-static bool watch_oldest(struct hosted_partition *hosted)
+static void stop_suspect(struct task *task)
+{
+    txns_of(task->hosted)->suspect = NULL;
+}
+
+static const struct task_kind suspect_task = {
+    .activity = "checking for hanging transactions",
+    .scope = TASK_SCOPE_EPOCH,
+    .bytes = sizeof(struct suspect),
+    .steps = {ask_next_coordinator, count_denial, abort_hanging},
+    .stop = stop_suspect,
+};
+
+/* Make the oldest open transaction the suspect. Return false if out of memory. */
+static bool watch_oldest(struct hosted_partition *hosted, struct txn_partition *txns)
 {
     const struct producers *producers = producers_of(hosted);
-    if (producers->txns.open_count == 0 || !is_leader(hosted) || hosted_is_unconfirmed(hosted)) {
+
+    if (txns->suspect && !is_oldest(txns->suspect)) {
+        task_cancel(&txns->suspect->task);
+    }
+    if (txns->suspect || producers->txns.open_count == 0 || !is_leader(hosted) ||
+        hosted_is_unconfirmed(hosted)) {
+        return true;
+    }
+    struct suspect *suspect = task_start(&suspect_task, hosted);
+    if (!suspect) {
         return false;
     }
-    struct txn_partition *txns = require_txns(hosted);
-    if (!txns) {
-        return true;
-    }
-    struct suspect *suspect = &txns->suspect;
-    int32_t epoch = replica_status(hosted->replica).epoch;
-    if (suspect->leader_epoch != epoch || suspect->first != producers->txns.oldest.raw) {
-        leader_call_cancel(suspect->call);
-        *suspect = (struct suspect){.leader_epoch = epoch,
-                                    .first = producers->txns.oldest.raw,
-                                    .producer_id = producers->rows[producers->txns.oldest_row].id,
-                                    .ask_ns = hosted->broker->now_ns + SUSPECT_MS * NS_PER_MS,
-                                    .coordinator = suspect->coordinator};
-    }
-    if (suspect->denial_count == TXN_PARTITIONS) {
-        abort_hanging(hosted, &producers->rows[producers->txns.oldest_row]);
-        return true;
-    }
-    if (!suspect->call && suspect->ask_ns <= hosted->broker->now_ns) {
-        start_list_call(hosted);
-    }
-    if (!suspect->call) {
-        hosted_wake_at(hosted, suspect->ask_ns);
-    }
-    return false;
+    suspect->first = producers->txns.oldest.raw;
+    suspect->producer_id = producers->rows[producers->txns.oldest_row].id;
+    suspect->ask_ns = hosted->broker->now_ns + SUSPECT_MS * NS_PER_MS;
+    txns->suspect = suspect;
+    return true;
 }
 
 /* -- The partition -- */
@@ -683,34 +705,11 @@ void producer_list_start(struct hosted_partition *hosted, struct op *op)
     complete(hosted, op, STATUS_OK);
 }
 
-bool txn_partition_poll(struct hosted_partition *hosted)
+bool txn_partition_poll(struct hosted_partition *hosted, struct txn_partition *txns)
 {
-    bool is_watching = watch_oldest(hosted);
-    const struct txn_partition *txns = hosted->txn_partition;
-    if (!txns) {
-        return is_watching;
-    }
-    respond_to_markers(hosted);
-    return is_watching || !list_is_empty(&txns->markers_to_append) ||
-           !list_is_empty(&txns->markers_to_commit);
-}
+    bool is_watching = watch_oldest(hosted, txns);
 
-void txn_partition_close(struct hosted_partition *hosted)
-{
-    struct txn_partition *txns = hosted->txn_partition;
-    ASSERT(hosted->is_closing);
-    if (!txns) {
-        return;
-    }
-    LIST_FOREACH (link, &txns->verifications) {
-        struct verification *verification = container_of(link, struct verification, link);
-        leader_call_cancel(verification->call);
-        verification_advance(verification);
-    }
-    fail_markers(hosted, &txns->markers_to_append, STATUS_NOT_LEADER);
-    fail_markers(hosted, &txns->markers_to_commit, STATUS_TIMEOUT);
-    leader_call_cancel(txns->suspect.call);
-    io_free(hosted->broker->io, txns->leases);
-    io_free(hosted->broker->io, txns);
-    hosted->txn_partition = NULL;
+    respond_to_markers(hosted, txns);
+    return !is_watching || !list_is_empty(&txns->markers_to_append) ||
+           !list_is_empty(&txns->markers_to_commit);
 }

@@ -17,6 +17,21 @@
 #include "node/hosted_partition.h"
 #include "node/service/partition_ops.h"
 
+/* The feature's state for a partition. Every replica has it. */
+struct txn_partition {
+    struct txn_host *coordinator; /* NULL unless this is a partition of `__transaction_state`. */
+    struct list verifications;    /* One for each producer whose writes wait. */
+    struct list markers_to_append;
+    struct list markers_to_commit;
+    struct suspect *suspect;  /* NULL unless the replica leads, and has an open transaction. */
+    int32_t next_coordinator; /* The coordinator to ask next about a suspect. */
+    uint64_t hash_seed;
+    struct txn_lease *leases;
+    uint32_t lease_count; /* At most STATE_TRANSACTIONS_MAX, including those that have ended. */
+};
+
+extern const struct feature txn_feature;
+
 typedef void txn_resume_fn(struct hosted_partition *hosted, struct op *op);
 
 /** Verify @write, a part of @op, with its coordinator if necessary. Then either fail @op or call
@@ -42,11 +57,11 @@ void txn_marker_start(struct hosted_partition *hosted, struct op *op);
 void producer_list_start(struct hosted_partition *hosted, struct op *op);
 
 /** Append the markers that are waiting, if the log takes them now. */
-void txn_append_markers(struct hosted_partition *hosted);
+void txn_append_markers(struct hosted_partition *hosted, struct txn_partition *txns);
 
 /** Respond to committed markers, and look for hanging transactions. Return whether @hosted must be
  * polled again. */
-bool txn_partition_poll(struct hosted_partition *hosted);
+bool txn_partition_poll(struct hosted_partition *hosted, struct txn_partition *txns);
 
-/** Fail the operations that wait here, because @hosted is closing. May be called repeatedly. */
-void txn_partition_close(struct hosted_partition *hosted);
+/** Fail the markers that wait here, because @hosted is closing. */
+void txn_fail_markers(struct hosted_partition *hosted, struct txn_partition *txns);

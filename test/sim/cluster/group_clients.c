@@ -361,12 +361,12 @@ void readers_store(struct readers *readers,
                                         .now_ms = partition_now_ms(hosted->partition)};
     struct offsets_batch batch;
     struct replica_response response;
-    CHECK_INT(offsets_commit(hosted->groups->offsets, &wanted,
+    CHECK_INT(offsets_commit(groups_of(hosted)->offsets, &wanted,
                              (struct bytes_mut){memory, sizeof memory}, &batch, NULL),
               PYR_OK);
     CHECK_INT(hosted_append(hosted, batch.batch, -1, &response, NULL), PYR_OK);
     cluster_sim_step_shard(readers->cluster, number, shard);
-    for (int round = 0; offsets_end(hosted->groups->offsets) < response.proposal.offset_end;
+    for (int round = 0; offsets_end(groups_of(hosted)->offsets) < response.proposal.offset_end;
          round++) {
         CHECK(round < 1000);
         cluster_sim_run(readers->cluster, 2 * MS);

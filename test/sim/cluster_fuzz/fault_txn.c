@@ -54,8 +54,9 @@ static void use_up_epochs(struct fuzz_txns *txns, uint32_t index)
     }
     int32_t number = view_leader(partition).node.value - 1;
     struct hosted_partition *hosted = txn_faults_replica(txns->fuzz, number, &partition->log);
-    struct txn_host *host = hosted ? (struct txn_host *)hosted->coordinator : NULL;
-    if (!host || host->host.epoch != replica_status(hosted->replica).epoch ||
+    struct txn_host *host = hosted ? txn_host_of(hosted) : NULL;
+    if (!host || !coordinator_host_is_serving(&host->host) ||
+        host->host.epoch != replica_status(hosted->replica).epoch ||
         !txn_table_is_current(&host->table) ||
         txn_table_pending_end(&host->table, bytes_of_text(target.id)) > 0) {
         return;

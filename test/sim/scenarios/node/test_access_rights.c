@@ -250,8 +250,8 @@ static bool matches_topic_for(const char *user)
         .kind = GROUP_KIND_CONSUMER,
         .request.given = {.rebalance_ms = 5000, .regex = bytes_of_text(".*")}};
     CHECK_INT(run_on_leader(user, find_coordinator(), &join.base.op), STATUS_OK);
-    const struct membership *group =
-        membership_find(&leader_replica(find_coordinator())->groups->memberships, join.base.group);
+    const struct membership *group = membership_find(
+        &groups_of(leader_replica(find_coordinator()))->memberships, join.base.group);
     return memmem(group->scan.data, group->scan.count, &world.topic, TOPIC_ID_BYTES) != NULL;
 }
 

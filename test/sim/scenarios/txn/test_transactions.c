@@ -601,7 +601,7 @@ static bool has_remainder(const char *id)
 {
     struct broker_shard *broker = cluster_sim_broker(fixture.cluster, 0, 0);
     const struct log_id *log = &txn_coordinator_of(service_metadata(broker), ask_text(id))->log;
-    const struct txn_host *txns = (const struct txn_host *)hosted_find(broker, log)->coordinator;
+    const struct txn_host *txns = txn_host_of(hosted_find(broker, log));
 
     return txn_table_next(&txns->table, &(struct txn_cursor){.order = TXN_ORDER_REMAINDERS});
 }

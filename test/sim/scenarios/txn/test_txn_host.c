@@ -99,7 +99,7 @@ static struct world *world_create(int count)
         index += partitioner_partition(id, TXN_PARTITIONS) == 0;
     }
     log = txn_coordinator_of(service_metadata(world->session.broker), ask_text(world->ids[0]))->log;
-    world->txns = (struct txn_host *)hosted_find(world->session.broker, &log)->coordinator;
+    world->txns = txn_host_of(hosted_find(world->session.broker, &log));
     (void)run_all(world, OP_TXN_INIT, count);
     (void)run_all(world, OP_TXN_ADD, count);
     return world;
@@ -208,7 +208,7 @@ TEST(txn_host, keeps_a_deadline_across_a_restart)
     cluster_sim_start(world->cluster, 0);
     cluster_sim_run(world->cluster, 4 * NS_PER_S);
     session_init(&world->session, cluster_sim_broker(world->cluster, 0, 0), "test");
-    world->txns = (struct txn_host *)hosted_find(world->session.broker, &log)->coordinator;
+    world->txns = txn_host_of(hosted_find(world->session.broker, &log));
     CHECK_INT(count_listed(world, true), 1);
     cluster_sim_run(world->cluster, 5 * NS_PER_S);
     CHECK_INT(count_listed(world, true), 0);

@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Measures the lag of the groups that a shard coordinates, a few at a time.
+ */
+#include <string.h>
+
+#include "group/host/coordinator.h"
+#include "node/service/metadata_view.h"
+
+/* One call measures the lag of about this many committed offsets. The next call continues. */
+enum { LAG_OFFSETS_PER_CALL = 2048 };
+
+/* Add a row for each topic in which the group @name has offsets. Return the number of offsets. */
+static uint32_t collect_group(const struct groups *groups,
+                              struct bytes name,
+                              struct stats_rows *rows)
+{
+    struct broker_shard *broker = groups->hosted->broker;
+    const struct metadata_view *view = service_metadata(broker);
+    const struct group_presence group = groups_presence(groups, name);
+    const struct view_topic *previous = NULL;
+    struct wire_group_offset offset = {.partition = -1};
+    struct stats_group *row = NULL;
+    uint32_t count = 0;
+
+    for (; offsets_next(groups->offsets, name, &offset); count++) {
+        const struct view_topic *topic = view_topic_by_id(view, &offset.topic);
+        const struct view_partition *partition = view_partition(topic, offset.partition);
+        if (!partition || offset.offset < 0) {
+            continue;
+        }
+        row = topic == previous ? row : stats_add_group(broker->io, rows);
+        if (row && topic != previous) {
+            memcpy(row->name, name.data, name.count);
+            row->name_bytes = (uint32_t)name.count;
+            string_copy(topic->name, row->topic, sizeof row->topic);
+            row->members = group.member_count;
+            row->type = group.kind;
+        }
+        previous = topic;
+        /* The committed offset may be newer than the high watermark that the leader reported. */
+        int64_t end = atomic_load_explicit(&partition->high_watermark, memory_order_relaxed);
+        end -= offset.finished;
+        uint64_t lag = end > offset.offset ? (uint64_t)(end - offset.offset) : 0;
+        rows->summary.group_lag += lag;
+        if (row) {
+            row->lag += lag;
+            row->lag_max = MAX(lag, row->lag_max);
+        }
+    }
+    return count;
+}
+
+bool groups_report_lag(struct list *all, struct stats_rows *rows)
+{
+    uint32_t count = 0;
+    LIST_FOREACH (link, all) {
+        struct groups *groups = container_of(link, struct groups, link);
+        struct bytes name = {groups->lag_cursor, groups->lag_cursor_bytes};
+        while (count < LAG_OFFSETS_PER_CALL && !groups->is_lag_measured &&
+               groups->host.state >= COORDINATOR_LOADING &&
+               offsets_group_next(groups->offsets, &name)) {
+            count += 1 + collect_group(groups, name, rows);
+        }
+        if (count >= LAG_OFFSETS_PER_CALL) {
+            memcpy(groups->lag_cursor, name.data, name.count);
+            groups->lag_cursor_bytes = name.count;
+            return false;
+        }
+        groups->is_lag_measured = true;
+    }
+    LIST_FOREACH (link, all) {
+        struct groups *groups = container_of(link, struct groups, link);
+        groups->is_lag_measured = false;
+        groups->lag_cursor_bytes = 0;
+    }
+    return true;
+}
