@@ -21,9 +21,16 @@ subdir('partition')
 subdir('kv')
 subdir('tier')
 subdir('metadata')
-subdir('group')
-subdir('txn')
 subdir('node')
+subdir('coordinator')
+feature_deps = [node_dep]
+foreach row : import('fs').read('features/features.def').split('\n')
+  if row.startswith('FEATURE(')
+    feature = row.split('(')[1].split(')')[0]
+    subdir(feature)
+    feature_deps += get_variable(feature + '_feature_dep')
+  endif
+endforeach
 subdir('features')
 subdir('protocol/native')
 subdir('protocol/kafka')
