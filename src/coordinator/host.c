@@ -182,11 +182,13 @@ static void process_queued(struct coordinator_host *host)
     struct broker_shard *broker = host->hosted->broker;
     struct op_queue queue = host->queued;
     bool is_ready = coordinator_host_is_serving(host);
+    int64_t committed = queue.first ? replica_status(host->hosted->replica).committed : 0;
     host->queued = (struct op_queue){0};
 
     while (queue.first) {
         struct op *op = queue_pop(&queue);
-        is_ready = is_ready && is_caught_up(host, op->since_ns); /* CRD-2 */
+        is_ready = is_ready && is_caught_up(host, op->since_ns);
+        ASSERT(!is_ready || host->kind->end(host) >= committed); /* CRD-2 */
         if (is_ready && host->kind->process(host, op)) {
             is_ready = !backlog_slice_is_over(broker);
         } else if (op->deadline_ns > broker->now_ns) {

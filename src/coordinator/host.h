@@ -80,8 +80,8 @@ struct coordinator_host {
     struct op_queue committing;
 };
 
-/** Make the zeroed @host a coordinator of @kind for @hosted. Fails with PYR_ERR_NO_MEMORY. The caller
- * must call coordinator_host_close even then. */
+/** Make the zeroed @host a coordinator of @kind for @hosted. Fails with PYR_ERR_NO_MEMORY. The
+ * caller must call coordinator_host_close even then. */
 MUST_CHECK enum pyr_err coordinator_host_open(struct coordinator_host *host,
                                               const struct coordinator_kind *kind,
                                               struct hosted_partition *hosted,
@@ -109,5 +109,6 @@ static inline bool coordinator_host_is_serving(const struct coordinator_host *ho
 /** Run pending work. Return whether @host must be polled again soon. */
 bool coordinator_host_poll(struct coordinator_host *host);
 
-/** Return the owner against whose share the requests of @session count (coordinator/owner_shares.h). */
+/** Return the owner against whose share the requests of @session count
+ * (coordinator/owner_shares.h). */
 uint32_t coordinator_owner_of(const struct session *session);

@@ -13,8 +13,12 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
-#include "group/group_limits.h"
+#include "base/limits.h"
+
+/* The memory for the state of one coordinator. */
+#define COORDINATOR_BYTES_MAX ((uint64_t)(64 * MIB))
 
 enum { GROUP_OWNERS_MAX = 1024 };
 
@@ -40,5 +44,5 @@ static inline bool group_shares_allow(const struct group_shares *shares,
 {
     uint64_t own = shares->owner_bytes[owner % GROUP_OWNERS_MAX] + added;
 
-    return shares->bytes + added + (own / 3) <= OFFSETS_BYTES_MAX;
+    return shares->bytes + added + (own / 3) <= COORDINATOR_BYTES_MAX;
 }

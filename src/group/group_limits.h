@@ -5,9 +5,10 @@
 #pragma once
 
 #include "base/limits.h"
+#include "coordinator/owner_shares.h"
 
 /* Memory for committed offsets per `__offsets` partition, at about 200 bytes each. */
-#define OFFSETS_BYTES_MAX ((uint64_t)(64 * MIB))
+#define OFFSETS_BYTES_MAX COORDINATOR_BYTES_MAX
 
 /* A transaction that has more pending offsets than this in one `__offsets` partition can add no
  * more, because its marker applies them all in one step. */

@@ -9,6 +9,7 @@
 #include "base/time_units.h"
 #include "coordinator/owner_shares.h"
 #include "group/coordinator.h"
+#include "group/group_limits.h"
 #include "kv/skiplist.h"
 
 struct group_member {

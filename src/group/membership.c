@@ -3,6 +3,7 @@
 
 #include "base/time_units.h"
 #include "coordinator/owner_shares.h"
+#include "group/group_limits.h"
 #include "group/group_record.h"
 #include "io/grow.h"
 

@@ -21,6 +21,7 @@
 #include "base/endian.h"
 #include "base/mutant.h"
 #include "coordinator/owner_shares.h"
+#include "group/group_limits.h"
 #include "group/group_record.h"
 #include "group/pending.h"
 #include "group/share_record.h"

@@ -6,6 +6,7 @@
 #include "base/mutant.h"
 #include "base/time_units.h"
 #include "coordinator/owner_shares.h"
+#include "group/group_limits.h"
 #include "group/membership.h"
 
 /* Return how many elements of the unsorted @owned are in @set. */

@@ -34,7 +34,8 @@ struct feature {
     void (*open_shard)(struct broker_shard *broker, void *state);
     /** Free what @state points to. All replicas are closed, and all tasks are freed. */
     void (*close_shard)(struct broker_shard *broker, void *state);
-    /** Add to the statistics in @rows. Return false to be called again before they are published. */
+    /** Add to the statistics in @rows. Return false to be called again before they are
+     * published. */
     bool (*report_shard)(struct broker_shard *broker, void *state, struct stats_rows *rows);
 
     /* -- Partitions -- */
@@ -47,7 +48,8 @@ struct feature {
     enum pyr_err (*configure)(struct hosted_partition *hosted,
                               const struct shard_msg *settings,
                               struct pyr_error *reterr);
-    /** Called after each event of the replica. Return whether to be called again soon without one. */
+    /** Called after each event of the replica. Return whether to be called again soon without
+     * one. */
     bool (*poll)(struct hosted_partition *hosted, void *state);
     /** Fail the operations that wait on the closing replica. May be called repeatedly. */
     void (*stop)(struct hosted_partition *hosted, void *state);
@@ -63,7 +65,8 @@ struct feature {
     /** Return true to take over @produce before it is queued. The feature then either completes it
      * or passes it to produce_enqueue. */
     bool (*admit_write)(struct hosted_partition *hosted, void *state, struct produce_op *produce);
-    /** Called between two queued writes, so that the feature's own appends need not wait for all. */
+    /** Called between two queued writes, so that the feature's own appends need not wait for
+     * all. */
     void (*between_writes)(struct hosted_partition *hosted, void *state);
 };
 

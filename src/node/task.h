@@ -45,7 +45,8 @@ enum task_result {
     TASK_WAIT,
     TASK_REPEAT, /* The attempt has succeeded. Start another one. */
     TASK_DONE,   /* End the task. */
-    TASK_FAILED, /* Retry later. Only task_fail and the functions that start requests return this. */
+    /* Retry later. Only task_fail and the functions that start requests return this. */
+    TASK_FAILED,
 };
 
 enum { TASK_STEPS_MAX = 10 };

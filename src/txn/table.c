@@ -36,7 +36,7 @@ enum {
 };
 
 /* Running out of space while applying the log is fatal, so this is far above the users' shares. */
-#define MAP_BYTES_MAX (4 * OFFSETS_BYTES_MAX)
+#define MAP_BYTES_MAX (4 * COORDINATOR_BYTES_MAX)
 
 ASSERT_STATIC(sizeof(struct wire_txn_partition) == LOG_ID_BYTES &&
                   _Alignof(struct wire_txn_partition) == 1,

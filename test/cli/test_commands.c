@@ -30,11 +30,10 @@
  * cli/data/produce_input.c, cli/common/interrupt.c, cli/data/consume.c,
  * cli/common/session.c, cli/data/consume_print.c, cli/data/group.c, load/target_cluster.c and
  * load/target_embedded.c; and with cluster/test_diagnostics.py cli/cluster/why.c,
- * admin/health/diagnosis.c, admin/health/nodes.c, admin/health/partitions.c, admin/rates.c, cli/cluster/check.c,
- * cli/cluster/add.c, cli/cluster/reassignments.c, cli/cluster/force_elect.c,
- * cli/cluster/transfer.c,
- * cli/cluster/rebalance.c, cli/cluster/remove.c, cli/cluster/top.c, cli/cluster/top_render.c and
- * cli/common/terminal.c and admin/describe.c; and with
+ * admin/health/diagnosis.c, admin/health/nodes.c, admin/health/partitions.c, admin/rates.c,
+ * cli/cluster/check.c, cli/cluster/add.c, cli/cluster/reassignments.c, cli/cluster/force_elect.c,
+ * cli/cluster/transfer.c, cli/cluster/rebalance.c, cli/cluster/remove.c, cli/cluster/top.c,
+ * cli/cluster/top_render.c and cli/common/terminal.c and admin/describe.c; and with
  * cluster/test_http_api.py protocol/http/api.c, protocol/http/body.c, protocol/http/records.c and
  * protocol/http/tables.c; and with cluster/test_http_auth.py protocol/http/login.c,
  * protocol/http/users.c and admin/http_auth.c. cluster/test_http_api.py also covers

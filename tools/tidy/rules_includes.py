@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Which module may include what: the project's modules, the system's headers, the libraries."""
 import re
+from pathlib import Path
 
 from .source import ENGINES, Problem, component_of
 
@@ -8,10 +9,12 @@ from .source import ENGINES, Problem, component_of
 _TO_3 = ["base", "record", "quorum", "wire", "config", "io", "stats", "trace", "wal", "segment",
          "replication", "profile", "assign"]
 _TO_4 = _TO_3 + ["partition"]
-_TO_5 = _TO_4 + ["kv", "tier"]
-_TO_6 = _TO_5 + ["security", "transport", "metadata", "group", "txn", "embed"]
-_TO_7 = _TO_6 + ["node"]
-_ADMIN = _TO_6 + ["client", "admin"]
+FEATURES = re.findall(r"^FEATURE\((\w+)\)", (Path(__file__).parents[2] / "src/features/features.def").read_text(), re.M)
+_TO_5 = _TO_4 + ["kv"]
+_TO_6 = _TO_5 + ["security", "transport", "metadata", "embed"]
+_HOST = _TO_5 + ["security", "metadata", "node", "coordinator"]
+_TO_7 = _TO_6 + ["node", "features", "tier", "table"] + FEATURES
+_ADMIN = _TO_6 + ["client", "admin", "tier"]
 MAY_INCLUDE = {
     "base": [],
     "record": ["base"],
@@ -31,13 +34,16 @@ MAY_INCLUDE = {
     "objstore": ["base", "io", "security", "transport"],
     "partition": _TO_3,
     "kv": _TO_4,
-    "tier": ["base", "record", "io"],
     "metadata": _TO_5 + ["security", "transport"],
-    "group": _TO_5 + ["transport", "metadata"],
-    "txn": _TO_5 + ["group"],
     # The pyr_kv_* functions pass the calls on a served table to client/table.
     "embed": _TO_5 + ["client"],
-    "node": _TO_5 + ["security", "metadata", "group", "txn"],
+    "node": _TO_5 + ["security", "metadata", "tier", "table"],
+    "tier": _HOST,
+    "table": _HOST,
+    "coordinator": _HOST,
+    # A feature may use those in earlier rows.
+    **{name: _HOST + ["tier"] + FEATURES[:index] for index, name in enumerate(FEATURES)},
+    "features": ["node"],
     # client/table merges scans in the key order that kv defines.
     "client": ["base", "record", "assign", "wire", "security", "transport", "io", "trace", "kv"],
     "admin": _TO_6 + ["client"],
@@ -78,11 +84,12 @@ HEADERS_OF_MODULE = {
     "stats": DRIVEN_HEADERS, "kv": DRIVEN_HEADERS, "metadata": DRIVEN_HEADERS, "node": DRIVEN_HEADERS,
     "protocol": DRIVEN_HEADERS | {"setjmp.h"},  # See decision 0031.
     "base": BASE_HEADERS,
+    **{name: DRIVEN_HEADERS for name in FEATURES + ["coordinator"]},
 }
 
 # The libraries and the modules that may know them. A key that ends in / stands for a directory.
 LIBRARY_MODULES = {
-    "xxhash.h": ["base"], "isa-l.h": ["base"], "isa-l/": ["base", "record"],
+    "pcre2.h": ["group"], "xxhash.h": ["base"], "isa-l.h": ["base"], "isa-l/": ["base", "record"],
     "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record", "profile", "cli"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
     "cjson/": ["admin", "admin/backup", "protocol/http", "cli", "load", "config", "security", "objstore"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
@@ -112,6 +119,18 @@ def include_table(tree):
                 continue
             yield Problem(source.path, line, "R1", f"{module} may not include '{name}', only "
                           f"{', '.join(sorted(allowed))}: move the call up or the type down")
+
+
+def feature_rules(tree):
+    """R1: only a feature's host/ directory knows the node, and it waits only in tasks."""
+    for source in tree.under(*(f"src/{name}" for name in FEATURES)):
+        for line, name, _ in source.includes():
+            if "/host/" not in source.path and re.match(r"node/|\w+/host\b", name):
+                yield Problem(source.path, line, "R1", f"'{name}' belongs to a running node: move "
+                              f"this code to src/{source.module()}/host/")
+        for match in re.finditer(r"\b(io_job_start|object_store_start|leader_call_\w+|hosted_read)\(|\bpending_reads\b", source.code):
+            yield Problem(source.path, source.line_of(match.start()), "R1",
+                          f"a feature does not use '{match[0]}': start the request from a task (node/task.h)")
 
 
 def partition_layer(path):
@@ -182,4 +201,4 @@ def spelling(tree):
                 yield Problem(source.path, 1, "R49", f"include \"{own}\" first")
 
 
-RULES = [include_table, partition_layers, library_modules, sans_io, spelling]
+RULES = [include_table, feature_rules, partition_layers, library_modules, sans_io, spelling]

@@ -40,7 +40,8 @@ struct op_handler {
     /* These are optional, and run on the shard of the client's connection. */
     /** Return the name of the ACL resource of @op, if that is not the topic of its partition. */
     struct bytes (*resource_name)(const struct op *op);
-    /** Check the permissions that @op needs, in place of op_check_acl for the @action of its row. */
+    /** Check the permissions that @op needs, in place of op_check_acl for the @action of its
+     * row. */
     enum status (*authorize)(const struct op *op,
                              struct acl_action action,
                              struct pyr_error *reterr);
@@ -148,8 +149,8 @@ bool op_is_still_allowed(struct op *op);
 /** Decide whether the session of @op may run it. This is the only place that does so. */
 MUST_CHECK enum status op_authorize(const struct op *op, struct pyr_error *reterr);
 
-/** Check that the session of @op may perform @action. If the client gave only the id of a topic that
- * it may not see, the refusal does not name that topic. */
+/** Check that the session of @op may perform @action. If the client gave only the id of a topic
+ * that it may not see, the refusal does not name that topic. */
 MUST_CHECK enum status op_check_acl(const struct op *op,
                                     struct acl_action action,
                                     struct pyr_error *reterr);

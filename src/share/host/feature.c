@@ -116,7 +116,8 @@ static void close_share_shard(struct broker_shard *broker, void *state)
     kv_map_clear(&shard->sessions.map);
 }
 
-/* A partition that stores groups needs the state at once. Any other gets it with its first group. */
+/* A partition that stores groups needs the state at once. Any other gets it with its first
+ * group. */
 static enum pyr_err open_shares(struct hosted_partition *hosted, struct pyr_error *reterr)
 {
     if (groups_of(hosted) && !feature_create_state(hosted, &share_feature, reterr)) {

@@ -154,7 +154,8 @@ void share_state_start(struct hosted_partition *hosted, struct op *op)
 
 /* -- Dead letters that no leader is writing -- */
 
-/* If the state in the current row has dead letters to write, make the partition's leader load it. */
+/* If the state in the current row has dead letters to write, make the partition's leader load
+ * it. */
 static void remind_leader(struct share_store *store, struct bytes group)
 {
     const struct log_id log = cluster_log_id(&store->row.topic, store->row.partition);

@@ -10,7 +10,7 @@
 
 #include "base/prng.h"
 #include "base/time_units.h"
-#include "coordinator/owner_shares.h"
+#include "group/group_limits.h"
 #include "group/membership.h"
 #include "group/topic_regex.h"
 #include "io/testing.h"

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests of the controller's side of reassignment and decommissioning. Covers
- * metadata/reassignment.c and metadata/decommission.c; test/sim/scenarios/node/test_reassign.c tests them
- * end to end.
+ * metadata/reassignment.c and metadata/decommission.c; test/sim/scenarios/node/test_reassign.c
+ * tests them end to end.
  */
 #include "lib/case.h"
 #include "metadata/decommission.h"

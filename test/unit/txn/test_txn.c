@@ -277,7 +277,7 @@ TEST(txn, one_user_cannot_take_all_memory)
                         .partition_count = WIRE_TXN_PARTITIONS_MAX};
 
     for (uint16_t count = 0; txn_table_has_space(&test->leader, &none, &large); count++) {
-        CHECK(test->leader.rows.bytes < OFFSETS_BYTES_MAX / 4 * 3);
+        CHECK(test->leader.rows.bytes < COORDINATOR_BYTES_MAX / 4 * 3);
         (void)snprintf(name, sizeof name, "%d", count);
         store(test, &large);
         commit_log(test);

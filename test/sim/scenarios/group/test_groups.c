@@ -5,9 +5,11 @@
  *
  * Covers group/host/coordinator.c, group/host/requests.c and node/applier.c, as seen by members
  * and tools.
+ * Also covers group/host/feature.c and group/host/lag.c.
  */
 #include <stdio.h>
 
+#include "group/group_limits.h"
 #include "lib/case.h"
 #include "node/internal.h"
 #include "node/service/metadata_view.h"

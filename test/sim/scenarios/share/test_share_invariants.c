@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The invariants of share groups, as Kafka's clients see them on a simulated cluster.
- * Covers share/host/leader.c, share/host/fetch.c, share/host/stored_state.c,
+ * Covers share/host/feature.c, share/host/leader.c, share/host/fetch.c, share/host/stored_state.c,
  * share/host/dead_letters.c and group/share_record.c.
  * Also covers share/host/sessions.c, protocol/kafka/share_fetch.c and
  * protocol/kafka/share_offsets.c, together with test/cluster/test_share_sessions.py.

@@ -2,6 +2,7 @@
 /*
  * Tests txn/host/coordinator.c, txn/host/completion.c and coordinator/host.c
  * through operations, on one node.
+ * Also covers txn/host/feature.c.
  */
 #include <stdio.h>
 #include <stdlib.h>
