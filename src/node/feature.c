@@ -17,6 +17,20 @@ static uint32_t feature_index(const struct broker_shard *broker, const struct fe
     return index;
 }
 
+void feature_set_node_state(struct broker_node *node, const struct feature *feature, void *state)
+{
+    for (uint32_t index = 0; index < node->features.count; index++) {
+        if (node->features.rows[index] == feature) {
+            node->feature_states[index] = state;
+        }
+    }
+}
+
+void *feature_node_state(const struct broker_shard *broker, const struct feature *feature)
+{
+    return broker->node->feature_states[feature_index(broker, feature)];
+}
+
 void *feature_shard_state(const struct broker_shard *broker, const struct feature *feature)
 {
     return broker->features[feature_index(broker, feature)];
@@ -111,14 +125,15 @@ enum pyr_err features_open(struct hosted_partition *hosted, struct pyr_error *re
 }
 
 enum pyr_err features_configure(struct hosted_partition *hosted,
-                                const struct shard_msg *settings,
+                                const struct cluster_topic *topic,
+                                int32_t number,
                                 struct pyr_error *reterr)
 {
     const struct feature_list list = hosted->broker->node->features;
 
     for (uint32_t index = 0; index < list.count; index++) {
         if (list.rows[index]->configure) {
-            TRY(list.rows[index]->configure(hosted, settings, reterr));
+            TRY(list.rows[index]->configure(hosted, topic, number, reterr));
         }
     }
     return PYR_OK;

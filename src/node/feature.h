@@ -7,9 +7,12 @@
  * with no feature at all. CONTRIBUTING.md has a recipe for adding one.
  *
  * The node keeps a feature's private state, one block for each shard and one for each partition for
- * which the feature asks. The hooks of a partition run only if it has that state, so a partition
- * does not pay for features that it does not use. Hooks run in the order of the rows, except that
- * closing goes backward. Every hook is optional. No hook blocks: a feature waits in tasks (task.h).
+ * which the feature asks. State that all shards share belongs to the server or the simulator, which
+ * passes it in with feature_set_node_state.
+ *
+ * The hooks of a partition run only if it has a block of the feature, so a partition does not pay
+ * for features that it does not use. Hooks run in the order of the rows, except that closing goes
+ * backward. Every hook is optional. No hook blocks: a feature waits in tasks (task.h).
  *
  * Threads: the shard's thread.
  */
@@ -17,8 +20,9 @@
 
 #include "node/service/op.h"
 
+struct broker_node;
+struct cluster_topic;
 struct produce_op;
-struct shard_msg;
 struct stats_rows;
 struct stats_summary;
 
@@ -44,9 +48,11 @@ struct feature {
     /** Called for every replica that opens. After a failure, the node retries the whole opening. */
     enum pyr_err (*open)(struct hosted_partition *hosted, struct pyr_error *reterr);
     /** Called for every replica after `open`, and whenever its topic's settings may have changed.
-     * After a failure, the node calls it again later. */
+     * The replica is partition @number of @topic, which is valid only during the call. After a
+     * failure, the node calls it again later. The metadata log has no topic, and gets no call. */
     enum pyr_err (*configure)(struct hosted_partition *hosted,
-                              const struct shard_msg *settings,
+                              const struct cluster_topic *topic,
+                              int32_t number,
                               struct pyr_error *reterr);
     /** Called after each event of the replica. Return whether to be called again soon without
      * one. */
@@ -76,7 +82,17 @@ struct feature_list {
     uint32_t count;
 };
 
+/* -- For the server and the simulator -- */
+
+/** Give @feature the @state that all shards of @node share, such as its settings or a memory pool.
+ * It must outlive the shards. This does nothing if @feature is not among node->features. */
+void feature_set_node_state(struct broker_node *node, const struct feature *feature, void *state);
+
 /* -- For features -- */
+
+/** Return the state of @feature, which must be among the node's features, for the whole node. The
+ * threads of all shards use it at the same time. */
+void *feature_node_state(const struct broker_shard *broker, const struct feature *feature);
 
 /** Return the state of @feature, which must be among the node's features, for @broker. */
 void *feature_shard_state(const struct broker_shard *broker, const struct feature *feature);
@@ -106,7 +122,8 @@ MUST_CHECK enum pyr_err features_open(struct hosted_partition *hosted, struct py
 
 /** Stop at the first failure. */
 MUST_CHECK enum pyr_err features_configure(struct hosted_partition *hosted,
-                                           const struct shard_msg *settings,
+                                           const struct cluster_topic *topic,
+                                           int32_t number,
                                            struct pyr_error *reterr);
 
 /** Return whether any feature must be polled again soon. */

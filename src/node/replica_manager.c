@@ -156,7 +156,8 @@ static enum pyr_err start_replica(struct broker_shard *broker,
     tier_configure(hosted, &msg->tier);
     replica_set_copy_rate(hosted->replica, msg->copy_bytes_per_s);
     hosted->is_closing = false;
-    TRY(features_configure(hosted, msg, reterr));
+    const struct start_replica_msg *start = (const struct start_replica_msg *)msg;
+    TRY(features_configure(hosted, &start->topic, start->number, reterr));
     TRY(table_configure(hosted, &msg->table, reterr));
     if (msg->is_current) {
         hosted->is_confirmed = true; /* NOD-7 */

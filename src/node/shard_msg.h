@@ -55,5 +55,13 @@ struct shard_msg {
     struct leader_report leader; /* For LEADER_CHANGED. */
 };
 
+/* A message of the kind SHARD_MSG_START_REPLICA. Only this kind pays for a copy of the topic, from
+ * which the features take their settings. */
+struct start_replica_msg {
+    struct shard_msg msg;
+    struct cluster_topic topic;
+    int32_t number; /* The partition's number in the topic. */
+};
+
 /** Pass a copy of @contents to shard 0, which may be this shard. Return false on failure. */
 bool shard_msg_send(struct broker_shard *broker, const struct shard_msg *contents);

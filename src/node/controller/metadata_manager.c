@@ -274,16 +274,21 @@ static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
         /* The partition is not assigned to this node, or only to a disk that it no longer has. */
         return NULL;
     }
-    struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
+    bool is_start = is_alive && !is_over;
+    size_t bytes = is_start ? sizeof(struct start_replica_msg) : sizeof(struct shard_msg);
+    struct shard_msg *msg = io_alloc(broker->io, bytes, _Alignof(struct start_replica_msg));
     if (!msg) {
         broker_log_failure(broker, "replica_failed", "out of memory opening '%s-%" PRId32 "'",
                            topic->name, partition->number);
         return NULL;
     }
-    msg->kind = is_alive && !is_over ? SHARD_MSG_START_REPLICA : SHARD_MSG_STOP_REPLICA;
+    msg->kind = is_start ? SHARD_MSG_START_REPLICA : SHARD_MSG_STOP_REPLICA;
     msg->log = partition->log;
     (void)snprintf(msg->name, sizeof msg->name, "%s-%" PRId32, topic->name, partition->number);
-    if (msg->kind == SHARD_MSG_START_REPLICA) {
+    if (is_start) {
+        struct start_replica_msg *start = (struct start_replica_msg *)msg;
+        start->topic = *topic;
+        start->number = partition->number;
         fill_start_msg(manager, topic, partition, holder, msg);
     }
     /* The assignment epoch increases each time the partition is reassigned. If the partition has
