@@ -20,5 +20,5 @@ admin_lib = static_library('admin',
 admin_dep = declare_dependency(link_with: admin_lib, include_directories: includes, dependencies: admin_deps)
 
 # What the engines in the subdirectories share. Each engine is a library of its own, which a node does not link.
-engine_dep = declare_dependency(dependencies: admin_dep, link_with: static_library('engine', 'txn_cut.c',
+engine_dep = declare_dependency(dependencies: admin_dep, link_with: static_library('engine', 'engine.c', 'txn_cut.c',
   implicit_include_directories: false, dependencies: admin_dep, kwargs: cold_module))

@@ -8,7 +8,7 @@
  * cli/cluster/bundle.c.
  *
  * cluster/test_backup.py covers cli/backup/backup.c, admin/backup/create.c, admin/backup/runs.c,
- * admin/backup/directory.c, admin/backup/restore.c and admin/backup/access.c.
+ * admin/backup/directory.c, admin/backup/restore.c, admin/backup/access.c and admin/engine.c.
  *
  * cluster/test_init.py covers cli/cluster/init.c, admin/setup/setup.c and security/certificate.c.
  *

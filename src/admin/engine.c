@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "admin/engine.h"
+
+#include "base/assert.h"
+#include "io/system.h"
+
+void reporter_notify(const struct reporter *reporter,
+                     enum notice_kind kind,
+                     const struct pyr_error *notice)
+{
+    ASSERT(notice->code != PYR_OK);
+
+    if (reporter->on_notice) {
+        reporter->on_notice(reporter->ctx, kind, notice);
+    }
+}
+
+void reporter_progress(const struct reporter *reporter, const void *progress)
+{
+    if (reporter->on_progress) {
+        reporter->on_progress(reporter->ctx, progress);
+    }
+}
+
+void reporter_result(const struct reporter *reporter, const void *result)
+{
+    if (reporter->on_result) {
+        reporter->on_result(reporter->ctx, result);
+    }
+}
+
+bool reporter_is_interrupted(const struct reporter *reporter)
+{
+    return reporter->is_interrupted && reporter->is_interrupted(reporter->ctx);
+}
+
+void engine_sleep(struct client *client, uint32_t pause_ms)
+{
+    ASSERT(pause_ms > 0);
+
+    kernel_sleep_watching(-1, -1, client_deadline_ns(client, pause_ms));
+}

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The interface between an engine (a subdirectory of src/admin) and the program that runs it.
+ *
+ * An engine takes a struct of options and a reporter. It parses no arguments, uses no terminal and
+ * handles no signals. Its header names the types of its progress and of its results.
+ *
+ * Threads: an engine may call its reporter from any of its threads, but never from two at once.
+ */
+#pragma once
+
+#include "client/client.h"
+
+/* A problem after which the engine continues. */
+enum notice_kind {
+    NOTICE_WARNING,
+    NOTICE_FAILURE, /* A part of the work has failed, although the engine may return PYR_OK. */
+    NOTICE_RETRY,   /* The engine is about to repeat the step that has failed. */
+};
+
+/* Each callback may be NULL. Its argument is valid only during the call. */
+struct reporter {
+    void *ctx;
+    void (*on_notice)(void *ctx, enum notice_kind kind, const struct pyr_error *notice);
+    /* Called often, so the receiver must limit how often it prints. */
+    void (*on_progress)(void *ctx, const void *progress);
+    void (*on_result)(void *ctx, const void *result);
+    /* Polled by work that has no natural end. It must not block. */
+    bool (*is_interrupted)(void *ctx);
+};
+
+/* The names or patterns that an option selects. */
+struct name_list {
+    const char *const *names;
+    size_t count;
+};
+
+/** Report the problem @notice, whose code must not be PYR_OK. */
+void reporter_notify(const struct reporter *reporter,
+                     enum notice_kind kind,
+                     const struct pyr_error *notice);
+
+/** Report how far the engine has come. */
+void reporter_progress(const struct reporter *reporter, const void *progress);
+
+/** Report a finished part of the work. */
+void reporter_result(const struct reporter *reporter, const void *result);
+
+/** Return whether the caller wants the engine to return. */
+bool reporter_is_interrupted(const struct reporter *reporter);
+
+/** Block the calling thread for @pause_ms, which must not be 0. */
+void engine_sleep(struct client *client, uint32_t pause_ms);
