@@ -2,6 +2,7 @@
 backup_deps = [engine_dep, objstore_dep]
 backup_dep = declare_dependency(dependencies: backup_deps, link_with: static_library('backup',
   'access.c',
+  'backup.c',
   'commits.c',
   'create.c',
   'cut.c',
