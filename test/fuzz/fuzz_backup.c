@@ -97,8 +97,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     struct bytes rest = {data, count};
     const struct bytes text = fuzz_take_until(&rest, '\0');
     cJSON *manifest = cJSON_ParseWithLength((const char *)text.data, text.count);
-    struct cli_session session = {.io = fake_cluster_reset()->io};
-    struct backup backup = {.session = &session, .store = fake_store_reset()};
+    struct backup backup = {.io = fake_cluster_reset()->io, .store = fake_store_reset()};
 
     if (cJSON_IsObject(manifest) && manifest->child &&
         manifest_number(manifest, "next_file") <= NEXT_FILE_MAX) {

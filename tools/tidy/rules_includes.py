@@ -48,7 +48,7 @@ MAY_INCLUDE = {
     "client": ["base", "record", "assign", "wire", "security", "transport", "io", "trace", "kv"],
     "admin": _TO_6 + ["client"],
     "admin/attach": _ADMIN + ["objstore"],
-    "admin/backup": _ADMIN + ["objstore", "cli"],
+    "admin/backup": _ADMIN + ["objstore"],
     "admin/inspect": _ADMIN + ["node", "cli"],
     "admin/migrate": _ADMIN + ["protocol", "admin/backup", "cli"],
     "admin/rebalance": _ADMIN,

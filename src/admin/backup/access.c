@@ -12,24 +12,20 @@
 #include "security/access.h"
 
 static void report_access(const struct backup *backup,
-                          const char *verb,
+                          enum backup_action action,
                           const struct wire_access_response *list)
 {
     uint64_t counts[ACCESS_ACL + 1] = {0};
     for (uint32_t index = 0; index < list->row_count; index++) {
         counts[list->rows[index].kind <= ACCESS_ACL ? list->rows[index].kind : 0]++;
     }
-    if (backup->session->is_json) {
-        struct json json = json_start(stdout);
-        json_put_uint(&json, "credentials", counts[ACCESS_CREDENTIAL]);
-        json_put_uint(&json, "quotas", counts[ACCESS_QUOTA]);
-        json_put_uint(&json, "acls", counts[ACCESS_ACL]);
-        json_finish(&json);
-    } else {
-        (void)printf(
-            "%s %s, %s and %s\n", verb, plural(counts[ACCESS_CREDENTIAL], "credential").text,
-            plural(counts[ACCESS_QUOTA], "quota").text, plural(counts[ACCESS_ACL], "ACL").text);
-    }
+    const struct backup_result result = {
+        .kind = BACKUP_RESULT_ACCESS,
+        .action = action,
+        .as.access = {.credential_count = counts[ACCESS_CREDENTIAL],
+                      .quota_count = counts[ACCESS_QUOTA],
+                      .acl_count = counts[ACCESS_ACL]}};
+    reporter_result(&backup->reporter, &result);
 }
 
 static enum pyr_err save_access(struct backup *backup,
@@ -54,7 +50,7 @@ static enum pyr_err save_access(struct backup *backup,
     }
     free(frame);
     TRY(err);
-    report_access(backup, "copied", list);
+    report_access(backup, BACKUP_COPIED, list);
     return PYR_OK;
 }
 
@@ -67,7 +63,7 @@ enum pyr_err backup_access_copy(struct backup *backup, struct pyr_error *reterr)
 {
     struct client_call call;
     enum pyr_err err = client_access_list(
-        backup->session->client, (struct wire_access_list){.with_secrets = true}, &call, reterr);
+        backup->client, (struct wire_access_list){.with_secrets = true}, &call, reterr);
     if (err == PYR_OK) {
         backup->is_superuser = true;
         err = save_access(backup, &call.response.as.access_response, reterr);
@@ -80,7 +76,7 @@ enum pyr_err backup_access_copy(struct backup *backup, struct pyr_error *reterr)
         backup_warn(backup, reterr, false);
         err = PYR_OK;
     }
-    client_call_release(backup->session->client, &call);
+    client_call_release(backup->client, &call);
     return err;
 }
 
@@ -104,14 +100,14 @@ enum pyr_err backup_access_load(struct backup *backup,
     if (err == PYR_OK && message.kind != WIRE_ACCESS_LIST_RESPONSE) {
         err = err_set(reterr, PYR_ERR_CORRUPT, "the file is not a list of users and ACLs");
     } else if (err == PYR_OK && restores) {
-        err = client_access_alter(backup->session->client, list->rows, list->row_count, reterr);
+        err = client_access_alter(backup->client, list->rows, list->row_count, reterr);
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "users, quotas and ACLs");
     } else if (reports) {
-        report_access(backup, restores ? "restored" : "verified", list);
+        report_access(backup, restores ? BACKUP_RESTORED : BACKUP_VERIFIED, list);
     }
     free(arena.data);
-    io_free(backup->session->io, data.data);
+    io_free(backup->io, data.data);
     return err;
 }

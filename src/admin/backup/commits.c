@@ -4,12 +4,12 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "admin/txn_cut.h"
+#include "client/consumer/fetcher.h"
 #include "wire/txn.h"
 
-enum { SCAN_BYTES_MAX = 4 << 20, SCAN_POLL_NS = 50000000 };
+enum { SCAN_BYTES_MAX = 4 << 20, SCAN_POLL_MS = 50 };
 
 /* A read of one partition that includes markers and open transactions. */
 struct marker_scan {
@@ -68,8 +68,7 @@ enum pyr_err commits_begin(struct commit_search *search, struct pyr_error *reter
         int64_t *ends = calloc((size_t)count + 1, sizeof *ends);
         ASSERT(ends);
         search->goals[topic->valueint] = ends;
-        enum pyr_err err =
-            read_partition_ends(backup->session->client, topic->string, count, ends, reterr);
+        enum pyr_err err = read_partition_ends(backup->client, topic->string, count, ends, reterr);
         TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err); /* The copy reports a deleted topic. */
     }
     return PYR_OK;
@@ -223,7 +222,7 @@ static enum pyr_err scan_fetch(struct marker_scan *scan, struct pyr_error *reter
         scan_skip_deleted(scan, response->offset_start);
         err = PYR_OK;
     }
-    client_call_release(backup->session->client, &call);
+    client_call_release(backup->client, &call);
     return err;
 }
 
@@ -240,21 +239,20 @@ static enum pyr_err scan_flush(struct marker_scan *scan, struct pyr_error *reter
 static enum pyr_err scan_run(struct marker_scan *scan, struct pyr_error *reterr)
 {
     struct backup *backup = scan->search->backup;
-    struct cli_session *session = backup->session;
-    uint64_t deadline_ns = client_deadline_ns(session->client, 0);
+    uint64_t deadline_ns = client_deadline_ns(backup->client, 0);
 
     while (scan->offset < scan->end) {
         int64_t before = scan->offset;
         TRY(scan_fetch(scan, reterr));
         TRY(scan->markers.count >= (size_t)backup->options.file_bytes ? scan_flush(scan, reterr)
                                                                       : PYR_OK);
-        deadline_ns = scan->offset > before ? client_deadline_ns(session->client, 0) : deadline_ns;
-        if (io_now_mono_ns(session->io) > deadline_ns) {
+        deadline_ns = scan->offset > before ? client_deadline_ns(backup->client, 0) : deadline_ns;
+        if (io_now_mono_ns(backup->io) > deadline_ns) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out fetching offset %" PRId64, before);
         }
     }
-    while (scan->open->child && io_now_mono_ns(session->io) < scan->search->deadline_ns) {
-        (void)nanosleep(&(struct timespec){.tv_nsec = SCAN_POLL_NS}, NULL);
+    while (scan->open->child && io_now_mono_ns(backup->io) < scan->search->deadline_ns) {
+        engine_sleep(backup->client, SCAN_POLL_MS);
         TRY(scan_fetch(scan, reterr));
     }
     if (scan->has_gaps) {
@@ -359,7 +357,7 @@ static enum pyr_err scan_topic_end(struct commit_search *search,
                                    cJSON *open,
                                    struct pyr_error *reterr)
 {
-    struct client *client = search->backup->session->client;
+    struct client *client = search->backup->client;
     const struct wire_topic *row =
         &search->cluster->topics[manifest_get(search->live, topic->string)->valueint];
     struct client_topic *handle = NULL;
@@ -433,7 +431,7 @@ static enum pyr_err find_cut(struct commit_search *search, cJSON *open, struct p
     const struct transaction_query query = {.count_max = SIZE_MAX, .allows_partial = true};
 
     /* The list only saves the wait for open transactions. */
-    if (transactions_read(backup->session->client, &query, &search->ids, reterr) != PYR_OK) {
+    if (transactions_read(backup->client, &query, &search->ids, reterr) != PYR_OK) {
         transactions_release(&search->ids);
         search->ids = (struct transaction_list){0};
     }

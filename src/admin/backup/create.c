@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog backup create`: reads each partition like a consumer that remembers its position.
+ * Creates or updates a backup. It reads each partition like a consumer that remembers its position.
  *
  * The manifest keeps the offset, leader epoch and compaction mark of the last fetch. The leader
  * thus tells the next run, as it tells any consumer, if the log no longer continues what was read.
@@ -15,7 +15,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "admin/backup/commits.h"
 #include "admin/backup/internal.h"
@@ -26,7 +25,7 @@
 
 enum {
     READ_BYTES_MAX = 4 << 20,
-    TXN_POLL_NS = 50000000,
+    TXN_POLL_MS = 50,
     PASSES_MAX = 5,            /* Each pass copies only what was written during the previous one. */
     SAVE_INTERVAL_FACTOR = 10, /* Spend at most a tenth of the time on saving the manifest. */
 };
@@ -48,10 +47,12 @@ struct topic_copy {
 
 struct creation {
     struct backup *backup;
-    cJSON *group_offsets; /* Maps each topic to the rows for its field "groups". */
-    cJSON *share_offsets; /* The same for "share_groups". */
-    cJSON *live;          /* Maps each topic of the cluster to its index in the metadata. */
-    cJSON *previous;      /* The manifest of the last complete run, or NULL. */
+    struct pyr_client *api;
+    struct client_call metadata; /* Holds the cluster's topics for the whole run. */
+    cJSON *group_offsets;        /* Maps each topic to the rows for its field "groups". */
+    cJSON *share_offsets;        /* The same for "share_groups". */
+    cJSON *live;                 /* Maps each topic of the cluster to its index in the metadata. */
+    cJSON *previous;             /* The manifest of the last complete run, or NULL. */
     struct commit_search search;
     uint64_t save_due_ns;
     uint64_t txn_deadline_ns; /* No partition waits for an open transaction after this time. */
@@ -115,11 +116,11 @@ static enum pyr_err copy_flush(struct creation *creation,
     manifest_set_number(copy->entry, "end", copy->fetch.offset);
     manifest_set_number(copy->entry, "epoch", copy->fetch.epoch);
     manifest_set_number(copy->entry, "cleaned_to", copy->fetch.cleaned_to);
-    uint64_t start_ns = io_now_mono_ns(backup->session->io);
+    uint64_t start_ns = io_now_mono_ns(backup->io);
     if (batches.count > 0 && start_ns >= creation->save_due_ns) {
         TRY(manifest_save(backup, BACKUP_PARTIAL, false, reterr));
         creation->save_due_ns =
-            start_ns + (SAVE_INTERVAL_FACTOR * (io_now_mono_ns(backup->session->io) - start_ns));
+            start_ns + (SAVE_INTERVAL_FACTOR * (io_now_mono_ns(backup->io) - start_ns));
     }
     return PYR_OK;
 }
@@ -210,7 +211,7 @@ static enum pyr_err copy_step(struct creation *creation,
     struct client_call call;
     (void)pthread_mutex_unlock(&backup->lock);
     enum pyr_err err = backup_fetch(backup, copy->partition, copy->fetch, &call, reterr);
-    struct log_id log = client_partition_log(backup->session->client, copy->partition);
+    struct log_id log = client_partition_log(backup->client, copy->partition);
     if (err == PYR_ERR_NOT_FOUND || !log_id_equal(&log, &copy->row->log)) {
         err = err_set(reterr, PYR_ERR_NOT_FOUND, "the topic was deleted during the backup");
     } else if (err == PYR_OK) {
@@ -221,7 +222,7 @@ static enum pyr_err copy_step(struct creation *creation,
         err = copy_out_of_range(backup, copy, &call.response.as.fetch_response, reterr);
     }
     backup->totals.bytes += call.response.payload.count; /* For the progress bar. */
-    client_call_release(backup->session->client, &call);
+    client_call_release(backup->client, &call);
     return err;
 }
 
@@ -241,12 +242,12 @@ static enum pyr_err copy_to_stable_offset(struct creation *creation,
                                           struct pyr_error *reterr)
 {
     struct backup *backup = creation->backup;
-    uint64_t deadline_ns = client_deadline_ns(backup->session->client, 0);
+    uint64_t deadline_ns = client_deadline_ns(backup->client, 0);
 
     copy->target = -1;
     while (copy->target < 0 || copy->fetch.offset < copy->target) {
         int64_t before = copy->fetch.offset;
-        if (io_now_mono_ns(backup->session->io) > deadline_ns) {
+        if (io_now_mono_ns(backup->io) > deadline_ns) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out fetching offset %" PRId64, before);
         }
         if (creation->error.code != PYR_OK) {
@@ -257,12 +258,10 @@ static enum pyr_err copy_to_stable_offset(struct creation *creation,
         if (copy->pending.count >= (size_t)backup->options.file_bytes) {
             TRY(copy_flush(creation, copy, reterr));
         }
-        deadline_ns = copy->fetch.offset > before ? client_deadline_ns(backup->session->client, 0)
-                                                  : deadline_ns;
-        backup_progress(backup,
-                        copy->fetch.offset > before || before >= copy->log_end ? "copying"
-                                                                               : "waiting for",
-                        copy->topic, 0);
+        deadline_ns =
+            copy->fetch.offset > before ? client_deadline_ns(backup->client, 0) : deadline_ns;
+        bool is_waiting = copy->fetch.offset == before && before < copy->log_end;
+        backup_advance(backup, is_waiting ? BACKUP_WAITING : BACKUP_COPYING, copy->topic, 0);
     }
     return PYR_OK;
 }
@@ -274,12 +273,14 @@ static enum pyr_err await_transactions(struct creation *creation,
                                        struct pyr_error *reterr)
 {
     struct backup *backup = creation->backup;
-    for (long pause_ns = 0; copy->fetch.offset < copy->goal &&
-                            io_now_mono_ns(backup->session->io) < creation->txn_deadline_ns;
-         pause_ns = TXN_POLL_NS) {
-        (void)pthread_mutex_unlock(&backup->lock);
-        (void)nanosleep(&(struct timespec){.tv_nsec = pause_ns}, NULL);
-        (void)pthread_mutex_lock(&backup->lock);
+    for (int attempt = 0;
+         copy->fetch.offset < copy->goal && io_now_mono_ns(backup->io) < creation->txn_deadline_ns;
+         attempt++) {
+        if (attempt > 0) {
+            (void)pthread_mutex_unlock(&backup->lock);
+            engine_sleep(backup->client, TXN_POLL_MS);
+            (void)pthread_mutex_lock(&backup->lock);
+        }
         TRY(copy_to_stable_offset(creation, copy, reterr));
     }
     if (copy->fetch.offset < copy->goal) {
@@ -309,7 +310,7 @@ static enum pyr_err copy_partition(struct creation *creation,
     TRY(copy_to_stable_offset(creation, copy, reterr));
     copy->goal = copy->goal >= 0 ? copy->goal : copy->log_end;
     TRY(await_transactions(creation, copy, reterr));
-    backup_progress(backup, "copying", copy->topic, 1);
+    backup_advance(backup, BACKUP_COPYING, copy->topic, 1);
     return copy_flush(creation, copy, reterr);
 }
 
@@ -337,7 +338,7 @@ static enum pyr_err topic_begin(struct backup *backup,
                                 struct topic_copy *topic,
                                 struct pyr_error *reterr)
 {
-    struct client *client = backup->session->client;
+    struct client *client = backup->client;
     cJSON *entry = manifest_get(manifest_get(backup->manifest, "topics"), topic->name);
 
     topic->entry = entry && !topic->replaces ? entry : topic_add(backup, topic->name, topic->row);
@@ -366,13 +367,13 @@ static enum pyr_err topic_copy_partition(struct creation *creation,
     cJSON *entry =
         number == 0 ? manifest_first(topic->entry, "partitions") : topic->last_started->next;
     topic->last_started = entry ? entry : partition_add(topic->entry, number);
-    struct copy copy = {
-        .topic = topic->name,
-        .row = &topic->row->partitions[number],
-        .partition = client_topic_partition(creation->backup->session->client, topic->open, number),
-        .entry = topic->last_started,
-        .goal = commits_goal(&creation->search, topic->row, number),
-        .is_compacted = topic->row->settings.cleanup_policy != PYR_CLEANUP_DELETE};
+    struct copy copy = {.topic = topic->name,
+                        .row = &topic->row->partitions[number],
+                        .partition =
+                            client_topic_partition(creation->backup->client, topic->open, number),
+                        .entry = topic->last_started,
+                        .goal = commits_goal(&creation->search, topic->row, number),
+                        .is_compacted = topic->row->settings.cleanup_policy != PYR_CLEANUP_DELETE};
     commits_prepare(copy.entry);
     enum pyr_err err = copy_partition(creation, &copy, reterr);
     if (err == PYR_OK) {
@@ -396,11 +397,11 @@ static void topic_complete(struct creation *creation, cJSON *topic, const struct
     manifest_set(topic, "settings", manifest_of_settings(&row->settings));
     manifest_set(topic, "configs", manifest_of_configs(row));
     manifest_set(topic, "is_tiered", cJSON_CreateBool(topic_is_tiered(row)));
-    manifest_set_number(topic, "time_ms", io_now_wall_ms(backup->session->io));
+    manifest_set_number(topic, "time_ms", io_now_wall_ms(backup->io));
     manifest_set_number(topic, "run", manifest_number(backup->manifest, "run"));
     ASSERT(creation->search.copied_count < creation->search.cluster->topic_count);
     creation->search.copied[creation->search.copied_count++] = topic;
-    backup_report(backup, "copied", topic);
+    backup_report(backup, BACKUP_COPIED, topic);
 }
 
 /* Complete @topic, whose partitions are done, or report why it is skipped or copied again. */
@@ -449,7 +450,7 @@ static void copy_next(struct creation *creation)
         }
     }
     if (++topic->done_count == topic->row->partition_count) {
-        client_topic_close(creation->backup->session->client, topic->open);
+        client_topic_close(creation->backup->client, topic->open);
     }
     for (topic = &creation->queue[creation->done_count];
          creation->done_count < creation->started_count &&
@@ -524,7 +525,7 @@ static void add_group_offsets(cJSON *by_topic, const char *name, const struct py
 /* Group offsets are read before the records, so that they do not point past the backup's end. */
 static enum pyr_err read_group_offsets(struct creation *creation, struct pyr_error *reterr)
 {
-    struct pyr_client *client = creation->backup->session->api;
+    struct pyr_client *client = creation->api;
     struct pyr_groups *groups = NULL;
 
     cJSON_Delete(creation->group_offsets);
@@ -592,7 +593,7 @@ static enum pyr_err copy_group_configs(struct backup *backup, struct pyr_error *
     struct wire_message message = {.kind = WIRE_GROUP_CONFIG_LIST};
     struct client_call call = {0};
     const struct wire_group_config_response *list = &call.response.as.group_config_response;
-    enum pyr_err err = client_run(backup->session->client, NULL, &message, &call, reterr);
+    enum pyr_err err = client_run(backup->client, NULL, &message, &call, reterr);
     cJSON *groups = manifest_set(backup->manifest, "group_configs", cJSON_CreateObject());
     cJSON *group = NULL;
 
@@ -611,7 +612,7 @@ static enum pyr_err copy_group_configs(struct backup *backup, struct pyr_error *
                        (const char *)row->value.data);
         manifest_set(group, name, cJSON_CreateString(value));
     }
-    client_call_release(backup->session->client, &call);
+    client_call_release(backup->client, &call);
     return err;
 }
 
@@ -734,7 +735,7 @@ static enum pyr_err manifest_complete(struct backup *backup,
     if (manifest_number(backup->manifest, "keep") > 0) {
         prune_topics(backup, topics, live);
     }
-    manifest_set_number(backup->manifest, "time_ms", io_now_wall_ms(backup->session->io));
+    manifest_set_number(backup->manifest, "time_ms", io_now_wall_ms(backup->io));
     TRY(manifest_commit(backup, reterr));
     return backup_remove_unused(backup, reterr);
 }
@@ -745,7 +746,7 @@ static enum pyr_err list_topics(struct backup *backup,
                                 cJSON *live,
                                 struct pyr_error *reterr)
 {
-    const struct args_list *names = &backup->options.topics;
+    const struct name_list *names = &backup->options.topics;
     for (uint32_t index = 0; index < cluster->topic_count; index++) {
         const struct wire_topic *row = &cluster->topics[index];
         char name[TOPIC_NAME_BYTES_MAX + 1];
@@ -757,9 +758,9 @@ static enum pyr_err list_topics(struct backup *backup,
         }
     }
     for (size_t index = 0; index < names->count; index++) {
-        if (!manifest_get(live, names->texts[index])) {
+        if (!manifest_get(live, names->names[index])) {
             return err_set(reterr, PYR_ERR_NOT_FOUND,
-                           "topic '%s' not found; see pyralog topic list", names->texts[index]);
+                           "topic '%s' not found; see pyralog topic list", names->names[index]);
         }
     }
     return PYR_OK;
@@ -778,11 +779,10 @@ static enum pyr_err copy_pass(struct creation *creation,
     *search = (struct commit_search){.backup = backup, .cluster = cluster, .live = creation->live};
     TRY(read_group_offsets(creation, reterr));
     TRY(commits_begin(search, reterr));
-    creation->txn_deadline_ns = io_now_mono_ns(backup->session->io) + wait_ns;
+    creation->txn_deadline_ns = io_now_mono_ns(backup->io) + wait_ns;
     TRY(copy_topics(creation, cluster, reterr));
     /* A pass that has already waited in vain does not wait again. */
-    search->deadline_ns =
-        search->offsets_may_be_ahead ? 0 : io_now_mono_ns(backup->session->io) + wait_ns;
+    search->deadline_ns = search->offsets_may_be_ahead ? 0 : io_now_mono_ns(backup->io) + wait_ns;
     return commits_end(search, reterr);
 }
 
@@ -821,9 +821,10 @@ static enum pyr_err copy_until_whole(struct creation *creation,
 static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *reterr)
 {
     struct backup *backup = creation->backup;
-    TRY(cli_get_metadata(backup->session, NULL, reterr));
-    const struct wire_metadata_response *cluster = backup->session->metadata;
+    const struct wire_metadata_response *cluster =
+        &creation->metadata.response.as.metadata_response;
 
+    TRY(view_get_metadata(backup->client, CLIENT_CONTROLLER, 0, NULL, &creation->metadata, reterr));
     TRY(list_topics(backup, cluster, creation->live, reterr));
     TRY(manifest_open(backup, cluster->cluster, &creation->previous, reterr));
     TRY(backup->options.may_repair ? backup_discard_damaged(backup, reterr) : PYR_OK);
@@ -867,20 +868,22 @@ static enum pyr_err check_format(const struct backup *backup, struct pyr_error *
     return err == PYR_ERR_VERSION ? err : PYR_OK;
 }
 
-enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
+enum pyr_err backup_create(struct backup *backup, struct pyr_client *api, struct pyr_error *reterr)
 {
-    struct io *io = backup->session->io;
+    struct io *io = backup->io;
     struct io_file *lock = NULL;
+    backup->client = api->client;
     if (!backup->is_s3) {
         TRY(check_format(backup, reterr));
         TRY(lock_directory(io, backup->store->url, &lock, reterr));
     }
-    struct creation creation = {.backup = backup, .live = cJSON_CreateObject()};
+    struct creation creation = {.backup = backup, .api = api, .live = cJSON_CreateObject()};
     ASSERT(creation.live);
     (void)pthread_mutex_lock(&backup->lock);
     enum pyr_err err = copy_cluster(&creation, reterr);
     (void)pthread_mutex_unlock(&backup->lock);
     commits_release(&creation.search);
+    client_call_release(backup->client, &creation.metadata);
     cJSON_Delete(creation.group_offsets);
     cJSON_Delete(creation.share_offsets);
     cJSON_Delete(creation.previous);

@@ -20,7 +20,7 @@ static enum pyr_err visit_batches(const struct backup *backup,
              batch_iter_try_next(&iter);) {
             visit(ctx, &iter);
         }
-        io_free(backup->session->io, data.data);
+        io_free(backup->io, data.data);
     }
     return PYR_OK;
 }
@@ -40,7 +40,7 @@ static void note_later_batch(void *ctx, const struct batch_iter *iter)
     const struct batch_header *header = &iter->header;
 
     if (header->record_count > 0 && batch_offset_end(header) > search->start) {
-        search->has_reached_time |= header->max_timestamp > search->cut->backup->until_ms;
+        search->has_reached_time |= header->max_timestamp > search->cut->backup->options.until_ms;
     }
     if (search->has_reached_time && header->producer_id >= 0) {
         producer_map_lower(search->offsets, header->producer_id, header->base_offset);
@@ -65,7 +65,7 @@ static enum pyr_err find_split_transactions(struct backup_cut *cut,
 {
     const struct backup *backup = cut->backup;
     const cJSON *commits = manifest_get(partition, "commits");
-    if (backup->until_ms == INT64_MAX || !manifest_first(commits, "files")) {
+    if (backup->options.until_ms == INT64_MAX || !manifest_first(commits, "files")) {
         return PYR_OK;
     }
     struct until_search search = {

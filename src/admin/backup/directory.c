@@ -30,7 +30,7 @@ static enum pyr_err file_read(const struct backup *backup,
 {
     /* A manifest may be replaced at any time, so one request must read all of it. */
     for (bytes++;; bytes *= 4) {
-        request->data = (struct bytes_mut){io_alloc(backup->session->io, bytes, 1), bytes};
+        request->data = (struct bytes_mut){io_alloc(backup->io, bytes, 1), bytes};
         if (!request->data.data) {
             return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", request->key);
         }
@@ -39,7 +39,7 @@ static enum pyr_err file_read(const struct backup *backup,
             *ret_data = (struct bytes_mut){request->data.data, request->count};
             return PYR_OK;
         }
-        io_free(backup->session->io, request->data.data);
+        io_free(backup->io, request->data.data);
         TRY(err);
     }
 }
@@ -178,7 +178,7 @@ static enum pyr_err manifest_download(const struct backup *backup,
         bool is_intact = memcmp(line, data.data, CHECKSUM_LINE_BYTES) == 0;
         manifest = is_intact ? cJSON_ParseWithLength((const char *)data.data, data.count) : NULL;
     }
-    io_free(backup->session->io, data.data);
+    io_free(backup->io, data.data);
     int64_t format = manifest_number(manifest, "format");
     if (!manifest || (format == BACKUP_FORMAT && !has_valid_structure(manifest))) {
         cJSON_Delete(manifest);
@@ -251,7 +251,7 @@ enum pyr_err manifest_save(const struct backup *backup,
         bytes_equal((struct bytes){found.data, found.count}, bytes_of_text(text))) {
         err = PYR_OK;
     }
-    io_free(backup->session->io, found.data);
+    io_free(backup->io, found.data);
     free(text);
     return err;
 }
@@ -336,7 +336,7 @@ static enum pyr_err batches_download(const struct backup *backup,
                       backup->store->url, request.key);
     }
     if (err != PYR_OK) {
-        io_free(backup->session->io, data.data);
+        io_free(backup->io, data.data);
         return err;
     }
     *ret_batches = data;
@@ -365,7 +365,7 @@ static uint64_t count_files(const cJSON *topic)
     return count;
 }
 
-/* Print each damaged file of commit markers of @partition, and return their number. */
+/* Warn of each damaged file of commit markers of @partition, and return their number. */
 static uint64_t verify_commits(struct backup *backup, const cJSON *topic, const cJSON *partition)
 {
     uint64_t damaged_count = 0;
@@ -380,12 +380,12 @@ static uint64_t verify_commits(struct backup *backup, const cJSON *topic, const 
             backup_warn(backup, &error, false);
             damaged_count++;
         }
-        io_free(backup->session->io, data.data);
+        io_free(backup->io, data.data);
     }
     return damaged_count;
 }
 
-/* Print each damaged file of @partition, and return their number. */
+/* Warn of each damaged file of @partition, and return their number. */
 static uint64_t verify_partition(struct backup *backup, const cJSON *topic, const cJSON *partition)
 {
     uint64_t damaged_count = 0;
@@ -406,13 +406,13 @@ static uint64_t verify_partition(struct backup *backup, const cJSON *topic, cons
             err_wrap(&error, "'%s/%s' is damaged", backup->store->url,
                      backup_request(OBJECT_GET, BACKUP_DATA, manifest_number(file, "number")).key);
         }
-        io_free(backup->session->io, data.data);
+        io_free(backup->io, data.data);
         if (err != PYR_OK) {
             err_wrap(&error, "%s-%" PRId64, topic->string, manifest_number(partition, "partition"));
             backup_warn(backup, &error, false);
             damaged_count++;
         }
-        backup_progress(backup, "verifying", topic->string, 1);
+        backup_advance(backup, BACKUP_VERIFYING, topic->string, 1);
     }
     return damaged_count;
 }
@@ -424,7 +424,7 @@ static enum pyr_err read_files_of(const struct backup *backup,
     for (const cJSON *file = manifest_first(owner, "files"); file; file = file->next) {
         struct bytes_mut data = {0};
         TRY(backup_file_read(backup, file, &data, reterr));
-        io_free(backup->session->io, data.data);
+        io_free(backup->io, data.data);
     }
     return PYR_OK;
 }
@@ -457,24 +457,24 @@ enum pyr_err backup_discard_damaged(struct backup *backup, struct pyr_error *ret
     return PYR_OK;
 }
 
-/* Load the manifest of the selected run. The first run to verify must have every --topic. */
-static enum pyr_err load_complete(struct backup *backup, struct pyr_error *reterr)
-{
-    const struct args_list *names = &backup->options.topics;
-    TRY(manifest_load_run(backup, backup->options.run, &backup->manifest, reterr));
-    for (size_t index = 0; !backup->is_verified && index < names->count; index++) {
-        if (!manifest_get(manifest_get(backup->manifest, "topics"), names->texts[index])) {
-            return err_set(reterr, PYR_ERR_NOT_FOUND, "the backup has no topic '%s'",
-                           names->texts[index]);
-        }
-    }
-    return PYR_OK;
-}
-
 enum pyr_err backup_verify(struct backup *backup, bool reports, struct pyr_error *reterr)
 {
+    const struct name_list *names = &backup->options.topics;
+    ASSERT(!backup->manifest);
+
+    TRY(manifest_load_run(backup, backup->options.run, &backup->manifest, reterr));
+    for (size_t index = 0; index < names->count; index++) {
+        if (!manifest_get(manifest_get(backup->manifest, "topics"), names->names[index])) {
+            return err_set(reterr, PYR_ERR_NOT_FOUND, "the backup has no topic '%s'",
+                           names->names[index]);
+        }
+    }
+    return backup_verify_files(backup, reports, reterr);
+}
+
+enum pyr_err backup_verify_files(struct backup *backup, bool reports, struct pyr_error *reterr)
+{
     uint64_t damaged_count = 0;
-    TRY(load_complete(backup, reterr));
     const cJSON *first = manifest_first(backup->manifest, "topics");
     for (const cJSON *topic = first; topic; topic = topic->next) {
         backup->progress_total +=
@@ -491,7 +491,7 @@ enum pyr_err backup_verify(struct backup *backup, bool reports, struct pyr_error
             damaged_count += verify_commits(backup, topic, partition);
         }
         if (reports && damaged_count == before) {
-            backup_report(backup, "verified", topic);
+            backup_report(backup, BACKUP_VERIFIED, topic);
         }
         backup->totals = (struct backup_totals){0};
     }

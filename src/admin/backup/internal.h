@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A backup in a directory or an S3 bucket, and the state that the `pyralog backup` commands share.
+ * The files of a backup, and the state that the parts of the backup engine share.
  *
  *      runs/N.json        a complete run: topics, settings, group offsets and data files
  *      manifest.json      a copy of the last complete run
@@ -23,80 +23,52 @@
 #pragma once
 
 #include <cjson/cJSON.h>
+#include <pthread.h>
 
-#include "cli/common/session.h"
-#include "objstore/objstore.h"
+#include "admin/backup/backup.h"
+#include "record/batch.h"
 
 #define BACKUP_MANIFEST "manifest.json"
 #define BACKUP_PARTIAL  "manifest.partial"
 
-enum { BACKUP_FORMAT = 1, BACKUP_THREADS_MAX = 64 };
+enum { BACKUP_FORMAT = 1 };
 
-struct backup_options {
-    struct args_list topics; /* Empty for all topics. */
-    int64_t file_bytes;
-    struct object_store_options store;
-    int64_t thread_count;
-    int64_t txn_wait_ns;
-    int64_t keep_count; /* 0: as in the previous run. */
-    int64_t run;        /* 0: the last one. */
-    const char *new_name;
-    int64_t replicas; /* 0: as in the backup, but at most the number of nodes. */
-    const char *until;
-    bool may_replace;
-    bool may_repair;
-    bool may_resume;
-    bool keeps_attached;
-    bool includes_deleted;
-};
-
-struct backup_totals {
-    uint64_t records;
-    uint64_t bytes;
-};
-
-/* One run of a backup command. */
 struct backup {
     struct backup_options options;
-    struct cli_session *session; /* `verify` has no client. */
+    struct reporter reporter;
+    struct io *io;
+    struct client *client; /* NULL while listing or verifying. */
     struct object_store *store;
     bool is_s3;
     bool is_superuser; /* Set by backup_access_copy. ACLs may hide topics from other users. */
     pthread_mutex_t lock;
     cJSON *manifest;
-    int64_t until_ms;
-    bool has_original;       /* With --as: the cluster also has the topic under its old name. */
-    const bool *is_verified; /* For each data file below `file_count`: skip its verification. */
+    bool has_original; /* With --as: the cluster also has the topic under its old name. */
+    /* For each data file below `file_count`: a newer run has it too, and has been verified. */
+    const bool *is_verified;
     uint64_t file_count;
 
     struct backup_totals totals; /* Processed since the last backup_report. */
     uint64_t progress_done;      /* The work done so far, in any unit. */
     uint64_t progress_total;
-    uint64_t progress_due_ns;
 };
 
-/* -- Commands -- */
+/* -- Verifying and fetching -- */
 
-/** Copy to the directory whatever it lacks of the cluster's topics and group offsets. */
-MUST_CHECK enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr);
-
-/** Load the manifest, and check every data file of the selected topics. Prints each damaged file,
- * and then returns PYR_ERR_CORRUPT. If @reports, also prints a line for each intact topic. */
+/** Load the manifest of the run that the options select, and verify it with backup_verify_files.
+ * PYR_ERR_NOT_FOUND: the run lacks a topic that the options name. */
 MUST_CHECK enum pyr_err backup_verify(struct backup *backup,
                                       bool reports,
                                       struct pyr_error *reterr);
 
-/** Verify the run that --run selects, or else every run. */
-MUST_CHECK enum pyr_err backup_verify_runs(struct backup *backup, struct pyr_error *reterr);
+/** Check every data file of the selected topics in the manifest. Warns of each damaged file, and
+ * then returns PYR_ERR_CORRUPT. If @reports, also reports each intact topic. */
+MUST_CHECK enum pyr_err backup_verify_files(struct backup *backup,
+                                            bool reports,
+                                            struct pyr_error *reterr);
 
 /** Remove each selected topic that has a damaged or missing file from the manifest. */
 MUST_CHECK enum pyr_err backup_discard_damaged(struct backup *backup, struct pyr_error *reterr);
-
-/** Print the runs that the backup keeps. */
-MUST_CHECK enum pyr_err backup_list(struct backup *backup, struct pyr_error *reterr);
-
-/** Verify the backup, and then restore the selected topics into the cluster. */
-MUST_CHECK enum pyr_err backup_restore(struct backup *backup, struct pyr_error *reterr);
 
 /** Fetch from the leader of @partition without waiting, with the offset, epoch, size and
  * `cleaned_to` of @fetch. The caller must release @ret_call, even after an error. */
@@ -118,34 +90,36 @@ struct client_request backup_append_request(struct client *client,
  * none. */
 const cJSON *backup_access_file(const struct backup *backup);
 
-/** Copy the users, quotas and ACLs from the cluster. If the caller is not a superuser, only print a
- * warning. */
+/** Copy the users, quotas and ACLs from the cluster. If the caller is not a superuser, only warn. */
 MUST_CHECK enum pyr_err backup_access_copy(struct backup *backup, struct pyr_error *reterr);
 
 /** Read and check the users, quotas and ACLs, unless --topic is given. If @restores, also store
- * them in the cluster. If @reports, print how many there are. */
+ * them in the cluster. If @reports, report how many there are. */
 MUST_CHECK enum pyr_err backup_access_load(struct backup *backup,
                                            bool restores,
                                            bool reports,
                                            struct pyr_error *reterr);
 
-/* -- Output -- */
+/* -- Selecting and reporting -- */
 
-/** Return whether the command line selects the topic @name. */
+/** Return whether the options select the topic @name. */
 bool backup_is_selected(const struct backup *backup, const char *name);
 
 /** Return whether a restore includes the manifest's entry @topic, which may be NULL. A topic that
  * was deleted from the backed-up cluster is restored only on request. */
 bool backup_is_wanted(const struct backup *backup, const cJSON *topic);
 
-/** Add @done to the progress, and show it with @verb and @topic if stderr is a terminal. */
-void backup_progress(struct backup *backup, const char *verb, const char *topic, uint64_t done);
+/** Add @done to the progress, and report it. */
+void backup_advance(struct backup *backup,
+                    enum backup_activity activity,
+                    const char *topic,
+                    uint64_t done);
 
-/** Print how many records and bytes of @topic were processed, and reset these counts. */
-void backup_report(struct backup *backup, const char *verb, const cJSON *topic);
+/** Report how many records and bytes of @topic were processed, and reset these counts. */
+void backup_report(struct backup *backup, enum backup_action action, const cJSON *topic);
 
-/** Print @error. If @is_failure, the command continues, but fails in the end. */
-void backup_warn(struct backup *backup, const struct pyr_error *error, bool is_failure);
+/** Report @error. If @is_failure, the operation continues, but counts as failed. */
+void backup_warn(const struct backup *backup, const struct pyr_error *error, bool is_failure);
 
 /* -- The manifest -- */
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog backup restore`: appends the batches of a backup at their original offsets.
+ * Restores a backup, by appending its batches at their original offsets.
  *
  * A topic is created as a plain log that deletes nothing, and gets its real settings, which may
  * make it a table, once it has all its records. Empty batches fill the offsets that have no batch
@@ -13,14 +13,16 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "admin/backup/cut.h"
 #include "admin/backup/internal.h"
+#include "admin/format.h"
 #include "client/admin/groups.h"
 #include "client/admin/topics.h"
+#include "client/consumer/fetcher.h"
 #include "io/io.h"
 #include "metadata/group_config.h"
+#include "metadata/topics.h"
 #include "record/validate.h"
 
 enum {
@@ -29,7 +31,7 @@ enum {
     CONFIGS_MAX = 2 * TOPIC_CONFIG_COUNT, /* A newer version may have more settings. */
     RESTORE_BATCHES_MAX = 128,
     WINDOW_BYTES_MAX = 4 << 20,
-    RETRY_PAUSE_NS = 20000000,
+    RETRY_PAUSE_MS = 20,
 };
 
 /* Appends the batches of one partition, a window at a time. */
@@ -78,7 +80,7 @@ static enum pyr_err compare_batch(struct writer *writer,
          !bytes_equal(batch_records(data, &found), batch_records(batch, &own)))) {
         err = fail_foreign(batch_offset_end(&own), reterr);
     }
-    client_call_release(writer->backup->session->client, &call);
+    client_call_release(writer->backup->client, &call);
     return err == PYR_ERR_OUT_OF_RANGE ? PYR_OK : err;
 }
 
@@ -106,7 +108,7 @@ static enum pyr_err send_restored_batches(struct writer *writer,
                                           uint32_t *first,
                                           struct pyr_error *reterr)
 {
-    struct client *client = writer->backup->session->client;
+    struct client *client = writer->backup->client;
     struct client_stream stream = {0};
     uint32_t count = writer->count - *first;
     enum pyr_err err = PYR_OK;
@@ -136,8 +138,8 @@ static enum pyr_err window_skip_committed(struct writer *writer,
 {
     int64_t end = 0;
     uint32_t before = *first;
-    TRY(client_find_offset(writer->backup->session->client, writer->partition, CLIENT_POSITION_END,
-                           0, &end, reterr));
+    TRY(client_find_offset(writer->backup->client, writer->partition, CLIENT_POSITION_END, 0, &end,
+                           reterr));
     while (*first < writer->count && batch_header_of(writer->batches[*first]).base_offset < end) {
         ++*first;
     }
@@ -150,8 +152,8 @@ static enum pyr_err window_skip_committed(struct writer *writer,
 /* Append the batches of the window. Retry until there has been no progress for --timeout. */
 static enum pyr_err window_flush(struct writer *writer, struct pyr_error *reterr)
 {
-    struct cli_session *session = writer->backup->session;
-    uint64_t deadline_ns = client_deadline_ns(session->client, 0);
+    struct backup *backup = writer->backup;
+    uint64_t deadline_ns = client_deadline_ns(backup->client, 0);
     enum pyr_err err = PYR_OK;
 
     for (uint32_t first = 0; first < writer->count && err == PYR_OK;) {
@@ -160,11 +162,11 @@ static enum pyr_err window_flush(struct writer *writer, struct pyr_error *reterr
         bool may_retry = err == PYR_ERR_CONDITION || err == PYR_ERR_TIMEOUT ||
                          err == PYR_ERR_BUSY || err == PYR_ERR_NOT_LEADER ||
                          err == PYR_ERR_DISK_FULL; /* Uploads of a tiered topic free space. */
-        if (may_retry && (first > before || io_now_mono_ns(session->io) < deadline_ns)) {
-            (void)nanosleep(&(struct timespec){.tv_nsec = RETRY_PAUSE_NS}, NULL);
+        if (may_retry && (first > before || io_now_mono_ns(backup->io) < deadline_ns)) {
+            engine_sleep(backup->client, RETRY_PAUSE_MS);
             err = window_skip_committed(writer, &first, reterr);
         }
-        deadline_ns = first > before ? client_deadline_ns(session->client, 0) : deadline_ns;
+        deadline_ns = first > before ? client_deadline_ns(backup->client, 0) : deadline_ns;
     }
     writer->count = 0;
     writer->bytes = 0;
@@ -222,7 +224,7 @@ static enum pyr_err restore_batches(struct writer *writer,
         if (header.record_count == 0 || batch_offset_end(&header) <= writer->start) {
             continue;
         }
-        writer->has_reached_time = header.max_timestamp > writer->backup->until_ms;
+        writer->has_reached_time = header.max_timestamp > writer->backup->options.until_ms;
         writer->cut->has_reached_time |= writer->has_reached_time;
         if (!writer->has_reached_time && !cut_excludes(writer->cut, &header)) {
             /* The new cluster issues the same producer IDs to other producers. */
@@ -243,7 +245,7 @@ static enum pyr_err restore_file(struct writer *writer, const cJSON *file, struc
     struct bytes_mut data = {0};
     TRY(backup_file_read(writer->backup, file, &data, reterr));
     enum pyr_err err = restore_batches(writer, data, reterr);
-    io_free(writer->backup->session->io, data.data);
+    io_free(writer->backup->io, data.data);
     return err;
 }
 
@@ -254,7 +256,7 @@ static enum pyr_err restore_partition(struct writer *writer,
                                       struct pyr_error *reterr)
 {
     struct backup *backup = writer->backup;
-    struct client *client = backup->session->client;
+    struct client *client = backup->client;
     int64_t start = 0;
 
     writer->start =
@@ -267,7 +269,7 @@ static enum pyr_err restore_partition(struct writer *writer,
         if (!writer->has_reached_time) {
             TRY(restore_file(writer, file, reterr));
         }
-        backup_progress(backup, "restoring", topic, 1);
+        backup_advance(backup, BACKUP_RESTORING, topic, 1);
     }
     int64_t end = writer->has_reached_time ? writer->start : manifest_number(partition, "end");
     TRY(writer_skip_to(writer, end, reterr));
@@ -326,7 +328,7 @@ static void restore_groups(struct backup *backup,
                                manifest_number(row->next, "partition") == (int64_t)number + 1)) {
             continue;
         }
-        if (client_group_reset(backup->session->client, group, &run, &error) != PYR_OK) {
+        if (client_group_reset(backup->client, group, &run, &error) != PYR_OK) {
             warn_about_group(backup, topic->string, &error);
         }
         run.count = 0;
@@ -370,7 +372,7 @@ static enum pyr_err create_plain(struct backup *backup,
                                                .partition_count = partition_count,
                                                .fields = &plain,
                                                .may_exist = backup->options.may_resume};
-    return client_topic_create(backup->session->client, &change, reterr);
+    return client_topic_create(backup->client, &change, reterr);
 }
 
 /* Convert the settings from @item on into @changes, and return their number. */
@@ -424,7 +426,7 @@ static enum pyr_err restore_tiering(struct backup *backup,
         client_topic_set(&change, keys[index], cJSON_GetStringValue(value));
     }
     if (cJSON_IsTrue(manifest_get(topic, "is_tiered"))) {
-        enum pyr_err err = client_topic_alter(backup->session->client, &change, reterr);
+        enum pyr_err err = client_topic_alter(backup->client, &change, reterr);
         if (err != PYR_ERR_INVALID) {
             return err;
         }
@@ -443,7 +445,7 @@ static enum pyr_err restore_attached(struct backup *backup,
                                      struct client_topic *open,
                                      struct pyr_error *reterr)
 {
-    struct client *client = backup->session->client;
+    struct client *client = backup->client;
     cJSON *entry = manifest_first(topic, "partitions");
     for (uint32_t number = 0; entry; number++, entry = entry->next) {
         struct client_partition *partition = client_topic_partition(client, open, number);
@@ -463,7 +465,7 @@ static enum pyr_err restore_attached(struct backup *backup,
     }
     restore_groups(backup, topic, open, false);
     restore_groups(backup, topic, open, true);
-    backup_report(backup, "restored the group offsets and", topic);
+    backup_report(backup, BACKUP_RESTORED_OFFSETS, topic);
     return PYR_OK;
 }
 
@@ -474,7 +476,7 @@ static enum pyr_err fill_topic(struct writer *writer,
                                const struct wire_settings *settings,
                                struct pyr_error *reterr)
 {
-    struct client *client = writer->backup->session->client;
+    struct client *client = writer->backup->client;
     uint32_t count = (uint32_t)cJSON_GetArraySize(manifest_get(topic, "partitions"));
     cJSON *partition = manifest_first(topic, "partitions");
 
@@ -508,8 +510,7 @@ static enum pyr_err fill_topic(struct writer *writer,
         restore_groups(writer->backup, topic, open, true);
     }
     backup_report(writer->backup,
-                  writer->backup->options.may_resume ? "restored the remaining" : "restored",
-                  topic);
+                  writer->backup->options.may_resume ? BACKUP_RESUMED : BACKUP_RESTORED, topic);
     return PYR_OK;
 }
 
@@ -525,40 +526,30 @@ static enum pyr_err restore_topic(struct backup *backup,
 
     bool is_attached = cJSON_IsTrue(manifest_get(topic, "is_attached"));
     TRY(is_attached ? PYR_OK : create_plain(backup, topic->string, count, &settings, reterr));
-    TRY(client_topic_open(backup->session->client, topic->string, 0, &open, reterr));
+    TRY(client_topic_open(backup->client, topic->string, 0, &open, reterr));
     struct writer *writer = calloc(1, sizeof *writer);
     ASSERT(writer);
     writer->backup = backup;
     writer->cut = cut;
     enum pyr_err err = fill_topic(writer, topic, open, &settings, reterr);
     free(writer);
-    client_topic_close(backup->session->client, open);
+    client_topic_close(backup->client, open);
     return err;
 }
 
-/* Check that no topic to restore exists, unless an option allows it, and count the nodes. */
-static enum pyr_err check_cluster(struct backup *backup,
-                                  const char *old_name,
-                                  uint32_t *ret_node_count,
-                                  struct pyr_error *reterr)
+/* Check that no topic to restore exists in @cluster, unless an option allows it. @old_name is the
+ * backup's name of a renamed topic, or NULL. */
+static enum pyr_err check_topics(struct backup *backup,
+                                 const struct wire_metadata_response *cluster,
+                                 const char *old_name,
+                                 struct pyr_error *reterr)
 {
-    /* Another node may still list a topic that was deleted a moment ago. */
-    struct client_call *call = &backup->session->call;
-    *call = (struct client_call){.target = CLIENT_CONTROLLER,
-                                 .needs_controller = true,
-                                 .is_idempotent = true};
-    struct wire_message request = {.kind = WIRE_METADATA};
-    const struct wire_metadata_response *cluster = &call->response.as.metadata_response;
-    TRY(client_call_list(backup->session->client, call, &request, reterr));
-
-    for (uint32_t index = 0; index < cluster->node_count; index++) {
-        *ret_node_count += !cluster->nodes[index].is_leaving;
-    }
     for (uint32_t index = 0; index < cluster->topic_count; index++) {
         char name[TOPIC_NAME_BYTES_MAX + 1];
         struct bytes text = cluster->topics[index].name;
         (void)snprintf(name, sizeof name, "%.*s", (int)text.count, (const char *)text.data);
-        backup->has_original |= strcmp(name, old_name) == 0 && !backup_is_selected(backup, name);
+        backup->has_original |=
+            old_name && strcmp(name, old_name) == 0 && !backup_is_selected(backup, name);
         cJSON *topic = manifest_get(manifest_get(backup->manifest, "topics"), name);
         if (!backup_is_wanted(backup, topic)) {
             continue;
@@ -575,6 +566,30 @@ static enum pyr_err check_cluster(struct backup *backup,
         }
     }
     return PYR_OK;
+}
+
+/* Call check_topics, and count the nodes. */
+static enum pyr_err check_cluster(struct backup *backup,
+                                  const char *old_name,
+                                  uint32_t *ret_node_count,
+                                  struct pyr_error *reterr)
+{
+    /* Another node may still list a topic that was deleted a moment ago. */
+    struct client_call call = {.target = CLIENT_CONTROLLER,
+                               .needs_controller = true,
+                               .is_idempotent = true};
+    struct wire_message request = {.kind = WIRE_METADATA};
+    const struct wire_metadata_response *cluster = &call.response.as.metadata_response;
+
+    enum pyr_err err = client_call_list(backup->client, &call, &request, reterr);
+    if (err == PYR_OK) {
+        for (uint32_t index = 0; index < cluster->node_count; index++) {
+            *ret_node_count += !cluster->nodes[index].is_leaving;
+        }
+        err = check_topics(backup, cluster, old_name, reterr);
+    }
+    client_call_release(backup->client, &call);
+    return err;
 }
 
 /* The backup does not say who chose the dead-letter settings of @group. They must not get the
@@ -601,14 +616,14 @@ static enum pyr_err restore_group_config(struct client *client,
 /* Settings belong to a whole group, so a restore of selected topics leaves them alone. */
 static void restore_group_configs(struct backup *backup)
 {
-    const struct client_login login = client_login_of(backup->session->client);
+    const struct client_login login = client_login_of(backup->client);
     bool may_have_acls = login.user || login.token || backup_access_file(backup);
 
     for (const cJSON *group = manifest_first(backup->manifest, "group_configs");
          group && group->string && backup->options.topics.count == 0; group = group->next) {
         const char *topic = manifest_text(group, GROUP_CONFIG_DEAD_LETTER_TOPIC);
         struct pyr_error error;
-        if (restore_group_config(backup->session->client, group, &error) != PYR_OK) {
+        if (restore_group_config(backup->client, group, &error) != PYR_OK) {
             err_wrap(&error, "cannot restore the settings of group '%s'", group->string);
             backup_warn(backup, &error, true);
         } else if (may_have_acls && topic[0]) {
@@ -639,17 +654,18 @@ static enum pyr_err restore_topics(struct backup *backup,
     return PYR_OK;
 }
 
-enum pyr_err backup_restore(struct backup *backup, struct pyr_error *reterr)
+enum pyr_err backup_restore(struct backup *backup, struct client *client, struct pyr_error *reterr)
 {
     uint32_t node_count = 0;
-    const char *old_name = backup->options.new_name ? backup->options.topics.texts[0] : "";
+    const char *old_name = backup->options.new_name ? backup->options.topics.names[0] : NULL;
 
+    backup->client = client;
     TRY(backup_verify(backup, false, reterr));
     if (backup->options.new_name) {
         cJSON *topics = manifest_get(backup->manifest, "topics");
         manifest_set(topics, backup->options.new_name,
                      cJSON_DetachItemFromObjectCaseSensitive(topics, old_name));
-        backup->options.topics.texts[0] = backup->options.new_name;
+        backup->options.topics.names = &backup->options.new_name;
     }
     TRY(check_cluster(backup, old_name, &node_count, reterr));
     backup->progress_done = 0;

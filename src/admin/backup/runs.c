@@ -8,7 +8,6 @@
 
 #include "admin/backup/internal.h"
 #include "admin/format.h"
-#include "admin/listing.h"
 
 static const char *const directories[] = {[BACKUP_DATA] = "data/", [BACKUP_RUN] = "runs/"};
 
@@ -95,7 +94,7 @@ enum pyr_err manifest_load_run(const struct backup *backup,
         cJSON_Delete(copy);
         if (err == PYR_ERR_CORRUPT && run > 0) {
             err_wrap(reterr, "warning: using the manifest of run %" PRId64 " in runs/", run);
-            (void)args_fail(backup->session->command, reterr);
+            backup_warn(backup, reterr, false);
         } else if (err != PYR_ERR_NOT_FOUND) {
             TRY(err);
         }
@@ -235,10 +234,13 @@ enum pyr_err backup_verify_runs(struct backup *backup, struct pyr_error *reterr)
                  (int64_t)backup->file_count);
         cJSON_Delete(backup->manifest);
         backup->manifest = NULL;
-        backup->options.run = runs.values[--runs.count];
-        result = backup_verify(backup, false, reterr);
+        int64_t run = runs.values[--runs.count];
+        result = manifest_load_run(backup, run, &backup->manifest, reterr);
+        if (result == PYR_OK) {
+            result = backup_verify_files(backup, false, reterr);
+        }
         if (result != PYR_OK) {
-            err_wrap(reterr, "run %" PRId64, backup->options.run);
+            err_wrap(reterr, "run %" PRId64, run);
             backup_warn(backup, reterr, true);
         }
     }
@@ -249,29 +251,24 @@ enum pyr_err backup_verify_runs(struct backup *backup, struct pyr_error *reterr)
 
 enum pyr_err backup_list(struct backup *backup, struct pyr_error *reterr)
 {
-    static const struct listing_column columns[] = {
-        {"run", "RUN", 6, CELL_NUMBER},
-        {"time_ms", "COMPLETED", 25, CELL_NUMBER},
-        {"topics", "TOPICS", 7, CELL_COUNT},
-        {0},
-    };
     struct numbers runs = {0};
     enum pyr_err err = list_files(backup, BACKUP_RUN, &runs, reterr);
-    const struct listing listing =
-        listing_begin(stdout, cli_json(backup->session), "runs", columns);
     for (size_t index = 0; err == PYR_OK && index < runs.count; index++) {
         cJSON *manifest = NULL;
         if (manifest_load_run(backup, runs.values[index], &manifest, reterr) != PYR_OK) {
             backup_warn(backup, reterr, true);
         } else {
-            int64_t time_ms = manifest_number(manifest, "time_ms");
-            LISTING_ROW(&listing, {.number = runs.values[index]},
-                        {.number = time_ms, .text = time_ms > 0 ? format_time(time_ms).text : "-"},
-                        {.number = cJSON_GetArraySize(manifest_get(manifest, "topics"))});
+            const struct backup_result result = {
+                .kind = BACKUP_RESULT_RUN,
+                .action = BACKUP_LISTED,
+                .as.run = {.number = runs.values[index],
+                           .time_ms = manifest_number(manifest, "time_ms"),
+                           .topic_count =
+                               (uint32_t)cJSON_GetArraySize(manifest_get(manifest, "topics"))}};
+            reporter_result(&backup->reporter, &result);
         }
         cJSON_Delete(manifest);
     }
-    listing_end(&listing);
     free(runs.values);
     return err;
 }

@@ -1,8 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <string.h>
 
-#include "admin/backup/internal.h"
+/*
+ * `pyralog backup create`, `list`, `verify` and `restore`, built on admin/backup/backup.h.
+ */
+#include <string.h>
+
+#include "admin/backup/backup.h"
 #include "admin/format.h"
+#include "admin/listing.h"
 #include "base/json.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
@@ -13,17 +19,48 @@
 
 enum { BACKUP_PROGRESS_MS = 200, BACKUP_BAR_COLUMNS = 20 };
 
-void backup_progress(struct backup *backup, const char *verb, const char *topic, uint64_t done)
+struct backup_arguments {
+    struct backup_options options;
+    struct args_list topics;
+    const char *until;
+};
+
+struct backup_printer {
+    struct cli_session *session;
+    struct listing runs; /* Of `backup list`. */
+    uint64_t progress_due_ns;
+};
+
+static const char *const activity_verbs[] = {
+    [BACKUP_COPYING] = "copying",
+    [BACKUP_WAITING] = "waiting for",
+    [BACKUP_VERIFYING] = "verifying",
+    [BACKUP_RESTORING] = "restoring",
+};
+
+static const char *const action_verbs[] = {
+    [BACKUP_COPIED] = "copied",
+    [BACKUP_VERIFIED] = "verified",
+    [BACKUP_RESTORED] = "restored",
+    [BACKUP_RESUMED] = "restored the remaining",
+    [BACKUP_RESTORED_OFFSETS] = "restored the group offsets and",
+    [BACKUP_LISTED] = "listed",
+};
+
+/* -- Printing -- */
+
+static void print_backup_progress(void *ctx, const void *report)
 {
-    uint64_t now_ns = io_now_mono_ns(backup->session->io);
-    backup->progress_done += done;
-    if (now_ns >= backup->progress_due_ns && terminal_can_redraw(stderr)) {
-        backup->progress_due_ns = now_ns + (BACKUP_PROGRESS_MS * NS_PER_MS);
-        (void)fprintf(stderr, "\r%s %.32s: %s [%-*s]\x1b[K", verb, topic,
-                      format_bytes(backup->totals.bytes).text, BACKUP_BAR_COLUMNS,
-                      format_bar((double)backup->progress_done, (double)backup->progress_total,
-                                 BACKUP_BAR_COLUMNS)
-                          .text);
+    struct backup_printer *printer = ctx;
+    const struct backup_progress *progress = report;
+    uint64_t now_ns = io_now_mono_ns(printer->session->io);
+
+    if (now_ns >= printer->progress_due_ns && terminal_can_redraw(stderr)) {
+        printer->progress_due_ns = now_ns + (BACKUP_PROGRESS_MS * NS_PER_MS);
+        (void)fprintf(
+            stderr, "\r%s %.32s: %s [%-*s]\x1b[K", activity_verbs[progress->activity],
+            progress->topic, format_bytes(progress->bytes).text, BACKUP_BAR_COLUMNS,
+            format_bar((double)progress->done, (double)progress->total, BACKUP_BAR_COLUMNS).text);
     }
 }
 
@@ -32,100 +69,182 @@ static void progress_clear(void)
     (void)fputs(terminal_can_redraw(stderr) ? "\r\x1b[K" : "", stderr);
 }
 
-void backup_report(struct backup *backup, const char *verb, const cJSON *topic)
+static void print_backup_topic(const struct backup_topic_result *topic,
+                               const char *verb,
+                               bool is_json)
 {
-    int partitions = cJSON_GetArraySize(manifest_get(topic, "partitions"));
     progress_clear();
-    if (backup->session->is_json) {
+    if (is_json) {
         struct json json = json_start(stdout);
-        json_put_text(&json, "topic", topic->string);
-        json_put_int(&json, "partitions", partitions);
-        json_put_uint(&json, "records", backup->totals.records);
-        json_put_uint(&json, "bytes", backup->totals.bytes);
-        json_put_int(&json, "time_ms", manifest_number(topic, "time_ms"));
+        json_put_text(&json, "topic", topic->name);
+        json_put_uint(&json, "partitions", topic->partition_count);
+        json_put_uint(&json, "records", topic->totals.records);
+        json_put_uint(&json, "bytes", topic->totals.bytes);
+        json_put_int(&json, "time_ms", topic->time_ms);
         json_finish(&json);
     } else {
-        (void)printf("%s: %s %s (%s) in %s\n", topic->string, verb,
-                     plural(backup->totals.records, "record").text,
-                     format_bytes(backup->totals.bytes).text,
-                     plural((uint64_t)partitions, "partition").text);
+        (void)printf("%s: %s %s (%s) in %s\n", topic->name, verb,
+                     plural(topic->totals.records, "record").text,
+                     format_bytes(topic->totals.bytes).text,
+                     plural(topic->partition_count, "partition").text);
     }
     (void)fflush(stdout);
-    backup->totals = (struct backup_totals){0};
 }
 
-void backup_warn(struct backup *backup, const struct pyr_error *error, bool is_failure)
+static void print_backup_access(const struct backup_access_result *access,
+                                const char *verb,
+                                bool is_json)
 {
+    if (is_json) {
+        struct json json = json_start(stdout);
+        json_put_uint(&json, "credentials", access->credential_count);
+        json_put_uint(&json, "quotas", access->quota_count);
+        json_put_uint(&json, "acls", access->acl_count);
+        json_finish(&json);
+    } else {
+        (void)printf(
+            "%s %s, %s and %s\n", verb, plural(access->credential_count, "credential").text,
+            plural(access->quota_count, "quota").text, plural(access->acl_count, "ACL").text);
+    }
+}
+
+static void print_backup_run(const struct listing *listing, const struct backup_run_result *run)
+{
+    LISTING_ROW(
+        listing, {.number = run->number},
+        {.number = run->time_ms, .text = run->time_ms > 0 ? format_time(run->time_ms).text : "-"},
+        {.number = run->topic_count});
+}
+
+static void print_backup_result(void *ctx, const void *report)
+{
+    const struct backup_printer *printer = ctx;
+    const struct backup_result *result = report;
+    const char *verb = action_verbs[result->action];
+
+    switch (result->kind) {
+    case BACKUP_RESULT_TOPIC:
+        print_backup_topic(&result->as.topic, verb, printer->session->is_json);
+        break;
+    case BACKUP_RESULT_ACCESS:
+        print_backup_access(&result->as.access, verb, printer->session->is_json);
+        break;
+    case BACKUP_RESULT_RUN:
+        print_backup_run(&printer->runs, &result->as.run);
+        break;
+    }
+}
+
+static void print_backup_notice(void *ctx, enum notice_kind kind, const struct pyr_error *notice)
+{
+    const struct backup_printer *printer = ctx;
+
     progress_clear();
-    int status = args_fail(backup->session->command, error);
-    backup->session->status = is_failure ? status : backup->session->status;
+    int status = args_fail(printer->session->command, notice);
+    if (kind == NOTICE_FAILURE) {
+        printer->session->status = status;
+    }
 }
 
-static enum pyr_err check_options(struct backup *backup, struct pyr_error *reterr)
+/* -- The commands -- */
+
+/* Check @arguments, and complete their `options`. */
+static enum pyr_err complete_backup_options(struct backup_arguments *arguments,
+                                            const char *url,
+                                            struct pyr_error *reterr)
 {
-    const char *until = backup->options.until;
-    const char *url = backup->options.store.url;
-    if (backup->options.new_name && backup->options.topics.count != 1) {
+    struct backup_options *options = &arguments->options;
+
+    options->store.url = url;
+    options->topics = (struct name_list){arguments->topics.texts, arguments->topics.count};
+    options->until_ms = INT64_MAX;
+    if (options->new_name && options->topics.count != 1) {
         return err_set(reterr, PYR_ERR_INVALID, "--as needs exactly one --topic");
     }
-    if (backup->options.new_name) {
-        TRY_WRAP(cluster_topic_name_check(backup->options.new_name, reterr), reterr, "--as");
+    if (options->new_name) {
+        TRY_WRAP(cluster_topic_name_check(options->new_name, reterr), reterr, "--as");
     }
     if (strlen(url) > DIR_PATH_BYTES_MAX || url[0] == '\0') {
         return err_set(reterr, PYR_ERR_INVALID, "the directory's path must have 1 to %d bytes",
                        DIR_PATH_BYTES_MAX);
     }
-    if (until && !consume_parse_time(until, &backup->until_ms)) {
+    if (arguments->until && !consume_parse_time(arguments->until, &options->until_ms)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--until: invalid time '%s'; use a time such as 2026-12-22T17:00:00Z",
-                       until);
+                       arguments->until);
     }
     return PYR_OK;
 }
 
-static enum pyr_err run_on_store(struct backup *backup, struct pyr_error *reterr)
+static enum pyr_err list_runs(struct backup *backup,
+                              struct backup_printer *printer,
+                              struct pyr_error *reterr)
 {
-    const struct args_command *command = backup->session->command;
-    TRY(object_store_open(backup->session->io, &backup->options.store, &backup->store, reterr));
-    backup->is_s3 = strncmp(backup->options.store.url, "s3://", strlen("s3://")) == 0;
-    enum pyr_err err = command == &backup_create_command   ? backup_create(backup, reterr)
-                       : command == &backup_list_command   ? backup_list(backup, reterr)
-                       : command == &backup_verify_command ? backup_verify_runs(backup, reterr)
-                                                           : backup_restore(backup, reterr);
-    object_store_close(backup->store);
+    static const struct listing_column columns[] = {
+        {"run", "RUN", 6, CELL_NUMBER},
+        {"time_ms", "COMPLETED", 25, CELL_NUMBER},
+        {"topics", "TOPICS", 7, CELL_COUNT},
+        {0},
+    };
+
+    printer->runs = listing_begin(stdout, cli_json(printer->session), "runs", columns);
+    enum pyr_err err = backup_list(backup, reterr);
+    listing_end(&printer->runs);
+    return err;
+}
+
+static enum pyr_err run_on_store(struct cli_session *session,
+                                 const struct backup_options *options,
+                                 struct pyr_error *reterr)
+{
+    struct backup_printer printer = {.session = session};
+    const struct reporter reporter = {.ctx = &printer,
+                                      .on_notice = print_backup_notice,
+                                      .on_progress = print_backup_progress,
+                                      .on_result = print_backup_result};
+    struct backup *backup = NULL;
+    enum pyr_err err;
+
+    TRY(backup_open(session->io, options, reporter, &backup, reterr));
+    if (session->command == &backup_create_command) {
+        err = backup_create(backup, session->api, reterr);
+    } else if (session->command == &backup_list_command) {
+        err = list_runs(backup, &printer, reterr);
+    } else if (session->command == &backup_verify_command) {
+        err = backup_verify_runs(backup, reterr);
+    } else {
+        err = backup_restore(backup, session->client, reterr);
+    }
+    backup_close(backup);
+    progress_clear();
     return err;
 }
 
 static enum pyr_err backup_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
+    const struct io_options io_options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
+    struct backup_arguments *arguments = session->options;
     bool is_offline =
         session->command == &backup_verify_command || session->command == &backup_list_command;
-    struct backup backup = {.options = *(struct backup_options *)session->options,
-                            .session = session,
-                            .lock = PTHREAD_MUTEX_INITIALIZER,
-                            .until_ms = INT64_MAX};
-    backup.options.store.url = session->args.operands[0];
-    TRY(check_options(&backup, reterr));
-    TRY(is_offline ? io_create(&options, &session->io, reterr) : cli_connect(session, reterr));
-    enum pyr_err err = run_on_store(&backup, reterr);
+
+    TRY(complete_backup_options(arguments, session->args.operands[0], reterr));
+    TRY(is_offline ? io_create(&io_options, &session->io, reterr) : cli_connect(session, reterr));
+    enum pyr_err err = run_on_store(session, &arguments->options, reterr);
     if (is_offline) {
         io_destroy(session->io);
     }
-    cJSON_Delete(backup.manifest);
-    progress_clear();
     return err;
 }
 
-#define FIELD(name) .field = offsetof(struct backup_options, name)
+#define FIELD(name) .field = offsetof(struct backup_arguments, name)
 #define JSON_HELP   "print a JSON object for each topic"
 /* clang-format off */
 #define STORE_ROWS \
-    {"endpoint", "URL", NULL, "address of the S3 service", ARGS_TEXT, FIELD(store.endpoint)}, \
-    {"region", "NAME", NULL, "region of the bucket", ARGS_TEXT, FIELD(store.region)}
+    {"endpoint", "URL", NULL, "address of the S3 service", ARGS_TEXT, FIELD(options.store.endpoint)}, \
+    {"region", "NAME", NULL, "region of the bucket", ARGS_TEXT, FIELD(options.store.region)}
 #define RUN_ROW(help) \
     {"run", "N", NULL, help "; see pyralog backup list", \
-     ARGS_NUMBER, FIELD(run), .range = {1, INT32_MAX}}
+     ARGS_NUMBER, FIELD(options.run), .range = {1, INT32_MAX}}
 /* clang-format on */
 
 static const struct args_option create_table[] = {
@@ -134,19 +253,19 @@ static const struct args_option create_table[] = {
     {"replace", NULL, NULL,
      "if a topic no longer continues its copy in the backup, for example because it was recreated, "
      "discard that copy and make a new one",
-     ARGS_FLAG, FIELD(may_replace)},
+     ARGS_FLAG, FIELD(options.may_replace)},
     {"repair", NULL, NULL, "reread the backup, and replace each damaged copy of a topic", ARGS_FLAG,
-     FIELD(may_repair)},
+     FIELD(options.may_repair)},
     {"file-size", "SIZE", "32MiB", "start a new data file at this size", ARGS_BYTES,
-     FIELD(file_bytes), .range = {1024, INT64_C(1) << 30}},
+     FIELD(options.file_bytes), .range = {1024, INT64_C(1) << 30}},
     {"parallel", "N", "4", "copy this many partitions at once; each buffers one data file",
-     ARGS_NUMBER, FIELD(thread_count), .range = {1, BACKUP_THREADS_MAX}},
+     ARGS_NUMBER, FIELD(options.thread_count), .range = {1, BACKUP_THREADS_MAX}},
     {"txn-wait", "TIME", "70s", "how long each phase waits for open transactions to end",
-     ARGS_DURATION, FIELD(txn_wait_ns), .range = {0, INT64_C(3600000000000)}},
+     ARGS_DURATION, FIELD(options.txn_wait_ns), .range = {0, INT64_C(3600000000000)}},
     {"keep", "N", NULL,
      "from now on, keep the last N runs, and remove the topics and records that the cluster had "
      "deleted before the oldest of those runs",
-     ARGS_NUMBER, FIELD(keep_count), .range = {1, INT32_MAX}},
+     ARGS_NUMBER, FIELD(options.keep_count), .range = {1, INT32_MAX}},
     STORE_ROWS,
     CONNECT_ROWS(JSON_HELP),
 };
@@ -160,7 +279,7 @@ const struct args_command backup_create_command = {
         "while the cluster keeps running. If the directory already holds a backup, or an",
         "interrupted one, only the missing records are copied. Without --topic, a superuser's",
         "backup also has the users, quotas and ACLs. DIR may be s3://BUCKET/PREFIX."),
-    OPTIONS(create_table, struct backup_options),
+    OPTIONS(create_table, struct backup_arguments),
     .operand = "DIR",
     .examples = LINES("pyralog backup create /mnt/backup",
                       "pyralog backup create --topic=orders /mnt/orders",
@@ -176,7 +295,7 @@ const struct args_command backup_list_command = {
     .summary = "list the runs that a backup keeps",
     .usage = LINES("pyralog backup list [options] DIR"),
     .about = LINES("Lists the runs of pyralog backup create that can be restored with --run."),
-    OPTIONS(backup_list_table, struct backup_options),
+    OPTIONS(backup_list_table, struct backup_arguments),
     .operand = "DIR",
     .examples = LINES("pyralog backup list s3://backups/prod"),
     .run = backup_run,
@@ -197,7 +316,7 @@ const struct args_command backup_verify_command = {
     .about =
         LINES("Reads a whole backup, checks its checksums, and names each damaged or missing file.",
               "It needs no cluster."),
-    OPTIONS(backup_verify_table, struct backup_options),
+    OPTIONS(backup_verify_table, struct backup_arguments),
     .operand = "DIR",
     .examples = LINES("pyralog backup verify /mnt/backup"),
     .run = backup_run,
@@ -213,17 +332,17 @@ static const struct args_option restore_table[] = {
     {"replicas", "N", NULL,
      "replication factor of the restored topics; by default as in the backup, but at most the "
      "number of nodes",
-     ARGS_NUMBER, FIELD(replicas), .range = {1, REPLICATION_FACTOR_MAX}},
+     ARGS_NUMBER, FIELD(options.replicas), .range = {1, REPLICATION_FACTOR_MAX}},
     {"include-deleted", NULL, NULL,
      "also restore topics and old records that were deleted after they were backed up", ARGS_FLAG,
-     FIELD(includes_deleted)},
+     FIELD(options.includes_deleted)},
     {"resume", NULL, NULL, "continue an interrupted restore; give the same options again",
-     ARGS_FLAG, FIELD(may_resume)},
+     ARGS_FLAG, FIELD(options.may_resume)},
     {"keep-attached", NULL, NULL,
      "restore only the group offsets of the topics that pyralog cluster attach recovered",
-     ARGS_FLAG, FIELD(keeps_attached)},
+     ARGS_FLAG, FIELD(options.keeps_attached)},
     {"as", "NAME", NULL, "restore the topic that --topic selects under this name", ARGS_TEXT,
-     FIELD(new_name)},
+     FIELD(options.new_name)},
     RUN_ROW("use this run instead of the last one"),
     STORE_ROWS,
     CONNECT_ROWS(JSON_HELP),
@@ -237,7 +356,7 @@ const struct args_command backup_restore_command = {
         LINES("Verifies a backup, and then creates its topics and tables in a cluster of any size.",
               "Records keep their offsets, and keys their versions. The topics must not exist yet.",
               "Without --topic, it also restores the users, quotas and ACLs."),
-    OPTIONS(restore_table, struct backup_options),
+    OPTIONS(restore_table, struct backup_arguments),
     .operand = "DIR",
     .examples = LINES("pyralog backup restore /mnt/backup",
                       "pyralog backup restore -t orders --as=old-orders s3://backups/prod",

@@ -1,0 +1,122 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Creates, lists, verifies and restores a backup in a directory or an S3 bucket.
+ *
+ * The reporter receives struct backup_progress and struct backup_result.
+ *
+ * Threads: all functions block. An open backup serves one of the four operations, once.
+ */
+#pragma once
+
+#include "admin/engine.h"
+#include "client/api.h"
+#include "objstore/objstore.h"
+
+enum { BACKUP_THREADS_MAX = 64 };
+
+/* The strings must outlive the backup. */
+struct backup_options {
+    struct object_store_options store;
+    struct name_list topics; /* Empty for all topics. */
+    int64_t run;             /* The run to verify or restore. 0: the last one. */
+
+    /* For backup_create. */
+    int64_t file_bytes;
+    int64_t thread_count;
+    int64_t txn_wait_ns;
+    int64_t keep_count; /* 0: as in the previous run. */
+    bool may_replace;
+    bool may_repair;
+
+    /* For backup_restore. */
+    const char *new_name; /* For the only one of `topics`, or NULL. */
+    int64_t replicas;     /* 0: as in the backup, but at most the number of nodes. */
+    int64_t until_ms;     /* Each partition ends before its first newer batch. May be INT64_MAX. */
+    bool may_resume;
+    bool keeps_attached;
+    bool includes_deleted;
+};
+
+enum backup_activity {
+    BACKUP_COPYING,
+    BACKUP_WAITING, /* For records that are not committed yet. */
+    BACKUP_VERIFYING,
+    BACKUP_RESTORING,
+};
+
+struct backup_progress {
+    enum backup_activity activity;
+    const char *topic;
+    uint64_t bytes; /* Since the last result. */
+    uint64_t done;  /* In the same unit as `total`. */
+    uint64_t total;
+};
+
+struct backup_totals {
+    uint64_t records;
+    uint64_t bytes;
+};
+
+enum backup_action {
+    BACKUP_COPIED,
+    BACKUP_VERIFIED,
+    BACKUP_RESTORED,
+    BACKUP_RESUMED,          /* The totals leave out what an earlier restore had written. */
+    BACKUP_RESTORED_OFFSETS, /* Only the group offsets, because the topic was attached. */
+    BACKUP_LISTED,
+};
+
+struct backup_result {
+    enum { BACKUP_RESULT_TOPIC, BACKUP_RESULT_ACCESS, BACKUP_RESULT_RUN } kind;
+
+    enum backup_action action;
+
+    union {
+        struct backup_topic_result {
+            const char *name;
+            uint32_t partition_count;
+            struct backup_totals totals;
+            int64_t time_ms; /* When the topic was backed up. */
+        } topic;
+
+        struct backup_access_result {
+            uint64_t credential_count;
+            uint64_t quota_count;
+            uint64_t acl_count;
+        } access;
+
+        struct backup_run_result {
+            int64_t number;
+            int64_t time_ms; /* When the run completed, or 0 if that is unknown. */
+            uint32_t topic_count;
+        } run;
+    } as;
+};
+
+struct backup;
+
+/** Check the URL in @options, without contacting the store. The caller must call backup_close. */
+MUST_CHECK enum pyr_err backup_open(struct io *io,
+                                    const struct backup_options *options,
+                                    struct reporter reporter,
+                                    struct backup **ret_backup,
+                                    struct pyr_error *reterr);
+
+/** Free @backup. */
+void backup_close(struct backup *backup);
+
+/** Copy to the backup whatever it lacks of the topics and group offsets in the cluster of @api. */
+MUST_CHECK enum pyr_err backup_create(struct backup *backup,
+                                      struct pyr_client *api,
+                                      struct pyr_error *reterr);
+
+/** Report each run that the backup keeps. */
+MUST_CHECK enum pyr_err backup_list(struct backup *backup, struct pyr_error *reterr);
+
+/** Verify the run that the options select, or else every run. Each damaged file is a notice. */
+MUST_CHECK enum pyr_err backup_verify_runs(struct backup *backup, struct pyr_error *reterr);
+
+/** Verify the backup, and then restore the selected topics into the cluster of @client. */
+MUST_CHECK enum pyr_err backup_restore(struct backup *backup,
+                                       struct client *client,
+                                       struct pyr_error *reterr);
