@@ -260,7 +260,9 @@ static const struct args_option create_table[] = {
      FIELD(options.file_bytes), .range = {1024, INT64_C(1) << 30}},
     {"parallel", "N", "4", "copy this many partitions at once; each buffers one data file",
      ARGS_NUMBER, FIELD(options.thread_count), .range = {1, BACKUP_THREADS_MAX}},
-    {"txn-wait", "TIME", "70s", "how long each phase waits for open transactions to end",
+    {"txn-wait", "TIME", "70s",
+     "how long to wait for open transactions to end; after that, the backup leaves out the records "
+     "that they hold back",
      ARGS_DURATION, FIELD(options.txn_wait_ns), .range = {0, INT64_C(3600000000000)}},
     {"keep", "N", NULL,
      "from now on, keep the last N runs, and remove the topics and records that the cluster had "
