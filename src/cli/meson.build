@@ -49,6 +49,7 @@ cli_lib = static_library('cli',
   'log/stat.c',
   'log/verify.c',
   'migrate/command.c',
+  dep_rdkafka.found() ? 'migrate/run.c' : [],
   c_args: dep_rdkafka.found() ? [] : '-DWITHOUT_RDKAFKA',
   dependencies: [cli_deps, sql_dep, dep_zlib], kwargs: cold_module)
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_deps)

@@ -17,7 +17,7 @@
  *
  * cluster/test_migrate.py covers cli/migrate/command.c, admin/migrate/acls.c, admin/migrate/copy.c,
  * admin/migrate/groups.c, admin/migrate/migration.c, admin/migrate/source.c, admin/migrate/topics.c
- * and admin/migrate/verify.c.
+ * and admin/migrate/verify.c, as well as cli/migrate/run.c.
  *
  * cluster/test_transactions.py covers cli/data/txn.c, admin/transactions.c and
  * admin/health/consumers.c. cluster/test_whole_transactions.py covers admin/txn_cut.c,

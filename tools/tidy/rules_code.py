@@ -30,13 +30,13 @@ TOOLING = {"admin", "protocol/http"}
 # In src/: what only some modules or files may call.
 BOUND = [
     # stats, trace and profile write only to the stream that their caller passes.
-    (PRINTS, TOOLING | {"admin/migrate", "stats", "trace", "profile", "server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R35",
+    (PRINTS, TOOLING | {"stats", "trace", "profile", "server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R35",
      "library code does not print: return an error or a log event"),
     # embed makes its handles before there is an io to ask; a thread in the resolver may outlast io.
     # profile belongs to the process, not to an io, and must not count its own memory.
     (HEAP, TOOLING | {*ENGINES, "profile", "io", "embed", "server", "cli", "load", "client", "src/transport/socket_dial.c"}, "R36",
      "memory comes from io_alloc, so that its n-th failure can be tested"),
-    (CLOCKS, {"io", "admin/migrate", "cli", "load", "src/objstore/objstore.c"}, "R3", "only io/io.h reads a clock or sleeps"),
+    (CLOCKS, {"io", "cli", "load", "src/objstore/objstore.c"}, "R3", "only io/io.h reads a clock or sleeps"),
     # The sampler handles SIGPROF, but only after the application has asked for a profile.
     (PROCESS, {"server", "cli", "load", "src/base/assert.c", "src/base/mutant.c",
                "src/profile/sampler.c", "src/objstore/aws.c"}, "R33",

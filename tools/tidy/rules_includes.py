@@ -50,7 +50,7 @@ MAY_INCLUDE = {
     "admin/attach": _ADMIN + ["objstore"],
     "admin/backup": _ADMIN + ["objstore"],
     "admin/inspect": _ADMIN + ["node", "cli"],
-    "admin/migrate": _ADMIN + ["protocol", "admin/backup", "cli"],
+    "admin/migrate": _ADMIN + ["protocol", "admin/backup"],
     "admin/rebalance": _ADMIN,
     "admin/setup": _ADMIN + ["server"],
     "sql": ["base", "wire", "io", "trace", "client", "kv"],

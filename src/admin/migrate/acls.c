@@ -158,9 +158,8 @@ static enum pyr_err store_acls(struct migration *migration,
         }
     }
     qsort(changes, count, sizeof *changes, compare_changes);
-    enum pyr_err err = count > 0
-                           ? client_access_alter(migration->session->client, changes, count, reterr)
-                           : PYR_OK;
+    enum pyr_err err =
+        count > 0 ? client_access_alter(migration->client, changes, count, reterr) : PYR_OK;
     free(changes);
     return err;
 }
@@ -175,7 +174,7 @@ void migrate_acls_free(const struct source *source, const struct acl_list *list)
 
 enum pyr_err migrate_acls(struct migration *migration, struct pyr_error *reterr)
 {
-    struct client *client = migration->session->client;
+    struct client *client = migration->client;
     struct acl_list list = {0};
     struct client_call call;
 

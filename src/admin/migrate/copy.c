@@ -5,6 +5,7 @@
  */
 #include "admin/backup/internal.h"
 #include "admin/migrate/migration.h"
+#include "client/consumer/fetcher.h"
 #include "record/compress.h"
 #include "record/validate.h"
 
@@ -57,7 +58,7 @@ static enum pyr_err append_error(const struct copy_partition *part,
 static enum pyr_err window_send(struct migration *migration, struct pyr_error *reterr)
 {
     struct window *window = migration->window;
-    struct client *client = migration->session->client;
+    struct client *client = migration->client;
     enum pyr_err err = PYR_OK;
 
     client_call_sync_all(client, window->requests, window->count);
@@ -89,7 +90,7 @@ static enum pyr_err window_add(struct migration *migration,
     const struct bytes batch = {window->data + window->bytes, bytes};
     window->parts[window->count] = part;
     window->requests[window->count++] =
-        backup_append_request(migration->session->client, part->log, &part->stream, batch);
+        backup_append_request(migration->client, part->log, &part->stream, batch);
     window->bytes += bytes;
     bool is_full = window->count == WINDOW_BATCHES_MAX || window->bytes >= WINDOW_BYTES;
     return is_full ? window_send(migration, reterr) : PYR_OK;
@@ -99,7 +100,7 @@ static enum pyr_err seal_batch(struct migration *migration, struct pyr_error *re
 {
     struct window *window = migration->window;
     struct copy_partition *part = window->open;
-    enum batch_codec codec = (enum batch_codec)migration->options->codec;
+    enum batch_codec codec = migration->options.codec;
     struct batch_identity identity = BATCH_IDENTITY_NONE;
     size_t bytes = 0;
     if (!part) {
@@ -184,8 +185,8 @@ static enum pyr_err trim_copy(struct migration *migration,
     struct wire_message trim = {.kind = WIRE_LOG_TRIM,
                                 .as.log_trim = {.offset = start, .is_migration = true}};
     if (part->start < start) {
-        TRY(client_run(migration->session->client, &(struct client_route){.partition = part->log},
-                       &trim, NULL, reterr));
+        TRY(client_run(migration->client, &(struct client_route){.partition = part->log}, &trim,
+                       NULL, reterr));
         part->start = start;
     }
     return PYR_OK;
@@ -398,7 +399,7 @@ static enum pyr_err find_ends(struct migration *migration, struct pyr_error *ret
     struct copy_partition *parts[LOOKUPS_MAX];
     struct client_partition *logs[LOOKUPS_MAX];
     int64_t ends[LOOKUPS_MAX];
-    uint32_t timeout_ms = migration->options->cuts_over ? 0 : LOOKUP_MS;
+    uint32_t timeout_ms = migration->options.cuts_over ? 0 : LOOKUP_MS;
     uint32_t count = 0;
 
     COPY_FOREACH (part, migration) {
@@ -408,7 +409,7 @@ static enum pyr_err find_ends(struct migration *migration, struct pyr_error *ret
         if (count == 0 || (count < LOOKUPS_MAX && migrate_next(migration, part))) {
             continue;
         }
-        TRY(client_find_ends(migration->session->client, logs, count, timeout_ms, ends, reterr));
+        TRY(client_find_ends(migration->client, logs, count, timeout_ms, ends, reterr));
         for (; count > 0; count--) {
             parts[count - 1]->end = ends[count - 1];
         }

@@ -100,7 +100,7 @@ static enum pyr_err store_rows(struct migration *migration,
                                struct commit *commit,
                                struct pyr_error *reterr)
 {
-    struct client *client = migration->session->client;
+    struct client *client = migration->client;
     const struct bytes group = bytes_of_text(commit->group[0] ? commit->group : KAFKA_EMPTY_GROUP);
     struct wire_message message = {.kind = WIRE_GROUP_DESCRIBE, .as.group_request.group = group};
     struct client_call call;
@@ -244,7 +244,7 @@ static enum pyr_err warn_group(struct migration *migration,
     struct pyr_group *group = NULL;
     struct offset_key key = {0};
     struct kv_view view;
-    TRY(pyr_group_read(migration->session->api, name, &group, reterr));
+    TRY(pyr_group_read(migration->api, name, &group, reterr));
     for (size_t index = 0; index < group->partition_count && group->type != PYR_GROUP_SHARE;
          index++) {
         const struct pyr_group_partition *row = &group->partitions[index];
@@ -266,7 +266,7 @@ void migrate_warn_extra_offsets(struct migration *migration)
 {
     struct pyr_groups *groups = NULL;
     struct pyr_error error;
-    enum pyr_err err = pyr_groups_read(migration->session->api, &groups, &error);
+    enum pyr_err err = pyr_groups_read(migration->api, &groups, &error);
     for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
         err = warn_group(migration, groups->groups[index].name, &error);
     }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog migrate`: reads a source cluster with librdkafka, and appends its committed records to
+ * A migration reads a source cluster with librdkafka, and appends its committed records to
  * copies in this cluster, as restored batches. Offsets without a committed record become gaps.
  *
  * All durable state is in this cluster: the end of each log, and the topic setting
@@ -15,17 +15,18 @@
  *          happens after the cutover.
  *   MIG-3  The cutover opens no copy before the checksums of all of them have matched the source's.
  *
- * Threads: the main thread only. Running out of memory ends the
- * command, which can be resumed.
+ * Threads: one. Running out of memory ends the process, and the migration can be resumed.
  */
 #pragma once
 
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "admin/migrate/migrate.h"
 #include "admin/migrate/source.h"
-#include "cli/migrate/command.h"
+#include "admin/snapshot.h"
 #include "kv/skiplist.h"
+#include "metadata/topics.h"
 
 struct copy_partition {
     struct copy_topic *topic;
@@ -79,8 +80,12 @@ struct acl_list {
 };
 
 struct migration {
-    struct cli_session *session;
-    const struct migrate_options *options;
+    struct migrate_options options;
+    struct reporter reporter;
+    struct pyr_client *api;
+    struct client *client; /* That of `api`. */
+    struct io *io;
+    struct client_call metadata; /* The response has this cluster's nodes and topics. */
     struct source source;
     struct copy_topic *topics; /* Every selected topic that was ever seen on either side. */
     struct kv_map by_name;
@@ -107,7 +112,7 @@ struct migration {
 
 /* -- migration.c -- */
 
-/** Print a warning, unless this run has printed it before. */
+/** Report a warning, unless this run has reported it before. */
 void migrate_warn(struct migration *migration, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
@@ -117,15 +122,12 @@ MUST_CHECK enum pyr_err migrate_tolerate(struct migration *migration,
                                          enum pyr_err err,
                                          const struct pyr_error *error);
 
-/** Show the progress if that is due. */
+/** Report the progress if that is due. */
 void migrate_progress(struct migration *migration);
-
-/** Print that @topic has been opened to producers. */
-void migrate_report(const struct migration *migration, const struct copy_topic *topic);
 
 /* -- topics.c -- */
 
-/** Return the topic @name, or NULL if the command line does not select it. */
+/** Return the topic @name, or NULL if the options do not select it. */
 struct copy_topic *migrate_topic(struct migration *migration, const char *name);
 
 /** Return the partition of an active topic that follows @part, or the first if it is NULL. */

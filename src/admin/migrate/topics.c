@@ -3,14 +3,14 @@
 #include "client/admin/topics.h"
 
 #include <fnmatch.h>
-#include <time.h>
 
+#include "admin/format.h"
 #include "admin/migrate/migration.h"
 #include "base/checksum.h"
 #include "metadata/topics.h"
 #include "protocol/kafka/cluster_id.h"
 
-enum { RELEASE_POLL_NS = 10000000 };
+enum { RELEASE_POLL_MS = 10 };
 
 /* One pass over the source's topics. */
 struct topic_listing {
@@ -19,18 +19,18 @@ struct topic_listing {
     uint32_t node_count; /* Of this cluster. */
 };
 
-static bool matches(const struct args_list *patterns, const char *name)
+static bool matches(const struct name_list *patterns, const char *name)
 {
     bool is_match = false;
     for (size_t index = 0; index < patterns->count; index++) {
-        is_match |= fnmatch(patterns->texts[index], name, 0) == 0;
+        is_match |= fnmatch(patterns->names[index], name, 0) == 0;
     }
     return is_match;
 }
 
 struct copy_topic *migrate_topic(struct migration *migration, const char *name)
 {
-    const struct migrate_options *options = migration->options;
+    const struct migrate_options *options = &migration->options;
     struct copy_topic *topic = NULL;
     struct kv_view view;
     if (cluster_topic_name_check(name, NULL) != PYR_OK || matches(&options->excluded, name) ||
@@ -71,7 +71,7 @@ void migrate_close_topic(struct migration *migration, struct copy_topic *topic)
     if (topic->reader) {
         migration->source.rd.topic_destroy(topic->reader);
     }
-    client_topic_close(migration->session->client, topic->open);
+    client_topic_close(migration->client, topic->open);
     free(topic->partitions);
     memset(&topic->open, 0, sizeof *topic - offsetof(struct copy_topic, open));
 }
@@ -81,7 +81,7 @@ static enum pyr_err open_topic(struct migration *migration,
                                uint32_t count,
                                struct pyr_error *reterr)
 {
-    struct client *client = migration->session->client;
+    struct client *client = migration->client;
     struct client_call call;
     migrate_close_topic(migration, topic);
     enum pyr_err err = client_topic_open_fresh(client, topic->name, &call, &topic->open, reterr);
@@ -108,11 +108,18 @@ static enum pyr_err open_topic(struct migration *migration,
     return PYR_OK;
 }
 
+static const struct wire_metadata_response *target_metadata(const struct migration *migration)
+{
+    return &migration->metadata.response.as.metadata_response;
+}
+
 /* Set the `row` of every topic. */
 static enum pyr_err list_copies(struct migration *migration, struct pyr_error *reterr)
 {
-    TRY(cli_get_metadata(migration->session, NULL, reterr));
-    const struct wire_metadata_response *cluster = migration->session->metadata;
+    client_call_release(migration->client, &migration->metadata);
+    TRY(view_get_metadata(migration->client, CLIENT_CONTROLLER, 0, NULL, &migration->metadata,
+                          reterr));
+    const struct wire_metadata_response *cluster = target_metadata(migration);
     for (struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
         topic->row = NULL;
         topic->original = NULL;
@@ -249,8 +256,8 @@ static enum pyr_err update_topic(struct migration *migration,
     }
     uint32_t original_replicas = (uint32_t)topic->original->partitions->replica_cnt;
     uint32_t replicas =
-        migration->options->replicas > 0
-            ? (uint32_t)migration->options->replicas
+        migration->options.replicas > 0
+            ? migration->options.replicas
             : MIN(MIN(original_replicas, listing->node_count), REPLICATION_FACTOR_MAX);
     replicas = row ? row->settings.replication_factor : replicas;
     uint64_t hash =
@@ -264,12 +271,12 @@ static enum pyr_err update_topic(struct migration *migration,
     }
     if (!row) {
         change.replication_factor = replicas;
-        enum pyr_err err = client_topic_create(migration->session->client, &change, reterr);
+        enum pyr_err err = client_topic_create(migration->client, &change, reterr);
         /* Another run was faster, or the listing came from a node that lags. */
         TRY(err == PYR_ERR_EXISTS ? err_recode(reterr, PYR_ERR_BUSY) : err);
     } else if (change.partition_count > 0 ||
                (change.config_count > 0 && hash != topic->change_hash)) {
-        TRY(client_topic_alter(migration->session->client, &change, reterr));
+        TRY(client_topic_alter(migration->client, &change, reterr));
     }
     topic->change_hash = hash;
     bool is_open = row && topic->partition_count == count &&
@@ -353,7 +360,7 @@ static enum pyr_err skip_foreign(struct migration *migration,
 {
     char own_id[KAFKA_CLUSTER_ID_BYTES + 1] = "";
     bool has_copy = false;
-    kafka_put_cluster_id(migration->session->metadata->cluster.value, (uint8_t *)own_id);
+    kafka_put_cluster_id(target_metadata(migration)->cluster.value, (uint8_t *)own_id);
     for (const struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
         has_copy |= has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, cluster_id);
     }
@@ -425,8 +432,8 @@ enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reter
     struct topic_listing listing = {0};
 
     TRY(list_copies(migration, reterr));
-    for (uint32_t index = 0; index < migration->session->metadata->node_count; index++) {
-        listing.node_count += !migration->session->metadata->nodes[index].is_leaving;
+    for (uint32_t index = 0; index < target_metadata(migration)->node_count; index++) {
+        listing.node_count += !target_metadata(migration)->nodes[index].is_leaving;
     }
     TRY(source_check(
         source, source->rd.metadata(source->admin, 1, NULL, &listing.metadata, source->timeout_ms),
@@ -448,14 +455,14 @@ enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reter
  * probe is a truncated batch, which a copy refuses as invalid, and any other log as corrupt. */
 static void await_leader(struct migration *migration, const struct copy_partition *part)
 {
-    struct client *client = migration->session->client;
+    struct client *client = migration->client;
     struct wire_message probe = {.kind = WIRE_PRODUCE,
                                  .payload = bytes_of_text("probe"),
                                  .as.produce = {.acks = 1, .token = -1, .expected_end = -1}};
     while (client_run(client, &(struct client_route){.partition = part->log}, &probe, NULL, NULL) ==
                PYR_ERR_INVALID &&
            client_deadline_ns(client, 1) < migration->deadline_ns) {
-        (void)nanosleep(&(struct timespec){.tv_nsec = RELEASE_POLL_NS}, NULL);
+        engine_sleep(client, RELEASE_POLL_MS);
     }
 }
 
@@ -468,7 +475,7 @@ enum pyr_err migrate_open_copies(struct migration *migration, struct pyr_error *
             TRY(open_topic(migration, topic, topic->row->partition_count, reterr));
         }
     }
-    if (!migration->topics && migration->options->topics.count > 0) {
+    if (!migration->topics && migration->options.topics.count > 0) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "no topic matches --topic; see pyralog topic list");
     }
@@ -484,12 +491,17 @@ enum pyr_err migrate_release(struct migration *migration, struct pyr_error *rete
         struct client_topic_change change = {.name = topic->name};
         client_topic_set(&change, TOPIC_CONFIG_MIGRATION_SOURCE, "");
         if (topic->open) {
-            TRY_WRAP(client_topic_alter(migration->session->client, &change, reterr), reterr,
-                     "topic '%s'", topic->name);
-            migrate_report(migration, topic);
+            TRY_WRAP(client_topic_alter(migration->client, &change, reterr), reterr, "topic '%s'",
+                     topic->name);
+            const struct migrate_result result = {.topic = topic->name,
+                                                  .is_verified = migration->options.cuts_over,
+                                                  .is_compacted = topic->is_compacted,
+                                                  .records = topic->verified_records,
+                                                  .checksum = topic->verified_sum};
+            reporter_result(&migration->reporter, &result);
         }
     }
-    migration->deadline_ns = client_deadline_ns(migration->session->client, 0);
+    migration->deadline_ns = client_deadline_ns(migration->client, 0);
     COPY_FOREACH (part, migration) {
         await_leader(migration, part);
     }

@@ -7,8 +7,10 @@
  * unless that is a tombstone. This takes memory for each key of the partitions that are read
  * together.
  */
+#include "admin/format.h"
 #include "admin/migrate/migration.h"
 #include "base/checksum.h"
+#include "client/consumer/fetcher.h"
 #include "kv/replay.h"
 
 enum {
@@ -139,10 +141,10 @@ enum pyr_err migrate_find_last(struct migration *migration,
                                struct pyr_error *reterr)
 {
     struct checksum checksum;
-    checksum_init(&checksum, migration->session->io, false);
+    checksum_init(&checksum, migration->io, false);
     enum pyr_err err =
-        read_copy(migration->session->client, part,
-                  MAX(part->source_start, part->end - LAST_RECORD_OFFSETS), &checksum, reterr);
+        read_copy(migration->client, part, MAX(part->source_start, part->end - LAST_RECORD_OFFSETS),
+                  &checksum, reterr);
     part->last_offset = checksum.last_offset;
     part->last_hash = checksum.last_hash;
     return err == PYR_ERR_OUT_OF_RANGE ? PYR_OK : err;
@@ -157,8 +159,8 @@ static enum pyr_err compare(struct migration *migration,
     struct checksum copy;
     migrate_stop(migration, part);
     kv_map_clear(&part->checksum->latest);
-    checksum_init(&copy, migration->session->io, source->is_by_key);
-    enum pyr_err err = read_copy(migration->session->client, part, part->verified, &copy, reterr);
+    checksum_init(&copy, migration->io, source->is_by_key);
+    enum pyr_err err = read_copy(migration->client, part, part->verified, &copy, reterr);
     kv_map_clear(&copy.latest);
     if (err == PYR_ERR_OUT_OF_RANGE) {
         return err_set(reterr, err,
@@ -178,7 +180,7 @@ static enum pyr_err compare(struct migration *migration,
     part->verified = part->end;
     part->topic->verified_records += copy.records;
     part->topic->verified_sum += copy.sum;
-    migration->deadline_ns = client_deadline_ns(migration->session->client, 0);
+    migration->deadline_ns = client_deadline_ns(migration->client, 0);
     return PYR_OK;
 }
 
@@ -227,7 +229,7 @@ static enum pyr_err verify_some(struct migration *migration,
         if (part->verified < part->end && !must_wait && *count < PARTITIONS_MAX) {
             compacted += is_by_key;
             part->checksum = &checksums[(*count)++];
-            checksum_init(part->checksum, migration->session->io, is_by_key);
+            checksum_init(part->checksum, migration->io, is_by_key);
             TRY(migrate_read(migration, part, part->verified, reterr));
         }
     }

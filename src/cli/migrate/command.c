@@ -17,7 +17,7 @@ enum pyr_err migrate_run(struct cli_session *session, struct pyr_error *reterr)
 
 static enum pyr_err check_and_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    const struct migrate_options *options = session->options;
+    const struct migrate_arguments *options = session->options;
     if (options->promotes ? options->from || options->cuts_over : !options->from) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "give either --from=ADDRESS, with or without --cutover, or --promote");
@@ -33,7 +33,7 @@ static enum pyr_err check_and_run(struct cli_session *session, struct pyr_error 
     return migrate_run(session, reterr);
 }
 
-#define FIELD(name) .field = offsetof(struct migrate_options, name)
+#define FIELD(name) .field = offsetof(struct migrate_arguments, name)
 
 static const struct args_option migrate_table[] = {
     {"from", "ADDRESS", NULL, "comma-separated host:port of the source's Kafka listeners",
@@ -74,7 +74,7 @@ const struct args_command migrate_command = {
         "cluster,",
         "and follows it until you stop the command. Run it again to resume. It never writes to the",
         "source. The copies refuse other producers until --cutover or --promote."),
-    OPTIONS(migrate_table, struct migrate_options),
+    OPTIONS(migrate_table, struct migrate_arguments),
     .examples =
         LINES("pyralog migrate --from=kafka1:9092", "pyralog migrate --from=kafka1:9092 --cutover"),
     .run = check_and_run,

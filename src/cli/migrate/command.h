@@ -6,7 +6,7 @@
 
 #include "cli/common/session.h"
 
-struct migrate_options {
+struct migrate_arguments {
     const char *from;
     const char *from_config;
     struct args_list topics; /* Shell patterns; empty for all topics. */

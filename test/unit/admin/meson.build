@@ -2,4 +2,4 @@
 test('admin', executable('test_admin',
   'test_rebalance_plan.c',
   dep_rdkafka.found() ? 'test_migrate_acls.c' : [],
-  dependencies: [cli_dep, case_dep]), protocol: 'tap', suite: 'unit')
+  dependencies: [migrate_dep, rebalance_dep, case_dep]), protocol: 'tap', suite: 'unit')

@@ -1,0 +1,79 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Copies a Kafka or Pyralog cluster into this one, with the same offsets.
+ *
+ * A migration follows the source for as long as needed, and ends with a cutover, or with a
+ * promotion if the source is lost. Any stage can be repeated by a new process.
+ *
+ * The reporter receives struct migrate_progress, and a struct migrate_result for each topic that
+ * is opened to producers. It receives each warning once.
+ *
+ * Threads: all functions block.
+ */
+#pragma once
+
+#include "admin/engine.h"
+#include "client/api.h"
+#include "record/batch.h"
+
+/* The strings must outlive the migration. */
+struct migrate_options {
+    const char *from;        /* The addresses of the source's brokers. */
+    const char *from_config; /* The path of a file of librdkafka properties, or NULL. */
+    struct name_list topics; /* Shell patterns; empty for all topics. */
+    struct name_list excluded;
+    uint32_t replicas; /* 0: as in the source, but at most the number of nodes. */
+    enum batch_codec codec;
+    uint32_t timeout_ms;  /* For requests to the source. */
+    uint32_t progress_ms; /* The time between two reports of progress. */
+    /* The migration will end with a cutover, so a topic, partition or group that cannot be copied
+     * is an error. Otherwise it is a warning, and the others are still copied. */
+    bool cuts_over;
+};
+
+/* The counts are those of this process. */
+struct migrate_progress {
+    uint64_t partition_count;
+    uint64_t records;
+    uint64_t bytes;
+    uint64_t verified_records;
+    uint64_t lag;
+    bool is_lag_known;
+};
+
+struct migrate_result {
+    const char *topic;
+    bool is_verified;  /* False after a promotion. The other fields are then unset. */
+    bool is_compacted; /* `records` counts keys. */
+    uint64_t records;
+    uint64_t checksum;
+};
+
+struct migration;
+
+/** Return a migration into the cluster of @api. The caller must call migrate_destroy. */
+struct migration *migrate_create(struct pyr_client *api,
+                                 const struct migrate_options *options,
+                                 struct reporter reporter);
+
+/** Free @migration. */
+void migrate_destroy(struct migration *migration);
+
+/** Open the copies to producers as they are. This needs no source. */
+MUST_CHECK enum pyr_err migrate_promote(struct migration *migration, struct pyr_error *reterr);
+
+/** Connect to the source, which the functions below need. */
+MUST_CHECK enum pyr_err migrate_connect(struct migration *migration, struct pyr_error *reterr);
+
+/** Copy until the reporter interrupts, or until another process has cut over. */
+MUST_CHECK enum pyr_err migrate_follow(struct migration *migration, struct pyr_error *reterr);
+
+/** Return whether all selected topics had already been cut over at the last look. */
+bool migrate_is_cut_over(const struct migration *migration);
+
+/** Copy and compare what the source has now, so that the cutover has less to do. */
+MUST_CHECK enum pyr_err migrate_prepare(struct migration *migration, struct pyr_error *reterr);
+
+/** Copy the rest, compare both sides, and open the copies to producers. PYR_ERR_LOCKED: the source
+ * still has producers or consumers. PYR_ERR_CORRUPT: the checksums differ. */
+MUST_CHECK enum pyr_err migrate_cut_over(struct migration *migration, struct pyr_error *reterr);
