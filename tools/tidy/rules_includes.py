@@ -49,7 +49,7 @@ MAY_INCLUDE = {
     "admin": _TO_6 + ["client"],
     "admin/attach": _ADMIN + ["objstore"],
     "admin/backup": _ADMIN + ["objstore"],
-    "admin/inspect": _ADMIN + ["node", "cli"],
+    "admin/inspect": _ADMIN + ["node"],
     "admin/migrate": _ADMIN + ["protocol", "admin/backup"],
     "admin/rebalance": _ADMIN,
     "admin/setup": _ADMIN + ["server"],

@@ -1,18 +1,57 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Compares the replicas in two data directories.
+ * Compares two data directories, by reading the two replicas of each log side by side.
+ *
+ *     first    | 0..9 | 10..14 | 15..19 | 20..21 |             committed below 20
+ *     second          | 10..14 | 15..19 | 20..29 | 30..31 |    committed below 20
+ *                      \__ identical __/ \_ may differ _/
+ *
+ * Batches that both replicas know to be committed must be byte-identical. Each log also keeps a
+ * running hash (digest) of all its batches so far, so equal hashes show that the batches already
+ * deleted were identical too. Uncommitted batches may differ, unless they have the same epoch and
+ * hence the same leader.
+ *
+ * Each replica compacts its own segments. In compacted segments, the records that survive in both
+ * replicas are compared by offset. The replicas are then also compared by key (compare_keys.c).
+ *
+ * The reporter receives a struct compare_result for each log that both directories have.
  */
 #pragma once
 
-#include <stdbool.h>
-
+#include "admin/engine.h"
 #include "admin/inspect/cursor.h"
-#include "cli/common/args.h"
 
-/** Compare the two data directories in @paths, and print their differences and their damage. */
-MUST_CHECK enum pyr_err log_compare_run(const char *const *paths,
-                                        bool is_json,
-                                        bool *ret_differ,
+enum { COMPARE_SIDES = 2, COMPARE_FINDINGS_MAX = 8 };
+
+/* The record offsets of one replica. */
+struct compare_range {
+    int64_t start;
+    int64_t end;
+    int64_t committed;
+    bool is_empty;
+};
+
+struct compare_result {
+    const char *log;
+    struct compare_range ranges[COMPARE_SIDES];
+    char findings[COMPARE_FINDINGS_MAX][2 * PATH_BYTES_MAX + 256];
+    size_t finding_count;
+    uint64_t same;       /* Number of identical batches. */
+    bool has_diverged;   /* Uncommitted data differs, which is not a finding. */
+    int64_t diverged_at; /* The record offset at which it starts to differ. */
+};
+
+struct compare_totals {
+    uint64_t logs;
+    uint64_t different;
+    uint64_t alone; /* Logs present in only one directory. */
+};
+
+/** Compare the two @directories, which must come from offline_open_batches. Differences and damage
+ * are not errors. @totals is set even on failure. */
+MUST_CHECK enum pyr_err offline_compare(const struct offline directories[COMPARE_SIDES],
+                                        struct reporter reporter,
+                                        struct compare_totals *totals,
                                         struct pyr_error *reterr);
 
 /** Read the logs of the two @cursors again, and compare the newest record of each key. @ret_finding

@@ -1,24 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog cluster attach`: recreates a lost cluster's tiered topics from the object store.
- *
- * The command first makes this cluster the store's owner (tier/host/owner.h), and only then chooses
- * each partition's newest manifest (TIR-5, TIR-6). It copies that manifest to a key that sorts
- * after all manifests of the former owner, and creates the topic. The leaders continue from that
- * copy (tier/host/attach.h). The copy hides incomplete transactions (scan.h). Every step can
- * be repeated.
+ * `pyralog cluster attach`, built on admin/attach/attach.h.
  */
+#include "admin/attach/attach.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "admin/attach/scan.h"
 #include "admin/format.h"
-#include "cli/cluster/view.h"
 #include "cli/commands.h"
 #include "client/admin/topics.h"
+#include "client/consumer/fetcher.h"
 #include "io/grow.h"
 #include "metadata/topics.h"
-#include "objstore/objstore.h"
 #include "tier/index.h"
 
 enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, TAIL_BYTES_MAX = 2048, READ_ATTEMPTS = 5 };
@@ -26,14 +21,6 @@ enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, TAIL_BYTES_MAX = 2048, READ_ATTEMPTS = 5
 /* An object that fails its check is downloaded again, because the download may have been garbled,
  * and not the object. */
 enum { DOWNLOAD_ATTEMPTS = 2 };
-
-struct attach_options {
-    struct object_store_options store;
-    struct args_list topics;
-    const char *new_name;
-    bool verifies;
-    bool is_confirmed;
-};
 
 struct saved_topic {
     struct saved_topic *next;
@@ -55,7 +42,10 @@ struct saved_topic {
 };
 
 struct attach {
-    struct cli_session *session;
+    struct client *client;
+    struct io *io;
+    const struct view *view; /* Of this cluster, before any topic was attached. */
+    struct reporter reporter;
     const struct attach_options *options;
     struct object_store *store;
     uint32_t generation; /* Of this cluster's claim, which may not exist yet. */
@@ -222,9 +212,9 @@ static void add_key(struct attach *attach, const char *key, char *after)
         topic->next = attach->topics;
         attach->topics = topic;
     }
-    bool has_space = number < topic->manifest_count ||
-                     IO_RESIZE(attach->session->io, &topic->manifests,
-                               (size_t)topic->manifest_count, (size_t)number + 1);
+    bool has_space =
+        number < topic->manifest_count ||
+        IO_RESIZE(attach->io, &topic->manifests, (size_t)topic->manifest_count, (size_t)number + 1);
     ASSERT(has_space);
     topic->manifest_count = MAX(number + 1, topic->manifest_count);
     topic->manifests[number] = stamp;
@@ -238,7 +228,7 @@ static void free_topics(struct attach *attach)
     while (attach->topics) {
         struct saved_topic *topic = attach->topics;
         attach->topics = topic->next;
-        io_free(attach->session->io, topic->manifests);
+        io_free(attach->io, topic->manifests);
         free(topic);
     }
 }
@@ -271,7 +261,7 @@ static enum pyr_err read_tail(struct attach *attach,
 /* Name the topics, preferring this cluster's names, and sort them. */
 static void sort_topics(struct attach *attach)
 {
-    const struct wire_metadata_response *cluster = attach->session->view->response;
+    const struct wire_metadata_response *cluster = attach->view->response;
     struct saved_topic *rest = attach->topics;
 
     for (attach->topics = NULL; rest;) {
@@ -320,7 +310,7 @@ static enum pyr_err read_topics(struct attach *attach, struct pyr_error *reterr)
 
 static const struct wire_topic *find_in_cluster(const struct attach *attach, const char *name)
 {
-    const struct wire_metadata_response *cluster = attach->session->view->response;
+    const struct wire_metadata_response *cluster = attach->view->response;
 
     for (uint32_t index = 0; index < cluster->topic_count; index++) {
         if (bytes_equal(cluster->topics[index].name, bytes_of_text(name))) {
@@ -335,11 +325,11 @@ static bool is_called(const struct saved_topic *topic, const char *name)
     return strcmp(topic->name, name) == 0 || strcmp(topic->id_text, name) == 0;
 }
 
-static bool is_selected(const struct args_list *names, const struct saved_topic *topic)
+static bool is_selected(const struct name_list *names, const struct saved_topic *topic)
 {
     bool is_named = names->count == 0;
     for (size_t index = 0; index < names->count; index++) {
-        is_named |= is_called(topic, names->texts[index]);
+        is_named |= is_called(topic, names->names[index]);
     }
     return is_named && !topic->is_deleted;
 }
@@ -368,7 +358,7 @@ static const char *skip_reason(const struct attach *attach, const struct saved_t
                : "its tiered storage was turned off";
 }
 
-/* Decide whether to attach the selected @topic. If not, say why, unless @is_quiet. */
+/* Decide whether to attach the selected @topic. If not, report why, unless @is_quiet. */
 static enum pyr_err choose(const struct attach *attach, struct saved_topic *topic, bool is_quiet)
 {
     const char *name = attach->options->new_name ? attach->options->new_name : topic->name;
@@ -387,8 +377,11 @@ static enum pyr_err choose(const struct attach *attach, struct saved_topic *topi
     }
     topic->target = reason ? NULL : name;
     if (reason && !is_quiet) {
-        (void)fprintf(stderr, "Not attaching '%s' (ID %s): %s.\n",
-                      topic->name[0] ? topic->name : "?", topic->id_text, reason);
+        const struct attach_result result = {
+            .kind = ATTACH_RESULT_SKIPPED,
+            .topic = topic->name,
+            .as.skipped = {.id = topic->id_text, .reason = reason}};
+        reporter_result(&attach->reporter, &result);
     }
     return err;
 }
@@ -396,7 +389,7 @@ static enum pyr_err choose(const struct attach *attach, struct saved_topic *topi
 /* Read the store's topics, and choose those to attach. */
 static enum pyr_err plan(struct attach *attach, bool is_quiet, struct pyr_error *reterr)
 {
-    const struct args_list *names = &attach->options->topics;
+    const struct name_list *names = &attach->options->topics;
     enum pyr_err err = PYR_OK;
     size_t count = 0;
 
@@ -411,13 +404,13 @@ static enum pyr_err plan(struct attach *attach, bool is_quiet, struct pyr_error 
     }
     for (size_t index = 0; index < names->count; index++) {
         const struct saved_topic *topic = attach->topics;
-        while (topic && !(topic->target && is_called(topic, names->texts[index]))) {
+        while (topic && !(topic->target && is_called(topic, names->names[index]))) {
             topic = topic->next;
         }
         if (!topic) {
             return err_set(reterr, PYR_ERR_NOT_FOUND,
                            "%s has no topic '%s' to attach; omit --topic to list all",
-                           attach->store->url, names->texts[index]);
+                           attach->store->url, names->names[index]);
         }
     }
     return count > 0
@@ -466,7 +459,7 @@ static enum pyr_err add_topic_to_scan(struct attach *attach,
 /* Read the manifests of all tiered topics, and find the incomplete transactions. */
 static enum pyr_err scan_topics(struct attach *attach, struct pyr_error *reterr)
 {
-    attach->scan = (struct attach_scan){.io = attach->session->io,
+    attach->scan = (struct attach_scan){.io = attach->io,
                                         .store = attach->store,
                                         .generation = attach->generation,
                                         .lost_generation = find_lost_generation(attach)};
@@ -478,54 +471,6 @@ static enum pyr_err scan_topics(struct attach *attach, struct pyr_error *reterr)
         }
     }
     return attach_scan_run(&attach->scan, reterr);
-}
-
-/* Say which transactions of partition @number of the topic @name are hidden, or may be partial. */
-static void report_transactions(struct attach *attach,
-                                const char *name,
-                                int32_t number,
-                                const struct saved_partition *partition)
-{
-    uint64_t count = 0;
-    int64_t first = INT64_MAX;
-
-    attach->has_transactions |= partition->summary.end > 0;
-    for (size_t index = 0; index < partition->txn_count; index++) {
-        const struct saved_txn *txn = &partition->txns[index];
-        if (attach_scan_hides(&attach->scan, txn)) {
-            first = MIN(txn->marker.first.record.value, first);
-            count++;
-        }
-    }
-    (void)fflush(stdout);
-    if (count > 0) {
-        (void)fprintf(stderr,
-                      "%s-%d: leaving out %s from offset %" PRId64
-                      " on, so that no transaction is recovered in part.\n",
-                      name, number, plural(count, "committed transaction").text, first);
-    }
-    if (partition->doubt) {
-        (void)fprintf(
-            stderr, "warning: %s-%d: transactions, if any, may be recovered in part, because %s.\n",
-            name, number, partition->doubt);
-    }
-}
-
-static void report_missing_parts(const struct attach *attach)
-{
-    if (attach->has_transactions && attach->scan.has_broken_ring) {
-        (void)fputs(
-            "warning: some transactions may be recovered in part, because they also wrote to a "
-            "topic\n"
-            "that is deleted, damaged, no longer tiered, or last uploaded by version 0.2.0.\n",
-            stderr);
-    }
-    if (attach->has_transactions) {
-        (void)fputs("If a transaction also wrote to topics that are not tiered, or committed group "
-                    "offsets,\n"
-                    "the store does not have that part of it.\n",
-                    stderr);
-    }
 }
 
 /* -- Attaching -- */
@@ -616,38 +561,38 @@ static enum pyr_err verify_all_objects(struct attach *attach, struct pyr_error *
     return PYR_OK;
 }
 
-/* Print what @index has saved of partition @number, and return its highest leader epoch. */
-static int32_t report_attached(bool is_json,
-                               const char *name,
-                               int32_t number,
-                               const struct tier_index *index)
+/* Return the entry of the last upload in @index. */
+static struct tier_entry last_upload_of(const struct tier_index *index)
 {
-    struct tier_entry last = {.timestamp_max = -1};
-    int64_t end = MAX(index->start, index->end);
+    return index->count > 0 ? tier_index_entry(index, index->count - 1)
+                            : (struct tier_entry){.timestamp_max = -1};
+}
 
-    if (index->count > 0) {
-        last = tier_index_entry(index, index->count - 1);
+/* Report what the store has of partition @number of @topic, and which transactions are hidden. */
+static void report_partition(const struct attach *attach,
+                             const char *topic,
+                             int32_t number,
+                             const struct saved_partition *partition)
+{
+    const struct tier_index *index = &partition->manifest;
+    struct attach_partition saved = {.number = number,
+                                     .start = index->start,
+                                     .end = MAX(index->start, index->end),
+                                     .timestamp_ms = last_upload_of(index).timestamp_max,
+                                     .hidden_first = INT64_MAX,
+                                     .doubt = partition->doubt};
+
+    for (size_t at = 0; at < partition->txn_count; at++) {
+        const struct saved_txn *txn = &partition->txns[at];
+        if (attach_scan_hides(&attach->scan, txn)) {
+            saved.hidden_first = MIN(txn->marker.first.record.value, saved.hidden_first);
+            saved.hidden_count++;
+        }
     }
-    if (is_json) {
-        struct json json = json_start(stdout);
-        json_put_text(&json, "topic", name);
-        json_put_int(&json, "partition", number);
-        json_put_int(&json, "start", index->start);
-        json_put_int(&json, "end", end);
-        json_put_known(&json, "timestamp_ms", last.timestamp_max >= 0,
-                       (uint64_t)last.timestamp_max);
-        json_finish(&json);
-    } else if (index->start == end) {
-        (void)printf("%s-%d: no records were saved; the next offset is %" PRId64 "\n", name, number,
-                     end);
-    } else {
-        bool has_time = last.timestamp_max >= 0;
-        (void)printf("%s-%d: offsets %" PRId64 " to %" PRId64 " were saved%s%s\n", name, number,
-                     index->start, end - 1,
-                     has_time ? "; the last upload has timestamps up to " : "",
-                     has_time ? format_time(last.timestamp_max).text : "");
-    }
-    return MAX((int32_t)index->stamp.epoch, last.epoch);
+    const struct attach_result result = {.kind = ATTACH_RESULT_PARTITION,
+                                         .topic = topic,
+                                         .as.partition = saved};
+    reporter_result(&attach->reporter, &result);
 }
 
 static enum pyr_err create_topic(struct attach *attach,
@@ -657,10 +602,10 @@ static enum pyr_err create_topic(struct attach *attach,
                                  struct pyr_error *reterr)
 {
     uint32_t replicas = (uint32_t)tail_number(topic->tail, "replicas");
-    struct client_topic_change change = {
-        .name = topic->target,
-        .partition_count = (uint32_t)count,
-        .replication_factor = MIN(replicas, attach->session->view->response->node_count)};
+    struct client_topic_change change = {.name = topic->target,
+                                         .partition_count = (uint32_t)count,
+                                         .replication_factor =
+                                             MIN(replicas, attach->view->response->node_count)};
     char source[OBJECT_KEY_BYTES];
 
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
@@ -673,29 +618,31 @@ static enum pyr_err create_topic(struct attach *attach,
     (void)snprintf(source, sizeof source, "%s:%u:%d:%d", topic->id_text, attach->generation, epoch,
                    count);
     client_topic_set(&change, TOPIC_CONFIG_TIER_SOURCE, source);
-    return client_topic_create(attach->session->client, &change, reterr);
+    return client_topic_create(attach->client, &change, reterr);
 }
 
 /* A leader answers this lookup only when it has its saved offsets. */
-static enum pyr_err await_topic(struct cli_session *session,
-                                const char *name,
-                                struct pyr_error *reterr)
+static enum pyr_err await_topic(struct client *client, const char *name, struct pyr_error *reterr)
 {
-    TRY(cli_open_topic(session, name, reterr));
-    for (uint32_t number = 0; number < client_topic_partitions(session->client, session->topic);
-         number++) {
-        TRY(client_find_offset(session->client,
-                               client_topic_partition(session->client, session->topic, number),
-                               CLIENT_POSITION_START, 0, &(int64_t){0}, reterr));
+    struct client_topic *topic = NULL;
+    enum pyr_err err = client_topic_open(client, name, 0, &topic, reterr);
+
+    if (err == PYR_ERR_NOT_FOUND) {
+        return err_set(reterr, err, "topic '%s' not found; see pyralog topic list", name);
     }
-    return PYR_OK;
+    for (uint32_t number = 0; err == PYR_OK && number < client_topic_partitions(client, topic);
+         number++) {
+        err = client_find_offset(client, client_topic_partition(client, topic, number),
+                                 CLIENT_POSITION_START, 0, &(int64_t){0}, reterr);
+    }
+    client_topic_close(client, topic);
+    return err;
 }
 
 static enum pyr_err attach_topic(struct attach *attach,
                                  const struct saved_topic *topic,
                                  struct pyr_error *reterr)
 {
-    struct cli_session *session = attach->session;
     const char *name = topic->target;
     int32_t count = count_saved_partitions(topic);
     bool creates = attach->options->is_confirmed && !topic->row;
@@ -705,9 +652,10 @@ static enum pyr_err attach_topic(struct attach *attach,
         const struct log_id log = cluster_log_id(&topic->id, number);
         struct saved_partition *partition = attach_scan_find(&attach->scan, &log);
         ASSERT(partition);
-        int32_t last = report_attached(session->is_json, name, number, &partition->manifest);
-        epoch = MAX(last, epoch);
-        report_transactions(attach, name, number, partition);
+        epoch = MAX((int32_t)partition->manifest.stamp.epoch, epoch);
+        epoch = MAX(last_upload_of(&partition->manifest).epoch, epoch);
+        attach->has_transactions |= partition->summary.end > 0;
+        report_partition(attach, name, number, partition);
         if (creates && partition->manifest.stamp.generation < attach->generation) {
             TRY(attach_hide(&attach->scan, partition, reterr));
             TRY(copy_manifest(attach, partition->manifest, reterr));
@@ -717,7 +665,7 @@ static enum pyr_err attach_topic(struct attach *attach,
         return PYR_OK;
     }
     TRY(creates ? create_topic(attach, topic, count, epoch, reterr) : PYR_OK);
-    TRY_WRAP(await_topic(session, name, reterr), reterr,
+    TRY_WRAP(await_topic(attach->client, name, reterr), reterr,
              "'%s' is not ready, or you may not describe it; run 'pyralog why' (deleting it would "
              "erase its saved records)",
              name);
@@ -728,14 +676,13 @@ static enum pyr_err attach_topic(struct attach *attach,
  * run of an upgrade needs the same permission as attaching. */
 static enum pyr_err check_target_cluster(struct attach *attach, struct pyr_error *reterr)
 {
-    struct cli_session *session = attach->session;
-    const struct wire_metadata_response *cluster = session->view->response;
+    const struct wire_metadata_response *cluster = attach->view->response;
     struct wire_message message = {.kind = WIRE_CLUSTER_UPGRADE,
                                    .as.cluster_upgrade.is_dry_run = true};
 
-    TRY(client_run(session->client, NULL, &message, &session->call, reterr));
+    TRY(client_run(attach->client, NULL, &message, NULL, reterr));
     for (uint32_t index = 0; index < cluster->node_count; index++) {
-        const struct view_node *node = &session->view->nodes[index];
+        const struct view_node *node = &attach->view->nodes[index];
         if (node->is_up &&
             strncmp(node->status.remote_url, attach->store->url, ADDRESS_BYTES_MAX) != 0) {
             return err_set(reterr, PYR_ERR_CONDITION,
@@ -771,35 +718,34 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
     for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
         TRY(topic->target ? attach_topic(attach, topic, reterr) : PYR_OK);
     }
-    (void)fflush(stdout);
     *reterr = refusal;
-    TRY(err);
-    report_missing_parts(attach);
-    (void)fputs(attach->options->is_confirmed
-                    ? "These partitions are attached, and this cluster owns the store.\n"
-                    : "Nothing was changed. Add --yes to attach these partitions. The cluster that "
-                      "wrote them\ncan then never write to this store again.\n",
-                stderr);
-    return PYR_OK;
+    return err;
 }
 
-static enum pyr_err attach_run(struct cli_session *session, struct pyr_error *reterr)
+enum pyr_err attach_store(struct client *client,
+                          const struct view *view,
+                          const struct attach_options *options,
+                          struct reporter reporter,
+                          struct attach_outcome *ret_outcome,
+                          struct pyr_error *reterr)
 {
-    struct attach_options *options = session->options;
     struct object_store *store = NULL;
+    ASSERT(!options->new_name || options->topics.count == 1);
 
-    if (options->new_name && options->topics.count != 1) {
-        return err_set(reterr, PYR_ERR_INVALID, "--as needs exactly one --topic");
-    }
-    options->store.url = session->args.operands[0];
-    TRY(cli_open_view(session, NULL, reterr));
-    TRY(object_store_open(session->io, &options->store, &store, reterr));
+    TRY(object_store_open(client_io(client), &options->store, &store, reterr));
     struct attach *attach = calloc(1, sizeof *attach);
     ASSERT(attach);
-    attach->session = session;
+    attach->client = client;
+    attach->io = client_io(client);
+    attach->view = view;
+    attach->reporter = reporter;
     attach->options = options;
     attach->store = store;
     enum pyr_err err = attach_all(attach, reterr);
+    if (err == PYR_OK) {
+        *ret_outcome = (struct attach_outcome){.has_transactions = attach->has_transactions,
+                                               .has_broken_ring = attach->scan.has_broken_ring};
+    }
     attach_scan_release(&attach->scan);
     free_topics(attach);
     free(attach);
@@ -807,18 +753,123 @@ static enum pyr_err attach_run(struct cli_session *session, struct pyr_error *re
     return err;
 }
 
-#define FIELD(name) .field = offsetof(struct attach_options, name)
+struct attach_arguments {
+    struct attach_options options;
+    struct args_list topics;
+};
+
+static void print_saved_offsets(const char *topic,
+                                const struct attach_partition *saved,
+                                bool is_json)
+{
+    bool has_time = saved->timestamp_ms >= 0;
+
+    if (is_json) {
+        struct json json = json_start(stdout);
+        json_put_text(&json, "topic", topic);
+        json_put_int(&json, "partition", saved->number);
+        json_put_int(&json, "start", saved->start);
+        json_put_int(&json, "end", saved->end);
+        json_put_known(&json, "timestamp_ms", has_time, (uint64_t)saved->timestamp_ms);
+        json_finish(&json);
+    } else if (saved->start == saved->end) {
+        (void)printf("%s-%d: no records were saved; the next offset is %" PRId64 "\n", topic,
+                     saved->number, saved->end);
+    } else {
+        (void)printf("%s-%d: offsets %" PRId64 " to %" PRId64 " were saved%s%s\n", topic,
+                     saved->number, saved->start, saved->end - 1,
+                     has_time ? "; the last upload has timestamps up to " : "",
+                     has_time ? format_time(saved->timestamp_ms).text : "");
+    }
+    (void)fflush(stdout);
+}
+
+static void print_saved_transactions(const char *topic, const struct attach_partition *saved)
+{
+    if (saved->hidden_count > 0) {
+        (void)fprintf(stderr,
+                      "%s-%d: leaving out %s from offset %" PRId64
+                      " on, so that no transaction is recovered in part.\n",
+                      topic, saved->number,
+                      plural(saved->hidden_count, "committed transaction").text,
+                      saved->hidden_first);
+    }
+    if (saved->doubt) {
+        (void)fprintf(
+            stderr, "warning: %s-%d: transactions, if any, may be recovered in part, because %s.\n",
+            topic, saved->number, saved->doubt);
+    }
+}
+
+static void print_attach_result(void *ctx, const void *report)
+{
+    const struct cli_session *session = ctx;
+    const struct attach_result *result = report;
+
+    if (result->kind == ATTACH_RESULT_SKIPPED) {
+        (void)fprintf(stderr, "Not attaching '%s' (ID %s): %s.\n",
+                      result->topic[0] ? result->topic : "?", result->as.skipped.id,
+                      result->as.skipped.reason);
+    } else {
+        print_saved_offsets(result->topic, &result->as.partition, session->is_json);
+        print_saved_transactions(result->topic, &result->as.partition);
+    }
+}
+
+static void print_missing_parts(struct attach_outcome outcome)
+{
+    if (outcome.has_transactions && outcome.has_broken_ring) {
+        (void)fputs(
+            "warning: some transactions may be recovered in part, because they also wrote to a "
+            "topic\n"
+            "that is deleted, damaged, no longer tiered, or last uploaded by version 0.2.0.\n",
+            stderr);
+    }
+    if (outcome.has_transactions) {
+        (void)fputs("If a transaction also wrote to topics that are not tiered, or committed group "
+                    "offsets,\n"
+                    "the store does not have that part of it.\n",
+                    stderr);
+    }
+}
+
+static enum pyr_err attach_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    struct attach_arguments *arguments = session->options;
+    struct attach_options *options = &arguments->options;
+    const struct reporter reporter = {.ctx = session, .on_result = print_attach_result};
+    struct attach_outcome outcome;
+
+    if (options->new_name && arguments->topics.count != 1) {
+        return err_set(reterr, PYR_ERR_INVALID, "--as needs exactly one --topic");
+    }
+    options->store.url = session->args.operands[0];
+    options->topics = (struct name_list){arguments->topics.texts, arguments->topics.count};
+    TRY(cli_open_view(session, NULL, reterr));
+    TRY(attach_store(session->client, session->view, options, reporter, &outcome, reterr));
+    print_missing_parts(outcome);
+    (void)fputs(options->is_confirmed
+                    ? "These partitions are attached, and this cluster owns the store.\n"
+                    : "Nothing was changed. Add --yes to attach these partitions. The cluster that "
+                      "wrote them\ncan then never write to this store again.\n",
+                stderr);
+    return PYR_OK;
+}
+
+#define FIELD(name) .field = offsetof(struct attach_arguments, name)
 
 static const struct args_option attach_table[] = {
     {"topic", "NAME", NULL, "attach only the topic with this name or ID; may be repeated",
      ARGS_LIST, FIELD(topics)},
-    {"as", "NAME", NULL, "attach that topic under another name", ARGS_TEXT, FIELD(new_name)},
+    {"as", "NAME", NULL, "attach that topic under another name", ARGS_TEXT,
+     FIELD(options.new_name)},
     {"verify", NULL, NULL, "check that no object is missing or truncated", ARGS_FLAG,
-     FIELD(verifies)},
-    {"endpoint", "URL", NULL, "address of the S3 service", ARGS_TEXT, FIELD(store.endpoint)},
-    {"region", "NAME", NULL, "region of the bucket", ARGS_TEXT, FIELD(store.region)},
+     FIELD(options.verifies)},
+    {"endpoint", "URL", NULL, "address of the S3 service", ARGS_TEXT,
+     FIELD(options.store.endpoint)},
+    {"region", "NAME", NULL, "region of the bucket", ARGS_TEXT, FIELD(options.store.region)},
     {"yes", NULL, NULL, "attach the topics, instead of only reporting what was saved", ARGS_FLAG,
-     FIELD(is_confirmed)},
+     FIELD(options.is_confirmed)},
     CONNECT_ROWS("print one JSON object per partition"),
 };
 
@@ -830,7 +881,7 @@ const struct args_command cluster_attach_command = {
         LINES("Recreates the topics with their offsets and settings, without downloading them.",
               "URL must be the storage.remote.url of all nodes. This cluster takes the store",
               "over, and the old cluster can no longer write to it."),
-    OPTIONS(attach_table, struct attach_options),
+    OPTIONS(attach_table, struct attach_arguments),
     .operand = "URL",
     .examples = LINES("pyralog cluster attach s3://logs/prod",
                       "pyralog cluster attach --yes s3://logs/prod"),

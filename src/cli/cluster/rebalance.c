@@ -1,17 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog cluster rebalance`: spreads replicas and leaders evenly over the nodes.
- *
- * The command prints a plan, then requests a few reassignments at a time and polls for their
- * completion. The controller rejects a reassignment that is currently unsafe; it is retried later.
- * Accepted reassignments continue without this command, so it can be interrupted and rerun.
+ * `pyralog cluster rebalance`: prints a plan that spreads replicas and leaders evenly, and executes
+ * it (admin/rebalance/execute.h).
  */
 #include <inttypes.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "admin/format.h"
-#include "admin/rebalance/plan.h"
+#include "admin/rebalance/execute.h"
 #include "base/assert.h"
 #include "base/json.h"
 #include "base/time_units.h"
@@ -22,19 +18,15 @@
 #include "io/io.h"
 #include "partition/datadir/datadir.h"
 
-#define REBALANCE_POLL_US 300000
+enum { REBALANCE_POLL_MS = 300 };
 
 /* How long to retry a reassignment that the controller rejects as busy. */
 #define BUSY_NS UINT64_C(60000000000)
 
-struct rebalance_options {
-    int64_t concurrency;
-    int64_t bytes_per_s;
-    bool is_dry;
-    bool is_cancel;
+struct plan_counts {
+    uint32_t moving;
+    uint32_t finished;
 };
-
-/* -- Reassignment -- */
 
 /* Look up in @response the partition that the rebalance plan entry @row refers to. Return NULL if
  * its topic was deleted. */
@@ -53,7 +45,7 @@ static const struct wire_partition *row_find(const struct wire_metadata_response
 
 /* Ask the controller to reassign @partition to the nodes in @row, its entry in the rebalance
  * plan. */
-static void request_reassignment(struct cli_session *session,
+static void request_reassignment(struct client *client,
                                  struct plan_row *row,
                                  const struct wire_partition *partition)
 {
@@ -68,8 +60,8 @@ static void request_reassignment(struct cli_session *session,
         }
     }
     row->moves = partition->moves + (kept < row->count);
-    enum pyr_err err = client_replicas_move(session->client, partition, nodes, row->count,
-                                            row->bytes_per_s, &error);
+    enum pyr_err err =
+        client_replicas_move(client, partition, nodes, row->count, row->bytes_per_s, &error);
     row->is_requested = err == PYR_OK;
     if (err != PYR_OK) {
         row->error = error;
@@ -77,11 +69,11 @@ static void request_reassignment(struct cli_session *session,
 }
 
 /* Hand @partition to its preferred leader now. The nodes would wait for half a minute. */
-static void request_planned_transfer(struct cli_session *session,
+static void request_planned_transfer(struct client *client,
                                      struct plan_row *row,
                                      const struct wire_partition *partition)
 {
-    uint64_t now_ns = io_now_mono_ns(session->io);
+    uint64_t now_ns = io_now_mono_ns(client_io(client));
     struct pyr_error error;
     if (now_ns < row->transfer_ns) {
         return;
@@ -93,7 +85,7 @@ static void request_planned_transfer(struct cli_session *session,
                       "node %" PRId32 " did not take over as leader; run pyralog why",
                       row->nodes[0].value);
     } else if (partition->leader.value > 0) {
-        (void)!client_transfer_leadership(session->client, partition->log,
+        (void)!client_transfer_leadership(client, partition->log,
                                           dir_shard_key(row->partition->name), partition->leader,
                                           row->nodes[0], &error);
     }
@@ -101,7 +93,7 @@ static void request_planned_transfer(struct cli_session *session,
 
 /* Advance the reassignment @row, using the current metadata in @partition. Return whether the
  * reassignment is in progress. */
-static bool row_step(struct cli_session *session,
+static bool row_step(struct client *client,
                      struct plan_row *row,
                      const struct wire_partition *partition,
                      bool may_begin,
@@ -122,14 +114,14 @@ static bool row_step(struct cli_session *session,
             row->is_requested = false;
             (void)err_set(&row->error, PYR_ERR_CONDITION, "the move was canceled or redirected");
         } else if (row->can_lead && !node_id_equal(partition->leader, row->nodes[0])) {
-            request_planned_transfer(session, row, partition);
+            request_planned_transfer(client, row, partition);
         } else {
             row->is_done = true;
         }
         return !row->is_done;
     }
     if (may_begin && (row->error.code == PYR_OK || (is_busy && !is_late))) {
-        request_reassignment(session, row, partition);
+        request_reassignment(client, row, partition);
     }
     return row->is_requested;
 }
@@ -141,35 +133,24 @@ static bool row_is_finished(const struct plan_row *row, bool is_late)
            (!row->is_requested && row->error.code != PYR_OK && (!is_busy || is_late));
 }
 
-static void progress_show(const struct plan *plan, uint32_t over)
+/* Poll the reassignments of @plan in the metadata @cluster, and start new ones, up to @concurrency.
+ * If @is_late, give up on those that the controller rejects as busy. */
+static struct plan_counts plan_step(struct client *client,
+                                    const struct wire_metadata_response *cluster,
+                                    struct plan *plan,
+                                    int64_t concurrency,
+                                    bool is_late)
 {
-    if (terminal_can_redraw(stderr)) {
-        (void)fprintf(stderr, "\r%s %" PRIu32 " of %" PRIu32 " ",
-                      format_bar(over, plan->count, 20).text, over, plan->count);
-        (void)fprintf(stderr, "%s", over == plan->count ? "\n" : "");
-    }
-}
-
-/* Poll the planned reassignments in @plan and start new ones. Return how many have finished. */
-static uint32_t plan_step(struct cli_session *session,
-                          struct plan *plan,
-                          int64_t concurrency,
-                          bool *is_late)
-{
-    uint32_t over = 0;
-    int64_t moving = 0;
+    struct plan_counts counts = {0};
     for (uint32_t index = 0; index < plan->count; index++) {
         struct plan_row *row = &plan->rows[index];
-        if (!row_is_finished(row, *is_late)) {
-            moving += row_step(session, row, row_find(session->metadata, row), moving < concurrency,
-                               *is_late);
+        if (!row_is_finished(row, is_late)) {
+            counts.moving +=
+                row_step(client, row, row_find(cluster, row), counts.moving < concurrency, is_late);
         }
-        over += row_is_finished(row, *is_late);
+        counts.finished += row_is_finished(row, is_late);
     }
-    /* With no reassignment in progress, the rebalance may be stuck. plan_run treats it as stuck if
-     * this lasts longer than BUSY_NS. */
-    *is_late = moving == 0;
-    return over;
+    return counts;
 }
 
 /* Divide the bandwidth limit among the replicas that can be copying at the same time. */
@@ -201,32 +182,72 @@ static int64_t moves_allowed(const struct plan *plan,
     return rate > 0 && bytes / rate > elapsed_ns / NS_PER_S ? 0 : options->concurrency;
 }
 
-static enum pyr_err plan_run(struct cli_session *session,
-                             struct plan *plan,
-                             const struct rebalance_options *options,
-                             struct pyr_error *reterr)
+enum pyr_err rebalance_execute(struct client *client,
+                               struct plan *plan,
+                               const struct rebalance_options *options,
+                               struct reporter reporter,
+                               struct pyr_error *reterr)
 {
-    const uint64_t start_ns = io_now_mono_ns(session->io);
-    uint64_t progress_ns = start_ns;
-    uint64_t report_ns = 0;
-    uint32_t over = 0;
-    while (over < plan->count) {
-        uint32_t before = over;
-        int64_t concurrency = moves_allowed(plan, options, io_now_mono_ns(session->io) - start_ns);
-        bool is_stuck = io_now_mono_ns(session->io) - progress_ns > BUSY_NS;
-        TRY(cli_get_metadata(session, NULL, reterr));
-        over = plan_step(session, plan, concurrency, &is_stuck);
-        progress_ns = over > before || !is_stuck ? io_now_mono_ns(session->io) : progress_ns;
-        progress_show(plan, over);
-        if (over < plan->count) {
-            view_report_wait(session->client, "replicas and leaders to move", &report_ns);
-            (void)usleep(REBALANCE_POLL_US);
+    struct io *io = client_io(client);
+    const uint64_t start_ns = io_now_mono_ns(io);
+    uint64_t active_ns = start_ns; /* When a reassignment was last in progress, or finished. */
+    struct rebalance_progress progress = {.count = plan->count};
+    ASSERT(options->concurrency > 0);
+
+    share_bandwidth(plan, options);
+    while (progress.finished_count < plan->count) {
+        int64_t concurrency = moves_allowed(plan, options, io_now_mono_ns(io) - start_ns);
+        bool is_late = io_now_mono_ns(io) - active_ns > BUSY_NS;
+        struct plan_counts counts = {0};
+        struct client_call call;
+
+        enum pyr_err err = view_get_metadata(client, CLIENT_CONTROLLER, 0, NULL, &call, reterr);
+        if (err == PYR_OK) {
+            counts =
+                plan_step(client, &call.response.as.metadata_response, plan, concurrency, is_late);
+        }
+        client_call_release(client, &call);
+        TRY(err);
+        if (counts.moving > 0 || counts.finished > progress.finished_count) {
+            active_ns = io_now_mono_ns(io);
+        }
+        progress.finished_count = counts.finished;
+        reporter_progress(&reporter, &progress);
+        if (counts.finished < plan->count) {
+            engine_sleep(client, REBALANCE_POLL_MS);
         }
     }
     return PYR_OK;
 }
 
+struct rebalance_arguments {
+    struct rebalance_options limits;
+    bool is_dry;
+    bool is_cancel;
+};
+
+struct rebalance_printer {
+    struct client *client;
+    uint64_t wait_due_ns; /* See view_report_wait. */
+};
+
 /* -- Printing -- */
+
+static void print_rebalance_progress(void *ctx, const void *report)
+{
+    struct rebalance_printer *printer = ctx;
+    const struct rebalance_progress *progress = report;
+    bool is_finished = progress->finished_count == progress->count;
+
+    if (terminal_can_redraw(stderr)) {
+        (void)fprintf(stderr, "\r%s %" PRIu32 " of %" PRIu32 " %s",
+                      format_bar(progress->finished_count, progress->count, 20).text,
+                      progress->finished_count, progress->count, is_finished ? "\n" : "");
+    }
+    if (!is_finished) {
+        view_report_wait(printer->client, "replicas and leaders to move", &printer->wait_due_ns);
+    }
+}
 
 static void nodes_put(const struct plan_row *row, bool is_new)
 {
@@ -237,7 +258,7 @@ static void nodes_put(const struct plan_row *row, bool is_new)
     }
 }
 
-static void plan_print(const struct plan *plan, const struct rebalance_options *options)
+static void plan_print(const struct plan *plan, const struct rebalance_arguments *options)
 {
     for (uint32_t index = 0; index < plan->count; index++) {
         (void)printf("%s: nodes ", plan->rows[index].partition->name);
@@ -271,7 +292,8 @@ static void plan_print(const struct plan *plan, const struct rebalance_options *
         (void)printf("%s, of which %" PRIu32 " %s copied (%s), %" PRId64 " at a time%s\n",
                      plural(plan->count, "partition").text, plan->copies,
                      plan->copies == 1 ? "is" : "are", format_bytes(plan->bytes).text,
-                     options->concurrency, options->is_dry ? "; dry run, nothing was changed" : "");
+                     options->limits.concurrency,
+                     options->is_dry ? "; dry run, nothing was changed" : "");
     }
     (void)fflush(stdout);
 }
@@ -327,7 +349,7 @@ static enum pyr_err rebalance_run(struct cli_session *session, struct pyr_error 
 {
     TRY(cli_open_view(session, NULL, reterr));
     const struct view *view = session->view;
-    const struct rebalance_options *options = session->options;
+    const struct rebalance_arguments *options = session->options;
     struct plan plan;
     bool is_json = session->is_json;
     if (options->is_cancel) {
@@ -347,8 +369,9 @@ static enum pyr_err rebalance_run(struct cli_session *session, struct pyr_error 
             plan_put(&plan);
         }
     } else {
-        share_bandwidth(&plan, options);
-        err = plan_run(session, &plan, options, reterr);
+        struct rebalance_printer printer = {.client = session->client};
+        const struct reporter reporter = {.ctx = &printer, .on_progress = print_rebalance_progress};
+        err = rebalance_execute(session->client, &plan, &options->limits, reporter, reterr);
         if (err == PYR_OK && (!print_rebalance_outcome(&plan, is_json) || plan.omitted > 0)) {
             session->status = 1;
         }
@@ -357,16 +380,16 @@ static enum pyr_err rebalance_run(struct cli_session *session, struct pyr_error 
     return err;
 }
 
-#define FIELD(name) .field = offsetof(struct rebalance_options, name)
+#define FIELD(name) .field = offsetof(struct rebalance_arguments, name)
 
 static const struct args_option rebalance_table[] = {
     {"dry-run", NULL, NULL, "print the plan without executing it", ARGS_FLAG, FIELD(is_dry)},
     {"cancel", NULL, NULL, "revert the moves in progress", ARGS_FLAG, FIELD(is_cancel)},
     {"concurrency", "N", "4", "maximum number of concurrent reassignments", ARGS_NUMBER,
-     FIELD(concurrency), .range = {1, 1000}},
+     FIELD(limits.concurrency), .range = {1, 1000}},
     {"bandwidth", "SIZE", NULL,
      "maximum bytes per second for all copies together; no limit by default", ARGS_BYTES,
-     FIELD(bytes_per_s), .range = {(int64_t)MIB, INT64_MAX}},
+     FIELD(limits.bytes_per_s), .range = {(int64_t)MIB, INT64_MAX}},
     CONNECT_ROWS("print one JSON object"),
 };
 
@@ -380,7 +403,7 @@ const struct args_command cluster_rebalance_command = {
               "a node. Prints the plan and waits until it is complete. Partitions stay available:",
               "each new replica catches up before the old one is removed. The command can be",
               "interrupted and rerun at any time, also to change the bandwidth."),
-    OPTIONS(rebalance_table, struct rebalance_options),
+    OPTIONS(rebalance_table, struct rebalance_arguments),
     .examples =
         LINES("pyralog cluster rebalance --dry-run", "pyralog cluster rebalance --bandwidth=50MiB"),
     .run = rebalance_run,

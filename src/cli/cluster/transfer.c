@@ -1,15 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog cluster transfer`: transfers partition leadership and waits for the result.
- *
- * The default target is the follower with the least lag, then the one that leads the fewest
- * partitions. A leader steps down only after the target has caught up, so nothing is lost. If that
- * takes too long, the leader abandons the transfer and this command repeats the request.
+ * `pyralog cluster transfer`, built on admin/rebalance/transfer.h.
  */
+#include "admin/rebalance/transfer.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
-#include <unistd.h>
 
+#include "admin/engine.h"
 #include "base/assert.h"
 #include "base/json.h"
 #include "cli/commands.h"
@@ -17,28 +15,9 @@
 #include "io/io.h"
 #include "partition/datadir/datadir.h"
 
-#define POLL_US 200000
+enum { TRANSFER_POLL_MS = 200 };
+
 #define WAIT_NS UINT64_C(30000000000)
-
-struct transfer_options {
-    int64_t from;
-    int64_t to;
-};
-
-/* One leadership transfer. */
-struct leader_move {
-    char name[LOG_NAME_BYTES_MAX];
-    struct node_id from;
-    struct node_id to;
-    bool is_done;
-    uint64_t requested_ns;  /* Time of the last request; 0 if none was sent. */
-    struct pyr_error error; /* Why the transfer failed. */
-};
-
-struct moves {
-    struct leader_move *rows;
-    uint32_t count;
-};
 
 /* -- Choosing -- */
 
@@ -69,7 +48,7 @@ static struct node_id successor_of(const struct view *view,
 static void move_add(const struct view *view,
                      const struct snapshot_partition *partition,
                      const struct transfer_options *options,
-                     struct moves *moves)
+                     struct leader_moves *moves)
 {
     struct node_id to = {(int32_t)options->to};
     bool is_selected = options->from == 0 || options->from == partition->leader.value;
@@ -104,7 +83,7 @@ static void move_add(const struct view *view,
 /* -- Transfers -- */
 
 /* Send @move to the partition's current leader. */
-static void request_transfer(struct cli_session *session,
+static void request_transfer(struct client *client,
                              const struct view *view,
                              struct leader_move *move)
 {
@@ -117,19 +96,19 @@ static void request_transfer(struct cli_session *session,
         return;
     }
     enum pyr_err err =
-        client_transfer_leadership(session->client, partition->row->log, dir_shard_key(move->name),
+        client_transfer_leadership(client, partition->row->log, dir_shard_key(move->name),
                                    partition->leader, move->to, &error);
     if (err != PYR_OK && !err_can_retry(err)) {
         move->error = error;
     }
-    move->requested_ns = io_now_mono_ns(session->io);
+    move->requested_ns = io_now_mono_ns(client_io(client));
 }
 
 /* Check the leadership transfers in @moves against the cluster state @view. Request each unfinished
  * one again if its retry time has come. Return whether all have completed or failed. */
-static bool poll_transfers(struct cli_session *session,
+static bool poll_transfers(struct client *client,
                            const struct view *view,
-                           struct moves *moves)
+                           struct leader_moves *moves)
 {
     bool are_done = true;
 
@@ -139,28 +118,28 @@ static bool poll_transfers(struct cli_session *session,
         if (move->is_done || move->error.code != PYR_OK) {
             continue;
         }
-        uint64_t now_ns = io_now_mono_ns(session->io);
+        uint64_t now_ns = io_now_mono_ns(client_io(client));
         move->is_done = partition && node_id_equal(partition->leader, move->to);
         if (!move->is_done &&
             (move->requested_ns == 0 || now_ns >= move->requested_ns + CLIENT_TRANSFER_RETRY_NS)) {
-            request_transfer(session, view, move);
+            request_transfer(client, view, move);
         }
         are_done = are_done && (move->is_done || move->error.code != PYR_OK);
     }
     return are_done;
 }
 
-static void moves_run(struct cli_session *session, const struct view *view, struct moves *moves)
+static void moves_run(struct client *client, const struct view *view, struct leader_moves *moves)
 {
-    uint64_t deadline_ns = io_now_mono_ns(session->io) + WAIT_NS;
-    bool are_done = poll_transfers(session, view, moves);
-    while (!are_done && io_now_mono_ns(session->io) < deadline_ns) {
+    uint64_t deadline_ns = io_now_mono_ns(client_io(client)) + WAIT_NS;
+    bool are_done = poll_transfers(client, view, moves);
+    while (!are_done && io_now_mono_ns(client_io(client)) < deadline_ns) {
         struct view *next = NULL;
         struct pyr_error error;
-        (void)usleep(POLL_US);
-        if (view_open(session->client, NULL, &next, &error) == PYR_OK) {
-            are_done = poll_transfers(session, next, moves);
-            view_close(session->client, next);
+        engine_sleep(client, TRANSFER_POLL_MS);
+        if (view_open(client, NULL, &next, &error) == PYR_OK) {
+            are_done = poll_transfers(client, next, moves);
+            view_close(client, next);
         }
     }
     for (uint32_t index = 0; index < moves->count; index++) {
@@ -171,9 +150,30 @@ static void moves_run(struct cli_session *session, const struct view *view, stru
     }
 }
 
+enum pyr_err transfer_leaders(struct client *client,
+                              const struct view *view,
+                              const struct transfer_options *options,
+                              struct leader_moves *ret_moves,
+                              struct pyr_error *reterr)
+{
+    uint32_t first = 0;
+    uint32_t count = view->partition_count;
+    if (options->scope) {
+        TRY(view_scope(view, options->scope, &first, &count, reterr));
+    }
+    struct leader_moves moves = {.rows = calloc((size_t)count + 1, sizeof *moves.rows)};
+    ASSERT(moves.rows != NULL);
+    for (uint32_t index = first; index < first + count; index++) {
+        move_add(view, &view->partitions[index], options, &moves);
+    }
+    moves_run(client, view, &moves);
+    *ret_moves = moves;
+    return PYR_OK;
+}
+
 /* -- Printing -- */
 
-static void moves_print(const struct moves *moves, struct json *json)
+static void moves_print(const struct leader_moves *moves, struct json *json)
 {
     if (json) {
         json_begin_array(json, "moves");
@@ -207,25 +207,16 @@ static void moves_print(const struct moves *moves, struct json *json)
 
 static enum pyr_err transfer_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    const struct transfer_options *options = session->options;
-    const char *name = session->args.operands[0];
+    struct transfer_options *options = session->options;
+    struct leader_moves moves;
+
+    options->scope = session->args.operands[0];
     if (session->args.operand_count == 0 && options->from == 0) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "nothing to transfer: name a topic, a partition, or --from=NODE");
     }
     TRY(cli_open_view(session, NULL, reterr));
-    const struct view *view = session->view;
-    uint32_t first = 0;
-    uint32_t count = view->partition_count;
-    if (name) {
-        TRY(view_scope(view, name, &first, &count, reterr));
-    }
-    struct moves moves = {.rows = calloc((size_t)count + 1, sizeof *moves.rows)};
-    ASSERT(moves.rows != NULL);
-    for (uint32_t index = first; index < first + count; index++) {
-        move_add(view, &view->partitions[index], options, &moves);
-    }
-    moves_run(session, view, &moves);
+    TRY(transfer_leaders(session->client, session->view, options, &moves, reterr));
     moves_print(&moves, cli_json(session));
     for (uint32_t index = 0; index < moves.count; index++) {
         if (!moves.rows[index].is_done) {

@@ -1,35 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Reads two replicas of each log side by side.
- *
- *     first    | 0..9 | 10..14 | 15..19 | 20..21 |             committed below 20
- *     second          | 10..14 | 15..19 | 20..29 | 30..31 |    committed below 20
- *                      \__ identical __/ \_ may differ _/
- *
- * Batches that both replicas know to be committed must be byte-identical. Each log also keeps a
- * running hash (digest) of all its batches so far, so equal hashes show that the batches already
- * deleted were identical too. Uncommitted batches may differ, unless they have the same epoch and
- * hence the same leader.
- *
- * Each replica compacts its own segments. In compacted segments, the records that survive in both
- * replicas are compared by offset. The replicas are then also compared by key (compare_keys.c).
- */
-#include "admin/inspect/compare.h"
+#include "cli/log/compare.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "admin/format.h"
-#include "admin/inspect/cursor.h"
+#include "admin/inspect/compare.h"
 #include "base/assert.h"
 #include "base/json.h"
 #include "record/iterator.h"
-
-enum {
-    SIDES = 2,
-    DIFFERENCES_MAX = 8, /* Per log. */
-};
 
 /* One of the two replicas of a log. */
 struct side {
@@ -40,30 +20,19 @@ struct side {
     uint8_t *decompressed;
 };
 
-/* Result for one log. */
-struct result {
-    char findings[DIFFERENCES_MAX][2 * PATH_BYTES_MAX + 256];
-    size_t finding_count;
-    uint64_t same;     /* Number of identical batches. */
-    int64_t undecided; /* First offset at which uncommitted data diverges; -1 if none. */
-};
-
 struct comparison {
-    struct offline replicas[SIDES];
-    struct side sides[SIDES];
-    struct result result; /* For the current log. */
-    bool is_json;
-    struct json json;
+    const struct offline *replicas;
+    struct reporter reporter;
+    struct side sides[COMPARE_SIDES];
+    struct compare_result result; /* For the current log. */
     struct segment_verify_result verdict;
-    uint64_t logs;
-    uint64_t different;
-    uint64_t alone; /* Logs present in only one directory. */
+    struct compare_totals totals;
 };
 
 /* Return the buffer for the next finding. When full, the last buffer is reused. */
-static char *add_difference(struct result *result)
+static char *add_difference(struct compare_result *result)
 {
-    result->finding_count = MIN(result->finding_count + 1, DIFFERENCES_MAX);
+    result->finding_count = MIN(result->finding_count + 1, COMPARE_FINDINGS_MAX);
     return result->findings[result->finding_count - 1];
 }
 
@@ -118,7 +87,7 @@ static bool side_walk(struct side *side, struct record_iter *ret_walk)
  * copy. Return the first offset whose records differ, or -1. */
 static int64_t records_compare(struct side *one, struct side *two)
 {
-    struct record_iter walks[SIDES];
+    struct record_iter walks[COMPARE_SIDES];
     struct record_view left = {.offset = -1};
     struct record_view right = {.offset = -1};
     if (!side_walk(one, &walks[0]) || !side_walk(two, &walks[1])) {
@@ -143,13 +112,14 @@ static bool report_difference(struct comparison *comparison)
 {
     const struct cursor_batch *one = &comparison->sides[0].batch;
     const struct cursor_batch *two = &comparison->sides[1].batch;
-    const struct offline_log *logs[SIDES] = {comparison->sides[0].cursor.log,
-                                             comparison->sides[1].cursor.log};
+    const struct offline_log *logs[COMPARE_SIDES] = {comparison->sides[0].cursor.log,
+                                                     comparison->sides[1].cursor.log};
     int64_t committed = MIN(committed_end(logs[0]), committed_end(logs[1]));
     int64_t offset = MAX(one->offset, two->offset);
     bool is_same_place = one->offset == two->offset && one->end == two->end;
     if (one->epoch != two->epoch && offset >= committed) {
-        comparison->result.undecided = offset;
+        comparison->result.has_diverged = true;
+        comparison->result.diverged_at = offline_record_offset(logs[0], offset);
         return false;
     }
     if (is_same_place && (one->is_damaged || two->is_damaged)) {
@@ -175,8 +145,8 @@ static bool compare_batches(struct comparison *comparison)
 {
     struct side *one = &comparison->sides[0];
     struct side *two = &comparison->sides[1];
-    struct result *result = &comparison->result;
-    int64_t ends[SIDES] = {one->batch.end, two->batch.end};
+    struct compare_result *result = &comparison->result;
+    int64_t ends[COMPARE_SIDES] = {one->batch.end, two->batch.end};
     ASSERT(one->has_batch && two->has_batch);
     bool is_same =
         one->batch.offset == two->batch.offset && bytes_equal(one->batch.data, two->batch.data);
@@ -217,7 +187,7 @@ static void pairs_compare(struct comparison *comparison)
     side_step(comparison, one);
     side_step(comparison, two);
     while (is_going && one->has_batch && two->has_batch &&
-           comparison->result.finding_count < DIFFERENCES_MAX) {
+           comparison->result.finding_count < COMPARE_FINDINGS_MAX) {
         if (one->batch.end <= two->batch.offset) {
             side_step(comparison, one);
         } else if (two->batch.end <= one->batch.offset) {
@@ -226,7 +196,8 @@ static void pairs_compare(struct comparison *comparison)
             is_going = compare_batches(comparison);
         }
     }
-    for (size_t index = 0; index < SIDES; index++) { /* Check the remaining batches for damage. */
+    for (size_t index = 0; index < COMPARE_SIDES;
+         index++) { /* Check the remaining batches for damage. */
         while (comparison->sides[index].has_batch) {
             side_step(comparison, &comparison->sides[index]);
         }
@@ -237,8 +208,9 @@ static void pairs_compare(struct comparison *comparison)
  * earlier checks found no difference. */
 static enum pyr_err keys_compare(struct comparison *comparison, struct pyr_error *reterr)
 {
-    struct cursor *cursors[SIDES] = {&comparison->sides[0].cursor, &comparison->sides[1].cursor};
-    struct result *result = &comparison->result;
+    struct cursor *cursors[COMPARE_SIDES] = {&comparison->sides[0].cursor,
+                                             &comparison->sides[1].cursor};
+    struct compare_result *result = &comparison->result;
 
     if (result->finding_count > 0 || !(cursors[0]->was_cleaned || cursors[1]->was_cleaned)) {
         return PYR_OK;
@@ -247,89 +219,6 @@ static enum pyr_err keys_compare(struct comparison *comparison, struct pyr_error
         log_compare_keys(cursors, result->findings[0], sizeof result->findings[0], reterr);
     result->finding_count = err == PYR_OK && result->findings[0][0] != '\0';
     return err;
-}
-
-/* -- Output -- */
-
-static void range_json(struct json *json, const char *name, const struct cursor *cursor)
-{
-    json_begin_object(json, name);
-    json_put_int(json, "start", cursor->log->record_start);
-    json_put_int(json, "end", offline_record_offset(cursor->log, cursor->offset));
-    json_put_int(json, "committed", offline_record_offset(cursor->log, committed_end(cursor->log)));
-    json_end(json);
-}
-
-static void print_result_json(struct comparison *comparison, const char *name)
-{
-    const struct result *result = &comparison->result;
-    struct json *json = &comparison->json;
-    json_begin_object(json, NULL);
-    json_put_text(json, "log", name);
-    json_put_uint(json, "same_batches", result->same);
-    range_json(json, "first", &comparison->sides[0].cursor);
-    range_json(json, "second", &comparison->sides[1].cursor);
-    if (result->undecided >= 0) {
-        json_put_int(json, "undecided_from",
-                     offline_record_offset(comparison->sides[0].cursor.log, result->undecided));
-    }
-    json_begin_array(json, "findings");
-    for (size_t index = 0; index < result->finding_count; index++) {
-        json_begin_object(json, NULL);
-        json_put_text(json, "text", result->findings[index]);
-        json_end(json);
-    }
-    json_end(json);
-    json_end(json);
-}
-
-static void range_print(const struct side *side, char *text, size_t text_bytes)
-{
-    int64_t end = offline_record_offset(side->cursor.log, side->cursor.offset);
-    if (!side->has_batches || end <= side->cursor.log->record_start) {
-        (void)snprintf(text, text_bytes, "empty");
-    } else {
-        (void)snprintf(text, text_bytes, "%" PRId64 " to %" PRId64, side->cursor.log->record_start,
-                       end - 1);
-    }
-}
-
-static void print_comparison(const struct comparison *comparison, const char *name)
-{
-    const struct result *result = &comparison->result;
-    char ranges[SIDES][48];
-    for (size_t index = 0; index < result->finding_count; index++) {
-        (void)printf("DIFFERENT  %s: %s\n", name, result->findings[index]);
-    }
-    if (comparison->logs == 1) {
-        (void)printf("%-24s %-18s %-18s %12s\n", "LOG", "FIRST DIR", "SECOND DIR", "SAME BATCHES");
-    }
-    range_print(&comparison->sides[0], ranges[0], sizeof ranges[0]);
-    range_print(&comparison->sides[1], ranges[1], sizeof ranges[1]);
-    (void)printf("%-24s %-18s %-18s %12s", name, ranges[0], ranges[1],
-                 format_count(result->same).text);
-    if (result->undecided >= 0) {
-        (void)printf("  uncommitted data differs, starting at offset %" PRId64,
-                     offline_record_offset(comparison->sides[0].cursor.log, result->undecided));
-    }
-    (void)printf("%s\n", result->finding_count > 0 ? "  DIFFERENT" : "");
-}
-
-static void print_comparison_summary(struct comparison *comparison)
-{
-    bool is_passed = comparison->different == 0;
-    if (comparison->is_json) {
-        json_end(&comparison->json);
-        json_put_uint(&comparison->json, "alone", comparison->alone);
-        json_put_bool(&comparison->json, "passed", is_passed);
-        json_finish(&comparison->json);
-        return;
-    }
-    if (comparison->alone > 0) {
-        (void)printf("%s in only one directory\n", plural(comparison->alone, "log").text);
-    }
-    (void)printf("%s in both: %s\n", plural(comparison->logs, "log").text,
-                 is_passed ? "they agree" : "DIFFERENT");
 }
 
 /* -- Logs -- */
@@ -352,15 +241,27 @@ static enum pyr_err segments_verify(struct comparison *comparison,
     return PYR_OK;
 }
 
+/* Return the offsets of the replica that @side has read to its end. */
+static struct compare_range range_of(const struct side *side)
+{
+    const struct offline_log *log = side->cursor.log;
+    int64_t end = offline_record_offset(log, side->cursor.offset);
+
+    return (struct compare_range){.start = log->record_start,
+                                  .end = end,
+                                  .committed = offline_record_offset(log, committed_end(log)),
+                                  .is_empty = !side->has_batches || end <= log->record_start};
+}
+
 static enum pyr_err log_compare(struct comparison *comparison,
                                 const struct offline_log *one,
                                 const struct offline_log *two,
                                 struct pyr_error *reterr)
 {
-    const struct offline_log *logs[SIDES] = {one, two};
-    comparison->result = (struct result){.undecided = -1};
-    comparison->logs++;
-    for (size_t index = 0; index < SIDES; index++) {
+    const struct offline_log *logs[COMPARE_SIDES] = {one, two};
+    comparison->result = (struct compare_result){.log = one->name};
+    comparison->totals.logs++;
+    for (size_t index = 0; index < COMPARE_SIDES; index++) {
         struct side *side = &comparison->sides[index];
         side->has_batches = false;
         cursor_close(&side->cursor);
@@ -376,13 +277,12 @@ static enum pyr_err log_compare(struct comparison *comparison,
                                      "the directories belong to different clusters");
     }
     if (comparison->result.finding_count > 0) {
-        comparison->different++;
+        comparison->totals.different++;
     }
-    if (comparison->is_json) {
-        print_result_json(comparison, one->name);
-    } else {
-        print_comparison(comparison, one->name);
+    for (size_t index = 0; index < COMPARE_SIDES; index++) {
+        comparison->result.ranges[index] = range_of(&comparison->sides[index]);
     }
+    reporter_result(&comparison->reporter, &comparison->result);
     return PYR_OK;
 }
 
@@ -407,50 +307,156 @@ static enum pyr_err logs_compare(struct comparison *comparison, struct pyr_error
         if (other) {
             TRY(log_compare(comparison, log, other, reterr));
         } else {
-            comparison->alone++;
+            comparison->totals.alone++;
         }
     }
     for (size_t index = 0; index < two->log_count; index++) {
         const struct offline_log *log = &two->logs[index];
         if (!log->is_deleted && !live_log_find(one, log->name)) {
-            comparison->alone++;
+            comparison->totals.alone++;
         }
     }
     return PYR_OK;
 }
 
-static enum pyr_err directories_compare(struct comparison *comparison,
-                                        const char *const *paths,
-                                        struct pyr_error *reterr)
-{
-    TRY(offline_open_batches(paths[0], &comparison->replicas[0], reterr));
-    TRY(offline_open_batches(paths[1], &comparison->replicas[1], reterr));
-    if (comparison->is_json) {
-        comparison->json = json_start(stdout);
-        json_put_text(&comparison->json, "program", "pyralog log verify");
-        json_put_int(&comparison->json, "format", 1);
-        json_begin_array(&comparison->json, "logs");
-    }
-    enum pyr_err err = logs_compare(comparison, reterr);
-    print_comparison_summary(comparison);
-    return err;
-}
-
-enum pyr_err log_compare_run(const char *const *paths,
-                             bool is_json,
-                             bool *ret_differ,
+enum pyr_err offline_compare(const struct offline directories[COMPARE_SIDES],
+                             struct reporter reporter,
+                             struct compare_totals *totals,
                              struct pyr_error *reterr)
 {
     struct comparison *comparison = calloc(1, sizeof *comparison);
     ASSERT(comparison);
-    comparison->is_json = is_json;
-    enum pyr_err err = directories_compare(comparison, paths, reterr);
-    *ret_differ = comparison->different > 0;
-    for (size_t index = 0; index < SIDES; index++) {
+
+    comparison->replicas = directories;
+    comparison->reporter = reporter;
+    enum pyr_err err = logs_compare(comparison, reterr);
+    *totals = comparison->totals;
+    for (size_t index = 0; index < COMPARE_SIDES; index++) {
         cursor_close(&comparison->sides[index].cursor);
         free(comparison->sides[index].decompressed);
-        offline_close(&comparison->replicas[index]);
     }
     free(comparison);
+    return err;
+}
+
+struct compare_printer {
+    struct json *json; /* NULL for text output. */
+    bool has_heading;
+};
+
+static void range_json(struct json *json, const char *name, const struct compare_range *range)
+{
+    json_begin_object(json, name);
+    json_put_int(json, "start", range->start);
+    json_put_int(json, "end", range->end);
+    json_put_int(json, "committed", range->committed);
+    json_end(json);
+}
+
+static void print_result_json(struct json *json, const struct compare_result *result)
+{
+    json_begin_object(json, NULL);
+    json_put_text(json, "log", result->log);
+    json_put_uint(json, "same_batches", result->same);
+    range_json(json, "first", &result->ranges[0]);
+    range_json(json, "second", &result->ranges[1]);
+    if (result->has_diverged) {
+        json_put_int(json, "undecided_from", result->diverged_at);
+    }
+    json_begin_array(json, "findings");
+    for (size_t index = 0; index < result->finding_count; index++) {
+        json_begin_object(json, NULL);
+        json_put_text(json, "text", result->findings[index]);
+        json_end(json);
+    }
+    json_end(json);
+    json_end(json);
+}
+
+static void range_print(const struct compare_range *range, char *text, size_t text_bytes)
+{
+    if (range->is_empty) {
+        (void)snprintf(text, text_bytes, "empty");
+    } else {
+        (void)snprintf(text, text_bytes, "%" PRId64 " to %" PRId64, range->start, range->end - 1);
+    }
+}
+
+static void print_comparison(void *ctx, const void *report)
+{
+    struct compare_printer *printer = ctx;
+    const struct compare_result *result = report;
+    char ranges[COMPARE_SIDES][48];
+
+    if (printer->json) {
+        print_result_json(printer->json, result);
+        return;
+    }
+    for (size_t index = 0; index < result->finding_count; index++) {
+        (void)printf("DIFFERENT  %s: %s\n", result->log, result->findings[index]);
+    }
+    if (!printer->has_heading) {
+        printer->has_heading = true;
+        (void)printf("%-24s %-18s %-18s %12s\n", "LOG", "FIRST DIR", "SECOND DIR", "SAME BATCHES");
+    }
+    range_print(&result->ranges[0], ranges[0], sizeof ranges[0]);
+    range_print(&result->ranges[1], ranges[1], sizeof ranges[1]);
+    (void)printf("%-24s %-18s %-18s %12s", result->log, ranges[0], ranges[1],
+                 format_count(result->same).text);
+    if (result->has_diverged) {
+        (void)printf("  uncommitted data differs, starting at offset %" PRId64,
+                     result->diverged_at);
+    }
+    (void)printf("%s\n", result->finding_count > 0 ? "  DIFFERENT" : "");
+}
+
+static void print_comparison_summary(struct json *json, const struct compare_totals *totals)
+{
+    bool is_passed = totals->different == 0;
+    if (json) {
+        json_end(json);
+        json_put_uint(json, "alone", totals->alone);
+        json_put_bool(json, "passed", is_passed);
+        json_finish(json);
+        return;
+    }
+    if (totals->alone > 0) {
+        (void)printf("%s in only one directory\n", plural(totals->alone, "log").text);
+    }
+    (void)printf("%s in both: %s\n", plural(totals->logs, "log").text,
+                 is_passed ? "they agree" : "DIFFERENT");
+}
+
+static enum pyr_err directories_compare(struct cli_session *session,
+                                        struct offline directories[COMPARE_SIDES],
+                                        struct pyr_error *reterr)
+{
+    TRY(offline_open_batches(session->args.operands[0], &directories[0], reterr));
+    TRY(offline_open_batches(session->args.operands[1], &directories[1], reterr));
+
+    struct compare_printer printer = {.json = cli_json(session)};
+    const struct reporter reporter = {.ctx = &printer, .on_result = print_comparison};
+    struct compare_totals totals;
+    if (printer.json) {
+        json_put_text(printer.json, "program", "pyralog log verify");
+        json_put_int(printer.json, "format", 1);
+        json_begin_array(printer.json, "logs");
+    }
+    enum pyr_err err = offline_compare(directories, reporter, &totals, reterr);
+    print_comparison_summary(printer.json, &totals);
+    session->status = totals.different > 0 ? err_exit_status(PYR_ERR_CORRUPT) : 0;
+    return err;
+}
+
+enum pyr_err log_compare_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    struct offline *directories = calloc(COMPARE_SIDES, sizeof *directories);
+    ASSERT(directories);
+
+    enum pyr_err err = directories_compare(session, directories, reterr);
+    for (size_t index = 0; index < COMPARE_SIDES; index++) {
+        offline_close(&directories[index]);
+    }
+    free(directories);
     return err;
 }

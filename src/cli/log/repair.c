@@ -1,62 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog log repair`: reports what truncating a corrupt WAL would lose, and truncates it on
- * request.
- *
- * A node refuses to start if its WAL is corrupt below a point known to be durable, because
- * acknowledged data is unreadable. Only an operator can decide to continue without it. The WAL is
- * truncated at the corruption. Later flushes are lost even if intact, since they would leave gaps
- * in the logs.
- *
- * A cluster member must not continue with a truncated WAL: its vote could elect a leader that also
- * lacks the lost records, although another disk still has them. Its data directory is therefore
- * moved aside, and the node rejoins as if it had a new disk.
- *
- * Invariants:
- *   FIX-1  Nothing is written without --yes.
- *   FIX-2  `pyralog log repair` never truncates a WAL that other nodes depend on, unless the
- *          operator passes --accept-loss.
+ * `pyralog log repair`, built on admin/inspect/repair.h.
  */
+#include "admin/inspect/repair.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "admin/format.h"
-#include "admin/inspect/datadir.h"
 #include "base/assert.h"
 #include "base/json.h"
 #include "cli/commands.h"
 #include "node/identity.h"
 
-struct repair_options {
-    bool is_dry_run;
-    bool is_confirmed;
-    bool accepts_loss;
-};
-
-struct outcome {
-    uint32_t damaged; /* Number of corrupt WALs. */
-    /* The repair moves the data to another directory instead of truncating the WAL. */
-    bool moves_aside;
-    bool is_done;
-    char aside[PATH_BYTES_MAX]; /* Path to which the damaged data was moved. */
-};
-
-/* What one log loses by the truncation. */
-struct loss {
-    const struct offline_log *log;
-    /* End offset of the readable records that the repair will discard; -1 if none. Truncations
-     * recorded later in the WAL are taken into account. */
-    int64_t offset_end;
-    uint64_t batches; /* Readable batches after the corruption. */
-    uint64_t records;
-    uint64_t unreadable; /* Missing entries, inferred from gaps in the entry numbers. */
-    /* Sequence number of this log's last readable WAL entry after the corruption. */
-    uint64_t number;
-    uint64_t truncates; /* Number of lost WAL entries that recorded a truncation. */
-};
-
 /* Add one WAL entry that follows the corruption to @loss, the tally of what a repair discards. */
-static void loss_count(struct loss *loss, const struct wal_inspect_entry *view)
+static void loss_count(struct repair_loss *loss, const struct wal_inspect_entry *view)
 {
     const struct wal_entry *entry = &view->entry;
     struct batch_header header;
@@ -91,7 +49,7 @@ static void loss_count(struct loss *loss, const struct wal_inspect_entry *view)
 /* Scan the WAL writes that follow the corruption in @wal, and add their contents to @losses. */
 static enum pyr_err losses_read(const struct offline *offline,
                                 const struct offline_wal *wal,
-                                struct loss *losses,
+                                struct repair_loss *losses,
                                 uint64_t *flushes,
                                 struct pyr_error *reterr)
 {
@@ -111,9 +69,91 @@ static enum pyr_err losses_read(const struct offline *offline,
     return PYR_OK;
 }
 
+/* Return whether other nodes may depend on this data. Assumes so if the identity file is
+ * unreadable. */
+static bool has_peers(const struct offline *offline)
+{
+    struct identity identity = {0};
+
+    return identity_load(&offline->dir, &identity, NULL) != PYR_OK || identity.has_peers;
+}
+
+/* Report what truncating the WAL of shard @index would lose. */
+static enum pyr_err report_losses(const struct offline *offline,
+                                  uint32_t index,
+                                  const struct reporter *reporter,
+                                  struct pyr_error *reterr)
+{
+    const struct offline_wal *wal = &offline->wals[index];
+    struct repair_loss *losses = calloc(offline->log_count + 1, sizeof *losses);
+    uint64_t flushes = 0;
+    if (!losses) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the loss report");
+    }
+    for (size_t log = 0; log < offline->log_count; log++) {
+        losses[log] = (struct repair_loss){.log = &offline->logs[log], .offset_end = -1};
+    }
+    enum pyr_err err = losses_read(offline, wal, losses, &flushes, reterr);
+    if (err == PYR_OK) {
+        const struct repair_result result = {.shard = index,
+                                             .wal = wal,
+                                             .flush_count = flushes,
+                                             .losses = losses,
+                                             .loss_count = offline->log_count};
+        reporter_result(reporter, &result);
+    }
+    free(losses);
+    return err;
+}
+
+/* Truncate each corrupt WAL. If outcome->moves_aside is set, move the node's data to another
+ * directory instead. */
+static enum pyr_err repair_do(const struct repair_options *options,
+                              struct offline *offline,
+                              struct repair_outcome *outcome,
+                              struct pyr_error *reterr)
+{
+    ASSERT(options->is_confirmed); /* FIX-1 */
+
+    if (outcome->moves_aside) { /* FIX-2 */
+        return dir_quarantine_store(&offline->dir, outcome->aside, reterr);
+    }
+    for (uint32_t index = 0; index < offline->wal_count; index++) {
+        if (offline->wals[index].end.is_corrupt) {
+            TRY(wal_inspect_repair(offline->wals[index].inspect, reterr));
+        }
+    }
+    return PYR_OK;
+}
+
+enum pyr_err offline_repair(struct offline *offline,
+                            const struct repair_options *options,
+                            struct reporter reporter,
+                            struct repair_outcome *outcome,
+                            struct pyr_error *reterr)
+{
+    *outcome = (struct repair_outcome){.moves_aside = !options->accepts_loss && has_peers(offline)};
+    for (uint32_t index = 0; index < offline->wal_count; index++) {
+        if (offline->wals[index].end.is_corrupt) {
+            outcome->damaged++;
+            TRY(report_losses(offline, index, &reporter, reterr));
+        }
+    }
+    if (outcome->damaged > 0 && options->is_confirmed) {
+        TRY(repair_do(options, offline, outcome, reterr));
+        outcome->is_done = true;
+    }
+    return PYR_OK;
+}
+
+struct repair_arguments {
+    struct repair_options options;
+    bool is_dry_run;
+};
+
 /* -- Output -- */
 
-static void loss_print(const struct loss *loss)
+static void loss_print(const struct repair_loss *loss)
 {
     int64_t end = offline_record_offset(loss->log, loss->log->offset_end);
     (void)printf("  %s: will end at offset %" PRId64, loss->log->name, end);
@@ -133,19 +173,19 @@ static void loss_print(const struct loss *loss)
     }
 }
 
-static void losses_print(const struct offline *offline,
-                         uint32_t index,
-                         const struct loss *losses,
-                         uint64_t flushes)
+static void losses_print(const struct repair_result *result)
 {
-    const struct offline_wal *wal = &offline->wals[index];
+    const struct offline_wal *wal = result->wal;
+    const struct repair_loss *losses = result->losses;
 
-    (void)printf("WAL %" PRIu32 " (%s) is damaged:\n  %s\n", index, wal->dir, wal->end.reason);
+    (void)printf("WAL %" PRIu32 " (%s) is damaged:\n  %s\n", result->shard, wal->dir,
+                 wal->end.reason);
     (void)printf("A repair truncates the WAL at position %" PRIu64 " (in file %" PRIu32
                  ", at byte %" PRId64 ") and discards the %s after that:\n",
-                 wal->end.position, wal->end.slot, wal->end.in_file, plural(flushes, "flush").text);
+                 wal->end.position, wal->end.slot, wal->end.in_file,
+                 plural(result->flush_count, "flush").text);
     bool has_any = false;
-    for (size_t log = 0; log < offline->log_count; log++) {
+    for (size_t log = 0; log < result->loss_count; log++) {
         bool has_loss = losses[log].number > 0;
         has_any |= has_loss;
         if (has_loss) {
@@ -158,22 +198,19 @@ static void losses_print(const struct offline *offline,
     (void)printf("  The damaged region may also have held records of other logs.\n");
 }
 
-static void losses_json(struct json *json,
-                        const struct offline *offline,
-                        uint32_t index,
-                        const struct loss *losses)
+static void losses_json(struct json *json, const struct repair_result *result)
 {
-    const struct offline_wal *wal = &offline->wals[index];
+    const struct offline_wal *wal = result->wal;
 
     json_begin_object(json, NULL);
-    json_put_uint(json, "shard", index);
+    json_put_uint(json, "shard", result->shard);
     json_put_uint(json, "position", wal->end.position);
     json_put_uint(json, "file", wal->end.slot);
     json_put_int(json, "position_in_file", wal->end.in_file);
     json_put_text(json, "reason", wal->end.reason);
     json_begin_array(json, "lost");
-    for (size_t log = 0; log < offline->log_count; log++) {
-        const struct loss *loss = &losses[log];
+    for (size_t log = 0; log < result->loss_count; log++) {
+        const struct repair_loss *loss = &result->losses[log];
         if (loss->number == 0) {
             continue;
         }
@@ -191,64 +228,17 @@ static void losses_json(struct json *json,
     json_end(json);
 }
 
-/* -- The command -- */
-
-/* Return whether other nodes may depend on this data. Assumes so if the identity file is
- * unreadable. */
-static bool has_peers(const struct offline *offline)
+/* @ctx is the open JSON array, or NULL for text. */
+static void print_repair_result(void *ctx, const void *result)
 {
-    struct identity identity = {0};
-
-    return identity_load(&offline->dir, &identity, NULL) != PYR_OK || identity.has_peers;
+    if (ctx) {
+        losses_json(ctx, result);
+    } else {
+        losses_print(result);
+    }
 }
 
-/* Print what truncating the WAL of shard @index would lose. */
-static enum pyr_err report_losses(const struct offline *offline,
-                                  uint32_t index,
-                                  struct json *json,
-                                  struct pyr_error *reterr)
-{
-    const struct offline_wal *wal = &offline->wals[index];
-    struct loss *losses = calloc(offline->log_count + 1, sizeof *losses);
-    uint64_t flushes = 0;
-    if (!losses) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the loss report");
-    }
-    for (size_t log = 0; log < offline->log_count; log++) {
-        losses[log] = (struct loss){.log = &offline->logs[log], .offset_end = -1};
-    }
-    enum pyr_err err = losses_read(offline, wal, losses, &flushes, reterr);
-    if (err == PYR_OK && json) {
-        losses_json(json, offline, index, losses);
-    } else if (err == PYR_OK) {
-        losses_print(offline, index, losses, flushes);
-    }
-    free(losses);
-    return err;
-}
-
-/* Truncate each corrupt WAL. If outcome->moves_aside is set, move the node's data to another
- * directory instead. */
-static enum pyr_err repair_do(const struct repair_options *options,
-                              struct offline *offline,
-                              struct outcome *outcome,
-                              struct pyr_error *reterr)
-{
-    ASSERT(options->is_confirmed); /* FIX-1 */
-    ASSERT(!options->is_dry_run);
-
-    if (outcome->moves_aside) { /* FIX-2 */
-        return dir_quarantine_store(&offline->dir, outcome->aside, reterr);
-    }
-    for (uint32_t index = 0; index < offline->wal_count; index++) {
-        if (offline->wals[index].end.is_corrupt) {
-            TRY(wal_inspect_repair(offline->wals[index].inspect, reterr));
-        }
-    }
-    return PYR_OK;
-}
-
-static void outcome_print(const struct outcome *outcome)
+static void outcome_print(const struct repair_outcome *outcome)
 {
     if (outcome->damaged == 0) {
         (void)printf("Nothing to repair: the WAL is intact.\n");
@@ -276,29 +266,24 @@ static void outcome_print(const struct outcome *outcome)
     }
 }
 
+/* -- The command -- */
+
 static enum pyr_err repair_all(struct cli_session *session,
                                struct offline *offline,
                                struct pyr_error *reterr)
 {
-    const struct repair_options *options = session->options;
-    struct outcome outcome = {.moves_aside = !options->accepts_loss && has_peers(offline)};
-    enum pyr_err err = PYR_OK;
+    const struct repair_options *options =
+        &((const struct repair_arguments *)session->options)->options;
     struct json *json = cli_json(session);
+    const struct reporter reporter = {.ctx = json, .on_result = print_repair_result};
+    struct repair_outcome outcome;
+
     if (json) {
         json_put_text(json, "program", "pyralog log repair");
         json_put_int(json, "format", 1);
         json_begin_array(json, "wals");
     }
-    for (uint32_t index = 0; index < offline->wal_count && err == PYR_OK; index++) {
-        if (offline->wals[index].end.is_corrupt) {
-            err = report_losses(offline, index, json, reterr);
-            outcome.damaged++;
-        }
-    }
-    if (err == PYR_OK && outcome.damaged > 0 && options->is_confirmed) {
-        err = repair_do(options, offline, &outcome, reterr);
-        outcome.is_done = err == PYR_OK;
-    }
+    enum pyr_err err = offline_repair(offline, options, reporter, &outcome, reterr);
     if (json) {
         json_end(json);
         if (outcome.is_done && outcome.moves_aside) {
@@ -316,8 +301,8 @@ static enum pyr_err repair_all(struct cli_session *session,
 
 static enum pyr_err repair_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    const struct repair_options *options = session->options;
-    if (options->is_confirmed && options->is_dry_run) {
+    const struct repair_arguments *arguments = session->options;
+    if (arguments->options.is_confirmed && arguments->is_dry_run) {
         return err_set(reterr, PYR_ERR_INVALID, "use either --dry-run or --yes, not both");
     }
     struct offline offline;
@@ -327,15 +312,15 @@ static enum pyr_err repair_run(struct cli_session *session, struct pyr_error *re
     return err;
 }
 
-#define FIELD(name) .field = offsetof(struct repair_options, name)
+#define FIELD(name) .field = offsetof(struct repair_arguments, name)
 
 static const struct args_option repair_table[] = {
     {"dry-run", NULL, NULL, "only report what would be lost (the default)", ARGS_FLAG,
      FIELD(is_dry_run)},
-    {"yes", NULL, NULL, "perform the repair", ARGS_FLAG, FIELD(is_confirmed)},
+    {"yes", NULL, NULL, "perform the repair", ARGS_FLAG, FIELD(options.is_confirmed)},
     {"accept-loss", NULL, NULL,
      "truncate the WAL even on a cluster node; the cluster may lose acknowledged records",
-     ARGS_FLAG, FIELD(accepts_loss)},
+     ARGS_FLAG, FIELD(options.accepts_loss)},
     JSON_ROW("print one JSON object"),
 };
 
@@ -349,7 +334,7 @@ const struct args_command log_repair_command = {
         "cluster node, the data is moved aside instead, and replicated again from the other nodes.",
         "Exit status 3 means that damage was found and not repaired. This command does not repair",
         "segment files; check those with pyralog log verify."),
-    OPTIONS(repair_table, struct repair_options),
+    OPTIONS(repair_table, struct repair_arguments),
     .operand = "DIR",
     .examples = LINES("pyralog log repair ./data", "pyralog log repair --yes ./data"),
     .run = repair_run,

@@ -1,36 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog log verify`: checks all data in a data directory without modifying it.
- *
- * The WAL is read as recovery would read it. segment/verify checks each log's batches, the running
- * hash over those batches, the index files and the file names. Each problem is reported with a file
- * and a position.
+ * `pyralog log verify`, built on admin/inspect/verify.h.
  */
-#include "segment/verify.h"
+#include "admin/inspect/verify.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "admin/format.h"
-#include "admin/inspect/compare.h"
-#include "admin/inspect/datadir.h"
 #include "base/assert.h"
 #include "base/json.h"
 #include "cli/commands.h"
+#include "cli/log/compare.h"
+#include "segment/verify.h"
 
 struct verification {
-    struct offline *offline;
+    const struct offline *offline;
     struct segment_verify_result *verdict; /* For the current log; too large for the stack. */
-    uint64_t findings;
-    uint64_t logs;
-    uint64_t segments;
-    uint64_t batches;
-    uint64_t records;
-    uint64_t bytes;
-    uint64_t unexplained;
-    bool has_heading;
-    struct json *json; /* NULL for text output. */
+    struct reporter reporter;
+    struct verify_totals *totals;
 };
 
 /* Report one finding. @log is NULL for a finding in the WAL. */
@@ -43,15 +33,12 @@ static void report(struct verification *verification, const char *log, const cha
     va_start(arguments, format);
     (void)vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
-    if (verification->json) {
-        json_begin_object(verification->json, NULL);
-        json_put_text(verification->json, "log", log ? log : "");
-        json_put_text(verification->json, "text", text);
-        json_end(verification->json);
-    } else {
-        (void)printf("DAMAGED  %s%s%s\n", log ? log : "", log ? ": " : "", text);
-    }
-    verification->findings++;
+
+    const struct verify_result result = {.kind = VERIFY_RESULT_FINDING,
+                                         .log = log,
+                                         .as.finding = text};
+    reporter_result(&verification->reporter, &result);
+    verification->totals->findings++;
 }
 
 static void wals_verify(struct verification *verification)
@@ -104,7 +91,8 @@ static enum pyr_err log_verify(struct verification *verification,
     }
     verify_placement(verification, log);
     if (log->is_inline) {
-        verification->logs++; /* Its batches were verified with the checkpoint and the WAL. */
+        verification->totals
+            ->logs++; /* Its batches were verified with the checkpoint and the WAL. */
         return PYR_OK;
     }
     enum pyr_err err = offline_log_verify(verification->offline, log, verdict, reterr);
@@ -124,92 +112,134 @@ static enum pyr_err log_verify(struct verification *verification,
     if (verdict->finding_count > reported) {
         report(verification, log->name, "and %" PRIu64 " more", verdict->finding_count - reported);
     }
-    verification->logs++;
-    verification->segments += verdict->segments;
-    verification->batches += verdict->batches;
-    verification->records += verdict->records;
-    verification->bytes += verdict->bytes;
-    verification->unexplained += verdict->unknown;
-    if (!verification->json) {
-        if (!verification->has_heading) {
-            verification->has_heading = true;
-            (void)printf("%-24s %8s %12s %13s %10s\n", "LOG", "SEGMENTS", "BATCHES", "RECORDS",
-                         "BYTES");
-        }
-        (void)printf("%-24s %8s %12s %13s %10s%s\n", log->name,
-                     format_count(verdict->segments).text, format_count(verdict->batches).text,
-                     format_count(verdict->records).text, format_bytes(verdict->bytes).text,
-                     verdict->finding_count > 0 ? "  DAMAGED" : "");
-        (void)fflush(stdout);
-    }
+    verification->totals->logs++;
+    verification->totals->segments += verdict->segments;
+    verification->totals->batches += verdict->batches;
+    verification->totals->records += verdict->records;
+    verification->totals->bytes += verdict->bytes;
+    verification->totals->unexplained += verdict->unknown;
+
+    const struct verify_result result = {.kind = VERIFY_RESULT_LOG,
+                                         .log = log->name,
+                                         .as.segments = verdict};
+    reporter_result(&verification->reporter, &result);
     return PYR_OK;
 }
 
-/* Print the totals. @is_complete is true if everything could be read. */
-static void summary_print(struct verification *verification, bool is_complete)
+enum pyr_err offline_verify(const struct offline *offline,
+                            struct reporter reporter,
+                            struct verify_totals *totals,
+                            struct pyr_error *reterr)
 {
-    uint64_t wal_batches = 0;
-    for (size_t index = 0; index < verification->offline->log_count; index++) {
-        wal_batches += verification->offline->logs[index].wal_batches;
+    struct verification verification = {.offline = offline,
+                                        .verdict = calloc(1, sizeof *verification.verdict),
+                                        .reporter = reporter,
+                                        .totals = totals};
+    enum pyr_err err = PYR_OK;
+    ASSERT(verification.verdict);
+
+    *totals = (struct verify_totals){0};
+    for (size_t index = 0; index < offline->log_count; index++) {
+        totals->wal_batches += offline->logs[index].wal_batches;
     }
-    if (verification->json) {
-        json_end(verification->json);
-        json_put_uint(verification->json, "logs", verification->logs);
-        json_put_uint(verification->json, "segments", verification->segments);
-        json_put_uint(verification->json, "batches", verification->batches);
-        json_put_uint(verification->json, "records", verification->records);
-        json_put_uint(verification->json, "bytes", verification->bytes);
-        json_put_uint(verification->json, "wal_batches", wal_batches);
-        json_put_uint(verification->json, "unexplained_files", verification->unexplained);
-        json_put_bool(verification->json, "passed", is_complete && verification->findings == 0);
-        json_finish(verification->json);
-        return;
+    wals_verify(&verification);
+    for (size_t index = 0; index < offline->log_count && err == PYR_OK; index++) {
+        err = log_verify(&verification, &offline->logs[index], reterr);
     }
-    if (verification->unexplained > 0) {
-        (void)printf("%s; recovery will move them to quarantine/\n",
-                     plural(verification->unexplained, "unrecognized file").text);
-    }
-    (void)printf("%s, %s in segments, %s in the WAL: %s\n", plural(verification->logs, "log").text,
-                 format_bytes(verification->bytes).text, plural(wal_batches, "batch").text,
-                 verification->findings > 0 ? "DAMAGED"
-                 : is_complete              ? "no damage found"
-                                            : "check incomplete, no damage so far");
+    free(verification.verdict);
+    return err;
 }
 
-static enum pyr_err verify_all(struct verification *verification, struct pyr_error *reterr)
+struct verify_printer {
+    struct json *json; /* NULL for text output. */
+    bool has_heading;
+};
+
+static void print_verify_finding(struct json *json, const char *log, const char *text)
 {
-    const struct offline *offline = verification->offline;
-    enum pyr_err err = PYR_OK;
-    if (verification->json) {
-        json_put_text(verification->json, "program", "pyralog log verify");
-        json_put_int(verification->json, "format", 1);
-        json_begin_array(verification->json, "findings");
+    if (json) {
+        json_begin_object(json, NULL);
+        json_put_text(json, "log", log ? log : "");
+        json_put_text(json, "text", text);
+        json_end(json);
+    } else {
+        (void)printf("DAMAGED  %s%s%s\n", log ? log : "", log ? ": " : "", text);
     }
-    wals_verify(verification);
-    for (size_t index = 0; index < offline->log_count && err == PYR_OK; index++) {
-        err = log_verify(verification, &offline->logs[index], reterr);
+}
+
+static void print_verified_log(struct verify_printer *printer,
+                               const char *log,
+                               const struct segment_verify_result *verdict)
+{
+    if (!printer->has_heading) {
+        printer->has_heading = true;
+        (void)printf("%-24s %8s %12s %13s %10s\n", "LOG", "SEGMENTS", "BATCHES", "RECORDS",
+                     "BYTES");
     }
-    summary_print(verification, err == PYR_OK);
-    return err;
+    (void)printf("%-24s %8s %12s %13s %10s%s\n", log, format_count(verdict->segments).text,
+                 format_count(verdict->batches).text, format_count(verdict->records).text,
+                 format_bytes(verdict->bytes).text, verdict->finding_count > 0 ? "  DAMAGED" : "");
+    (void)fflush(stdout);
+}
+
+static void print_verify_result(void *ctx, const void *report)
+{
+    struct verify_printer *printer = ctx;
+    const struct verify_result *result = report;
+
+    if (result->kind == VERIFY_RESULT_FINDING) {
+        print_verify_finding(printer->json, result->log, result->as.finding);
+    } else if (!printer->json) {
+        print_verified_log(printer, result->log, result->as.segments);
+    }
+}
+
+/* Print the totals. @is_complete is true if everything could be read. */
+static void summary_print(struct json *json, const struct verify_totals *totals, bool is_complete)
+{
+    if (json) {
+        json_end(json);
+        json_put_uint(json, "logs", totals->logs);
+        json_put_uint(json, "segments", totals->segments);
+        json_put_uint(json, "batches", totals->batches);
+        json_put_uint(json, "records", totals->records);
+        json_put_uint(json, "bytes", totals->bytes);
+        json_put_uint(json, "wal_batches", totals->wal_batches);
+        json_put_uint(json, "unexplained_files", totals->unexplained);
+        json_put_bool(json, "passed", is_complete && totals->findings == 0);
+        json_finish(json);
+        return;
+    }
+    if (totals->unexplained > 0) {
+        (void)printf("%s; recovery will move them to quarantine/\n",
+                     plural(totals->unexplained, "unrecognized file").text);
+    }
+    (void)printf("%s, %s in segments, %s in the WAL: %s\n", plural(totals->logs, "log").text,
+                 format_bytes(totals->bytes).text, plural(totals->wal_batches, "batch").text,
+                 totals->findings > 0 ? "DAMAGED"
+                 : is_complete        ? "no damage found"
+                                      : "check incomplete, no damage so far");
 }
 
 static enum pyr_err verify_run(struct cli_session *session, struct pyr_error *reterr)
 {
     if (session->args.operand_count == 2) {
-        bool differ = false;
-        TRY(log_compare_run(session->args.operands, session->is_json, &differ, reterr));
-        session->status = differ ? err_exit_status(PYR_ERR_CORRUPT) : 0;
-        return PYR_OK;
+        return log_compare_run(session, reterr);
     }
     struct offline offline;
     TRY(offline_open(session->args.operands[0], &offline, reterr));
-    struct verification verification = {.json = cli_json(session),
-                                        .offline = &offline,
-                                        .verdict = calloc(1, sizeof *verification.verdict)};
-    ASSERT(verification.verdict);
-    enum pyr_err err = verify_all(&verification, reterr);
-    session->status = verification.findings > 0 ? err_exit_status(PYR_ERR_CORRUPT) : 0;
-    free(verification.verdict);
+
+    struct verify_printer printer = {.json = cli_json(session)};
+    const struct reporter reporter = {.ctx = &printer, .on_result = print_verify_result};
+    struct verify_totals totals;
+    if (printer.json) {
+        json_put_text(printer.json, "program", "pyralog log verify");
+        json_put_int(printer.json, "format", 1);
+        json_begin_array(printer.json, "findings");
+    }
+    enum pyr_err err = offline_verify(&offline, reporter, &totals, reterr);
+    summary_print(printer.json, &totals, err == PYR_OK);
+    session->status = totals.findings > 0 ? err_exit_status(PYR_ERR_CORRUPT) : 0;
     offline_close(&offline);
     return err;
 }

@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Recreates a lost cluster's tiered topics from the object store.
+ *
+ * The engine first makes this cluster the store's owner (tier/host/owner.h), and only then chooses
+ * each partition's newest manifest (TIR-5, TIR-6). It copies that manifest to a key that sorts
+ * after all manifests of the former owner, and creates the topic. The leaders continue from that
+ * copy (tier/host/attach.h). The copy hides incomplete transactions (scan.h). Every step can be
+ * repeated.
+ *
+ * The reporter receives struct attach_result.
+ */
+#pragma once
+
+#include "admin/engine.h"
+#include "admin/snapshot.h"
+#include "objstore/objstore.h"
+
+struct attach_options {
+    struct object_store_options store;
+    struct name_list topics; /* Names or ids; empty for all topics. */
+    const char *new_name;    /* For the only one of `topics`, or NULL. */
+    bool verifies;           /* First check that no object is missing or truncated. */
+    bool is_confirmed;       /* If false, only report what would be attached. */
+};
+
+struct attach_result {
+    enum { ATTACH_RESULT_SKIPPED, ATTACH_RESULT_PARTITION } kind;
+
+    const char *topic; /* Empty if the topic is skipped because no manifest is intact. */
+
+    union {
+        struct attach_skipped {
+            const char *id;
+            const char *reason;
+        } skipped;
+
+        struct attach_partition {
+            int32_t number;
+            int64_t start; /* The saved offsets. */
+            int64_t end;
+            int64_t timestamp_ms;  /* The highest of the last upload, or -1 if there is none. */
+            uint64_t hidden_count; /* Committed transactions that are left out. */
+            int64_t hidden_first;  /* The offset at which the first of them starts. */
+            const char *doubt;     /* Why transactions may be recovered in part, or NULL. */
+        } partition;
+    } as;
+};
+
+struct attach_outcome {
+    bool has_transactions; /* In a topic to attach. */
+    bool has_broken_ring;  /* A transaction also wrote to a partition whose markers are unknown. */
+};
+
+/** Attach the selected topics to the cluster of @client, of which @view is a snapshot. Blocks. */
+MUST_CHECK enum pyr_err attach_store(struct client *client,
+                                     const struct view *view,
+                                     const struct attach_options *options,
+                                     struct reporter reporter,
+                                     struct attach_outcome *ret_outcome,
+                                     struct pyr_error *reterr);

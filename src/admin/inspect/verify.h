@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Checks all data in a data directory without modifying it.
+ *
+ * The WAL is read as recovery would read it. segment/verify checks each log's batches, the running
+ * hash over those batches, the index files and the file names. Each problem is reported with a file
+ * and a position.
+ *
+ * The reporter receives struct verify_result.
+ */
+#pragma once
+
+#include "admin/engine.h"
+#include "admin/inspect/datadir.h"
+
+struct verify_result {
+    enum {
+        VERIFY_RESULT_FINDING,
+        VERIFY_RESULT_LOG, /* Follows the findings in that log's segments. */
+    } kind;
+
+    const char *log; /* NULL for a finding in a WAL. */
+
+    union {
+        const char *finding;
+        const struct segment_verify_result *segments;
+    } as;
+};
+
+struct verify_totals {
+    uint64_t findings;
+    uint64_t logs;
+    uint64_t segments;
+    uint64_t batches;
+    uint64_t records;
+    uint64_t bytes;
+    uint64_t unexplained; /* Files that belong to no segment. */
+    uint64_t wal_batches;
+};
+
+/** Verify @offline. Damage is not an error. @totals is set even on failure, when a file cannot be
+ * read. */
+MUST_CHECK enum pyr_err offline_verify(const struct offline *offline,
+                                       struct reporter reporter,
+                                       struct verify_totals *totals,
+                                       struct pyr_error *reterr);
