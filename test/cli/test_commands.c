@@ -13,7 +13,9 @@
  *
  * cluster/test_init.py covers cli/cluster/init.c, admin/setup/setup.c and security/certificate.c.
  *
- * cluster/test_attach.py covers cli/cluster/attach.c.
+ * cluster/test_attach.py covers cli/cluster/attach.c and admin/attach/attach.c.
+ * cluster/test_membership.py covers admin/rebalance/execute.c, and cluster/test_diagnostics.py
+ * covers admin/rebalance/transfer.c.
  *
  * cluster/test_migrate.py covers cli/migrate/command.c, admin/migrate/acls.c, admin/migrate/copy.c,
  * admin/migrate/groups.c, admin/migrate/migration.c, admin/migrate/source.c, admin/migrate/topics.c

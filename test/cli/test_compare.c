@@ -3,7 +3,8 @@
  * pyralog log verify DIR OTHER, on stores that were copied. A killed cluster is compared in
  * cluster/test_disk_replace.py.
  *
- * Covers cli/log/compare.c, admin/inspect/compare_keys.c and admin/inspect/cursor.c.
+ * Covers cli/log/compare.c, admin/inspect/compare.c, admin/inspect/compare_keys.c and
+ * admin/inspect/cursor.c.
  */
 #include <fcntl.h>
 #include <glob.h>

@@ -4,7 +4,7 @@
  *
  * Covers cli/pyralog.c, cli/commands.c, cli/complete.c, admin/inspect/datadir.c,
  * cli/log/stat.c, cli/log/dump.c, cli/log/dump_batch.c, cli/log/verify.c, cli/log/repair.c,
- * and cli/common/completion.c.
+ * admin/inspect/verify.c, admin/inspect/repair.c and cli/common/completion.c.
  */
 #include <fcntl.h>
 #include <signal.h>

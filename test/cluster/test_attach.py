@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests `pyralog cluster attach` between real nodes that share a directory store.
 
-Covers cli/cluster/attach.c and tier/host/attach.c.
+Covers admin/attach, cli/cluster/attach.c and tier/host/attach.c.
 """
 import json
 import re

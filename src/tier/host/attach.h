@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The nodes' part of `pyralog cluster attach` (cli/cluster/attach.c).
+ * The nodes' part of `pyralog cluster attach` (admin/attach/attach.h).
  *
  * The leader of a new, attached partition fills its log with empty batches up to the end of the
  * saved records, trims them away, and commits a mark that names the saved manifest. The log is the

@@ -1,0 +1,749 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "admin/attach/attach.h"
+
+#include <stdlib.h>
+
+#include "admin/attach/scan.h"
+#include "admin/format.h"
+#include "client/admin/topics.h"
+#include "client/consumer/fetcher.h"
+#include "io/grow.h"
+#include "metadata/topics.h"
+#include "tier/index.h"
+
+enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, TAIL_BYTES_MAX = 2048, READ_ATTEMPTS = 5 };
+
+/* An object that fails its check is downloaded again, because the download may have been garbled,
+ * and not the object. */
+enum { DOWNLOAD_ATTEMPTS = 2 };
+
+struct saved_topic {
+    struct saved_topic *next;
+    struct topic_id id;
+    /* The newest one of each partition. If there is none, the generation is 0, and the serial is 1
+     * if the partition has other objects. */
+    struct tier_stamp *manifests;
+    int32_t manifest_count;
+    uint32_t generation; /* The highest in `manifests`. */
+    uint32_t phase;      /* The highest in the manifests of that generation. */
+    bool is_deleted;
+    bool is_ours;                 /* A leader of this cluster has written a manifest. */
+    const struct wire_topic *row; /* The topic with this id in the cluster, or NULL. */
+    char id_text[ID_BYTES + 1];
+    char name[TOPIC_NAME_BYTES_MAX + 1]; /* Empty if no manifest is intact. */
+    const char *target;                  /* The name to attach it under, or NULL to leave it out. */
+    struct pyr_error obstacle;
+    char tail[TAIL_BYTES_MAX]; /* The newest name=value lines, each ended by a NUL. */
+};
+
+struct attach {
+    struct client *client;
+    struct io *io;
+    const struct view *view; /* Of this cluster, before any topic was attached. */
+    struct reporter reporter;
+    const struct attach_options *options;
+    struct object_store *store;
+    uint32_t generation; /* Of this cluster's claim, which may not exist yet. */
+    bool is_owner;
+    struct saved_topic *topics;
+    struct attach_scan scan;
+    bool has_transactions; /* In a topic to attach. */
+    char id[ID_BYTES + 1];
+    char keys[OBJECT_LIST_MAX][OBJECT_KEY_BYTES];
+    uint8_t data[TIER_MANIFEST_BYTES_MAX];
+    uint8_t copy[TIER_MANIFEST_BYTES_MAX];
+};
+
+/* -- Reading the store -- */
+
+static enum pyr_err read_owners(struct attach *attach, struct pyr_error *reterr)
+{
+    struct object_request list = {.verb = OBJECT_LIST,
+                                  .key = "owner/",
+                                  .data = {(uint8_t *)attach->keys, sizeof attach->keys}};
+    struct object_request get = {.verb = OBJECT_GET, .data = {attach->data, ID_BYTES}};
+
+    TRY(object_store_call(attach->store, &list, reterr));
+    attach->is_owner = false;
+    attach->generation = 1;
+    for (size_t index = 0; index < list.count; index++) {
+        uint32_t generation = tier_owner_generation(attach->keys[index]);
+        if (generation == 0) {
+            continue;
+        }
+        /* A former owner would resume its own topics, and delete what its successor has written. */
+        if (attach->is_owner) {
+            return err_set(reterr, PYR_ERR_FOREIGN,
+                           "another cluster has taken over %s from this one; only a new cluster "
+                           "can attach it now",
+                           attach->store->url);
+        }
+        memcpy(get.key, attach->keys[index], OBJECT_KEY_BYTES);
+        for (int attempt = 0; attempt < DOWNLOAD_ATTEMPTS && !attach->is_owner; attempt++) {
+            TRY(object_store_call(attach->store, &get, reterr));
+            attach->is_owner =
+                get.count == ID_BYTES && memcmp(attach->data, attach->id, ID_BYTES) == 0;
+        }
+        attach->generation = generation + !attach->is_owner;
+    }
+    return PYR_OK;
+}
+
+static const char *tail_text(const char *tail, const char *name)
+{
+    for (size_t count = strlen(name); *tail; tail += strlen(tail) + 1) {
+        if (strncmp(tail, name, count) == 0 && tail[count] == '=') {
+            return tail + count + 1;
+        }
+    }
+    return "";
+}
+
+static int64_t tail_number(const char *tail, const char *name)
+{
+    return strtoll(tail_text(tail, name), NULL, 10);
+}
+
+static bool is_newer(const char *tail, const char *other)
+{
+    bool is_same_topic = tail_number(tail, "created") == tail_number(other, "created");
+    const char *name = is_same_topic ? "version" : "created";
+    return tail_number(tail, name) > tail_number(other, name);
+}
+
+/* Download the manifest @stamp of @log, or its successor if a running cluster has replaced it. */
+static enum pyr_err get_manifest(struct attach *attach,
+                                 const struct log_id *log,
+                                 struct tier_stamp stamp,
+                                 struct object_request *get,
+                                 struct pyr_error *reterr)
+{
+    struct object_request list = {.verb = OBJECT_LIST,
+                                  .data = {(uint8_t *)attach->keys, sizeof attach->keys}};
+    uint32_t generation = stamp.generation;
+
+    tier_key_prefix(list.key, log, 'm');
+    for (int attempt = 0; attempt < READ_ATTEMPTS && stamp.generation == generation; attempt++) {
+        tier_key_manifest(get->key, log, stamp);
+        enum pyr_err err = object_store_call(attach->store, get, reterr);
+        if (err != PYR_ERR_NOT_FOUND) {
+            return err;
+        }
+        TRY(object_store_call(attach->store, &list, reterr));
+        for (size_t index = 0; index < list.count; index++) {
+            (void)tier_key_parse(attach->keys[index], &(struct log_id){0}, &(int64_t){0}, &stamp);
+        }
+    }
+    return err_set(reterr, PYR_ERR_BUSY, "another cluster is changing %s; stop it, and try again",
+                   list.key);
+}
+
+/* Read the newest manifest of partition @number, or make up an empty one. */
+static enum pyr_err read_manifest(struct attach *attach,
+                                  const struct saved_topic *topic,
+                                  int32_t number,
+                                  struct tier_index *ret_index,
+                                  struct pyr_error *reterr)
+{
+    const struct log_id log = cluster_log_id(&topic->id, number);
+    struct object_request get = {.verb = OBJECT_GET, .data = {attach->data, sizeof attach->data}};
+
+    if (number >= topic->manifest_count || topic->manifests[number].generation == 0) {
+        if (number < topic->manifest_count && topic->manifests[number].serial > 0) {
+            tier_key_prefix(get.key, &log, 'd');
+            return err_set(reterr, PYR_ERR_CORRUPT,
+                           "the objects in %s have no manifest; restore it, or move them away to "
+                           "give up their records",
+                           get.key);
+        }
+        *ret_index = (struct tier_index){.log = log, .tail = bytes_of_text("")};
+        return PYR_OK;
+    }
+    for (int attempt = 0; attempt < DOWNLOAD_ATTEMPTS; attempt++) {
+        TRY(get_manifest(attach, &log, topic->manifests[number], &get, reterr));
+        if (tier_index_decode((struct bytes){attach->data, get.count}, &log, ret_index) == PYR_OK &&
+            ret_index->tail.count <= TAIL_BYTES_MAX - 2) {
+            return PYR_OK;
+        }
+    }
+    return err_set(reterr, PYR_ERR_CORRUPT,
+                   "the manifest %s is damaged, or is from a newer version of pyralog; restore it",
+                   get.key);
+}
+
+/* Note the next @key of the sorted listing, and advance @after past it. */
+static void add_key(struct attach *attach, const char *key, char *after)
+{
+    struct saved_topic *topic = attach->topics;
+    struct tier_stamp stamp;
+    struct log_id log;
+    int64_t end = 0;
+    int32_t number = -1;
+
+    if (!tier_key_parse(key, &log, &end, &stamp)) {
+        if (topic) { /* A former owner cannot delete a topic that has since been attached. */
+            log = cluster_log_id(&topic->id, 0);
+            tier_deleted_key(after, &log, topic->generation);
+            topic->is_deleted |=
+                strcmp(key, after) >= 0 && strncmp(key, after, strcspn(after, "-") + 1) == 0;
+        }
+        memcpy(after, key, OBJECT_KEY_BYTES);
+        return;
+    }
+    const struct topic_id id = cluster_log_topic(&log, &number);
+    memcpy(after, key, OBJECT_KEY_BYTES);
+    if (end >= 0) {
+        tier_key_prefix(after, &log, 'm'); /* Skip the partition's other objects. */
+        stamp = (struct tier_stamp){.serial = 1};
+    }
+    if (number < 0 || number >= TOPIC_PARTITIONS_MAX) {
+        return;
+    }
+    if (!topic || !topic_id_equal(&topic->id, &id)) {
+        topic = calloc(1, sizeof *topic);
+        ASSERT(topic);
+        topic->id = id;
+        format_hex(id.value, LOG_ID_TOPIC_BYTES, topic->id_text);
+        topic->next = attach->topics;
+        attach->topics = topic;
+    }
+    bool has_space =
+        number < topic->manifest_count ||
+        IO_RESIZE(attach->io, &topic->manifests, (size_t)topic->manifest_count, (size_t)number + 1);
+    ASSERT(has_space);
+    topic->manifest_count = MAX(number + 1, topic->manifest_count);
+    topic->manifests[number] = stamp;
+    topic->is_ours |=
+        attach->is_owner && stamp.generation == attach->generation && stamp.serial > 0;
+    topic->generation = MAX(stamp.generation, topic->generation);
+}
+
+static void free_topics(struct attach *attach)
+{
+    while (attach->topics) {
+        struct saved_topic *topic = attach->topics;
+        attach->topics = topic->next;
+        io_free(attach->io, topic->manifests);
+        free(topic);
+    }
+}
+
+static enum pyr_err read_tail(struct attach *attach,
+                              struct saved_topic *topic,
+                              struct pyr_error *reterr)
+{
+    for (int32_t number = 0; number < topic->manifest_count && !topic->is_deleted; number++) {
+        char tail[TAIL_BYTES_MAX] = "";
+        struct tier_index index = {0};
+        enum pyr_err err = read_manifest(attach, topic, number, &index, reterr);
+        TRY(err == PYR_ERR_CORRUPT ? PYR_OK : err);
+        if (err != PYR_OK) {
+            topic->obstacle = *reterr;
+        }
+        for (size_t at = 0; err == PYR_OK && at < index.tail.count; at++) {
+            tail[at] = (char)(index.tail.data[at] == '\n' ? 0 : index.tail.data[at]);
+        }
+        if (index.stamp.generation == topic->generation) {
+            topic->phase = MAX(index.phase, topic->phase);
+        }
+        if (is_newer(tail, topic->tail)) {
+            memcpy(topic->tail, tail, sizeof tail);
+        }
+    }
+    return PYR_OK;
+}
+
+/* Name the topics, preferring this cluster's names, and sort them. */
+static void sort_topics(struct attach *attach)
+{
+    const struct wire_metadata_response *cluster = attach->view->response;
+    struct saved_topic *rest = attach->topics;
+
+    for (attach->topics = NULL; rest;) {
+        struct saved_topic *topic = rest;
+        struct saved_topic **link = &attach->topics;
+        for (uint32_t index = 0; index < cluster->topic_count && !topic->row; index++) {
+            const struct wire_topic *row = &cluster->topics[index];
+            topic->row =
+                memcmp(row->topic.value, topic->id.value, TOPIC_ID_BYTES) == 0 ? row : NULL;
+        }
+        struct bytes name =
+            topic->row ? topic->row->name : bytes_of_text(tail_text(topic->tail, "topic"));
+        memcpy(topic->name, name.data, MIN(name.count, sizeof topic->name - 1));
+        while (*link && strcmp((*link)->name, topic->name) < 0) {
+            link = &(*link)->next;
+        }
+        rest = topic->next;
+        topic->next = *link;
+        *link = topic;
+    }
+}
+
+static enum pyr_err read_topics(struct attach *attach, struct pyr_error *reterr)
+{
+    struct object_request list = {.verb = OBJECT_LIST,
+                                  .key = "topics/",
+                                  .data = {(uint8_t *)attach->keys, sizeof attach->keys}};
+    free_topics(attach);
+    do {
+        TRY(object_store_call(attach->store, &list, reterr));
+        for (size_t index = 0; index < list.count; index++) {
+            add_key(attach, attach->keys[index], list.after);
+        }
+    } while (list.count == OBJECT_LIST_MAX);
+    for (struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
+        TRY(read_tail(attach, topic, reterr));
+        if (!attach->is_owner) { /* A copy of a store may lack the claims. */
+            attach->generation = MAX(topic->generation + 1, attach->generation);
+        }
+    }
+    sort_topics(attach);
+    return PYR_OK;
+}
+
+/* -- Choosing topics -- */
+
+static const struct wire_topic *find_in_cluster(const struct attach *attach, const char *name)
+{
+    const struct wire_metadata_response *cluster = attach->view->response;
+
+    for (uint32_t index = 0; index < cluster->topic_count; index++) {
+        if (bytes_equal(cluster->topics[index].name, bytes_of_text(name))) {
+            return &cluster->topics[index];
+        }
+    }
+    return NULL;
+}
+
+static bool is_called(const struct saved_topic *topic, const char *name)
+{
+    return strcmp(topic->name, name) == 0 || strcmp(topic->id_text, name) == 0;
+}
+
+static bool is_selected(const struct name_list *names, const struct saved_topic *topic)
+{
+    bool is_named = names->count == 0;
+    for (size_t index = 0; index < names->count; index++) {
+        is_named |= is_called(topic, names->names[index]);
+    }
+    return is_named && !topic->is_deleted;
+}
+
+static bool is_tiering_on(const struct saved_topic *topic)
+{
+    return tier_phase_is_on(topic->phase) &&
+           strcmp(tail_text(topic->tail, "remote.storage.enable"), "true") == 0;
+}
+
+/* Return why the selected @topic is left out, or NULL. */
+static const char *skip_reason(const struct attach *attach, const struct saved_topic *topic)
+{
+    if (topic->is_ours && !topic->row) {
+        return "it was deleted in this cluster; 'pyralog topic restore' brings it back";
+    }
+    for (const struct saved_topic *other = attach->topics; other && !topic->row;
+         other = other->next) {
+        if (strcmp(other->name, topic->name) == 0 && is_newer(other->tail, topic->tail) &&
+            (other->row || !other->is_ours) && is_selected(&attach->options->topics, other)) {
+            return "a newer topic has its name; attach it with --topic=ID --as=NAME";
+        }
+    }
+    return is_tiering_on(topic) || topic->obstacle.code != PYR_OK
+               ? NULL
+               : "its tiered storage was turned off";
+}
+
+/* Decide whether to attach the selected @topic. If not, report why, unless @is_quiet. */
+static enum pyr_err choose(const struct attach *attach, struct saved_topic *topic, bool is_quiet)
+{
+    const char *name = attach->options->new_name ? attach->options->new_name : topic->name;
+    const char *reason = skip_reason(attach, topic);
+    enum pyr_err err = PYR_OK;
+
+    if (!reason) {
+        err = topic->obstacle.code;
+        err = err == PYR_OK ? cluster_topic_name_check(name, &topic->obstacle) : err;
+        if (err == PYR_OK && find_in_cluster(attach, name) != topic->row) {
+            err = err_set(&topic->obstacle, PYR_ERR_EXISTS, "%s",
+                          topic->row ? "this cluster already has it"
+                                     : "the name is taken; attach it with --topic=ID --as=NAME");
+        }
+        reason = err == PYR_OK ? NULL : topic->obstacle.message;
+    }
+    topic->target = reason ? NULL : name;
+    if (reason && !is_quiet) {
+        const struct attach_result result = {
+            .kind = ATTACH_RESULT_SKIPPED,
+            .topic = topic->name,
+            .as.skipped = {.id = topic->id_text, .reason = reason}};
+        reporter_result(&attach->reporter, &result);
+    }
+    return err;
+}
+
+/* Read the store's topics, and choose those to attach. */
+static enum pyr_err plan(struct attach *attach, bool is_quiet, struct pyr_error *reterr)
+{
+    const struct name_list *names = &attach->options->topics;
+    enum pyr_err err = PYR_OK;
+    size_t count = 0;
+
+    TRY(read_topics(attach, reterr));
+    for (struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
+        enum pyr_err found = is_selected(names, topic) ? choose(attach, topic, is_quiet) : PYR_OK;
+        err = MAX(found, err);
+        count += topic->target != NULL;
+    }
+    if (err != PYR_OK) {
+        return err_set(reterr, err, "some topics cannot be attached; select others with --topic");
+    }
+    for (size_t index = 0; index < names->count; index++) {
+        const struct saved_topic *topic = attach->topics;
+        while (topic && !(topic->target && is_called(topic, names->names[index]))) {
+            topic = topic->next;
+        }
+        if (!topic) {
+            return err_set(reterr, PYR_ERR_NOT_FOUND,
+                           "%s has no topic '%s' to attach; omit --topic to list all",
+                           attach->store->url, names->names[index]);
+        }
+    }
+    return count > 0
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_NOT_FOUND,
+                         "%s has no tiered topics to attach; check the URL", attach->store->url);
+}
+
+/* -- Transactions -- */
+
+static int32_t count_saved_partitions(const struct saved_topic *topic)
+{
+    int64_t count = MIN(tail_number(topic->tail, "partitions"), TOPIC_PARTITIONS_MAX);
+    return (int32_t)MAX(topic->manifest_count, count);
+}
+
+/* Return the newest generation among the manifests that have yet to be attached, or 0. */
+static uint32_t find_lost_generation(const struct attach *attach)
+{
+    uint32_t lost = 0;
+
+    for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
+        for (int32_t number = 0; topic->target && number < topic->manifest_count; number++) {
+            uint32_t generation = topic->manifests[number].generation;
+            lost = generation < attach->generation ? MAX(generation, lost) : lost;
+        }
+    }
+    return lost;
+}
+
+static enum pyr_err add_topic_to_scan(struct attach *attach,
+                                      const struct saved_topic *topic,
+                                      struct pyr_error *reterr)
+{
+    for (int32_t number = 0; number < count_saved_partitions(topic); number++) {
+        struct tier_index index = {0};
+        enum pyr_err err = read_manifest(attach, topic, number, &index, reterr);
+        TRY(err == PYR_ERR_CORRUPT && !topic->target ? PYR_OK : err);
+        if (err == PYR_OK) {
+            attach_scan_add(&attach->scan, &index);
+        }
+    }
+    return PYR_OK;
+}
+
+/* Read the manifests of all tiered topics, and find the incomplete transactions. */
+static enum pyr_err scan_topics(struct attach *attach, struct pyr_error *reterr)
+{
+    attach->scan = (struct attach_scan){.io = attach->io,
+                                        .store = attach->store,
+                                        .generation = attach->generation,
+                                        .lost_generation = find_lost_generation(attach)};
+
+    for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
+        bool is_tiered = topic->target || (!topic->is_deleted && is_tiering_on(topic));
+        if (is_tiered) {
+            TRY(add_topic_to_scan(attach, topic, reterr));
+        }
+    }
+    return attach_scan_run(&attach->scan, reterr);
+}
+
+/* -- Attaching -- */
+
+static enum pyr_err put_once(struct attach *attach,
+                             struct object_request *request,
+                             struct pyr_error *reterr)
+{
+    request->verb = OBJECT_PUT;
+    request->is_exclusive = true;
+    enum pyr_err err = object_store_call(attach->store, request, reterr);
+    return err == PYR_ERR_EXISTS ? PYR_OK : err;
+}
+
+static enum pyr_err copy_manifest(struct attach *attach,
+                                  struct tier_index index,
+                                  struct pyr_error *reterr)
+{
+    struct object_request put = {
+        .data = {attach->copy, tier_index_bytes(index.count, index.tail.count)}};
+    struct tier_entry *entries = saved_index_entries(&index);
+
+    index.stamp = (struct tier_stamp){.generation = attach->generation};
+    index.phase = 1;
+    tier_index_encode(&index, entries, put.data);
+    free(entries);
+    tier_key_manifest(put.key, &index.log, index.stamp);
+    return put_once(attach, &put, reterr);
+}
+
+/* Download the page @entry of @log into *@ret_page. If @entry is an object, read its last byte. */
+static enum pyr_err verify_entry(struct attach *attach,
+                                 const struct log_id *log,
+                                 const struct tier_entry *entry,
+                                 struct tier_index *ret_page,
+                                 struct pyr_error *reterr)
+{
+    bool is_page = entry->level > TIER_OBJECT;
+    size_t bytes = is_page ? MIN(entry->bytes, sizeof attach->copy) : 1;
+    struct object_request get = {.verb = OBJECT_GET,
+                                 .data = {attach->copy, bytes},
+                                 .position = (uint64_t)entry->position + entry->bytes - bytes};
+
+    tier_key_data(get.key, log, entry->key_end, entry->stamp);
+    for (int attempt = 0; attempt < DOWNLOAD_ATTEMPTS; attempt++) {
+        TRY(object_store_call(attach->store, &get, reterr));
+        bool is_intact = get.count == bytes;
+        if (is_intact && is_page) {
+            is_intact =
+                tier_index_decode((struct bytes){attach->copy, bytes}, log, ret_page) == PYR_OK &&
+                tier_index_is_child(ret_page, entry);
+        }
+        if (is_intact) {
+            return PYR_OK;
+        }
+    }
+    return err_set(reterr, PYR_ERR_CORRUPT, "%s is damaged; copy it again", get.key);
+}
+
+/* Read the last byte of every object of @manifest, and the pages that lead to it. */
+static enum pyr_err verify(struct attach *attach,
+                           const struct tier_index *manifest,
+                           struct pyr_error *reterr)
+{
+    struct tier_index index = *manifest;
+    struct tier_query query = {.from = manifest->start};
+    struct tier_entry entry;
+
+    while (tier_index_find(&index, query, &entry)) {
+        index = *manifest;
+        TRY(verify_entry(attach, &manifest->log, &entry, &index, reterr));
+        query.from = entry.level > TIER_OBJECT ? query.from : entry.end;
+    }
+    return PYR_OK;
+}
+
+/* Verify the selected topics. This must precede all writes: attaching writes an empty manifest for
+ * a missing partition, which would hide the real one if the operator copies it in later. */
+static enum pyr_err verify_all_objects(struct attach *attach, struct pyr_error *reterr)
+{
+    for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
+        for (int32_t number = 0; topic->target && number < topic->manifest_count; number++) {
+            struct tier_index index = {0};
+            TRY(read_manifest(attach, topic, number, &index, reterr));
+            TRY(verify(attach, &index, reterr));
+        }
+    }
+    return PYR_OK;
+}
+
+/* Return the entry of the last upload in @index. */
+static struct tier_entry last_upload_of(const struct tier_index *index)
+{
+    return index->count > 0 ? tier_index_entry(index, index->count - 1)
+                            : (struct tier_entry){.timestamp_max = -1};
+}
+
+/* Report what the store has of partition @number of @topic, and which transactions are hidden. */
+static void report_partition(const struct attach *attach,
+                             const char *topic,
+                             int32_t number,
+                             const struct saved_partition *partition)
+{
+    const struct tier_index *index = &partition->manifest;
+    struct attach_partition saved = {.number = number,
+                                     .start = index->start,
+                                     .end = MAX(index->start, index->end),
+                                     .timestamp_ms = last_upload_of(index).timestamp_max,
+                                     .hidden_first = INT64_MAX,
+                                     .doubt = partition->doubt};
+
+    for (size_t at = 0; at < partition->txn_count; at++) {
+        const struct saved_txn *txn = &partition->txns[at];
+        if (attach_scan_hides(&attach->scan, txn)) {
+            saved.hidden_first = MIN(txn->marker.first.record.value, saved.hidden_first);
+            saved.hidden_count++;
+        }
+    }
+    const struct attach_result result = {.kind = ATTACH_RESULT_PARTITION,
+                                         .topic = topic,
+                                         .as.partition = saved};
+    reporter_result(&attach->reporter, &result);
+}
+
+static enum pyr_err create_topic(struct attach *attach,
+                                 const struct saved_topic *topic,
+                                 int32_t count,
+                                 int32_t epoch,
+                                 struct pyr_error *reterr)
+{
+    uint32_t replicas = (uint32_t)tail_number(topic->tail, "replicas");
+    struct client_topic_change change = {.name = topic->target,
+                                         .partition_count = (uint32_t)count,
+                                         .replication_factor =
+                                             MIN(replicas, attach->view->response->node_count)};
+    char source[OBJECT_KEY_BYTES];
+
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        const char *text = tail_text(topic->tail, topic_config_info(key)->name);
+        bool needs_replicas = key >= TOPIC_CONFIG_MIN_IN_SYNC && key <= TOPIC_CONFIG_READ_QUORUM;
+        if (text[0] && (!needs_replicas || change.replication_factor == replicas)) {
+            client_topic_set(&change, key, text);
+        }
+    }
+    (void)snprintf(source, sizeof source, "%s:%u:%d:%d", topic->id_text, attach->generation, epoch,
+                   count);
+    client_topic_set(&change, TOPIC_CONFIG_TIER_SOURCE, source);
+    return client_topic_create(attach->client, &change, reterr);
+}
+
+/* A leader answers this lookup only when it has its saved offsets. */
+static enum pyr_err await_topic(struct client *client, const char *name, struct pyr_error *reterr)
+{
+    struct client_topic *topic = NULL;
+    enum pyr_err err = client_topic_open(client, name, 0, &topic, reterr);
+
+    if (err == PYR_ERR_NOT_FOUND) {
+        return err_set(reterr, err, "topic '%s' not found; see pyralog topic list", name);
+    }
+    for (uint32_t number = 0; err == PYR_OK && number < client_topic_partitions(client, topic);
+         number++) {
+        err = client_find_offset(client, client_topic_partition(client, topic, number),
+                                 CLIENT_POSITION_START, 0, &(int64_t){0}, reterr);
+    }
+    client_topic_close(client, topic);
+    return err;
+}
+
+static enum pyr_err attach_topic(struct attach *attach,
+                                 const struct saved_topic *topic,
+                                 struct pyr_error *reterr)
+{
+    const char *name = topic->target;
+    int32_t count = count_saved_partitions(topic);
+    bool creates = attach->options->is_confirmed && !topic->row;
+    int32_t epoch = 0;
+
+    for (int32_t number = 0; number < count; number++) {
+        const struct log_id log = cluster_log_id(&topic->id, number);
+        struct saved_partition *partition = attach_scan_find(&attach->scan, &log);
+        ASSERT(partition);
+        epoch = MAX((int32_t)partition->manifest.stamp.epoch, epoch);
+        epoch = MAX(last_upload_of(&partition->manifest).epoch, epoch);
+        attach->has_transactions |= partition->summary.end > 0;
+        report_partition(attach, name, number, partition);
+        if (creates && partition->manifest.stamp.generation < attach->generation) {
+            TRY(attach_hide(&attach->scan, partition, reterr));
+            TRY(copy_manifest(attach, partition->manifest, reterr));
+        }
+    }
+    if (!attach->options->is_confirmed) {
+        return PYR_OK;
+    }
+    TRY(creates ? create_topic(attach, topic, count, epoch, reterr) : PYR_OK);
+    TRY_WRAP(await_topic(attach->client, name, reterr), reterr,
+             "'%s' is not ready, or you may not describe it; run 'pyralog why' (deleting it would "
+             "erase its saved records)",
+             name);
+    return PYR_OK;
+}
+
+/* A claim cannot be undone, so check first that the cluster will be able to use the store. The dry
+ * run of an upgrade needs the same permission as attaching. */
+static enum pyr_err check_target_cluster(struct attach *attach, struct pyr_error *reterr)
+{
+    const struct wire_metadata_response *cluster = attach->view->response;
+    struct wire_message message = {.kind = WIRE_CLUSTER_UPGRADE,
+                                   .as.cluster_upgrade.is_dry_run = true};
+
+    TRY(client_run(attach->client, NULL, &message, NULL, reterr));
+    for (uint32_t index = 0; index < cluster->node_count; index++) {
+        const struct view_node *node = &attach->view->nodes[index];
+        if (node->is_up &&
+            strncmp(node->status.remote_url, attach->store->url, ADDRESS_BYTES_MAX) != 0) {
+            return err_set(reterr, PYR_ERR_CONDITION,
+                           "node %d has storage.remote.url '%s'; set it to '%s' on all nodes",
+                           node->row->node.value, node->status.remote_url, attach->store->url);
+        }
+    }
+    format_hex(cluster->cluster.value, CLUSTER_ID_BYTES, attach->id);
+    return PYR_OK;
+}
+
+static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
+{
+    struct object_request claim = {.data = {(uint8_t *)attach->id, ID_BYTES}};
+
+    TRY(check_target_cluster(attach, reterr));
+    TRY(read_owners(attach, reterr));
+    enum pyr_err err = plan(attach, false, reterr);
+    const struct pyr_error refusal = *reterr;
+    TRY(attach->options->is_confirmed ? err : PYR_OK); /* A preview still shows the other topics. */
+    TRY(attach->options->verifies ? verify_all_objects(attach, reterr) : PYR_OK);
+    if (attach->options->is_confirmed && !attach->is_owner) {
+        (void)snprintf(claim.key, sizeof claim.key, TIER_OWNER_KEY, attach->generation);
+        TRY(put_once(attach, &claim, reterr));
+        TRY(read_owners(attach, reterr));
+        if (!attach->is_owner) {
+            return err_set(reterr, PYR_ERR_FOREIGN, "another cluster has just attached %s",
+                           attach->store->url);
+        }
+        TRY(plan(attach, true, reterr));
+    }
+    TRY(scan_topics(attach, reterr));
+    for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
+        TRY(topic->target ? attach_topic(attach, topic, reterr) : PYR_OK);
+    }
+    *reterr = refusal;
+    return err;
+}
+
+enum pyr_err attach_store(struct client *client,
+                          const struct view *view,
+                          const struct attach_options *options,
+                          struct reporter reporter,
+                          struct attach_outcome *ret_outcome,
+                          struct pyr_error *reterr)
+{
+    struct object_store *store = NULL;
+    ASSERT(!options->new_name || options->topics.count == 1);
+
+    TRY(object_store_open(client_io(client), &options->store, &store, reterr));
+    struct attach *attach = calloc(1, sizeof *attach);
+    ASSERT(attach);
+    attach->client = client;
+    attach->io = client_io(client);
+    attach->view = view;
+    attach->reporter = reporter;
+    attach->options = options;
+    attach->store = store;
+    enum pyr_err err = attach_all(attach, reterr);
+    if (err == PYR_OK) {
+        *ret_outcome = (struct attach_outcome){.has_transactions = attach->has_transactions,
+                                               .has_broken_ring = attach->scan.has_broken_ring};
+    }
+    attach_scan_release(&attach->scan);
+    free_topics(attach);
+    free(attach);
+    object_store_close(store);
+    return err;
+}

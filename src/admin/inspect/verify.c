@@ -1,0 +1,144 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "admin/inspect/verify.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "segment/verify.h"
+
+struct verification {
+    const struct offline *offline;
+    struct segment_verify_result *verdict; /* For the current log; too large for the stack. */
+    struct reporter reporter;
+    struct verify_totals *totals;
+};
+
+/* Report one finding. @log is NULL for a finding in the WAL. */
+ERR_PRINTF(3, 4)
+
+static void report(struct verification *verification, const char *log, const char *format, ...)
+{
+    char text[2 * PATH_BYTES_MAX];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, sizeof text, format, arguments);
+    va_end(arguments);
+
+    const struct verify_result result = {.kind = VERIFY_RESULT_FINDING,
+                                         .log = log,
+                                         .as.finding = text};
+    reporter_result(&verification->reporter, &result);
+    verification->totals->findings++;
+}
+
+static void wals_verify(struct verification *verification)
+{
+    const struct offline *offline = verification->offline;
+
+    for (uint32_t index = 0; index < offline->wal_count; index++) {
+        const struct offline_wal *wal = &offline->wals[index];
+        if (wal->end.is_corrupt) {
+            report(verification, NULL, "%s", wal->end.reason);
+        }
+        if (wal->info.checkpoint_copies_bad > 0) {
+            report(verification, NULL,
+                   "'%s/checkpoint': one of its two copies is damaged; recovery will use the other",
+                   wal->dir);
+        }
+    }
+}
+
+/* Report inconsistencies between the checkpoint, the WAL and the directory name of @log. */
+static void verify_placement(struct verification *verification, const struct offline_log *log)
+{
+    const struct offline *offline = verification->offline;
+    ASSERT(log->shard < offline->dir.shards);
+    const char *wal = offline->wals[log->shard].dir;
+    if (log->name_wanted[0] != '\0') {
+        report(verification, log->name,
+               "directory '%s/%s' has the wrong name: the checkpoint in '%s' lists its log as '%s'",
+               offline->dir.path, log->name, wal, log->name_wanted);
+    }
+    if (log->is_misplaced) {
+        report(verification, log->name,
+               "this log is listed in the checkpoint file of the WAL in '%s', but belongs "
+               "to another shard's WAL",
+               wal);
+    }
+    if (log->has_gap) {
+        report(verification, log->name,
+               "some of this log's entries are missing from the WAL in '%s'", wal);
+    }
+}
+
+static enum pyr_err log_verify(struct verification *verification,
+                               const struct offline_log *log,
+                               struct pyr_error *reterr)
+{
+    struct segment_verify_result *verdict = verification->verdict;
+    if (log->is_deleted && !log->has_row) {
+        return PYR_OK; /* The deleted log's directory is already partly removed. */
+    }
+    verify_placement(verification, log);
+    if (log->is_inline) {
+        verification->totals
+            ->logs++; /* Its batches were verified with the checkpoint and the WAL. */
+        return PYR_OK;
+    }
+    enum pyr_err err = offline_log_verify(verification->offline, log, verdict, reterr);
+    if (err == PYR_ERR_NOT_FOUND && !log->has_dir) {
+        report(verification, log->name, "%s", reterr->message);
+        return PYR_OK;
+    }
+    TRY(err);
+    if (!log_id_equal(&verdict->metadata.log, &log->id) && verdict->finding_count == 0) {
+        report(verification, log->name, "its directory contains a different log");
+        return PYR_OK;
+    }
+    uint64_t reported = MIN(verdict->finding_count, SEGMENT_FINDINGS_MAX);
+    for (uint64_t index = 0; index < reported; index++) {
+        report(verification, log->name, "%s", verdict->findings[index].text);
+    }
+    if (verdict->finding_count > reported) {
+        report(verification, log->name, "and %" PRIu64 " more", verdict->finding_count - reported);
+    }
+    verification->totals->logs++;
+    verification->totals->segments += verdict->segments;
+    verification->totals->batches += verdict->batches;
+    verification->totals->records += verdict->records;
+    verification->totals->bytes += verdict->bytes;
+    verification->totals->unexplained += verdict->unknown;
+
+    const struct verify_result result = {.kind = VERIFY_RESULT_LOG,
+                                         .log = log->name,
+                                         .as.segments = verdict};
+    reporter_result(&verification->reporter, &result);
+    return PYR_OK;
+}
+
+enum pyr_err offline_verify(const struct offline *offline,
+                            struct reporter reporter,
+                            struct verify_totals *totals,
+                            struct pyr_error *reterr)
+{
+    struct verification verification = {.offline = offline,
+                                        .verdict = calloc(1, sizeof *verification.verdict),
+                                        .reporter = reporter,
+                                        .totals = totals};
+    enum pyr_err err = PYR_OK;
+    ASSERT(verification.verdict);
+
+    *totals = (struct verify_totals){0};
+    for (size_t index = 0; index < offline->log_count; index++) {
+        totals->wal_batches += offline->logs[index].wal_batches;
+    }
+    wals_verify(&verification);
+    for (size_t index = 0; index < offline->log_count && err == PYR_OK; index++) {
+        err = log_verify(&verification, &offline->logs[index], reterr);
+    }
+    free(verification.verdict);
+    return err;
+}
