@@ -72,8 +72,8 @@ static bool side_walk(struct side *side, struct record_iter *ret_walk)
     struct bytes records;
     ASSERT(side->has_batch);
     if (batch_read_verified(side->batch.data, &header, NULL) != PYR_OK ||
-        dump_records_decompress(&side->decompressed, side->batch.data, &header, &records, NULL) !=
-            PYR_OK) {
+        offline_decompress_records(&side->decompressed, side->batch.data, &header, &records,
+                                   NULL) != PYR_OK) {
         return false;
     }
     record_iter_init(ret_walk, &header, records);

@@ -233,11 +233,11 @@ void cursor_close(struct cursor *cursor)
 
 /* -- Records -- */
 
-enum pyr_err dump_records_decompress(uint8_t **memory,
-                                     struct bytes data,
-                                     const struct batch_header *header,
-                                     struct bytes *ret_records,
-                                     struct pyr_error *reterr)
+enum pyr_err offline_decompress_records(uint8_t **memory,
+                                        struct bytes data,
+                                        const struct batch_header *header,
+                                        struct bytes *ret_records,
+                                        struct pyr_error *reterr)
 {
     struct bytes compressed = batch_records(data, header);
     enum batch_codec codec = batch_codec(header);

@@ -94,7 +94,7 @@ static enum pyr_err records_print(struct dump *dump,
                                   struct pyr_error *reterr)
 {
     struct bytes records = {NULL, 0};
-    TRY(dump_records_decompress(&dump->decompressed, data, header, &records, reterr));
+    TRY(offline_decompress_records(&dump->decompressed, data, header, &records, reterr));
     struct record_iter walk;
     struct record_view view;
     record_iter_init(&walk, header, records);
