@@ -391,7 +391,7 @@ static enum pyr_err plan(struct attach *attach, bool is_quiet, struct pyr_error 
     TRY(read_topics(attach, reterr));
     for (struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
         enum pyr_err found = is_selected(names, topic) ? choose(attach, topic, is_quiet) : PYR_OK;
-        err = MAX(found, err);
+        err = err == PYR_OK ? found : err;
         count += topic->target != NULL;
     }
     if (err != PYR_OK) {
@@ -487,6 +487,8 @@ static enum pyr_err copy_manifest(struct attach *attach,
     struct object_request put = {
         .data = {attach->copy, tier_index_bytes(index.count, index.tail.count)}};
     struct tier_entry *entries = saved_index_entries(&index);
+    /* The copy must sort after every manifest of the former owner (TIR-5). */
+    ASSERT(index.stamp.generation < attach->generation);
 
     index.stamp = (struct tier_stamp){.generation = attach->generation};
     index.phase = 1;
@@ -642,6 +644,7 @@ static enum pyr_err attach_topic(struct attach *attach,
     int32_t count = count_saved_partitions(topic);
     bool creates = attach->options->is_confirmed && !topic->row;
     int32_t epoch = 0;
+    ASSERT(!creates || attach->is_owner); /* TIR-6 */
 
     for (int32_t number = 0; number < count; number++) {
         const struct log_id log = cluster_log_id(&topic->id, number);
