@@ -105,10 +105,21 @@ static bool is_canceled(void *ctx)
     return ((const struct store_client *)ctx)->is_canceled;
 }
 
+struct aws_error_code aws_error_code_of(const struct http_call *call)
+{
+    struct aws_error_code code;
+    size_t count = 0;
+
+    (void)aws_xml_get(call->error_body, "<Code>", code.text, sizeof code.text);
+    while (isalnum((uint8_t)code.text[count])) {
+        count++;
+    }
+    code.text[count] = '\0';
+    return code;
+}
+
 enum pyr_err aws_call(struct store_client *client, struct http_call *call, struct pyr_error *reterr)
 {
-    char code[64];
-    int count = 0;
     call->ca_file = aws_variable("AWS_CA_BUNDLE", "");
     call->is_canceled = is_canceled;
     call->ctx = client;
@@ -116,12 +127,9 @@ enum pyr_err aws_call(struct store_client *client, struct http_call *call, struc
     if (call->status / 100 == 2) {
         return PYR_OK;
     }
-    (void)aws_xml_get(call->error_body, "<Code>", code, sizeof code);
-    while (isalnum((uint8_t)code[count])) {
-        count++;
-    }
-    return err_set(reterr, PYR_ERR_IO, "HTTP %u%s%.*s", call->status, count > 0 ? " " : "", count,
-                   code);
+    const struct aws_error_code code = aws_error_code_of(call);
+    return err_set(reterr, PYR_ERR_IO, "HTTP %u%s%s", call->status, code.text[0] ? " " : "",
+                   code.text);
 }
 
 /* Send @call to @base and @path. The body of the response becomes a string in @loader. */

@@ -97,6 +97,14 @@ bool aws_profile_get(struct io *io, const char *name, char *ret_value, size_t by
  * tag. The text is then empty, as it is if it does not fit. */
 const char *aws_xml_get(const char *xml, const char *tag, char *ret_text, size_t bytes_max);
 
+struct aws_error_code {
+    char text[64];
+};
+
+/** Return the code in the error response of @call, such as "NoSuchKey". It has only letters and
+ * digits, and is empty if there is none. */
+struct aws_error_code aws_error_code_of(const struct http_call *call);
+
 /** Send @call until it ends or @client is canceled. An HTTP error is PYR_ERR_IO, and its message is
  * like "HTTP 403 AccessDenied". */
 MUST_CHECK enum pyr_err aws_call(struct store_client *client,

@@ -28,30 +28,44 @@ struct s3_connection {
     char authorization[HTTP_AUTHORIZATION_BYTES];
 };
 
-/* The first row whose text occurs in the reason for a failure explains that failure. */
+#define EXPIRED_TOKEN "the session token is invalid or has expired"
+
+/* The first row that matches a response explains it. */
 static const struct cause {
-    const char *text;
+    unsigned status_min;
+    unsigned status_max;
+    const char *code; /* The <Code> in the response's body, or NULL for any. */
     enum pyr_err err;
-    const char *advice;
+    const char *advice; /* NULL: name the permission that the request needs. */
 } causes[] = {
-    {"404 NoSuchKey", PYR_ERR_NOT_FOUND, "the object does not exist"},
-    {"HTTP 412", PYR_ERR_EXISTS, "the object already exists"},
-    {"NoSuchBucket", PYR_ERR_INVALID, "create the bucket, or correct its name"},
-    {"InvalidAccessKeyId", PYR_ERR_DENIED, "the store does not know the key id"},
-    {"SignatureDoesNotMatch", PYR_ERR_DENIED, "the secret key is wrong"},
-    {"Token", PYR_ERR_DENIED, "the session token is invalid or has expired"},
-    {"RequestTimeTooSkewed", PYR_ERR_INVALID, "correct this machine's clock"},
-    {"InvalidObjectState", PYR_ERR_INVALID, "the object was archived; restore it"},
-    {"AuthorizationHeaderMalformed", PYR_ERR_INVALID, "set the region to that of the bucket"},
-    {"HTTP 30", PYR_ERR_INVALID, "set the region and the endpoint to those of the bucket"},
-    {"HTTP 403", PYR_ERR_DENIED, NULL},
-    {"BadDigest", PYR_ERR_IO, "the upload was damaged in transit"},
-    {"HTTP 409", PYR_ERR_IO, "another request is writing the object"},
-    {"HTTP 429", PYR_ERR_IO, "the store is overloaded"},
-    {"HTTP 5", PYR_ERR_IO, "the store is overloaded or failing"},
-    {"certificate", PYR_ERR_IO, "check the host name, or set AWS_CA_BUNDLE to the CA's file"},
-    {"", PYR_ERR_IO, "check that this endpoint is right and serves S3"},
+    {404, 404, "NoSuchKey", PYR_ERR_NOT_FOUND, "the object does not exist"},
+    {412, 412, NULL, PYR_ERR_EXISTS, "the object already exists"},
+    {300, 599, "NoSuchBucket", PYR_ERR_INVALID, "create the bucket, or correct its name"},
+    {300, 599, "InvalidAccessKeyId", PYR_ERR_DENIED, "the store does not know the key id"},
+    {300, 599, "SignatureDoesNotMatch", PYR_ERR_DENIED, "the secret key is wrong"},
+    {300, 599, "ExpiredToken", PYR_ERR_DENIED, EXPIRED_TOKEN},
+    {300, 599, "InvalidToken", PYR_ERR_DENIED, EXPIRED_TOKEN},
+    {300, 599, "InvalidTokenId", PYR_ERR_DENIED, EXPIRED_TOKEN}, /* From MinIO. */
+    {300, 599, "TokenRefreshRequired", PYR_ERR_DENIED, EXPIRED_TOKEN},
+    {300, 599, "RequestTimeTooSkewed", PYR_ERR_INVALID, "correct this machine's clock"},
+    {300, 599, "InvalidObjectState", PYR_ERR_INVALID, "the object was archived; restore it"},
+    {300, 599, "AuthorizationHeaderMalformed", PYR_ERR_INVALID,
+     "set the region to that of the bucket"},
+    {300, 309, NULL, PYR_ERR_INVALID, "set the region and the endpoint to those of the bucket"},
+    {403, 403, NULL, PYR_ERR_DENIED, NULL},
+    {300, 599, "BadDigest", PYR_ERR_IO, "the upload was damaged in transit"},
+    {409, 409, NULL, PYR_ERR_IO, "another request is writing the object"},
+    {429, 429, NULL, PYR_ERR_IO, "the store is overloaded"},
+    {500, 599, NULL, PYR_ERR_IO, "the store is overloaded or failing"},
 };
+
+static const struct cause untrusted_cause = {
+    .err = PYR_ERR_IO,
+    .advice = "check the host name, or set AWS_CA_BUNDLE to the CA's file"};
+
+static const struct cause unknown_cause = {.err = PYR_ERR_IO,
+                                           .advice =
+                                               "check that this endpoint is right and serves S3"};
 
 static const struct {
     const char *method;
@@ -165,15 +179,26 @@ static bool set_headers(struct s3_connection *connection, const struct object_re
     return is_ok;
 }
 
+static const struct cause *find_cause(const struct http_call *call)
+{
+    const struct aws_error_code code = aws_error_code_of(call);
+
+    for (size_t index = 0; index < COUNT_OF(causes); index++) {
+        const struct cause *cause = &causes[index];
+        if (call->status >= cause->status_min && call->status <= cause->status_max &&
+            (!cause->code || strcmp(cause->code, code.text) == 0)) {
+            return cause;
+        }
+    }
+    return call->is_untrusted ? &untrusted_cause : &unknown_cause;
+}
+
 /* Turn the @failure of a call into the error of @request, with advice. */
 static enum pyr_err explain(const struct s3_connection *connection,
                             const struct pyr_error *failure,
                             struct object_request *request)
 {
-    const struct cause *cause = causes;
-    while (!strstr(failure->message, cause->text)) {
-        cause++;
-    }
+    const struct cause *cause = find_cause(&connection->call);
     if (cause->err == PYR_ERR_DENIED) {
         aws_expire_keys(connection->client);
         return err_set(

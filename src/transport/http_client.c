@@ -246,7 +246,10 @@ enum pyr_err http_call(struct http_call *call, struct pyr_error *reterr)
     call->buffer_count = 0;
     transfer.easy = curl.easy_init();
     transfer.multi = call->connection && *call->connection ? *call->connection : curl.multi_init();
-    enum pyr_err err = check_result(&transfer, perform(&transfer), reterr);
+    CURLcode result = perform(&transfer);
+    call->is_untrusted =
+        result == CURLE_PEER_FAILED_VERIFICATION || result == CURLE_SSL_CACERT_BADFILE;
+    enum pyr_err err = check_result(&transfer, result, reterr);
     curl.easy_cleanup(transfer.easy); /* This also removes it from the multi handle. */
     if (call->connection) {
         *call->connection = transfer.multi;

@@ -46,6 +46,7 @@ struct http_call {
     uint32_t retry_after_s; /* Retry-After; 0 if it is absent. */
     size_t buffer_count;
     char error_body[512]; /* With @buffer: the start of the body, if the status is not 2xx. */
+    bool is_untrusted;    /* The call failed because the server's certificate was not verified. */
 };
 
 /**
