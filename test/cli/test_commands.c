@@ -9,7 +9,7 @@
  *
  * cluster/test_backup.py covers cli/backup/backup.c, admin/backup/create.c, admin/backup/runs.c,
  * admin/backup/directory.c, admin/backup/restore.c, admin/backup/access.c and admin/engine.c.
- * It also covers admin/backup/backup.c.
+ * It also covers admin/backup/backup.c, admin/import/import.c and admin/import/topics.c.
  *
  * cluster/test_init.py covers cli/cluster/init.c, admin/setup/setup.c and security/certificate.c.
  *

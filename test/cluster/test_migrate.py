@@ -72,7 +72,7 @@ class Migrate(unittest.TestCase):
             return consumer.committed((topic, 0))[topic, 0]
 
     def test_records(self):
-        """migrate: committed records keep their offsets, timestamps, headers and null fields (MIG-1)"""
+        """migrate: committed records keep their offsets, timestamps, headers and null fields (IMP-1)"""
         self.create("mixed", "--partitions=3", "--retention=48h", "--compression=lz4")
         for batch, end in [(sparse([], 2 ** 31 - 1), 0), (sparse([1, 5], 9, GZIP), 2 ** 31), (sparse([0, 3], 5, APPEND_TIME), 2 ** 31 + 10)]:
             self.assertEqual(produce(self.source, "mixed", batch, 1, RESTORE, end), "PYR_OK")

@@ -78,12 +78,6 @@ MUST_CHECK enum pyr_err backup_fetch(struct backup *backup,
                                      struct client_call *ret_call,
                                      struct pyr_error *reterr);
 
-/** Return the request that appends the restored @batch if @partition ends at its base offset. */
-struct client_request backup_append_request(struct client *client,
-                                            struct client_partition *partition,
-                                            struct client_stream *stream,
-                                            struct bytes batch);
-
 /* -- Users, quotas and ACLs -- */
 
 /** Return the manifest's entry for the file of users, quotas and ACLs, or NULL if the backup has

@@ -1,14 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Restores a backup, by appending its batches at their original offsets.
+ * Restores a backup, by supplying its batches to an importer (admin/import/import.h).
  *
  * A topic is created as a plain log that deletes nothing, and gets its real settings, which may
- * make it a table, once it has all its records. Empty batches fill the offsets that have no batch
- * in the backup. Every append is conditional on the log's end, so a retry, a failover or another
- * writer cannot put a record at a wrong offset.
- *
- * The log's end is also the only record of progress. The same backup always yields the same
- * batches, so a resumed restore skips those below the end, after it has compared the last one.
+ * make it a table, once it has all its records. The same backup always yields the same batches, so
+ * a restore can be resumed, or a file repeated, by supplying them again.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -17,275 +13,141 @@
 #include "admin/backup/cut.h"
 #include "admin/backup/internal.h"
 #include "admin/format.h"
+#include "admin/import/import.h"
+#include "admin/import/topics.h"
 #include "client/admin/groups.h"
 #include "client/admin/topics.h"
 #include "client/consumer/fetcher.h"
 #include "io/io.h"
 #include "metadata/group_config.h"
 #include "metadata/topics.h"
-#include "record/validate.h"
 
 enum {
-    WIRE_ACKS_RESTORE = 3,
     WIRE_COMPRESSION_NONE = 1,
     CONFIGS_MAX = 2 * TOPIC_CONFIG_COUNT, /* A newer version may have more settings. */
-    RESTORE_BATCHES_MAX = 128,
-    WINDOW_BYTES_MAX = 4 << 20,
     RETRY_PAUSE_MS = 20,
 };
 
-/* Appends the batches of one partition, a window at a time. */
-struct writer {
+struct restore {
     struct backup *backup;
-    struct client_partition *partition;
-    struct backup_cut *cut;
-    int64_t start;  /* The log start offset to restore. */
-    int64_t offset; /* The end of the batches that were sent, skipped or put in the window. */
-    int64_t found;  /* The log's end when this run began. */
+    struct importer *importer;
+    struct backup_cut cut;
+    uint32_t node_count;
+
+    /* The current partition. */
+    struct import_partition part;
+    int64_t start;         /* The log start offset to restore. */
     bool has_reached_time; /* A batch was newer than --until. */
-    uint32_t count;
-    size_t bytes;
-    struct bytes batches[RESTORE_BATCHES_MAX];
-    uint8_t gaps[RESTORE_BATCHES_MAX][BATCH_HEADER_BYTES];
-    struct client_request requests[RESTORE_BATCHES_MAX];
 };
-
-/* -- Appending -- */
-
-static enum pyr_err fail_foreign(int64_t end, struct pyr_error *reterr)
-{
-    return err_set(reterr, PYR_ERR_FOREIGN,
-                   "the log has records below offset %" PRId64
-                   " that this restore did not write; delete the topic, or restore only the others "
-                   "with --topic",
-                   end);
-}
-
-/* Check that the log has @batch, unless that batch is below the log start. */
-static enum pyr_err compare_batch(struct writer *writer,
-                                  struct bytes batch,
-                                  struct pyr_error *reterr)
-{
-    const struct batch_header own = batch_header_of(batch);
-    const struct wire_fetch fetch = {.offset = batch_offset_last(&own),
-                                     .bytes_max = 1,
-                                     .cleaned_to = INT64_MAX};
-    struct batch_header found;
-    struct client_call call;
-    enum pyr_err err = backup_fetch(writer->backup, writer->partition, fetch, &call, reterr);
-    struct bytes data = call.response.payload;
-    if (err == PYR_OK &&
-        (batch_header_read(data, &found, NULL) != PYR_OK || found.base_offset != own.base_offset ||
-         found.base_timestamp != own.base_timestamp ||
-         !bytes_equal(batch_records(data, &found), batch_records(batch, &own)))) {
-        err = fail_foreign(batch_offset_end(&own), reterr);
-    }
-    client_call_release(writer->backup->client, &call);
-    return err == PYR_ERR_OUT_OF_RANGE ? PYR_OK : err;
-}
-
-struct client_request backup_append_request(struct client *client,
-                                            struct client_partition *partition,
-                                            struct client_stream *stream,
-                                            struct bytes batch)
-{
-    return (struct client_request){
-        .call = {.target = CLIENT_LEADER,
-                 .partition = partition,
-                 .stream = stream,
-                 .is_idempotent = true},
-        .message = {.kind = WIRE_PRODUCE,
-                    .payload = batch,
-                    .as.produce = {.log = client_partition_log(client, partition),
-                                   .acks = WIRE_ACKS_RESTORE,
-                                   .timeout_ms = client_request_timeout_ms(client),
-                                   .token = -1,
-                                   .expected_end = batch_header_of(batch).base_offset}}};
-}
-
-/* Send the window from batch *@first on, and advance *@first past the batches that succeed. */
-static enum pyr_err send_restored_batches(struct writer *writer,
-                                          uint32_t *first,
-                                          struct pyr_error *reterr)
-{
-    struct client *client = writer->backup->client;
-    struct client_stream stream = {0};
-    uint32_t count = writer->count - *first;
-    enum pyr_err err = PYR_OK;
-
-    for (uint32_t index = 0; index < count; index++) {
-        writer->requests[index] = backup_append_request(client, writer->partition, &stream,
-                                                        writer->batches[*first + index]);
-    }
-    client_call_sync_all(client, writer->requests, count);
-    for (uint32_t index = 0; index < count; index++) {
-        struct client_call *call = &writer->requests[index].call;
-        if (err == PYR_OK && call->error.code != PYR_OK) {
-            *reterr = call->error;
-            err = reterr->code;
-        } else if (err == PYR_OK) {
-            ++*first;
-        }
-        client_call_release(client, call);
-    }
-    return err;
-}
-
-/* Advance *@first past the batches that the log has, although their appends seemed to fail. */
-static enum pyr_err window_skip_committed(struct writer *writer,
-                                          uint32_t *first,
-                                          struct pyr_error *reterr)
-{
-    int64_t end = 0;
-    uint32_t before = *first;
-    TRY(client_find_offset(writer->backup->client, writer->partition, CLIENT_POSITION_END, 0, &end,
-                           reterr));
-    while (*first < writer->count && batch_header_of(writer->batches[*first]).base_offset < end) {
-        ++*first;
-    }
-    if (*first > before) {
-        TRY(compare_batch(writer, writer->batches[*first - 1], reterr));
-    }
-    return PYR_OK;
-}
-
-/* Append the batches of the window. Retry until there has been no progress for --timeout. */
-static enum pyr_err window_flush(struct writer *writer, struct pyr_error *reterr)
-{
-    struct backup *backup = writer->backup;
-    uint64_t deadline_ns = client_deadline_ns(backup->client, 0);
-    enum pyr_err err = PYR_OK;
-
-    for (uint32_t first = 0; first < writer->count && err == PYR_OK;) {
-        uint32_t before = first;
-        err = send_restored_batches(writer, &first, reterr);
-        bool may_retry = err == PYR_ERR_CONDITION || err == PYR_ERR_TIMEOUT ||
-                         err == PYR_ERR_BUSY || err == PYR_ERR_NOT_LEADER ||
-                         err == PYR_ERR_DISK_FULL; /* Uploads of a tiered topic free space. */
-        if (may_retry && (first > before || io_now_mono_ns(backup->io) < deadline_ns)) {
-            engine_sleep(backup->client, RETRY_PAUSE_MS);
-            err = window_skip_committed(writer, &first, reterr);
-        }
-        deadline_ns = first > before ? client_deadline_ns(backup->client, 0) : deadline_ns;
-    }
-    writer->count = 0;
-    writer->bytes = 0;
-    return err;
-}
-
-/* Add @batch, which starts at writer->offset and must stay valid until the window is flushed. */
-static enum pyr_err writer_add(struct writer *writer, struct bytes batch, struct pyr_error *reterr)
-{
-    const struct batch_header header = batch_header_of(batch);
-    ASSERT(header.base_offset == writer->offset);
-
-    writer->offset = batch_offset_end(&header);
-    if (writer->offset < writer->found) {
-        return PYR_OK;
-    }
-    if (writer->offset == writer->found) {
-        return compare_batch(writer, batch, reterr);
-    }
-    if (header.base_offset < writer->found) {
-        return fail_foreign(writer->found, reterr);
-    }
-    writer->backup->totals.records += (uint64_t)header.record_count;
-    writer->backup->totals.bytes += batch.count;
-    writer->batches[writer->count++] = batch;
-    writer->bytes += batch.count;
-    if (writer->count == RESTORE_BATCHES_MAX || writer->bytes >= WINDOW_BYTES_MAX) {
-        TRY(window_flush(writer, reterr));
-    }
-    return PYR_OK;
-}
-
-/* Add empty batches up to @offset. */
-static enum pyr_err writer_skip_to(struct writer *writer, int64_t offset, struct pyr_error *reterr)
-{
-    while (writer->offset < offset) {
-        struct bytes_mut gap = {writer->gaps[writer->count], BATCH_HEADER_BYTES};
-        (void)batch_build_gap(gap, writer->offset, offset);
-        TRY(writer_add(writer, (struct bytes){gap.data, gap.count}, reterr));
-    }
-    return PYR_OK;
-}
 
 /* -- Partitions -- */
 
-static enum pyr_err restore_batches(struct writer *writer,
-                                    struct bytes_mut data,
-                                    struct pyr_error *reterr)
+static bool has_records_from(const struct batch_header *header, int64_t start)
 {
-    for (size_t at = 0; at < data.count && !writer->has_reached_time;) {
-        struct batch_header header =
-            batch_header_of((struct bytes){data.data + at, data.count - at});
-        struct bytes_mut batch = {data.data + at, header.bytes};
-        at += header.bytes;
-        if (header.record_count == 0 || batch_offset_end(&header) <= writer->start) {
-            continue;
-        }
-        writer->has_reached_time = header.max_timestamp > writer->backup->options.until_ms;
-        writer->cut->has_reached_time |= writer->has_reached_time;
-        if (!writer->has_reached_time && !cut_excludes(writer->cut, &header)) {
-            /* The new cluster issues the same producer IDs to other producers. */
-            header.producer_id = BATCH_PRODUCER_NONE;
-            header.producer_epoch = -1;
-            header.base_sequence = -1;
-            header.attributes &= BATCH_ATTRIBUTE_CODEC_MASK | BATCH_ATTRIBUTE_APPEND_TIME;
-            batch_seal(batch, &header);
-            TRY(writer_skip_to(writer, header.base_offset, reterr));
-            TRY(writer_add(writer, (struct bytes){batch.data, batch.count}, reterr));
-        }
-    }
-    return window_flush(writer, reterr);
+    return header->record_count > 0 && batch_offset_end(header) > start;
 }
 
-static enum pyr_err restore_file(struct writer *writer, const cJSON *file, struct pyr_error *reterr)
+/* Append those of @batches that the restore includes, and then empty batches up to @end. */
+static enum pyr_err supply_batches(struct restore *restore,
+                                   struct bytes batches,
+                                   int64_t end,
+                                   struct pyr_error *reterr)
+{
+    for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
+        if (has_records_from(&iter.header, restore->start) &&
+            !cut_excludes(&restore->cut, &iter.header)) {
+            TRY(import_batch(restore->importer, &restore->part, iter.data, reterr));
+        }
+    }
+    TRY(import_skip_to(restore->importer, &restore->part, end, reterr));
+    return import_flush(restore->importer, reterr);
+}
+
+/* Call supply_batches, and retry until there has been no progress for the client's timeout. */
+static enum pyr_err restore_batches(struct restore *restore,
+                                    struct bytes batches,
+                                    int64_t end,
+                                    struct pyr_error *reterr)
+{
+    struct backup *backup = restore->backup;
+    const int64_t first = restore->part.end;
+    uint64_t deadline_ns = client_deadline_ns(backup->client, 0);
+
+    for (;;) {
+        const struct import_totals before = import_totals_of(restore->importer);
+        enum pyr_err err = supply_batches(restore, batches, end, reterr);
+        const struct import_totals after = import_totals_of(restore->importer);
+        backup->totals.records += after.records - before.records;
+        backup->totals.bytes += after.bytes - before.bytes;
+
+        bool may_retry = err == PYR_ERR_CONDITION || err == PYR_ERR_TIMEOUT ||
+                         err == PYR_ERR_BUSY || err == PYR_ERR_NOT_LEADER ||
+                         err == PYR_ERR_DISK_FULL; /* Uploads of a tiered topic free space. */
+        if (!may_retry || io_now_mono_ns(backup->io) >= MAX(deadline_ns, after.deadline_ns)) {
+            return err;
+        }
+        engine_sleep(backup->client, RETRY_PAUSE_MS);
+        TRY(import_rewind(restore->importer, &restore->part, first, reterr));
+    }
+}
+
+/* Return those of @batches that precede the first one after the time of --until. */
+static struct bytes limit_to_time(struct restore *restore, struct bytes batches)
+{
+    for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
+        if (has_records_from(&iter.header, restore->start) &&
+            iter.header.max_timestamp > restore->backup->options.until_ms) {
+            restore->has_reached_time = restore->cut.has_reached_time = true;
+            return (struct bytes){batches.data, (size_t)(iter.data.data - batches.data)};
+        }
+    }
+    return batches;
+}
+
+static enum pyr_err restore_file(struct restore *restore,
+                                 const cJSON *file,
+                                 struct pyr_error *reterr)
 {
     struct bytes_mut data = {0};
-    TRY(backup_file_read(writer->backup, file, &data, reterr));
-    enum pyr_err err = restore_batches(writer, data, reterr);
-    io_free(writer->backup->io, data.data);
+    TRY(backup_file_read(restore->backup, file, &data, reterr));
+    const struct bytes batches = limit_to_time(restore, (struct bytes){data.data, data.count});
+    enum pyr_err err = restore_batches(restore, batches, restore->part.end, reterr);
+    io_free(restore->backup->io, data.data);
     return err;
 }
 
-/* Restore the manifest's entry @partition, and set its start and end to those of the new log. */
-static enum pyr_err restore_partition(struct writer *writer,
+/* Restore the manifest's entry @partition into @log, and set its start and end to those of @log. */
+static enum pyr_err restore_partition(struct restore *restore,
                                       const char *topic,
                                       cJSON *partition,
+                                      struct client_partition *log,
                                       struct pyr_error *reterr)
 {
-    struct backup *backup = writer->backup;
-    struct client *client = backup->client;
+    struct backup *backup = restore->backup;
     int64_t start = 0;
 
-    writer->start =
+    restore->part = (struct import_partition){.log = log};
+    restore->start =
         manifest_number(partition, backup->options.includes_deleted ? "first" : "start");
-    writer->offset = 0;
-    writer->has_reached_time = false;
-    TRY(client_find_offset(client, writer->partition, CLIENT_POSITION_END, 0, &writer->found,
-                           reterr));
+    restore->has_reached_time = false;
+    TRY(import_begin(restore->importer, &restore->part, reterr));
     for (const cJSON *file = manifest_first(partition, "files"); file; file = file->next) {
-        if (!writer->has_reached_time) {
-            TRY(restore_file(writer, file, reterr));
+        if (!restore->has_reached_time) {
+            TRY(restore_file(restore, file, reterr));
         }
         backup_advance(backup, BACKUP_RESTORING, topic, 1);
     }
-    int64_t end = writer->has_reached_time ? writer->start : manifest_number(partition, "end");
-    TRY(writer_skip_to(writer, end, reterr));
-    TRY(window_flush(writer, reterr));
-    if (writer->found > writer->offset) {
-        return fail_foreign(writer->found, reterr);
+    int64_t end = restore->has_reached_time ? restore->start : manifest_number(partition, "end");
+    TRY(restore_batches(restore, (struct bytes){0}, end, reterr));
+    TRY(import_check_end(&restore->part, reterr));
+    if (restore->start > 0) {
+        TRY(client_find_offset(backup->client, log, CLIENT_POSITION_START, 0, &start, reterr));
     }
-    if (writer->start > 0) {
-        TRY(client_find_offset(client, writer->partition, CLIENT_POSITION_START, 0, &start,
-                               reterr));
+    if (start < restore->start) {
+        TRY(client_trim(backup->client, log, restore->start, reterr));
     }
-    if (start < writer->start) {
-        TRY(client_trim(client, writer->partition, writer->start, reterr));
-    }
-    manifest_set_number(partition, "start", writer->start);
-    manifest_set_number(partition, "end", writer->offset);
+    manifest_set_number(partition, "start", restore->start);
+    manifest_set_number(partition, "end", restore->part.end);
     return PYR_OK;
 }
 
@@ -342,8 +204,8 @@ static struct wire_settings settings_for(const struct backup *backup,
                                          uint32_t node_count)
 {
     struct wire_settings settings = manifest_settings(topic);
-    uint32_t replicas = MIN(settings.replication_factor, node_count);
-    replicas = backup->options.replicas > 0 ? (uint32_t)backup->options.replicas : replicas;
+    uint32_t replicas = import_choose_replicas((uint32_t)backup->options.replicas,
+                                               settings.replication_factor, node_count);
     if (replicas != settings.replication_factor) {
         settings.replication_factor = replicas;
         settings.write_quorum = settings.read_quorum = 0; /* A majority. */
@@ -426,12 +288,13 @@ static enum pyr_err restore_tiering(struct backup *backup,
         client_topic_set(&change, keys[index], cJSON_GetStringValue(value));
     }
     if (cJSON_IsTrue(manifest_get(topic, "is_tiered"))) {
-        enum pyr_err err = client_topic_alter(backup->client, &change, reterr);
-        if (err != PYR_ERR_INVALID) {
-            return err;
+        struct pyr_error refusal;
+        TRY(import_apply_change(backup->client, &change, false, &refusal, reterr));
+        if (refusal.code == PYR_OK) {
+            return PYR_OK;
         }
-        err_wrap(reterr, "warning: restoring without tiered storage");
-        backup_warn(backup, reterr, false);
+        err_wrap(&refusal, "warning: restoring without tiered storage");
+        backup_warn(backup, &refusal, false);
     }
     if (strcmp(manifest_text(saved, enable), "true") == 0) {
         cJSON_DeleteItemFromObjectCaseSensitive(saved, enable);
@@ -470,69 +333,62 @@ static enum pyr_err restore_attached(struct backup *backup,
 }
 
 /* Restore the records, the @settings and the group offsets of @topic into the topic @open. */
-static enum pyr_err fill_topic(struct writer *writer,
+static enum pyr_err fill_topic(struct restore *restore,
                                const cJSON *topic,
                                struct client_topic *open,
                                const struct wire_settings *settings,
                                struct pyr_error *reterr)
 {
-    struct client *client = writer->backup->client;
+    struct backup *backup = restore->backup;
+    struct client *client = backup->client;
     uint32_t count = (uint32_t)cJSON_GetArraySize(manifest_get(topic, "partitions"));
     cJSON *partition = manifest_first(topic, "partitions");
 
     if (cJSON_IsTrue(manifest_get(topic, "is_attached")) &&
         client_topic_partitions(client, open) >= count) {
-        return restore_attached(writer->backup, topic, open, reterr);
+        return restore_attached(backup, topic, open, reterr);
     }
     if (client_topic_partitions(client, open) != count) {
         return err_set(reterr, PYR_ERR_FOREIGN, "the topic does not have the backup's %s",
                        plural(count, "partition").text);
     }
     int64_t end = 0;
-    for (uint32_t number = 0; writer->backup->options.may_resume && number < count && end == 0;
-         number++) {
+    for (uint32_t number = 0; backup->options.may_resume && number < count && end == 0; number++) {
         TRY(client_find_offset(client, client_topic_partition(client, open, number),
                                CLIENT_POSITION_END, 0, &end, reterr));
     }
     /* Tiering comes first, because the records may not fit on the disks. But a topic that has
      * records may be an unrelated one, and must not change until they have been compared. */
-    TRY(end == 0 ? restore_tiering(writer->backup, topic, reterr) : PYR_OK);
+    TRY(end == 0 ? restore_tiering(backup, topic, reterr) : PYR_OK);
     for (uint32_t number = 0; partition; number++, partition = partition->next) {
-        writer->partition = client_topic_partition(client, open, number);
-        TRY(cut_select(writer->cut, topic, partition, reterr));
-        TRY_WRAP(restore_partition(writer, topic->string, partition, reterr), reterr,
+        struct client_partition *log = client_topic_partition(client, open, number);
+        TRY(cut_select(&restore->cut, topic, partition, reterr));
+        TRY_WRAP(restore_partition(restore, topic->string, partition, log, reterr), reterr,
                  "partition %" PRIu32, number);
     }
-    TRY(end > 0 ? restore_tiering(writer->backup, topic, reterr) : PYR_OK);
+    TRY(end > 0 ? restore_tiering(backup, topic, reterr) : PYR_OK);
     TRY(apply_settings(client, open, topic, settings, reterr));
-    if (!writer->backup->has_original) { /* Its groups would seem to lag on the copy. */
-        restore_groups(writer->backup, topic, open, false);
-        restore_groups(writer->backup, topic, open, true);
+    if (!backup->has_original) { /* Its groups would seem to lag on the copy. */
+        restore_groups(backup, topic, open, false);
+        restore_groups(backup, topic, open, true);
     }
-    backup_report(writer->backup,
-                  writer->backup->options.may_resume ? BACKUP_RESUMED : BACKUP_RESTORED, topic);
+    backup_report(backup, backup->options.may_resume ? BACKUP_RESUMED : BACKUP_RESTORED, topic);
     return PYR_OK;
 }
 
-static enum pyr_err restore_topic(struct backup *backup,
-                                  struct backup_cut *cut,
+static enum pyr_err restore_topic(struct restore *restore,
                                   const cJSON *topic,
-                                  uint32_t node_count,
                                   struct pyr_error *reterr)
 {
+    struct backup *backup = restore->backup;
     struct client_topic *open = NULL;
-    const struct wire_settings settings = settings_for(backup, topic, node_count);
+    const struct wire_settings settings = settings_for(backup, topic, restore->node_count);
     uint32_t count = (uint32_t)cJSON_GetArraySize(manifest_get(topic, "partitions"));
 
     bool is_attached = cJSON_IsTrue(manifest_get(topic, "is_attached"));
     TRY(is_attached ? PYR_OK : create_plain(backup, topic->string, count, &settings, reterr));
     TRY(client_topic_open(backup->client, topic->string, 0, &open, reterr));
-    struct writer *writer = calloc(1, sizeof *writer);
-    ASSERT(writer);
-    writer->backup = backup;
-    writer->cut = cut;
-    enum pyr_err err = fill_topic(writer, topic, open, &settings, reterr);
-    free(writer);
+    enum pyr_err err = fill_topic(restore, topic, open, &settings, reterr);
     client_topic_close(backup->client, open);
     return err;
 }
@@ -583,9 +439,7 @@ static enum pyr_err check_cluster(struct backup *backup,
 
     enum pyr_err err = client_call_list(backup->client, &call, &request, reterr);
     if (err == PYR_OK) {
-        for (uint32_t index = 0; index < cluster->node_count; index++) {
-            *ret_node_count += !cluster->nodes[index].is_leaving;
-        }
+        *ret_node_count = import_count_nodes(cluster);
         err = check_topics(backup, cluster, old_name, reterr);
     }
     client_call_release(backup->client, &call);
@@ -637,26 +491,24 @@ static void restore_group_configs(struct backup *backup)
     }
 }
 
-static enum pyr_err restore_topics(struct backup *backup,
-                                   struct backup_cut *cut,
-                                   uint32_t node_count,
-                                   struct pyr_error *reterr)
+static enum pyr_err restore_topics(struct restore *restore, struct pyr_error *reterr)
 {
-    TRY(cut_begin(cut, backup, reterr));
+    struct backup *backup = restore->backup;
+
+    TRY(cut_begin(&restore->cut, backup, reterr));
     for (const cJSON *topic = manifest_first(backup->manifest, "topics"); topic;
          topic = topic->next) {
         if (backup_is_wanted(backup, topic)) {
-            TRY_WRAP(restore_topic(backup, cut, topic, node_count, reterr), reterr, "topic '%s'",
-                     topic->string);
+            TRY_WRAP(restore_topic(restore, topic, reterr), reterr, "topic '%s'", topic->string);
         }
     }
-    cut_report(cut);
+    cut_report(&restore->cut);
     return PYR_OK;
 }
 
 enum pyr_err backup_restore(struct backup *backup, struct client *client, struct pyr_error *reterr)
 {
-    uint32_t node_count = 0;
+    struct restore restore = {.backup = backup};
     const char *old_name = backup->options.new_name ? backup->options.topics.names[0] : NULL;
 
     backup->client = client;
@@ -667,11 +519,12 @@ enum pyr_err backup_restore(struct backup *backup, struct client *client, struct
                      cJSON_DetachItemFromObjectCaseSensitive(topics, old_name));
         backup->options.topics.names = &backup->options.new_name;
     }
-    TRY(check_cluster(backup, old_name, &node_count, reterr));
+    TRY(check_cluster(backup, old_name, &restore.node_count, reterr));
     backup->progress_done = 0;
-    struct backup_cut cut = {0};
-    enum pyr_err err = restore_topics(backup, &cut, node_count, reterr);
-    cut_release(&cut);
+    restore.importer = import_create(client, BATCH_CODEC_NONE);
+    enum pyr_err err = restore_topics(&restore, reterr);
+    import_destroy(restore.importer);
+    cut_release(&restore.cut);
     TRY(err);
     restore_group_configs(backup);
     /* Users, quotas and ACLs come last, because they can lock out the user who is restoring. */

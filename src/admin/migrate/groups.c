@@ -149,7 +149,7 @@ static enum pyr_err store_offsets(struct migration *migration,
             return source_check(source, row->err, "its offsets", reterr);
         }
         if (topic && (uint32_t)row->partition < topic->partition_count && row->offset >= 0 &&
-            topic->partitions[row->partition].end >= 0) {
+            topic->partitions[row->partition].copy.end >= 0) {
             struct offset_key key = {0};
             TRY(kv_map_put(&migration->source_offsets,
                            format_key(&key, commit->group, row->topic, (uint32_t)row->partition),
@@ -157,7 +157,7 @@ static enum pyr_err store_offsets(struct migration *migration,
             commit->rows[commit->count++] = (struct wire_group_offset){
                 .topic = topic->id,
                 .partition = row->partition,
-                .offset = MIN(row->offset, topic->partitions[row->partition].end),
+                .offset = MIN(row->offset, topic->partitions[row->partition].copy.end),
                 .metadata = {row->metadata, row->metadata_size}};
         }
         if (commit->count == COMMIT_ROWS_MAX) {

@@ -64,8 +64,9 @@ void migrate_progress(struct migration *migration)
     migration->progress_due_ns =
         client_deadline_ns(migration->client, migration->options.progress_ms);
 
-    struct migrate_progress progress = {.records = migration->records,
-                                        .bytes = migration->bytes,
+    const struct import_totals copied = import_totals_of(migration->importer);
+    struct migrate_progress progress = {.records = copied.records,
+                                        .bytes = copied.bytes,
                                         .verified_records = migration->verified_records,
                                         .is_lag_known = migration->is_refreshed};
     COPY_FOREACH (part, migration) {
@@ -75,7 +76,7 @@ void migrate_progress(struct migration *migration)
             (void)source->rd.get_watermark_offsets(source->reader, part->topic->name, part->number,
                                                    &start, &end);
         }
-        progress.lag += (uint64_t)MAX(MAX(end, part->source_end) - part->end, 0);
+        progress.lag += (uint64_t)MAX(MAX(end, part->source_end) - part->copy.end, 0);
         progress.partition_count++;
     }
     reporter_progress(&migration->reporter, &progress);
@@ -131,17 +132,16 @@ static enum pyr_err catch_up(struct migration *migration, struct pyr_error *rete
     TRY(refresh(migration, reterr));
     uint64_t deadline_ns = client_deadline_ns(migration->client, 0);
     COPY_FOREACH (part, migration) {
-        while (part->end < part->source_end && now_ns(migration) < deadline_ns) {
-            uint64_t bytes = migration->bytes;
+        while (part->copy.end < part->source_end && now_ns(migration) < deadline_ns) {
             TRY(migrate_copy(migration, reterr));
-            deadline_ns = migration->bytes > bytes ? migration->deadline_ns : deadline_ns;
+            deadline_ns = MAX(import_totals_of(migration->importer).deadline_ns, deadline_ns);
             migrate_progress(migration);
         }
-        if (part->end < part->source_end) {
+        if (part->copy.end < part->source_end) {
             return err_set(reterr, PYR_ERR_TIMEOUT,
                            "%s-%" PRId32 ": cannot read offsets %" PRId64 " to %" PRId64
                            " from the source; if a transaction is open there, commit or abort it",
-                           part->topic->name, part->number, part->end, part->source_end - 1);
+                           part->topic->name, part->number, part->copy.end, part->source_end - 1);
         }
     }
     return PYR_OK;
@@ -159,7 +159,7 @@ static enum pyr_err check_ends(const struct migration *migration,
                                struct pyr_error *reterr)
 {
     COPY_FOREACH (part, migration) {
-        if (part->source_end != (is_verified ? part->verified : part->end)) {
+        if (part->source_end != (is_verified ? part->verified : part->copy.end)) {
             return err_set(
                 reterr, PYR_ERR_LOCKED,
                 "%s-%" PRId32
@@ -267,7 +267,7 @@ struct migration *migrate_create(struct pyr_client *api,
     kv_map_init(&migration->by_name, api->io, 1, UINT64_MAX);
     kv_map_init(&migration->source_offsets, api->io, 1, UINT64_MAX);
     kv_map_init(&migration->warnings, api->io, 1, WARNINGS_BYTES_MAX);
-    migration->window = migrate_window_create(options->codec);
+    migration->importer = import_create(api->client, options->codec);
     return migration;
 }
 
@@ -284,6 +284,6 @@ void migrate_destroy(struct migration *migration)
     kv_map_clear(&migration->by_name);
     kv_map_clear(&migration->source_offsets);
     kv_map_clear(&migration->warnings);
-    free(migration->window);
+    import_destroy(migration->importer);
     free(migration);
 }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A migration reads a source cluster with librdkafka, and appends its committed records to
- * copies in this cluster, as restored batches. Offsets without a committed record become gaps.
+ * copies in this cluster through an importer, so they keep their offsets (IMP-1). Offsets without a
+ * committed record become gaps.
  *
  * All durable state is in this cluster: the end of each log, and the topic setting
  * pyralog.migration.source, which is the source's cluster id in a copy, and empty after the
@@ -9,8 +10,6 @@
  * ends.
  *
  * Invariants:
- *   MIG-1  A copied record has its offset in the source, because every append is conditional on the
- *          log's end. This also holds for two migrations at once.
  *   MIG-2  Only restored batches take offsets in a copy, and only a migration trims it. Neither
  *          happens after the cutover.
  *   MIG-3  The cutover opens no copy before the checksums of all of them have matched the source's.
@@ -22,6 +21,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "admin/import/import.h"
 #include "admin/migrate/migrate.h"
 #include "admin/migrate/source.h"
 #include "admin/snapshot.h"
@@ -31,18 +31,17 @@
 struct copy_partition {
     struct copy_topic *topic;
     int32_t number;
-    struct client_partition *log;
-    struct client_stream stream;
+    struct import_partition copy; /* Its `end` is -1 if the lookup has failed. */
     bool is_reading;
     bool is_offline; /* It has no leader in the source. */
     bool is_denied;  /* The source's ACLs denied the last fetch, so the lag is unknown. */
     int64_t source_start;
     int64_t source_end; /* The high watermark. */
     int64_t start;      /* This run has trimmed the copy up to here. */
-    int64_t end;        /* Includes the batches that wait to be sent. -1: unknown. */
     int64_t resume_at;  /* After a failure, it is skipped until the source starts here. */
 
-    /* The copy's last record when reading began, until the source has agreed with it; then -1. */
+    /* The source has yet to agree with the record that was the copy's last when reading began. */
+    bool must_check_last;
     int64_t last_offset;
     uint64_t last_hash;
 
@@ -92,13 +91,11 @@ struct migration {
     bool is_cut_over; /* There are former copies, and no active ones. */
     struct acl_list acls;
     struct kv_map source_offsets; /* The set of group offsets that the last refresh saw. */
-    struct window *window;
+    struct importer *importer;
     struct kv_map warnings;
     bool is_refreshed; /* The last refresh has skipped nothing. */
     bool is_stopped;   /* The source's clients must have stopped by now. */
 
-    uint64_t records; /* Copied by this run. */
-    uint64_t bytes;
     uint64_t verified_records;
     uint64_t deadline_ns; /* When the cutover gives up. Progress extends it. */
     uint64_t refresh_due_ns;
@@ -147,9 +144,6 @@ MUST_CHECK enum pyr_err migrate_release(struct migration *migration, struct pyr_
 
 /* -- copy.c -- */
 
-/** Return the buffers for batches that are compressed with @codec. The caller must free() them. */
-struct window *migrate_window_create(enum batch_codec codec);
-
 /** Update `source_start` and `source_end` of all partitions. */
 MUST_CHECK enum pyr_err migrate_find_bounds(struct migration *migration, struct pyr_error *reterr);
 
@@ -178,7 +172,7 @@ MUST_CHECK enum pyr_err migrate_copy(struct migration *migration, struct pyr_err
 /** Return the hash of @record at @offset. */
 uint64_t migrate_hash(int64_t offset, const struct record *record);
 
-/** Set `last_offset` and `last_hash` of @part. The offset is -1 if no record is near the end. */
+/** Note the last record of the copy @part in `must_check_last`, if one is near its end. */
 MUST_CHECK enum pyr_err migrate_find_last(struct migration *migration,
                                           struct copy_partition *part,
                                           struct pyr_error *reterr);

@@ -341,11 +341,12 @@ enum pyr_err source_poll(struct source *source,
         TRY_WRAP(source_check(source, code, "records", reterr), reterr, "%s-%d",
                  message->rkt ? source->rd.topic_name(message->rkt) : "", (int)message->partition);
     }
-    *ret_item = (struct source_item){.topic = source->rd.topic_opaque(message->rkt),
-                                     .partition = message->partition,
-                                     .offset = message->offset,
-                                     .is_end = code == RD_KAFKA_RESP_ERR__PARTITION_EOF,
-                                     .has_append_time = type == RD_KAFKA_TIMESTAMP_LOG_APPEND_TIME,
-                                     .record = record};
+    *ret_item =
+        (struct source_item){.topic = source->rd.topic_opaque(message->rkt),
+                             .partition = message->partition,
+                             .is_end = code == RD_KAFKA_RESP_ERR__PARTITION_EOF,
+                             .at = {.offset = message->offset,
+                                    .has_append_time = type == RD_KAFKA_TIMESTAMP_LOG_APPEND_TIME,
+                                    .record = record}};
     return PYR_OK;
 }

@@ -10,7 +10,7 @@
 
 #include <librdkafka/rdkafka.h>
 
-#include "record/builder.h"
+#include "admin/import/import.h"
 
 struct librdkafka {
 #define FUNCTION(name) __typeof__(rd_kafka_##name) *(name);
@@ -44,10 +44,8 @@ struct source {
 struct source_item {
     void *topic; /* The opaque pointer of the topic's handle; NULL if nothing has arrived. */
     int32_t partition;
-    int64_t offset;
     bool is_end;
-    bool has_append_time;
-    struct record record;
+    struct import_record at; /* At the end, only its offset counts. */
 };
 
 /** Connect @source, in which only `timeout_ms` is set, to @addresses. @path names a

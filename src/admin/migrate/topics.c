@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creates the copies, keeps their settings like the source's, and opens them to producers. */
-#include "client/admin/topics.h"
+
+#include "metadata/topics.h"
 
 #include <fnmatch.h>
 
 #include "admin/format.h"
+#include "admin/import/topics.h"
 #include "admin/migrate/migration.h"
 #include "base/checksum.h"
-#include "metadata/topics.h"
 #include "protocol/kafka/cluster_id.h"
 
 enum { RELEASE_POLL_MS = 10 };
@@ -98,12 +99,12 @@ static enum pyr_err open_topic(struct migration *migration,
     ASSERT(topic->partitions);
     topic->partition_count = count;
     for (uint32_t number = 0; number < count; number++) {
-        topic->partitions[number] =
-            (struct copy_partition){.topic = topic,
-                                    .number = (int32_t)number,
-                                    .log = client_topic_partition(client, topic->open, number)};
+        topic->partitions[number] = (struct copy_partition){
+            .topic = topic,
+            .number = (int32_t)number,
+            .copy.log = client_topic_partition(client, topic->open, number)};
     }
-    memcpy(topic->id.value, client_partition_log(client, topic->partitions->log).value,
+    memcpy(topic->id.value, client_partition_log(client, topic->partitions->copy.log).value,
            LOG_ID_TOPIC_BYTES);
     return PYR_OK;
 }
@@ -238,6 +239,24 @@ static uint64_t plan_settings(struct migration *migration,
 
 /* -- Following the source -- */
 
+/* Create or alter the copy of @topic. */
+static enum pyr_err apply_change(struct migration *migration,
+                                 struct copy_topic *topic,
+                                 struct client_topic_change *change,
+                                 struct pyr_error *reterr)
+{
+    struct pyr_error refusal;
+    enum pyr_err err =
+        import_apply_change(migration->client, change, !topic->row, &refusal, reterr);
+
+    if (refusal.code != PYR_OK) {
+        migrate_warn(migration, "remote.storage.enable is not copied: %s", refusal.message);
+        topic->is_tiering_refused = true;
+    }
+    /* Another run was faster, or the listing came from a node that lags. */
+    return err == PYR_ERR_EXISTS && !topic->row ? err_recode(reterr, PYR_ERR_BUSY) : err;
+}
+
 static enum pyr_err update_topic(struct migration *migration,
                                  const struct topic_listing *listing,
                                  struct copy_topic *topic,
@@ -255,11 +274,9 @@ static enum pyr_err update_topic(struct migration *migration,
                             reterr);
     }
     uint32_t original_replicas = (uint32_t)topic->original->partitions->replica_cnt;
-    uint32_t replicas =
-        migration->options.replicas > 0
-            ? migration->options.replicas
-            : MIN(MIN(original_replicas, listing->node_count), REPLICATION_FACTOR_MAX);
-    replicas = row ? row->settings.replication_factor : replicas;
+    uint32_t replicas = row ? row->settings.replication_factor
+                            : import_choose_replicas(migration->options.replicas, original_replicas,
+                                                     listing->node_count);
     uint64_t hash =
         plan_settings(migration, topic, resource, replicas == original_replicas, &change);
     change.partition_count = !row || count > row->partition_count ? count : 0;
@@ -269,14 +286,9 @@ static enum pyr_err update_topic(struct migration *migration,
         client_topic_set(&change, TOPIC_CONFIG_MIGRATION_SOURCE, listing->cluster_id);
         change.version = row ? row->version : 0;
     }
-    if (!row) {
-        change.replication_factor = replicas;
-        enum pyr_err err = client_topic_create(migration->client, &change, reterr);
-        /* Another run was faster, or the listing came from a node that lags. */
-        TRY(err == PYR_ERR_EXISTS ? err_recode(reterr, PYR_ERR_BUSY) : err);
-    } else if (change.partition_count > 0 ||
-               (change.config_count > 0 && hash != topic->change_hash)) {
-        TRY(client_topic_alter(migration->client, &change, reterr));
+    change.replication_factor = row ? 0 : replicas;
+    if (change.partition_count > 0 || hash != topic->change_hash) {
+        TRY(apply_change(migration, topic, &change, reterr));
     }
     topic->change_hash = hash;
     bool is_open = row && topic->partition_count == count &&
@@ -287,21 +299,6 @@ static enum pyr_err update_topic(struct migration *migration,
         topic->partitions[(uint32_t)original->id % count].is_offline = original->leader < 0;
     }
     return PYR_OK;
-}
-
-static enum pyr_err update_or_keep_local(struct migration *migration,
-                                         const struct topic_listing *listing,
-                                         struct copy_topic *topic,
-                                         const rd_kafka_ConfigResource_t *resource,
-                                         struct pyr_error *reterr)
-{
-    enum pyr_err err = update_topic(migration, listing, topic, resource, reterr);
-    if (err != PYR_ERR_INVALID || !strstr(reterr->message, "remote.storage.enable")) {
-        return err;
-    }
-    migrate_warn(migration, "remote.storage.enable is not copied: %s", reterr->message);
-    topic->is_tiering_refused = true;
-    return update_topic(migration, listing, topic, resource, reterr);
 }
 
 /* Update the topics that have an `original`. */
@@ -339,7 +336,7 @@ static enum pyr_err update_topics(struct migration *migration,
          topic = topic->next) {
         if (topic->original) {
             err = index < count && found[index]
-                      ? update_or_keep_local(migration, listing, topic, found[index], reterr)
+                      ? update_topic(migration, listing, topic, found[index], reterr)
                       : err_set(reterr, PYR_ERR_IO, "the source did not report its settings");
             index++;
         }
@@ -432,9 +429,7 @@ enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reter
     struct topic_listing listing = {0};
 
     TRY(list_copies(migration, reterr));
-    for (uint32_t index = 0; index < target_metadata(migration)->node_count; index++) {
-        listing.node_count += !target_metadata(migration)->nodes[index].is_leaving;
-    }
+    listing.node_count = import_count_nodes(target_metadata(migration));
     TRY(source_check(
         source, source->rd.metadata(source->admin, 1, NULL, &listing.metadata, source->timeout_ms),
         "the topics", reterr));
@@ -459,8 +454,8 @@ static void await_leader(struct migration *migration, const struct copy_partitio
     struct wire_message probe = {.kind = WIRE_PRODUCE,
                                  .payload = bytes_of_text("probe"),
                                  .as.produce = {.acks = 1, .token = -1, .expected_end = -1}};
-    while (client_run(client, &(struct client_route){.partition = part->log}, &probe, NULL, NULL) ==
-               PYR_ERR_INVALID &&
+    while (client_run(client, &(struct client_route){.partition = part->copy.log}, &probe, NULL,
+                      NULL) == PYR_ERR_INVALID &&
            client_deadline_ns(client, 1) < migration->deadline_ns) {
         engine_sleep(client, RELEASE_POLL_MS);
     }

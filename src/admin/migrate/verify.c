@@ -49,7 +49,7 @@ uint64_t migrate_hash(int64_t offset, const struct record *record)
 
 static void checksum_init(struct checksum *checksum, struct io *io, bool is_by_key)
 {
-    *checksum = (struct checksum){.is_by_key = is_by_key, .last_offset = -1};
+    *checksum = (struct checksum){.is_by_key = is_by_key};
     kv_map_init(&checksum->latest, io, 1, UINT64_MAX);
 }
 
@@ -112,7 +112,7 @@ static enum pyr_err read_copy(struct client *client,
                               struct checksum *checksum,
                               struct pyr_error *reterr)
 {
-    while (offset < part->end) {
+    while (offset < part->copy.end) {
         struct client_call call;
         struct wire_message message = {.kind = WIRE_FETCH,
                                        .as.fetch = {.offset = offset,
@@ -121,12 +121,12 @@ static enum pyr_err read_copy(struct client *client,
                                                     .wait_ms = CLIENT_FETCH_WAIT_MS,
                                                     .level = WIRE_LEVEL_LEADER,
                                                     .cleaned_to = INT64_MAX}};
-        enum pyr_err err = client_run(client, &(struct client_route){.partition = part->log},
+        enum pyr_err err = client_run(client, &(struct client_route){.partition = part->copy.log},
                                       &message, &call, reterr);
         if (err == PYR_OK && call.response.as.fetch_response.offset_next <= offset) {
             err = err_set(reterr, PYR_ERR_TIMEOUT, "offset %" PRId64 " is not committed", offset);
         } else if (err == PYR_OK) {
-            err = add_batches(checksum, call.response.payload, offset, part->end, reterr);
+            err = add_batches(checksum, call.response.payload, offset, part->copy.end, reterr);
             offset = call.response.as.fetch_response.offset_next;
         }
         client_call_release(client, &call);
@@ -143,8 +143,9 @@ enum pyr_err migrate_find_last(struct migration *migration,
     struct checksum checksum;
     checksum_init(&checksum, migration->io, false);
     enum pyr_err err =
-        read_copy(migration->client, part, MAX(part->source_start, part->end - LAST_RECORD_OFFSETS),
-                  &checksum, reterr);
+        read_copy(migration->client, part,
+                  MAX(part->source_start, part->copy.end - LAST_RECORD_OFFSETS), &checksum, reterr);
+    part->must_check_last = checksum.records > 0;
     part->last_offset = checksum.last_offset;
     part->last_hash = checksum.last_hash;
     return err == PYR_ERR_OUT_OF_RANGE ? PYR_OK : err;
@@ -177,7 +178,7 @@ static enum pyr_err compare(struct migration *migration,
                        part->topic->name, part->number, source->sum,
                        plural(source->records, "record").text, copy.sum, copy.records);
     }
-    part->verified = part->end;
+    part->verified = part->copy.end;
     part->topic->verified_records += copy.records;
     part->topic->verified_sum += copy.sum;
     migration->deadline_ns = client_deadline_ns(migration->client, 0);
@@ -197,11 +198,12 @@ static enum pyr_err read_source(struct migration *migration,
         }
         struct copy_partition *part =
             &((struct copy_topic *)item.topic)->partitions[item.partition];
-        if (!item.is_end && item.offset < part->end) {
-            checksum_add(part->checksum, &item.record, migrate_hash(item.offset, &item.record));
+        if (!item.is_end && item.at.offset < part->copy.end) {
+            checksum_add(part->checksum, &item.at.record,
+                         migrate_hash(item.at.offset, &item.at.record));
             migration->verified_records++;
         }
-        if (item.offset + !item.is_end >= part->end) {
+        if (item.at.offset + !item.is_end >= part->copy.end) {
             TRY(compare(migration, part, reterr));
             count--;
         }
@@ -226,7 +228,7 @@ static enum pyr_err verify_some(struct migration *migration,
         bool must_wait =
             is_by_key && (!migration->is_stopped || compacted == COMPACTED_PARTITIONS_MAX);
         part->verified = MAX(part->verified, part->source_start);
-        if (part->verified < part->end && !must_wait && *count < PARTITIONS_MAX) {
+        if (part->verified < part->copy.end && !must_wait && *count < PARTITIONS_MAX) {
             compacted += is_by_key;
             part->checksum = &checksums[(*count)++];
             checksum_init(part->checksum, migration->io, is_by_key);

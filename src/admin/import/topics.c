@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "admin/import/topics.h"
+
+#include "base/limits.h"
+
+uint32_t import_count_nodes(const struct wire_metadata_response *cluster)
+{
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < cluster->node_count; index++) {
+        count += !cluster->nodes[index].is_leaving;
+    }
+    return count;
+}
+
+uint32_t import_choose_replicas(uint32_t requested, uint32_t original, uint32_t node_count)
+{
+    return requested > 0 ? requested : MIN(MIN(original, node_count), REPLICATION_FACTOR_MAX);
+}
+
+/* Remove @key from @change, and return whether it was there. */
+static bool remove_setting(struct client_topic_change *change, enum topic_config key)
+{
+    for (uint32_t index = 0; index < change->config_count; index++) {
+        if (topic_config_find(change->configs[index].name) == key) {
+            change->configs[index] = change->configs[--change->config_count];
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum pyr_err send_change(struct client *client,
+                                const struct client_topic_change *change,
+                                bool creates,
+                                struct pyr_error *reterr)
+{
+    if (creates) {
+        return client_topic_create(client, change, reterr);
+    }
+    bool is_empty = change->config_count == 0 && change->partition_count == 0;
+    return is_empty ? PYR_OK : client_topic_alter(client, change, reterr);
+}
+
+enum pyr_err import_apply_change(struct client *client,
+                                 struct client_topic_change *change,
+                                 bool creates,
+                                 struct pyr_error *ret_refusal,
+                                 struct pyr_error *reterr)
+{
+    ret_refusal->code = PYR_OK;
+    enum pyr_err err = send_change(client, change, creates, reterr);
+    if (err != PYR_ERR_INVALID || !remove_setting(change, TOPIC_CONFIG_REMOTE_STORAGE)) {
+        return err;
+    }
+    /* That setting was the cause if the same change succeeds without it. */
+    const struct pyr_error refusal = *reterr;
+    TRY(send_change(client, change, creates, reterr));
+    *ret_refusal = refusal;
+    return PYR_OK;
+}
