@@ -74,7 +74,8 @@ struct copy {
     int64_t goal;            /* The high watermark after the group offsets were read, or -1. */
     struct wire_fetch fetch; /* The next fetch. */
     int64_t batch_end;       /* No new batch may start below this offset. */
-    int64_t target;          /* Copy up to this offset; -1 before the first response. */
+    bool has_target;         /* A response has set the next two fields. */
+    int64_t target;          /* Copy up to this offset. */
     int64_t log_end;         /* The end of the log when `target` was set. */
     int64_t log_start;
     struct bytes_mut pending; /* Fetched batches that are not in a file yet. */
@@ -195,7 +196,8 @@ static enum pyr_err copy_accept(struct copy *copy,
     }
     /* Compaction may have removed a record because of one that was appended during this run. A
      * compacted log is therefore read until a single response reaches its high watermark. */
-    if (copy->target < 0 || copy->is_compacted) {
+    if (!copy->has_target || copy->is_compacted) {
+        copy->has_target = true;
         copy->target = response->offset_committed;
         copy->log_end = response->offset_end;
     }
@@ -244,8 +246,8 @@ static enum pyr_err copy_to_stable_offset(struct creation *creation,
     struct backup *backup = creation->backup;
     uint64_t deadline_ns = client_deadline_ns(backup->client, 0);
 
-    copy->target = -1;
-    while (copy->target < 0 || copy->fetch.offset < copy->target) {
+    copy->has_target = false;
+    while (!copy->has_target || copy->fetch.offset < copy->target) {
         int64_t before = copy->fetch.offset;
         if (io_now_mono_ns(backup->io) > deadline_ns) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out fetching offset %" PRId64, before);
