@@ -106,6 +106,9 @@ static enum pyr_err copy_flush(struct creation *creation,
 {
     struct backup *backup = creation->backup;
     struct bytes_mut batches = copy->pending;
+    /* The next run continues at this offset, and must not copy a pending batch again. */
+    ASSERT(batches.count == 0 || copy->fetch.offset >= copy->batch_end);
+
     if (batches.count > 0) {
         TRY(backup_file_write(backup, copy->entry, batches, copy->fetch.offset, reterr));
     }
@@ -430,6 +433,7 @@ static void topic_end(struct creation *creation, const struct topic_copy *topic)
         backup_warn(backup, &notice, !may_replace);
     }
     if (err == PYR_ERR_CONDITION && may_replace) {
+        ASSERT(creation->queued_count < 2 * creation->search.cluster->topic_count);
         creation->queue[creation->queued_count++] =
             (struct topic_copy){.name = topic->name, .row = topic->row, .replaces = true};
     }
@@ -438,6 +442,9 @@ static void topic_end(struct creation *creation, const struct topic_copy *topic)
 /* Copy the next partition in the queue, or skip it after an error. */
 static void copy_next(struct creation *creation)
 {
+    ASSERT(creation->done_count <= creation->started_count);
+    ASSERT(creation->started_count < creation->queued_count);
+
     struct topic_copy *topic = &creation->queue[creation->started_count];
     uint32_t number = topic->started_count++;
     struct pyr_error error = creation->error;
@@ -502,6 +509,7 @@ static enum pyr_err copy_topics(struct creation *creation,
         (void)pthread_join(threads[--count], NULL);
     }
     (void)pthread_mutex_lock(&backup->lock);
+    ASSERT(creation->done_count == creation->queued_count);
     free(queue);
     *reterr = creation->error;
     return reterr->code;

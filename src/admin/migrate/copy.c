@@ -202,6 +202,9 @@ enum pyr_err migrate_read(struct migration *migration,
 {
     struct source *source = &migration->source;
     struct copy_topic *topic = part->topic;
+    ASSERT(!part->is_reading);
+    ASSERT(offset >= 0); /* librdkafka gives negative offsets other meanings. */
+
     if (!topic->reader) {
         rd_kafka_topic_conf_t *conf = source->rd.default_topic_conf_dup(source->reader);
         source->rd.topic_conf_set_opaque(conf, topic);

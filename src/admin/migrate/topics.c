@@ -482,6 +482,9 @@ enum pyr_err migrate_open_copies(struct migration *migration, struct pyr_error *
 
 enum pyr_err migrate_release(struct migration *migration, struct pyr_error *reterr)
 {
+    COPY_FOREACH (part, migration) {
+        ASSERT(!migration->options.cuts_over || part->verified == part->source_end); /* MIG-3 */
+    }
     for (const struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
         struct client_topic_change change = {.name = topic->name};
         client_topic_set(&change, TOPIC_CONFIG_MIGRATION_SOURCE, "");

@@ -152,6 +152,7 @@ static void share_bandwidth(struct plan *plan, const struct rebalance_options *o
     for (uint32_t index = 0; index < plan->count; index++) {
         struct plan_row *row = &plan->rows[index];
         if (row->new_replicas > 0) {
+            ASSERT(moves > 0);
             row->bytes_per_s = (uint64_t)options->bytes_per_s / moves / row->new_replicas;
         }
     }
