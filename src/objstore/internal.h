@@ -101,8 +101,8 @@ struct aws_error_code {
     char text[64];
 };
 
-/** Return the code in the error response of @call, such as "NoSuchKey". It has only letters and
- * digits, and is empty if there is none. */
+/** Return the code in the error response of @call, such as "NoSuchKey". It is alphanumeric,
+ * and empty if there is none. */
 struct aws_error_code aws_error_code_of(const struct http_call *call);
 
 /** Send @call until it ends or @client is canceled. An HTTP error is PYR_ERR_IO, and its message is

@@ -47,6 +47,7 @@ MAY_INCLUDE = {
     # client/table merges scans in the key order that kv defines.
     "client": ["base", "record", "assign", "wire", "security", "transport", "io", "trace", "kv"],
     "admin": _TO_6 + ["client"],
+    # An engine reports through admin/engine.h. No part of src/admin may include src/cli.
     "admin/attach": _ADMIN + ["objstore"],
     "admin/backup": _ADMIN + ["objstore", "admin/import"],
     "admin/import": _ADMIN,

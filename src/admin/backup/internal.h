@@ -84,7 +84,7 @@ MUST_CHECK enum pyr_err backup_fetch(struct backup *backup,
  * none. */
 const cJSON *backup_access_file(const struct backup *backup);
 
-/** Copy the users, quotas and ACLs from the cluster. If the caller is not a superuser, only warn. */
+/** Copy the users, quotas and ACLs from the cluster. Only warn if the user is no superuser. */
 MUST_CHECK enum pyr_err backup_access_copy(struct backup *backup, struct pyr_error *reterr);
 
 /** Read and check the users, quotas and ACLs, unless --topic is given. If @restores, also store

@@ -59,8 +59,8 @@ struct repair_outcome {
     char aside[PATH_BYTES_MAX]; /* Path to which the damaged data was moved. */
 };
 
-/** Report the corrupt WALs of @offline, and repair them if @options confirm it. @outcome is set even
- * on failure. */
+/** Report the corrupt WALs of @offline, and repair them if @options confirm it. @outcome is set
+ * even on failure. */
 MUST_CHECK enum pyr_err offline_repair(struct offline *offline,
                                        const struct repair_options *options,
                                        struct reporter reporter,

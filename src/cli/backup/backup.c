@@ -240,7 +240,8 @@ static enum pyr_err backup_run(struct cli_session *session, struct pyr_error *re
 #define JSON_HELP   "print a JSON object for each topic"
 /* clang-format off */
 #define STORE_ROWS \
-    {"endpoint", "URL", NULL, "address of the S3 service", ARGS_TEXT, FIELD(options.store.endpoint)}, \
+    {"endpoint", "URL", NULL, "address of the S3 service", ARGS_TEXT, \
+     FIELD(options.store.endpoint)}, \
     {"region", "NAME", NULL, "region of the bucket", ARGS_TEXT, FIELD(options.store.region)}
 #define RUN_ROW(help) \
     {"run", "N", NULL, help "; see pyralog backup list", \
