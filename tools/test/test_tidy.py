@@ -118,6 +118,13 @@ class Planted(unittest.TestCase):
         self.edit("src/wal/ring.c", '"base/assert.h"', '"segment/log.h"')
         self.finds("R1", "segment/log.h")
 
+    def test_engines(self):
+        """an engine includes nothing of src/cli, and the server includes no engine"""
+        self.put("src/admin/backup/a.c", '#include "cli/common/session.h"\n')
+        self.finds("R1", "admin/backup may not include 'cli/common/session.h'")
+        self.put("src/server/a.c", '#include "admin/backup/backup.h"\n')
+        self.finds("R1", "server may not include 'admin/backup/backup.h'")
+
     def test_unknown_module(self):
         """a module without a row"""
         self.put("src/attic/a.h", BASE)
