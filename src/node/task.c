@@ -346,6 +346,37 @@ enum task_result task_job(struct task *task, void (*run)(struct task *task))
     return TASK_NEXT;
 }
 
+static void on_task_read(struct hosted_partition *hosted, struct log_read *read)
+{
+    struct task *task = read->ctx;
+    (void)hosted;
+
+    if (task_is_in_scope(task)) {
+        task->read_consume(task, read);
+    }
+    task->read_consume = NULL;
+    end_request(task);
+}
+
+enum task_result task_read(struct task *task,
+                           const struct log_read *wanted,
+                           void (*consume)(struct task *task, const struct log_read *read))
+{
+    struct log_read read = *wanted;
+    struct pyr_error error;
+    ASSERT(task->hosted && !task->read_consume);
+
+    read.ctx = task;
+    task->read_consume = consume;
+    begin_request(task);
+    if (hosted_read(task->hosted, &read, on_task_read, &error) != PYR_OK) {
+        task->read_consume = NULL;
+        task->request_count--;
+        return task_fail(task, "%s", error.message);
+    }
+    return TASK_NEXT;
+}
+
 /* -- Starting and ending -- */
 
 /* Return the epoch in which @hosted leads, or 0. */

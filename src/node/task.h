@@ -30,6 +30,7 @@
 #include "base/timer_heap.h"
 #include "node/service/op.h"
 
+struct log_read;
 struct task;
 
 enum task_scope {
@@ -123,6 +124,8 @@ struct task {
     struct io_job job;
     void (*job_run)(struct task *task); /* NULL unless the job is in flight. */
     struct hosted_partition *pinned;    /* The replica that the job keeps open, or NULL. */
+    /* NULL unless a segment read is in flight. */
+    void (*read_consume)(struct task *task, const struct log_read *read);
 };
 
 /* The tasks of a shard. */
@@ -217,6 +220,14 @@ struct op *task_response(struct task *task);
 /** Call @run on the job pool, with the flags in task->job. It may use the task's memory and the
  * current response, but not the owner. The replica stays open meanwhile. One job at a time. */
 enum task_result task_job(struct task *task, void (*run)(struct task *task));
+
+/** Read from a segment of the task's replica as @wanted describes, and take over `wanted->view`.
+ * Unless the task's scope has ended, @consume gets the result, which is valid only during that call.
+ * It may run before this function returns, and must not start requests. A read whose segment was
+ * replaced fails with PYR_ERR_BUSY: look the offset up again. One read at a time. */
+enum task_result task_read(struct task *task,
+                           const struct log_read *wanted,
+                           void (*consume)(struct task *task, const struct log_read *read));
 
 /* -- For the node -- */
 
