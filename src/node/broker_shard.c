@@ -548,7 +548,6 @@ void broker_close(struct broker_shard *broker)
     }
     broker_halt(broker);
     disk_space_close(broker);
-    tier_close(broker);
     tasks_close(broker);
     features_close_shard(broker);
     routing_close(broker);

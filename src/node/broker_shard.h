@@ -39,13 +39,13 @@
 #include "node/identity.h"
 #include "partition/lifecycle.h"
 #include "stats/snapshot.h"
-#include "tier/host/tier.h"
 #include "trace/trace.h"
 
 struct access_control;
 struct broker_shard;
 struct disk_space;
 struct heartbeat_outbox;
+struct object_store;
 struct shard_msg;
 struct view_publisher;
 
@@ -119,6 +119,16 @@ struct seed_node {
     char address[ADDRESS_BYTES_MAX + 1];
 };
 
+/* The node's object store, and the settings below storage.remote. */
+struct remote_options {
+    struct object_store *store;    /* NULL if none is configured. */
+    uint64_t shard_memory_bytes;   /* Half is for the read cache, and half for uploads. */
+    uint64_t object_bytes;         /* Upload when this much is waiting. */
+    uint64_t interval_ns;          /* Upload when a record has waited this long. */
+    uint32_t fanout;               /* Entries per index page; 0 selects the default. */
+    struct bytes endpoint, region; /* As configured, for `pyralog cluster add`. */
+};
+
 /* Settings shared by all shards of a node. Must outlive them. */
 struct broker_node {
     struct feature_list features;
@@ -154,7 +164,7 @@ struct broker_node {
     struct cluster_config config; /* The node's own values; read them with service_setting(). */
     bool use_mmap;                /* Read the segments of all topics through memory mappings. */
     struct table_pool *tables;    /* The memory for served tables. */
-    struct tier_options tier;
+    struct remote_options remote;
 
     /* Metadata log limits. Zeros select those of node_limits.h; tests use small values to trigger
      * trimming early. */

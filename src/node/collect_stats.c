@@ -17,8 +17,6 @@
 #include "partition/replica/transactions.h"
 #include "stats/metrics.h"
 #include "table/host/table.h"
-#include "tier/host/cache.h"
-#include "tier/host/read.h"
 
 /* -- Partitions -- */
 
@@ -38,21 +36,6 @@ static bool is_joining(const struct hosted_partition *hosted)
     bool may_learn = hosted_is_metadata(hosted) &&
                      hosted->broker->node->identity->node_count > METADATA_VOTERS_MAX;
     return !may_learn && !replica_status(hosted->replica).is_voter;
-}
-
-static void collect_tier(const struct hosted_partition *hosted, struct reported_replica *replica)
-{
-    uint64_t overdue_ns = hosted->broker->node->tier.interval_ns + (60 * NS_PER_S);
-    struct tier_status tier = {0};
-
-    replica->is_tiered = tier_status(hosted, &tier);
-    replica->is_upload_delayed =
-        tier.error || (!hosted->tier.is_paused && tier.backlog_ns > overdue_ns);
-    replica->local_start = tier.local_start;
-    replica->uploaded_end = tier.uploaded_end;
-    replica->remote_bytes = tier.remote_bytes;
-    replica->backlog_bytes = tier.backlog_bytes;
-    replica->backlog_ms = tier.backlog_ns / NS_PER_MS;
 }
 
 struct reported_replica hosted_collect_replica(const struct hosted_partition *hosted)
@@ -92,7 +75,7 @@ struct reported_replica hosted_collect_replica(const struct hosted_partition *ho
     }
     partition_collect_log(hosted->partition, &replica);
     replica.start = hosted_bounds(hosted).start.value;
-    collect_tier(hosted, &replica);
+    features_describe(hosted, &replica);
     return replica;
 }
 
@@ -169,11 +152,6 @@ static void collect_partition(const struct hosted_partition *hosted, struct stat
         collect_table(hosted->table, row->replica.committed, &rows->summary);
     }
     features_report(hosted, &rows->summary);
-    rows->summary.remote_bytes += row->replica.remote_bytes;
-    rows->summary.remote_backlog_bytes += row->replica.backlog_bytes;
-    rows->summary.remote_backlog_ns =
-        MAX(row->replica.backlog_ms * NS_PER_MS, rows->summary.remote_backlog_ns);
-    rows->summary.remote_delayed += row->replica.is_upload_delayed;
     rows->summary.leaders += row->replica.is_leader;
     rows->summary.failed += row->replica.role == REPORTED_STOPPED;
     rows->summary.under_replicated += row->in_sync < row->replicas;
@@ -251,10 +229,6 @@ void broker_collect_counters(struct broker_shard *broker)
         counters->disk_time_left_ns = broker->node->disk->time_left_ns;
         counters->is_disk_low = broker->node->disk->is_running_out;
     }
-    const struct tier_cache_stats cache = tier_cache_stats(broker);
-    counters->remote_cache_bytes = cache.bytes;
-    counters->remote_cache_hits = cache.hits;
-    counters->remote_cache_misses = cache.misses;
     counters->requests_running = broker->service.running_count;
     counters->fetch_sessions = broker->service.fetch_sessions.session_count;
     counters->fetch_session_partitions = broker->service.fetch_sessions.partition_count;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/feature.h"
 
+#include "metadata/result.h"
 #include "node/internal.h"
 
 /* -- States -- */
@@ -68,6 +69,11 @@ bool features_open_shard(struct broker_shard *broker)
     for (uint32_t index = 0; index < list.count; index++) {
         const struct feature *feature = list.rows[index];
         service_bind_handlers(broker, feature->handlers, feature->handler_count);
+        if (feature->remote_log) {
+            ASSERT(!broker->remote_log);
+            broker->remote_log = feature->remote_log;
+            broker->remote_log_feature = index;
+        }
         if (feature->shard_bytes == 0) {
             continue;
         }
@@ -108,6 +114,46 @@ bool features_report_shard(struct broker_shard *broker, struct stats_rows *rows)
         }
     }
     return true;
+}
+
+void features_describe_shard(const struct broker_shard *broker, struct reported_shard *shard)
+{
+    const struct feature_list list = broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (list.rows[index]->describe_shard) {
+            list.rows[index]->describe_shard(broker, broker->features[index], shard);
+        }
+    }
+}
+
+/* -- The cluster metadata -- */
+
+void features_poll_metadata(struct broker_shard *broker)
+{
+    const struct feature_list list = broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (list.rows[index]->poll_metadata) {
+            list.rows[index]->poll_metadata(broker);
+        }
+    }
+}
+
+enum pyr_err features_maintain_metadata(struct broker_shard *broker,
+                                        const struct controller_ctx *ctx,
+                                        struct controller_result *change,
+                                        struct pyr_error *reterr)
+{
+    const struct feature_list list = broker->node->features;
+    ASSERT(change->batch.count == 0);
+
+    for (uint32_t index = 0; index < list.count && change->batch.count == 0; index++) {
+        if (list.rows[index]->maintain_metadata) {
+            TRY(list.rows[index]->maintain_metadata(broker, ctx, change, reterr));
+        }
+    }
+    return PYR_OK;
 }
 
 /* -- Partitions -- */
@@ -186,6 +232,17 @@ void features_report(const struct hosted_partition *hosted, struct stats_summary
     for (uint32_t index = 0; index < list.count; index++) {
         if (hosted->features[index] && list.rows[index]->report) {
             list.rows[index]->report(hosted, hosted->features[index], summary);
+        }
+    }
+}
+
+void features_describe(const struct hosted_partition *hosted, struct reported_replica *replica)
+{
+    const struct feature_list list = hosted->broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (hosted->features[index] && list.rows[index]->describe) {
+            list.rows[index]->describe(hosted, hosted->features[index], replica);
         }
     }
 }

@@ -22,7 +22,12 @@
 
 struct broker_node;
 struct cluster_topic;
+struct controller_ctx;
+struct controller_result;
 struct produce_op;
+struct remote_log;
+struct reported_replica;
+struct reported_shard;
 struct stats_rows;
 struct stats_summary;
 
@@ -41,6 +46,21 @@ struct feature {
     /** Add to the statistics in @rows. Return false to be called again before they are
      * published. */
     bool (*report_shard)(struct broker_shard *broker, void *state, struct stats_rows *rows);
+    /** Fill in the feature's fields of the status of a shard, for a user who may see them. */
+    void (*describe_shard)(const struct broker_shard *broker,
+                           const void *state,
+                           struct reported_shard *shard);
+
+    /* -- The cluster metadata, on shard 0 -- */
+
+    /** Called on every node whenever the metadata or the controller may have changed. */
+    void (*poll_metadata)(struct broker_shard *broker);
+    /** Called on the controller about once a second. It may build one metadata @change, which may
+     * fail to commit, so the feature builds it until the metadata has it. */
+    enum pyr_err (*maintain_metadata)(struct broker_shard *broker,
+                                      const struct controller_ctx *ctx,
+                                      struct controller_result *change,
+                                      struct pyr_error *reterr);
 
     /* -- Partitions -- */
 
@@ -65,6 +85,15 @@ struct feature {
     void (*report)(const struct hosted_partition *hosted,
                    const void *state,
                    struct stats_summary *summary);
+    /** Fill in the feature's fields of the status of a replica. */
+    void (*describe)(const struct hosted_partition *hosted,
+                     const void *state,
+                     struct reported_replica *replica);
+
+    /* -- The path of a read -- */
+
+    /* Serves the records before the local start; see service/remote_log.h. One feature at most. */
+    const struct remote_log *remote_log;
 
     /* -- The path of a write -- */
 
@@ -117,6 +146,18 @@ void features_close_shard(struct broker_shard *broker);
 /** Return whether all features have finished. */
 bool features_report_shard(struct broker_shard *broker, struct stats_rows *rows);
 
+/** Fill in @shard. */
+void features_describe_shard(const struct broker_shard *broker, struct reported_shard *shard);
+
+/** Let the features look at the metadata. */
+void features_poll_metadata(struct broker_shard *broker);
+
+/** Stop at the first feature that builds a @change, which must be empty. */
+MUST_CHECK enum pyr_err features_maintain_metadata(struct broker_shard *broker,
+                                                   const struct controller_ctx *ctx,
+                                                   struct controller_result *change,
+                                                   struct pyr_error *reterr);
+
 /** After a failure, the caller must still call features_close. */
 MUST_CHECK enum pyr_err features_open(struct hosted_partition *hosted, struct pyr_error *reterr);
 
@@ -137,6 +178,9 @@ void features_close(struct hosted_partition *hosted);
 
 /** Add to @summary. */
 void features_report(const struct hosted_partition *hosted, struct stats_summary *summary);
+
+/** Fill in @replica. */
+void features_describe(const struct hosted_partition *hosted, struct reported_replica *replica);
 
 /** Return whether a feature has taken over @produce. */
 bool features_admit_write(struct hosted_partition *hosted, struct produce_op *produce);

@@ -384,8 +384,6 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     fetch_drop(hosted, &error);
     queue_fail_all(hosted->broker, &hosted->awaiting_end, STATUS_NOT_LEADER, error.message,
                    (struct node_id){0});
-    queue_fail_all(broker, &hosted->awaiting_store, STATUS_NOT_LEADER, error.message,
-                   (struct node_id){0});
     table_drop_waiting(hosted, &error);
     replica_stop(hosted->replica);
     if (hosted->pending_reads > 0 || !replica_is_idle(hosted->replica)) {
@@ -393,7 +391,6 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     }
     features_close(hosted);
     table_close(hosted);
-    tier_forget(hosted);
     validator_release(hosted);
     reassignment_cancel(hosted);
     in_sync_close(hosted);
@@ -491,9 +488,6 @@ bool hosted_poll(struct hosted_partition *hosted)
     has_fetches |= list_offsets_poll(hosted);
     bool has_work = features_poll(hosted);
     bool has_reads = hosted->table && table_poll(hosted);
-    if (hosted->tier.phase > 0) {
-        tier_poll(hosted);
-    }
     int32_t leader = hosted_leader(hosted).value;
     if (leader != hosted->last_leader) {
         hosted->last_leader = leader;

@@ -17,7 +17,6 @@
 #include "partition/replica/replica.h"
 #include "record/table_indexes.h"
 #include "record/validate.h"
-#include "tier/host/tier.h"
 
 /* The topic configurations that apply to a batch from a producer. */
 struct produce_limits {
@@ -80,14 +79,10 @@ struct hosted_partition {
     int64_t
         acknowledged_end; /* The raw end of the last batch that a producer was told is written. */
     struct op_queue awaiting_end;        /* Offset lookups waiting for such batches to commit. */
-    struct op_queue awaiting_store;      /* Offset lookups waiting for the object store. */
     struct op_queue fetching;            /* Fetches waiting for records. */
     uint32_t pending_reads;              /* Reads, searches and validation jobs in progress. */
     struct table_host *table;            /* NULL unless this is a partition of a served table. */
     struct time_minimums *time_minimums; /* NULL until the first OFFSET_TIME_END. */
-    struct tier_settings tier;
-    struct tier_leader *tier_leader;   /* NULL until the replica leads a tiered partition. */
-    struct tier_garbage *tier_garbage; /* See tier/collect.h. */
 
     /* The epoch in which the replica led or followed (or EPOCH_NONE), and the version of its
      * configuration, when the heartbeats to all peers were last updated. */

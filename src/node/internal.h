@@ -18,6 +18,7 @@
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
 #include "node/service/list_offsets.h"
+#include "node/service/remote_log.h"
 #include "node/service/routing.h"
 #include "node/service/tracing.h"
 #include "node/service/validator.h"
@@ -76,7 +77,9 @@ struct broker_shard {
     struct hosted_partition *active;
     struct timer_heap timers;
     struct shard_tasks tasks;
-    void *features[FEATURES_MAX]; /* The private state of each feature, or NULL. */
+    void *features[FEATURES_MAX];        /* The private state of each feature, or NULL. */
+    const struct remote_log *remote_log; /* NULL if no feature has one. */
+    uint32_t remote_log_feature;         /* The index of that feature. */
 
     struct service service;
     struct fetch_memory fetch_memory;
@@ -123,13 +126,6 @@ struct broker_shard {
     uint8_t *scratch; /* Holds the array fields of a decoded message (BROKER_SCRATCH_BYTES). */
     struct leader_calls calls;
     struct health health;
-
-    /* Tiered storage. Each part is allocated when it is first needed. */
-    struct tier_uploads *tier_uploads;
-    struct tier_cache *tier_cache;
-    struct tier_owner *tier_owner;
-    struct tier_collector *tier_collector;
-    uint64_t tier_log_ns[32]; /* When a failed remote read may be logged again, by its hash. */
 };
 
 /* -- broker_shard.c -- */

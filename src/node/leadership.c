@@ -282,7 +282,6 @@ void leadership_step(struct broker_shard *broker)
     broker->lead_ns = broker->now_ns + CHECK_INTERVAL_NS;
     check_full_disk(broker);
     check_damaged_logs(broker);
-    tier_check_disks(broker);
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         const struct peer *peer = &broker->peers[number];
         bool can_lead =

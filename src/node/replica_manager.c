@@ -153,7 +153,6 @@ static enum pyr_err start_replica(struct broker_shard *broker,
         replica_set_epoch_floor(hosted->replica, epoch_of(msg->round_floor, hosted->self.node));
     }
     hosted->limits = msg->limits;
-    tier_configure(hosted, &msg->tier);
     replica_set_copy_rate(hosted->replica, msg->copy_bytes_per_s);
     hosted->is_closing = false;
     const struct start_replica_msg *start = (const struct start_replica_msg *)msg;

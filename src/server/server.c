@@ -65,7 +65,7 @@ struct server {
     struct heartbeat_outbox heartbeats;
     struct table_pool tables;
     struct disk_space disk;
-    struct tier_options tier;
+    struct remote_options remote;
     struct server_access access;
     struct seed_node *seeds; /* One element per configured node. */
     struct stats_peer peer_stats[CONFIG_NODES_MAX];
@@ -171,7 +171,7 @@ static void get_info(void *ctx, struct stats_node *ret_info)
     ret_info->profiling_hz = pyr_profile_hz(server->profiler.continuous);
     ret_info->clients = clients.connections;
     ret_info->throttled_ns = server->access.control.throttled_ns;
-    ret_info->store = server->node.tier.store;
+    ret_info->store = server->node.remote.store;
     ret_info->store_failures = ret_info->store ? ret_info->store->failures : 0;
     ret_info->lacks_oauth_keys = oauth_lacks_keys(server->access.oauth);
     ret_info->bytes_received = counters.bytes_received + clients.bytes_received;
@@ -315,7 +315,7 @@ static enum pyr_err start_plan(struct server *server, struct pyr_error *reterr)
         memory_plan(server->options.config, server->dir.shards, &server->options.host);
     server->tables.bytes_max = plan.table_bytes;
     server->tables.machine_bytes_max = plan.spare_bytes;
-    server->tier.shard_memory_bytes = plan.remote_bytes / server->dir.shards;
+    server->remote.shard_memory_bytes = plan.remote_bytes / server->dir.shards;
     char words[PYR_ERROR_MESSAGE_MAX];
     struct strbuf text = strbuf_of(words, sizeof words);
     memory_plan_put(&plan, &text);
@@ -376,7 +376,7 @@ static void node_fill(struct server *server)
         .prefers_seeds = config->prefer_configured_addresses,
         .use_mmap = config->use_mmap,
         .tables = &server->tables,
-        .tier = server->tier,
+        .remote = server->remote,
         .topic_defaults = settings_topic_defaults(server->options.config),
     };
     memcpy(server->node.self.storage.value, server->dir.storage_id, STORAGE_ID_BYTES);
@@ -670,7 +670,7 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
     server->pages = (struct pages){.io = server->io,
                                    .config = server->options.config,
                                    .stats = server->stats,
-                                   .store = server->tier.store,
+                                   .store = server->remote.store,
                                    .host = server->options.host,
                                    .recovery_ns = io_now_mono_ns(server->io) - server->start_ns,
                                    .data_dir = config->data_dir,
@@ -765,7 +765,7 @@ static bool server_teardown(struct server *server)
     }
     socket_server_destroy(server->clients);
     named_listeners_close(&server->listeners);
-    object_store_close(server->tier.store);
+    object_store_close(server->remote.store);
     oauth_close(server->access.oauth);
     tracer_close(server->tracer);
     pyr_profile_stop(server->profiler.continuous);
@@ -804,12 +804,12 @@ static enum pyr_err start_store(struct server *server, struct pyr_error *reterr)
     const struct object_store_options options = {config->remote_url, config->remote_endpoint,
                                                  config->remote_region};
     if (strstr(options.url, "://")) { /* Otherwise nothing checks them for a password. */
-        server->tier.endpoint = bytes_of_text(options.endpoint);
-        server->tier.region = bytes_of_text(options.region);
+        server->remote.endpoint = bytes_of_text(options.endpoint);
+        server->remote.region = bytes_of_text(options.region);
     }
-    server->tier.object_bytes = (uint64_t)config->remote_object_bytes;
-    server->tier.interval_ns = (uint64_t)config->remote_upload_interval_ms * NS_PER_MS;
-    return options.url[0] ? object_store_open(server->io, &options, &server->tier.store, reterr)
+    server->remote.object_bytes = (uint64_t)config->remote_object_bytes;
+    server->remote.interval_ns = (uint64_t)config->remote_upload_interval_ms * NS_PER_MS;
+    return options.url[0] ? object_store_open(server->io, &options, &server->remote.store, reterr)
                           : PYR_OK;
 }
 

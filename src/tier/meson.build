@@ -2,3 +2,9 @@
 tier_lib = static_library('tier', 'index.c', 'txn_summary.c',
   include_directories: includes, implicit_include_directories: false, dependencies: [base_dep, record_dep], kwargs: module)
 tier_dep = declare_dependency(link_with: tier_lib, include_directories: includes, dependencies: [base_dep, record_dep])
+
+tier_feature_lib = static_library('tier_feature',
+  'host/attach.c', 'host/cache.c', 'host/collect.c', 'host/feature.c', 'host/object_builder.c', 'host/owner.c', 'host/read.c',
+  'host/round.c', 'host/tier.c',
+  include_directories: includes, implicit_include_directories: false, dependencies: [tier_dep, node_dep], kwargs: module)
+tier_feature_dep = declare_dependency(link_with: tier_feature_lib, dependencies: [tier_dep, node_dep])

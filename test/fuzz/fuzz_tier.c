@@ -17,6 +17,7 @@
 #include "fuzz/helpers.h"
 #include "node/internal.h"
 #include "tier/host/cache.h"
+#include "tier/host/state.h"
 
 /* Positions from docs/reference/formats/tier.md. */
 enum { COUNT_AT = 56, TAIL_BYTES_AT = 60, ENTRIES_AT = 64, ENTRY_BYTES = 92, CRC_BYTES = 4 };
@@ -118,6 +119,7 @@ static struct {
     struct broker_node node;
     struct broker_shard broker;
     struct hosted_partition hosted;
+    struct tier_shard shard;
     struct object_request *pending;
 } fake;
 
@@ -172,7 +174,7 @@ static bool must_repeat(enum pyr_err err, const struct pyr_error *error)
     ASSERT((err == PYR_ERR_BUSY) == (request != NULL));
     if (request) {
         fake.pending = NULL;
-        request->error.code = object_store_call(fake.node.tier.store, request, &request->error);
+        request->error.code = object_store_call(fake.node.remote.store, request, &request->error);
         request->done(request);
     }
     return request != NULL;
@@ -214,9 +216,13 @@ static void try_lookups(struct tier_query query)
 
 static void try_cache(struct object_store *store)
 {
+    static const struct feature *const features[] = {&tier_feature};
+
     store->start = start_request;
-    fake.node.tier.store = store;
-    fake.node.tier.shard_memory_bytes = 64 * MIB;
+    fake.node.features = (struct feature_list){features, COUNT_OF(features)};
+    fake.broker.features[0] = &fake.shard;
+    fake.node.remote.store = store;
+    fake.node.remote.shard_memory_bytes = 64 * MIB;
     fake.broker.node = &fake.node;
     fake.broker.io = fake_cluster_reset()->io;
     fake.hosted.broker = &fake.broker;

@@ -23,7 +23,7 @@ fuzz_targets = {
   'segment': [segment_dep, sim_dep],
   'sql': sql_dep,
   'table': kv_dep,
-  'tier': declare_dependency(dependencies: fake_command_dep,
+  'tier': declare_dependency(dependencies: [fake_command_dep, tier_feature_dep],
     link_args: '-Wl,--wrap=hosted_find,--wrap=hosted_wake,--wrap=hosted_wake_at,--wrap=health_on_job'),
   # Two sources instead of the transport's library, which the fuzz build would otherwise not need.
   'tls': declare_dependency(dependencies: [io_dep, security_dep],

@@ -13,7 +13,7 @@ FEATURES = re.findall(r"^FEATURE\((\w+)\)", (Path(__file__).parents[2] / "src/fe
 _TO_5 = _TO_4 + ["kv"]
 _TO_6 = _TO_5 + ["security", "transport", "metadata", "embed"]
 _HOST = _TO_5 + ["security", "metadata", "node", "coordinator"]
-_TO_7 = _TO_6 + ["node", "features", "tier", "table"] + FEATURES
+_TO_7 = _TO_6 + ["node", "features", "table"] + FEATURES
 _ADMIN = _TO_6 + ["client", "admin", "tier"]
 MAY_INCLUDE = {
     "base": [],
@@ -37,12 +37,11 @@ MAY_INCLUDE = {
     "metadata": _TO_5 + ["security", "transport"],
     # The pyr_kv_* functions pass the calls on a served table to client/table.
     "embed": _TO_5 + ["client"],
-    "node": _TO_5 + ["security", "metadata", "tier", "table"],
-    "tier": _HOST,
+    "node": _TO_5 + ["security", "metadata", "table"],
     "table": _HOST,
     "coordinator": _HOST,
     # A feature may use those in earlier rows.
-    **{name: _HOST + ["tier"] + FEATURES[:index] for index, name in enumerate(FEATURES)},
+    **{name: _HOST + FEATURES[:index] for index, name in enumerate(FEATURES)},
     "features": ["node"],
     # client/table merges scans in the key order that kv defines.
     "client": ["base", "record", "assign", "wire", "security", "transport", "io", "trace", "kv"],

@@ -21,7 +21,6 @@
 #include "node/peer/leaders.h"
 #include "node/reassignment.h"
 #include "node/service/settings.h"
-#include "tier/host/collect.h"
 #include "wire/txn.h"
 
 #define PERIODIC_NS UINT64_C(1000000000)
@@ -71,7 +70,7 @@ static struct controller_ctx make_context(struct metadata_manager *manager)
         .leader_epoch = leader_epoch,
         .leaders = manager->broker,
         .requests_max = manager->broker->node->requests_max,
-        .has_store = manager->broker->node->tier.store != NULL,
+        .has_store = manager->broker->node->remote.store != NULL,
         .memory = {manager->memory, CLUSTER_DECISION_BYTES_MAX},
         .defaults = manager->broker->node->topic_defaults,
     };
@@ -325,10 +324,7 @@ static enum pyr_err evaluate_maintenance(struct metadata_manager *manager,
         TRY(purge_topics(manager, ctx, reterr));
     }
     if (manager->change.batch.count == 0) {
-        TRY(tier_update_binding(manager->broker, ctx, reterr));
-    }
-    if (manager->change.batch.count == 0) {
-        TRY(tier_finish_purge(manager->broker, ctx, reterr));
+        TRY(features_maintain_metadata(manager->broker, ctx, &manager->change, reterr));
     }
     return PYR_OK;
 }
@@ -525,7 +521,7 @@ void controller_step(struct metadata_manager *manager)
     if (!poll_pending_change(manager)) {
         return;
     }
-    tier_controller_step(manager->broker);
+    features_poll_metadata(manager->broker);
     if (!replica_leads(manager->log->replica, NULL)) {
         if (manager->has_down_timers) {
             memset(manager->unreachable_ns, 0, sizeof manager->unreachable_ns);

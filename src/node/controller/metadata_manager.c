@@ -13,6 +13,7 @@
 #include "metadata/topics.h"
 #include "node/feature_level.h"
 #include "node/service/view_publisher.h"
+#include "record/tier_mark.h"
 
 enum {
     ACTS_MAX = 256, /* Partitions examined per step. */
@@ -169,19 +170,13 @@ static uint64_t local_limit(const struct cluster_topic *topic,
     return number < 0 ? total : (uint64_t)MAX(number, 1);
 }
 
+/* Set the limits of the local log, if @topic is tiered. */
 static void apply_tiering(const struct cluster_topic *topic,
-                          int32_t number,
                           uint64_t disk_bytes,
-                          struct shard_msg *msg)
+                          struct partition_options *options)
 {
-    struct partition_options *options = &msg->options;
-    const struct topic_source source = topic_source(topic);
-
-    msg->tier = (struct tier_settings){
-        .phase = (uint32_t)topic_config_number(topic, TOPIC_CONFIG_TIER_PHASE),
-        .is_paused = topic_config_number(topic, TOPIC_CONFIG_REMOTE_COPY) != 0,
-        .source_generation = number < source.partition_count ? (uint32_t)source.generation : 0};
-    options->is_tiered = tier_phase_is_on(msg->tier.phase);
+    options->is_tiered =
+        tier_phase_is_on((uint32_t)topic_config_number(topic, TOPIC_CONFIG_TIER_PHASE));
     if (!options->is_tiered) {
         return;
     }
@@ -243,7 +238,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
     string_copy(bytes_of_text(topic_config_value(topic, TOPIC_CONFIG_TABLE_INDEXES).text),
                 msg->table.indexes, sizeof msg->table.indexes);
     msg->options.segment_age_ms = segment_age_ms(topic, msg->options.retention_ms);
-    apply_tiering(topic, partition->number, manager->broker->node->disk->total_bytes, msg);
+    apply_tiering(topic, manager->broker->node->disk->total_bytes, &msg->options);
     apply_migration(topic, msg);
     msg->round_floor = topic->round_floor;
     msg->config = first_config(topic, partition, self);

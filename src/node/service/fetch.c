@@ -7,7 +7,6 @@
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
 #include "partition/replica/transactions.h"
-#include "tier/host/read.h"
 
 /* How long a fetch waits for a repair, and how often it retries in that time. */
 #define REPAIR_WAIT_NS UINT64_C(2000000000)
@@ -18,14 +17,6 @@ enum {
      * to a few seconds of work, which bounds how long a new read or the closing of a replica must
      * wait. */
     SEGMENT_READS_MAX = 1024,
-};
-
-/* The outcome of an attempt to serve a fetch. */
-enum fetch_progress {
-    FETCH_DONE,    /* No retry needed: the fetch completed, or its disk read has started. */
-    FETCH_SLEEPS,  /* Try again after a commit, or at the deadline. */
-    FETCH_LOADS,   /* Try again when the object store responds. A timer is set. */
-    FETCH_RETRIES, /* Try again in every step. */
 };
 
 /* -- Completing -- */
@@ -48,9 +39,7 @@ static struct offset_pair stable_offset(const struct hosted_partition *hosted)
                                                            : (struct offset_pair){-1, {-1}};
 }
 
-static void fetch_complete(struct hosted_partition *hosted,
-                           struct fetch_op *fetch,
-                           enum status status)
+void fetch_complete(struct hosted_partition *hosted, struct fetch_op *fetch, enum status status)
 {
     read_check_end(hosted, &fetch->check);
     fetch->bounds = hosted_bounds(hosted);
@@ -82,6 +71,15 @@ static enum pyr_err divergence_error(const struct fetch_op *fetch, struct pyr_er
                    "log diverged: some records that this consumer read before offset %" PRId64
                    " were lost in disk failures, and their offsets have been reused",
                    fetch->offset.value);
+}
+
+enum pyr_err fetch_check_divergence(struct fetch_op *fetch,
+                                    struct epoch_end end,
+                                    struct pyr_error *reterr)
+{
+    fetch->divergence = end;
+    fetch->has_diverged = contradicts(fetch, end);
+    return fetch->has_diverged ? divergence_error(fetch, reterr) : PYR_OK;
 }
 
 /* Return whether the consumer's position has diverged from this log, which can happen after a
@@ -183,8 +181,7 @@ enum pyr_err read_check_poll(struct hosted_partition *hosted,
 
 /* -- Size limits -- */
 
-/* Decide how much @fetch may return of the @wanted bytes, and take that from its budget. */
-static void budget_take(struct fetch_op *fetch, size_t wanted)
+void fetch_budget_take(struct fetch_op *fetch, size_t wanted)
 {
     struct fetch_budget *budget = fetch->budget;
     int64_t granted = (int64_t)wanted;
@@ -200,9 +197,7 @@ static void budget_take(struct fetch_op *fetch, size_t wanted)
         fetch->may_exceed || !budget || !atomic_exchange(&budget->has_records, true);
 }
 
-/* Several fetches may share one byte limit, fetch->budget. Return to it the bytes that @fetch
- * reserved but did not use. */
-static void budget_settle(const struct fetch_op *fetch)
+void fetch_budget_settle(const struct fetch_op *fetch)
 {
     if (fetch->budget) {
         atomic_fetch_add(&fetch->budget->bytes_left,
@@ -248,7 +243,7 @@ static void segment_read_finish(struct hosted_partition *hosted,
         read->err == PYR_ERR_CORRUPT || read->err == PYR_ERR_IO || read->err == PYR_ERR_TIMEOUT;
 
     fetch_memory_charge(hosted->broker, fetch, -read_charge(fetch));
-    budget_settle(fetch);
+    fetch_budget_settle(fetch);
     if (read->err == PYR_ERR_BUSY) { /* The segment was removed or rewritten; retry. */
         queue_push(&hosted->fetching, &fetch->op);
         hosted_wake(hosted);
@@ -385,7 +380,7 @@ static void fetch_segment(struct hosted_partition *hosted,
 {
     struct pyr_error error;
 
-    budget_take(fetch, MIN(bytes_max, view->segment.info.end.position));
+    fetch_budget_take(fetch, MIN(bytes_max, view->segment.info.end.position));
     if (fetch->bytes_granted == 0 && !fetch->may_exceed) {
         partition_view_release(hosted->partition, view);
         fetch_complete(hosted, fetch, STATUS_OK);
@@ -402,7 +397,7 @@ static void fetch_segment(struct hosted_partition *hosted,
     fetch_memory_charge(hosted->broker, fetch, read_charge(fetch));
     if (hosted_read(hosted, &read, on_segment_read, &error) != PYR_OK) {
         fetch_memory_charge(hosted->broker, fetch, -read_charge(fetch));
-        budget_settle(fetch);
+        fetch_budget_settle(fetch);
         fetch_fail(hosted, fetch, &error);
     }
 }
@@ -420,7 +415,7 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
 
     struct record_offset offset = fetch->offset;
     struct record_bounds bounds = hosted_bounds(hosted);
-    fetch->is_remote = tier_is_remote(hosted, offset);
+    fetch->is_remote = hosted_is_remote(hosted, offset);
     if (!fetch->is_remote && has_diverged(hosted, fetch, bounds)) {
         return divergence_error(fetch, reterr);
     }
@@ -522,9 +517,9 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
         broker->fetch_memory.has_waiting = true;
         progress = FETCH_RETRIES;
     } else if (is_cached) {
-        budget_take(fetch, MIN(bytes_max, cached));
+        fetch_budget_take(fetch, MIN(bytes_max, cached));
         bool has_result = fetch_cached(hosted, fetch, view, raw);
-        budget_settle(fetch);
+        fetch_budget_settle(fetch);
         fetch_complete(hosted, fetch, has_result ? STATUS_OK : STATUS_NO_MEMORY);
     } else {
         fetch_segment(hosted, fetch, view, bytes_max);
@@ -536,84 +531,6 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
         return FETCH_DONE;
     }
     return progress;
-}
-
-/* -- Reading from the object store -- */
-
-/* Get the block for @fetch. Returns PYR_ERR_OUT_OF_RANGE if the consumer has diverged. */
-static enum pyr_err remote_load(struct hosted_partition *hosted,
-                                struct fetch_op *fetch,
-                                struct tier_block *ret_block,
-                                struct pyr_error *reterr)
-{
-    const struct tier_entry *entry = &ret_block->entry;
-    TRY(tier_block_at(hosted, fetch, ret_block, reterr));
-
-    int32_t epoch = fetch->offset.value > entry->first ? entry->epoch : entry->epoch_before;
-    if (fetch->last_epoch <= 0 || fetch->last_epoch == epoch) {
-        return PYR_OK;
-    }
-    fetch->divergence = hosted_epoch_end(hosted, fetch->last_epoch);
-    if (tier_epoch_is_remote(hosted, fetch->last_epoch)) {
-        /* If this succeeds, it has loaded nothing, so the block is still valid. */
-        TRY(tier_epoch_end(hosted, fetch->last_epoch, &fetch->divergence, reterr));
-    }
-    fetch->has_diverged = contradicts(fetch, fetch->divergence);
-    return fetch->has_diverged ? divergence_error(fetch, reterr) : PYR_OK;
-}
-
-/* Let the remote @fetch wait after @error, or complete it. With a strict timeout, even a lasting
- * error is reported only at the deadline, because Kafka's clients would retry it at once. */
-static enum fetch_progress remote_wait(struct hosted_partition *hosted,
-                                       struct fetch_op *fetch,
-                                       struct pyr_error *error)
-{
-    struct op *op = &fetch->op;
-    bool is_strict = fetch->has_strict_timeout || op->is_canceled;
-    enum status status =
-        fetch->has_diverged ? STATUS_OFFSET_OUT_OF_RANGE : tier_read_status(hosted, op, error);
-    uint64_t deadline_ns = is_strict ? op_timeout_ns(op) : op->since_ns + TIER_WAIT_NS;
-
-    if (hosted->broker->now_ns < deadline_ns &&
-        (status == STATUS_REMOTE_UNAVAILABLE || (is_strict && status == STATUS_REMOTE_LOST))) {
-        hosted_wake_at(hosted, deadline_ns);
-        return FETCH_LOADS;
-    }
-    if (is_strict && error->code == PYR_ERR_BUSY && tier_active_mark(hosted)) {
-        status = STATUS_OK; /* The load continues, and the next fetch finds the block. */
-    } else {
-        op_set_message(op, error->message);
-    }
-    fetch_complete(hosted, fetch, status);
-    return FETCH_DONE;
-}
-
-static enum fetch_progress remote_read(struct hosted_partition *hosted,
-                                       struct fetch_op *fetch,
-                                       bool is_late)
-{
-    struct fetch_budget *budget = fetch->budget;
-    size_t space = fetch_memory_available(hosted->broker, &fetch->op);
-    bool is_spent = budget && !fetch->may_exceed && atomic_load(&budget->has_records) &&
-                    atomic_load(&budget->bytes_left) <= 0;
-    bool has_result = true;
-    struct tier_block block = {0};
-    struct pyr_error error;
-
-    if (space == 0 && !is_late) {
-        hosted->broker->fetch_memory.has_waiting = true;
-        return FETCH_RETRIES;
-    }
-    if (space > 0 && !is_spent) {
-        if (remote_load(hosted, fetch, &block, &error) != PYR_OK) {
-            return remote_wait(hosted, fetch, &error);
-        }
-        budget_take(fetch, MIN(MIN(fetch->bytes_max, FETCH_BYTES_MAX), space));
-        has_result = tier_fetch(hosted, fetch, &block);
-        budget_settle(fetch);
-    }
-    fetch_complete(hosted, fetch, has_result ? STATUS_OK : STATUS_NO_MEMORY);
-    return FETCH_DONE;
 }
 
 /* -- Running -- */
@@ -655,7 +572,7 @@ static enum fetch_progress fetch_try(struct hosted_partition *hosted, struct fet
     enum pyr_err err = fetch_view(hosted, fetch, &view, &raw, &error);
     bool is_late = fetch_deadline_ns(hosted, fetch) <= hosted->broker->now_ns;
     if (err == PYR_OK && fetch->is_remote) {
-        return remote_read(hosted, fetch, is_late);
+        return hosted->broker->remote_log->fetch(hosted, fetch, is_late);
     }
     if (err == PYR_OK) {
         view_isolate(hosted, fetch, &view, raw);

@@ -18,6 +18,14 @@
 #include "node/hosted_partition.h"
 #include "node/service/partition_ops.h"
 
+/* The outcome of an attempt to serve a fetch. */
+enum fetch_progress {
+    FETCH_DONE,    /* No retry needed: the fetch completed, or its disk read has started. */
+    FETCH_SLEEPS,  /* Try again after a commit, or at the deadline. */
+    FETCH_LOADS,   /* Try again when remote records arrive. A timer is set. */
+    FETCH_RETRIES, /* Try again in every step. */
+};
+
 /** Return PYR_OK if the read @op meets its consistency @level, or PYR_ERR_BUSY to wait. The caller
  * must finish with read_check_end. */
 MUST_CHECK enum pyr_err read_check_poll(struct hosted_partition *hosted,
@@ -41,3 +49,21 @@ bool fetch_poll(struct hosted_partition *hosted);
 
 /** Fail all parked fetches with @error. */
 void fetch_drop(struct hosted_partition *hosted, const struct pyr_error *error);
+
+/* -- For the feature that serves remote records; see remote_log.h -- */
+
+/** Decide how much @fetch may return of the @wanted bytes, and take that from fetch->budget, a
+ * limit that several fetches may share. */
+void fetch_budget_take(struct fetch_op *fetch, size_t wanted);
+
+/** Return to fetch->budget the bytes that @fetch has taken but not used. */
+void fetch_budget_settle(const struct fetch_op *fetch);
+
+/** Fail with PYR_ERR_OUT_OF_RANGE, and say so in the result of @fetch, if @end, the log's end of
+ * the consumer's last epoch, contradicts the consumer's position. */
+MUST_CHECK enum pyr_err fetch_check_divergence(struct fetch_op *fetch,
+                                               struct epoch_end end,
+                                               struct pyr_error *reterr);
+
+/** Complete @fetch, which is in no queue. */
+void fetch_complete(struct hosted_partition *hosted, struct fetch_op *fetch, enum status status);

@@ -5,8 +5,6 @@
 #include "node/service/backlog.h"
 #include "partition/replica/tier.h"
 #include "partition/replica/transactions.h"
-#include "tier/host/attach.h"
-#include "tier/host/read.h"
 
 /* The search for a log's largest timestamp probes ever later times. After each probe that finds a
  * record, the maximum step to the next probe grows by this factor. */
@@ -17,7 +15,7 @@ enum { GUESS_GROWTH = 16 };
 
 struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch)
 {
-    if (tier_epoch_is_remote(hosted, epoch)) {
+    if (hosted_is_epoch_remote(hosted, epoch)) {
         return (struct epoch_end){EPOCH_NONE, replica_local_start(hosted->replica)};
     }
     struct quorum_position end = epochs_end_of(replica_status(hosted->replica).epochs, epoch);
@@ -49,23 +47,6 @@ static bool ignores_end(const struct find_offset_op *find)
            find->query == OFFSET_EPOCH_END;
 }
 
-/* Park @find, whose remote read has met @error, or fail it if more waiting does not help. */
-static void wait_for_store(struct hosted_partition *hosted,
-                           struct find_offset_op *find,
-                           struct pyr_error *error)
-{
-    enum status status = tier_read_status(hosted, &find->op, error);
-    uint64_t deadline_ns = find->op.since_ns + TIER_WAIT_NS;
-
-    if (status == STATUS_REMOTE_UNAVAILABLE && hosted->broker->now_ns < deadline_ns &&
-        !hosted->is_closing) {
-        queue_push(&hosted->awaiting_store, &find->op);
-        hosted_wake_at(hosted, deadline_ns);
-    } else {
-        op_fail_as(hosted->broker, &find->op, status, error->message);
-    }
-}
-
 static void complete_with_offset(struct hosted_partition *hosted,
                                  struct find_offset_op *find,
                                  struct record_offset offset,
@@ -87,7 +68,7 @@ static void complete_with_offset(struct hosted_partition *hosted,
     }
     find->offset = offset;
     find->timestamp_ms = timestamp_ms;
-    if (offset.value >= 0 && !tier_is_remote(hosted, offset)) {
+    if (offset.value >= 0 && !hosted_is_remote(hosted, offset)) {
         find->epoch = epoch_at(hosted, offset);
     }
     op_complete(hosted->broker, &find->op, STATUS_OK);
@@ -100,12 +81,10 @@ static void complete_with_epoch_end(struct hosted_partition *hosted, struct find
     struct epoch_end end = hosted_epoch_end(hosted, find->epoch);
     int32_t newest = epochs_position(replica_status(hosted->replica).epochs).epoch;
     struct record_offset start = hosted_bounds(hosted).start;
-    struct pyr_error error;
 
-    if (find->epoch >= 0 && tier_is_remote(hosted, start) &&
-        tier_epoch_is_remote(hosted, find->epoch) &&
-        tier_epoch_end(hosted, find->epoch, &end, &error) != PYR_OK) {
-        wait_for_store(hosted, find, &error);
+    if (find->epoch >= 0 && hosted_is_remote(hosted, start) &&
+        hosted_is_epoch_remote(hosted, find->epoch) &&
+        !hosted->broker->remote_log->find_epoch_end(hosted, find, &end)) {
         return;
     }
     if (find->epoch < 0 || find->epoch > newest) {
@@ -164,20 +143,14 @@ static void search_begin(struct hosted_partition *hosted, struct find_offset_op 
     struct io *io = hosted->broker->io;
     struct time_lookups *lookups = &hosted->broker->lookups;
     struct record_offset from = record_offset_max(find->searched_to, hosted_bounds(hosted).start);
-    struct tier_block block = {0};
-    struct pyr_error error;
-    enum pyr_err err = find->query != OFFSET_TIME_END && tier_is_remote(hosted, from)
-                           ? tier_block_at_time(hosted, from, find->guess_ms, &block, &error)
-                           : PYR_ERR_OUT_OF_RANGE;
+    struct remote_batches batches = {0};
 
-    lookups->block = err == PYR_OK ? io_alloc_raw(io, block.data.count, sizeof(uint64_t)) : NULL;
-    if (err == PYR_OK && !lookups->block) {
-        err = err_set(&error, PYR_ERR_NO_MEMORY, "out of memory for a search by time");
-    }
-    if (err != PYR_OK && err != PYR_ERR_OUT_OF_RANGE) {
-        wait_for_store(hosted, find, &error);
+    if (find->query != OFFSET_TIME_END && hosted_is_remote(hosted, from) &&
+        hosted->broker->remote_log->find_time(hosted, find, from, &batches) ==
+            REMOTE_SEARCH_TAKEN) {
         return;
     }
+    lookups->block = batches.data.data;
     lookups->hosted = hosted;
     lookups->find = find;
     hosted->pending_reads++;
@@ -185,12 +158,10 @@ static void search_begin(struct hosted_partition *hosted, struct find_offset_op 
     time_search_want_from(&lookups->search, from);
     find->searched_to = replica_local_start(hosted->replica);
     if (lookups->block) {
-        ASSERT(block.data.data);
-        block.data.data = memcpy(lookups->block, block.data.data, block.data.count);
-        time_search_want_batches(&lookups->search, block.data, block.entry.internal_count);
-        tier_cache_release(hosted, NULL, &block.entry, false);
-        lookups->block_epoch = block.entry.epoch;
-        find->searched_to.value = block.entry.end;
+        const struct bytes data = {batches.data.data, batches.data.count};
+        time_search_want_batches(&lookups->search, data, batches.internal_count);
+        lookups->block_epoch = batches.epoch;
+        find->searched_to = batches.end;
     } else if (find->query == OFFSET_TIME_END) {
         search_want_end(&lookups->search, hosted);
     }
@@ -238,8 +209,8 @@ static bool lookup_take_result(struct hosted_partition *hosted, const struct tim
     /* A local search skips the records that leave the disk while it runs (TIR-7). */
     if (lookups->block
             ? !search->is_found
-            : tier_active_mark(hosted) && partition_record_bounds(hosted->partition).start.value >
-                                              find->searched_to.value) {
+            : hosted_remote_mark(hosted) && partition_record_bounds(hosted->partition).start.value >
+                                                find->searched_to.value) {
         return true;
     }
     if (search->is_found || find->timestamp_ms < 0) {
@@ -247,7 +218,7 @@ static bool lookup_take_result(struct hosted_partition *hosted, const struct tim
         find->timestamp_ms = search->found_ms;
         find->epoch = lookups->block ? lookups->block_epoch : epoch_at(hosted, find->offset);
     }
-    if (find->query == OFFSET_TIME_END && tier_active_mark(hosted)) {
+    if (find->query == OFFSET_TIME_END && hosted_remote_mark(hosted)) {
         /* The minimum timestamps of remote records are unknown. */
         find->offset = record_offset_max(find->offset, find->searched_to);
     }
@@ -313,7 +284,7 @@ static void lookups_continue(struct io_job *job)
 static struct record_offset bound_of(const struct hosted_partition *hosted, enum offset_query query)
 {
     const struct record_bounds bounds = hosted_bounds(hosted);
-    const struct tier_mark *mark = tier_active_mark(hosted);
+    const struct tier_mark *mark = hosted_remote_mark(hosted);
 
     if (query == OFFSET_START || query == OFFSET_END) {
         return query == OFFSET_START ? bounds.start : bounds.committed;
@@ -325,20 +296,19 @@ static struct record_offset bound_of(const struct hosted_partition *hosted, enum
         mark && mark->end > mark->start ? mark->end - (query == OFFSET_LAST_UPLOADED) : -1};
 }
 
-static void lookup_start(struct hosted_partition *hosted, struct op *op)
+void list_offsets_resume(struct hosted_partition *hosted, struct op *op)
 {
     struct broker_shard *broker = hosted->broker;
     struct time_lookups *lookups = &broker->lookups;
     struct find_offset_op *find = (struct find_offset_op *)op;
     bool is_bound = find->query <= OFFSET_END || find->query >= OFFSET_LOCAL_START;
-    struct pyr_error error;
+    enum log_start_state start = hosted_start_state(hosted);
 
     if ((find->needs_leader || !is_bound) && reject_unless_leader(broker, hosted, find)) {
         return;
     }
-    if ((find->query != OFFSET_END || tier_is_attaching(hosted)) &&
-        tier_check_start(hosted, &error) != PYR_OK) {
-        wait_for_store(hosted, find, &error);
+    if (start == LOG_START_ATTACHING || (start == LOG_START_UNKNOWN && find->query != OFFSET_END)) {
+        broker->remote_log->await_start(hosted, find);
     } else if (is_bound) {
         find->epoch = -1; /* The epoch of a remote offset is not worth waiting for the store. */
         complete_with_offset(hosted, find, bound_of(hosted, find->query), -1);
@@ -365,7 +335,7 @@ static bool awaits_commit(const struct hosted_partition *hosted, const struct op
 void list_offsets_start(struct hosted_partition *hosted, struct op *op)
 {
     struct find_offset_op *find = (struct find_offset_op *)op;
-    const struct tier_mark *mark = tier_active_mark(hosted);
+    const struct tier_mark *mark = hosted_remote_mark(hosted);
     int64_t first_guess_ms = mark ? MAX(mark->timestamp_max, 0) : 0;
 
     find->guess_ms = find->query == OFFSET_MAX_TIMESTAMP ? first_guess_ms : find->timestamp_ms;
@@ -378,20 +348,14 @@ void list_offsets_start(struct hosted_partition *hosted, struct op *op)
         queue_push(&hosted->awaiting_end, op);
         hosted_wake(hosted);
     } else {
-        lookup_start(hosted, op);
+        list_offsets_resume(hosted, op);
     }
 }
 
 bool list_offsets_poll(struct hosted_partition *hosted)
 {
-    struct op_queue parked = hosted->awaiting_store;
-
-    hosted->awaiting_store = (struct op_queue){0};
-    while (parked.first) {
-        lookup_start(hosted, queue_pop(&parked));
-    }
     while (hosted->awaiting_end.first && !awaits_commit(hosted, hosted->awaiting_end.first)) {
-        lookup_start(hosted, queue_pop(&hosted->awaiting_end));
+        list_offsets_resume(hosted, queue_pop(&hosted->awaiting_end));
     }
     return hosted->awaiting_end.first != NULL;
 }

@@ -11,7 +11,7 @@
  *
  * The search for a timestamp reads and decompresses batches on the job pool, and can take far more
  * time and memory than the request's size suggests. A shard therefore runs one search at a time. A
- * search that needs the object store gives up its turn, and waits on its partition.
+ * search that needs the object store gives up its turn, and waits in the feature (remote_log.h).
  *
  * The largest timestamp is found by bisection, with one such search for each guess. The maximum
  * that a segment's index stores would not do, because its record may have been deleted.
@@ -35,6 +35,9 @@ struct time_lookups {
 
 /** Start OP_FIND_OFFSET. */
 void list_offsets_start(struct hosted_partition *hosted, struct op *op);
+
+/** Continue the lookup @op, which has waited for a commit or for remote records. */
+void list_offsets_resume(struct hosted_partition *hosted, struct op *op);
 
 /** Run the lookups that wait on @hosted. Return whether some still wait for a commit. */
 bool list_offsets_poll(struct hosted_partition *hosted);

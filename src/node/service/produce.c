@@ -11,8 +11,6 @@
 #include "partition/replica/tier.h"
 #include "record/compress.h"
 #include "table/host/table.h"
-#include "tier/host/attach.h"
-#include "tier/host/read.h"
 
 /* -- min.insync.replicas -- */
 
@@ -353,7 +351,7 @@ static enum status append_op(struct hosted_partition *hosted,
                              struct produce_op *produce,
                              struct pyr_error *reterr)
 {
-    if (tier_check_attached(hosted, reterr) != PYR_OK) {
+    if (hosted_check_attached(hosted, reterr) != PYR_OK) {
         return STATUS_BUSY;
     }
     if (produce->op.kind == OP_RAISE_TOKEN) {

@@ -15,10 +15,8 @@
 #include "base/parse.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
-#include "io/object_store.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
-#include "tier/host/owner.h"
 #include "stats/metrics.h"
 
 /* -- The shard -- */
@@ -58,22 +56,8 @@ static void put_shard(struct broker_shard *broker, bool may_describe, struct jso
                 sizeof shard.http_address);
     string_copy(bytes_of_text(peer_address ? peer_address : ""), shard.peer_address,
                 sizeof shard.peer_address);
-    if (may_describe && broker->node->tier.store) {
-        string_copy(bytes_of_text(broker->node->tier.store->url), shard.remote_url,
-                    sizeof shard.remote_url);
-        string_copy(broker->node->tier.endpoint, shard.remote_endpoint,
-                    sizeof shard.remote_endpoint);
-        string_copy(broker->node->tier.region, shard.remote_region, sizeof shard.remote_region);
-    }
-    for (const struct hosted_partition *one = broker->all;
-         one && may_describe && broker->tier_uploads && !shard.upload_error[0];
-         one = one->all_next) {
-        struct tier_status tier;
-        if (tier_status(one, &tier) && tier.error) {
-            struct strbuf text = strbuf_of(shard.upload_error, sizeof shard.upload_error);
-            strbuf_format(&text, "%s: %s", one->name, tier.error);
-            shard.upload_cause = tier_owner_cause(broker);
-        }
+    if (may_describe) {
+        features_describe_shard(broker, &shard);
     }
     if (broker->counters) {
         broker_collect_counters(broker);

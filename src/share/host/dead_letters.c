@@ -13,7 +13,6 @@
 #include "node/service/metadata_view.h"
 #include "record/compress.h"
 #include "share/host/leader.h"
-#include "tier/host/read.h"
 
 enum {
     WRITE_RECORDS_MAX = 256,

@@ -12,7 +12,6 @@
 #include "node/internal.h"
 #include "partition/replica/transactions.h"
 #include "share/host/leader.h"
-#include "tier/host/read.h"
 
 enum {
     READ_BYTES_MIN = 16 << 10,

@@ -7,8 +7,6 @@
 #include "node/internal.h"
 #include "node/service/metadata_view.h"
 #include "node/service/settings.h"
-#include "tier/host/attach.h"
-#include "tier/host/read.h"
 
 #define REOPEN_NS  (250 * NS_PER_MS) /* Between attempts to open a group that does not exist. */
 #define BLOCKED_NS (5 * NS_PER_S)
@@ -33,7 +31,7 @@ static bool knows_end(const struct hosted_partition *hosted)
     const struct replica_status status = replica_status(hosted->replica);
 
     return replica_leads(hosted->replica, NULL) && status.committed > status.epoch_start &&
-           !tier_is_attaching(hosted);
+           hosted_start_state(hosted) != LOG_START_ATTACHING;
 }
 
 static void read_config(struct hosted_share *share)

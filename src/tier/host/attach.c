@@ -7,22 +7,15 @@
 #include "node/service/metadata_view.h"
 #include "partition/replica/tier.h"
 #include "tier/host/cache.h"
+#include "tier/host/state.h"
 
 bool tier_is_attaching(const struct hosted_partition *hosted)
 {
-    if (hosted->tier.source_generation == 0) {
+    if (tier_settings_of(hosted).source_generation == 0) {
         return false;
     }
     const struct tier_mark *mark = replica_tier_mark(hosted->replica);
     return !mark || mark->phase == 0;
-}
-
-enum pyr_err tier_check_attached(const struct hosted_partition *hosted, struct pyr_error *reterr)
-{
-    return tier_is_attaching(hosted) && replica_status(hosted->replica).role == CONSENSUS_LEADER
-               ? err_set(reterr, PYR_ERR_BUSY,
-                         "log '%s' is still being attached from the object store", hosted->name)
-               : PYR_OK;
 }
 
 enum pyr_err tier_attach_poll(struct hosted_partition *hosted, struct pyr_error *reterr)
@@ -30,7 +23,7 @@ enum pyr_err tier_attach_poll(struct hosted_partition *hosted, struct pyr_error 
     const struct replica_status status = replica_status(hosted->replica);
     int64_t end = partition_record_bounds(hosted->partition).end.value;
     struct tier_mark mark = {.phase = 1,
-                             .manifest.generation = hosted->tier.source_generation,
+                             .manifest.generation = tier_settings_of(hosted).source_generation,
                              .timestamp_max = -1};
     struct replica_response response;
     struct tier_index manifest;

@@ -13,10 +13,6 @@
 /** Return whether @hosted must not serve clients yet, because it lacks its saved offsets. */
 bool tier_is_attaching(const struct hosted_partition *hosted);
 
-/** Fail with PYR_ERR_BUSY if @hosted is a leader that is attaching. */
-MUST_CHECK enum pyr_err tier_check_attached(const struct hosted_partition *hosted,
-                                            struct pyr_error *reterr);
-
 /** Take the next step on a leader that is attaching. PYR_ERR_BUSY is not a failure. */
 MUST_CHECK enum pyr_err tier_attach_poll(struct hosted_partition *hosted, struct pyr_error *reterr);
 

@@ -6,6 +6,7 @@
 #include "base/checksum.h"
 #include "io/object_store.h"
 #include "node/internal.h"
+#include "tier/host/state.h"
 
 #define CACHE_RETRY_NS NS_PER_S       /* A failed request is not repeated for this long. */
 #define HOLD_NS        (2 * NS_PER_S) /* How long an item waits for the reader that asked for it. */
@@ -64,18 +65,29 @@ struct tier_cache {
 
 static struct tier_cache *cache_of(struct broker_shard *broker)
 {
-    if (!broker->tier_cache && broker->node->tier.store) {
+    if (!tier_shard_of(broker)->cache && broker->node->remote.store) {
         struct tier_cache *cache = io_alloc(broker->io, sizeof *cache, _Alignof(struct tier_cache));
-        uint64_t quarter = broker->node->tier.shard_memory_bytes / 2 / 4;
+        uint64_t quarter = broker->node->remote.shard_memory_bytes / 2 / 4;
         if (cache) {
             cache->blocks =
                 (struct pool){.broker = broker, .bytes_max = 3 * quarter, .has_blocks = true};
             cache->indexes =
                 (struct pool){.broker = broker, .bytes_max = MAX(quarter, (uint64_t)MIB)};
         }
-        broker->tier_cache = cache;
+        tier_shard_of(broker)->cache = cache;
     }
-    return broker->tier_cache;
+    return tier_shard_of(broker)->cache;
+}
+
+static void publish_counters(const struct broker_shard *broker)
+{
+    const struct tier_cache_stats stats = tier_cache_stats(broker);
+
+    if (broker->counters) {
+        broker->counters->remote_cache_bytes = stats.bytes;
+        broker->counters->remote_cache_hits = stats.hits;
+        broker->counters->remote_cache_misses = stats.misses;
+    }
 }
 
 static void item_unlink(struct item *item)
@@ -83,6 +95,7 @@ static void item_unlink(struct item *item)
     list_remove(&item->link);
     item->pool->counts[item->state]--;
     item->pool->bytes -= item->charged_bytes;
+    publish_counters(item->pool->broker);
 }
 
 /* Put @item at the front or the back of the list for @state. */
@@ -95,6 +108,7 @@ static void item_move(struct item *item, enum item_state state, bool is_front)
     item->charged_bytes = state == ITEM_QUEUED ? 0 : sizeof *item + item->request.data.count;
     item->pool->counts[state]++;
     item->pool->bytes += item->charged_bytes;
+    publish_counters(item->pool->broker);
     (is_front ? list_push_front : list_push_back)(&item->pool->items[state], &item->link);
 }
 
@@ -352,7 +366,7 @@ static void item_load(struct item *item)
     }
     if (request->data.data) {
         item_move(item, ITEM_LOADING, false);
-        object_store_start(broker->node->tier.store, broker->loop, request);
+        object_store_start(broker->node->remote.store, broker->loop, request);
     } else {
         (void)err_set(&request->error, PYR_ERR_NO_MEMORY, "out of memory reading object '%s'",
                       request->key);
@@ -390,7 +404,7 @@ static enum pyr_err item_read(struct hosted_partition *hosted,
     struct broker_shard *broker = hosted->broker;
     struct item *item = item_get(hosted, entry);
 
-    if (!broker->node->tier.store) {
+    if (!broker->node->remote.store) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "this node has no object store; set storage.remote.url and restart it");
     }
@@ -478,7 +492,7 @@ struct tier_stamp tier_manifest_for(struct hosted_partition *hosted,
         tier_load_index(hosted, &entry, &(struct tier_index){0}, NULL) != PYR_ERR_BUSY) {
         return mark->manifest;
     }
-    LIST_FOREACH (link, &hosted->broker->tier_cache->indexes.items[ITEM_DONE]) {
+    LIST_FOREACH (link, &tier_shard_of(hosted->broker)->cache->indexes.items[ITEM_DONE]) {
         const struct item *item = container_of(link, struct item, link);
         const struct tier_index *index = &item->index;
         /* Between two leaders, the log may have been rolled back. */
@@ -538,7 +552,7 @@ void tier_cache_release(struct hosted_partition *hosted,
                         const struct tier_entry *block,
                         bool is_finished)
 {
-    struct tier_cache *cache = hosted->broker->tier_cache;
+    struct tier_cache *cache = tier_shard_of(hosted->broker)->cache;
     struct item *item = item_get(hosted, block);
     ASSERT(item && item->state == ITEM_DONE);
 
@@ -562,7 +576,7 @@ void tier_read_ahead(struct hosted_partition *hosted,
                      int64_t from,
                      int64_t end)
 {
-    struct pool *pool = &hosted->broker->tier_cache->blocks;
+    struct pool *pool = &tier_shard_of(hosted->broker)->cache->blocks;
     bool has_space = !is_contended(pool, fetch->session);
     struct tier_entry block = {.end = from};
 
@@ -592,7 +606,7 @@ void tier_read_ahead(struct hosted_partition *hosted,
 
 struct tier_cache_stats tier_cache_stats(const struct broker_shard *broker)
 {
-    const struct tier_cache *cache = broker->tier_cache;
+    const struct tier_cache *cache = tier_shard_of(broker)->cache;
 
     if (!cache) {
         return (struct tier_cache_stats){0};
@@ -603,11 +617,11 @@ struct tier_cache_stats tier_cache_stats(const struct broker_shard *broker)
 
 void tier_cache_close(struct broker_shard *broker)
 {
-    for (size_t index = 0; broker->tier_cache && index < BUCKETS; index++) {
-        LIST_FOREACH (link, &broker->tier_cache->buckets[index]) {
+    for (size_t index = 0; tier_shard_of(broker)->cache && index < BUCKETS; index++) {
+        LIST_FOREACH (link, &tier_shard_of(broker)->cache->buckets[index]) {
             item_free(container_of(link, struct item, bucket_link));
         }
     }
-    io_free(broker->io, broker->tier_cache);
-    broker->tier_cache = NULL;
+    io_free(broker->io, tier_shard_of(broker)->cache);
+    tier_shard_of(broker)->cache = NULL;
 }

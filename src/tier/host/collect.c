@@ -12,6 +12,7 @@
 #include "tier/host/cache.h"
 #include "tier/host/owner.h"
 #include "tier/host/round.h"
+#include "tier/host/state.h"
 #include "tier/index.h"
 
 enum {
@@ -106,7 +107,7 @@ static void scan_send(struct scan *scan, enum object_verb verb, const char *key)
     memcpy(request->key, key, OBJECT_KEY_BYTES);
     memcpy(request->after, scan->after, OBJECT_KEY_BYTES);
     scan->request_count++;
-    object_store_start(scan->broker->node->tier.store, scan->broker->loop, request);
+    object_store_start(scan->broker->node->remote.store, scan->broker->loop, request);
 }
 
 static void scan_start(struct scan *scan, const struct log_id *log, char kind)
@@ -151,7 +152,7 @@ static enum pyr_err scan_result(const struct scan *scan, struct pyr_error *reter
 /* Return @seconds in nanoseconds, or the upload interval if that is shorter. */
 static uint64_t pause_ns(const struct broker_shard *broker, uint64_t seconds)
 {
-    return MIN(seconds * NS_PER_S, broker->node->tier.interval_ns);
+    return MIN(seconds * NS_PER_S, broker->node->remote.interval_ns);
 }
 
 static void scan_fail(struct scan *scan, const char *name, const struct pyr_error *error)
@@ -182,14 +183,14 @@ static bool scan_acquire(struct scan *scan, struct hosted_partition *hosted)
 /* Return NULL if the node has no store, or no memory. */
 static struct tier_collector *collector_of(struct broker_shard *broker)
 {
-    struct tier_collector *collector = broker->tier_collector;
+    struct tier_collector *collector = tier_shard_of(broker)->collector;
 
-    if (!collector && broker->node->tier.store) {
+    if (!collector && broker->node->remote.store) {
         collector = io_alloc(broker->io, sizeof *collector, _Alignof(max_align_t));
         if (collector) {
             collector->pass.broker = collector->search.broker = collector->purge.broker = broker;
         }
-        broker->tier_collector = collector;
+        tier_shard_of(broker)->collector = collector;
     }
     return collector;
 }
@@ -229,7 +230,8 @@ static enum pyr_err delete_garbage(struct tier_collector *collector, struct pyr_
     struct hosted_partition *hosted = scan->hosted;
     char recent[OBJECT_KEY_BYTES];
 
-    tier_key_data(recent, &hosted->id, hosted->tier_garbage->end, (struct tier_stamp){0});
+    tier_key_data(recent, &hosted->id, tier_partition_of(hosted)->garbage->end,
+                  (struct tier_stamp){0});
     for (const char *key = scan_key(scan); key; key = scan_key(scan)) {
         enum pyr_err err = find_key(hosted, collector->manifest, key, reterr);
         TRY(err == PYR_ERR_OUT_OF_RANGE ? PYR_OK : err);
@@ -256,8 +258,8 @@ static enum pyr_err continue_pass(struct tier_collector *collector, struct pyr_e
         collector->is_at_data = true;
     }
     TRY(delete_garbage(collector, reterr));
-    hosted->tier_garbage->manifest = collector->manifest;
-    hosted->tier_garbage->end = manifest.end;
+    tier_partition_of(hosted)->garbage->manifest = collector->manifest;
+    tier_partition_of(hosted)->garbage->end = manifest.end;
     return PYR_OK;
 }
 
@@ -265,7 +267,7 @@ static bool start_pass(struct tier_collector *collector,
                        struct hosted_partition *hosted,
                        struct tier_stamp manifest)
 {
-    struct tier_garbage *garbage = hosted->tier_garbage;
+    struct tier_garbage *garbage = tier_partition_of(hosted)->garbage;
     uint64_t now_ns = hosted->broker->now_ns;
 
     /* A new leader is about to replace the manifest. */
@@ -295,17 +297,17 @@ void tier_collect_poll(struct hosted_partition *hosted)
     const struct tier_mark *mark = replica_tier_mark(hosted->replica);
     struct pyr_error error;
 
-    if (!mark || mark->manifest.generation == 0 || !broker->node->tier.store ||
+    if (!mark || mark->manifest.generation == 0 || !broker->node->remote.store ||
         replica_status(hosted->replica).role != CONSENSUS_LEADER) {
         tier_collect_forget(hosted);
         return;
     }
     struct tier_collector *collector = collector_of(broker);
-    if (!hosted->tier_garbage) {
-        hosted->tier_garbage =
+    if (!tier_partition_of(hosted)->garbage) {
+        tier_partition_of(hosted)->garbage =
             io_alloc(broker->io, sizeof(struct tier_garbage), _Alignof(struct tier_garbage));
     }
-    if (!collector || !hosted->tier_garbage ||
+    if (!collector || !tier_partition_of(hosted)->garbage ||
         (collector->pass.hosted != hosted && !start_pass(collector, hosted, mark->manifest))) {
         return;
     }
@@ -313,7 +315,8 @@ void tier_collect_poll(struct hosted_partition *hosted)
     hosted_wake_at(hosted, broker->now_ns + BROKER_POLL_NS);
     if (err != PYR_ERR_BUSY) {
         collector->pass.hosted = NULL;
-        hosted->tier_garbage->next_ns = broker->now_ns + pause_ns(broker, PASS_INTERVAL_S);
+        tier_partition_of(hosted)->garbage->next_ns =
+            broker->now_ns + pause_ns(broker, PASS_INTERVAL_S);
     }
     if (err != PYR_ERR_BUSY && err != PYR_OK) {
         scan_fail(&collector->pass, hosted->name, &error);
@@ -322,7 +325,7 @@ void tier_collect_poll(struct hosted_partition *hosted)
 
 void tier_collect_forget(struct hosted_partition *hosted)
 {
-    struct tier_collector *collector = hosted->broker->tier_collector;
+    struct tier_collector *collector = tier_shard_of(hosted->broker)->collector;
 
     if (collector && collector->pass.hosted == hosted) {
         collector->pass.hosted = NULL;
@@ -330,8 +333,8 @@ void tier_collect_forget(struct hosted_partition *hosted)
     if (collector && collector->search.hosted == hosted) {
         collector->search.hosted = NULL;
     }
-    io_free(hosted->broker->io, hosted->tier_garbage);
-    hosted->tier_garbage = NULL;
+    io_free(hosted->broker->io, tier_partition_of(hosted)->garbage);
+    tier_partition_of(hosted)->garbage = NULL;
 }
 
 enum pyr_err tier_newest_manifest(struct hosted_partition *hosted,
@@ -450,7 +453,7 @@ void tier_controller_step(struct broker_shard *broker)
     struct pyr_error error;
 
     if (collector) {
-        broker->node->tier.store->expects_owner = service_metadata(broker)->is_bound_to_store;
+        broker->node->remote.store->expects_owner = service_metadata(broker)->is_bound_to_store;
     }
     if (!collector || collector->purge.retry_ns > broker->now_ns ||
         !claim_store(broker, collector) || collector->metadata_end == metadata_image_end(meta) ||
@@ -476,7 +479,7 @@ enum pyr_err tier_update_binding(struct broker_shard *broker,
                                  const struct controller_ctx *ctx,
                                  struct pyr_error *reterr)
 {
-    struct tier_collector *collector = broker->tier_collector;
+    struct tier_collector *collector = tier_shard_of(broker)->collector;
     struct metadata_record record = {.kind = METADATA_RECORD_SETTING,
                                      .as.setting = {.name = STORE_BOUND_SETTING}};
     int64_t binding = metadata_image_store_binding(ctx->meta);
@@ -500,7 +503,7 @@ enum pyr_err tier_finish_purge(struct broker_shard *broker,
                                const struct controller_ctx *ctx,
                                struct pyr_error *reterr)
 {
-    struct tier_collector *collector = broker->tier_collector;
+    struct tier_collector *collector = tier_shard_of(broker)->collector;
     struct metadata_record record = {.kind = METADATA_RECORD_TOPIC};
 
     if (!collector || collector->stage != PURGE_DONE) {
@@ -517,5 +520,5 @@ enum pyr_err tier_finish_purge(struct broker_shard *broker,
 
 void tier_collect_close(struct broker_shard *broker)
 {
-    io_free(broker->io, broker->tier_collector);
+    io_free(broker->io, tier_shard_of(broker)->collector);
 }

@@ -5,6 +5,7 @@
 #include "base/endian.h"
 #include "node/internal.h"
 #include "partition/replica/tier.h"
+#include "tier/host/state.h"
 
 enum { BLOCKS_PER_OBJECT = 8, STEP_BYTES = 512 << 10 };
 
@@ -17,7 +18,7 @@ static enum pyr_err reserve_object_bytes(struct object_builder *builder, size_t 
     }
     size_t total = replica_suffix(builder->hosted->replica, builder->previous.end).bytes;
     total =
-        MAX(builder->bytes + bytes, MIN(total + builder->bytes, broker->node->tier.object_bytes));
+        MAX(builder->bytes + bytes, MIN(total + builder->bytes, broker->node->remote.object_bytes));
     total += total / 4;
     uint8_t *data =
         io_alloc_raw(broker->io, total, total > IO_LARGE_PAGE_BYTES ? IO_LARGE_PAGE_BYTES : 1);
@@ -39,7 +40,7 @@ static void add_batch(struct object_builder *builder,
                       int64_t internal_count)
 {
     const struct batch_header *header = &iter->header;
-    uint64_t object_bytes = builder->hosted->broker->node->tier.object_bytes;
+    uint64_t object_bytes = builder->hosted->broker->node->remote.object_bytes;
     struct tier_entry *block =
         builder->count > 0 ? &builder->blocks[builder->count - 1] : &builder->previous;
     int64_t end = batch_offset_end(header) - internal_count;

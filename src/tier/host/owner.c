@@ -9,6 +9,7 @@
 #include "io/object_store.h"
 #include "node/internal.h"
 #include "node/service/metadata_view.h"
+#include "tier/host/state.h"
 #include "tier/index.h"
 
 enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, LIST_KEYS = 64 };
@@ -45,7 +46,7 @@ static enum pyr_err send_request(struct broker_shard *broker,
                                  enum object_verb verb,
                                  const char *key)
 {
-    struct tier_owner *owner = broker->tier_owner;
+    struct tier_owner *owner = tier_shard_of(broker)->owner;
     struct object_request *request = &owner->request;
 
     request->verb = verb;
@@ -57,7 +58,7 @@ static enum pyr_err send_request(struct broker_shard *broker,
         char *id = verb == OBJECT_PUT ? owner->own_id : owner->found_id;
         request->data = (struct bytes_mut){(uint8_t *)id, ID_BYTES};
     }
-    object_store_start(broker->node->tier.store, broker->loop, request);
+    object_store_start(broker->node->remote.store, broker->loop, request);
     return PYR_ERR_BUSY;
 }
 
@@ -67,10 +68,10 @@ static enum pyr_err register_in_store(struct broker_shard *broker)
     const struct replica_id *self = &broker->node->self;
     char key[OBJECT_KEY_BYTES];
 
-    if (broker->tier_owner->is_listed[self->node.value]) {
+    if (tier_shard_of(broker)->owner->is_listed[self->node.value]) {
         return PYR_OK;
     }
-    broker->tier_owner->is_listed[self->node.value] = true;
+    tier_shard_of(broker)->owner->is_listed[self->node.value] = true;
     format_node_key(key, self->node, &self->storage);
     return send_request(broker, OBJECT_PUT, key);
 }
@@ -80,7 +81,7 @@ static enum pyr_err read_listing(struct broker_shard *broker,
                                  struct pyr_error *reterr)
 {
     const struct metadata_view *view = service_metadata(broker);
-    struct tier_owner *owner = broker->tier_owner;
+    struct tier_owner *owner = tier_shard_of(broker)->owner;
     char key[OBJECT_KEY_BYTES];
     uint32_t count = 0;
 
@@ -106,7 +107,7 @@ static enum pyr_err read_listing(struct broker_shard *broker,
     }
     if (view->is_bound_to_store) { /* TIR-8 */
         *ret_cause = CAUSE_WRONG_STORE;
-        return err_set(reterr, PYR_ERR_FOREIGN, TIER_WRONG_STORE, broker->node->tier.store->url);
+        return err_set(reterr, PYR_ERR_FOREIGN, TIER_WRONG_STORE, broker->node->remote.store->url);
     }
     if (!view->is_current) {
         return err_set(
@@ -119,7 +120,7 @@ static enum pyr_err read_listing(struct broker_shard *broker,
                : err_set(reterr, PYR_ERR_FOREIGN,
                          "only %u of %u nodes have registered in %s; check that "
                          "storage.remote.url names the same store on all nodes",
-                         count, view->node_count, broker->node->tier.store->url);
+                         count, view->node_count, broker->node->remote.store->url);
 }
 
 /* Handle a successful response. Return PYR_ERR_BUSY if another request follows. A failure that only
@@ -128,9 +129,9 @@ static enum pyr_err continue_check(struct broker_shard *broker,
                                    enum problem_cause *ret_cause,
                                    struct pyr_error *reterr)
 {
-    struct tier_owner *owner = broker->tier_owner;
+    struct tier_owner *owner = tier_shard_of(broker)->owner;
     const struct object_request *request = &owner->request;
-    const char *url = broker->node->tier.store->url;
+    const char *url = broker->node->remote.store->url;
 
     if (request->verb == OBJECT_GET) {
         if (request->count == ID_BYTES && memcmp(owner->found_id, owner->own_id, ID_BYTES) == 0) {
@@ -162,7 +163,7 @@ static enum pyr_err continue_check(struct broker_shard *broker,
 static void on_owner_response(struct object_request *request)
 {
     struct broker_shard *broker = request->ctx;
-    struct tier_owner *owner = broker->tier_owner;
+    struct tier_owner *owner = tier_shard_of(broker)->owner;
     enum pyr_err err = request->error.code;
     enum problem_cause cause = CAUSE_UNKNOWN;
 
@@ -190,15 +191,16 @@ enum pyr_err tier_owner_confirm(struct broker_shard *broker,
                                 uint32_t *ret_generation,
                                 struct pyr_error *reterr)
 {
-    struct tier_owner *owner = broker->tier_owner;
+    struct tier_owner *owner = tier_shard_of(broker)->owner;
 
-    if (!broker->node->tier.store) {
+    if (!broker->node->remote.store) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "node %d has no object store; set storage.remote.url and restart it",
                        broker->node->self.node.value);
     }
     if (!owner) {
-        owner = broker->tier_owner = io_alloc(broker->io, sizeof *owner, _Alignof(max_align_t));
+        owner = tier_shard_of(broker)->owner =
+            io_alloc(broker->io, sizeof *owner, _Alignof(max_align_t));
     }
     if (!owner) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory checking the store's owner");
@@ -228,7 +230,7 @@ enum pyr_err tier_owner_confirm(struct broker_shard *broker,
 enum pyr_err tier_owner_check_replicas(const struct hosted_partition *hosted,
                                        struct pyr_error *reterr)
 {
-    const struct tier_owner *owner = hosted->broker->tier_owner;
+    const struct tier_owner *owner = tier_shard_of(hosted->broker)->owner;
 
     for (int32_t index = replica_status(hosted->replica).peer_count; index-- > 0;) {
         int32_t node = replica_peer(hosted->replica, index).id->node.value;
@@ -240,7 +242,7 @@ enum pyr_err tier_owner_check_replicas(const struct hosted_partition *hosted,
                 node);
         }
     }
-    if (tier_phase_is_on(hosted->tier.phase) &&
+    if (tier_phase_is_on(tier_settings_of(hosted).phase) &&
         !service_metadata(hosted->broker)->is_bound_to_store) { /* TIR-8 */
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "the controller has not confirmed the object store yet; check that its "
@@ -251,7 +253,7 @@ enum pyr_err tier_owner_check_replicas(const struct hosted_partition *hosted,
 
 uint64_t tier_owner_recent_ns(const struct broker_shard *broker)
 {
-    const struct tier_owner *owner = broker->tier_owner;
+    const struct tier_owner *owner = tier_shard_of(broker)->owner;
     if (owner && owner->confirmed_ns > 0 && owner->ended_ns + RECENT_NS > broker->now_ns) {
         return owner->confirmed_ns - 1; /* However long that check took. */
     }
@@ -260,10 +262,10 @@ uint64_t tier_owner_recent_ns(const struct broker_shard *broker)
 
 enum problem_cause tier_owner_cause(const struct broker_shard *broker)
 {
-    return broker->tier_owner ? broker->tier_owner->cause : CAUSE_UNKNOWN;
+    return tier_shard_of(broker)->owner ? tier_shard_of(broker)->owner->cause : CAUSE_UNKNOWN;
 }
 
 void tier_owner_close(struct broker_shard *broker)
 {
-    io_free(broker->io, broker->tier_owner);
+    io_free(broker->io, tier_shard_of(broker)->owner);
 }

@@ -10,31 +10,36 @@
 #include "node/internal.h"
 #include "partition/replica/tier.h"
 #include "tier/host/attach.h"
+#include "tier/host/cache.h"
+#include "tier/host/state.h"
 
 #define LOG_INTERVAL_NS (10 * NS_PER_S)
 
+/* How long a read waits for the object store before the client is told to retry. */
+#define TIER_WAIT_NS UINT64_C(3000000000)
+
+/* A cached block, valid until the next call into the cache. */
+struct tier_block {
+    struct tier_entry entry;
+    struct bytes data;
+    struct bytes aborted; /* The aborted transactions of its object. */
+};
+
 /* -- The start of the log -- */
-
-const struct tier_mark *tier_active_mark(const struct hosted_partition *hosted)
-{
-    const struct tier_mark *mark = replica_tier_mark(hosted->replica);
-
-    return mark && tier_phase_is_on(mark->phase) ? mark : NULL;
-}
 
 /* After a restart, the replica's state may be behind its local start. It must not conclude from
  * that state that older records are gone (TIR-7). */
 static bool is_start_known(const struct hosted_partition *hosted)
 {
     const struct tier_mark *mark = replica_tier_mark(hosted->replica);
-    if (hosted->tier.phase == 0) {
-        return mark || hosted->is_confirmed || !hosted->broker->node->tier.store;
+    if (tier_settings_of(hosted).phase == 0) {
+        return mark || hosted->is_confirmed || !hosted->broker->node->remote.store;
     }
     const struct replica_status status = replica_status(hosted->replica);
     bool is_current = status.role == CONSENSUS_LEADER && status.committed > status.epoch_start;
 
-    return mark && !tier_is_attaching(hosted) &&
-           (is_current || tier_phase_is_on(mark->phase) || mark->phase >= hosted->tier.phase);
+    return mark && (is_current || tier_phase_is_on(mark->phase) ||
+                    mark->phase >= tier_settings_of(hosted).phase);
 }
 
 static enum pyr_err wait_for_mark(struct hosted_partition *hosted, struct pyr_error *reterr)
@@ -44,37 +49,19 @@ static enum pyr_err wait_for_mark(struct hosted_partition *hosted, struct pyr_er
                    "this replica does not know yet which records are in the object store");
 }
 
-enum pyr_err tier_check_start(struct hosted_partition *hosted, struct pyr_error *reterr)
+static enum log_start_state find_start_state(const struct hosted_partition *hosted)
 {
-    return is_start_known(hosted) ? PYR_OK : wait_for_mark(hosted, reterr);
-}
-
-struct record_bounds hosted_bounds(const struct hosted_partition *hosted)
-{
-    struct record_bounds bounds = partition_record_bounds(hosted->partition);
-    const struct tier_mark *mark = replica_tier_mark(hosted->replica);
-
-    if (!is_start_known(hosted)) {
-        bounds.start.value = 0;
-    } else if (mark && (tier_phase_is_on(mark->phase) || mark->start > bounds.start.value)) {
-        bounds.start.value = mark->start;
+    if (tier_is_attaching(hosted)) {
+        return LOG_START_ATTACHING;
     }
-    return bounds;
-}
-
-bool tier_is_remote(const struct hosted_partition *hosted, struct record_offset offset)
-{
-    const struct tier_mark *mark = tier_active_mark(hosted);
-
-    return (mark ? offset.value >= mark->start : !is_start_known(hosted)) &&
-           (offset.value < replica_local_start(hosted->replica).value || tier_is_attaching(hosted));
+    return is_start_known(hosted) ? LOG_START_KNOWN : LOG_START_UNKNOWN;
 }
 
 /* -- Lookups -- */
 
 static bool mark_covers_evicted(const struct hosted_partition *hosted)
 {
-    const struct tier_mark *mark = tier_active_mark(hosted);
+    const struct tier_mark *mark = hosted_remote_mark(hosted);
     return mark && mark->end >= replica_local_start(hosted->replica).value;
 }
 
@@ -84,7 +71,7 @@ static enum pyr_err find_entry(struct hosted_partition *hosted,
                                struct tier_entry *ret_entry,
                                struct pyr_error *reterr)
 {
-    const struct tier_mark *mark = tier_active_mark(hosted);
+    const struct tier_mark *mark = hosted_remote_mark(hosted);
 
     if (!mark || !mark_covers_evicted(hosted)) {
         return wait_for_mark(hosted, reterr);
@@ -103,20 +90,10 @@ static enum pyr_err find_entry(struct hosted_partition *hosted,
     return err;
 }
 
-bool tier_epoch_is_remote(const struct hosted_partition *hosted, int32_t epoch)
-{
-    if (!tier_active_mark(hosted) && is_start_known(hosted)) {
-        return false;
-    }
-    const struct replica_status status = replica_status(hosted->replica);
-    const struct quorum_position end = epochs_end_of(status.epochs, epoch);
-    return end.epoch == EPOCH_NONE || end.end < status.start;
-}
-
-enum pyr_err tier_epoch_end(struct hosted_partition *hosted,
-                            int32_t epoch,
-                            struct epoch_end *ret_end,
-                            struct pyr_error *reterr)
+static enum pyr_err tier_epoch_end(struct hosted_partition *hosted,
+                                   int32_t epoch,
+                                   struct epoch_end *ret_end,
+                                   struct pyr_error *reterr)
 {
     const struct record_offset local = replica_local_start(hosted->replica);
     struct tier_entry entry = {0};
@@ -149,10 +126,10 @@ static enum pyr_err load_block(struct hosted_partition *hosted,
     return tier_load(hosted, &fetch->op, &ret_block->entry, &ret_block->data, reterr);
 }
 
-enum pyr_err tier_block_at(struct hosted_partition *hosted,
-                           const struct fetch_op *fetch,
-                           struct tier_block *ret_block,
-                           struct pyr_error *reterr)
+static enum pyr_err tier_block_at(struct hosted_partition *hosted,
+                                  const struct fetch_op *fetch,
+                                  struct tier_block *ret_block,
+                                  struct pyr_error *reterr)
 {
     const struct tier_query query = {.from = fetch->offset.value, .level = TIER_OBJECT};
     struct tier_entry object = {0};
@@ -167,13 +144,13 @@ enum pyr_err tier_block_at(struct hosted_partition *hosted,
     return err;
 }
 
-enum pyr_err tier_block_at_time(struct hosted_partition *hosted,
-                                struct record_offset from,
-                                int64_t timestamp_ms,
-                                struct tier_block *ret_block,
-                                struct pyr_error *reterr)
+static enum pyr_err tier_block_at_time(struct hosted_partition *hosted,
+                                       struct record_offset from,
+                                       int64_t timestamp_ms,
+                                       struct tier_block *ret_block,
+                                       struct pyr_error *reterr)
 {
-    const struct tier_mark *mark = tier_active_mark(hosted);
+    const struct tier_mark *mark = hosted_remote_mark(hosted);
     struct tier_entry *entry = &ret_block->entry;
 
     if (mark && timestamp_ms > mark->evicted_ms) {
@@ -212,9 +189,9 @@ static bool select_aborted(struct abort_search *aborts, struct bytes rows)
     return true;
 }
 
-bool tier_fetch(struct hosted_partition *hosted,
-                struct fetch_op *fetch,
-                const struct tier_block *block)
+static bool tier_fetch(struct hosted_partition *hosted,
+                       struct fetch_op *fetch,
+                       const struct tier_block *block)
 {
     struct batch_iter iter = {.rest = block->data};
     int64_t internal_count = block->entry.internal_count;
@@ -238,7 +215,7 @@ bool tier_fetch(struct hosted_partition *hosted,
     } else { /* Compaction removed the rest of the block before the topic was tiered. */
         fetch->offset_next.value = block->entry.end;
     }
-    const struct tier_mark *mark = tier_active_mark(hosted);
+    const struct tier_mark *mark = hosted_remote_mark(hosted);
     if (mark && fetch->offset_next.value > fetch->offset.value) {
         int64_t end = replica_local_start(hosted->replica).value;
         tier_cache_release(hosted, &fetch->op, &block->entry,
@@ -249,9 +226,9 @@ bool tier_fetch(struct hosted_partition *hosted,
     return has_result;
 }
 
-enum status tier_read_status(struct hosted_partition *hosted,
-                             const struct op *op,
-                             struct pyr_error *error)
+static enum status tier_read_status(struct hosted_partition *hosted,
+                                    const struct op *op,
+                                    struct pyr_error *error)
 {
     struct broker_shard *broker = hosted->broker;
     struct replica *replica = hosted->replica;
@@ -274,7 +251,8 @@ enum status tier_read_status(struct hosted_partition *hosted,
     /* A lost object fails the request, which is reported with its partition. */
     const char *event = is_lost ? "remote_object_lost" : "remote_read_failed";
     uint32_t hash = is_lost ? checksum_crc32c(0, bytes_of_text(error->message)) : 0;
-    uint64_t *log_ns = &broker->tier_log_ns[hash % COUNT_OF(broker->tier_log_ns)];
+    uint64_t *log_ns =
+        &tier_shard_of(broker)->read_log_ns[hash % COUNT_OF(tier_shard_of(broker)->read_log_ns)];
     if (!is_lost) {
         health_on_failure(broker, event, CAUSE_REMOTE_READ, error->message);
     }
@@ -288,3 +266,168 @@ enum status tier_read_status(struct hosted_partition *hosted,
     }
     return is_lost ? STATUS_REMOTE_LOST : STATUS_REMOTE_UNAVAILABLE;
 }
+
+/* Get the block for @fetch. Returns PYR_ERR_OUT_OF_RANGE if the consumer has diverged. */
+static enum pyr_err remote_load(struct hosted_partition *hosted,
+                                struct fetch_op *fetch,
+                                struct tier_block *ret_block,
+                                struct pyr_error *reterr)
+{
+    const struct tier_entry *entry = &ret_block->entry;
+    TRY(tier_block_at(hosted, fetch, ret_block, reterr));
+
+    int32_t epoch = fetch->offset.value > entry->first ? entry->epoch : entry->epoch_before;
+    if (fetch->last_epoch <= 0 || fetch->last_epoch == epoch) {
+        return PYR_OK;
+    }
+    struct epoch_end end = hosted_epoch_end(hosted, fetch->last_epoch);
+    if (hosted_is_epoch_remote(hosted, fetch->last_epoch)) {
+        /* If this succeeds, it has loaded nothing, so the block is still valid. */
+        TRY(tier_epoch_end(hosted, fetch->last_epoch, &end, reterr));
+    }
+    return fetch_check_divergence(fetch, end, reterr);
+}
+
+/* Let the remote @fetch wait after @error, or complete it. With a strict timeout, even a lasting
+ * error is reported only at the deadline, because Kafka's clients would retry it at once. */
+static enum fetch_progress remote_wait(struct hosted_partition *hosted,
+                                       struct fetch_op *fetch,
+                                       struct pyr_error *error)
+{
+    struct op *op = &fetch->op;
+    bool is_strict = fetch->has_strict_timeout || op->is_canceled;
+    enum status status =
+        fetch->has_diverged ? STATUS_OFFSET_OUT_OF_RANGE : tier_read_status(hosted, op, error);
+    uint64_t deadline_ns = is_strict ? op_timeout_ns(op) : op->since_ns + TIER_WAIT_NS;
+
+    if (hosted->broker->now_ns < deadline_ns &&
+        (status == STATUS_REMOTE_UNAVAILABLE || (is_strict && status == STATUS_REMOTE_LOST))) {
+        hosted_wake_at(hosted, deadline_ns);
+        return FETCH_LOADS;
+    }
+    if (is_strict && error->code == PYR_ERR_BUSY && hosted_remote_mark(hosted)) {
+        status = STATUS_OK; /* The load continues, and the next fetch finds the block. */
+    } else {
+        op_set_message(op, error->message);
+    }
+    fetch_complete(hosted, fetch, status);
+    return FETCH_DONE;
+}
+
+static enum fetch_progress remote_read(struct hosted_partition *hosted,
+                                       struct fetch_op *fetch,
+                                       bool is_late)
+{
+    struct fetch_budget *budget = fetch->budget;
+    size_t space = fetch_memory_available(hosted->broker, &fetch->op);
+    bool is_spent = budget && !fetch->may_exceed && atomic_load(&budget->has_records) &&
+                    atomic_load(&budget->bytes_left) <= 0;
+    bool has_result = true;
+    struct tier_block block = {0};
+    struct pyr_error error;
+
+    if (space == 0 && !is_late) {
+        hosted->broker->fetch_memory.has_waiting = true;
+        return FETCH_RETRIES;
+    }
+    if (space > 0 && !is_spent) {
+        if (remote_load(hosted, fetch, &block, &error) != PYR_OK) {
+            return remote_wait(hosted, fetch, &error);
+        }
+        fetch_budget_take(fetch, MIN(MIN(fetch->bytes_max, FETCH_BYTES_MAX), space));
+        has_result = tier_fetch(hosted, fetch, &block);
+        fetch_budget_settle(fetch);
+    }
+    fetch_complete(hosted, fetch, has_result ? STATUS_OK : STATUS_NO_MEMORY);
+    return FETCH_DONE;
+}
+
+/* -- Offset lookups -- */
+
+/* Park @find, whose remote read has met @error, or fail it if more waiting does not help. */
+static void wait_for_store(struct hosted_partition *hosted,
+                           struct find_offset_op *find,
+                           struct pyr_error *error)
+{
+    enum status status = tier_read_status(hosted, &find->op, error);
+    uint64_t deadline_ns = find->op.since_ns + TIER_WAIT_NS;
+    struct tier_partition *tier = feature_create_state(hosted, &tier_feature, NULL);
+
+    if (tier && status == STATUS_REMOTE_UNAVAILABLE && hosted->broker->now_ns < deadline_ns &&
+        !hosted->is_closing) {
+        queue_push(&tier->lookups, &find->op);
+        hosted_wake_at(hosted, deadline_ns);
+    } else {
+        op_fail_as(hosted->broker, &find->op, status, error->message);
+    }
+}
+
+static void await_start(struct hosted_partition *hosted, struct find_offset_op *find)
+{
+    struct pyr_error error;
+
+    (void)wait_for_mark(hosted, &error);
+    wait_for_store(hosted, find, &error);
+}
+
+static bool find_epoch_end(struct hosted_partition *hosted,
+                           struct find_offset_op *find,
+                           struct epoch_end *ret_end)
+{
+    struct pyr_error error;
+
+    if (tier_epoch_end(hosted, find->epoch, ret_end, &error) != PYR_OK) {
+        wait_for_store(hosted, find, &error);
+        return false;
+    }
+    return true;
+}
+
+static enum remote_search find_time(struct hosted_partition *hosted,
+                                    struct find_offset_op *find,
+                                    struct record_offset from,
+                                    struct remote_batches *ret_batches)
+{
+    struct tier_block block = {0};
+    struct pyr_error error;
+    enum pyr_err err = tier_block_at_time(hosted, from, find->guess_ms, &block, &error);
+
+    if (err == PYR_ERR_OUT_OF_RANGE) {
+        return REMOTE_SEARCH_LOCAL;
+    }
+    uint8_t *copy =
+        err == PYR_OK ? io_alloc_raw(hosted->broker->io, block.data.count, sizeof(uint64_t)) : NULL;
+    if (err == PYR_OK && !copy) {
+        (void)err_set(&error, PYR_ERR_NO_MEMORY, "out of memory for a search by time");
+    }
+    if (!copy) {
+        wait_for_store(hosted, find, &error);
+        return REMOTE_SEARCH_TAKEN;
+    }
+    memcpy(copy, block.data.data, block.data.count);
+    *ret_batches = (struct remote_batches){.data = {copy, block.data.count},
+                                           .internal_count = block.entry.internal_count,
+                                           .end = {block.entry.end},
+                                           .epoch = block.entry.epoch};
+    tier_cache_release(hosted, NULL, &block.entry, false);
+    return REMOTE_SEARCH_FOUND;
+}
+
+void tier_resume_lookups(struct hosted_partition *hosted)
+{
+    struct tier_partition *tier = tier_partition_of(hosted);
+    struct op_queue parked = tier->lookups;
+
+    tier->lookups = (struct op_queue){0};
+    while (parked.first) {
+        list_offsets_resume(hosted, queue_pop(&parked));
+    }
+}
+
+const struct remote_log tier_remote_log = {
+    .start_state = find_start_state,
+    .fetch = remote_read,
+    .await_start = await_start,
+    .find_epoch_end = find_epoch_end,
+    .find_time = find_time,
+};

@@ -16,6 +16,7 @@
 #include "tier/host/collect.h"
 #include "tier/host/object_builder.h"
 #include "tier/host/owner.h"
+#include "tier/host/state.h"
 
 enum { ROUNDS_MAX = 8, ROUND_OBJECTS_MAX = 8, PUT_ATTEMPTS = 3 };
 
@@ -79,23 +80,24 @@ static void put_done(struct object_request *request)
     struct put *put = request->ctx;
     struct broker_shard *broker = put->broker;
     struct hosted_partition *hosted = hosted_find(broker, &put->log);
-    struct tier_round *round = hosted && hosted->tier_leader ? hosted->tier_leader->round : NULL;
+    const struct tier_partition *tier = hosted ? tier_partition_of(hosted) : NULL;
+    struct tier_round *round = tier && tier->leader ? tier->leader->round : NULL;
     bool has_failed = request->error.code != PYR_OK && !MUTANT(tier_ignores_put_error);
 
     if (round && round->number == put->round) {
         if (has_failed && request->error.code != PYR_ERR_TIMEOUT &&
             ++put->failure_count < PUT_ATTEMPTS) {
-            object_store_start(broker->node->tier.store, broker->loop, request);
+            object_store_start(broker->node->remote.store, broker->loop, request);
             return;
         }
         if (has_failed) {
             round->error = request->error;
-            broker->tier_uploads->retry_ns = broker->now_ns + NS_PER_S;
+            tier_shard_of(broker)->uploads->retry_ns = broker->now_ns + NS_PER_S;
         }
         round->put_count--;
     }
-    broker->tier_uploads->bytes -= request->data.count;
-    wake_queue(broker->tier_uploads);
+    tier_shard_of(broker)->uploads->bytes -= request->data.count;
+    wake_queue(tier_shard_of(broker)->uploads);
     io_free(broker->io, request->data.data);
     io_free(broker->io, put);
 }
@@ -124,15 +126,15 @@ static enum pyr_err put_start(struct tier_round *round,
                                 (struct bytes){data.data, data.count});
     }
     round->put_count++;
-    broker->tier_uploads->bytes += data.count;
-    object_store_start(broker->node->tier.store, broker->loop, &put->request);
+    tier_shard_of(broker)->uploads->bytes += data.count;
+    object_store_start(broker->node->remote.store, broker->loop, &put->request);
     return PYR_OK;
 }
 
 static struct tier_stamp next_stamp(const struct tier_round *round)
 {
-    round->hosted->tier_leader->stamp.serial++;
-    return round->hosted->tier_leader->stamp;
+    tier_partition_of(round->hosted)->leader->stamp.serial++;
+    return tier_partition_of(round->hosted)->leader->stamp;
 }
 
 /* Store the last @count entries: as the manifest if there are @settings, and otherwise as a page,
@@ -170,7 +172,7 @@ static enum pyr_err put_index(struct tier_round *round,
 static enum pyr_err confirm_owner(struct tier_round *round, struct pyr_error *reterr)
 {
     struct hosted_partition *hosted = round->hosted;
-    struct tier_stamp *stamp = &hosted->tier_leader->stamp;
+    struct tier_stamp *stamp = &tier_partition_of(hosted)->leader->stamp;
     enum pyr_err err =
         tier_owner_confirm(hosted->broker, round->owner_ns, &stamp->generation, reterr);
     if (err == PYR_ERR_BUSY) {
@@ -201,7 +203,7 @@ enum pyr_err tier_check_stamp(struct hosted_partition *hosted,
                               struct tier_stamp stamp,
                               struct pyr_error *reterr)
 {
-    const struct tier_leader *leader = hosted->tier_leader;
+    const struct tier_leader *leader = tier_partition_of(hosted)->leader;
     int32_t own = replica_status(hosted->replica).epoch;
     int32_t epoch = (int32_t)stamp.epoch;
 
@@ -231,7 +233,8 @@ static enum pyr_err load_manifest(struct tier_round *round, struct pyr_error *re
         round->is_manifest_missing = false;
     }
     TRY(tier_check_stamp(hosted, mark->manifest, reterr));
-    if (tier_stamp_compare(mark->manifest, hosted->tier_leader->stamp) > 0) { /* TIR-3 */
+    if (tier_stamp_compare(mark->manifest, tier_partition_of(hosted)->leader->stamp) >
+        0) { /* TIR-3 */
         return err_set(reterr, PYR_ERR_CONDITION,
                        "a newer leader or another cluster has written to the store");
     }
@@ -299,7 +302,7 @@ bool tier_object_is_due(const struct tier_leader *leader, int64_t from, int64_t 
 {
     const struct hosted_partition *hosted = leader->hosted;
     struct offset_pair stable;
-    if (!tier_phase_is_on(hosted->tier.phase) || hosted->tier.is_paused ||
+    if (!tier_phase_is_on(tier_settings_of(hosted).phase) || tier_settings_of(hosted).is_paused ||
         !replica_stable_offset(hosted->replica, &stable)) {
         return false;
     }
@@ -312,7 +315,7 @@ bool tier_object_is_due(const struct tier_leader *leader, int64_t from, int64_t 
            (from < leader->due_end ||
             replica_suffix(hosted->replica, from).bytes >=
                 replica_suffix(hosted->replica, stable.record.value).bytes +
-                    hosted->broker->node->tier.object_bytes);
+                    hosted->broker->node->remote.object_bytes);
 }
 
 static enum pyr_err builder_start(struct tier_round *round,
@@ -320,11 +323,12 @@ static enum pyr_err builder_start(struct tier_round *round,
                                   struct pyr_error *reterr)
 {
     struct broker_shard *broker = round->hosted->broker;
-    const struct tier_options *options = &broker->node->tier;
+    const struct remote_options *options = &broker->node->remote;
     /* The oldest round may exceed the limit by one object, so that it always makes progress. */
-    bool is_oldest =
-        queue_place(broker->tier_uploads, round->hosted->tier_leader) == 0 && round->put_count == 0;
-    if (broker->tier_uploads->bytes + (is_oldest ? 0 : options->object_bytes) >
+    bool is_oldest = queue_place(tier_shard_of(broker)->uploads,
+                                 tier_partition_of(round->hosted)->leader) == 0 &&
+                     round->put_count == 0;
+    if (tier_shard_of(broker)->uploads->bytes + (is_oldest ? 0 : options->object_bytes) >
         options->shard_memory_bytes / 2) {
         return PYR_ERR_BUSY;
     }
@@ -337,7 +341,7 @@ static enum pyr_err builder_start(struct tier_round *round,
     round->builder->previous = round->count > 0 ? round->entries[round->count - 1] : none;
     round->builder->raw_limit = raw_limit;
     round->builder->summary = round->summary;
-    broker->tier_uploads->bytes += options->object_bytes;
+    tier_shard_of(broker)->uploads->bytes += options->object_bytes;
     return PYR_OK;
 }
 
@@ -348,14 +352,14 @@ static void builder_free(struct tier_round *round)
         object_builder_deinit(round->builder);
         io_free(broker->io, round->builder);
         round->builder = NULL;
-        broker->tier_uploads->bytes -= broker->node->tier.object_bytes;
+        tier_shard_of(broker)->uploads->bytes -= broker->node->remote.object_bytes;
     }
 }
 
 /* Store the complete object, and a page for each level of the index that it fills. */
 static enum pyr_err put_object(struct tier_round *round, struct pyr_error *reterr)
 {
-    uint32_t fanout = round->hosted->broker->node->tier.fanout;
+    uint32_t fanout = round->hosted->broker->node->remote.fanout;
     struct tier_entry *entry = &round->entries[round->count++];
     struct bytes_mut data = object_builder_seal(round->builder, next_stamp(round), entry);
 
@@ -375,7 +379,7 @@ static enum pyr_err put_object(struct tier_round *round, struct pyr_error *reter
  * store only after a new manifest is committed. */
 static bool skips_objects(const struct tier_round *round)
 {
-    const struct tier_leader *leader = round->hosted->tier_leader;
+    const struct tier_leader *leader = tier_partition_of(round->hosted)->leader;
     /* The store may be full. Retention frees it only through a manifest from this leader. */
     bool may_free_space = leader->failure_count > TIER_BRIEF_FAILURES &&
                           (leader->published.phase != round->mark.phase ||
@@ -390,7 +394,8 @@ static enum pyr_err put_objects(struct tier_round *round, struct pyr_error *rete
 {
     const struct hosted_partition *hosted = round->hosted;
     /* Rounds that keep failing should leave little garbage behind. */
-    uint32_t count_max = hosted->tier_leader->failure_count > 0 ? 1 : ROUND_OBJECTS_MAX;
+    uint32_t count_max =
+        tier_partition_of(hosted)->leader->failure_count > 0 ? 1 : ROUND_OBJECTS_MAX;
 
     if (skips_objects(round)) {
         return PYR_OK;
@@ -399,7 +404,8 @@ static enum pyr_err put_objects(struct tier_round *round, struct pyr_error *rete
         int64_t from = tier_mark_next(&round->mark);
         int64_t local_start = replica_local_start(hosted->replica).value;
         int64_t raw_limit = 0;
-        if (!round->builder && !tier_object_is_due(hosted->tier_leader, from, &raw_limit)) {
+        if (!round->builder &&
+            !tier_object_is_due(tier_partition_of(hosted)->leader, from, &raw_limit)) {
             break;
         }
         if (from < local_start && local_start <= replica_tier_mark(hosted->replica)->start) {
@@ -455,7 +461,7 @@ static struct bytes append_summary(struct tier_round *round, struct bytes settin
 static enum pyr_err put_manifest(struct tier_round *round, struct pyr_error *reterr)
 {
     const struct bytes settings = tier_settings_text(round->hosted);
-    round->hosted->tier_leader->owes_manifest = true;
+    tier_partition_of(round->hosted)->leader->owes_manifest = true;
     if (settings.count == 0) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "this node does not have the topic's metadata yet");
@@ -475,7 +481,7 @@ static enum pyr_err propose_mark(struct tier_round *round, struct pyr_error *ret
     struct replica_proposal proposal;
     struct tier_mark mark = round->mark;
 
-    if (mark.manifest.generation != hosted->tier_leader->stamp.generation) {
+    if (mark.manifest.generation != tier_partition_of(hosted)->leader->stamp.generation) {
         return err_set(reterr, PYR_ERR_CONDITION,
                        "the owner of the store changed during the upload");
     }
@@ -483,11 +489,11 @@ static enum pyr_err propose_mark(struct tier_round *round, struct pyr_error *ret
     mark.evicted_ms = MIN(mark.timestamp_max, replica_tier_mark(hosted->replica)->evicted_ms);
     hosted_wake(hosted); /* To retry if the write cache is full. */
     TRY(replica_tier_propose(hosted->replica, &mark, &proposal, reterr));
-    hosted->tier_leader->owes_manifest = false;
+    tier_partition_of(hosted)->leader->owes_manifest = false;
     if (round->object_count > 0) {
-        hosted->tier_leader->waiting_ms = 0;
+        tier_partition_of(hosted)->leader->waiting_ms = 0;
     }
-    hosted->tier_leader->published = (struct tier_published){
+    tier_partition_of(hosted)->leader->published = (struct tier_published){
         .phase = mark.phase,
         .settings_crc = round->settings_crc,
         .start = round->mark.start,
@@ -499,7 +505,7 @@ static enum pyr_err propose_mark(struct tier_round *round, struct pyr_error *ret
 static enum pyr_err round_start(struct tier_leader *leader, struct pyr_error *reterr)
 {
     struct broker_shard *broker = leader->hosted->broker;
-    struct tier_uploads *uploads = broker->tier_uploads;
+    struct tier_uploads *uploads = tier_shard_of(broker)->uploads;
 
     if (!list_is_linked(&leader->link)) {
         list_push_back(&uploads->queue, &leader->link);
@@ -569,7 +575,7 @@ bool tier_round_end(struct tier_leader *leader)
     }
     if (list_is_linked(&leader->link)) {
         list_remove(&leader->link);
-        wake_queue(broker->tier_uploads);
+        wake_queue(tier_shard_of(broker)->uploads);
     }
     return true;
 }

@@ -37,8 +37,8 @@ static void report_error(struct tier_leader *leader, const struct pyr_error *err
     struct broker_shard *broker = leader->hosted->broker;
 
     leader->error = *error;
-    if (broker->now_ns >= broker->tier_uploads->log_ns) {
-        broker->tier_uploads->log_ns = broker->now_ns + TIER_CHECK_NS;
+    if (broker->now_ns >= tier_shard_of(broker)->uploads->log_ns) {
+        tier_shard_of(broker)->uploads->log_ns = broker->now_ns + TIER_CHECK_NS;
         broker_log_warning(broker, "upload_delayed",
                            "tiering of log '%s' is delayed and will be retried: %s",
                            leader->hosted->name, error->message);
@@ -143,14 +143,30 @@ static bool is_space_low(const struct hosted_partition *hosted)
     return false;
 }
 
-void tier_check_disks(struct broker_shard *broker)
+/* Once a second, wake the leaders that have a replica on a disk that is low on space. */
+static enum task_result watch_disks(struct task *task)
 {
-    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
-        if (one->tier_leader && !one->is_closing && is_space_low(one)) {
+    for (struct hosted_partition *one = task->broker->all; one; one = one->all_next) {
+        const struct tier_partition *tier = tier_partition_of(one);
+        if (tier && tier->leader && !one->is_closing && is_space_low(one)) {
             hosted_wake(one);
         }
     }
+    return task_sleep(task, task->broker->now_ns + NS_PER_S);
 }
+
+static void stop_disk_watch(struct task *task)
+{
+    tier_shard_of(task->broker)->disk_watch = NULL;
+}
+
+static const struct task_kind disk_watch_task = {
+    .activity = "watching the disks of tiered partitions",
+    .scope = TASK_SCOPE_SHARD,
+    .bytes = sizeof(struct task),
+    .steps = {watch_disks},
+    .stop = stop_disk_watch,
+};
 
 static uint64_t backlog_ns(const struct tier_leader *leader)
 {
@@ -163,7 +179,7 @@ static uint64_t backlog_ns(const struct tier_leader *leader)
 static void age_backlog(struct tier_leader *leader, const struct tier_mark *mark, bool is_low)
 {
     struct hosted_partition *hosted = leader->hosted;
-    const struct tier_options *options = &hosted->broker->node->tier;
+    const struct remote_options *options = &hosted->broker->node->remote;
     const struct record_bounds bounds = partition_record_bounds(hosted->partition);
     uint64_t interval_ns = leader->published.phase == mark->phase ? options->interval_ns : 0;
 
@@ -190,7 +206,7 @@ static bool round_is_due(struct tier_leader *leader, const struct tier_mark *mar
 {
     struct hosted_partition *hosted = leader->hosted;
     const struct tier_published *published = &leader->published;
-    const struct tier_options *options = &hosted->broker->node->tier;
+    const struct remote_options *options = &hosted->broker->node->remote;
     int64_t limit = 0;
 
     if (!tier_phase_is_on(mark->phase)) { /* An empty manifest makes all objects garbage. */
@@ -250,11 +266,13 @@ static bool lead(struct tier_leader *leader)
     if (replica_tier_delete_local(hosted->replica, is_low) != PYR_OK) {
         hosted_wake_at(hosted, hosted->broker->now_ns + TIER_RETRY_NS);
     }
-    if (hosted->tier.phase != mark.phase) { /* A lower phase means that the settings are stale. */
+    if (tier_settings_of(hosted).phase !=
+        mark.phase) { /* A lower phase means that the settings are stale. */
         leader->oldest.end = 0;
         return tier_round_end(leader) &&
-               (hosted->tier.phase < mark.phase ||
-                replica_tier_start_phase(hosted->replica, hosted->tier.phase) == PYR_OK);
+               (tier_settings_of(hosted).phase < mark.phase ||
+                replica_tier_start_phase(hosted->replica, tier_settings_of(hosted).phase) ==
+                    PYR_OK);
     }
     age_backlog(leader, &mark, is_low);
     poll_retention(leader, &mark);
@@ -271,11 +289,16 @@ static struct tier_leader *leader_of(struct hosted_partition *hosted, uint32_t e
 {
     struct broker_shard *broker = hosted->broker;
 
-    if ((!broker->tier_uploads && !IO_RESIZE(broker->io, &broker->tier_uploads, 0, 1)) ||
-        (!hosted->tier_leader && !IO_RESIZE(broker->io, &hosted->tier_leader, 0, 1))) {
+    if (!tier_shard_of(broker)->disk_watch) {
+        tier_shard_of(broker)->disk_watch = task_start_on_shard(&disk_watch_task, broker);
+    }
+    if ((!tier_shard_of(broker)->uploads &&
+         !IO_RESIZE(broker->io, &tier_shard_of(broker)->uploads, 0, 1)) ||
+        (!tier_partition_of(hosted)->leader &&
+         !IO_RESIZE(broker->io, &tier_partition_of(hosted)->leader, 0, 1))) {
         return NULL;
     }
-    struct tier_leader *leader = hosted->tier_leader;
+    struct tier_leader *leader = tier_partition_of(hosted)->leader;
     if (leader && leader->stamp.epoch != epoch) {
         *leader = (struct tier_leader){.hosted = hosted, .stamp.epoch = epoch};
     }
@@ -285,7 +308,7 @@ static struct tier_leader *leader_of(struct hosted_partition *hosted, uint32_t e
 void tier_poll(struct hosted_partition *hosted)
 {
     const struct replica_status status = replica_status(hosted->replica);
-    struct tier_leader *leader = hosted->tier_leader;
+    struct tier_leader *leader = tier_partition_of(hosted)->leader;
     bool leads =
         status.role == CONSENSUS_LEADER && !hosted->is_closing && !hosted_is_unconfirmed(hosted);
     bool may_continue = leads && replica_tier_mark(hosted->replica) && leader &&
@@ -303,11 +326,11 @@ void tier_poll(struct hosted_partition *hosted)
 
 void tier_configure(struct hosted_partition *hosted, const struct tier_settings *settings)
 {
-    hosted->tier = *settings;
-    if (hosted->tier_leader) {
-        hosted->tier_leader->expiry_ns = 0;
+    tier_partition_of(hosted)->settings = *settings;
+    if (tier_partition_of(hosted)->leader) {
+        tier_partition_of(hosted)->leader->expiry_ns = 0;
         /* This shard's view of the metadata may lag a little. */
-        hosted->tier_leader->settings_ns = hosted->broker->now_ns + NS_PER_S;
+        tier_partition_of(hosted)->leader->settings_ns = hosted->broker->now_ns + NS_PER_S;
     }
     if (settings->phase > 0) {
         hosted_wake(hosted);
@@ -316,9 +339,10 @@ void tier_configure(struct hosted_partition *hosted, const struct tier_settings 
 
 bool tier_status(const struct hosted_partition *hosted, struct tier_status *ret_status)
 {
-    const struct tier_leader *leader = hosted->tier_leader;
+    const struct tier_partition *tier = tier_partition_of(hosted);
+    const struct tier_leader *leader = tier ? tier->leader : NULL;
     const struct tier_mark *mark = replica_tier_mark(hosted->replica);
-    if (!leader || !mark || !tier_phase_is_on(hosted->tier.phase) ||
+    if (!leader || !mark || !tier_phase_is_on(tier_settings_of(hosted).phase) ||
         !replica_leads(hosted->replica, NULL)) {
         return false;
     }
@@ -338,19 +362,19 @@ bool tier_status(const struct hosted_partition *hosted, struct tier_status *ret_
 
 void tier_forget(struct hosted_partition *hosted)
 {
-    if (hosted->tier_leader) {
-        bool has_ended = tier_round_end(hosted->tier_leader);
+    if (tier_partition_of(hosted)->leader) {
+        bool has_ended = tier_round_end(tier_partition_of(hosted)->leader);
         ASSERT(has_ended);
-        io_free(hosted->broker->io, hosted->tier_leader);
+        io_free(hosted->broker->io, tier_partition_of(hosted)->leader);
     }
     tier_collect_forget(hosted);
 }
 
 void tier_close(struct broker_shard *broker)
 {
-    struct object_store *store = broker->node->tier.store;
-    bool is_used =
-        broker->tier_uploads || broker->tier_cache || broker->tier_owner || broker->tier_collector;
+    struct object_store *store = broker->node->remote.store;
+    bool is_used = tier_shard_of(broker)->uploads || tier_shard_of(broker)->cache ||
+                   tier_shard_of(broker)->owner || tier_shard_of(broker)->collector;
 
     while (store && is_used && io_loop_pending(broker->loop) > 0) {
         store->cancel(store, broker->loop);
@@ -360,5 +384,5 @@ void tier_close(struct broker_shard *broker)
     tier_collect_close(broker);
     tier_cache_close(broker);
     tier_owner_close(broker);
-    io_free(broker->io, broker->tier_uploads);
+    io_free(broker->io, tier_shard_of(broker)->uploads);
 }

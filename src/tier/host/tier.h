@@ -16,29 +16,7 @@
  */
 #pragma once
 
-#include "base/bytes.h"
-#include "record/tier_mark.h"
-
-struct broker_shard;
-struct hosted_partition;
-struct object_store;
-
-/* The settings of a node. */
-struct tier_options {
-    struct object_store *store;    /* NULL if none is configured. */
-    uint64_t shard_memory_bytes;   /* Half is for the read cache, and half for uploads. */
-    uint64_t object_bytes;         /* Upload when this much is waiting. */
-    uint64_t interval_ns;          /* Upload when a record has waited this long. */
-    uint32_t fanout;               /* Entries per index page; 0 selects TIER_FANOUT. */
-    struct bytes endpoint, region; /* As configured, for `pyralog cluster add`. */
-};
-
-/* The settings of a topic. */
-struct tier_settings {
-    uint32_t phase;             /* See struct tier_mark. */
-    bool is_paused;             /* remote.log.copy.disable */
-    uint32_t source_generation; /* 0 unless the topic was attached from another cluster's store. */
-};
+#include "tier/host/state.h"
 
 struct tier_status {
     int64_t start;
@@ -52,9 +30,6 @@ struct tier_status {
 
 /** Apply @settings. Call this whenever any setting of the topic may have changed. */
 void tier_configure(struct hosted_partition *hosted, const struct tier_settings *settings);
-
-/** Wake the tiered partitions of @broker if a node is low on disk space. Call once a second. */
-void tier_check_disks(struct broker_shard *broker);
 
 /** If @hosted leads a tiered partition, advance its uploads, retention and garbage collection. */
 void tier_poll(struct hosted_partition *hosted);

@@ -13,6 +13,7 @@
 
 #include "base/mutant.h"
 #include "node/service/settings.h"
+#include "record/tier_mark.h"
 #include "txn/host/coordinator.h"
 
 enum marker_state {

@@ -10,7 +10,6 @@
 #include "node/service/produce.h"
 #include "partition/replica/transactions.h"
 #include "partition/state/state.h"
-#include "tier/host/attach.h"
 #include "txn/host/coordinator.h"
 #include "wire/txn.h"
 
@@ -90,7 +89,7 @@ static void complete(struct hosted_partition *hosted, struct op *op, enum status
 static bool may_append_marker(const struct hosted_partition *hosted)
 {
     const struct produce_op *next = (const struct produce_op *)hosted->awaiting_space.first;
-    return (!next || !next->is_applying) && tier_check_attached(hosted, NULL) == PYR_OK;
+    return (!next || !next->is_applying) && hosted_check_attached(hosted, NULL) == PYR_OK;
 }
 
 /* -- Stale transactions, which ended while the topic was deleted -- */

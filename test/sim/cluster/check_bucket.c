@@ -7,6 +7,7 @@
 #include "node/internal.h"
 #include "partition/replica/internal.h"
 #include "sim/cluster/internal.h"
+#include "tier/host/state.h"
 #include "tier/index.h"
 
 enum { DEPTH_MAX = 32 };
@@ -157,7 +158,7 @@ static enum pyr_err check_starts(struct bucket_checker *checker, const struct br
 {
     for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {
         const struct tier_mark *mark =
-            one->tier.phase > 0 ? &log_of(checker, &one->id)->mark : NULL;
+            tier_settings_of(one).phase > 0 ? &log_of(checker, &one->id)->mark : NULL;
         int64_t start = one->partition->record_start.value;
         if (mark && tier_phase_is_on(mark->phase) && start > tier_mark_next(mark)) {
             return err_set(&checker->error, PYR_ERR_CORRUPT,

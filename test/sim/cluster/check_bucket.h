@@ -5,6 +5,7 @@
 #pragma once
 
 #include "base/log_id.h"
+#include "record/tier_mark.h"
 #include "sim/cluster/cluster.h"
 #include "sim/io/object_store.h"
 

@@ -220,7 +220,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
         .seeds = cluster->seats,
         .seed_count = cluster->seed_count,
         .can_grow = cluster->options.can_grow,
-        .tier = cluster->options.tier,
+        .remote = cluster->options.tier,
         .metadata_segment_bytes = cluster->options.metadata_segment_bytes,
         .requests_max = cluster->options.requests_max};
     int64_t *settings = node->node.config.numbers;

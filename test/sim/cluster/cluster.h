@@ -56,8 +56,8 @@ struct cluster_sim_options {
     /* Like real nodes, two nodes are connected only while each has the other in its configuration
      * or has learned that it was added. */
     bool refuses_unknown_nodes;
-    bool can_grow;            /* See struct broker_node. */
-    struct tier_options tier; /* Likewise; see sim/io/object_store.h. */
+    bool can_grow;              /* See struct broker_node. */
+    struct remote_options tier; /* Likewise; see sim/io/object_store.h. */
 
     /** Receives the response to a cluster_sim_post() request, valid only during the call. Must not
      * run the simulation. */

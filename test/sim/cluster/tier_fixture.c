@@ -23,7 +23,7 @@ static uint64_t or_default(uint64_t value, uint64_t standard)
 struct tiered *tiered_start(struct cluster_sim_options options)
 {
     struct tiered *fixture = calloc(1, sizeof *fixture);
-    struct tier_options *tier = &options.tier;
+    struct remote_options *tier = &options.tier;
     ASSERT(fixture);
 
     fixture->owns_store = !tier->store;

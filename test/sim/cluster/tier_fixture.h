@@ -10,6 +10,7 @@
 #include "node/hosted_partition.h"
 #include "sim/cluster/check_bucket.h"
 #include "sim/cluster/client.h"
+#include "tier/host/tier.h"
 
 #define TIERED_TOPIC "topic_left"
 

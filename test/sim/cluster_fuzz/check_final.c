@@ -20,6 +20,7 @@
 #include "partition/replica/internal.h"
 #include "partition/replica/transactions.h"
 #include "sim/cluster_fuzz/fuzz_internal.h"
+#include "tier/host/tier.h"
 
 enum { READ_BYTES = 1024 * 1024, LOG_BYTES_MAX = 64 * 1024 * 1024 };
 
@@ -115,7 +116,7 @@ static const char *replica_pending(const struct hosted_partition *hosted,
         return "a replica's last stable offset is stuck";
     }
     struct tier_status tier;
-    if (tier_status(hosted, &tier) && !hosted->tier.is_paused &&
+    if (tier_status(hosted, &tier) && !tier_settings_of(hosted).is_paused &&
         tier.uploaded_end < partition_record_bounds(log).committed.value) {
         return "a tiered partition has records that are not uploaded";
     }

@@ -496,7 +496,7 @@ void checker_verify_queues(struct fuzz *fuzz);
 /* -- workload_tier.c -- */
 
 /** Create the object store if the run has one, and return the nodes' settings for it. */
-struct tier_options tier_workload_init(struct fuzz *fuzz);
+struct remote_options tier_workload_init(struct fuzz *fuzz);
 void tier_workload_deinit(struct fuzz *fuzz);
 void tier_workload_step(struct fuzz *fuzz);
 void tier_workload_on_response(struct fuzz *fuzz, const struct wire_message *message);

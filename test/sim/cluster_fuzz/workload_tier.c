@@ -51,10 +51,10 @@ struct fuzz_tier {
     int64_t gone; /* A response has implied that the records below this offset are deleted. */
 };
 
-struct tier_options tier_workload_init(struct fuzz *fuzz)
+struct remote_options tier_workload_init(struct fuzz *fuzz)
 {
     if (!fuzz->options->is_tiered) {
-        return (struct tier_options){0};
+        return (struct remote_options){0};
     }
     struct fuzz_tier *tier = fuzz->tier = calloc(1, sizeof *tier);
     ASSERT(tier);
@@ -62,7 +62,7 @@ struct tier_options tier_workload_init(struct fuzz *fuzz)
     tier->checker.store = sim_store_create(fuzz->options->seed);
     tier->loss = (enum tier_loss)prng_below(&tier->prng, LOSS_END);
 
-    struct tier_options options = {.store = &tier->checker.store->base};
+    struct remote_options options = {.store = &tier->checker.store->base};
     options.object_bytes = (4 + prng_below(&tier->prng, 12)) * KIB;
     options.shard_memory_bytes = (uint64_t)(32 * KIB) << prng_below(&tier->prng, 6);
     options.interval_ns = (100 + prng_below(&tier->prng, 3000)) * NS_PER_MS;

@@ -10,7 +10,6 @@
 #include "node/service/admin_ops.h"
 #include "share/host/leader.h"
 #include "sim/scenarios/node/access_fixture.h"
-#include "tier/host/read.h"
 
 #define DEAD_LETTERS "failed"
 

@@ -2,7 +2,7 @@
 /*
  * Tests fetches and offset lookups in the object store. test_isolation.c tests transactions there.
  *
- * Covers tier/host/read.c and tier/host/cache.c.
+ * Covers tier/host/read.c, tier/host/cache.c and node/service/remote_log.c.
  */
 
 #include "base/endian.h"
@@ -11,7 +11,7 @@
 #include "partition/replica/internal.h"
 #include "sim/cluster/kafka_client.h"
 #include "sim/cluster/tier_fixture.h"
-#include "tier/host/read.h"
+#include "tier/host/cache.h"
 
 enum { RECORDS = 240, EPOCHS = 8 };
 

@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The state that the node keeps for tiered storage.
+ */
+#pragma once
+
+#include "node/internal.h"
+
+extern const struct feature tier_feature;
+
+/* The settings of a topic. */
+struct tier_settings {
+    uint32_t phase;             /* See struct tier_mark. */
+    bool is_paused;             /* remote.log.copy.disable */
+    uint32_t source_generation; /* 0 unless the topic was attached from another cluster's store. */
+};
+
+/* A partition has this state if its topic was ever tiered, or if a lookup has had to wait. */
+struct tier_partition {
+    struct tier_settings settings;
+    struct op_queue lookups;      /* Offset lookups that wait for the store, or for the mark. */
+    struct tier_leader *leader;   /* NULL until the replica leads a tiered partition. */
+    struct tier_garbage *garbage; /* See collect.h. */
+};
+
+/* Each part is allocated when it is first needed. */
+struct tier_shard {
+    struct tier_uploads *uploads;
+    struct tier_cache *cache;
+    struct tier_owner *owner;
+    struct tier_collector *collector;
+    struct task *disk_watch;
+    uint64_t read_log_ns[32]; /* When a failed remote read may be logged again, by its hash. */
+};
+
+/** Return the state of @hosted, or NULL if it has none. */
+static inline struct tier_partition *tier_partition_of(const struct hosted_partition *hosted)
+{
+    return feature_state(hosted, &tier_feature);
+}
+
+/** Return the state of @broker. */
+static inline struct tier_shard *tier_shard_of(const struct broker_shard *broker)
+{
+    return feature_shard_state(broker, &tier_feature);
+}
+
+/** Return the settings of the topic of @hosted, which are zero if it was never tiered. */
+static inline struct tier_settings tier_settings_of(const struct hosted_partition *hosted)
+{
+    const struct tier_partition *tier = tier_partition_of(hosted);
+
+    return tier ? tier->settings : (struct tier_settings){0};
+}
