@@ -175,6 +175,37 @@ static void free_task(struct task *task)
     io_free(broker->io, task);
 }
 
+static void run_close_job(struct io_job *job)
+{
+    struct task *task = job->ctx;
+
+    task->kind->close(task);
+}
+
+static void on_close_job_done(struct io_job *job)
+{
+    struct task *task = job->ctx;
+    struct hosted_partition *closing = task->closing;
+
+    free_task(task);
+    if (closing) {
+        closing->pending_reads--;
+    }
+}
+
+/* Free @task, which has ended and has no requests in flight, now or after its `close`. */
+static void dispose_task(struct task *task)
+{
+    if (!task->kind->close) {
+        free_task(task);
+        return;
+    }
+    task->job.run = run_close_job;
+    task->job.done = on_close_job_done;
+    task->job.ctx = task;
+    io_job_start(task->broker->loop, &task->job);
+}
+
 /* -- Requests -- */
 
 static void begin_request(struct task *task)
@@ -194,7 +225,7 @@ static void end_request(struct task *task)
     if (task->state != TASK_ENDED) {
         make_ready(task);
     } else if (task->request_count == 0) {
-        free_task(task);
+        dispose_task(task);
     }
 }
 
@@ -473,9 +504,13 @@ void task_cancel(struct task *task)
         task->kind->stop(task);
     }
     forget_failures(task);
+    if (task->kind->close && task->hosted) {
+        task->closing = task->hosted;
+        task->closing->pending_reads++;
+    }
     task->hosted = NULL;
     if (task->request_count == 0) {
-        free_task(task);
+        dispose_task(task);
     }
 }
 

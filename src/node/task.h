@@ -6,7 +6,7 @@
  * another leader or a job on the pool, and the next step runs when they have all completed. A step
  * that needs something else returns TASK_WAIT, and runs again when the task is woken.
  *
- *     start -> step 0 -> step 1 -> ... -> last step -> stop -> clear -> freed
+ *     start -> step 0 -> step 1 -> ... -> last step -> stop -> close -> clear -> freed
  *                ^         |
  *                +- clear -+  TASK_REPEAT, or TASK_FAILED and a delay
  *
@@ -23,7 +23,7 @@
  *   TSK-3  the memory of a task, and the results of its requests, stay valid while any of its
  *          requests is in flight
  *
- * Threads: the shard's thread, except for the function that task_job runs.
+ * Threads: the shard's thread, except for `close` and the function that task_job runs.
  */
 #pragma once
 
@@ -61,6 +61,9 @@ struct task_kind {
     /** Detach the ending task from its owner, and complete the operations that it holds. A job may
      * still be running. Optional. */
     void (*stop)(struct task *task);
+    /** Release what may block, such as an open file. Runs on the job pool, once, after `stop` and
+     * the last request. The replica stays open until it returns. Optional. */
+    void (*close)(struct task *task);
     /** Free what one attempt has allocated. Runs after each attempt and at the end, when no request
      * is in flight. Only the task's own memory and the shard are sure to be valid. Optional. */
     void (*clear)(struct task *task);
@@ -124,6 +127,7 @@ struct task {
     struct io_job job;
     void (*job_run)(struct task *task); /* NULL unless the job is in flight. */
     struct hosted_partition *pinned;    /* The replica that the job keeps open, or NULL. */
+    struct hosted_partition *closing;   /* The replica that stays open for `close`, or NULL. */
     /* NULL unless a segment read is in flight. */
     void (*read_consume)(struct task *task, const struct log_read *read);
 };
