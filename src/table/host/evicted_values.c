@@ -3,8 +3,8 @@
  * Fills in the values that a read of a served table found to be on disk (kv/values.h).
  *
  * The result has already been built, with a hole for each such value, so it remains a snapshot
- * however long the disk takes. The values are read in log order, one batch at a time. A batch that
- * is in neither the write cache nor the page cache is read on the job pool.
+ * however long the disk takes. A task reads the values in log order, one batch in each attempt. It
+ * has a job decompress a large batch.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -46,158 +46,183 @@ struct bytes table_value_defer(struct table_read_op *read, const struct kv_entry
     return (struct bytes){item.value.data, bytes};
 }
 
-/* Offer the next @count values of @loads, which kv_values_extract has copied, to the cache. */
-static void admit_values(struct table_host *table, struct table_loads *loads, size_t count)
-{
-    enum pyr_err err = loads->error.code;
+/* The task that fills the holes in the result of a read, and completes the read. */
+struct value_loader {
+    struct task task;
+    struct table_read_op *read; /* NULL once it is complete. */
+    bool has_stopped;
+    uint32_t retry_count;
+    struct pyr_error error;
 
-    if (err == PYR_ERR_NOT_FOUND) {
-        (void)err_recode(&loads->error, PYR_ERR_BUSY);
-        err_wrap(&loads->error, "a key was overwritten and compacted during the read; retry");
-    }
-    for (; err == PYR_OK && count > 0; count--, loads->count--, loads->items++) {
-        struct bytes value = {loads->items->value.data, loads->items->value.count};
-        if (table && table->engine.table) {
-            kv_values_admit(table->engine.table, loads->items->key, loads->items->version, value);
-            table->unsaved_bytes += value.count / READS_PER_SNAPSHOT;
-        }
-    }
-}
-
-static void load_next(struct hosted_partition *hosted, struct table_read_op *read);
-
-/* A job that copies values out of a large compressed batch. */
-struct extraction {
-    struct io_job job;
-    struct hosted_partition *hosted;
-    struct table_read_op *read;
-    int64_t internal_count;
-    size_t value_count;
-    struct bytes batch;
+    /* The current batch. */
+    int64_t internal_count; /* The internal entries of the log before it. */
+    size_t value_count;     /* How many values it has yielded. */
+    struct bytes_mut copy;  /* The batch itself if a job must decompress it, or else empty. */
 };
 
-static void extraction_run(struct io_job *job)
+/* Copy as many of the next values as possible out of @batches. */
+static void extract_values(struct value_loader *loader, struct bytes batches)
 {
-    struct extraction *work = job->ctx;
-    struct table_loads *loads = work->read->loads;
+    const struct table_loads *loads = loader->read->loads;
 
-    (void)!kv_values_extract(work->hosted->broker->io, work->batch, work->internal_count,
-                             loads->items, &work->value_count, &loads->error);
+    loader->value_count = loads->count;
+    (void)!kv_values_extract(loader->task.broker->io, batches, loader->internal_count, loads->items,
+                             &loader->value_count, &loader->error);
 }
 
-static void extraction_done(struct io_job *job)
+/* Extract values from @batches now, or keep a copy for a job if that would take too long. */
+static void take_batches(struct value_loader *loader, struct bytes batches, int64_t internal_count)
 {
-    const struct extraction work = *(struct extraction *)job->ctx;
+    struct broker_shard *broker = loader->task.broker;
+    ASSERT(!loader->copy.data);
 
-    io_free(work.hosted->broker->io, job->ctx);
-    work.hosted->pending_reads--;
-    work.hosted->broker->extraction_bytes -= work.batch.count;
-    hosted_wake(work.hosted);
-    work.read->loads->is_reading = false;
-    admit_values(work.hosted->table, work.read->loads, work.value_count);
-    load_next(work.hosted, work.read);
-}
-
-/* Copy the next values of @read out of @batches, or start doing so. */
-static void extract_values(struct hosted_partition *hosted,
-                           struct table_read_op *read,
-                           struct bytes batches,
-                           int64_t internal_count)
-{
-    struct io *io = hosted->broker->io;
-    struct table_loads *loads = read->loads;
-    struct extraction *work = NULL;
-    size_t count = loads->count;
-
+    loader->internal_count = internal_count;
     if (kv_replay_is_slow(batches)) {
-        if (hosted->broker->extraction_bytes >= EXTRACTION_BYTES_MAX) {
-            (void)err_set(&loads->error, PYR_ERR_BUSY,
+        if (broker->extraction_bytes >= EXTRACTION_BYTES_MAX) {
+            (void)err_set(&loader->error, PYR_ERR_BUSY,
                           "too many reads are waiting for large compressed batches; retry");
             return;
         }
-        work = io_alloc_raw(io, sizeof *work + batches.count, _Alignof(struct extraction));
+        loader->copy.data = io_alloc_raw(broker->io, batches.count, 1);
     }
-    if (!work) {
-        (void)!kv_values_extract(io, batches, internal_count, loads->items, &count, &loads->error);
-        admit_values(hosted->table, loads, count);
+    if (!loader->copy.data) {
+        extract_values(loader, batches);
         return;
     }
-    *work = (struct extraction){
-        .job = {.run = extraction_run, .done = extraction_done, .ctx = work},
-        .hosted = hosted,
-        .read = read,
-        .internal_count = internal_count,
-        .value_count = count,
-        .batch = {memcpy(work + 1, batches.data, batches.count), batches.count}};
-    loads->is_reading = true;
-    hosted->pending_reads++;
-    hosted->broker->extraction_bytes += batches.count;
-    io_job_start(hosted->broker->loop, &work->job);
+    memcpy(loader->copy.data, batches.data, batches.count);
+    loader->copy.count = batches.count;
+    broker->extraction_bytes += batches.count;
 }
 
-static void on_value_read(struct hosted_partition *hosted, struct log_read *log)
+static void on_value_read(struct task *task, const struct log_read *log)
 {
-    struct table_read_op *read = log->ctx;
-    struct table_loads *loads = read->loads;
+    struct value_loader *loader = (struct value_loader *)task;
 
-    loads->is_reading = false;
     if (log->err == PYR_OK) {
-        extract_values(hosted, read, log->reader.run.data, log->reader.run.internal_count);
-    } else if (log->err != PYR_ERR_BUSY || ++loads->retries > RETRIES_MAX) {
-        loads->error = log->error;
-    }
-    if (loads->is_suspended && !loads->is_reading) {
-        load_next(hosted, read);
+        take_batches(loader, log->reader.run.data, log->reader.run.internal_count);
+    } else if (log->err != PYR_ERR_BUSY || ++loader->retry_count > RETRIES_MAX) {
+        loader->error = log->error;
     }
 }
 
-/* Read the batch that holds the next value of @read, or start doing so. */
-static void read_batch(struct hosted_partition *hosted, struct table_read_op *read)
+/* Read the batch that holds the next value. */
+static enum task_result read_value_batch(struct task *task)
 {
-    struct table_loads *loads = read->loads;
-    int64_t version = loads->items->version;
-    int64_t raw = partition_raw_floor(hosted->partition, (struct record_offset){version});
+    struct value_loader *loader = (struct value_loader *)task;
+    struct partition *partition = task->hosted->partition;
+    ASSERT(loader->read->loads->count > 0 && loader->error.code == PYR_OK);
+
+    int64_t version = loader->read->loads->items->version;
+    int64_t raw = partition_raw_floor(partition, (struct record_offset){version});
     struct cache_cursor cursor = {0};
     struct partition_view view;
 
-    if (partition_view_acquire(hosted->partition, raw, &cursor, &view, &loads->error) != PYR_OK) {
-        return;
+    loader->value_count = 0;
+    if (partition_view_acquire(partition, raw, &cursor, &view, &loader->error) != PYR_OK) {
+        return TASK_NEXT;
     }
     if (view.kind != PARTITION_VIEW_SEGMENT) {
-        extract_values(hosted, read, view.data, raw - version);
-        partition_view_release(hosted->partition, &view);
-        return;
+        take_batches(loader, view.data, raw - version);
+        partition_view_release(partition, &view);
+        return TASK_NEXT;
     }
-    const struct log_read wanted = {.ctx = read,
-                                    .view = view.segment,
+    const struct log_read wanted = {.view = view.segment,
                                     .want = {.offset = version,
                                              .is_record_offset = true,
                                              .offset_end = view.offset_end,
                                              .bytes_max = READ_BYTES}};
-    loads->is_reading = true; /* Set first: the read may complete inline. */
-    if (hosted_read(hosted, &wanted, on_value_read, &loads->error) != PYR_OK) {
-        loads->is_reading = false;
+    if (task_read(task, &wanted, on_value_read) == TASK_FAILED) { /* The client retries. */
+        (void)err_set(&loader->error, PYR_ERR_NO_MEMORY, "%s", task->failure);
     }
+    return TASK_NEXT;
 }
 
-static void load_next(struct hosted_partition *hosted, struct table_read_op *read)
+static void run_extraction(struct task *task)
 {
-    struct table_loads *loads = read->loads;
+    struct value_loader *loader = (struct value_loader *)task;
 
-    loads->is_suspended = false;
-    if (hosted->is_closing) {
-        (void)err_set(&loads->error, PYR_ERR_NOT_LEADER, "the replica is closed");
+    extract_values(loader, (struct bytes){loader->copy.data, loader->copy.count});
+}
+
+static enum task_result extract_from_copy(struct task *task)
+{
+    const struct value_loader *loader = (struct value_loader *)task;
+
+    return loader->copy.data ? task_job(task, run_extraction) : TASK_NEXT;
+}
+
+/* Remove the first @count of @loads, and offer their values to the cache of @table, if any. */
+static void admit_values(struct table_host *table, struct table_loads *loads, size_t count)
+{
+    ASSERT(count <= loads->count);
+
+    for (size_t index = 0; table && table->engine.table && index < count; index++) {
+        const struct kv_value_read *item = &loads->items[index];
+        const struct bytes value = {item->value.data, item->value.count};
+        kv_values_admit(table->engine.table, item->key, item->version, value);
+        table->unsaved_bytes += value.count / READS_PER_SNAPSHOT;
     }
-    while (!loads->is_reading && loads->count > 0 && loads->error.code == PYR_OK) {
-        read_batch(hosted, read);
+    loads->items += count;
+    loads->count -= (uint32_t)count;
+}
+
+static enum task_result finish_value_batch(struct task *task)
+{
+    struct value_loader *loader = (struct value_loader *)task;
+    struct table_read_op *read = loader->read;
+
+    if (loader->error.code == PYR_ERR_NOT_FOUND) {
+        (void)err_recode(&loader->error, PYR_ERR_BUSY);
+        err_wrap(&loader->error, "a key was overwritten and compacted during the read; retry");
     }
-    loads->is_suspended = loads->is_reading;
-    if (!loads->is_suspended && loads->error.code != PYR_OK) {
-        op_fail(hosted->broker, &read->op, &loads->error, hosted_leader(hosted));
-    } else if (!loads->is_suspended) {
-        op_complete(hosted->broker, &read->op, STATUS_OK);
+    if (loader->error.code != PYR_OK) {
+        loader->read = NULL;
+        op_fail(task->broker, &read->op, &loader->error, hosted_leader(task->hosted));
+        return TASK_DONE;
+    }
+    admit_values(task->hosted->table, read->loads, loader->value_count);
+    hosted_wake(task->hosted); /* The table has grown, and may be due for a snapshot. */
+    if (read->loads->count > 0) {
+        return TASK_REPEAT;
+    }
+    loader->read = NULL;
+    op_complete(task->broker, &read->op, STATUS_OK);
+    return TASK_DONE;
+}
+
+/* A job may still be writing into the result of the read, so only `clear` can fail the read. */
+static void stop_value_loader(struct task *task)
+{
+    struct value_loader *loader = (struct value_loader *)task;
+
+    loader->has_stopped = true;
+    if (loader->read) {
+        loader->read->op.leader = hosted_leader(task->hosted);
     }
 }
+
+static void clear_value_loader(struct task *task)
+{
+    struct value_loader *loader = (struct value_loader *)task;
+    struct broker_shard *broker = task->broker;
+    ASSERT(broker->extraction_bytes >= loader->copy.count);
+
+    broker->extraction_bytes -= loader->copy.count;
+    io_free(broker->io, loader->copy.data);
+    loader->copy = (struct bytes_mut){0};
+    if (loader->has_stopped && loader->read) {
+        op_fail_as(broker, &loader->read->op, STATUS_NOT_LEADER, "the replica is closed");
+    }
+}
+
+static const struct task_kind value_loader_task = {
+    .activity = "reading evicted values",
+    .scope = TASK_SCOPE_REPLICA,
+    .bytes = sizeof(struct value_loader),
+    .steps = {read_value_batch, extract_from_copy, finish_value_batch},
+    .stop = stop_value_loader,
+    .clear = clear_value_loader,
+};
 
 static int compare_versions(const void *left, const void *right)
 {
@@ -209,6 +234,12 @@ static int compare_versions(const void *left, const void *right)
 
 void table_values_load(struct hosted_partition *hosted, struct table_read_op *read)
 {
+    struct value_loader *loader = task_start(&value_loader_task, hosted);
+
+    if (!loader) {
+        op_complete(hosted->broker, &read->op, STATUS_NO_MEMORY);
+        return;
+    }
     qsort(read->loads->items, read->loads->count, sizeof *read->loads->items, compare_versions);
-    load_next(hosted, read);
+    loader->read = read;
 }

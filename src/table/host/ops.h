@@ -16,10 +16,6 @@
 struct table_loads {
     struct kv_value_read *items;
     uint32_t count;
-    uint32_t retries;
-    bool is_reading;   /* A segment read is in progress. */
-    bool is_suspended; /* The completion of that read continues the operation. */
-    struct pyr_error error;
 };
 
 /* OP_TABLE_READ, OP_TABLE_SCAN and OP_TABLE_STAT. */

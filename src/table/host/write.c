@@ -375,31 +375,77 @@ static void complete_with_sum(struct hosted_partition *hosted,
                "read the counter instead");
 }
 
-static void on_sum_read(struct hosted_partition *hosted, struct log_read *read)
-{
-    struct table_write_op *write = read->ctx;
+/* The task that reads the batch of a repeated increment, and completes the write. */
+struct sum_reader {
+    struct task task;
+    struct table_write_op *write; /* NULL once it is complete. */
+};
 
-    if (read->err == PYR_OK) {
-        complete_with_sum(hosted, write, read->reader.run.data);
-    } else {
-        op_fail_as(hosted->broker, &write->produce.op, STATUS_BUSY, read->error.message);
-    }
+static void fail_sum(struct sum_reader *reader, const char *message)
+{
+    op_fail_as(reader->task.broker, &reader->write->produce.op, STATUS_BUSY, message);
+    reader->write = NULL;
 }
 
-static void find_sum(struct hosted_partition *hosted, struct table_write_op *write)
+static void on_sum_read(struct task *task, const struct log_read *read)
 {
-    int64_t end = write->produce.response.proposal.offset_end;
+    struct sum_reader *reader = (struct sum_reader *)task;
+
+    if (read->err != PYR_OK) {
+        fail_sum(reader, read->error.message);
+        return;
+    }
+    complete_with_sum(task->hosted, reader->write, read->reader.run.data);
+    reader->write = NULL;
+}
+
+static enum task_result read_sum(struct task *task)
+{
+    struct sum_reader *reader = (struct sum_reader *)task;
+    struct hosted_partition *hosted = task->hosted;
+    int64_t end = reader->write->produce.response.proposal.offset_end;
     struct bytes cached = partition_cached_batches(hosted->partition, end - 1);
-    struct log_read read = {.ctx = write,
-                            .want = {.offset = end - 1, .offset_end = end, .bytes_max = 1}};
+    struct log_read read = {.want = {.offset = end - 1, .offset_end = end, .bytes_max = 1}};
     struct pyr_error error;
 
     if (cached.count > 0 || end <= replica_status(hosted->replica).start) {
-        complete_with_sum(hosted, write, cached);
+        complete_with_sum(hosted, reader->write, cached);
+        reader->write = NULL;
     } else if (segment_log_view(hosted->partition->segments, end - 1, &read.view, &error) !=
-                   PYR_OK ||
-               hosted_read(hosted, &read, on_sum_read, &error) != PYR_OK) {
-        op_fail_as(hosted->broker, &write->produce.op, STATUS_BUSY, error.message);
+               PYR_OK) {
+        fail_sum(reader, error.message);
+    } else if (task_read(task, &read, on_sum_read) == TASK_FAILED) {
+        fail_sum(reader, task->failure);
+    }
+    return TASK_NEXT;
+}
+
+static void stop_sum_reader(struct task *task)
+{
+    struct sum_reader *reader = (struct sum_reader *)task;
+
+    if (reader->write) {
+        fail_sum(reader, "the replica was closed before the sum of the increment was read; retry");
+    }
+}
+
+static const struct task_kind sum_reader_task = {
+    .activity = "reading the sum of an increment",
+    .scope = TASK_SCOPE_REPLICA,
+    .bytes = sizeof(struct sum_reader),
+    .steps = {read_sum},
+    .stop = stop_sum_reader,
+};
+
+static void find_sum(struct hosted_partition *hosted, struct table_write_op *write)
+{
+    struct sum_reader *reader = task_start(&sum_reader_task, hosted);
+
+    if (reader) {
+        reader->write = write;
+    } else {
+        op_fail_as(hosted->broker, &write->produce.op, STATUS_BUSY,
+                   "out of memory reading the sum of an increment; retry");
     }
 }
 
