@@ -225,7 +225,7 @@ static enum pyr_err read_check_ready(struct table_host *table,
     const struct replica_status status = replica_status(hosted->replica);
     read->committed = read->check.is_allowed ? read->committed : status.committed;
     read->check.is_allowed = true;
-    if (table->published.raw < read->committed || table->is_outdated || !table->engine.table) {
+    if (table->published.raw < read->committed || table->state != TABLE_RUNNING) {
         return err_set(reterr, PYR_ERR_BUSY, "table '%s' is still applying its log", hosted->name);
     }
     if ((table->published.raw < status.cleaned->end ||

@@ -5,7 +5,7 @@
  *
  * A snapshot is saved once the log has grown by the size of the previous one. The shard copies one
  * block of entries at a time, and a job writes it, so no other thread ever reads a table in use. To
- * load a snapshot, a job takes the empty engine away from the table and fills it.
+ * load a snapshot, a task takes the empty engine away from the table, and has a job fill it.
  *
  * A snapshot relies on the log up to the position at which its last block was copied. It is used
  * once that position is committed, and only if the log has the same leader epoch there. If
@@ -25,22 +25,28 @@ enum {
     SPACE_FACTOR = 2, /* A save needs this many times the table's memory in free disk space. */
 };
 
-/* A save or a load in progress. */
+/* What the tasks that save and load a snapshot have in common. */
 struct table_snapshot {
-    struct io_job job;
-    struct hosted_partition *hosted;
-    struct table_host *table; /* NULL once canceled. */
-    struct io *io;
-    char dir[PATH_BYTES_MAX];
+    struct task task;
+    struct table_host *table; /* Not for jobs, and not valid after `stop`. */
     char path[PATH_BYTES_MAX];
     struct kv_snapshot_position position;
-    struct kv_snapshot_writer writer;
-    struct kv_engine engine;    /* The engine that is being loaded. */
-    struct table_memory memory; /* The memory that `engine` uses. */
-    uint64_t bytes;             /* The size of the file, or an estimate until it is known. */
-    bool is_running;
-    bool is_last; /* The job writes the last block, or gives up. */
+    uint64_t bytes; /* The size of the file, or an estimate until it is known. */
     struct pyr_error error;
+};
+
+/* Each attempt of this task copies and writes one block. */
+struct snapshot_save {
+    struct table_snapshot snapshot;
+    char dir[PATH_BYTES_MAX];
+    struct kv_snapshot_writer writer; /* Zeroed once the save has finished or failed. */
+    bool is_last;                     /* No entries follow the current block. */
+};
+
+struct snapshot_load {
+    struct table_snapshot snapshot;
+    struct kv_engine engine;    /* Zeroed once the table has adopted it. */
+    struct table_memory memory; /* The memory that `engine` uses. */
 };
 
 static int32_t epoch_before(const struct table_host *table, int64_t offset)
@@ -48,237 +54,286 @@ static int32_t epoch_before(const struct table_host *table, int64_t offset)
     return epochs_before(replica_status(table->hosted->replica).epochs, offset);
 }
 
-static struct table_snapshot *snapshot_create(struct table_host *table)
+/* Start a task of @kind as the snapshot of @table. Return NULL if out of memory. */
+static void *start_snapshot(const struct task_kind *kind, struct table_host *table)
 {
-    struct io *io = table->hosted->broker->io;
-    struct table_snapshot *snapshot =
-        io_alloc(io, sizeof *snapshot, _Alignof(struct table_snapshot));
+    struct table_snapshot *snapshot = task_start(kind, table->hosted);
+    char dir[PATH_BYTES_MAX];
+    ASSERT(!table->snapshot && table->state == TABLE_RUNNING);
 
     if (snapshot) {
-        snapshot->hosted = table->hosted;
+        snapshot->task.job.is_bulk = true;
         snapshot->table = table;
-        snapshot->io = io;
-        snapshot->memory = (struct table_memory){.pool = table->memory.pool,
-                                                 .topic_bytes_max = table->memory.topic_bytes_max};
-        dir_path(table->hosted->broker->node->dir, table->hosted->name, snapshot->dir);
-        segment_path_join(snapshot->path, snapshot->dir, SEGMENT_TABLE_FILE_NAME);
+        dir_path(table->hosted->broker->node->dir, table->hosted->name, dir);
+        segment_path_join(snapshot->path, dir, SEGMENT_TABLE_FILE_NAME);
     }
     table->snapshot = snapshot;
     return snapshot;
 }
 
-static void snapshot_free(struct table_snapshot *snapshot)
+static void stop_snapshot(struct task *task)
 {
-    if (snapshot->table) {
-        snapshot->table->snapshot = NULL;
+    struct table_snapshot *snapshot = (struct table_snapshot *)task;
+    struct table_host *table = snapshot->table;
+    ASSERT(table->snapshot == snapshot);
+
+    table->snapshot = NULL;
+    if (table->state == TABLE_LOADING) { /* The table has not adopted the engine. */
+        table->state = TABLE_OUTDATED;
     }
-    kv_engine_deinit(&snapshot->engine);
-    table_memory_update(&snapshot->memory, NULL);
-    io_free(snapshot->io, snapshot);
-}
-
-static void snapshot_start_job(struct table_snapshot *snapshot,
-                               void (*run)(struct io_job *job),
-                               void (*done)(struct io_job *job))
-{
-    snapshot->job = (struct io_job){.run = run, .done = done, .ctx = snapshot, .is_bulk = true};
-    snapshot->is_running = true;
-    snapshot->hosted->pending_reads++;
-    io_job_start(snapshot->hosted->broker->loop, &snapshot->job);
-}
-
-static void snapshot_end_job(struct table_snapshot *snapshot)
-{
-    snapshot->is_running = false;
-    snapshot->hosted->pending_reads--;
-    hosted_wake(snapshot->hosted);
 }
 
 void table_snapshot_cancel(struct table_host *table)
 {
-    if (table->snapshot && table->snapshot->is_running) {
-        table->snapshot->table = NULL;
-        table->snapshot = NULL;
-    } else if (table->snapshot) {
-        snapshot_free(table->snapshot);
+    if (table->snapshot) {
+        task_cancel(&table->snapshot->task);
     }
 }
 
 /* -- Saving -- */
 
-static void save_run(struct io_job *job)
+/* Unless the save has finished, this removes its temporary file. */
+static void close_writer(struct task *task)
 {
-    struct table_snapshot *save = job->ctx;
-    uint64_t space = 0;
+    struct snapshot_save *save = (struct snapshot_save *)task;
 
-    if (save->error.code == PYR_OK && !save->writer.file &&
-        io_space(save->io, save->dir, &space) == 0 && space < SPACE_FACTOR * save->bytes) {
-        (void)err_set(&save->error, PYR_ERR_DISK_FULL,
-                      "only %" PRIu64 " bytes of disk space are free for a table snapshot", space);
-    }
-    if (save->error.code == PYR_OK &&
-        kv_snapshot_writer_flush(&save->writer, &save->error) == PYR_OK && save->is_last) {
-        (void)!kv_snapshot_writer_finish(&save->writer, &save->position, &save->error);
-    }
-    save->is_last = save->is_last || save->error.code != PYR_OK;
-    if (save->is_last) {
-        save->bytes = (uint64_t)save->writer.bytes;
+    if (save->writer.io) {
         kv_snapshot_writer_close(&save->writer);
     }
 }
 
-static void save_done(struct io_job *job);
-
-/* Copy the next block and start writing it. If the save has failed, the job only cleans up. */
-static void save_next(struct table_snapshot *save)
+static enum pyr_err write_block(struct snapshot_save *save, struct pyr_error *reterr)
 {
-    const struct table_host *table = save->table;
+    struct table_snapshot *snapshot = &save->snapshot;
+    uint64_t space = 0;
 
-    if (!table || save->hosted->is_closing) {
-        (void)err_set(&save->error, PYR_ERR_CLOSED, "the table was closed");
-    } else if (save->error.code == PYR_OK &&
-               kv_snapshot_writer_fill(&save->writer, &save->is_last, &save->error) == PYR_OK) {
-        save->position.offset_end = table->published.raw;
-        save->position.epoch = epoch_before(table, table->published.raw);
+    if (!save->writer.file && io_space(save->writer.io, save->dir, &space) == 0 &&
+        space < SPACE_FACTOR * snapshot->bytes) {
+        return err_set(reterr, PYR_ERR_DISK_FULL,
+                       "only %" PRIu64 " bytes of disk space are free for a table snapshot", space);
     }
-    snapshot_start_job(save, save_run, save_done);
+    TRY(kv_snapshot_writer_flush(&save->writer, reterr));
+    if (save->is_last) {
+        TRY(kv_snapshot_writer_finish(&save->writer, &snapshot->position, reterr));
+        snapshot->bytes = (uint64_t)save->writer.bytes;
+    }
+    return PYR_OK;
 }
 
-static void save_done(struct io_job *job)
+/* The last job closes the file itself, so that the next save cannot overlap with that. */
+static void run_save(struct task *task)
 {
-    struct table_snapshot *save = job->ctx;
+    struct snapshot_save *save = (struct snapshot_save *)task;
+    struct pyr_error *error = &save->snapshot.error;
 
-    snapshot_end_job(save);
-    if (!save->is_last) {
-        save_next(save);
-        return;
+    if (error->code != PYR_OK || write_block(save, error) != PYR_OK || save->is_last) {
+        close_writer(task);
     }
-    if (save->table && save->error.code == PYR_OK) {
-        health_on_job(save->hosted->broker, &save->hosted->id, "table snapshot", NULL);
-        save->table->snapshot_bytes = save->bytes;
-        save->table->snapshot_version = save->position.offset;
-    } else if (save->table && save->error.code != PYR_ERR_CLOSED) {
-        health_on_job(save->hosted->broker, &save->hosted->id, "table snapshot",
-                      save->error.message);
+}
+
+static enum task_result copy_block(struct task *task)
+{
+    struct snapshot_save *save = (struct snapshot_save *)task;
+    struct table_snapshot *snapshot = &save->snapshot;
+    const struct table_host *table = snapshot->table;
+    ASSERT(save->writer.table == table->engine.table); /* TBL-6 */
+
+    if (snapshot->error.code == PYR_OK &&
+        kv_snapshot_writer_fill(&save->writer, &save->is_last, &snapshot->error) == PYR_OK) {
+        snapshot->position.offset_end = table->published.raw;
+        snapshot->position.epoch = epoch_before(table, table->published.raw);
+    }
+    return task_job(task, run_save);
+}
+
+/* A failed save is not retried as a task: a disk that lacks space would be filled over and over. */
+static enum task_result finish_block(struct task *task)
+{
+    const struct snapshot_save *save = (struct snapshot_save *)task;
+    const struct table_snapshot *snapshot = &save->snapshot;
+    struct hosted_partition *hosted = task->hosted;
+
+    if (snapshot->error.code != PYR_OK) {
+        health_on_job(task->broker, &hosted->id, task->kind->activity, snapshot->error.message);
         broker_log_failure(
-            save->hosted->broker, "table_snapshot_failed",
-            "cannot save a snapshot of table '%s', so a restart will take longer: %s",
-            save->hosted->name, save->error.message);
+            task->broker, "table_snapshot_failed",
+            "cannot save a snapshot of table '%s', so a restart will take longer: %s", hosted->name,
+            snapshot->error.message);
+    } else if (save->is_last) {
+        health_on_job(task->broker, &hosted->id, task->kind->activity, NULL);
+        snapshot->table->snapshot_bytes = snapshot->bytes;
+        snapshot->table->snapshot_version = snapshot->position.offset;
+    } else {
+        return TASK_REPEAT;
     }
-    snapshot_free(save);
+    hosted_wake(hosted); /* The next snapshot may be due already. */
+    return TASK_DONE;
+}
+
+static const struct task_kind snapshot_save_task = {
+    .activity = "table snapshot",
+    .scope = TASK_SCOPE_REPLICA,
+    .bytes = sizeof(struct snapshot_save),
+    .steps = {copy_block, finish_block},
+    .stop = stop_snapshot,
+    .close = close_writer,
+};
+
+static bool is_snapshot_due(const struct table_host *table)
+{
+    const struct replica_status status = replica_status(table->hosted->replica);
+    bool is_consistent = table->published.raw >= MAX(status.cleaned->end, table->consistent_from);
+    uint64_t interval_bytes = MIN((uint64_t)STATE_SAVE_BYTES, table->memory.bytes_max / 2);
+
+    return !table->snapshot && table->state == TABLE_RUNNING && !status.is_inline &&
+           is_consistent && table->unsaved_bytes >= MAX(table->snapshot_bytes, interval_bytes);
 }
 
 void table_snapshot_save_if_due(struct table_host *table)
 {
-    const struct replica_status status = replica_status(table->hosted->replica);
-    if (table->snapshot || !table->engine.table || status.is_inline ||
-        table->published.raw < status.cleaned->end ||
-        table->published.raw < table->consistent_from ||
-        table->unsaved_bytes < table->snapshot_bytes ||
-        (table->unsaved_bytes < STATE_SAVE_BYTES &&
-         table->unsaved_bytes < table->memory.bytes_max / 2)) {
+    if (!is_snapshot_due(table)) {
         return;
     }
     table->unsaved_bytes = 0; /* A failed save is retried only after another full interval. */
-    struct table_snapshot *save = snapshot_create(table);
+    struct snapshot_save *save = start_snapshot(&snapshot_save_task, table);
     if (!save) {
         return;
     }
+    struct table_snapshot *snapshot = &save->snapshot;
     struct kv_table_stat stat;
     kv_table_stat(table->engine.table, &stat);
-    save->bytes = stat.bytes;
+    snapshot->bytes = stat.bytes;
     struct table_position end = MUTANT(table_snapshot_passes_open)
                                     ? table->published
                                     : kv_pending_stable(&table->engine, table->published);
-    save->position = (struct kv_snapshot_position){
+    snapshot->position = (struct kv_snapshot_position){
         .log = table->hosted->id,
         .offset_start = partition_record_bounds(table->hosted->partition).start.value,
         .offset = end.version,
         .internal_count = (uint32_t)(end.raw - end.version)};
-    (void)!kv_snapshot_writer_open(&save->writer, table->engine.table, table->slot, save->path,
-                                   &save->error);
+    dir_path(table->hosted->broker->node->dir, table->hosted->name, save->dir);
+    (void)!kv_snapshot_writer_open(&save->writer, table->engine.table, table->slot, snapshot->path,
+                                   &snapshot->error);
     save->writer.offset = end.version;
     save->writer.block_bytes = COPY_BYTES;
-    save_next(save);
 }
 
 /* -- Loading -- */
 
-static void load_run(struct io_job *job)
+static void run_load(struct task *task)
 {
-    struct table_snapshot *load = job->ctx;
+    struct snapshot_load *load = (struct snapshot_load *)task;
+    struct table_snapshot *snapshot = &load->snapshot;
+    struct pyr_error *error = &snapshot->error;
     struct kv_snapshot_reader reader;
 
-    if (kv_snapshot_reader_open(&reader, load->io, load->path, &load->error) != PYR_OK) {
+    if (kv_snapshot_reader_open(&reader, task->broker->io, snapshot->path, error) != PYR_OK) {
         return;
     }
-    load->position = reader.header.position;
-    load->bytes = (uint64_t)reader.header.bytes;
+    snapshot->position = reader.header.position;
+    snapshot->bytes = (uint64_t)reader.header.bytes;
     table_memory_update(&load->memory, load->engine.table);
-    if (kv_snapshot_reader_load(&reader, load->engine.table, &load->error) == PYR_OK) {
-        (void)!kv_engine_build_indexes(&load->engine, &load->error);
+    if (kv_snapshot_reader_load(&reader, load->engine.table, error) == PYR_OK) {
+        (void)!kv_engine_build_indexes(&load->engine, error);
     }
     table_memory_update(&load->memory, load->engine.table);
     kv_snapshot_reader_close(&reader);
 }
 
-static void load_done(struct io_job *job)
+static enum task_result read_snapshot(struct task *task)
 {
-    struct table_snapshot *load = job->ctx;
-
-    snapshot_end_job(load);
-    if (!load->table) {
-        snapshot_free(load);
-    }
+    return task_job(task, run_load);
 }
+
+static bool matches_log(const struct table_host *table, const struct kv_snapshot_position *position)
+{
+    const struct hosted_partition *hosted = table->hosted;
+
+    return log_id_equal(&position->log, &hosted->id) &&
+           position->offset + position->internal_count <= position->offset_end &&
+           position->offset_start == partition_record_bounds(hosted->partition).start.value &&
+           position->offset_end <= replica_status(hosted->replica).end &&
+           position->epoch == epoch_before(table, position->offset_end);
+}
+
+/* Wait until the log has committed all that the snapshot relies on. Until then, the log may still
+ * be truncated, so each run compares the two again. */
+static enum task_result await_snapshot_commit(struct task *task)
+{
+    struct table_snapshot *snapshot = (struct table_snapshot *)task;
+    struct hosted_partition *hosted = task->hosted;
+
+    if (snapshot->error.code == PYR_OK && !matches_log(snapshot->table, &snapshot->position)) {
+        (void)err_set(&snapshot->error, PYR_ERR_CONDITION,
+                      "the table snapshot does not match the log");
+    }
+    if (snapshot->error.code == PYR_OK) {
+        bool is_committed =
+            snapshot->position.offset_end <= replica_status(hosted->replica).committed;
+        return is_committed ? TASK_NEXT : task_await_partition(task);
+    }
+    if (snapshot->error.code != PYR_ERR_NOT_FOUND) {
+        broker_log_warning(task->broker, "table_snapshot_ignored",
+                           "rebuilding table '%s' from its whole log: %s", hosted->name,
+                           snapshot->error.message);
+    }
+    hosted_wake(hosted);
+    return TASK_DONE;
+}
+
+static enum task_result adopt_engine(struct task *task)
+{
+    struct snapshot_load *load = (struct snapshot_load *)task;
+    const struct kv_snapshot_position *position = &load->snapshot.position;
+    struct table_host *table = load->snapshot.table;
+    ASSERT(table->state == TABLE_LOADING && !table->engine.table); /* TBL-6 */
+
+    table->state = TABLE_RUNNING;
+    table->engine = load->engine;
+    load->engine = (struct kv_engine){0};
+    table->applied =
+        (struct table_position){position->offset + position->internal_count, position->offset};
+    table->published = table->applied;
+    table->consistent_from = position->offset_end;
+    table->history_version = position->offset;
+    table->applier.cleaned_to = 0;
+    table->snapshot_bytes = load->snapshot.bytes;
+    table->snapshot_version = position->offset;
+    /* Move the engine's share of the pool to the table. */
+    table_memory_update(&load->memory, NULL);
+    table->memory.accepted_bytes = UINT64_MAX;
+    table_memory_update(&table->memory, table->engine.table);
+    hosted_wake(task->hosted);
+    return TASK_DONE;
+}
+
+static void clear_load(struct task *task)
+{
+    struct snapshot_load *load = (struct snapshot_load *)task;
+
+    kv_engine_deinit(&load->engine);
+    table_memory_update(&load->memory, NULL);
+}
+
+static const struct task_kind snapshot_load_task = {
+    .activity = "loading a table snapshot",
+    .scope = TASK_SCOPE_REPLICA,
+    .bytes = sizeof(struct snapshot_load),
+    .steps = {read_snapshot, await_snapshot_commit, adopt_engine},
+    .stop = stop_snapshot,
+    .clear = clear_load,
+};
 
 void table_snapshot_load(struct table_host *table)
 {
-    struct table_snapshot *load = snapshot_create(table);
+    struct snapshot_load *load = start_snapshot(&snapshot_load_task, table);
+    ASSERT(table->applied.raw == 0);
 
     if (load) {
+        load->memory = (struct table_memory){.pool = table->memory.pool,
+                                             .topic_bytes_max = table->memory.topic_bytes_max};
         load->engine = table->engine;
         table->engine = (struct kv_engine){0};
-        snapshot_start_job(load, load_run, load_done);
+        table->state = TABLE_LOADING;
     }
-}
-
-bool table_snapshot_is_loading(struct table_host *table)
-{
-    struct table_snapshot *load = table->snapshot;
-
-    if (!load || load->job.run != load_run || load->is_running) {
-        return load && load->job.run == load_run;
-    }
-    const struct replica_status status = replica_status(table->hosted->replica);
-    const struct kv_snapshot_position *position = &load->position;
-    int64_t raw = position->offset + position->internal_count;
-    if (load->error.code == PYR_OK &&
-        (!log_id_equal(&position->log, &table->hosted->id) || raw > position->offset_end ||
-         position->offset_start != partition_record_bounds(table->hosted->partition).start.value ||
-         position->offset_end > status.end ||
-         position->epoch != epoch_before(table, position->offset_end))) {
-        (void)err_set(&load->error, PYR_ERR_CONDITION, "the table snapshot does not match the log");
-    }
-    if (load->error.code == PYR_OK && position->offset_end > status.committed) {
-        return true;
-    }
-    if (load->error.code == PYR_OK) {
-        table->engine = load->engine;
-        load->engine = (struct kv_engine){0};
-        table->applied = (struct table_position){raw, position->offset};
-        table->published = table->applied;
-        table->consistent_from = position->offset_end;
-        table->history_version = position->offset;
-        table->memory.accepted_bytes = UINT64_MAX;
-        table->applier.cleaned_to = 0;
-        table->snapshot_bytes = load->bytes;
-        table->snapshot_version = position->offset;
-    } else if (load->error.code != PYR_ERR_NOT_FOUND) {
-        broker_log_warning(table->hosted->broker, "table_snapshot_ignored",
-                           "rebuilding table '%s' from its whole log: %s", table->hosted->name,
-                           load->error.message);
-    }
-    snapshot_free(load);
-    return false;
 }

@@ -99,6 +99,9 @@ static void engine_destroy(struct table_host *table)
     table_snapshot_cancel(table);
     kv_engine_deinit(&table->engine);
     table_memory_update(&table->memory, NULL);
+    if (table->state == TABLE_RUNNING) {
+        table->state = TABLE_OUTDATED;
+    }
 }
 
 /* Replace the engine with an empty one that starts at @start. Sets table->failure. */
@@ -132,6 +135,7 @@ static void engine_create(struct table_host *table, struct table_position start)
     table_memory_update(&table->memory, table->engine.table);
     table->slot = kv_table_add_reader(table->engine.table);
     kv_engine_publish(&table->engine, start.version);
+    table->state = TABLE_RUNNING;
 }
 
 /* Give up the changes after @position. The engine discards them before it is next changed. */
@@ -449,21 +453,20 @@ static bool tail_is_valid(const struct table_host *table)
 /* Prepare the engine for the next batch, or set table->failure. */
 static void engine_prepare(struct table_host *table)
 {
+    bool is_new = table->state == TABLE_NEW;
+    ASSERT(table->state != TABLE_LOADING);
+
     table->failure.code = PYR_OK;
     table_memory_update(&table->memory, table->engine.table);
-    if (table->is_outdated || !table->engine.table) {
-        table->is_outdated = false;
+    if (table->state != TABLE_RUNNING) {
         engine_create(table, (struct table_position){0});
     }
     if (table->failure.code != PYR_OK) {
         apply_failed(table);
         return;
     }
-    if (!table->has_tried_snapshot && replica_status(table->hosted->replica).end > 0) {
+    if (is_new && replica_status(table->hosted->replica).end > 0) {
         table_snapshot_load(table);
-    }
-    table->has_tried_snapshot = true;
-    if (!table->engine.table) {
         return;
     }
     const struct produce_op *first = (const struct produce_op *)table->hosted->awaiting_space.first;
@@ -532,9 +535,9 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
     }
     if (table->applier.retry_ns > broker->now_ns) {
         hosted_wake_at(hosted, table->applier.retry_ns);
-    } else if (!table->applier.is_reading && !table_snapshot_is_loading(table)) {
+    } else if (!table->applier.is_reading && table->state != TABLE_LOADING) {
         engine_prepare(table);
-        if (table->failure.code == PYR_OK && table->engine.table) {
+        if (table->failure.code == PYR_OK && table->state == TABLE_RUNNING) {
             apply_log(table);
         }
     }
@@ -559,7 +562,7 @@ enum pyr_err table_prepare_write(struct hosted_partition *hosted, struct pyr_err
     }
     TRY(table_advance(hosted, reterr));
     const struct replica_status status = replica_status(hosted->replica);
-    bool is_ready = table->engine.table && !table->is_shrinking && !table->run &&
+    bool is_ready = table->state == TABLE_RUNNING && !table->is_shrinking && !table->run &&
                     !table->needs_discard && !table->applier.is_reading &&
                     table->applier.retry_ns <= hosted->broker->now_ns;
     /* The cache holds everything from the commit offset on. */
@@ -724,7 +727,10 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
                                           .reset = restart_at};
         hosted->table = table;
     }
-    table->is_outdated |= strcmp(table->settings.indexes, settings->indexes) != 0;
+    if (table->state != TABLE_NEW && strcmp(table->settings.indexes, settings->indexes) != 0) {
+        table_snapshot_cancel(table);
+        table->state = TABLE_OUTDATED;
+    }
     table->settings = *settings;
     table->memory.topic_bytes_max = settings->bytes_max;
     hosted_wake(hosted);

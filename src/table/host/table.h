@@ -23,6 +23,8 @@
  *          changes nothing, so at most one of its attempts is evaluated with effect
  *   TBL-4  a pinned read of a served table returns what the table held at the pinned version, or
  *          fails
+ *   TBL-6  an engine has one user: either its table, or the task that loads a snapshot into it. A
+ *          task that saves or changes an engine ends before the engine is destroyed
  *
  * Threads: the shard's thread only.
  */
@@ -50,11 +52,25 @@ struct table_deletions {
     struct table_deletion items[TABLE_DELETIONS_MAX];
 };
 
+/* The state of a table's engine.
+ *
+ *     NEW -> LOADING -> RUNNING <-> OUTDATED
+ *
+ * NEW goes straight to RUNNING if the log is empty, and LOADING goes to OUTDATED if there is no
+ * usable snapshot. */
+enum table_state {
+    TABLE_NEW,     /* The table has not had an engine yet. */
+    TABLE_LOADING, /* A task has the engine, and fills it from the snapshot. */
+    TABLE_RUNNING, /* The engine follows the log. */
+    /* The engine is missing or has other indexes than the topic, and must be built from the log. */
+    TABLE_OUTDATED,
+};
+
 struct table_host {
     struct hosted_partition *hosted;
     struct table_settings settings;
-    bool is_outdated;            /* The engine was built with other indexes than `settings` has. */
-    struct kv_engine engine;     /* Its `table` is NULL if it could not be created. */
+    enum table_state state;
+    struct kv_engine engine; /* Always exists in TABLE_RUNNING. Otherwise `table` may be NULL. */
     struct kv_reader_slot *slot; /* For scans. */
     struct table_memory memory;
 
@@ -80,8 +96,7 @@ struct table_host {
     int64_t marker_version; /* No marker with a higher version has been applied. */
 
     bool is_shrinking; /* The engine is evicting values because its memory limit was lowered. */
-    bool has_tried_snapshot;
-    struct table_snapshot *snapshot; /* The save or load in progress, or NULL. */
+    struct table_snapshot *snapshot; /* The task that saves or loads, or NULL. */
     int64_t snapshot_version;
     uint64_t snapshot_bytes;
     uint64_t unsaved_bytes; /* Applied since the last snapshot. */
@@ -179,12 +194,9 @@ void table_values_load(struct hosted_partition *hosted, struct table_read_op *re
 
 /* -- snapshot.c -- */
 
-/** Start filling the empty engine of @table from its snapshot. The table has no engine until
- * table_snapshot_is_loading returns false, and has none then if there was no usable snapshot. */
+/** Start filling the empty engine of @table from its snapshot, and enter TABLE_LOADING. If memory
+ * runs out, do nothing. */
 void table_snapshot_load(struct table_host *table);
-
-/** Adopt the loaded snapshot if it is ready. Return whether @table must keep waiting for it. */
-bool table_snapshot_is_loading(struct table_host *table);
 
 /** Start saving a snapshot of @table if enough has changed since the last one. */
 void table_snapshot_save_if_due(struct table_host *table);
