@@ -40,8 +40,7 @@ struct table_memory {
     uint64_t cache_bytes_max; /* Values are evicted above this size. */
     uint64_t bytes_max;       /* New keys are refused above this size. */
     /* Like `bytes_max`, but not below what the table has accepted, so that a table whose limit has
-     * fallen still takes overwrites and deletions. The owner sets this to UINT64_MAX after it has
-     * applied records without a limit. */
+     * fallen still takes overwrites and deletions. */
     uint64_t accepted_bytes;
     uint64_t machine_bytes_max; /* The log cannot be applied above this size. */
 };
@@ -56,6 +55,13 @@ MUST_CHECK enum pyr_err table_memory_limit_change(const struct table_memory *mem
                                                   struct kv_table *keys,
                                                   struct bytes key,
                                                   bool has_value);
+
+/** Note that the table has taken records without a limit. The next table_memory_update counts all
+ * of its keys as accepted. */
+static inline void table_memory_accept_all(struct table_memory *memory)
+{
+    memory->accepted_bytes = UINT64_MAX;
+}
 
 /** Return how much memory the pending writes of Kafka transactions may use. */
 static inline uint64_t table_memory_pending_max(const struct table_memory *memory)

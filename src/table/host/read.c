@@ -207,47 +207,65 @@ static void read_complete(struct hosted_partition *hosted,
 
 /* -- Waiting -- */
 
-/* Return PYR_OK if @read can be served now, or PYR_ERR_BUSY with the reason to wait. */
-static enum pyr_err read_check_ready(struct table_host *table,
-                                     struct table_read_op *read,
-                                     struct pyr_error *reterr)
+/* Return whether @read, whose consistency level is met, must wait. If so, say why in @reterr. */
+static bool read_must_wait(struct table_host *table,
+                           const struct table_read_op *read,
+                           struct pyr_error *reterr)
 {
     struct hosted_partition *hosted = table->hosted;
-    const struct wire_table_query *query = &read->args.table_read.query;
-    enum pyr_err err =
-        read_check_poll(hosted, &read->op, (enum read_level)query->level, &read->check, reterr);
+    int64_t version_min = read->args.table_read.query.version_min;
+    int64_t compacted = replica_status(hosted->replica).cleaned->end;
+    int64_t consistent_from = MAX(table->consistent_from, table->readable_from);
 
-    if (err == PYR_ERR_BUSY) {
-        return err_set(reterr, err, "a quorum has not confirmed the read of table '%s'",
-                       hosted->name);
-    }
-    TRY(err);
-    const struct replica_status status = replica_status(hosted->replica);
-    read->committed = read->check.is_allowed ? read->committed : status.committed;
-    read->check.is_allowed = true;
     if (table->published.raw < read->committed || table->state != TABLE_RUNNING) {
-        return err_set(reterr, PYR_ERR_BUSY, "table '%s' is still applying its log", hosted->name);
-    }
-    if ((table->published.raw < status.cleaned->end ||
-         table->published.raw < table->consistent_from ||
-         table->published.raw < table->readable_from) &&
-        !MUTANT(table_reads_compacted_prefix)) { /* TBL-1 */
-        return err_set(reterr, PYR_ERR_BUSY,
-                       "this replica of table '%s' has not caught up with its leader since it "
-                       "started or copied compacted segments",
-                       hosted->name);
-    }
-    if (table->published.version < query->version_min) {
-        return err_set(reterr, PYR_ERR_BUSY,
-                       "this replica of table '%s' is at version %" PRId64
-                       ", but the read needs version %" PRId64,
-                       hosted->name, table->published.version, query->version_min);
-    }
-    if (fetch_memory_available(hosted->broker, &read->op) == 0) {
+        (void)err_set(reterr, PYR_ERR_TIMEOUT, "table '%s' is still applying its log",
+                      hosted->name);
+    } else if (table->published.raw < MAX(compacted, consistent_from) &&
+               !MUTANT(table_reads_compacted_prefix)) { /* TBL-1 */
+        (void)err_set(reterr, PYR_ERR_TIMEOUT,
+                      "this replica of table '%s' has not caught up with its leader since it "
+                      "started or copied compacted segments",
+                      hosted->name);
+    } else if (table->published.version < version_min) {
+        (void)err_set(reterr, PYR_ERR_TIMEOUT,
+                      "this replica of table '%s' is at version %" PRId64
+                      ", but the read needs version %" PRId64,
+                      hosted->name, table->published.version, version_min);
+    } else if (fetch_memory_available(hosted->broker, &read->op) == 0) {
         hosted->broker->fetch_memory.has_waiting = true;
-        return err_set(reterr, PYR_ERR_BUSY, "unsent responses hold all memory for reads");
+        (void)err_set(reterr, PYR_ERR_TIMEOUT, "unsent responses hold all memory for reads");
+    } else {
+        return false;
     }
-    return PYR_OK;
+    return true;
+}
+
+enum read_readiness { READ_IS_READY, READ_MUST_WAIT, READ_HAS_FAILED };
+
+/* Unless @read is ready, set @reterr to the error with which it fails now or at its deadline. */
+static enum read_readiness read_check_ready(struct hosted_partition *hosted,
+                                            struct table_read_op *read,
+                                            struct pyr_error *reterr)
+{
+    enum read_level level = (enum read_level)read->args.table_read.query.level;
+
+    if (table_advance(hosted, reterr) != PYR_OK) {
+        return READ_HAS_FAILED;
+    }
+    enum pyr_err err = read_check_poll(hosted, &read->op, level, &read->check, reterr);
+    if (err == PYR_ERR_BUSY) {
+        (void)err_set(reterr, PYR_ERR_TIMEOUT, "a quorum has not confirmed the read of table '%s'",
+                      hosted->name);
+        return READ_MUST_WAIT;
+    }
+    if (err != PYR_OK) {
+        return READ_HAS_FAILED;
+    }
+    if (!read->check.is_allowed) {
+        read->check.is_allowed = true;
+        read->committed = replica_status(hosted->replica).committed;
+    }
+    return read_must_wait(hosted->table, read, reterr) ? READ_MUST_WAIT : READ_IS_READY;
 }
 
 static uint64_t read_deadline_ns(const struct hosted_partition *hosted,
@@ -293,25 +311,18 @@ static enum pyr_err read_execute(struct table_host *table,
 /* Complete @read, or return false if it has to wait. */
 static bool read_try(struct hosted_partition *hosted, struct table_read_op *read)
 {
-    struct table_host *table = hosted->table;
     struct pyr_error error;
+    enum read_readiness readiness = read_check_ready(hosted, read, &error);
 
-    if (table_advance(hosted, &error) != PYR_OK) {
-        read_complete(hosted, read, &error);
-        return true;
-    }
-    enum pyr_err err = read_check_ready(table, read, &error);
-    if (err == PYR_ERR_BUSY) {
+    if (readiness == READ_MUST_WAIT) {
         if (read_deadline_ns(hosted, read) > hosted->broker->now_ns) {
             return false;
         }
-        err = err_recode(&error, PYR_ERR_TIMEOUT);
         err_wrap(&error, "the read timed out");
     }
-    if (err == PYR_OK) {
-        err = read_execute(table, read, &error);
-    }
-    read_complete(hosted, read, err == PYR_OK ? NULL : &error);
+    bool has_result =
+        readiness == READ_IS_READY && read_execute(hosted->table, read, &error) == PYR_OK;
+    read_complete(hosted, read, has_result ? NULL : &error);
     return true;
 }
 

@@ -301,7 +301,7 @@ static enum task_result adopt_engine(struct task *task)
     table->snapshot_version = position->offset;
     /* Move the engine's share of the pool to the table. */
     table_memory_update(&load->memory, NULL);
-    table->memory.accepted_bytes = UINT64_MAX;
+    table_memory_accept_all(&table->memory);
     table_memory_update(&table->memory, table->engine.table);
     hosted_wake(task->hosted);
     return TASK_DONE;

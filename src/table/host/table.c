@@ -23,15 +23,24 @@ enum {
     MEMORY_CHECK_MS = 250,
 };
 
+/* Where the batches of a run come from. */
+enum run_source {
+    RUN_COMMITTED,
+    RUN_UNCOMMITTED, /* They are in the leader's log, which may lose them (TBL-2). */
+    RUN_PRODUCED,    /* The only batch is not in the log yet, so it may be refused. */
+};
+
+enum run_progress {
+    RUN_FINISHED,
+    RUN_PAUSED, /* The rest follows in a later event loop iteration, and the table is woken. */
+    RUN_FAILED,
+};
+
 /* A copy of consecutive batches, which a table applies over several event loop iterations. Readers
  * see nothing of a batch before its end, because only whole batches are published (TBL-1). */
 struct table_run {
-    struct io_job job; /* Decompresses a large batch. */
-    struct hosted_partition *hosted;
-    bool is_decompressing;
-    bool is_canceled;
-    bool is_uncommitted;
-    bool is_produced;   /* The only batch is not in the log yet, so it may be refused. */
+    enum run_source source;
+    struct decompression *decompression; /* The task that the run waits for, or NULL. */
     struct bytes batch; /* The batch that `replay` iterates over; empty between batches. */
     struct bytes rest;  /* The batches after it. */
     struct kv_replay replay;
@@ -73,23 +82,30 @@ enum pyr_err table_fail_busy(const struct table_host *table, struct pyr_error *r
 
 /* -- The engine -- */
 
-static void run_free(struct table_run *run)
+/* The task that decompresses a large batch of a run. If it is stopped early, it takes the run away
+ * from the table and frees it, because its job may still be using the run. */
+struct decompression {
+    struct task task;
+    struct table_host *table;
+    struct table_run *run; /* NULL once the table can continue it. */
+};
+
+static void run_free(struct io *io, struct table_run *run)
 {
     int64_t end = 0;
 
-    if (run->batch.count > 0) {
+    if (run && run->batch.count > 0) {
         (void)!kv_replay_end(&run->replay, &end, NULL);
     }
-    io_free(run->hosted->broker->io, run);
+    io_free(io, run);
 }
 
 static void run_end(struct table_host *table)
 {
-    if (table->run && table->run->is_decompressing) {
-        table->run->is_canceled = true;
-    } else if (table->run) {
-        run_free(table->run);
+    if (table->run && table->run->decompression) {
+        task_cancel(&table->run->decompression->task);
     }
+    run_free(table->hosted->broker->io, table->run);
     table->run = NULL;
 }
 
@@ -141,6 +157,8 @@ static void engine_create(struct table_host *table, struct table_position start)
 /* Give up the changes after @position. The engine discards them before it is next changed. */
 static void rewind_to(struct table_host *table, struct table_position position)
 {
+    ASSERT(position.raw >= table->published.raw); /* Readers may have seen anything before. */
+
     run_end(table);
     table->applied = position;
     table->needs_discard = true;
@@ -168,6 +186,7 @@ static void publish_committed(struct table_host *table)
         kv_engine_publish(&table->engine, end.version);
         table->needs_prune = true;
     }
+    ASSERT(table->published.raw <= table->applied.raw);
     if (table->needs_prune) {
         kv_engine_prune_some(&table->engine, &table->work_left);
         table->needs_prune = table->work_left <= 0;
@@ -191,11 +210,11 @@ static enum pyr_err hold_record(struct table_host *table,
     struct kv_engine *engine = &table->engine;
 
     table_note_record(table, version, record->key, false);
-    table->memory.accepted_bytes = UINT64_MAX;
+    table_memory_accept_all(&table->memory);
     table->work_left -= PENDING_WORK;
     enum pyr_err err = kv_pending_add(engine, table->run->header.producer_id, table->applied,
                                       record, version, reterr);
-    if (!table->run->is_produced) {
+    if (table->run->source != RUN_PRODUCED) {
         return err;
     }
     bool fits = err == PYR_OK &&
@@ -216,7 +235,7 @@ static enum pyr_err marker_continue(struct table_host *table, struct pyr_error *
     table->work_left -= PENDING_WORK;
     table_note_record(table, marker->version, change->key,
                       marker->is_applied && (change->is_deletion || change->expiry_ms != 0));
-    table->memory.accepted_bytes = UINT64_MAX;
+    table_memory_accept_all(&table->memory);
     table->marker_version = MAX(table->marker_version, marker->version);
     table->has_new_marker |= marker->is_done;
     return PYR_OK;
@@ -229,7 +248,7 @@ static enum pyr_err apply_record(struct table_host *table,
 {
     struct table_run *run = table->run;
     int64_t version = record->offset - run->internal_count;
-    if (run->is_produced) {
+    if (run->source == RUN_PRODUCED) {
         version = run->version++;
     }
     int64_t ttl_ms = 0;
@@ -242,8 +261,8 @@ static enum pyr_err apply_record(struct table_host *table,
     }
     table_note_record(table, version, record->key,
                       is_deletion && !MUTANT(table_pin_misses_deletion)); /* TBL-4 */
-    if (!run->is_produced) {
-        table->memory.accepted_bytes = UINT64_MAX;
+    if (run->source != RUN_PRODUCED) {
+        table_memory_accept_all(&table->memory);
         return kv_engine_apply(&table->engine, record, version, reterr);
     }
     bool fits = table_memory_limit_change(&table->memory, table->engine.table, record->key,
@@ -253,24 +272,51 @@ static enum pyr_err apply_record(struct table_host *table,
     return fits ? PYR_OK : PYR_ERR_TOO_LARGE;
 }
 
-static void decompress_run(struct io_job *job)
+static void run_decompression(struct task *task)
 {
-    struct table_run *run = job->ctx;
-
-    (void)kv_replay_open_batch(&run->replay);
+    (void)kv_replay_open_batch(&((struct decompression *)task)->run->replay);
 }
 
-static void decompress_done(struct io_job *job)
+static enum task_result start_decompression(struct task *task)
 {
-    struct table_run *run = job->ctx;
+    task->job.is_urgent = true;
+    return task_job(task, run_decompression);
+}
 
-    run->is_decompressing = false;
-    run->hosted->pending_reads--;
-    hosted_wake(run->hosted);
-    if (run->is_canceled) {
-        run_free(run);
+static enum task_result return_run(struct task *task)
+{
+    struct decompression *work = (struct decompression *)task;
+
+    work->run->decompression = NULL;
+    work->run = NULL;
+    hosted_wake(task->hosted);
+    return TASK_DONE;
+}
+
+/* The engine has seen nothing of the current batch, so the table can start it again later. */
+static void stop_decompression(struct task *task)
+{
+    struct decompression *work = (struct decompression *)task;
+
+    if (work->run) {
+        ASSERT(work->table->run == work->run);
+        work->table->run = NULL;
     }
 }
+
+static void clear_decompression(struct task *task)
+{
+    run_free(task->broker->io, ((struct decompression *)task)->run);
+}
+
+static const struct task_kind decompression_task = {
+    .activity = "decompressing a table's batch",
+    .scope = TASK_SCOPE_REPLICA,
+    .bytes = sizeof(struct decompression),
+    .steps = {start_decompression, return_run},
+    .stop = stop_decompression,
+    .clear = clear_decompression,
+};
 
 static enum pyr_err batch_begin(struct table_host *table, struct pyr_error *reterr)
 {
@@ -290,15 +336,13 @@ static enum pyr_err batch_begin(struct table_host *table, struct pyr_error *rete
     }
     table->work_left--;
     kv_replay_begin(&run->replay, table->engine.io, run->batch,
-                    run->is_produced ? 0 : table->applied.raw);
-    if (kv_replay_is_slow(run->batch)) {
-        run->job = (struct io_job){.run = decompress_run,
-                                   .done = decompress_done,
-                                   .ctx = run,
-                                   .is_urgent = true};
-        run->is_decompressing = true;
-        run->hosted->pending_reads++;
-        io_job_start(run->hosted->broker->loop, &run->job);
+                    run->source == RUN_PRODUCED ? 0 : table->applied.raw);
+    if (kv_replay_is_slow(run->batch)) { /* Without memory for a task, the shard decompresses. */
+        run->decompression = task_start(&decompression_task, table->hosted);
+    }
+    if (run->decompression) {
+        run->decompression->table = table;
+        run->decompression->run = run;
     }
     return PYR_OK;
 }
@@ -309,7 +353,7 @@ static enum pyr_err batch_end(struct table_host *table, struct pyr_error *reterr
     int64_t end = 0;
     enum pyr_err err = kv_replay_end(&run->replay, &end, reterr);
 
-    if (err == PYR_OK && !run->is_produced) {
+    if (err == PYR_OK && run->source != RUN_PRODUCED) {
         run->internal_count += batch_internal_count(run->batch.data);
         table->applied = (struct table_position){end, end - run->internal_count};
         table->unsaved_bytes += run->batch.count;
@@ -321,6 +365,7 @@ static enum pyr_err batch_end(struct table_host *table, struct pyr_error *reterr
 
 /* Copy the first of @batches, and further ones up to RUN_BYTES, into a new table->run. */
 static enum pyr_err run_begin(struct table_host *table,
+                              enum run_source source,
                               struct bytes batches,
                               struct pyr_error *reterr)
 {
@@ -339,7 +384,7 @@ static enum pyr_err run_begin(struct table_host *table,
                       bytes);
         return PYR_ERR_NO_MEMORY;
     }
-    *run = (struct table_run){.hosted = table->hosted,
+    *run = (struct table_run){.source = source,
                               .rest = {run->data, bytes},
                               .internal_count = table->applied.raw - table->applied.version,
                               .version = table->applied.version};
@@ -348,18 +393,17 @@ static enum pyr_err run_begin(struct table_host *table,
     return PYR_OK;
 }
 
-/* Apply as much of table->run as this event loop iteration allows. Returns PYR_ERR_BUSY, without a
- * message, if there is more. */
-static enum pyr_err run_continue(struct table_host *table, struct pyr_error *reterr)
+/* Apply as much of table->run as this event loop iteration allows. */
+static enum run_progress run_continue(struct table_host *table, struct pyr_error *reterr)
 {
     struct table_run *run = table->run;
     struct record_view record;
     enum pyr_err err = PYR_OK;
+    ASSERT(table->engine.table);
 
-    while (err == PYR_OK && run->batch.count + run->rest.count > 0) {
-        if (run->is_decompressing || table->work_left <= 0) {
-            err = PYR_ERR_BUSY;
-        } else if (run->batch.count == 0) {
+    while (err == PYR_OK && run->batch.count + run->rest.count > 0 && !run->decompression &&
+           table->work_left > 0) {
+        if (run->batch.count == 0) {
             err = batch_begin(table, reterr);
         } else if (kv_replay_next(&run->replay, &record)) {
             err = apply_record(table, &record, reterr);
@@ -370,7 +414,11 @@ static enum pyr_err run_continue(struct table_host *table, struct pyr_error *ret
         }
     }
     table_memory_update(&table->memory, table->engine.table);
-    return err;
+    if (err != PYR_OK) {
+        reterr->code = err; /* A record that does not fit has no message yet. */
+        return RUN_FAILED;
+    }
+    return run->batch.count + run->rest.count > 0 ? RUN_PAUSED : RUN_FINISHED;
 }
 
 static void apply_failed(struct table_host *table)
@@ -384,10 +432,10 @@ static void apply_failed(struct table_host *table)
 }
 
 /* Start applying @batches of the log. Return whether there is now a table->run. */
-static bool log_run_begin(struct table_host *table, struct bytes batches)
+static bool log_run_begin(struct table_host *table, enum run_source source, struct bytes batches)
 {
     if (table->failure.code == PYR_OK && batches.count > 0 &&
-        run_begin(table, batches, &table->failure) != PYR_OK) {
+        run_begin(table, source, batches, &table->failure) != PYR_OK) {
         apply_failed(table);
     }
     return table->run;
@@ -396,21 +444,21 @@ static bool log_run_begin(struct table_host *table, struct bytes batches)
 /* Continue table->run, whose batches are in the log. Return whether all of them are applied. */
 static bool log_run_continue(struct table_host *table)
 {
-    enum pyr_err err = run_continue(table, &table->failure);
+    enum run_progress progress = run_continue(table, &table->failure);
 
-    if (err == PYR_OK) {
+    if (progress == RUN_FINISHED) {
         run_end(table);
-    } else if (err != PYR_ERR_BUSY) {
+    } else if (progress == RUN_FAILED) {
         apply_failed(table);
     }
-    return err == PYR_OK;
+    return progress == RUN_FINISHED;
 }
 
 static void on_committed_batches(void *ctx, struct bytes batches)
 {
     struct table_host *table = ctx;
 
-    if (log_run_begin(table, batches) && table->applier.internal_count >= 0) {
+    if (log_run_begin(table, RUN_COMMITTED, batches) && table->applier.internal_count >= 0) {
         table->run->internal_count = table->applier.internal_count;
     }
 }
@@ -423,7 +471,7 @@ static void apply_log(struct table_host *table)
             table->applied.raw < replica_status(table->hosted->replica).committed) {
             applier_step(&table->applier);
         }
-    } while (table->run && !table->run->is_produced && log_run_continue(table));
+    } while (table->run && table->run->source != RUN_PRODUCED && log_run_continue(table));
 }
 
 static int64_t table_applied_end(void *ctx)
@@ -470,11 +518,11 @@ static void engine_prepare(struct table_host *table)
         return;
     }
     const struct produce_op *first = (const struct produce_op *)table->hosted->awaiting_space.first;
-    bool has_tail =
-        table->applied.raw > table->published.raw || (table->run && table->run->is_uncommitted);
+    bool has_tail = table->applied.raw > table->published.raw ||
+                    (table->run && table->run->source != RUN_COMMITTED);
     if (has_tail && !tail_is_valid(table) && !MUTANT(table_keeps_uncommitted)) {
         rewind_to(table, table->published); /* TBL-2 */
-    } else if (table->run && table->run->is_produced && !(first && first->is_applying)) {
+    } else if (table->run && table->run->source == RUN_PRODUCED && !(first && first->is_applying)) {
         rewind_to(table, table->applied); /* The request has failed, for example by timing out. */
     }
     if (table->needs_discard) {
@@ -497,7 +545,7 @@ static void update_readable_from(struct table_host *table)
     const struct hosted_partition *hosted = table->hosted;
     uint64_t installs = replica_counts(hosted->replica)->installs;
 
-    if (table->readable_from < INT64_MAX && table->installs == installs) {
+    if (table->readable_from != TABLE_NOT_READABLE && table->installs == installs) {
         return;
     }
     table->installs = installs;
@@ -506,7 +554,7 @@ static void update_readable_from(struct table_host *table)
     } else {
         table->readable_from = replica_is_caught_up(hosted->replica)
                                    ? replica_status(hosted->replica).committed
-                                   : INT64_MAX;
+                                   : TABLE_NOT_READABLE;
     }
 }
 
@@ -550,33 +598,44 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
     return PYR_OK;
 }
 
-enum pyr_err table_prepare_write(struct hosted_partition *hosted, struct pyr_error *reterr)
+/* Like table_advance, but also fail unless @hosted leads. */
+static enum pyr_err advance_as_leader(struct hosted_partition *hosted, struct pyr_error *reterr)
 {
-    struct partition *partition = hosted->partition;
-    struct table_host *table = hosted->table;
-    int32_t epoch = 0;
-
-    if (!replica_leads(hosted->replica, &epoch)) {
+    if (!replica_leads(hosted->replica, NULL)) {
         return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of table '%s'",
                        hosted->name);
     }
-    TRY(table_advance(hosted, reterr));
+    return table_advance(hosted, reterr);
+}
+
+/* Apply the leader's uncommitted batches. Return whether @table now reflects the whole log. */
+static bool apply_tail(struct table_host *table)
+{
+    struct hosted_partition *hosted = table->hosted;
     const struct replica_status status = replica_status(hosted->replica);
-    bool is_ready = table->state == TABLE_RUNNING && !table->is_shrinking && !table->run &&
-                    !table->needs_discard && !table->applier.is_reading &&
-                    table->applier.retry_ns <= hosted->broker->now_ns;
+    int32_t epoch = 0;
+    bool is_ready = replica_leads(hosted->replica, &epoch) && table->state == TABLE_RUNNING &&
+                    !table->is_shrinking && !table->run && !table->needs_discard &&
+                    !table->applier.is_reading && table->applier.retry_ns <= hosted->broker->now_ns;
+
     /* The cache holds everything from the commit offset on. */
     while (is_ready && table->applied.raw >= status.committed && table->applied.raw < status.end &&
-           log_run_begin(table, partition_cached_batches(partition, table->applied.raw))) {
+           log_run_begin(table, RUN_UNCOMMITTED,
+                         partition_cached_batches(hosted->partition, table->applied.raw))) {
         table->tail_epoch = epoch;
-        table->run->is_uncommitted = true;
         is_ready = log_run_continue(table);
     }
     if (!is_ready || table->applied.raw < status.end) {
-        return table_fail_busy(table, reterr);
+        return false;
     }
     table->tail_epoch = epoch;
-    return PYR_OK;
+    return true;
+}
+
+enum pyr_err table_prepare_write(struct hosted_partition *hosted, struct pyr_error *reterr)
+{
+    TRY(advance_as_leader(hosted, reterr));
+    return apply_tail(hosted->table) ? PYR_OK : table_fail_busy(hosted->table, reterr);
 }
 
 void table_confirm(struct table_host *table, const struct replica_response *response)
@@ -630,23 +689,17 @@ static enum pyr_err produced_run_begin(struct table_host *table,
                                        struct produce_op *produce,
                                        struct pyr_error *reterr)
 {
-    enum pyr_err err = table_prepare_write(table->hosted, reterr);
-
-    if (err == PYR_ERR_BUSY && table->run && table->run->is_produced && produce->is_applying) {
+    TRY(advance_as_leader(table->hosted, reterr));
+    if (table->run && table->run->source == RUN_PRODUCED && produce->is_applying) {
         return PYR_OK;
     }
-    TRY(err);
-    if (table->published.raw < table->applied.raw && table->published.raw < table->retry_raw) {
-        return table_fail_busy(table, reterr);
-    }
-    if (run_begin(table, produce->batch, reterr) != PYR_OK) {
+    if (!apply_tail(table) || table->published.raw < MIN(table->applied.raw, table->retry_raw) ||
+        run_begin(table, RUN_PRODUCED, produce->batch, reterr) != PYR_OK) {
         return table_fail_busy(table, reterr);
     }
     struct table_run *run = table->run;
     produce_set_time(table->hosted, produce, (struct bytes_mut){run->data, run->rest.count});
     run->append_time_ms = produce->append_time_ms;
-    run->is_produced = true;
-    run->is_uncommitted = true;
     produce->is_applying = true;
     return PYR_OK;
 }
@@ -666,16 +719,17 @@ enum status table_produce(struct table_host *table,
         }
         return status_of(err);
     }
-    err = run_continue(table, reterr);
-    bool is_full = err == PYR_ERR_TOO_LARGE;
-    if (err == PYR_ERR_BUSY) {
+    enum run_progress progress = run_continue(table, reterr);
+    if (progress == RUN_PAUSED) {
         return status_of(table_fail_busy(table, reterr));
     }
+    err = progress == RUN_FAILED ? reterr->code : PYR_OK;
+    bool is_full = err == PYR_ERR_TOO_LARGE;
     if (err == PYR_OK) {
         produce->append_time_ms = table->run->append_time_ms; /* TTLs were computed from it. */
         err = produce_append(hosted, produce, reterr);
     }
-    if (err == PYR_ERR_BUSY) {
+    if (err == PYR_ERR_BUSY) { /* The cache is full. Keep the finished run for the next call. */
         return STATUS_BUSY;
     }
     if (err == PYR_OK && response->result == REPLICA_APPENDED) {
@@ -717,7 +771,7 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
         }
         table->hosted = hosted;
         table->memory.pool = hosted->broker->node->tables;
-        table->readable_from = INT64_MAX;
+        table->readable_from = TABLE_NOT_READABLE;
         table->applier = (struct applier){.hosted = hosted,
                                           .error_event = "table_stalled",
                                           .bytes_max = RUN_BYTES,

@@ -66,6 +66,9 @@ enum table_state {
     TABLE_OUTDATED,
 };
 
+/* The value of `readable_from` until the replica has caught up with a leader. No offset reaches it. */
+#define TABLE_NOT_READABLE INT64_MAX
+
 struct table_host {
     struct hosted_partition *hosted;
     struct table_settings settings;
@@ -85,7 +88,7 @@ struct table_host {
     uint64_t turn;            /* The event loop iteration that `work_left` is for. */
     int64_t work_left;        /* How many more entries of the engine may be changed in it. */
     /* A replica with compacted segments may lack live keys until it has applied its log up to this
-     * raw offset, so reads wait until then. INT64_MAX until it has caught up with a leader. */
+     * raw offset, so reads wait until then. */
     int64_t readable_from;
     uint64_t installs; /* The replica's count of segment copies when that offset was found. */
     /* Neither a snapshot nor a compacted log shows when its transactions committed. A table that
