@@ -163,7 +163,6 @@ struct broker_node {
     struct topic_defaults topic_defaults;
     struct cluster_config config; /* The node's own values; read them with service_setting(). */
     bool use_mmap;                /* Read the segments of all topics through memory mappings. */
-    struct table_pool *tables;    /* The memory for served tables. */
     struct remote_options remote;
 
     /* Metadata log limits. Zeros select those of node_limits.h; tests use small values to trigger

@@ -16,7 +16,6 @@
 #include "partition/cleanup/cleanup.h"
 #include "partition/replica/transactions.h"
 #include "stats/metrics.h"
-#include "table/host/table.h"
 
 /* -- Partitions -- */
 
@@ -115,22 +114,6 @@ static void collect_followers(const struct hosted_partition *hosted,
     }
 }
 
-static void collect_table(const struct table_host *table,
-                          int64_t committed,
-                          struct stats_summary *summary)
-{
-    struct kv_table_stat stat = {0};
-
-    if (table->engine.table) {
-        kv_table_stat(table->engine.table, &stat);
-    }
-    summary->table_keys += stat.keys;
-    summary->table_values_on_disk += stat.values_on_disk;
-    summary->table_bytes += stat.bytes;
-    summary->table_backlog += (uint64_t)(committed - table->published.version);
-    summary->tables_stalled += table->failure.code != PYR_OK;
-}
-
 static void collect_partition(const struct hosted_partition *hosted, struct stats_rows *rows)
 {
     const struct leader_report *report = &hosted->in_sync.report;
@@ -147,9 +130,6 @@ static void collect_partition(const struct hosted_partition *hosted, struct stat
         collect_followers(hosted, row, &rows->summary);
         rows->summary.txn_oldest_ns =
             MAX(row->replica.txn_age_ms * NS_PER_MS, rows->summary.txn_oldest_ns);
-    }
-    if (hosted->table) {
-        collect_table(hosted->table, row->replica.committed, &rows->summary);
     }
     features_report(hosted, &rows->summary);
     rows->summary.leaders += row->replica.is_leader;
@@ -253,13 +233,13 @@ void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
     }
     if (broker->manager) {
         collect_offline(service_metadata(broker), &rows->summary);
-        rows->summary.table_bytes_max = broker->node->tables->bytes_max;
     }
     stats_publish_rows(slot, broker->now_ns);
 }
 
-void broker_count_op(struct broker_shard *broker, const struct op *op)
+void broker_count_op(struct broker_shard *broker, struct op *op)
 {
+    const struct op_handler *handler = op_handler_of(broker, op);
     const struct produce_op *produce = (const struct produce_op *)op;
     const struct fetch_op *fetch = (const struct fetch_op *)op;
     struct stats_response count = {.is_failed = status_error(op->status) != PYR_OK};
@@ -271,13 +251,13 @@ void broker_count_op(struct broker_shard *broker, const struct op *op)
         (op_is_fetch(op) && (op->is_canceled || fetch->is_watch) && fetch->bytes == 0)) {
         return;
     }
-    if (op_is_table_read(op)) {
+    if (handler->query_result) {
         category = STATS_REQUEST_KV;
-        count.bytes = ((const struct table_read_op *)op)->bytes;
+        count.bytes = handler->query_result(op).bytes;
     } else if (op_has_records(op)) {
         category = STATS_REQUEST_PRODUCE;
         /* A failed condition is an ordinary result of a write to a table. */
-        count.is_failed &= op->kind != OP_TABLE_WRITE || op->status != STATUS_CONFLICT;
+        count.is_failed &= op->kind == OP_PRODUCE || op->status != STATUS_CONFLICT;
         bool has_offsets = !count.is_failed && produce->offset_end.value > produce->offset.value;
         count.records =
             has_offsets ? (uint64_t)(produce->offset_end.value - produce->offset.value) : 0;

@@ -8,7 +8,6 @@
 #include "node/peer/heartbeat.h"
 #include "partition/cleanup/cleanup.h"
 #include "record/iterator.h"
-#include "table/host/ops.h"
 
 #define BALLAST_NAME "ballast"
 #define ADVICE       "delete or trim topics, delete keys, or add disk space; see `pyralog why`"
@@ -345,13 +344,8 @@ static enum pyr_err check_reserve(const struct hosted_partition *hosted, struct 
 /* Return whether @produce only deletes keys. Compressed batches are not inspected. */
 static bool only_deletes(const struct produce_op *produce)
 {
-    if (produce->op.kind == OP_TABLE_WRITE) {
-        const struct wire_table_write *args = &((const struct table_write_op *)produce)->args;
-        uint32_t index = 0;
-        while (index < args->change_count && args->changes[index].kind == WIRE_CHANGE_DELETE) {
-            index++;
-        }
-        return index == args->change_count;
+    if (produce->op.kind != OP_PRODUCE) {
+        return produce->only_deletes;
     }
     const struct batch_header *header = &produce->validation.header;
     if (produce->is_restored || batch_codec(header) != BATCH_CODEC_NONE) {

@@ -59,6 +59,14 @@ void *feature_create_state(struct hosted_partition *hosted,
     return *state;
 }
 
+void feature_free_state(struct hosted_partition *hosted, const struct feature *feature)
+{
+    void **state = &hosted->features[feature_index(hosted->broker, feature)];
+
+    io_free(hosted->broker->io, *state);
+    *state = NULL;
+}
+
 /* -- Shards -- */
 
 bool features_open_shard(struct broker_shard *broker)

@@ -135,6 +135,9 @@ void *feature_create_state(struct hosted_partition *hosted,
                            const struct feature *feature,
                            struct pyr_error *reterr);
 
+/** Free the state of @feature for @hosted, without calling `close`. `poll` may call this. */
+void feature_free_state(struct hosted_partition *hosted, const struct feature *feature);
+
 /* -- For the node. Each function calls the hook of the same name for all features. -- */
 
 /** Also allocate the states and bind the handlers. Return false if out of memory. */

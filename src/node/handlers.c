@@ -8,7 +8,6 @@
 #include "node/service/produce.h"
 #include "node/service/settings.h"
 #include "node/service/slow_queries.h"
-#include "table/host/table.h"
 
 static void metadata_start(struct broker_shard *broker, struct op *op)
 {
@@ -26,10 +25,6 @@ static const struct op_handler node_handlers[] = {
     {OP_FIND_OFFSET, .start_on = list_offsets_start},
     {OP_PRODUCER_ID, .start = producer_id_start},
     {OP_ALLOCATE_IDS, .start = controller_enqueue, .evaluate = producer_ids_allocate},
-    {OP_TABLE_READ, .start_on = table_read_start, .cancel = table_read_cancel},
-    {OP_TABLE_SCAN, .start_on = table_read_start, .cancel = table_read_cancel},
-    {OP_TABLE_STAT, .start_on = table_read_start, .cancel = table_read_cancel},
-    {OP_TABLE_WRITE, .start_on = produce_start, .cancel = produce_cancel},
     {OP_TOPIC_CREATE, .start = forwarder_start, .evaluate = controller_change_topic},
     {OP_TOPIC_ALTER, .start = forwarder_start, .evaluate = controller_change_topic},
     {OP_TOPIC_DELETE, .start = forwarder_start, .evaluate = controller_change_topic},

@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "base/time_units.h"
+#include "node/internal.h"
 #include "stats/metrics.h"
-#include "table/host/table.h"
 
 #define PROBLEM_NS   (3 * NS_PER_S)    /* A series this long is a problem. A failover is shorter. */
 #define QUIET_NS     (8 * NS_PER_S)    /* A series ends after this long without a failure. */
@@ -115,14 +115,9 @@ static bool is_delay_expected(struct broker_shard *broker, const struct op *op)
     const struct op_rules *rule = op_rules_of(op);
     const struct hosted_partition *hosted = hosted_find(broker, log_of(broker, op));
 
-    if (hosted && op_is_table_read(op)) {
-        int64_t version_min = ((const struct table_read_op *)op)->args.table_read.query.version_min;
-        return !hosted->table || !hosted->table->settings.is_enabled ||
-               version_min > partition_record_bounds(hosted->partition).committed.value;
-    }
     /* Failed logins are slowed down, and changes to the cluster wait for earlier ones. */
-    return (op_handler_of(broker, op)->start_on && !hosted) || op->kind == OP_LOGIN ||
-           rule->operation == ACL_ALTER || op->status == STATUS_NOT_A_TABLE;
+    return op->is_delay_expected || (op_handler_of(broker, op)->start_on && !hosted) ||
+           op->kind == OP_LOGIN || rule->operation == ACL_ALTER;
 }
 
 /* Return whether a client that this node rejects as "not the leader" has nowhere else to go. */

@@ -12,7 +12,6 @@
 #include "node/service/fetch.h"
 #include "node/service/produce.h"
 #include "node/service/validator.h"
-#include "table/host/table.h"
 
 /* Return the hash bucket of @id. Ids are random except for the last four bytes, which hold the
  * partition number. */
@@ -384,13 +383,11 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     fetch_drop(hosted, &error);
     queue_fail_all(hosted->broker, &hosted->awaiting_end, STATUS_NOT_LEADER, error.message,
                    (struct node_id){0});
-    table_drop_waiting(hosted, &error);
     replica_stop(hosted->replica);
     if (hosted->pending_reads > 0 || !replica_is_idle(hosted->replica)) {
         return PYR_ERR_BUSY;
     }
     features_close(hosted);
-    table_close(hosted);
     validator_release(hosted);
     reassignment_cancel(hosted);
     in_sync_close(hosted);
@@ -487,15 +484,13 @@ bool hosted_poll(struct hosted_partition *hosted)
     bool has_fetches = fetch_poll(hosted);
     has_fetches |= list_offsets_poll(hosted);
     bool has_work = features_poll(hosted);
-    bool has_reads = hosted->table && table_poll(hosted);
     int32_t leader = hosted_leader(hosted).value;
     if (leader != hosted->last_leader) {
         hosted->last_leader = leader;
         hosted->leader_ns = hosted->broker->now_ns;
     }
     bool has_reported = in_sync_report(hosted);
-    return has_appends || has_fetches || has_work || has_reads || hosted->deferred_first ||
-           !has_reported;
+    return has_appends || has_fetches || has_work || hosted->deferred_first || !has_reported;
 }
 
 /* -- Segment reads -- */

@@ -15,7 +15,6 @@
 #include "node/task.h"
 #include "partition/log/reader.h"
 #include "partition/replica/replica.h"
-#include "record/table_indexes.h"
 #include "record/validate.h"
 
 /* The topic configurations that apply to a batch from a producer. */
@@ -29,13 +28,6 @@ struct produce_limits {
     int64_t before_ms_max; /* How far a timestamp may lie in the past; INT64_MAX for no limit. */
     int64_t after_ms_max;
     struct table_partition table;
-};
-
-/* The topic configurations of a served table; see table/host/table.h. */
-struct table_settings {
-    bool is_enabled;
-    uint64_t bytes_max; /* 0 for a share of the node's memory for tables. */
-    char indexes[TABLE_INDEXES_BYTES_MAX + 1];
 };
 
 /* A replica hosted on this shard, with its parked requests. */
@@ -81,7 +73,7 @@ struct hosted_partition {
     struct op_queue awaiting_end;        /* Offset lookups waiting for such batches to commit. */
     struct op_queue fetching;            /* Fetches waiting for records. */
     uint32_t pending_reads;              /* Reads, searches and validation jobs in progress. */
-    struct table_host *table;            /* NULL unless this is a partition of a served table. */
+    append_fn *appender;                 /* See produce_set_appender. */
     struct time_minimums *time_minimums; /* NULL until the first OFFSET_TIME_END. */
 
     /* The epoch in which the replica led or followed (or EPOCH_NONE), and the version of its

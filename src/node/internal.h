@@ -22,7 +22,6 @@
 #include "node/service/routing.h"
 #include "node/service/tracing.h"
 #include "node/service/validator.h"
-#include "table/host/ops.h"
 #include "wire/messages.h"
 
 /* A peer node, as described by its handshake. */
@@ -83,7 +82,6 @@ struct broker_shard {
 
     struct service service;
     struct fetch_memory fetch_memory;
-    size_t extraction_bytes; /* Batches that jobs hold for table reads; see evicted_values.c. */
     struct validator validator;
     struct cluster_clock clock;
     struct backlog backlog;
@@ -174,7 +172,7 @@ void string_copy(struct bytes text, char *ret_text, size_t bytes_max);
 /* -- collect_stats.c -- */
 
 /** Record the completed @op in the statistics. */
-void broker_count_op(struct broker_shard *broker, const struct op *op);
+void broker_count_op(struct broker_shard *broker, struct op *op);
 
 /* -- service/status.c -- */
 

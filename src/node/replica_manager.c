@@ -8,7 +8,6 @@
 #include "node/peer/leaders.h"
 #include "node/reassignment.h"
 #include "partition/cleanup/trash.h"
-#include "table/host/table.h"
 
 enum {
     OPS_PER_STEP = 64,     /* As many new logs as one WAL write can record. */
@@ -157,7 +156,6 @@ static enum pyr_err start_replica(struct broker_shard *broker,
     hosted->is_closing = false;
     const struct start_replica_msg *start = (const struct start_replica_msg *)msg;
     TRY(features_configure(hosted, &start->topic, start->number, reterr));
-    TRY(table_configure(hosted, &msg->table, reterr));
     if (msg->is_current) {
         hosted->is_confirmed = true; /* NOD-7 */
         hosted_wake(hosted);

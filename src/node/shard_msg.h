@@ -40,7 +40,6 @@ struct shard_msg {
     /* Used only when starting a replica. */
     struct partition_options options;
     struct produce_limits limits;
-    struct table_settings table;
     struct quorum_config config; /* Initial configuration; the log may hold a newer one. */
     struct quorum_config wanted; /* Target replica set. */
     uint64_t copy_bytes_per_s;   /* See replica_set_copy_rate(). */

@@ -226,9 +226,9 @@ struct op *task_response(struct task *task);
 enum task_result task_job(struct task *task, void (*run)(struct task *task));
 
 /** Read from a segment of the task's replica as @wanted describes, and take over `wanted->view`.
- * Unless the task's scope has ended, @consume gets the result, which is valid only during that call.
- * It may run before this function returns, and must not start requests. A read whose segment was
- * replaced fails with PYR_ERR_BUSY: look the offset up again. One read at a time. */
+ * Unless the task's scope has ended, @consume gets the result, which is valid only during that
+ * call. It may run before this function returns, and must not start requests. A read whose segment
+ * was replaced fails with PYR_ERR_BUSY: look the offset up again. One read at a time. */
 enum task_result task_read(struct task *task,
                            const struct log_read *wanted,
                            void (*consume)(struct task *task, const struct log_read *read));

@@ -42,7 +42,7 @@
 #include "server/profiler.h"
 #include "server/server_limits.h"
 #include "server/tracer.h"
-#include "table/memory.h"
+#include "table/host/feature.h"
 
 /* Time allowed for an opened shard to start running. */
 #define START_NS (60 * NS_PER_S)
@@ -375,10 +375,10 @@ static void node_fill(struct server *server)
         .can_grow = server->options.config->has_node_list,
         .prefers_seeds = config->prefer_configured_addresses,
         .use_mmap = config->use_mmap,
-        .tables = &server->tables,
         .remote = server->remote,
         .topic_defaults = settings_topic_defaults(server->options.config),
     };
+    feature_set_node_state(&server->node, &table_feature, &server->tables);
     memcpy(server->node.self.storage.value, server->dir.storage_id, STORAGE_ID_BYTES);
     /* The shards expect the nodes sorted by id. */
     for (int64_t id = 1; id < EPOCH_NODES; id++) {

@@ -13,7 +13,7 @@ FEATURES = re.findall(r"^FEATURE\((\w+)\)", (Path(__file__).parents[2] / "src/fe
 _TO_5 = _TO_4 + ["kv"]
 _TO_6 = _TO_5 + ["security", "transport", "metadata", "embed"]
 _HOST = _TO_5 + ["security", "metadata", "node", "coordinator"]
-_TO_7 = _TO_6 + ["node", "features", "table"] + FEATURES
+_TO_7 = _TO_6 + ["node", "features"] + FEATURES
 _ADMIN = _TO_6 + ["client", "admin", "tier"]
 MAY_INCLUDE = {
     "base": [],
@@ -37,8 +37,7 @@ MAY_INCLUDE = {
     "metadata": _TO_5 + ["security", "transport"],
     # The pyr_kv_* functions pass the calls on a served table to client/table.
     "embed": _TO_5 + ["client"],
-    "node": _TO_5 + ["security", "metadata", "table"],
-    "table": _HOST,
+    "node": _TO_5 + ["security", "metadata"],
     "coordinator": _HOST,
     # A feature may use those in earlier rows.
     **{name: _HOST + FEATURES[:index] for index, name in enumerate(FEATURES)},

@@ -146,15 +146,13 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     return is_first || others.rules.voter_count == 0 ? config : others;
 }
 
-/* A copy starts where its source starts, so `pyralog migrate` trims it, and retention does not. It
- * is not served as a table either, because a table cannot take restored batches. */
+/* A copy starts where its source starts, so `pyralog migrate` trims it, and retention does not. */
 static void apply_migration(const struct cluster_topic *topic, struct shard_msg *msg)
 {
     if (topic_is_migrating(topic)) {
         msg->limits =
             (struct produce_limits){.in_sync_min = msg->limits.in_sync_min, .is_migrating = true};
         msg->options.retention_ms = msg->options.retention_bytes = 0;
-        msg->table.is_enabled = false;
     } else {
         msg->limits.has_migrated =
             topic_config_override(topic, TOPIC_CONFIG_MIGRATION_SOURCE) != NULL;
@@ -232,11 +230,6 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .table = {partition->number, is_table ? topic->partition_count : 0,
                   (enum pyr_table_partitioner)topic_config_number(topic,
                                                                   TOPIC_CONFIG_TABLE_PARTITIONER)}};
-    msg->table = (struct table_settings){
-        .is_enabled = is_table,
-        .bytes_max = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_TABLE_MEMORY)};
-    string_copy(bytes_of_text(topic_config_value(topic, TOPIC_CONFIG_TABLE_INDEXES).text),
-                msg->table.indexes, sizeof msg->table.indexes);
     msg->options.segment_age_ms = segment_age_ms(topic, msg->options.retention_ms);
     apply_tiering(topic, manager->broker->node->disk->total_bytes, &msg->options);
     apply_migration(topic, msg);

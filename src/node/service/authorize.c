@@ -288,17 +288,6 @@ enum status op_check_acl(const struct op *op, struct acl_action action, struct p
     return status;
 }
 
-/* Return whether the result of @write reveals something about the table. */
-static bool reads_table(const struct wire_table_write *write)
-{
-    bool reads = write->seen_key_count > 0 || write->seen_range_count > 0;
-    for (uint32_t index = 0; index < write->change_count; index++) {
-        const struct wire_table_change *change = &write->changes[index];
-        reads = reads || change->kind == WIRE_CHANGE_ADD || change->condition != 0;
-    }
-    return reads;
-}
-
 /* Return whether the native request @alter changes the replica count of a partition of @topic; see
  * alter_replicas in metadata/topics.c. */
 static bool resizes(const struct topic_op *alter, const struct view_topic *topic)
@@ -416,10 +405,6 @@ static enum status check_arguments(const struct op *op,
         break;
     case OP_PRODUCE: /* A batch from a backup can skip offsets. */
         second.operation = ((const struct produce_op *)op)->is_restored ? ACL_ALTER : ACL_WRITE;
-        break;
-    case OP_TABLE_WRITE:
-        second.operation =
-            reads_table(&((const struct table_write_op *)op)->args) ? ACL_READ : ACL_WRITE;
         break;
     default:
         break;

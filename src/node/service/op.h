@@ -7,7 +7,9 @@
 
 #include "node/service/access_ops.h"
 
+struct fetch_result;
 struct hosted_partition;
+struct produce_op;
 
 /* Waiting operations, oldest first. A zeroed queue is empty. */
 struct op_queue {
@@ -25,6 +27,19 @@ typedef enum pyr_err controller_op_fn(struct metadata_manager *manager,
                                       struct op *op,
                                       struct pyr_error *reterr);
 
+/* Appends @produce, which is first in the write queue of @hosted. On STATUS_BUSY, the write waits
+ * there and the function is called again, unless it has moved the write to a queue of its own. */
+typedef enum status append_fn(struct hosted_partition *hosted,
+                              struct produce_op *produce,
+                              struct pyr_error *reterr);
+
+/* The data in the result of a query: an operation that reads a partition, but is not a fetch. */
+struct query_result {
+    size_t bytes;                 /* Counts in statistics, traces and the quota for fetches. */
+    struct bytes label;           /* The client's name for the query, for its trace. */
+    struct fetch_result **charge; /* Its share of the fetch memory, which service_release frees. */
+};
+
 /* The code that runs one kind of operation. Exactly one of the start functions is set. */
 struct op_handler {
     enum op_kind kind;
@@ -36,6 +51,17 @@ struct op_handler {
     /** Called if @op is canceled while it is in any queue. May be NULL. */
     void (*cancel)(struct hosted_partition *hosted, struct op *op);
     controller_op_fn *evaluate;
+
+    /* These are for a struct produce_op that has no batch until it is appended. Its `start_on` must
+     * call produce_start. */
+    append_fn *append;
+    /** Complete @produce, whose append has committed. A produce would return @status. */
+    void (*complete)(struct hosted_partition *hosted,
+                     struct produce_op *produce,
+                     enum status status);
+
+    /** Only a query has this. It runs on either shard. */
+    struct query_result (*query_result)(struct op *op);
 
     /* These are optional, and run on the shard of the client's connection. */
     /** Return the name of the ACL resource of @op, if that is not the topic of its partition. */

@@ -81,7 +81,8 @@ struct produce_op {
     /* Private to the service. */
     struct batch_validation validation;
     bool is_validated; /* The batch's records are valid. */
-    bool is_applying;  /* A table has started to apply the batch; see table_produce. */
+    bool is_applying;  /* For an append_fn that needs several calls: it has started. */
+    bool only_deletes; /* Set for a write that has no batch yet, if it only deletes keys. */
     /* A job has compressed the batch into hosted_partition.compressed, which is empty if the batch
      * did not shrink. */
     bool is_compressed;
@@ -229,6 +230,12 @@ struct find_offset_op {
 static inline bool op_is_fetch(const struct op *op)
 {
     return op->kind == OP_FETCH || op->kind == OP_SHARE_FETCH;
+}
+
+/** Return whether @op is a struct produce_op that appends a client's records. */
+static inline bool op_has_records(const struct op *op)
+{
+    return op->kind == OP_PRODUCE || op->kind == OP_TABLE_WRITE;
 }
 
 /** Return whether @op watches a partition for a fetch session. No request waits for its end. */

@@ -5,12 +5,12 @@
 #include <string.h>
 
 #include "io/grow.h"
+#include "node/internal.h"
 #include "node/leadership.h"
 #include "node/service/tracing.h"
 #include "node/service/validator.h"
 #include "partition/replica/tier.h"
 #include "record/compress.h"
-#include "table/host/table.h"
 
 /* -- min.insync.replicas -- */
 
@@ -19,8 +19,8 @@
 static bool needs_extra_copies(const struct hosted_partition *hosted,
                                const struct produce_op *produce)
 {
-    bool waits = produce->op.kind == OP_TABLE_WRITE ||
-                 (produce->op.kind == OP_PRODUCE && produce->acks == ACKS_ALL);
+    bool waits =
+        produce->op.kind == OP_PRODUCE ? produce->acks == ACKS_ALL : op_has_records(&produce->op);
     return waits && hosted->limits.in_sync_min > hosted_write_quorum(hosted);
 }
 
@@ -111,8 +111,9 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
         hosted->acknowledged_end =
             MAX(produce->response.proposal.offset_end, hosted->acknowledged_end);
     }
-    if (produce->op.kind == OP_TABLE_WRITE) {
-        table_write_complete(hosted, (struct table_write_op *)produce, status);
+    const struct op_handler *handler = op_handler_of(hosted->broker, &produce->op);
+    if (handler->complete) {
+        handler->complete(hosted, produce, status);
     } else {
         op_complete(hosted->broker, &produce->op, status);
     }
@@ -189,8 +190,7 @@ void produce_cancel(struct hosted_partition *hosted, struct op *op)
 {
     /* Do not cancel a write that has not been appended yet. Its producer may have sent it with
      * acks=0 and then closed the connection, and still expects it to be written. */
-    if (op->queue == &hosted->awaiting_commit || op->queue == &hosted->awaiting_trim ||
-        (hosted->table && op->queue == &hosted->table->blocked)) {
+    if (op->queue == &hosted->awaiting_commit || op->queue == &hosted->awaiting_trim) {
         queue_remove(op);
         op->message = NULL;
         op_complete(hosted->broker, op, STATUS_CANCELED);
@@ -364,26 +364,17 @@ static enum status append_op(struct hosted_partition *hosted,
     if (disk_space_check_produce(hosted, produce, reterr) != PYR_OK) {
         return STATUS_DISK_FULL;
     }
-    /* A table's leader numbers the records of a batch consecutively when it applies them. */
-    if (produce->is_restored && hosted->table && hosted->table->settings.is_enabled) {
-        return status_of(err_set(reterr, PYR_ERR_INVALID,
-                                 "cannot restore into '%s', which is already served as a table",
-                                 hosted->name));
-    }
     trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
-    bool is_table = produce->op.kind == OP_TABLE_WRITE;
-    enum pyr_err err = PYR_OK;
-    if (!is_table) {
-        err = validator_check(hosted->broker, produce, reterr);
-    }
+    bool has_batch = produce->op.kind == OP_PRODUCE;
+    enum pyr_err err = has_batch ? validator_check(hosted->broker, produce, reterr) : PYR_OK;
     tracing_enter(hosted->broker, &produce->op, TRACE_APPEND);
     enum status status;
     if (err != PYR_OK) {
         status = validator_status(err);
-    } else if (is_table) {
-        status = table_write_append(hosted, (struct table_write_op *)produce, reterr);
-    } else if (hosted->table && hosted->table->settings.is_enabled) {
-        status = table_produce(hosted->table, produce, reterr);
+    } else if (!has_batch) {
+        status = op_handler_of(hosted->broker, &produce->op)->append(hosted, produce, reterr);
+    } else if (hosted->appender) {
+        status = hosted->appender(hosted, produce, reterr);
     } else {
         status = status_of(produce_append(hosted, produce, reterr));
     }
@@ -404,11 +395,11 @@ static void append_queued(struct hosted_partition *hosted)
         struct produce_op *produce = (struct produce_op *)queue->first;
         struct pyr_error error;
         enum status status = append_op(hosted, produce, &error);
-        bool must_wait = status == STATUS_BUSY && produce->op.deadline_ns > broker->now_ns;
-        if (must_wait && table_write_set_aside(hosted, &produce->op)) {
+        if (produce->op.queue != queue) { /* See append_fn. */
+            ASSERT(status == STATUS_BUSY);
             continue;
         }
-        if (must_wait) {
+        if (status == STATUS_BUSY && produce->op.deadline_ns > broker->now_ns) {
             return;
         }
         (void)queue_pop(queue);
@@ -516,6 +507,13 @@ static enum status check_batch(const struct hosted_partition *hosted,
                       "a transactional batch needs a Kafka request with a transactional id");
     }
     return validator_status(err);
+}
+
+void produce_set_appender(struct hosted_partition *hosted, append_fn *appender)
+{
+    ASSERT(!appender || !hosted->appender || hosted->appender == appender);
+
+    hosted->appender = appender;
 }
 
 void produce_enqueue(struct hosted_partition *hosted, struct op *op)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Runs OP_PRODUCE, OP_RAISE_TOKEN and OP_DELETE_RECORDS, and queues OP_TABLE_WRITE with them.
+ * Runs OP_PRODUCE, OP_RAISE_TOKEN and OP_DELETE_RECORDS, and queues the writes of features with
+ * them.
  *
  * A request passes through two FIFO queues, so a producer's pipelined batches keep their order. In
  * the first it waits to be validated and for memory to hold its batch; in the second, for its
@@ -26,7 +27,11 @@ MUST_CHECK enum pyr_err produce_append(struct hosted_partition *hosted,
                                        struct produce_op *produce,
                                        struct pyr_error *reterr);
 
-/** Start OP_PRODUCE, OP_RAISE_TOKEN, OP_DELETE_RECORDS or OP_TABLE_WRITE. */
+/** Pass each valid batch of a producer to @appender, which may refuse it or call produce_append.
+ * NULL restores the default. Only one feature can be the appender of a partition. */
+void produce_set_appender(struct hosted_partition *hosted, append_fn *appender);
+
+/** Start OP_PRODUCE, OP_RAISE_TOKEN, OP_DELETE_RECORDS, or a write whose handler has `append`. */
 void produce_start(struct hosted_partition *hosted, struct op *op);
 
 /** Queue the write @op, which a feature has held back; see `admit_write` in feature.h. */

@@ -261,11 +261,19 @@ void service_cancel(struct op *op)
     }
 }
 
+/* Return where @op keeps its share of the fetch memory, or NULL if it cannot have one. */
+static struct fetch_result **fetch_memory_of(struct op *op)
+{
+    if (op_is_fetch(op)) {
+        return &((struct fetch_op *)op)->result;
+    }
+    const struct op_handler *handler = op->origin ? op_handler_of(op->origin, op) : NULL;
+    return handler && handler->query_result ? handler->query_result(op).charge : NULL;
+}
+
 void service_release(struct op *op)
 {
-    struct fetch_result **result = op_is_fetch(op)        ? &((struct fetch_op *)op)->result
-                                   : op_is_table_read(op) ? &((struct table_read_op *)op)->charge
-                                                          : NULL;
+    struct fetch_result **result = fetch_memory_of(op);
     ASSERT(!list_is_linked(&op->session_link));
 
     tracing_on_release(op);
@@ -371,8 +379,8 @@ static void account_for(struct op *op)
             fetch->offset_next = fetch->offset;
             fetch->cleaned_to = fetch->cleaned_to_given;
         }
-    } else if (op_is_table_read(op)) {
-        if (op_is_still_allowed(op) && !fits_quota(op, ((struct table_read_op *)op)->bytes)) {
+    } else if (handler->query_result) {
+        if (op_is_still_allowed(op) && !fits_quota(op, handler->query_result(op).bytes)) {
             overrule(op, STATUS_BUSY, "the user is over its quota of fetched bytes; retry");
         }
     } else if (op_rules_of(op)->is_long_poll) {

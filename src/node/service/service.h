@@ -119,6 +119,8 @@ struct op {
 
     /* Results. */
     enum status status;
+    /* The request itself is the reason why it waits or must be retried, so the node is healthy. */
+    bool is_delay_expected;
     const char *message;   /* Explains a failure; never NULL after completion. */
     struct node_id leader; /* After a failure, the node to try instead, or 0. */
     int32_t current_epoch; /* The leader epoch of `leader`, or 0 if it is unknown. */

@@ -208,8 +208,9 @@ void tracing_set_partition(struct broker_shard *broker,
     }
 }
 
-static void report(struct broker_shard *broker, const struct op *op)
+static void report(struct broker_shard *broker, struct op *op)
 {
+    const struct op_handler *handler = op_handler_of(broker, op);
     const struct produce_op *produce = (const struct produce_op *)op;
     struct trace trace = {.operation = op_rules_of(op)->name,
                           .error = status_error(op->status) ? status_text(op->status) : NULL,
@@ -220,10 +221,10 @@ static void report(struct broker_shard *broker, const struct op *op)
     string_copy(bytes_of_text(op->session->address), trace.client, sizeof trace.client);
     if (op_is_fetch(op)) {
         trace.bytes = ((const struct fetch_op *)op)->bytes;
-    } else if (op_is_table_read(op)) {
-        const struct table_read_op *read = (const struct table_read_op *)op;
-        trace.bytes = read->bytes;
-        string_copy(read->args.table_read.query.label, trace.label, sizeof trace.label);
+    } else if (handler->query_result) {
+        const struct query_result result = handler->query_result(op);
+        trace.bytes = result.bytes;
+        string_copy(result.label, trace.label, sizeof trace.label);
     } else if (op_has_records(op)) {
         trace.bytes = produce->batch.count;
         trace.appended_ns = produce->appended_ns;

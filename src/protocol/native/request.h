@@ -13,6 +13,7 @@
 #include "group/host/ops.h"
 #include "node/internal.h"
 #include "protocol/protocol.h"
+#include "table/host/ops.h"
 
 enum {
     /* Most responses fit these sizes, and need no allocation. */

@@ -74,11 +74,12 @@ static void extract_values(struct value_loader *loader, struct bytes batches)
 static void take_batches(struct value_loader *loader, struct bytes batches, int64_t internal_count)
 {
     struct broker_shard *broker = loader->task.broker;
+    struct table_shard *shard = feature_shard_state(broker, &table_feature);
     ASSERT(!loader->copy.data);
 
     loader->internal_count = internal_count;
     if (kv_replay_is_slow(batches)) {
-        if (broker->extraction_bytes >= EXTRACTION_BYTES_MAX) {
+        if (shard->extraction_bytes >= EXTRACTION_BYTES_MAX) {
             (void)err_set(&loader->error, PYR_ERR_BUSY,
                           "too many reads are waiting for large compressed batches; retry");
             return;
@@ -91,7 +92,7 @@ static void take_batches(struct value_loader *loader, struct bytes batches, int6
     }
     memcpy(loader->copy.data, batches.data, batches.count);
     loader->copy.count = batches.count;
-    broker->extraction_bytes += batches.count;
+    shard->extraction_bytes += batches.count;
 }
 
 static void on_value_read(struct task *task, const struct log_read *log)
@@ -180,7 +181,7 @@ static enum task_result finish_value_batch(struct task *task)
         op_fail(task->broker, &read->op, &loader->error, hosted_leader(task->hosted));
         return TASK_DONE;
     }
-    admit_values(task->hosted->table, read->loads, loader->value_count);
+    admit_values(table_of(task->hosted), read->loads, loader->value_count);
     hosted_wake(task->hosted); /* The table has grown, and may be due for a snapshot. */
     if (read->loads->count > 0) {
         return TASK_REPEAT;
@@ -205,9 +206,10 @@ static void clear_value_loader(struct task *task)
 {
     struct value_loader *loader = (struct value_loader *)task;
     struct broker_shard *broker = task->broker;
-    ASSERT(broker->extraction_bytes >= loader->copy.count);
+    struct table_shard *shard = feature_shard_state(broker, &table_feature);
+    ASSERT(shard->extraction_bytes >= loader->copy.count);
 
-    broker->extraction_bytes -= loader->copy.count;
+    shard->extraction_bytes -= loader->copy.count;
     io_free(broker->io, loader->copy.data);
     loader->copy = (struct bytes_mut){0};
     if (loader->has_stopped && loader->read) {

@@ -47,17 +47,4 @@ struct table_write_op {
 
     /* Private to the service: the result to report once the write's rejection has committed. */
     enum status verdict;
-    bool is_blocked; /* The last attempt found a key that an open Kafka transaction has written. */
 };
-
-/** Return whether @op is a struct table_read_op. */
-static inline bool op_is_table_read(const struct op *op)
-{
-    return op->kind == OP_TABLE_READ || op->kind == OP_TABLE_SCAN || op->kind == OP_TABLE_STAT;
-}
-
-/** Return whether @op is a struct produce_op that appends a client's records. */
-static inline bool op_has_records(const struct op *op)
-{
-    return op->kind == OP_PRODUCE || op->kind == OP_TABLE_WRITE;
-}

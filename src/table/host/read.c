@@ -265,7 +265,7 @@ static enum read_readiness read_check_ready(struct hosted_partition *hosted,
         read->check.is_allowed = true;
         read->committed = replica_status(hosted->replica).committed;
     }
-    return read_must_wait(hosted->table, read, reterr) ? READ_MUST_WAIT : READ_IS_READY;
+    return read_must_wait(table_of(hosted), read, reterr) ? READ_MUST_WAIT : READ_IS_READY;
 }
 
 static uint64_t read_deadline_ns(const struct hosted_partition *hosted,
@@ -308,12 +308,23 @@ static enum pyr_err read_execute(struct table_host *table,
     return table_check_pinned(table, read, reterr);
 }
 
+/* Return whether @read asks for a table, or for a version of it, that does not exist. */
+static bool asks_too_early(const struct hosted_partition *hosted, const struct table_read_op *read)
+{
+    const struct table_host *table = table_of(hosted);
+
+    return !table || !table->settings.is_enabled ||
+           read->args.table_read.query.version_min >
+               partition_record_bounds(hosted->partition).committed.value;
+}
+
 /* Complete @read, or return false if it has to wait. */
 static bool read_try(struct hosted_partition *hosted, struct table_read_op *read)
 {
     struct pyr_error error;
     enum read_readiness readiness = read_check_ready(hosted, read, &error);
 
+    read->op.is_delay_expected = readiness != READ_IS_READY && asks_too_early(hosted, read);
     if (readiness == READ_MUST_WAIT) {
         if (read_deadline_ns(hosted, read) > hosted->broker->now_ns) {
             return false;
@@ -321,7 +332,7 @@ static bool read_try(struct hosted_partition *hosted, struct table_read_op *read
         err_wrap(&error, "the read timed out");
     }
     bool has_result =
-        readiness == READ_IS_READY && read_execute(hosted->table, read, &error) == PYR_OK;
+        readiness == READ_IS_READY && read_execute(table_of(hosted), read, &error) == PYR_OK;
     read_complete(hosted, read, has_result ? NULL : &error);
     return true;
 }
@@ -334,7 +345,7 @@ void table_read_start(struct hosted_partition *hosted, struct op *op)
     op->deadline_ns = op_timeout_ns(op);
     read->check.relaxed_ack_end = replica_relaxed_ack_end(hosted->replica);
     if (!read_try(hosted, read)) {
-        queue_push(&hosted->table->reading, op);
+        queue_push(&table_of(hosted)->reading, op);
         hosted_wake(hosted);
     }
 }
@@ -342,8 +353,9 @@ void table_read_start(struct hosted_partition *hosted, struct op *op)
 void table_read_cancel(struct hosted_partition *hosted, struct op *op)
 {
     const struct pyr_error error = {.code = PYR_ERR_CLOSED, .message = "the read was canceled"};
+    const struct table_host *table = table_of(hosted);
 
-    if (hosted->table && op->queue == &hosted->table->reading) {
+    if (table && op->queue == &table->reading) {
         queue_remove(op);
         read_complete(hosted, (struct table_read_op *)op, &error);
     }
@@ -366,13 +378,9 @@ bool table_reads_poll(struct table_host *table)
     return table->reading.first != NULL;
 }
 
-void table_drop_waiting(struct hosted_partition *hosted, const struct pyr_error *error)
+void table_reads_fail(struct table_host *table, const struct pyr_error *error)
 {
-    if (hosted->table) {
-        queue_fail_all(hosted->broker, &hosted->table->blocked, status_of(error->code),
-                       error->message, (struct node_id){0});
-    }
-    while (hosted->table && hosted->table->reading.first) {
-        read_complete(hosted, (struct table_read_op *)queue_pop(&hosted->table->reading), error);
+    while (table->reading.first) {
+        read_complete(table->hosted, (struct table_read_op *)queue_pop(&table->reading), error);
     }
 }

@@ -80,6 +80,16 @@ enum pyr_err table_fail_busy(const struct table_host *table, struct pyr_error *r
                    table->hosted->name);
 }
 
+enum pyr_err table_fail_missing(const struct hosted_partition *hosted, struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_BUSY,
+                   hosted->limits.is_migrating
+                       ? "'%s' is a copy, which is served as a table only after 'pyralog migrate "
+                         "--cutover' or '--promote'"
+                       : "log '%s' is not a table on this node; see 'pyralog topic alter --table'",
+                   hosted->name);
+}
+
 /* -- The engine -- */
 
 /* The task that decompresses a large batch of a run. If it is stopped early, it takes the run away
@@ -560,17 +570,11 @@ static void update_readable_from(struct table_host *table)
 
 enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *reterr)
 {
-    struct table_host *table = hosted->table;
+    struct table_host *table = table_of(hosted);
     struct broker_shard *broker = hosted->broker;
 
     if (!table || !table->settings.is_enabled) {
-        return err_set(
-            reterr, PYR_ERR_BUSY,
-            hosted->limits.is_migrating
-                ? "'%s' is a copy, which is served as a table only after 'pyralog migrate "
-                  "--cutover' or '--promote'"
-                : "log '%s' is not a table on this node; see 'pyralog topic alter --table'",
-            hosted->name);
+        return table_fail_missing(hosted, reterr);
     }
     if (hosted->is_closing) { /* Start no further segment reads. */
         return err_set(reterr, PYR_ERR_NOT_LEADER, "the replica is closed");
@@ -635,7 +639,7 @@ static bool apply_tail(struct table_host *table)
 enum pyr_err table_prepare_write(struct hosted_partition *hosted, struct pyr_error *reterr)
 {
     TRY(advance_as_leader(hosted, reterr));
-    return apply_tail(hosted->table) ? PYR_OK : table_fail_busy(hosted->table, reterr);
+    return apply_tail(table_of(hosted)) ? PYR_OK : table_fail_busy(table_of(hosted), reterr);
 }
 
 void table_confirm(struct table_host *table, const struct replica_response *response)
@@ -704,13 +708,21 @@ static enum pyr_err produced_run_begin(struct table_host *table,
     return PYR_OK;
 }
 
-enum status table_produce(struct table_host *table,
-                          struct produce_op *produce,
-                          struct pyr_error *reterr)
+/* Append the valid batch of an ordinary producer, if it fits in the table; see append_fn. */
+static enum status table_produce(struct hosted_partition *hosted,
+                                 struct produce_op *produce,
+                                 struct pyr_error *reterr)
 {
-    struct hosted_partition *hosted = table->hosted;
+    struct table_host *table = table_of(hosted);
     const struct replica_response *response = &produce->response;
+    ASSERT(table && table->settings.is_enabled);
 
+    /* A restored batch can skip offsets, but the leader numbers its records consecutively. */
+    if (produce->is_restored) {
+        return status_of(err_set(reterr, PYR_ERR_INVALID,
+                                 "cannot restore into '%s', which is already served as a table",
+                                 hosted->name));
+    }
     table_sweep(table); /* Busy producers may leave no other moment between two batches. */
     enum pyr_err err = produced_run_begin(table, produce, reterr);
     if (err != PYR_OK) {
@@ -758,19 +770,18 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
                              const struct table_settings *settings,
                              struct pyr_error *reterr)
 {
-    struct table_host *table = hosted->table;
+    struct table_host *table = table_of(hosted);
 
     if (!table && !settings->is_enabled) {
         return PYR_OK;
     }
     if (!table) {
-        table = io_alloc(hosted->broker->io, sizeof *table, _Alignof(struct table_host));
+        table = feature_create_state(hosted, &table_feature, reterr);
         if (!table) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening table '%s'",
-                           hosted->name);
+            return PYR_ERR_NO_MEMORY;
         }
         table->hosted = hosted;
-        table->memory.pool = hosted->broker->node->tables;
+        table->memory.pool = feature_node_state(hosted->broker, &table_feature);
         table->readable_from = TABLE_NOT_READABLE;
         table->applier = (struct applier){.hosted = hosted,
                                           .error_event = "table_stalled",
@@ -779,7 +790,6 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
                                           .end = table_applied_end,
                                           .apply = on_committed_batches,
                                           .reset = restart_at};
-        hosted->table = table;
     }
     if (table->state != TABLE_NEW && strcmp(table->settings.indexes, settings->indexes) != 0) {
         table_snapshot_cancel(table);
@@ -787,23 +797,21 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
     }
     table->settings = *settings;
     table->memory.topic_bytes_max = settings->bytes_max;
+    produce_set_appender(hosted, settings->is_enabled ? table_produce : NULL);
     hosted_wake(hosted);
     return PYR_OK;
 }
 
-void table_close(struct hosted_partition *hosted)
+void table_close(struct table_host *table)
 {
-    if (hosted->table) {
-        ASSERT(!hosted->table->reading.first && !hosted->table->applier.is_reading);
-        engine_destroy(hosted->table);
-        io_free(hosted->broker->io, hosted->table);
-        hosted->table = NULL;
-    }
+    ASSERT(!table->reading.first && !table->blocked.first && !table->applier.is_reading);
+
+    engine_destroy(table);
 }
 
-bool table_poll(struct hosted_partition *hosted)
+bool table_poll(struct table_host *table)
 {
-    struct table_host *table = hosted->table;
+    struct hosted_partition *hosted = table->hosted;
     bool is_running = table_advance(hosted, NULL) == PYR_OK;
 
     if (is_running) {
@@ -820,7 +828,8 @@ bool table_poll(struct hosted_partition *hosted)
         hosted_wake_at(hosted, hosted->broker->now_ns + (MEMORY_CHECK_MS * NS_PER_MS));
     }
     if (!table->settings.is_enabled && !has_reads && !table->applier.is_reading) {
-        table_close(hosted);
+        table_close(table);
+        feature_free_state(hosted, &table_feature);
     }
     return has_reads || has_writes;
 }

@@ -33,10 +33,23 @@
 #include "kv/pending.h"
 #include "kv/values.h"
 #include "node/applier.h"
+#include "record/table_indexes.h"
+#include "table/host/feature.h"
 #include "table/host/ops.h"
-#include "table/memory.h"
 
 enum { TABLE_DELETIONS_MAX = 256, TABLE_DELETION_KEY_BYTES = 55 };
+
+/* The topic configurations of a served table. */
+struct table_settings {
+    bool is_enabled;
+    uint64_t bytes_max; /* 0 for a share of the node's memory for tables. */
+    char indexes[TABLE_INDEXES_BYTES_MAX + 1];
+};
+
+/* The feature's state for a shard. */
+struct table_shard {
+    size_t extraction_bytes; /* Batches that are held for jobs; see evicted_values.c. */
+};
 
 struct table_deletion {
     int64_t version_end; /* The version after that of the tombstone. */
@@ -66,9 +79,12 @@ enum table_state {
     TABLE_OUTDATED,
 };
 
-/* The value of `readable_from` until the replica has caught up with a leader. No offset reaches it. */
+/* The value of `readable_from` until the replica has caught up with a leader. No offset reaches
+ * it. */
 #define TABLE_NOT_READABLE INT64_MAX
 
+/* The feature's state for a partition. It exists while the topic is a table, and then until the
+ * last waiting read has failed. */
 struct table_host {
     struct hosted_partition *hosted;
     struct table_settings settings;
@@ -116,17 +132,23 @@ struct table_host {
 
 /* -- table.c -- */
 
+/** Return the table of @hosted, or NULL. */
+static inline struct table_host *table_of(const struct hosted_partition *hosted)
+{
+    return feature_state(hosted, &table_feature);
+}
+
 /** Start, change or stop serving @hosted as a table. Can fail with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err table_configure(struct hosted_partition *hosted,
                                         const struct table_settings *settings,
                                         struct pyr_error *reterr);
 
-/** Free the table of @hosted, if it has one. No read may be waiting or in progress. */
-void table_close(struct hosted_partition *hosted);
+/** Free the engine of @table. No request may be waiting for the table. */
+void table_close(struct table_host *table);
 
-/** Apply the log, delete expired keys, and serve the waiting reads of the table of @hosted. Return
- * whether to poll again. */
-bool table_poll(struct hosted_partition *hosted);
+/** Apply the log, delete expired keys, and serve the waiting reads of @table. This may free it.
+ * Return whether to poll again. */
+bool table_poll(struct table_host *table);
 
 /** Apply and publish committed batches, as many as one event loop iteration allows. Returns
  * PYR_ERR_BUSY if @hosted is not a table, or else the error that keeps the table from advancing. */
@@ -146,16 +168,13 @@ void table_count_work(struct table_host *table, size_t bytes);
 /** Say in @reterr that a write must wait for @table, and return PYR_ERR_BUSY. */
 enum pyr_err table_fail_busy(const struct table_host *table, struct pyr_error *reterr);
 
+/** Say in @reterr why @hosted is not a table, and return PYR_ERR_BUSY. */
+enum pyr_err table_fail_missing(const struct hosted_partition *hosted, struct pyr_error *reterr);
+
 /** Say in @reterr that @table is full and what to do, and return @code. */
 enum pyr_err table_fail_full(const struct table_host *table,
                              enum pyr_err code,
                              struct pyr_error *reterr);
-
-/** Append the valid batch of an ordinary producer, if it fits in @table. On STATUS_BUSY, retry
- * later. */
-enum status table_produce(struct table_host *table,
-                          struct produce_op *produce,
-                          struct pyr_error *reterr);
 
 /* -- read.c -- */
 
@@ -168,8 +187,8 @@ void table_read_cancel(struct hosted_partition *hosted, struct op *op);
 /** Serve the waiting reads that are ready. Return whether any still wait. */
 bool table_reads_poll(struct table_host *table);
 
-/** Fail the waiting reads and the blocked writes of @hosted, if it is a table, with @error. */
-void table_drop_waiting(struct hosted_partition *hosted, const struct pyr_error *error);
+/** Fail the waiting reads of @table with @error. */
+void table_reads_fail(struct table_host *table, const struct pyr_error *error);
 
 /* -- pinned_reads.c -- */
 
@@ -209,23 +228,24 @@ void table_snapshot_cancel(struct table_host *table);
 
 /* -- write.c -- */
 
-/** Evaluate @write, and append its records or its rejection. On STATUS_BUSY, retry later. */
-enum status table_write_append(struct hosted_partition *hosted,
-                               struct table_write_op *write,
-                               struct pyr_error *reterr);
+/** Start OP_TABLE_WRITE. */
+void table_write_start(struct hosted_partition *hosted, struct op *op);
 
-/** If @op, for which the append returned STATUS_BUSY, waits for a Kafka transaction, move it out of
- * the way of later writes and return true. */
-bool table_write_set_aside(struct hosted_partition *hosted, struct op *op);
+/** Fail @op, a write whose client has gone, if it waits for a commit or a Kafka transaction. */
+void table_write_cancel(struct hosted_partition *hosted, struct op *op);
+
+/** Evaluate the OP_TABLE_WRITE @produce, and append its records or its rejection. If it must wait
+ * for a Kafka transaction, set it aside, out of the way of later writes. */
+append_fn table_write_append;
 
 /** Return the writes that were set aside to the produce queue, if their wait may be over. Return
  * whether there were any such writes. */
 bool table_writes_poll(struct table_host *table);
 
-/** Complete @write, now that everything that its result depends on is committed. @status is what a
- * produce would have returned. */
+/** Complete @produce, now that everything that its result depends on is committed. @status is what
+ * a produce would have returned. */
 void table_write_complete(struct hosted_partition *hosted,
-                          struct table_write_op *write,
+                          struct produce_op *produce,
                           enum status status);
 
 /** If this node leads @table and it is time, append tombstones for some expired keys. */

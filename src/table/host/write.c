@@ -183,56 +183,85 @@ static enum pyr_err evaluate(struct table_host *table,
 
 /* -- Waiting for Kafka transactions -- */
 
-/* Fail with PYR_ERR_BUSY if an open transaction has written a key that @write changes. The write
- * would follow that record in the log, so its result depends on whether the record commits. A key
- * that @write has only read needs no wait: the write is then serialized before the transaction. */
-static enum pyr_err check_pending_keys(struct table_host *table,
-                                       struct table_write_op *write,
-                                       struct pyr_error *reterr)
+/* Return whether an open transaction has written a key that @write changes, and say so in @reterr.
+ * The write would follow that record in the log, so its result depends on whether the record
+ * commits. A key that @write has only read needs no wait: the write is then serialized before the
+ * transaction. */
+static bool is_blocked(struct table_host *table,
+                       const struct table_write_op *write,
+                       struct pyr_error *reterr)
 {
     for (uint32_t index = 0; table->engine.pending && index < write->args.change_count; index++) {
         const struct wire_table_change *row = &write->args.changes[index];
         table->work_left--;
         if (row->kind != WIRE_CHANGE_EVENT && kv_pending_has_key(&table->engine, row->key)) {
-            write->is_blocked = true;
-            return err_set(reterr, PYR_ERR_BUSY,
-                           "an open Kafka transaction has written key '%.*s' of table '%s'; retry, "
-                           "or see 'pyralog txn list'",
-                           (int)MIN(row->key.count, KEY_PRINT_BYTES_MAX),
-                           (const char *)data_of(row->key), table->hosted->name);
+            (void)err_set(reterr, PYR_ERR_BUSY,
+                          "an open Kafka transaction has written key '%.*s' of table '%s'; retry, "
+                          "or see 'pyralog txn list'",
+                          (int)MIN(row->key.count, KEY_PRINT_BYTES_MAX),
+                          (const char *)data_of(row->key), table->hosted->name);
+            return true;
         }
     }
-    return PYR_OK;
+    return false;
 }
 
-bool table_write_set_aside(struct hosted_partition *hosted, struct op *op)
+/* Move the blocked @op out of the way of later writes, unless its time is up. */
+static void set_aside(struct table_host *table, struct op *op)
 {
-    struct table_write_op *write = (struct table_write_op *)op;
-
-    if (op->kind != OP_TABLE_WRITE || !write->is_blocked) {
-        return false;
+    if (op->deadline_ns > table->hosted->broker->now_ns) {
+        queue_remove(op);
+        queue_push(&table->blocked, op);
     }
-    write->is_blocked = false;
-    queue_remove(op);
-    queue_push(&hosted->table->blocked, op);
-    return true;
 }
 
 bool table_writes_poll(struct table_host *table)
 {
     struct hosted_partition *hosted = table->hosted;
     const struct op *last = table->blocked.last;
+    bool has_new_marker = table->has_new_marker;
 
+    table->has_new_marker = false; /* A write that is retried may apply another marker. */
     for (bool is_over = !last; !is_over;) {
         struct op *op = queue_pop(&table->blocked);
-        bool is_due = table->has_new_marker || op->deadline_ns <= hosted->broker->now_ns ||
+        bool is_due = has_new_marker || op->deadline_ns <= hosted->broker->now_ns ||
                       !table->settings.is_enabled || !replica_leads(hosted->replica, NULL);
         is_over = op == last;
-        queue_push(is_due ? &hosted->awaiting_space : &table->blocked, op);
-        hosted->broker->service.needs_step |= is_due;
+        if (is_due) {
+            produce_enqueue(hosted, op);
+            hosted->broker->service.needs_step = true;
+        } else {
+            queue_push(&table->blocked, op);
+        }
     }
-    table->has_new_marker = false;
     return last != NULL;
+}
+
+/* -- Starting and canceling -- */
+
+void table_write_start(struct hosted_partition *hosted, struct op *op)
+{
+    struct table_write_op *write = (struct table_write_op *)op;
+    const struct wire_table_write *args = &write->args;
+    uint32_t index = 0;
+
+    while (index < args->change_count && args->changes[index].kind == WIRE_CHANGE_DELETE) {
+        index++;
+    }
+    write->produce.only_deletes = index == args->change_count;
+    produce_start(hosted, op);
+}
+
+void table_write_cancel(struct hosted_partition *hosted, struct op *op)
+{
+    const struct table_host *table = table_of(hosted);
+
+    if (table && op->queue == &table->blocked) {
+        queue_remove(op);
+        op_complete(hosted->broker, op, STATUS_CANCELED);
+    } else {
+        produce_cancel(hosted, op);
+    }
 }
 
 /* -- Appending -- */
@@ -280,7 +309,7 @@ static enum pyr_err append_rejection(struct hosted_partition *hosted,
         op_set_message(&write->produce.op, verdict->message);
     }
     if (verdict->code == PYR_ERR_NO_MEMORY) {
-        hosted->table->changes_rejected += write->args.change_count;
+        table_of(hosted)->changes_rejected += write->args.change_count;
     }
     return PYR_OK;
 }
@@ -298,7 +327,10 @@ static enum pyr_err evaluate_and_append(struct table_host *table,
     if (table->work_left <= 0) {
         return table_fail_busy(table, reterr);
     }
-    TRY(check_pending_keys(table, write, reterr));
+    if (is_blocked(table, write, reterr)) {
+        set_aside(table, &write->produce.op);
+        return PYR_ERR_BUSY;
+    }
     TRY(kv_engine_begin(engine, write->args.change_count, io_now_wall_ms(engine->io), reterr));
     bool is_accepted = evaluate(table, write, &batch, &verdict) == PYR_OK && batch.data;
     enum pyr_err err;
@@ -318,9 +350,10 @@ static enum pyr_err evaluate_and_append(struct table_host *table,
 }
 
 enum status table_write_append(struct hosted_partition *hosted,
-                               struct table_write_op *write,
+                               struct produce_op *produce,
                                struct pyr_error *reterr)
 {
+    struct table_write_op *write = (struct table_write_op *)produce;
     const struct wire_table_write *args = &write->args;
     const struct batch_sequence batch = {.id = args->producer,
                                          .epoch = (int16_t)args->epoch,
@@ -335,8 +368,10 @@ enum status table_write_append(struct hosted_partition *hosted,
                                  "and a sequence number, none of them negative",
                                  INT16_MAX));
     }
-    if (!hosted->table) { /* Fail at once, instead of holding up the produces in the queue. */
-        return table_advance(hosted, reterr) == PYR_ERR_BUSY ? STATUS_NOT_A_TABLE : STATUS_BUSY;
+    if (!table_of(hosted)) { /* Fail at once, instead of holding up the produces in the queue. */
+        (void)table_fail_missing(hosted, reterr);
+        produce->op.is_delay_expected = true;
+        return STATUS_NOT_A_TABLE;
     }
     /* If an earlier attempt turns out to have been rejected, its reason is not known. It had no
      * effect, so the client may as well have the write evaluated again. */
@@ -346,7 +381,7 @@ enum status table_write_append(struct hosted_partition *hosted,
     if (err != PYR_OK || write->produce.response.result != REPLICA_APPENDED) {
         return status_of(err);
     }
-    return status_of(evaluate_and_append(hosted->table, write, reterr));
+    return status_of(evaluate_and_append(table_of(hosted), write, reterr));
 }
 
 /* -- Completing -- */
@@ -450,10 +485,10 @@ static void find_sum(struct hosted_partition *hosted, struct table_write_op *wri
 }
 
 void table_write_complete(struct hosted_partition *hosted,
-                          struct table_write_op *write,
+                          struct produce_op *produce,
                           enum status status)
 {
-    struct produce_op *produce = &write->produce;
+    struct table_write_op *write = (struct table_write_op *)produce;
     const struct wire_table_write *args = &write->args;
     enum replica_append_result result = produce->response.result;
     int64_t count =

@@ -204,7 +204,6 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
         .self = {.node = {node->number + 1}},
         .identity = &node->identity,
         .views = &node->views,
-        .tables = &node->tables,
         .heartbeats = &node->heartbeats,
         .disk = &node->space,
         .start_ns = cluster->now_ns,
@@ -223,6 +222,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
         .remote = cluster->options.tier,
         .metadata_segment_bytes = cluster->options.metadata_segment_bytes,
         .requests_max = cluster->options.requests_max};
+    feature_set_node_state(&node->node, &table_feature, &node->tables);
     int64_t *settings = node->node.config.numbers;
     settings[CLUSTER_CONFIG_DELETE_GRACE_MS] = (int64_t)(cluster->options.grace_ns / NS_PER_MS);
     settings[CLUSTER_CONFIG_REPLACE_AFTER_MS] =

@@ -11,7 +11,7 @@
 #include "node/service/view_publisher.h"
 #include "node/shard_msg.h"
 #include "sim/cluster/cluster.h"
-#include "table/memory.h"
+#include "table/host/feature.h"
 
 enum { CLUSTER_SIM_CLIENT = -1, CLUSTER_SIM_FRAMES_MAX = 1 << 19 };
 

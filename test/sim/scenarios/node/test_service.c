@@ -13,6 +13,7 @@
 #include "lib/case.h"
 #include "node/internal.h"
 #include "sim/cluster/client.h"
+#include "table/host/ops.h"
 
 enum { SHARDS = 3, LARGE = 20000, BATCH_SPACE = 32768 };
 

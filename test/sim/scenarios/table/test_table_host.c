@@ -3,7 +3,8 @@
  * Tests of served tables on a simulated cluster, through the native protocol.
  *
  * Covers table/host/table.c, table/host/read.c, table/host/write.c,
- * table/host/pinned_reads.c, table/host/evicted_values.c and table/host/snapshot.c.
+ * table/host/pinned_reads.c, table/host/evicted_values.c, table/host/snapshot.c and
+ * table/host/feature.c.
  */
 #include <stdio.h>
 
@@ -331,7 +332,7 @@ TEST(table_host, follows_the_topic_settings)
     struct world world;
     world_begin(&world, (struct wire_settings){.table = WIRE_TABLE_OFF});
     produce(&world, "a", ask_text("1"));
-    CHECK(!hosted_on(&world, 0)->table);
+    CHECK(!table_of(hosted_on(&world, 0)));
     CHECK_INT(stat_of(&world, 0).error, PYR_ERR_BUSY);
     CHECK_INT(attempt(&world, world.next, put_of("b", "2")).error, PYR_ERR_BUSY);
     world.settings.table = WIRE_TABLE_ON;
@@ -340,7 +341,7 @@ TEST(table_host, follows_the_topic_settings)
 
     world.settings = (struct wire_settings){.table = WIRE_TABLE_OFF, .replication_factor = NODES};
     alter(&world);
-    CHECK(!hosted_on(&world, 0)->table);
+    CHECK(!table_of(hosted_on(&world, 0)));
     cluster_sim_destroy(world.cluster);
 }
 
@@ -358,7 +359,7 @@ TEST(table_host, conditions_see_uncommitted_records_and_reads_do_not)
     args.seen_key_count = 1;
     args.timeout_ms = 100;
     CHECK_INT(attempt(&world, args, change).error, PYR_ERR_TIMEOUT);
-    CHECK_INT(hosted_on(&world, deposed)->table->applied.version, 3);
+    CHECK_INT(table_of(hosted_on(&world, deposed))->applied.version, 3);
     CHECK_TEXT(get(&world, deposed, WIRE_LEVEL_LOCAL, "c"), "=@-1"); /* TBL-1 */
 
     /* The next leader gives the same versions to other keys. */
@@ -678,7 +679,7 @@ TEST(table_host, full_table_refuses_only_new_keys_from_producers)
         count = fill(&world, count);
     }
     CHECK_INT(stat_of(&world, world.leader).keys, count);
-    CHECK(kv_table_key_bytes(hosted_on(&world, world.leader)->table->engine.table) <= 3 * MIB);
+    CHECK(kv_table_key_bytes(table_of(hosted_on(&world, world.leader))->engine.table) <= 3 * MIB);
 
     /* Deletions make space. A repeated batch succeeds even if its keys would no longer fit. */
     const struct batch_identity idempotent = {.producer_id = world.next.producer, .epoch = -1};
@@ -812,7 +813,7 @@ TEST(table_host, restarts_from_a_snapshot)
     CHECK(saved > BIG_KEYS / 2 && saved < BIG_KEYS + 100);
     restart_all(&world);
     CHECK_INT(stat_of(&world, 1).snapshot_version, saved);
-    CHECK(hosted_on(&world, 1)->table->unsaved_bytes < BIG_KEYS / (size_t)2 * BIG_BYTES);
+    CHECK(table_of(hosted_on(&world, 1))->unsaved_bytes < BIG_KEYS / (size_t)2 * BIG_BYTES);
     for (int32_t number = 0; number < NODES; number++) {
         expect_big(&world, number, BIG_KEYS + 100);
     }
@@ -828,7 +829,7 @@ TEST(table_host, conditions_and_transactions_need_no_evicted_value)
                                                .table_indexes = ask_text("v:bytes:0:8")});
     CHECK_INT(apply(&world, add_of("counter", 5)).sum, 5);
     put_big(&world, 0, BIG_KEYS);
-    const struct kv_table *keys = hosted_on(&world, world.leader)->table->engine.table;
+    const struct kv_table *keys = table_of(hosted_on(&world, world.leader))->engine.table;
     int number = 0;
     while (!kv_table_newest(keys, ask_text(big_key(number)))->is_on_disk) {
         CHECK(++number < BIG_KEYS);
@@ -895,7 +896,7 @@ TEST(table_host, restart_after_a_clean_stop_applies_only_a_short_tail)
     stop(&world, number);
     start(&world, number);
     CHECK_INT(stat_of(&world, number).snapshot_version, saved);
-    CHECK_INT(hosted_on(&world, number)->table->unsaved_bytes / BIG_BYTES / 100, tail / 100);
+    CHECK_INT(table_of(hosted_on(&world, number))->unsaved_bytes / BIG_BYTES / 100, tail / 100);
     expect_big(&world, number, 2 * BIG_KEYS);
     cluster_sim_destroy(world.cluster);
 }

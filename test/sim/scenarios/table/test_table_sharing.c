@@ -33,7 +33,7 @@ struct shape {
 
 static struct table_pool *pool_of(struct cluster_sim *cluster, int32_t number)
 {
-    return cluster_sim_broker(cluster, number, 0)->node->tables;
+    return feature_node_state(cluster_sim_broker(cluster, number, 0), &table_feature);
 }
 
 static void ignore_response(void *ctx, const struct wire_message *response)
@@ -86,7 +86,7 @@ static struct served create(struct cluster_sim *cluster,
 static struct table_host *host_on(const struct served *table, int32_t number)
 {
     uint32_t shard = table->shard % cluster_sim_shard_count(table->cluster, number);
-    return hosted_find(cluster_sim_broker(table->cluster, number, shard), &table->log)->table;
+    return table_of(hosted_find(cluster_sim_broker(table->cluster, number, shard), &table->log));
 }
 
 static struct kv_table_stat stat_on(const struct served *table, int32_t number)

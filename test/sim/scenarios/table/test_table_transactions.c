@@ -305,7 +305,7 @@ TEST(table_transactions, shows_only_committed_writes)
     end(&world, &slow, true);
     expect(&world, "v", "d=2@4 a=5@0");
     CHECK_INT(stat_of(&world).version_end, 9);
-    CHECK(!hosted_on(&world, 0)->table->engine.pending);
+    CHECK(!table_of(hosted_on(&world, 0))->engine.pending);
     cluster_sim_destroy(world.cluster);
 }
 
