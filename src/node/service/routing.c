@@ -188,18 +188,20 @@ static void charge_expansion(struct session *session, struct bytes batch)
     session_charge(session, QUOTA_PRODUCE_BYTES, (bytes - FREE_BYTES) / RATIO_MAX - batch.count);
 }
 
+/* Check that the client may run @op, and that this node has the feature for it. */
 static enum status op_admit(const struct broker_shard *broker,
                             const struct op *op,
                             struct pyr_error *reterr)
 {
     const struct op_handler *handler = op_handler_of(broker, op);
+    enum status status = op_authorize(op, reterr);
 
-    if (!handler->start && !handler->start_on) {
+    if (status == STATUS_OK && !handler->start && !handler->start_on) {
         return status_of(err_set(reterr, PYR_ERR_UNSUPPORTED,
                                  "this node was built without the operation '%s'",
                                  op_rules_of(op)->name));
     }
-    return op_authorize(op, reterr);
+    return status;
 }
 
 void service_submit(struct session *session, struct op *op)
