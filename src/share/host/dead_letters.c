@@ -216,13 +216,21 @@ static enum task_result finish_records(struct dead_letter_write *write)
     return TASK_REPEAT;
 }
 
-static enum task_result fail_write(struct dead_letter_write *write, const char *reason)
+/* Fail the attempt, and make the next one smaller if @err says that this one was too large. */
+static enum task_result fail_write(struct dead_letter_write *write,
+                                   enum pyr_err err,
+                                   const char *reason)
 {
     struct hosted_share *share = write->share;
     struct broker_shard *broker = write->task.broker;
 
     if (MUTANT(dead_letter_dropped)) {
         return finish_records(write);
+    }
+    if (err == PYR_ERR_TOO_LARGE && write->count > 1) {
+        write->halvings++;
+    } else if (err == PYR_ERR_TOO_LARGE) {
+        write->is_oversized = true;
     }
     if (broker->counters) {
         broker->counters->dead_letter_failures++;
@@ -284,7 +292,7 @@ static enum task_result choose_target(struct task *task)
 
     fault = fault ? fault : permission_fault(share, source->name);
     if (fault) {
-        return fail_write(write, fault);
+        return fail_write(write, PYR_ERR_INVALID, fault);
     }
     write->target = target->partitions[write->partition % target->topic.partition_count].log;
     write->bytes_max = (size_t)topic_config_number(&target->topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES);
@@ -317,10 +325,11 @@ static enum task_result start_building(struct task *task)
 
     write->read = (const struct fetch_op *)task_response(task);
     if (write->read && write->read->op.status != STATUS_OK) {
-        return fail_write(write, write->read->op.message);
+        return fail_write(write, PYR_ERR_FAILED, write->read->op.message);
     }
     if (write->read && write->read->offset_next.value <= write->records[0].offset) {
-        return fail_write(write, "the node has no memory for reading the record");
+        return fail_write(write, PYR_ERR_NO_MEMORY,
+                          "the node has no memory for reading the record");
     }
     return task_job(task, build_batch);
 }
@@ -334,31 +343,18 @@ static void clear_write(struct task *task)
     write->error.code = PYR_OK;
 }
 
-/* Fail the write, and make the next one smaller if @err says that this one was too large. */
-static enum task_result fail_batch(struct dead_letter_write *write,
-                                   enum pyr_err err,
-                                   const char *reason)
-{
-    if (err == PYR_ERR_TOO_LARGE && write->count > 1) {
-        write->halvings++;
-    } else if (err == PYR_ERR_TOO_LARGE) {
-        write->is_oversized = true;
-    }
-    return fail_write(write, reason);
-}
-
 static enum task_result send_batch(struct task *task)
 {
     struct dead_letter_write *write = (struct dead_letter_write *)task;
     const struct bytes batch = {write->batch.data, write->batch.count};
+    uint32_t timeout_ms = SHARE_CALL_MS + (uint32_t)(batch.count / BYTES_PER_MS);
     const struct task_call call = {.kind = OP_DEAD_LETTER,
                                    .log = write->target,
-                                   .timeout_ms =
-                                       SHARE_CALL_MS + (uint32_t)(batch.count / BYTES_PER_MS),
+                                   .timeout_ms = timeout_ms,
                                    .args.dead_letter = {write->target, batch}};
 
     if (write->error.code != PYR_OK) {
-        return fail_batch(write, write->error.code, write->error.message);
+        return fail_write(write, write->error.code, write->error.message);
     }
     enum task_result result = task_call(task, &call);
     /* The call has its own copy, so free the batch and the originals. */
@@ -373,10 +369,10 @@ static enum task_result check_written(struct task *task)
     const struct op *response = task_response(task);
 
     if (response->status == STATUS_TIMEOUT) {
-        return fail_write(write, "its leader has not confirmed the write");
+        return fail_write(write, PYR_ERR_TIMEOUT, "its leader has not confirmed the write");
     }
     if (response->status != STATUS_OK) {
-        return fail_batch(write, status_error(response->status), response->message);
+        return fail_write(write, status_error(response->status), response->message);
     }
     if (task->broker->counters) {
         task->broker->counters->dead_letters += write->count;
