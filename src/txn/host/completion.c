@@ -332,9 +332,6 @@ static enum task_result record_end(struct task *task)
     struct txn_host *txns = completion->txns;
     ASSERT(completion->done_count == completion->target_count); /* TXC-1 */
 
-    if (!txn_table_is_current(&txns->table)) {
-        return task_await_partition(task);
-    }
     if (txn_is_remainder(completion->id)) {
         const struct txn deletion = {.id = completion->id, .producer = -1};
         return txn_host_store(txns, &deletion) ? TASK_DONE : fail_to_append(completion);

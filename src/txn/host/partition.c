@@ -618,7 +618,7 @@ static enum task_result abort_hanging(struct task *task)
         return TASK_DONE;
     }
     if (!may_append_marker(hosted)) {
-        return task_await_partition(task);
+        return task_fail(task, "cannot abort a hanging transaction yet: the log accepts no writes");
     }
     const struct producer_row *row = &producers->rows[producers->txns.oldest_row];
     const struct marker marker = {.producer_id = row->id,
