@@ -224,7 +224,7 @@ static void end_request(struct task *task)
     task->request_count--;
     if (task->state != TASK_ENDED) {
         make_ready(task);
-    } else if (task->request_count == 0) {
+    } else if (task->request_count == 0 && !MUTANT(task_never_freed)) {
         dispose_task(task);
     }
 }

@@ -161,6 +161,7 @@ struct cluster_sim *cluster_sim_create(const struct cluster_sim_options *options
     cluster->prng = prng_of(options->seed, 0);
     cluster->now_ns = NS_PER_S;
     cluster->seed_count = (uint32_t)options->nodes;
+    cluster->task_directory = getenv("PYRALOG_END_TASKS");
     links_init(cluster);
     for (int32_t number = 0; number < options->nodes; number++) {
         struct cluster_sim_node *node = &cluster->nodes[number];
@@ -719,6 +720,9 @@ bool cluster_sim_step(struct cluster_sim *cluster, uint64_t end_ns)
         links_deliver(cluster);
     } else {
         node_step(&cluster->nodes[number]);
+    }
+    if (cluster->task_directory) {
+        end_tasks_in_copies(cluster);
     }
     return true;
 }

@@ -10,6 +10,7 @@
 #include "node/peer/node_heartbeat.h"
 #include "node/service/view_publisher.h"
 #include "node/shard_msg.h"
+#include "node/task.h"
 #include "sim/cluster/cluster.h"
 #include "table/host/feature.h"
 
@@ -93,6 +94,14 @@ struct cluster_sim_node {
     uint64_t next_ns;
 };
 
+/* A place at which a task waits; see end_tasks.c. */
+struct task_wait {
+    const struct task_kind *kind;
+    uint32_t step;
+    enum task_state state;
+    bool has_requests;
+};
+
 struct cluster_sim {
     struct cluster_sim_options options;
     struct prng prng;
@@ -121,6 +130,10 @@ struct cluster_sim {
     uint64_t correlation;               /* Its correlation ID. */
     uint8_t *decode_buffer;             /* Decode buffer for cluster_sim_request(). */
     uint8_t *posted_buffer;             /* Decode buffer for cluster_sim_post(). */
+
+    const char *task_directory; /* PYRALOG_END_TASKS, or NULL. */
+    struct task_wait task_waits[256];
+    uint32_t task_wait_count;
 };
 
 /** Run the next event if it is due by @end_ns; otherwise advance the clock to @end_ns. */
@@ -132,6 +145,9 @@ void cluster_sim_step_broker(struct cluster_sim_broker *broker, bool has_work);
 
 /** Forbid blocking calls until the end of cluster_sim_step_broker(), if @broker is serving. */
 void cluster_sim_begin_turn(struct cluster_sim_broker *broker);
+
+/** For each task that waits at a new place, end its scopes in copies of the process. */
+void end_tasks_in_copies(struct cluster_sim *cluster);
 
 /** Log a message of the shard @ctx. */
 void cluster_sim_log(void *ctx, enum event_level level, const char *event, const char *text);

@@ -221,7 +221,7 @@ static void send_in_session(struct member_client *client)
 
 static void send_configs(struct member_client *client)
 {
-    const char *start = client->request.starts_at_latest ? "latest" : "earliest";
+    const char *start = client->request.reset ? client->request.reset : "earliest";
     struct kafka_incremental_alter_configs_config configs[] = {
         {bytes_of_text("consumer.session.timeout.ms"), 0, text_of(client, SIM_SESSION_MS)},
         {bytes_of_text("share.session.timeout.ms"), 0, text_of(client, SIM_SESSION_MS)},

@@ -46,9 +46,9 @@ struct sim_member_request {
     bool is_unchanged; /* The heartbeat leaves out `topics` and `owned`. */
     bool has_regex;    /* The heartbeat gives `topics` as a regular expression. */
     bool wants_range;
-    bool starts_at_latest; /* For IncrementalAlterConfigs. */
-    uint32_t partition;    /* To commit or reset. A share session opens on its leader. */
-    int64_t offset;        /* To commit, reset to, or fetch dead letters from. */
+    const char *reset;  /* For IncrementalAlterConfigs: share.auto.offset.reset; NULL: earliest. */
+    uint32_t partition; /* To commit or reset. A share session opens on its leader. */
+    int64_t offset;     /* To commit, reset to, or fetch dead letters from. */
     int32_t wait_ms;
     int32_t records_max;
     bool is_exact;

@@ -49,7 +49,7 @@ void fixture_start(void)
         txn_client_create_request(SIM_TXN_LEFT, (struct wire_settings){0});
     CHECK_INT(ask_topic_change(fixture.cluster, NODES, &request), PYR_OK);
     CHECK_INT(ASK(CreateTopics, )->error, KAFKA_NONE);
-    CHECK_INT(ASK(IncrementalAlterConfigs, .starts_at_latest = false)->error, KAFKA_NONE);
+    CHECK_INT(ASK(IncrementalAlterConfigs, )->error, KAFKA_NONE);
     fixture_run_ms(1000);
 }
 

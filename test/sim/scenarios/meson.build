@@ -35,11 +35,16 @@ scenarios = {
 }
 slow_scenarios = {'healing': ['sim', 'slow'], 'many_partitions': ['scale', 'slow']}
 
+scenario_programs = []
 foreach name, sources : scenarios
   program = executable('test_' + name, sources, implicit_include_directories: false,
     dependencies: [cluster_clients_dep, cluster_fuzz_dep, case_dep])
   test(name, program, kwargs: sim_test + (name in slow_scenarios ? {'suite': slow_scenarios[name]} : {}))
+  scenario_programs += program
 endforeach
+
+test('task_scopes', python, args: [files('test_task_scopes.py'), meson.current_build_dir()], depends: scenario_programs,
+  kwargs: sim_test + {'suite': ['sim', 'slow']})
 
 # The sanitizers replace memcpy themselves.
 counts_copies = not has_sanitizer

@@ -12,6 +12,7 @@
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/internal.h"
+#include "node/service/metadata_view.h"
 #include "sim/cluster/member_fixture.h"
 
 static void call_producer(struct sim_txn_request *request, int16_t api)
@@ -182,7 +183,7 @@ TEST(queues, refuse_a_save_of_a_replaced_state)
 TEST(queues, choose_the_latest_offset_only_once)
 {
     start_queue();
-    CHECK_INT(ASK(IncrementalAlterConfigs, .starts_at_latest = true)->error, KAFKA_NONE);
+    CHECK_INT(ASK(IncrementalAlterConfigs, .reset = "latest")->error, KAFKA_NONE);
     fixture_run_ms(1000);
     CHECK_TEXT(fetch(FIRST), "");
     (void)produce(NULL, "de");
@@ -190,6 +191,36 @@ TEST(queues, choose_the_latest_offset_only_once)
     fixture_restart_all();
 
     CHECK_TEXT(fetch(FIRST), "d1e1");
+    fixture_stop();
+}
+
+/* Checks SHR-3. The first fetch arrives before any group exists, and the second while the leader
+ * has received the group's new settings, but cannot apply them yet. */
+TEST(queues, start_at_the_time_that_the_latest_settings_give)
+{
+    fixture_start();
+    (void)produce(NULL, "abc");
+    CHECK_TEXT(fetch(FIRST), "");
+    fixture_run_ms(20000);
+    share_heartbeat(0);
+    fixture_slow_down_disks();
+
+    member_client_send(&fixture.clients[ADMIN],
+                       &(struct sim_member_request){.api = KAFKA_API_IncrementalAlterConfigs,
+                                                    .reset = "by_duration:PT15S"});
+    const struct metadata_view *view = NULL;
+    struct broker_shard *leader =
+        cluster_sim_broker(fixture.cluster, fixture.clients[FIRST].node, 0);
+    for (int ms = 0; !view || view->applied_end == view->received_end; ms++) {
+        CHECK(ms < 5000);
+        fixture_run_ms(1);
+        view = service_metadata(leader);
+    }
+
+    for (int attempt = 0; attempt < 5; attempt++) {
+        CHECK_TEXT(fetch(FIRST), "");
+    }
+    CHECK_INT(stored_start(), 3);
     fixture_stop();
 }
 
