@@ -6,7 +6,7 @@
  * Covers node/health.c,
  * node/service/routing.c, node/service/fetch_result.c, protocol/native/session.c,
  * protocol/native/arguments.c and protocol/native/results.c. All other cluster tests use them too.
- * Also covers node/handlers.c, node/feature.c and node/task.c.
+ * Also covers node/handlers.c.
  */
 #include "base/json.h"
 #include "base/time_units.h"
