@@ -183,7 +183,8 @@ static enum task_result send_state(struct task *task)
     ASSERT(share->is_loaded || share->has_first_start); /* SHR-3 */
 
     if (!coordinator) { /* No group exists yet, or this node's metadata lags. */
-        return task_sleep(task, task->broker->now_ns + BROKER_POLL_NS);
+        share->reopen_ns = task->broker->now_ns + REOPEN_NS;
+        return TASK_REPEAT;
     }
     const struct task_call call = {
         .kind = OP_SHARE_STATE,
