@@ -74,7 +74,8 @@ static void end_epoch(struct found_task found)
     cluster_sim_wake(found.node->cluster, found.node->number);
 }
 
-/* Close the replica as the node does when its topic is deleted: again and again until that works. */
+/* Close the replica as the node does when its topic is deleted: again and again until that
+ * works. */
 static void close_replica(struct found_task found)
 {
     enum { ATTEMPTS_MAX = 10000 };
