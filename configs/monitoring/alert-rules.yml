@@ -145,7 +145,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Uploads from {{ $labels.instance }} are delayed, with a backlog of {{ $value | humanize1024 }}B"
-          description: "The backlog stays on disk. `pyralog why` shows the last error, and `pyralog doctor` tests the object store."
+          description: "The backlog stays on disk. `pyralog why` shows the last error, and `pyralog why --deep` tests the object store."
 
       - alert: PyralogDiskSpaceLow
         expr: pyralog_disk_free_bytes / pyralog_disk_total_bytes < 0.1
@@ -185,7 +185,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The p99 fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
-          description: "The disk is overloaded or failing. Run `pyralog doctor`."
+          description: "The disk is overloaded or failing. Run `pyralog why --deep`."
 
       - alert: PyralogSlowWrites
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(pyralog_write_duration_seconds_bucket[5m]))) > 1

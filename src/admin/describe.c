@@ -272,35 +272,6 @@ void view_put_cluster(struct json *json, const struct view *view)
     put_tally(json, &tally);
 }
 
-void findings_put_fields(struct json *json, const struct findings *findings)
-{
-    json_put_bool(json, "is_healthy", findings->problem_count == 0);
-    json_begin_array(json, "findings");
-    for (uint32_t index = 0; index < findings->count; index++) {
-        const struct finding *finding = &findings->rows[index];
-        json_begin_object(json, NULL);
-        json_put_text(json, "kind", finding->kind);
-        json_put_text(json, "what", finding->what);
-        json_put_text(json, "why", finding->why);
-        json_put_text(json, "next", finding->next);
-        json_put_bool(json, "is_warning", finding->is_warning);
-        json_end(json);
-    }
-    json_end(json);
-    json_put_uint(json, "omitted", findings->omitted);
-}
-
-void findings_put_json(FILE *out, const struct findings *findings, struct append_latency stats)
-{
-    struct json json = json_start(out);
-    findings_put_fields(&json, findings);
-    json_put_uint(&json, "appends", stats.appends);
-    json_put_known(&json, "append_ns_p50", stats.appends > 0, stats.p50_ns);
-    json_put_known(&json, "append_ns_p99", stats.appends > 0, stats.p99_ns);
-    json_put_known(&json, "flush_ns_p50", stats.disk_ns > 0, stats.disk_ns);
-    json_finish(&json);
-}
-
 /* -- Groups -- */
 
 static const char *group_type_name(enum pyr_group_type type)

@@ -10,8 +10,8 @@
 
 #include "pyralog.h"
 
-#include "admin/health/diagnosis.h"
 #include "admin/listing.h"
+#include "admin/snapshot.h"
 #include "admin/topic_json.h"
 #include "record/batch.h"
 
@@ -63,12 +63,6 @@ void view_list_nodes(FILE *out, struct json *json, const struct view *view);
 
 /** Write the nodes and the health of the listed topics of @view. */
 void view_put_cluster(struct json *json, const struct view *view);
-
-/** Write the verdict and the @findings as fields of a JSON object. */
-void findings_put_fields(struct json *json, const struct findings *findings);
-
-/** Write the result of a diagnosis. */
-void findings_put_json(FILE *out, const struct findings *findings, struct append_latency stats);
 
 /** Begin a listing of consumer groups. */
 struct listing groups_begin(FILE *out, struct json *json);

@@ -22,6 +22,13 @@ struct printable format_printable(struct bytes value)
     return show;
 }
 
+struct formatted format_number(int64_t number)
+{
+    struct formatted result;
+    (void)snprintf(result.text, sizeof result.text, "%" PRId64, number);
+    return result;
+}
+
 struct formatted format_count(uint64_t count)
 {
     struct formatted show = {{0}};

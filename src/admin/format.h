@@ -29,6 +29,9 @@ struct printable format_printable(struct bytes value);
 
 #define PRINTABLE(string) (format_printable(bytes_of_text(string)).text)
 
+/** Return @number without separators, as is usual for ids and offsets. */
+struct formatted format_number(int64_t number);
+
 /** Return @count with thousands separators: "1,234,567". */
 struct formatted format_count(uint64_t count);
 

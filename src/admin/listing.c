@@ -11,7 +11,7 @@ static bool is_known(enum cell_type type, int64_t number)
     return type == CELL_DURATION ? number > 0 : number >= 0;
 }
 
-static struct formatted format_number(enum cell_type type, int64_t number)
+static struct formatted format_cell_number(enum cell_type type, int64_t number)
 {
     struct formatted plain = {"-"};
     if (!is_known(type, number)) {
@@ -90,7 +90,7 @@ void listing_put_row(const struct listing *listing, const struct listing_cell *c
             bool is_text = cell->text || column->type <= CELL_BINARY;
             put_text(listing, column,
                      is_text ? format_printable(text).text
-                             : format_number(column->type, cell->number).text);
+                             : format_cell_number(column->type, cell->number).text);
         }
     }
     if (listing->json) {

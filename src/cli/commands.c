@@ -87,9 +87,10 @@ enum pyr_err commands_find(int argc,
 {
     const char *verb = argc > 1 ? argv[1] : "";
     verb = strcmp(verb, "ls") == 0 ? "list" : verb;
+    const char *noun = strcmp(argv[0], "doctor") == 0 ? "why" : argv[0];
     for (size_t index = 0; commands[index]; index++) {
         const struct command_name name = commands_name(index);
-        if (strcmp(name.noun, argv[0]) == 0 && (!name.verb || strcmp(name.verb, verb) == 0)) {
+        if (strcmp(name.noun, noun) == 0 && (!name.verb || strcmp(name.verb, verb) == 0)) {
             *ret_command = commands[index];
             *ret_word_count = name.verb ? 2 : 1;
             return PYR_OK;

@@ -61,6 +61,11 @@ int main(int argc, char **argv)
         args_help(command, stdout);
         return args_finish(&program, 0);
     }
+    char deep[] = "--deep";
+    if (strcmp(argv[first], "doctor") == 0) { /* An alias of "why --deep". */
+        argv[first] = deep;
+        word_count = 0;
+    }
     int used = first + word_count;
     char **arguments = argv + used - leading_count;
     memmove(arguments, leading, (size_t)leading_count * sizeof *arguments);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The findings of `pyralog why` and `pyralog doctor`.
+// The findings of `pyralog why`. The problems are requested separately, so that they appear sooner.
 import { badge, button, facts, fill, h, notice } from "./dom.js";
 import { plural } from "./format.js";
 
@@ -27,10 +27,11 @@ function problems({ findings, omitted }) {
 }
 
 function recommendations({ findings }) {
-  if (findings.length === 0) return notice("Nothing to recommend", "No bottleneck was found.");
-  return findings.map(({ kind, node, title, evidence, change, effect }) =>
-    finding(title, h("span", node > 0 && badge(`Node ${node}`), badge(kind, "warn")),
-      [["Evidence", evidence], ["Recommended change", change], ["Expected effect", effect]]));
+  const advice = findings.filter(({ source }) => source !== "status");
+  if (advice.length === 0) return notice("Nothing to recommend", "No bottleneck was found.");
+  return advice.map(({ kind, node, what, why, next, effect }) =>
+    finding(what, h("span", node > 0 && badge(`Node ${node}`), badge(kind, "warn")),
+      [["Evidence", why], ["Recommended change", next], ["Expected effect", effect]]));
 }
 
 export function health(page) {
@@ -39,7 +40,7 @@ export function health(page) {
   const again = button("Check again", check);
   const heading = (title, command) => h("header", h("h2", title), h("code.muted", command));
   page.show({ title: "Health", actions: again }, heading("Problems", "pyralog why"), why,
-    heading("Recommendations", "pyralog doctor"), doctor);
+    heading("Recommendations", "pyralog why --deep"), doctor);
 
   function examine(element, route, seconds, render) {
     fill(element, notice(null, `Observing the cluster for ${plural(seconds ?? 1, "second")}…`));

@@ -93,7 +93,7 @@ static void report_repairs(struct hosted_partition *hosted)
     ASSERT(counts->repairs >= hosted->repairs);
 
     if (counts->repairs > hosted->repairs || counts->installs > hosted->installs) {
-        health_on_job(hosted->broker, &hosted->id, "repair", NULL);
+        health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, NULL);
     }
     if (counts->repairs > hosted->repairs) {
         if (hosted->broker->counters) {
@@ -114,7 +114,7 @@ static void report_repairs(struct hosted_partition *hosted)
     }
     if (counts->repairs_failed > hosted->failed_repairs) {
         hosted->failed_repairs = counts->repairs_failed;
-        health_on_job(hosted->broker, &hosted->id, "repair",
+        health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR,
                       "the log has corrupt or unreadable data on this disk; no reachable replica "
                       "has an intact copy, or the disk did not store it");
         broker_log_error(

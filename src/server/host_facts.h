@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The kernel's counters for /debug/host: what `pyralog doctor` needs to know about a node's machine
+ * The kernel's counters for /debug/host: what a deep diagnosis needs to know about a node's machine
  * and cannot learn from the node's own metrics.
  */
 #pragma once

@@ -211,7 +211,7 @@ static enum pyr_err check_store_owner(struct object_store *store, struct pyr_err
                : err_set(reterr, PYR_ERR_FOREIGN, TIER_WRONG_STORE, store->url);
 }
 
-/* Read the store's random id, which the first caller creates. The doctor compares these ids. */
+/* Read the store's random id, which the first caller creates. A diagnosis compares these ids. */
 static enum pyr_err read_store_id(const struct pages *pages,
                                   struct bytes_mut id,
                                   struct pyr_error *reterr)

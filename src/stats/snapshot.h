@@ -80,6 +80,9 @@ enum problem_cause {
     CAUSE_FOREIGN_STORE = 4, /* Another cluster owns the object store. */
 };
 
+/* The activity of a replica that repairs corrupt data, for which a diagnosis has advice too. */
+#define ACTIVITY_REPAIR "repair"
+
 struct reported_problem {
 #define PROBLEM_FIELD(type, member, ...) __typeof__(type)(member);
 #include "stats/metrics.def"

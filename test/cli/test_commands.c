@@ -4,7 +4,7 @@
  * during node failures is tested in cluster/test_failover.py.
  *
  * With cluster/test_kv_cli.py, covers cli/data/kv.c.
- * With cluster/test_doctor.py, covers admin/health/readings.c, cli/cluster/doctor.c and
+ * With cluster/test_doctor.py, covers admin/health/findings.c, admin/health/readings.c and
  * cli/cluster/bundle.c.
  *
  * cluster/test_backup.py covers cli/backup/backup.c, admin/backup/create.c, admin/backup/runs.c,

@@ -11,7 +11,6 @@ the page.
 For docs/guides/operations.md, every command mentioned is run once, in page order.
 """
 import contextlib
-import json
 import os
 import re
 import subprocess
@@ -28,14 +27,10 @@ SECONDS_MAX = 120
 FIRST_PORT = 9192  # The port shown in the documentation.
 KAFKA_PORT = 9092  # Likewise, for Kafka clients.
 PORTS = 40         # Enough for a four-node development cluster.
-DOCTOR_HAS_FINDINGS = 4  # The exit status.
-
-
-def depends_on_machine(finding):
-    """Return whether the doctor may report @finding for a healthy, idle cluster, because of the machine or its other programs."""
-    if finding["kind"] in ("node_unreachable", "object_store"):
-        return False
-    return finding["source"] == "host" or finding["kind"] in ("disk_space", "slow_recovery", "job_queue")
+HAS_FINDINGS = 4   # The exit status of `pyralog why`.
+# What other programs on the machine can make `pyralog why --deep` recommend for a healthy, idle cluster.
+BUSY_MACHINE = {"cpu_contended", "cpu_overheated", "cpu_quota", "cpu_stolen", "disk_space", "io_wait", "network_saturated",
+                "out_of_memory", "packet_loss", "swapping"}
 
 
 def steps(page):
@@ -160,14 +155,15 @@ class Docs(unittest.TestCase):
         named = ["".join(found).strip().replace("TOPIC", "orders").replace("FILE", "node.json") for found in NAMED.findall(text)]
         named = [command for command in dict.fromkeys(named) if not re.search("dev|DIR", command)]
         self.assertGreater(len(named), 12)
+        self.assertIn("pyralog why --deep", named)
         with tempfile.TemporaryDirectory() as directory, contextlib.closing(Page(Path(directory))) as page:
             Path(directory, "node.json").write_text(JSON.search(text).group(1))
             for command in ("pyralog dev --nodes=4", "pyralog topic create --partitions=4 orders",
                             "pyralog topic create states", "until pyralog why; do sleep 0.2; done", *named):
                 status, output = page.type(command)
-                if command == "pyralog doctor" and status == DOCTOR_HAS_FINDINGS:
-                    findings = json.loads(page.type("pyralog doctor --json")[1])["findings"]
-                    self.assertEqual([one for one in findings if not depends_on_machine(one)], [])
+                if command == "pyralog why --deep" and status == HAS_FINDINGS:
+                    kinds = set(re.findall(r"^Advice: .* \[(\w+)\]$", output, re.M))
+                    self.assertTrue(kinds and kinds <= BUSY_MACHINE and "The cluster is healthy" in output, output)
                 else:
                     self.assertEqual(status, 0, f"$ {command}\n{output}")
 

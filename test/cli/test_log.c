@@ -549,7 +549,6 @@ TEST(help, matches_golden_files)
         "pyralog kv put",
         "pyralog kv scan",
         "pyralog why",
-        "pyralog doctor",
         "pyralog slow",
         "pyralog slow-queries",
         "pyralog profile",

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests `pyralog doctor`: its findings, its silence on a healthy cluster, and the support archive.
+"""Tests `pyralog why --deep`: its findings, its silence on a healthy cluster, and the support archive.
 
-Covers admin/health/readings.c, cli/cluster/doctor.c and cli/cluster/bundle.c.
+Covers admin/health/readings.c, admin/health/findings.c and cli/cluster/bundle.c.
 """
 import contextlib
 import http.server
@@ -66,12 +66,17 @@ def page(node, path):
         return response.read().decode()
 
 
+def without_warnings(report):
+    """Return the findings of @report, except for warnings such as link_slow, which a busy machine can cause."""
+    return [one for one in report["findings"] if one["source"] != "status" or not one["is_warning"]]
+
+
 def doctor(*words):
-    """Run the doctor for one second, and return its findings."""
-    done = subprocess.run([harness.program(), "doctor", "--seconds=1", "--json", *words], capture_output=True, text=True,
+    """Run a deep diagnosis for one second, and return its problems and recommendations."""
+    done = subprocess.run([harness.program(), "why", "--seconds=1", "--json", *words], capture_output=True, text=True,
                           timeout=harness.READY_SECONDS_MAX, check=False)
     assert done.stdout, done.stderr
-    findings = json.loads(done.stdout)["findings"]
+    findings = without_warnings(json.loads(done.stdout))
     assert done.returncode == (FINDINGS if findings else 0), done
     return findings
 
@@ -154,7 +159,7 @@ class Doctor(unittest.TestCase):
     def test_every_rule_is_covered(self):
         """doctor: every rule is tested and documented, and names real configuration keys and options"""
         rules = (harness.ROOT / "src/admin/health/rules.def").read_text()
-        kinds = set(re.findall(r"^RULE\((\w+)", rules, re.M))
+        kinds = set(re.findall(r"^MEASURED\((\w+)", rules, re.M) + re.findall(r"^RULE\(\w+, (\w+), ADVICE", rules, re.M))
         self.assertEqual(kinds, LIVE | set(EDITS) | {"object_store"})  # See test_object_store.py.
         guide = (harness.ROOT / "docs/guides/troubleshooting.md").read_text()
         self.assertEqual(kinds, set(re.findall(r"\| `(\w+)` \|", guide)))
@@ -217,8 +222,19 @@ class Doctor(unittest.TestCase):
             self.assertEqual([(one["kind"], one["evidence"]) for one in doctor(before, after)],
                              [("fsync_slow", "100% of 100 WAL fsyncs took longer than 25 ms. The mean was 50.0 ms.")])
             for words, message in ([after, before], "must be saved after"), ([before], "twice"), ([before, f"--metrics={__file__}"], "not contain"):
-                done = subprocess.run([harness.program(), "doctor", *words], capture_output=True, text=True, check=False)
+                done = subprocess.run([harness.program(), "why", *words], capture_output=True, text=True, check=False)
                 self.assertIn(message, done.stderr)
+
+    def test_alias(self):
+        """doctor: `pyralog doctor` runs a deep diagnosis, and keeps the JSON fields of version 0.2.0"""
+        cluster = self.start({}, 3)
+        cluster.start()
+        cluster.kill(3)
+        done = subprocess.run([harness.program(), server(cluster), "doctor", "--json"], capture_output=True, text=True, check=False)
+        report = json.loads(done.stdout)
+        self.assertEqual((done.returncode, report["seconds"], report["nodes"], report["is_healthy"]), (FINDINGS, 5, 3, False))
+        for finding in report["findings"]:
+            self.assertLessEqual({"kind", "node", "address", "source", "title", "evidence", "change", "effect"}, set(finding))
 
     def test_small_buffers(self):
         """doctor: finds files, buffers and limits that are too small"""
@@ -284,18 +300,19 @@ class Doctor(unittest.TestCase):
             with load(cluster, "--mode=mixed", "--rate=500", "--threads=4"):
                 harness.wait_for("records", lambda: json.loads(page(cluster.nodes[1], "/api/v1/topics/load"))["records"])
                 report = json.loads(page(cluster.nodes[1], "/api/v1/doctor?seconds=2"))
-            self.assertEqual((report["nodes"], [one for one in report["findings"] if one["source"] != "host"]), (3, []))
+            self.assertEqual((report["nodes"], [one for one in without_warnings(report) if one["source"] != "host"]), (3, []))
 
             self.assertEqual(cluster.type("topic", "create", "private").returncode, 0)
             self.assertEqual(cluster.type("produce", "--key=SECRET", "private", lines="SECRET\n").returncode, 0)
             cluster.kill(3)
             archive = cluster.directory / "one.tar.gz"
             findings = doctor(server(cluster), f"--output={archive}")
-            self.assertEqual([one["node"] for one in findings if one["kind"] == "node_unreachable"], [3])
+            self.assertEqual([(one["kind"], one["node"]) for one in findings if one["kind"].startswith("node_")],
+                             [("node_down", 3), ("node_unreachable", 3)])
             with tarfile.open(archive) as tar:
                 files = {one.name.removeprefix("pyralog-bundle/"): tar.extractfile(one).read() for one in tar}
                 self.assertEqual({one.mode for one in tar} | {archive.stat().st_mode & 0o777}, {0o600})
-            self.assertEqual(json.loads(files["doctor.json"])["findings"], findings)
+            self.assertEqual(without_warnings(json.loads(files["doctor.json"])), findings)
             self.assertEqual(json.loads(files["node1/config.json"])["storage.wal.file_bytes"], 64 << 20)
             self.assertEqual([name for name in files if name.endswith(".error")], [])
             self.assertTrue(files["node2/cpu.pprof"].startswith(b"\x1f\x8b"))

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests the S3 client against an imitation: requests, credentials, and the explanations of `pyralog doctor`."""
+"""Tests the S3 client against an imitation: requests, credentials, and the explanations of `pyralog why --deep`."""
 import contextlib
 import gzip
 import json
@@ -32,7 +32,7 @@ class ObjectStore(unittest.TestCase):
         return str(self.directory / name)
 
     def findings(self, cluster, *words):
-        done = cluster.type("doctor", "--seconds=1", "--json", *(f"--http={node.http}" for node in cluster.nodes.values()), *words)
+        done = cluster.type("why", "--seconds=1", "--json", *(f"--http={node.http}" for node in cluster.nodes.values()), *words)
         return [one["evidence"] for one in json.loads(done.stdout)["findings"] if one["kind"] == "object_store"]
 
     def test_requests(self):
@@ -161,7 +161,7 @@ class ObjectStore(unittest.TestCase):
             self.assertEqual((done.returncode == 0, "s3://BUCKET" in done.stderr), (is_valid, not is_valid), done.stderr)
 
     def test_unshared(self):
-        """store: the doctor reports a directory that the nodes do not share"""
+        """store: why --deep reports a directory that the nodes do not share"""
         with harness.Cluster(2, {"storage.shards": 1, "storage.remote.url": "/proc/self/cwd/store"}, with_proxy=False) as cluster:
             first, second = (node.directory / "store" for node in cluster.nodes.values())
             first.mkdir()
@@ -173,7 +173,7 @@ class ObjectStore(unittest.TestCase):
             self.assertRegex(str(self.findings(cluster)), "not shared: node 1")
 
     def test_nodes_differ(self):
-        """store: the doctor reports a node without the store, and a missing directory"""
+        """store: why --deep reports a node without the store, and a missing directory"""
         urls = {1: "", 2: str(self.directory), 3: str(self.directory / "missing")}
         with harness.Cluster(3, {"storage.shards": 1, "storage.remote.url": lambda node: urls[node.number]}, with_proxy=False) as cluster:
             cluster.start()

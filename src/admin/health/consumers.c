@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds the transactions that hold consumers back. A partition's leader knows only the producer id
- * of its oldest open transaction, so the coordinators supply the transactional id and the client.
+ * Finds what holds consumers back: open transactions, and offsets past the end of a partition.
+ *
+ * A partition's leader knows only the producer id of its oldest open transaction, so the
+ * coordinators supply the transactional id and the client.
  */
 #include <inttypes.h>
 
 #include "admin/format.h"
 #include "admin/health/diagnosis.h"
 #include "admin/transactions.h"
+#include "client/api.h"
 #include "wire/txn.h"
 
 enum {
@@ -47,49 +50,38 @@ static const struct view_replica *find_oldest(const struct diagnosis *diagnosis,
 
 static void put_effect(const struct diagnosis *diagnosis,
                        const struct view_replica *leader,
-                       char *text)
+                       struct phrase *phrase)
 {
     const struct reported_replica *status = &leader->status;
     uint32_t count = 0;
 
     if (strncmp(leader->partition->name, "__offsets-", strlen("__offsets-")) == 0) {
-        finding_say(text,
-                    "It includes a group's offsets, so consumers that need them cannot start.");
+        phrase_add(phrase,
+                   "It includes a group's offsets, so consumers that need them cannot start.");
     } else {
-        finding_say(text,
-                    "Consumers that read committed data from %s stop at offset %" PRId64
-                    "; the high watermark is %" PRId64 ".",
-                    leader->partition->name, MAX(status->txn_offset, status->start),
-                    status->committed);
+        phrase_add(phrase,
+                   "Consumers that read committed data from %s stop at offset %" PRId64
+                   "; the high watermark is %" PRId64 ".",
+                   leader->partition->name, MAX(status->txn_offset, status->start),
+                   status->committed);
     }
     for (uint32_t index = 0; index < diagnosis->count; index++) {
         const struct view_replica *other = held_leader(diagnosis, index);
         count += other && other != leader && other->status.txn_producer == status->txn_producer;
     }
     if (count > 0) {
-        finding_say(text, " It also holds back %s.", plural(count, "other partition").text);
+        phrase_add(phrase, " It also holds back %s.", plural(count, "other partition").text);
     }
 }
 
-static void put_named(const struct wire_txn_row *row, struct finding *finding)
+static enum rule_id rule_of_transaction(const struct wire_txn_row *row)
 {
-    const struct printable id = format_printable(row->id);
+    bool is_overdue = row->age_ms > (int64_t)row->timeout_ms + OVERDUE_MS;
 
-    finding_say(finding->what, "Transaction '%.300s' of client %.250s", id.text,
-                format_printable(row->client).text);
     if (row->state == TXN_ONGOING) {
-        /* The id is not part of the command, because a shell would interpret it. */
-        finding_say(finding->next,
-                    "Check that the client is making progress. The transaction is aborted when it "
-                    "reaches its timeout of %s. To discard its records now, run pyralog txn abort "
-                    "with its id.",
-                    format_span((uint64_t)row->timeout_ms).text);
-    } else {
-        finding_say(finding->next,
-                    "The transaction is %s, and ends when all its partitions accept writes. Fix "
-                    "any other problems reported here.",
-                    row->state == TXN_PREPARE_COMMIT ? "committing" : "aborting");
+        return is_overdue ? RULE_TXN_OPEN_OVERDUE : RULE_TXN_OPEN;
     }
+    return is_overdue ? RULE_TXN_ENDING_OVERDUE : RULE_TXN_ENDING;
 }
 
 static void report_transaction(struct client *client,
@@ -104,25 +96,24 @@ static void report_transaction(struct client *client,
     enum pyr_err err = transactions_read(client, &query, &list, NULL);
     const struct wire_txn_row *row =
         list.count > 0 && txn_state_is_open(list.rows[0]->state) ? list.rows[0] : NULL;
-    bool is_overdue = row && row->age_ms > (int64_t)row->timeout_ms + OVERDUE_MS;
-    struct finding *finding =
-        finding_add(diagnosis->findings, is_overdue ? "transaction_stuck" : "transaction_open");
+    const struct formatted age = format_span(leader->status.txn_age_ms);
+    struct phrase effect = {""};
 
+    put_effect(diagnosis, leader, &effect);
     if (row) {
-        put_named(row, finding);
+        /* Long names must leave space for the rest of the sentence. */
+        struct printable id = format_printable(row->id);
+        struct printable name = format_printable(row->client);
+        id.text[300] = '\0';
+        name.text[250] = '\0';
+        REPORT(diagnosis, rule_of_transaction(row), leader->node, age.text, effect.text, id.text,
+               name.text, format_span((uint64_t)row->timeout_ms).text,
+               row->state == TXN_PREPARE_COMMIT ? "committing" : "aborting");
     } else {
-        finding_say(finding->what, "A transaction of producer %" PRId64, query.filter.producer);
-        finding_say(finding->next, "%s",
-                    err != PYR_OK
-                        ? "A transaction coordinator does not respond. Run pyralog why " TXN_TOPIC
-                          "."
-                        : "Check again in two minutes. The transaction has just ended, or "
-                          "you lack the Describe permission, or no coordinator knows it. In "
-                          "the last case, the partition's leader aborts it.");
+        REPORT(diagnosis, err != PYR_OK ? RULE_TXN_COORDINATOR_SILENT : RULE_TXN_UNKNOWN,
+               leader->node, age.text, effect.text, format_number(query.filter.producer).text,
+               TXN_TOPIC);
     }
-    finding_say(finding->what, " has been open for %s.",
-                format_span(leader->status.txn_age_ms).text);
-    put_effect(diagnosis, leader, finding->why);
     transactions_release(&list);
 }
 
@@ -138,4 +129,42 @@ void diagnose_transactions(struct client *client, const struct diagnosis *diagno
         producers[count] = leader->status.txn_producer;
         report_transaction(client, diagnosis, leader);
     }
+}
+
+/* Report the first partition in which the group @name has an offset past the end. */
+static void check_group(const struct diagnosis *diagnosis,
+                        const char *name,
+                        const struct pyr_group *group)
+{
+    for (size_t index = 0; index < group->partition_count; index++) {
+        const struct pyr_group_partition *row = &group->partitions[index];
+        if (row->offset_end >= 0 && row->offset > row->offset_end) {
+            REPORT(diagnosis, RULE_GROUP_PAST_END, (struct node_id){0}, PRINTABLE(name),
+                   format_number(row->offset).text, row->topic, format_number(row->partition).text,
+                   format_number(row->offset_end).text);
+            return;
+        }
+    }
+}
+
+/* The coordinators cannot do this check, because the end offsets that they know are not current. */
+void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosis)
+{
+    uint64_t deadline_ns = io_now_mono_ns(client->io) + (3 * NS_PER_S);
+    struct pyr_groups *groups = NULL;
+    struct pyr_error error;
+
+    if (pyr_groups_read(client, &groups, &error) != PYR_OK) {
+        return;
+    }
+    for (size_t index = 0; index < groups->group_count && io_now_mono_ns(client->io) < deadline_ns;
+         index++) {
+        const char *name = groups->groups[index].name;
+        struct pyr_group *group = NULL;
+        if (pyr_group_read(client, name, &group, &error) == PYR_OK) {
+            check_group(diagnosis, name, group);
+            pyr_group_free(group);
+        }
+    }
+    pyr_groups_free(groups);
 }

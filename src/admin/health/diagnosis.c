@@ -1,54 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "admin/health/diagnosis.h"
 
-#include <stdarg.h>
 #include <stdlib.h>
-#include <string.h>
 #include <time.h>
 
+#include "base/assert.h"
 #include "base/time_units.h"
-
-/* The kinds of finding that are not a problem at once. */
-static const struct {
-    const char *kind;
-    bool is_warning; /* If false, the problem may be transient. */
-} mild_kinds[] = {
-    {"disk_low", true},
-    {"cache_full", true},
-    {"disk_slow", true},
-    {"clients_throttled", true},
-    {"dead_letters_blocked", true},
-    {"group_past_end", true},
-    {"group_topics_ignored", true},
-    {"share_group_blocked", true},
-    {"listener_missing", true},
-    {"link_slow", true},
-    {"single_replica", true},
-    {"transaction_open", true},
-    {"upload_delayed", true},
-    {"appends_stalled", false},
-    {"disk_hangs", false},
-    {"no_appends", false},
-    {"no_leader", false},
-    {"peer_unreachable", false},
-    {"removal_blocked", false}, /* An internal topic shrinks by itself. */
-    {"replica_lagging", false},
-    {"replica_missing", false},
-    {"replica_unconfirmed", false},
-    {"shard_unresponsive", false},
-};
 
 /* -- Snapshots -- */
 
+static void sleep_ms(uint32_t ms)
+{
+    const struct timespec pause = {ms / 1000, (long)(ms % 1000 * NS_PER_MS)};
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+}
+
 static enum pyr_err poll_again(struct client *client,
-                               uint32_t pause_ms,
                                struct diagnosis *diagnosis,
                                struct pyr_error *reterr)
 {
-    const struct timespec pause = {pause_ms / 1000, (long)(pause_ms % 1000 * NS_PER_MS)};
     view_close(client, diagnosis->now);
     diagnosis->now = NULL;
-    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
     TRY(view_open(client, NULL, &diagnosis->now, reterr));
     diagnosis->first = 0;
     diagnosis->count = diagnosis->now->partition_count + 1;
@@ -56,75 +28,92 @@ static enum pyr_err poll_again(struct client *client,
 }
 
 enum pyr_err diagnosis_open(struct client *client,
-                            uint32_t pause_ms,
-                            struct diagnosis *ret_diagnosis,
+                            struct diagnosis_options options,
+                            struct diagnosis *diagnosis,
                             struct pyr_error *reterr)
 {
-    struct diagnosis diagnosis = {.first = 0};
-    TRY(view_open(client, NULL, &diagnosis.before, reterr));
-    if (diagnosis.before->is_filtered) {
-        diagnosis_close(client, &diagnosis);
+    ASSERT(!client != !diagnosis->readings);
+
+    if (client) {
+        TRY(view_open(client, NULL, &diagnosis->before, reterr));
+    }
+    if (client && diagnosis->before->is_filtered) {
         return err_set(
             reterr, PYR_ERR_DENIED,
             "permission denied: a diagnosis must see all topics, which takes an ACL that "
             "allows 'describe' on the cluster");
     }
-    enum pyr_err err = poll_again(client, pause_ms, &diagnosis, reterr);
-    if (err != PYR_OK) {
-        diagnosis_close(client, &diagnosis);
-        return err;
+    if (client && options.is_deep) {
+        TRY(readings_create(&diagnosis->readings, reterr));
+        readings_add_cluster(diagnosis->readings, client, diagnosis->before);
     }
-    *ret_diagnosis = diagnosis;
-    return PYR_OK;
+    if (diagnosis->readings) {
+        diagnosis->readings->seconds = options.pause_ms / 1000;
+        readings_take(diagnosis->readings);
+    }
+    if (!options.wait) {
+        sleep_ms(options.pause_ms);
+    } else if (!options.wait(options.ctx, options.pause_ms)) {
+        return err_set(reterr, PYR_ERR_CLOSED, "the diagnosis was canceled");
+    }
+    if (diagnosis->readings) {
+        readings_take(diagnosis->readings);
+    }
+    return client ? poll_again(client, diagnosis, reterr) : PYR_OK;
 }
 
 void diagnosis_close(struct client *client, struct diagnosis *diagnosis)
 {
     view_close(client, diagnosis->before);
     view_close(client, diagnosis->now);
+    readings_destroy(diagnosis->readings);
     free(diagnosis->findings);
 }
 
-void finding_say(char *text, const char *format, ...)
+/* -- Findings -- */
+
+/* Replace the findings of @diagnosis with those that its snapshots show. */
+static void check_snapshots(const struct diagnosis *diagnosis)
 {
-    size_t bytes = strlen(text);
-    va_list arguments;
-    va_start(arguments, format);
-    (void)vsnprintf(text + bytes, FINDING_BYTES - bytes, format, arguments);
-    va_end(arguments);
+    bool fills_disk = backlog_fills_disk(diagnosis->now);
+    ASSERT(diagnosis->first + diagnosis->count <= diagnosis->now->partition_count + 1);
+
+    *diagnosis->findings = (struct findings){.count = 0};
+    if (fills_disk) { /* The cause goes first. */
+        diagnose_uploads(diagnosis, true);
+    }
+    diagnose_nodes(diagnosis);
+    if (!fills_disk) {
+        diagnose_uploads(diagnosis, false);
+    }
+    diagnose_partitions(diagnosis);
 }
 
-struct finding *finding_add(struct findings *findings, const char *kind)
+/* Check the snapshots, and poll again until the findings cannot be transient. */
+static enum pyr_err confirm_findings(struct client *client,
+                                     struct diagnosis *diagnosis,
+                                     const char *name,
+                                     struct pyr_error *reterr)
 {
-    bool is_mild = false;
-    bool is_warning = false;
-    for (size_t index = 0; index < COUNT_OF(mild_kinds); index++) {
-        if (strcmp(kind, mild_kinds[index].kind) == 0) {
-            is_mild = true;
-            is_warning = mild_kinds[index].is_warning;
-        }
-    }
-    /* Warnings must not crowd out problems. */
-    bool has_space = findings->count < (is_warning ? FINDINGS_MAX / 4 : FINDINGS_MAX);
-    struct finding *finding = &findings->discarded;
-    if (has_space) {
-        finding = &findings->rows[findings->count++];
-    }
-    *finding = (struct finding){.kind = kind, .is_warning = is_warning};
-    findings->omitted += !has_space;
-    findings->problem_count += !is_warning;
-    findings->is_certain |= !is_mild;
-    return finding;
-}
+    const struct findings *findings = diagnosis->findings;
 
-static bool has_finding(const struct findings *findings, const char *kind)
-{
-    for (uint32_t index = 0; index < findings->count; index++) {
-        if (strcmp(findings->rows[index].kind, kind) == 0) {
-            return true;
+    for (bool was_missing = false;;) {
+        if (name) {
+            TRY(view_scope(diagnosis->now, name, &diagnosis->first, &diagnosis->count, reterr));
         }
+        check_snapshots(diagnosis);
+        bool is_final =
+            findings->problem_count == 0 || findings->is_certain ||
+            diagnosis->now->time_ns - diagnosis->before->time_ns >= CONFIRM_MS * NS_PER_MS;
+        /* A replica also seems to be missing if its topic is deleted during the snapshot. */
+        bool is_missing = findings_contain(findings, RULE_REPLICA_MISSING);
+        if (is_final && (!is_missing || was_missing)) {
+            return PYR_OK;
+        }
+        was_missing = is_missing;
+        sleep_ms(CONFIRM_PAUSE_MS);
+        TRY(poll_again(client, diagnosis, reterr));
     }
-    return false;
 }
 
 enum pyr_err diagnose(struct client *client,
@@ -132,26 +121,73 @@ enum pyr_err diagnose(struct client *client,
                       const char *name,
                       struct pyr_error *reterr)
 {
-    struct findings *findings = malloc(sizeof *findings);
-    if (!findings) {
+    diagnosis->findings = findings_create(diagnosis->readings ? diagnosis->readings->count : 0);
+    if (!diagnosis->findings) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the findings of a diagnosis");
     }
-    diagnosis->findings = findings;
-    for (bool was_missing = false;;) {
-        if (name) {
-            TRY(view_scope(diagnosis->now, name, &diagnosis->first, &diagnosis->count, reterr));
-        }
-        diagnosis_collect(diagnosis, findings);
-        bool is_final =
-            findings->problem_count == 0 || findings->is_certain ||
-            diagnosis->now->time_ns - diagnosis->before->time_ns >= CONFIRM_MS * NS_PER_MS;
-        /* A replica also seems to be missing if its topic is deleted during the snapshot. */
-        bool is_missing = has_finding(findings, "replica_missing");
-        if (is_final && (!is_missing || was_missing)) {
-            diagnose_transactions(client, diagnosis);
-            return PYR_OK;
-        }
-        was_missing = is_missing;
-        TRY(poll_again(client, CONFIRM_PAUSE_MS, diagnosis, reterr));
+    if (diagnosis->now) {
+        TRY(confirm_findings(client, diagnosis, name, reterr));
+        diagnose_transactions(client, diagnosis);
     }
+    if (diagnosis->readings) {
+        readings_advise(diagnosis->readings, diagnosis->findings);
+    }
+    return PYR_OK;
+}
+
+/* -- JSON -- */
+
+static void put_finding(struct json *json, const struct finding *finding, bool is_deep)
+{
+    json_begin_object(json, NULL);
+    json_put_text(json, "kind", finding->rule->kind);
+    json_put_text(json, "what", finding->what);
+    json_put_text(json, "why", finding->why);
+    json_put_text(json, "next", finding->next);
+    json_put_bool(json, "is_warning", finding_is_warning(finding));
+    if (is_deep) {
+        json_put_int(json, "node", finding->node.value);
+        json_put_text(json, "address", finding->address ? finding->address : "");
+        json_put_text(json, "source", finding->rule->source ? finding->rule->source : "status");
+        json_put_text(json, "effect", finding->effect);
+        /* Scripts that call `pyralog doctor` know the texts by these names. */
+        json_put_text(json, "title", finding->what);
+        json_put_text(json, "evidence", finding->why);
+        json_put_text(json, "change", finding->next);
+    }
+    json_end(json);
+}
+
+void diagnosis_put_findings(struct json *json, const struct diagnosis *diagnosis)
+{
+    const struct findings *findings = diagnosis->findings;
+
+    if (diagnosis->now || findings->problem_count > 0) {
+        json_put_bool(json, "is_healthy", findings->problem_count == 0);
+    } else {
+        json_put_null(json, "is_healthy");
+    }
+    json_begin_array(json, "findings");
+    for (uint32_t index = 0; index < findings->count; index++) {
+        put_finding(json, &findings->rows[index], diagnosis->readings != NULL);
+    }
+    json_end(json);
+    json_put_uint(json, "omitted", findings->omitted);
+}
+
+void diagnosis_put_json(FILE *out, const struct diagnosis *diagnosis)
+{
+    const struct append_latency stats = diagnosis_latency(diagnosis);
+    struct json json = json_start(out);
+
+    diagnosis_put_findings(&json, diagnosis);
+    json_put_uint(&json, "appends", stats.appends);
+    json_put_known(&json, "append_ns_p50", stats.appends > 0, stats.p50_ns);
+    json_put_known(&json, "append_ns_p99", stats.appends > 0, stats.p99_ns);
+    json_put_known(&json, "flush_ns_p50", stats.disk_ns > 0, stats.disk_ns);
+    if (diagnosis->readings) {
+        json_put_uint(&json, "seconds", diagnosis->readings->seconds);
+        json_put_uint(&json, "nodes", diagnosis->readings->count);
+    }
+    json_finish(&json);
 }

@@ -8,61 +8,54 @@
  * repeated for a few seconds while all findings are of a kind that may pass.
  *
  * Partitions with the same problem share one finding. Causes are listed before consequences: first
- * nodes, disks and network links (nodes.c), then partitions (partitions.c).
+ * nodes, disks and network links (nodes.c), then partitions (partitions.c) and their consumers
+ * (consumers.c). A deep diagnosis also takes two readings of each node's HTTP pages, and ends with
+ * the advice that follows from them (readings.c). rules.def has the texts of all findings.
  *
- * Threads: no shared state. Memory: owned by the caller.
+ * Threads: no shared state. Memory: heap.
  */
 #pragma once
 
+#include "pyralog.h"
+
+#include "admin/health/findings.h"
+#include "admin/health/readings.h"
 #include "admin/snapshot.h"
-#include "base/strbuf.h"
 
-/* Maximum number of findings, and the size of each text buffer. */
-enum { FINDINGS_MAX = 64, FINDING_BYTES = 640 };
-
-/* A result of `pyralog why` or `pyralog doctor`. */
-struct finding {
-    const char *kind;         /* Machine-readable name, such as "node_down". */
-    bool is_warning;          /* Clients are served, so the finding does not change the verdict. */
-    char what[FINDING_BYTES]; /* The problem and its duration. */
-    char why[FINDING_BYTES];  /* The cause and consequences; may be empty. */
-    char next[FINDING_BYTES]; /* The suggested action. */
-    /* Only admin/health/readings.h sets the remaining members. */
-    char effect[FINDING_BYTES]; /* What to expect from the action. */
-    const char *source;         /* Where the evidence is from: "metrics", "config" or "host". */
-    const struct doctor_node *node;
-};
-
-struct findings {
-    struct finding rows[FINDINGS_MAX];
-    struct finding discarded;
-    uint32_t count;
-    uint32_t omitted;       /* Findings that did not fit in @rows. */
-    uint32_t problem_count; /* Findings that are not warnings, including omitted ones. */
-    bool is_certain;        /* There is a problem that waiting a few seconds would not solve. */
-};
-
-/* The input for diagnosing a cluster: two snapshots of its state, taken some time apart to show
- * what is changing, and the range of partitions to examine. */
+/* The state of a cluster at two moments, to show what is changing. Starts zeroed. */
 struct diagnosis {
-    struct view *before;
+    struct view *before; /* Both snapshots are NULL if only readings are examined. */
     struct view *now;
-    uint32_t first;
+    uint32_t first; /* The range of partitions to examine. */
     uint32_t count;
+    struct readings *readings; /* NULL unless the diagnosis is deep. */
     struct findings *findings; /* Set by diagnose. */
 };
 
 /* The pause between two polls that is long enough to measure rates. */
 enum { DIAGNOSIS_PAUSE_MS = 1000 };
 
-/** Read the cluster's status twice, @pause_ms apart, and set up @ret_diagnosis to examine all
- * partitions. Returns the errors of view_open. The caller must call diagnosis_close. */
+struct diagnosis_options {
+    uint32_t pause_ms;
+    bool is_deep; /* Also take readings of the cluster's nodes. */
+    /** Wait for @ms, and return false to give up. If this is NULL, the thread sleeps. */
+    bool (*wait)(void *ctx, uint32_t ms);
+    void *ctx;
+};
+
+/**
+ * Read the cluster's state twice, and set up @diagnosis to examine all partitions. Without a
+ * @client, only read the nodes that @diagnosis->readings already has.
+ *
+ * Returns the errors of view_open, PYR_ERR_DENIED if the user cannot see all topics, and
+ * PYR_ERR_CLOSED if the wait gives up. The caller must call diagnosis_close, even on failure.
+ */
 MUST_CHECK enum pyr_err diagnosis_open(struct client *client,
-                                       uint32_t pause_ms,
-                                       struct diagnosis *ret_diagnosis,
+                                       struct diagnosis_options options,
+                                       struct diagnosis *diagnosis,
                                        struct pyr_error *reterr);
 
-/** Free the views and findings of @diagnosis. */
+/** Free the snapshots, readings and findings of @diagnosis. */
 void diagnosis_close(struct client *client, struct diagnosis *diagnosis);
 
 /** Find the problems of the topic or partition @name (NULL for all) and of the nodes that host it.
@@ -71,6 +64,16 @@ MUST_CHECK enum pyr_err diagnose(struct client *client,
                                  struct diagnosis *diagnosis,
                                  const char *name,
                                  struct pyr_error *reterr);
+
+/** After diagnose, also look for groups whose offsets are past the end of a partition. This takes
+ * up to three seconds, and requests for each group. */
+void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosis);
+
+/** Write the verdict and the findings of @diagnosis as fields of a JSON object. */
+void diagnosis_put_findings(struct json *json, const struct diagnosis *diagnosis);
+
+/** Write the whole result of @diagnosis as a JSON object. */
+void diagnosis_put_json(FILE *out, const struct diagnosis *diagnosis);
 
 /* Number and latency of appends on the selected partitions' leaders, between two cluster
  * snapshots. */
@@ -118,25 +121,32 @@ bool node_is_seen_by_peers(const struct view *view, struct node_id node);
 
 /* -- For the files of this directory -- */
 
-/* How long a finding that may pass must last to be a problem, and how often it is checked. */
+/* How long a transient finding must last to be a problem, and how often it is checked. */
 enum { CONFIRM_MS = 4000, CONFIRM_PAUSE_MS = 500 };
 
-/** Replace @findings with those of the nodes and the selected partitions. */
-void diagnosis_collect(const struct diagnosis *diagnosis, struct findings *findings);
+/* The longest time for which a finding predicts when a disk will be full. */
+enum { FORECAST_MS_MAX = 24 * 3600 * 1000 };
+
+/* Add a finding of the enum rule_id @rule about @node. The rule's values follow. */
+#define REPORT(diagnosis, rule, node, ...)                                 \
+    (void)finding_add((diagnosis)->findings, &diagnosis_rules[rule], node, \
+                      FINDING_VALUES(__VA_ARGS__))
 
 /** Return @partition as it was in the earlier snapshot, or NULL if it was created since. */
 const struct snapshot_partition *partition_before(const struct diagnosis *diagnosis,
                                                   const struct snapshot_partition *partition);
 
-/** Add an empty finding of @kind. Never fails: when the list is full, the finding is only
- * counted. */
-struct finding *finding_add(struct findings *findings, const char *kind);
+/** Report the selected partitions whose uploads are delayed. Pass backlog_fills_disk. */
+void diagnose_uploads(const struct diagnosis *diagnosis, bool fills_disk);
 
-/** Append printf-formatted text to @text, which is one of the texts of a finding. */
-void finding_say(char *text, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/** Return whether delayed uploads take much of the space on a disk that is low or full. */
+bool backlog_fills_disk(const struct view *view);
 
 /** Find the problems of the nodes that host the selected partitions. */
-void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings);
+void diagnose_nodes(const struct diagnosis *diagnosis);
 
-/** Add the oldest transactions that hold back the selected partitions to @diagnosis->findings. */
+/** Find the problems of the selected partitions. */
+void diagnose_partitions(const struct diagnosis *diagnosis);
+
+/** Report the oldest transactions that hold back the selected partitions. */
 void diagnose_transactions(struct client *client, const struct diagnosis *diagnosis);

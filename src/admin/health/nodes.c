@@ -3,7 +3,6 @@
  * The part of cluster diagnosis that reports problems with nodes: unresponsive nodes, disk and
  * network problems, clock skew and replication lag.
  */
-#include <inttypes.h>
 #include <string.h>
 
 #include "admin/format.h"
@@ -43,59 +42,29 @@ static uint64_t silent_ms(const struct view *view, struct node_id node)
 
 /* -- Unresponsive nodes -- */
 
-static void report_node_down(const struct view *view,
-                             const struct view_node *node,
-                             struct findings *findings)
+static void report_node_down(const struct diagnosis *diagnosis, const struct view_node *node)
 {
+    const struct view *view = diagnosis->now;
     if (node->row->is_leaving && node->replicas == 0 && !view_may_vote(view, node->row->node)) {
         return; /* The node was decommissioned, and the operator was told to stop it. */
     }
-    struct finding *finding = finding_add(findings, "node_down");
     uint64_t since_ms = silent_ms(view, node->row->node);
     bool is_refused = strstr(node->trouble, "refused") != NULL;
     bool is_heard = !is_refused && node_is_seen_by_peers(view, node->row->node);
-    finding_say(finding->what, "Node %" PRId32 " (%.*s) is not responding", node->row->node.value,
-                (int)node->row->address.count, (const char *)node->row->address.data);
-    if (!is_heard && since_ms > 0) {
-        finding_say(finding->what, ", and no other node has heard from it for %s",
-                    format_span(since_ms).text);
-    }
-    finding_say(finding->what, ".");
-    const char *why =
-        "Its machine is down or unreachable, or its process is suspended or blocked on disk I/O.";
-    const char *next = "Check whether the machine is reachable. If so, `ps -o pid,stat,wchan:20 -C "
-                       "pyralog` shows whether the process is stopped (T) or blocked on I/O (D), "
-                       "and dmesg shows disk errors. It is safe to kill -9 and restart the node.";
-    if (is_refused) {
-        why = "The connection was refused: its process is not running.";
-        next = "Start the node with systemctl start pyralog. Its last log messages show why it "
-               "exited.";
-    } else if (strstr(node->trouble, "limits.connections")) {
-        why = "It is running, but rejected this client because it has too many connections.";
-        next = "Close some, or raise limits.connections or limits.connections_per_address.";
-    } else if (is_heard) {
-        why = "The other nodes can reach it, so the problem is the network path from this client, "
-              "or the node lacks the file descriptors or memory to serve it.";
-        next = "Check the firewall for that port, and the node's network.advertised_address. Look "
-               "for accept_failed in its log.";
-    }
-    finding_say(finding->why, "%s", why);
-    finding_say(finding->next, "%s", next);
-}
+    enum rule_id rule = is_heard ? RULE_NODE_SEEN_BY_PEERS : RULE_NODE_SILENT;
+    struct phrase silence = {""};
 
-static void report_unresponsive_shards(const struct view_node *node, struct findings *findings)
-{
-    if (node->shards_unresponsive == 0) {
-        return;
+    if (is_refused) {
+        rule = RULE_NODE_NOT_RUNNING;
+    } else if (strstr(node->trouble, "limits.connections")) {
+        rule = RULE_NODE_FULL;
     }
-    struct finding *finding = finding_add(findings, "shard_unresponsive");
-    finding_say(finding->what,
-                "Node %" PRId32 " responds, but %" PRIu32 " of its %" PRIu32 " shards do not.",
-                node->row->node.value, node->shards_unresponsive, node->status.shards);
-    finding_say(finding->why,
-                "Each shard has its own thread and WAL. These shards are hung or overloaded.");
-    finding_say(finding->next,
-                "Retry. If the problem persists, restart the node; kill -9 is safe.");
+    if (!is_heard && since_ms > 0) {
+        phrase_add(&silence, ", and no other node has heard from it for %s",
+                   format_span(since_ms).text);
+    }
+    REPORT(diagnosis, rule, node->row->node, format_printable(node->row->address).text,
+           silence.text);
 }
 
 static bool has_wrong_address(const struct view *view, const struct view_node *node)
@@ -106,20 +75,13 @@ static bool has_wrong_address(const struct view *view, const struct view_node *n
 }
 
 /* Report running nodes that @node cannot reach, once per pair. Return whether there are any. */
-static bool report_unreachable_peers(const struct view *view,
-                                     const struct view_node *node,
-                                     struct findings *findings)
+static bool report_unreachable_peers(const struct diagnosis *diagnosis,
+                                     const struct view_node *node)
 {
+    const struct view *view = diagnosis->now;
     if (has_wrong_address(view, node)) {
-        struct finding *finding = finding_add(findings, "peer_unreachable");
-        finding_say(finding->what, "No other node can reach node %" PRId32 ".",
-                    node->row->node.value);
-        finding_say(finding->why, "It listens on %.100s, but its address in the cluster is %.100s.",
-                    node->status.peer_address, node->listed_address);
-        finding_say(
-            finding->next,
-            "Correct its node.cluster_nodes and network.peer_address and restart it, or run "
-            "pyralog cluster set-address. If both addresses are right, check the firewall.");
+        REPORT(diagnosis, RULE_PEER_ADDRESS_WRONG, node->row->node, node->status.peer_address,
+               node->listed_address);
         return true;
     }
     bool has_unreachable_peer = false;
@@ -136,19 +98,8 @@ static bool report_unreachable_peers(const struct view *view,
             /* A link that is down in both directions is reported only once, for the first node. */
             continue;
         }
-        struct finding *finding = finding_add(findings, "peer_unreachable");
-        finding_say(finding->what,
-                    is_mutual ? "Nodes %" PRId32 " and %" PRId32
-                                " cannot reach each other, although both respond to this client."
-                              : "Node %" PRId32 " cannot reach node %" PRId32
-                                ", although both respond to this client.",
-                    node->row->node.value, other->row->node.value);
-        finding_say(finding->why,
-                    "The link between them is down, so partitions led by one are not replicated "
-                    "to the other.");
-        finding_say(finding->next,
-                    "Check the network and firewall between them for the port in "
-                    "network.peer_address. The replicas will catch up automatically.");
+        REPORT(diagnosis, is_mutual ? RULE_LINK_DOWN : RULE_LINK_DOWN_ONE_WAY, node->row->node,
+               format_number(other->row->node.value).text);
     }
     return has_unreachable_peer;
 }
@@ -156,10 +107,9 @@ static bool report_unreachable_peers(const struct view *view,
 /* -- Slowness -- */
 
 /* Report the first peer with a high round-trip time from @node. */
-static void report_slow_links(const struct view *view,
-                              const struct view_node *node,
-                              struct findings *findings)
+static void report_slow_links(const struct diagnosis *diagnosis, const struct view_node *node)
 {
+    const struct view *view = diagnosis->now;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *other = &view->nodes[index];
         const struct reported_peer *there = node_find_peer(node, other->row->node);
@@ -168,115 +118,61 @@ static void report_slow_links(const struct view *view,
         if (!there || !there->is_live || there->round_trip_ns < ROUND_TRIP_NS || is_reported) {
             continue;
         }
-        struct finding *finding = finding_add(findings, "link_slow");
-        finding_say(finding->what,
-                    "The round-trip time from node %" PRId32 " to node %" PRId32 " is %s.",
-                    node->row->node.value, other->row->node.value,
-                    format_duration(there->round_trip_ns).text);
-        finding_say(finding->why,
-                    "This can delay appends. The network is slow, or one of the two machines is "
-                    "overloaded.");
-        finding_say(finding->next,
-                    "Measure the round-trip time with ping, and check the load on both machines "
-                    "(uptime, vmstat 1).");
+        REPORT(diagnosis, RULE_LINK_SLOW, node->row->node,
+               format_number(other->row->node.value).text,
+               format_duration(there->round_trip_ns).text);
         return;
     }
 }
 
-static void report_disk_space(const struct view_node *node, struct findings *findings)
+static void report_disk_space(const struct diagnosis *diagnosis, const struct view_node *node)
 {
-    enum { FORECAST_MS_MAX = 24 * 3600 * 1000 };
+    uint64_t left_ms = node->counters.disk_time_left_ns / NS_PER_MS;
+    bool has_backlog = findings_contain(diagnosis->findings, RULE_BACKLOG_FILLS_DISKS) ||
+                       findings_contain(diagnosis->findings, RULE_STORE_WRONG) ||
+                       findings_contain(diagnosis->findings, RULE_STORE_FOREIGN);
 
-    int32_t id = node->row->node.value;
-    if (node->counters.storage.full_ns == 0 && !node->counters.is_disk_low) {
-        return;
-    }
-    struct finding *finding =
-        finding_add(findings, node->counters.storage.full_ns > 0 ? "disk_full" : "disk_low");
     if (node->counters.storage.full_ns > 0) {
-        finding_say(finding->what, "The disk of node %" PRId32 " has been full for %s.", id,
-                    format_span(node->counters.storage.full_ns / NS_PER_MS).text);
-        finding_say(finding->why,
-                    "It refuses produces, and its replicas may fall behind. Reads continue.");
-    } else {
-        finding_say(finding->what, "Node %" PRId32 " has only %s of disk space left.", id,
-                    format_bytes(node->counters.disk_free_bytes).text);
-        finding_say(finding->why, "At the current rate, it will refuse produces in %s.",
-                    node->counters.disk_time_left_ns / NS_PER_MS < FORECAST_MS_MAX
-                        ? format_span(node->counters.disk_time_left_ns / NS_PER_MS).text
-                        : "more than a day");
+        REPORT(diagnosis, has_backlog ? RULE_DISK_FULL_OF_BACKLOG : RULE_DISK_FULL, node->row->node,
+               format_span(node->counters.storage.full_ns / NS_PER_MS).text);
+    } else if (node->counters.is_disk_low) {
+        REPORT(diagnosis, has_backlog ? RULE_DISK_LOW_FROM_BACKLOG : RULE_DISK_LOW, node->row->node,
+               format_bytes(node->counters.disk_free_bytes).text,
+               left_ms < FORECAST_MS_MAX ? format_span(left_ms).text : "more than a day");
     }
-    if (strcmp(findings->rows[0].kind, "upload_blocked") == 0) {
-        finding_say(
-            finding->next,
-            "Get the uploads working, or enlarge the disk. Lowering a tiered topic's retention "
-            "frees nothing now, and later deletes its records from the object store.");
-        return;
-    }
-    finding_say(finding->next,
-                "Free space with pyralog topic delete, topic trim or topic alter "
-                "--retention-size (for a table, pyralog kv del), or enlarge the disk. No "
-                "restart is needed.");
 }
 
 /* Report a full, hung or slow disk. */
-static void report_disk(const struct diagnosis *diagnosis,
-                        const struct view_node *node,
-                        struct findings *findings)
+static void report_disk(const struct diagnosis *diagnosis, const struct view_node *node)
 {
     const struct view_node *before = view_same_node(diagnosis->before, node);
-    struct finding *finding = NULL;
     uint64_t p50_ns = 0;
     uint64_t p99_ns = 0;
     uint64_t flushes = 0;
-    int32_t id = node->row->node.value;
     if (before) {
         flushes =
             histogram_delta(&before->counters.flush_ns, &node->counters.flush_ns, 50, &p50_ns);
         (void)histogram_delta(&before->counters.flush_ns, &node->counters.flush_ns, 99, &p99_ns);
     }
-    report_disk_space(node, findings);
+    report_disk_space(diagnosis, node);
     if (node->counters.storage.waiting_ns >= VIEW_HANG_NS) {
-        finding = finding_add(findings, "disk_hangs");
-        finding_say(finding->what, "A WAL write on node %" PRId32 " has been pending for %s.", id,
-                    format_span(node->counters.storage.waiting_ns / NS_PER_MS).text);
-        finding_say(finding->why,
-                    "Its disk is hung. Leadership is transferred to other nodes automatically.");
-        finding_say(finding->next,
-                    "Check the disk with dmesg and iostat -x 1. If it does not recover, stop "
-                    "the node; the others will continue.");
+        REPORT(diagnosis, RULE_DISK_HANGS, node->row->node,
+               format_span(node->counters.storage.waiting_ns / NS_PER_MS).text);
     } else if (flushes >= FLUSHES_MIN && p50_ns >= FLUSH_NS) {
-        finding = finding_add(findings, "disk_slow");
-        finding_say(finding->what,
-                    "The disk of node %" PRId32 " is slow: fsync p50 is %s, p99 is %s.", id,
-                    format_duration(p50_ns).text, format_duration(p99_ns).text);
-        finding_say(finding->why, "This latency is added to every append.");
-        finding_say(finding->next,
-                    "Check for other writers (iostat -x 1, iotop). Meanwhile, move leadership "
-                    "away: pyralog cluster transfer --from=%" PRId32 ".",
-                    id);
+        REPORT(diagnosis, RULE_DISK_SLOW, node->row->node, format_duration(p50_ns).text,
+               format_duration(p99_ns).text);
     }
 }
 
-static void report_full_cache(const struct view_node *node, struct findings *findings)
+static void report_full_cache(const struct diagnosis *diagnosis, const struct view_node *node)
 {
-    if (node->counters.storage.cache_bytes_max == 0 ||
-        node->counters.storage.cache_unflushed_bytes * 100 /
-                node->counters.storage.cache_bytes_max <
-            CACHE_PERCENT) {
-        return;
+    uint64_t bytes = node->counters.storage.cache_unflushed_bytes;
+    uint64_t bytes_max = node->counters.storage.cache_bytes_max;
+
+    if (bytes_max > 0 && bytes * 100 / bytes_max >= CACHE_PERCENT) {
+        REPORT(diagnosis, RULE_CACHE_FULL, node->row->node, format_bytes(bytes).text,
+               format_bytes(bytes_max).text);
     }
-    struct finding *finding = finding_add(findings, "cache_full");
-    finding_say(finding->what, "The write cache of node %" PRId32 " is full: %s of %s.",
-                node->row->node.value,
-                format_bytes(node->counters.storage.cache_unflushed_bytes).text,
-                format_bytes(node->counters.storage.cache_bytes_max).text);
-    finding_say(finding->why,
-                "Appends wait for the cache to be flushed to segment files: data arrives faster "
-                "than the disk can write it.");
-    finding_say(finding->next,
-                "Reduce the producer rate, spread the partitions over more disks, or raise "
-                "storage.cache_config.max_size.");
 }
 
 /* Return the number of nodes that reported a clock, and count in *@ret_earlier those earlier than
@@ -310,23 +206,17 @@ static uint64_t median_clock_ms(const struct view *view)
     return median_ms;
 }
 
-static void report_clock_skew(const struct view *view,
-                              const struct view_node *node,
-                              struct findings *findings)
+static void report_clock_skew(const struct diagnosis *diagnosis, const struct view_node *node)
 {
+    const struct view *view = diagnosis->now;
     uint64_t median_ms = median_clock_ms(view);
     bool is_ahead = node->status.wall_ms > median_ms;
     uint64_t off_ms =
         is_ahead ? node->status.wall_ms - median_ms : median_ms - node->status.wall_ms;
-    if (node->status.wall_ms == 0 || off_ms < CLOCK_MS) {
-        return;
+    if (node->status.wall_ms > 0 && off_ms >= CLOCK_MS) {
+        REPORT(diagnosis, RULE_CLOCK_SKEW, node->row->node, format_span(off_ms).text,
+               is_ahead ? "ahead of" : "behind");
     }
-    struct finding *finding = finding_add(findings, "clock_skew");
-    finding_say(finding->what, "The clock of node %" PRId32 " is %s %s the other nodes.",
-                node->row->node.value, format_span(off_ms).text, is_ahead ? "ahead of" : "behind");
-    finding_say(finding->why, "No records are lost, but time-based retention may be delayed.");
-    finding_say(finding->next,
-                "Correct the clock and check time synchronization: timedatectl, chronyc tracking.");
 }
 
 /* -- Lag -- */
@@ -362,9 +252,7 @@ static void add_lag(const struct diagnosis *diagnosis,
     total_lag->before += lag_then > 0 ? (uint64_t)lag_then : 0;
 }
 
-static void report_lag(const struct diagnosis *diagnosis,
-                       const struct view_node *node,
-                       struct findings *findings)
+static void report_lag(const struct diagnosis *diagnosis, const struct view_node *node)
 {
     struct total_lag total_lag = {.records = 0};
     uint64_t span_ms = (diagnosis->now->time_ns - diagnosis->before->time_ns) / 1000000 + 1;
@@ -379,23 +267,13 @@ static void report_lag(const struct diagnosis *diagnosis,
     if (total_lag.records == 0) {
         return;
     }
-    struct finding *finding = finding_add(findings, "replica_lagging");
-    finding_say(finding->what, "Node %" PRId32 " lags by %s across %s; the largest lag is in %s.",
-                node->row->node.value, plural(total_lag.records, "record").text,
-                plural(total_lag.partitions, "partition").text, total_lag.worst->name);
     uint64_t nearer =
         total_lag.before > total_lag.records ? total_lag.before - total_lag.records : 0;
-    if (nearer > 0) {
-        finding_say(finding->why, "It is catching up at %s per second.",
-                    plural(nearer * 1000 / span_ms, "record").text);
-        finding_say(finding->next, "Wait about %s before stopping another node.",
-                    format_span(total_lag.records * span_ms / nearer).text);
-        return;
-    }
-    finding_say(finding->why, "It is not catching up.");
-    finding_say(finding->next,
-                "Retry in a few seconds. If the lag persists, the lagging node's disk or "
-                "network is too slow: check iostat -x 1 on that node, and pyralog top.");
+    uint64_t left_ms = nearer > 0 ? total_lag.records * span_ms / nearer : 0;
+    REPORT(diagnosis, nearer > 0 ? RULE_LAG_SHRINKS : RULE_LAG_PERSISTS, node->row->node,
+           plural(total_lag.records, "record").text, plural(total_lag.partitions, "partition").text,
+           total_lag.worst->name, plural(nearer * 1000 / span_ms, "record").text,
+           format_span(left_ms).text);
 }
 
 /* -- Missing and unconfirmed replicas -- */
@@ -424,21 +302,25 @@ static void affected_add(struct affected *affected, const struct snapshot_partit
     }
 }
 
-/* End the sentence @text with the names of the @affected partitions. */
-static void put_affected(struct affected affected, char *text)
+static void report_affected(const struct diagnosis *diagnosis,
+                            struct affected affected,
+                            enum rule_id rule,
+                            const struct view_node *node)
 {
-    finding_say(text, " of %s", affected.first->name);
-    if (affected.count > 1) {
-        finding_say(text, " and of %s", plural(affected.count - 1, "other partition").text);
+    struct phrase names = {""};
+
+    if (affected.count == 0) {
+        return;
     }
-    finding_say(text, ".");
+    phrase_add(&names, "%s", affected.first->name);
+    if (affected.count > 1) {
+        phrase_add(&names, " and of %s", plural(affected.count - 1, "other partition").text);
+    }
+    REPORT(diagnosis, rule, node->row->node, names.text);
 }
 
-static void report_replica_problems(const struct diagnosis *diagnosis,
-                                    const struct view_node *node,
-                                    struct findings *findings)
+static void report_replica_problems(const struct diagnosis *diagnosis, const struct view_node *node)
 {
-    int32_t id = node->row->node.value;
     struct affected missing = {0};
     struct affected unconfirmed = {0};
     for (uint32_t index = 0; index < diagnosis->count && node->shards_unresponsive == 0; index++) {
@@ -451,68 +333,32 @@ static void report_replica_problems(const struct diagnosis *diagnosis,
             affected_add(&unconfirmed, partition);
         }
     }
-    if (missing.first) {
-        struct finding *finding = finding_add(findings, "replica_missing");
-        finding_say(finding->what, "Node %" PRId32 " is missing its replica", id);
-        put_affected(missing, finding->what);
-        finding_say(finding->why, "The replica is still being created, or creation failed (see "
-                                  "replica_failed in the node's log).");
-        finding_say(finding->next,
-                    "Retry in a few seconds, and do not stop another node meanwhile. If the "
-                    "problem persists, check the log of node %" PRId32 ".",
-                    id);
-    }
-    if (unconfirmed.first) {
-        struct finding *finding = finding_add(findings, "replica_unconfirmed");
-        finding_say(finding->what, "Node %" PRId32 " is not serving the only replica", id);
-        put_affected(unconfirmed, finding->what);
-        finding_say(finding->why,
-                    "Since it started, the node has not confirmed from the cluster metadata that "
-                    "it is still assigned this replica, so the local copy could be stale.");
-        finding_say(finding->next,
-                    "Check that a majority of nodes is running and reachable from it. If so, "
-                    "run pyralog why without a topic to diagnose the metadata log.");
-    }
+    report_affected(diagnosis, missing, RULE_REPLICA_MISSING, node);
+    report_affected(diagnosis, unconfirmed, RULE_REPLICA_UNCONFIRMED, node);
 }
 
 /* -- Problems that the nodes report -- */
 
-/* The warnings that a node lists among its problems, with their kind as the activity. */
-static const struct node_warning {
-    const char *kind;
-    const char *what;
-    const char *next;
-} node_warnings[] = {
-    {"clients_throttled", "delays clients that exceed a quota",
-     "If that is not intended, find the quota with pyralog user list, and raise it with pyralog "
-     "user quota."},
-    {"dead_letters_blocked", "cannot write the dead letters of a share group",
-     "Have the group's owner fix that cause, or name another topic with pyralog group config. "
-     "The dead letters are kept until then."},
-    {"group_topics_ignored", "assigns no new topics or partitions to a group that is at a limit",
-     "Subscribe to fewer topics, or simplify the regular expression. See the limits in "
-     "docs/guides/groups.md."},
-    {"share_group_blocked", "delivers no more records of a partition to a share group",
-     "Look for a consumer that does not acknowledge. With pyralog group config, lower "
-     "share.record.lock.duration.ms or raise share.partition.max.record.locks."},
-    {"listener_missing", "lacks a Kafka listener that another node has",
-     "Use the same names in network.kafka_listeners on all nodes, and restart those that you "
-     "change."},
-};
-
-static const struct node_warning *warning_of(const struct view_problem *problem)
+/* Return the rule for @problem if it is only a warning. The activity of a warning is its kind. */
+static const struct rule *warning_of(const struct view_problem *problem)
 {
-    for (size_t index = 0; index < COUNT_OF(node_warnings); index++) {
-        if (strcmp(problem->status.activity, node_warnings[index].kind) == 0) {
-            return &node_warnings[index];
+    for (const struct rule *rule = diagnosis_rules; rule->kind; rule++) {
+        if (rule->is_node_warning && strcmp(problem->status.activity, rule->kind) == 0) {
+            return rule;
         }
     }
     return NULL;
 }
 
-static bool is_remote_read(const struct view_problem *problem)
+static enum rule_id rule_of_problem(const struct reported_problem *problem)
 {
-    return problem->status.cause == CAUSE_REMOTE_READ;
+    if (problem->cause == CAUSE_REMOTE_READ) {
+        return problem->is_request ? RULE_REMOTE_REQUESTS_FAILING : RULE_REMOTE_WORK_FAILING;
+    }
+    if (strcmp(problem->activity, ACTIVITY_REPAIR) == 0) {
+        return RULE_REPAIR_FAILING;
+    }
+    return problem->is_request ? RULE_REQUESTS_FAILING : RULE_WORK_FAILING;
 }
 
 static bool problem_matters(const struct diagnosis *diagnosis,
@@ -524,7 +370,7 @@ static bool problem_matters(const struct diagnosis *diagnosis,
     if (!partition) {
         const struct view_replica *leader = view_find_leader(first);
         return warning_of(problem) || diagnosis->count > diagnosis->now->partition_count ||
-               (leader && leader->status.is_tiered && is_remote_read(problem));
+               (leader && leader->status.is_tiered && problem->status.cause == CAUSE_REMOTE_READ);
     }
     if (problem->status.is_request && partition->leader.value == 0) {
         return false; /* The finding no_leader says more. */
@@ -534,53 +380,28 @@ static bool problem_matters(const struct diagnosis *diagnosis,
 }
 
 /* Report @problem, which @other_count more partitions on @node have too. */
-static void report_problem(const struct view_node *node,
+static void report_problem(const struct diagnosis *diagnosis,
+                           const struct view_node *node,
                            const struct view_problem *problem,
-                           uint32_t other_count,
-                           struct findings *findings)
+                           uint32_t other_count)
 {
-    struct finding *finding = finding_add(
-        findings, problem->status.is_request ? "requests_failing" : "background_failing");
-    finding_say(finding->what, "On node %" PRId32 ", ", node->row->node.value);
-    finding_say(finding->what, problem->status.is_request ? "%s requests" : "background work (%s)",
-                problem->status.activity);
+    struct phrase partitions = {""};
+
     if (problem->partition) {
-        finding_say(finding->what, " for %s", problem->partition->name);
+        phrase_add(&partitions, " for %s", problem->partition->name);
     }
     if (other_count > 0) {
-        finding_say(finding->what, " and %s%s", node->status.omits_problems ? "at least " : "",
-                    plural(other_count, "other partition").text);
+        phrase_add(&partitions, " and %s%s", node->status.omits_problems ? "at least " : "",
+                   plural(other_count, "other partition").text);
     }
-    finding_say(finding->what, " %s been failing for %s.",
-                problem->status.is_request ? "have" : "has",
-                format_span(problem->status.duration_ms).text);
-    finding_say(finding->why, "Last error: %s", problem->status.error);
-    if (is_remote_read(problem)) {
-        finding_say(
-            finding->next,
-            "Check that storage.remote.url has not changed. "
-            "Test the object store with pyralog doctor. Restore a damaged or missing object, or "
-            "delete its records and all older ones with pyralog topic trim --before=OFFSET.");
-        return;
-    }
-    if (strcmp(problem->status.activity, "repair") == 0) {
-        finding_say(finding->next,
-                    "Check the disk with dmesg, and start any replica that is down. If there is "
-                    "no other replica, restore the topic from a backup, or give up the damaged "
-                    "records with pyralog topic trim; see Corrupt data in the operations guide.");
-        return;
-    }
-    finding_say(finding->next,
-                "Fix the cause of that error. If it is unclear, see the other findings and the "
-                "log of node %" PRId32 ".",
-                node->row->node.value);
+    REPORT(diagnosis, rule_of_problem(&problem->status), node->row->node, problem->status.activity,
+           partitions.text, format_span(problem->status.duration_ms).text, problem->status.error);
 }
 
 /* Report @problem, with all others on @node that concern its activity, unless one comes earlier. */
 static void report_activity(const struct diagnosis *diagnosis,
                             const struct view_node *node,
-                            const struct view_problem *problem,
-                            struct findings *findings)
+                            const struct view_problem *problem)
 {
     bool is_first = problem_matters(diagnosis, node, problem);
     uint32_t other_count = 0;
@@ -592,23 +413,19 @@ static void report_activity(const struct diagnosis *diagnosis,
             other_count += other->partition != problem->partition;
         }
     }
-    const struct node_warning *warning = warning_of(problem);
+    const struct rule *warning = warning_of(problem);
     if (is_first && warning) {
-        struct finding *finding = finding_add(findings, warning->kind);
-        finding_say(finding->what, "Node %" PRId32 " %s.", node->row->node.value, warning->what);
-        finding_say(finding->why, "%s", problem->status.error);
-        finding_say(finding->next, "%s", warning->next);
+        (void)finding_add(diagnosis->findings, warning, node->row->node,
+                          FINDING_VALUES(problem->status.error));
     } else if (is_first) {
-        report_problem(node, problem, other_count, findings);
+        report_problem(diagnosis, node, problem, other_count);
     }
 }
 
 /* -- Removals -- */
 
 /* Report the first partition that cannot leave @node, because too few other nodes remain. */
-static void report_blocked_removal(const struct diagnosis *diagnosis,
-                                   const struct wire_node *node,
-                                   struct findings *findings)
+static void report_blocked_removal(const struct diagnosis *diagnosis, const struct wire_node *node)
 {
     const struct view *view = diagnosis->now;
     uint32_t staying = 0;
@@ -621,22 +438,17 @@ static void report_blocked_removal(const struct diagnosis *diagnosis,
             !view_replica(one, node->node)) {
             continue;
         }
-        struct finding *finding = finding_add(findings, "removal_blocked");
-        finding_say(finding->what, "The removal of node %" PRId32 " is waiting for %s.",
-                    node->node.value, one->name);
-        finding_say(finding->why, "That partition has %s, but only %s would remain.",
-                    plural(one->row->replica_count, "replica").text, plural(staying, "node").text);
-        finding_say(finding->next,
-                    "Add a node, or run pyralog topic alter --replicas=%" PRIu32 " %.*s.",
-                    MIN(staying, one->topic->settings.replication_factor),
-                    (int)one->topic->name.count, (const char *)one->topic->name.data);
+        uint32_t replica_count = MIN(staying, one->topic->settings.replication_factor);
+        REPORT(diagnosis, RULE_REMOVAL_BLOCKED, node->node, one->name,
+               plural(one->row->replica_count, "replica").text, plural(staying, "node").text,
+               format_number(replica_count).text, format_printable(one->topic->name).text);
         return;
     }
 }
 
 /* -- Entry point -- */
 
-void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings)
+void diagnose_nodes(const struct diagnosis *diagnosis)
 {
     const struct view *view = diagnosis->now;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
@@ -644,25 +456,29 @@ void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings
         if (!node_matters(diagnosis, node->row->node)) {
             continue;
         }
-        report_blocked_removal(diagnosis, node->row, findings);
+        report_blocked_removal(diagnosis, node->row);
         if (!node->is_up) {
-            report_node_down(view, node, findings);
+            report_node_down(diagnosis, node);
             continue;
         }
-        report_unresponsive_shards(node, findings);
-        report_replica_problems(diagnosis, node, findings);
-        bool has_unreachable_peer = report_unreachable_peers(view, node, findings);
-        report_disk(diagnosis, node, findings);
-        report_full_cache(node, findings);
-        report_clock_skew(view, node, findings);
-        report_slow_links(view, node, findings);
+        if (node->shards_unresponsive > 0) {
+            REPORT(diagnosis, RULE_SHARD_UNRESPONSIVE, node->row->node,
+                   format_count(node->shards_unresponsive).text,
+                   format_count(node->status.shards).text);
+        }
+        report_replica_problems(diagnosis, node);
+        bool has_unreachable_peer = report_unreachable_peers(diagnosis, node);
+        report_disk(diagnosis, node);
+        report_full_cache(diagnosis, node);
+        report_clock_skew(diagnosis, node);
+        report_slow_links(diagnosis, node);
         for (uint32_t number = 0; number < node->problem_count; number++) {
-            report_activity(diagnosis, node, &node->problems[number], findings);
+            report_activity(diagnosis, node, &node->problems[number]);
         }
         /* Report replication lag only if no network or disk problem already explains it. */
         if (!has_unreachable_peer && node->counters.storage.full_ns == 0 &&
             node->counters.storage.waiting_ns < VIEW_HANG_NS) {
-            report_lag(diagnosis, node, findings);
+            report_lag(diagnosis, node);
         }
     }
 }
@@ -684,7 +500,7 @@ struct append_latency diagnosis_latency(const struct diagnosis *diagnosis)
 {
     struct append_latency stats = {.appends = 0};
     const struct view *view = diagnosis->now;
-    for (uint32_t index = 0; index < view->response->node_count; index++) {
+    for (uint32_t index = 0; view && index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         const struct view_node *before = view_same_node(diagnosis->before, node);
         uint64_t p50_ns = 0;

@@ -8,7 +8,6 @@
 
 #include "admin/format.h"
 #include "admin/health/diagnosis.h"
-#include "base/assert.h"
 #include "base/parse.h"
 #include "base/time_units.h"
 #include "metadata/topics.h"
@@ -16,6 +15,8 @@
 
 /* Maximum number of partitions that the report lists by name for one problem. */
 enum { NAMED_MAX = 3 };
+
+static const struct node_id no_node;
 
 /* -- Predicates -- */
 
@@ -249,13 +250,16 @@ static void group_add(struct group *group, const struct snapshot_partition *part
     }
 }
 
-/* Append the partition names of @group: "orders-0, orders-1 and 7 more". */
-static void put_group(const struct group *group, char *text)
+/* Return the partition names of @group: "orders-0, orders-1 and 7 more". */
+static struct phrase name_group(const struct group *group)
 {
-    finding_say(text, "%s", group->names);
+    struct phrase phrase = {""};
+
+    phrase_add(&phrase, "%s", group->names);
     if (group->count > NAMED_MAX) {
-        finding_say(text, " and %" PRIu32 " more", group->count - NAMED_MAX);
+        phrase_add(&phrase, " and %" PRIu32 " more", group->count - NAMED_MAX);
     }
+    return phrase;
 }
 
 /* Return whether @node hosts a replica of @partition that is available (if @serves) or unavailable
@@ -279,52 +283,64 @@ static bool hosts_replica(const struct view *view,
 static void put_nodes(const struct view *view,
                       const struct snapshot_partition *partition,
                       bool serves,
-                      char *text)
+                      struct phrase *phrase)
 {
     uint32_t count = 0;
     uint32_t put = 0;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         count += hosts_replica(view, partition, &view->nodes[index], serves);
     }
-    finding_say(text, count == 1 ? "node " : count == 0 ? "no node" : "nodes ");
+    phrase_add(phrase, "%s", count == 1 ? "node " : count == 0 ? "no node" : "nodes ");
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         if (hosts_replica(view, partition, &view->nodes[index], serves)) {
             const char *comma = put == 0 ? "" : put + 1 == count ? " and " : ", ";
-            finding_say(text, "%s%" PRId32, comma, view->nodes[index].row->node.value);
+            phrase_add(phrase, "%s%" PRId32, comma, view->nodes[index].row->node.value);
             put++;
         }
     }
 }
 
-/* Append advice for bringing back @missing replicas of @partition. */
-static void put_recovery_advice(const struct view *view,
-                                const struct snapshot_partition *partition,
-                                uint32_t missing,
-                                char *text)
+/* Return "only node 2 is available", or the like. */
+static struct phrase name_available(const struct view *view,
+                                    const struct snapshot_partition *partition)
 {
-    uint32_t silent = partition->row->replica_count - available_count(view, partition);
-    finding_say(text, "Bring ");
-    if (missing < silent) {
-        finding_say(text, "%s of ", missing == 1 ? "one" : format_count(missing).text);
-    }
-    put_nodes(view, partition, false, text);
-    finding_say(text,
-                " back with the original disk. The acknowledged records are on it, and recovery "
-                "is automatic.");
+    struct phrase phrase = {""};
+    uint32_t count = available_count(view, partition);
+
+    phrase_add(&phrase, "%s", count > 0 ? "only " : "");
+    put_nodes(view, partition, true, &phrase);
+    phrase_add(&phrase, "%s", count > 1 ? " are available" : " is available");
+    return phrase;
 }
 
-/* Append the nodes that are up but have lost their replica. Return whether there are any. */
-static bool put_lost_replicas(const struct snapshot_partition *partition, char *text)
+/* Return the nodes that must come back for @partition to have @needed replicas: "one of nodes 2
+ * and 3". */
+static struct phrase name_needed(const struct view *view,
+                                 const struct snapshot_partition *partition,
+                                 uint32_t needed)
 {
-    bool has_any = false;
+    struct phrase phrase = {""};
+    uint32_t missing = needed - available_count(view, partition);
+
+    if (needed < partition->row->replica_count) {
+        phrase_add(&phrase, "%s of ", missing == 1 ? "one" : format_count(missing).text);
+    }
+    put_nodes(view, partition, false, &phrase);
+    return phrase;
+}
+
+/* Return a sentence for each node that is up but has lost its replica of @partition. */
+static struct phrase name_lost_replicas(const struct snapshot_partition *partition)
+{
+    struct phrase phrase = {""};
+
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         if (has_lost_replica(&partition->replicas[index])) {
-            finding_say(text, " Node %" PRId32 " is up but has lost its replica.",
-                        partition->replicas[index].node.value);
-            has_any = true;
+            phrase_add(&phrase, " Node %" PRId32 " is up but has lost its replica.",
+                       partition->replicas[index].node.value);
         }
     }
-    return has_any;
+    return phrase;
 }
 
 static bool reports_lack_of_files(const struct view_node *node)
@@ -354,93 +370,69 @@ static int32_t find_node_without_files(const struct view *view,
 
 /* -- Findings -- */
 
-static void report_leaderless(const struct view *view,
-                              const struct group *group,
-                              struct findings *findings)
+static struct phrase describe_leaderless(const struct view *view, const struct group *group)
 {
-    struct finding *finding = finding_add(findings, "no_leader");
-    const struct snapshot_partition *partition = group->first;
-    uint32_t needed = partition_election_quorum(partition);
-    uint32_t serving = available_count(view, partition);
-    put_group(group, finding->what);
-    finding_say(finding->what, " ha%s no leader", group->count == 1 ? "s" : "ve");
+    struct phrase phrase = {""};
+
+    phrase_add(&phrase, "%s %s no leader", name_group(group).text,
+               group->count == 1 ? "has" : "have");
     if (group->since_ms > 0) {
-        finding_say(finding->what, ", for %s", format_span(group->since_ms).text);
+        phrase_add(&phrase, ", for %s", format_span(group->since_ms).text);
     }
-    finding_say(finding->what, partition == view->meta ? ": topics cannot be created or changed."
-                                                       : ": reads and writes fail.");
-    int32_t limited = find_node_without_files(view, partition);
-    if (serving < needed && limited > 0) {
-        finding_say(finding->why,
-                    "Node %" PRId32
-                    " is up, but has run out of file descriptors and cannot open its replica.",
-                    limited);
-        finding_say(
-            finding->next,
-            "Raise that node's limit on open files (ulimit -n, or LimitNOFILE in systemd).");
-        return;
-    }
-    int32_t awaited = awaited_node(view, partition);
-    if (serving >= needed && awaited > 0) {
-        finding_say(finding->why,
-                    "Replicas crashed after acknowledging unsynced writes; those records may now "
-                    "exist only on node %" PRId32 ".",
-                    awaited);
-        (void)put_lost_replicas(partition, finding->why);
-        finding_say(finding->next,
-                    "Bring node %" PRId32
-                    " back with the original disk; recovery is automatic. If that disk is "
-                    "permanently lost, run pyralog cluster elect --without=%" PRId32 ".",
-                    awaited, awaited);
-        return;
-    }
-    finding_say(finding->why, "An election needs %" PRIu32 " of %s; ", needed,
-                plural(partition->row->replica_count, "replica").text);
-    if (serving < needed) {
-        finding_say(finding->why, "%s", serving > 0 ? "only " : "");
-        put_nodes(view, partition, true, finding->why);
-        finding_say(finding->why, serving > 1 ? " are available." : " is available.");
-        put_recovery_advice(view, partition, needed - serving, finding->next);
-        if (put_lost_replicas(partition, finding->why)) {
-            finding_say(finding->next,
-                        " If the old disks are permanently lost, run pyralog cluster elect.");
-        }
-        return;
-    }
-    finding_say(finding->why, "%" PRIu32 " are available", serving);
-    if (group->failed_elections > 0) {
-        finding_say(finding->why, ", and %" PRIu32 " elections have failed",
-                    group->failed_elections);
-    }
-    finding_say(finding->why, ".");
-    finding_say(finding->next,
-                "Retry in a few seconds. If the problem persists, check the network between "
-                "the nodes, and their logs.");
+    phrase_add(&phrase, "%s",
+               group->first == view->meta ? ": topics cannot be created or changed."
+                                          : ": reads and writes fail.");
+    return phrase;
 }
 
-static void report_under_quorum(const struct view *view,
-                                const struct group *group,
-                                struct findings *findings)
+static void report_leaderless(const struct diagnosis *diagnosis, const struct group *group)
 {
-    struct finding *finding = finding_add(findings, "no_appends");
+    const struct view *view = diagnosis->now;
     const struct snapshot_partition *partition = group->first;
-    uint32_t wanted = copies_needed(partition);
+    const struct phrase what = describe_leaderless(view, group);
+    const struct phrase lost = name_lost_replicas(partition);
+    const struct node_id limited = {find_node_without_files(view, partition)};
+    const struct node_id awaited = {awaited_node(view, partition)};
+    uint32_t needed = partition_election_quorum(partition);
     uint32_t serving = available_count(view, partition);
-    put_group(group, finding->what);
-    finding_say(finding->what, " can be read, but reject%s appends.", group->count == 1 ? "s" : "");
-    finding_say(finding->why, "%s %s, and only ",
-                wanted > (uint32_t)rules_of(partition).write_quorum ? "min.insync.replicas requires"
-                                                                    : "The write quorum is",
-                plural(wanted, "replica").text);
-    put_nodes(view, partition, true, finding->why);
-    finding_say(finding->why, serving == 1 ? " is available." : " are available.");
-    put_recovery_advice(view, partition, wanted - serving, finding->next);
+    struct phrase failures = {""};
+
+    if (group->failed_elections > 0) {
+        phrase_add(&failures, ", and %" PRIu32 " elections have failed", group->failed_elections);
+    }
+    if (serving < needed && limited.value > 0) {
+        REPORT(diagnosis, RULE_ELECTION_LACKS_FILES, limited, what.text);
+    } else if (serving < needed) {
+        REPORT(diagnosis, lost.text[0] ? RULE_ELECTION_LACKS_DISKS : RULE_ELECTION_LACKS_NODES,
+               no_node, what.text, format_count(needed).text,
+               plural(partition->row->replica_count, "replica").text,
+               name_available(view, partition).text, name_needed(view, partition, needed).text,
+               lost.text);
+    } else if (awaited.value > 0) {
+        REPORT(diagnosis, RULE_ELECTION_AWAITS_NODE, awaited, what.text, lost.text);
+    } else {
+        REPORT(diagnosis, RULE_ELECTION_PENDING, no_node, what.text, format_count(needed).text,
+               plural(partition->row->replica_count, "replica").text, format_count(serving).text,
+               failures.text);
+    }
+}
+
+static void report_under_quorum(const struct diagnosis *diagnosis, const struct group *group)
+{
+    const struct view *view = diagnosis->now;
+    const struct snapshot_partition *partition = group->first;
+    uint32_t needed = copies_needed(partition);
+    const char *limit = needed > (uint32_t)rules_of(partition).write_quorum
+                            ? "min.insync.replicas requires"
+                            : "The write quorum is";
+
+    REPORT(diagnosis, RULE_NO_APPENDS, no_node, name_group(group).text,
+           group->count == 1 ? "rejects" : "reject", limit, plural(needed, "replica").text,
+           name_available(view, partition).text, name_needed(view, partition, needed).text);
 }
 
 /* Report the partition at @index, and all others with the same problem, as one finding. */
-static void report_group(const struct diagnosis *diagnosis,
-                         uint32_t index,
-                         struct findings *findings)
+static void report_group(const struct diagnosis *diagnosis, uint32_t index)
 {
     const struct view *view = diagnosis->now;
     const struct snapshot_partition *one = &view->partitions[index];
@@ -457,38 +449,28 @@ static void report_group(const struct diagnosis *diagnosis,
         }
     }
     if (trouble_of(view, one) == TROUBLE_LEADER) {
-        report_leaderless(view, &group, findings);
+        report_leaderless(diagnosis, &group);
     } else {
-        report_under_quorum(view, &group, findings);
+        report_under_quorum(diagnosis, &group);
     }
 }
 
-static void report_failed_replicas(const struct snapshot_partition *partition,
-                                   struct findings *findings)
+static void report_failed_replicas(const struct diagnosis *diagnosis,
+                                   const struct snapshot_partition *partition)
 {
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
-        if (!replica->has_response || replica->status.role != REPORTED_STOPPED) {
-            continue;
+        if (replica->has_response && replica->status.role == REPORTED_STOPPED) {
+            REPORT(diagnosis, RULE_REPLICA_FAILED, replica->node, partition->name,
+                   replica->status.error);
         }
-        struct finding *finding = finding_add(findings, "replica_failed");
-        finding_say(finding->what, "The replica of %s on node %" PRId32 " has failed.",
-                    partition->name, replica->node.value);
-        finding_say(finding->why, "%s", replica->status.error);
-        finding_say(
-            finding->next,
-            "Restart node %" PRId32
-            ". If that does not help, start it with an empty data directory so that it replicates "
-            "from the others. Keep the old directory, which may hold additional records.",
-            replica->node.value);
     }
 }
 
 /* Report @partition if it had uncommitted records at the previous status poll and its high
  * watermark has not advanced since. */
 static void report_stalled_appends(const struct diagnosis *diagnosis,
-                                   const struct snapshot_partition *partition,
-                                   struct findings *findings)
+                                   const struct snapshot_partition *partition)
 {
     const struct view_replica *leader = view_find_leader(partition);
     const struct view_replica *before = leader_before(diagnosis, partition);
@@ -500,23 +482,15 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
     if (!is_stuck || may_wait || trouble_of(diagnosis->now, partition) != TROUBLE_NONE) {
         return;
     }
-    struct finding *finding = finding_add(findings, "appends_stalled");
-    finding_say(finding->what,
-                "Appends to %s are stalled: %s uncommitted on node %" PRId32 ", the leader.",
-                partition->name,
-                plural((uint64_t)(leader->status.end - leader->status.committed), "record").text,
-                leader->node.value);
-    finding_say(finding->why,
-                "The write quorum is %s; the followers are up but are not acknowledging.",
-                plural((uint32_t)rules_of(partition).write_quorum, "replica").text);
-    finding_say(finding->next,
-                "Fix any other problems reported here, and check the replicas' disks. To list "
-                "the replicas, run pyralog topic describe %.*s.",
-                (int)partition->topic->name.count, (const char *)partition->topic->name.data);
+    uint64_t record_count = (uint64_t)(leader->status.end - leader->status.committed);
+    REPORT(diagnosis, RULE_APPENDS_STALLED, leader->node, partition->name,
+           plural(record_count, "record").text,
+           plural((uint32_t)rules_of(partition).write_quorum, "replica").text,
+           format_printable(partition->topic->name).text);
 }
 
 /* Return whether delayed uploads take a significant amount of space on a low or full disk. */
-static bool backlog_fills_disk(const struct view *view, const struct view_node *node)
+static bool backlog_fills_node(const struct view *view, const struct view_node *node)
 {
     uint64_t bytes = 0;
     for (uint32_t index = 0; node->counters.is_disk_low && index < view->partition_count; index++) {
@@ -529,11 +503,30 @@ static bool backlog_fills_disk(const struct view *view, const struct view_node *
     return bytes > node->counters.disk_free_bytes / 4;
 }
 
+bool backlog_fills_disk(const struct view *view)
+{
+    bool fills_disk = false;
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        fills_disk |= backlog_fills_node(view, &view->nodes[index]);
+    }
+    return fills_disk;
+}
+
+static enum rule_id rule_of_uploads(const struct view_node *node, bool fills_disk)
+{
+    if (node->status.upload_cause == CAUSE_WRONG_STORE) {
+        return RULE_STORE_WRONG;
+    }
+    if (node->status.upload_cause == CAUSE_FOREIGN_STORE) {
+        return RULE_STORE_FOREIGN;
+    }
+    return fills_disk ? RULE_BACKLOG_FILLS_DISKS : RULE_UPLOAD_DELAYED;
+}
+
 /* Report the tiered partitions that @node leads and does not upload in time. */
 static void report_uploads(const struct diagnosis *diagnosis,
                            const struct view_node *node,
-                           bool fills_disk,
-                           struct findings *findings)
+                           bool fills_disk)
 {
     struct group group = {.count = 0};
     uint64_t bytes = 0;
@@ -554,43 +547,36 @@ static void report_uploads(const struct diagnosis *diagnosis,
     if (group.count == 0) {
         return;
     }
-    bool is_fenced = node->status.upload_cause == CAUSE_FOREIGN_STORE;
-    bool is_wrong = node->status.upload_cause == CAUSE_WRONG_STORE;
-    struct finding *finding = finding_add(
-        findings, is_fenced || is_wrong || fills_disk ? "upload_blocked" : "upload_delayed");
-    finding_say(finding->what, "Node %" PRId32 " %s ", node->row->node.value,
-                node->status.upload_error[0] ? "cannot upload" : "is behind in uploading");
-    put_group(&group, finding->what);
+    const char *error = node->status.upload_error;
+    struct phrase what = {""};
+    phrase_add(&what, "Node %" PRId32 " %s %s", node->row->node.value,
+               error[0] ? "cannot upload" : "is behind in uploading", name_group(&group).text);
     if (bytes > 0) {
-        finding_say(finding->what, ": %s is waiting, and the oldest record has waited %s",
-                    format_bytes(bytes).text, format_span(age_ms).text);
+        phrase_add(&what, ": %s is waiting, and the oldest record has waited %s",
+                   format_bytes(bytes).text, format_span(age_ms).text);
     }
-    finding_say(finding->what, fills_disk ? ". The backlog is filling the disks." : ".");
-    finding_say(finding->why, "%s.",
-                node->status.upload_error[0]
-                    ? node->status.upload_error
-                    : "The object store is slow, a transaction is still open, or old records are "
-                      "being uploaded for the first time");
-    if (is_wrong) {
-        finding_say(finding->next,
-                    "Restart the node with the store that has the data, or with a complete copy of "
-                    "it. If that store is lost, see the tiered storage guide.");
-        return;
+    phrase_add(&what, "%s", fills_disk ? ". The backlog is filling the disks." : ".");
+    struct phrase forecast = {""};
+    if (is_growing && left_ms > 0 && left_ms < FORECAST_MS_MAX) {
+        phrase_add(&forecast, " At the current rate, the node's disk will be full in %s.",
+                   format_span(left_ms).text);
     }
-    finding_say(
-        finding->next,
-        is_fenced ? "Uploads will not resume, and old records may become unreadable here. If the "
-                    "other cluster has replaced this one, move the clients there and stop this one."
-                  : "Test the object store with pyralog doctor. Uploads are retried, "
-                    "and the backlog stays on disk until they succeed.");
-    if (is_growing && left_ms > 0 && left_ms < UINT64_C(24) * 3600 * 1000) {
-        finding_say(finding->next, " At the current rate, the node's disk will be full in %s.",
-                    format_span(left_ms).text);
+    const char *cause = error[0] ? error
+                                 : "The object store is slow, a transaction is still open, or old "
+                                   "records are being uploaded for the first time";
+    REPORT(diagnosis, rule_of_uploads(node, fills_disk), node->row->node, what.text, cause,
+           forecast.text);
+}
+
+void diagnose_uploads(const struct diagnosis *diagnosis, bool fills_disk)
+{
+    for (uint32_t index = 0; index < diagnosis->now->response->node_count; index++) {
+        report_uploads(diagnosis, &diagnosis->now->nodes[index], fills_disk);
     }
 }
 
 /* Warn of the partitions that have one replica, although other nodes could hold more. */
-static void report_single_replicas(const struct diagnosis *diagnosis, struct findings *findings)
+static void report_single_replicas(const struct diagnosis *diagnosis)
 {
     const struct view *view = diagnosis->now;
     struct group group = {.count = 0};
@@ -607,44 +593,24 @@ static void report_single_replicas(const struct diagnosis *diagnosis, struct fin
             group_add(&group, partition);
         }
     }
-    if (node_count < 2 || group.count == 0) {
-        return;
+    if (node_count > 1 && group.count > 0) {
+        REPORT(diagnosis, RULE_SINGLE_REPLICA, no_node, name_group(&group).text,
+               group.count == 1 ? "has" : "have", format_count(node_count).text,
+               format_count(MIN(node_count, 3)).text);
     }
-    struct finding *finding = finding_add(findings, "single_replica");
-    put_group(&group, finding->what);
-    finding_say(finding->what,
-                " ha%s only one replica, although the cluster has %" PRIu32 " nodes.",
-                group.count == 1 ? "s" : "ve", node_count);
-    finding_say(finding->why, "Such a partition is unavailable while its node is down, and is lost "
-                              "with that node's disk.");
-    finding_say(finding->next,
-                "Unless that is intended, run pyralog topic alter --replicas=%" PRIu32 " TOPIC.",
-                MIN(node_count, 3));
 }
 
-void diagnosis_collect(const struct diagnosis *diagnosis, struct findings *findings)
+void diagnose_partitions(const struct diagnosis *diagnosis)
 {
     const struct view *view = diagnosis->now;
-    ASSERT(diagnosis->first + diagnosis->count <= view->partition_count + 1);
-    *findings = (struct findings){.count = 0};
-    bool fills_disk = false;
-    for (uint32_t index = 0; index < view->response->node_count; index++) {
-        fills_disk |= backlog_fills_disk(view, &view->nodes[index]);
-    }
-    for (uint32_t index = 0; fills_disk && index < view->response->node_count; index++) {
-        report_uploads(diagnosis, &view->nodes[index], true, findings); /* The cause goes first. */
-    }
-    diagnose_nodes(diagnosis, findings);
-    for (uint32_t index = 0; !fills_disk && index < view->response->node_count; index++) {
-        report_uploads(diagnosis, &view->nodes[index], false, findings);
-    }
+
     for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
         if (trouble_of(view, &view->partitions[index]) != TROUBLE_NONE &&
             partition_before(diagnosis, &view->partitions[index])) {
-            report_group(diagnosis, index, findings);
+            report_group(diagnosis, index);
         }
-        report_failed_replicas(&view->partitions[index], findings);
-        report_stalled_appends(diagnosis, &view->partitions[index], findings);
+        report_failed_replicas(diagnosis, &view->partitions[index]);
+        report_stalled_appends(diagnosis, &view->partitions[index]);
     }
-    report_single_replicas(diagnosis, findings);
+    report_single_replicas(diagnosis);
 }

@@ -9,98 +9,56 @@
 #include <string.h>
 
 #include "admin/format.h"
+#include "base/assert.h"
+#include "base/strbuf.h"
 #include "base/time_units.h"
 #include "security/credential.h"
 #include "security/tls_context.h"
 
-enum { MEASURES_MAX = 5, TEXT_BYTES = 512, READING_BYTES_MAX = 32 << 20 };
+enum { TEXT_BYTES = 512, READING_BYTES_MAX = 32 << 20 };
 
 #define UPTIME "\npyralog_uptime_seconds "
 
-/*
- * A number from the readings: the sum of the selected series, or with `is_top` the largest of them.
- * `series` lists selectors, separated by spaces. A selector is a name, optionally followed by '{'
- * and text that the labels must contain. A leading '-' subtracts the series.
- */
-struct operand {
-    const char *series;
-    bool is_delta; /* The change between the readings, instead of the latest value. */
-    bool is_rate;  /* The change per second. */
-    bool is_top;
-};
-
-enum unit { UNIT_COUNT, UNIT_DECIMAL, UNIT_PERCENT, UNIT_BYTES, UNIT_TIME };
-
-struct measure {
-    double min;
-    double max;
-    enum unit unit;
-    struct operand operands[2]; /* The second one, if set, divides the first. */
-};
-
-struct rule {
-    const char *kind;
-    const char *source;
-    const char *texts[4]; /* The title, evidence, change and effect. */
-    struct measure measures[MEASURES_MAX];
-};
-
-/* clang-format off */
-#define NOW(series)       {series, false, false, false}
-#define DELTA(series)     {series, true, false, false}
-#define RATE(series)      {series, true, true, false}
-#define TOP(series)       {series, false, false, true}
-#define TOP_RATE(series)  {series, true, true, true}
-#define MEAN(name)        DELTA(name "_sum"), DELTA(name "_count")
-#define SLOWER(name, le)  DELTA(name "_count -" name "_bucket{le=\"" le "\"")
-#define AT_LEAST(bound, unit, ...) {bound, INFINITY, UNIT_##unit, {__VA_ARGS__}}
-#define AT_MOST(bound, unit, ...)  {-INFINITY, bound, UNIT_##unit, {__VA_ARGS__}}
-#define SHOW(unit, ...)            {-INFINITY, INFINITY, UNIT_##unit, {__VA_ARGS__}}
-#define RULE(kind, source, title, evidence, change, effect, ...) \
-    {#kind, #source, {title, evidence, change, effect}, {__VA_ARGS__}},
-/* clang-format on */
-
-static const struct rule rules[] = {
-#include "admin/health/rules.def"
-};
-
-/* The values of one rule on one node. */
+/* The evaluation of one rule on one node. */
 struct outcome {
-    const struct doctor_node *node;
-    double values[MEASURES_MAX];
-    char top[TEXT_BYTES]; /* The name and labels of the series that a TOP operand selected. */
+    const struct node_readings *node;
+    struct formatted top_label; /* Of the series that a TOP operand has selected. */
 };
 
 /* -- Readings -- */
 
-enum pyr_err doctor_add_cluster(struct doctor *doctor,
-                                struct client *client,
-                                struct pyr_error *reterr)
+enum pyr_err readings_create(struct readings **ret_readings, struct pyr_error *reterr)
 {
-    struct view *view = NULL;
-    TRY(view_open(client, NULL, &view, reterr));
-    for (uint32_t index = 0; index < view->response->node_count; index++) {
+    struct readings *readings = calloc(1, sizeof *readings);
+    if (!readings) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the metrics of the nodes");
+    }
+    *ret_readings = readings;
+    return PYR_OK;
+}
+
+void readings_add_cluster(struct readings *readings, struct client *client, const struct view *view)
+{
+    ASSERT(readings->count == 0);
+
+    readings->count = MIN(view->response->node_count, CONFIG_NODES_MAX);
+    for (uint32_t index = 0; index < readings->count; index++) {
         const struct view_node *seen = &view->nodes[index];
-        if (doctor->count == DOCTOR_NODES_MAX) {
-            break;
-        }
-        struct doctor_node *node = &doctor->nodes[doctor->count++];
-        node->id = seen->row->node.value;
+        struct node_readings *node = &readings->nodes[index];
+        node->id = seen->row->node;
         node->port = http_port_of(client, seen->status.http_address);
         node->port.tls = tls_context_retain(node->port.tls);
         if (!seen->is_up) {
             (void)err_set(&node->error, PYR_ERR_IO, "%s", seen->trouble);
         }
     }
-    view_close(client, view);
-    return PYR_OK;
 }
 
 /* Append the numbers and flags of the JSON page @path to @reading. */
-static enum pyr_err read_json(struct doctor_node *node, const char *path, FILE *reading)
+static enum pyr_err read_json(struct node_readings *node, const char *path, FILE *reading)
 {
     struct http_page page;
-    TRY(http_port_get(&node->port, path, DOCTOR_TIMEOUT_MS, &page, &node->error));
+    TRY(http_port_get(&node->port, path, READINGS_TIMEOUT_MS, &page, &node->error));
     cJSON *root = cJSON_Parse(page.text);
     free(page.text);
     if (!root || !cJSON_IsObject(root)) {
@@ -117,18 +75,19 @@ static enum pyr_err read_json(struct doctor_node *node, const char *path, FILE *
             (void)snprintf(node->store_error, sizeof node->store_error, "%s", item->valuestring);
         }
         node->store_id = strcmp(item->string, "store_id") == 0 ? item->valueint : node->store_id;
-        node->id = strcmp(item->string, "node.node_id") == 0 ? item->valueint : node->id;
+        node->id.value =
+            strcmp(item->string, "node.node_id") == 0 ? item->valueint : node->id.value;
     }
     cJSON_Delete(root);
     return PYR_OK;
 }
 
-static enum pyr_err read_pages(struct doctor_node *node, FILE *reading)
+static enum pyr_err read_pages(struct node_readings *node, FILE *reading)
 {
     struct http_page page;
     TRY(read_json(node, "/debug/config", reading));
     TRY(read_json(node, "/debug/host", reading));
-    TRY(http_port_get(&node->port, "/metrics?partitions=0", DOCTOR_TIMEOUT_MS, &page,
+    TRY(http_port_get(&node->port, "/metrics?partitions=0", READINGS_TIMEOUT_MS, &page,
                       &node->error));
     (void)fputs(page.text, reading);
     free(page.text);
@@ -140,7 +99,7 @@ static enum pyr_err read_pages(struct doctor_node *node, FILE *reading)
 }
 
 /* Append the file @path to @reading. */
-static void read_file(struct doctor_node *node, const char *path, FILE *reading)
+static void read_file(struct node_readings *node, const char *path, FILE *reading)
 {
     char chunk[TEXT_BYTES];
     FILE *file = fopen(path, "re");
@@ -156,7 +115,7 @@ static void read_file(struct doctor_node *node, const char *path, FILE *reading)
 }
 
 /* Take the next reading of @node from the file @path, or if that is NULL, from its HTTP port. */
-static void read_node(struct doctor_node *node, const char *path)
+static void read_node(struct node_readings *node, const char *path)
 {
     size_t bytes = 0;
     free(node->before);
@@ -174,40 +133,14 @@ static void read_node(struct doctor_node *node, const char *path)
     }
 }
 
-void doctor_read(struct doctor *doctor)
+void readings_take(struct readings *readings)
 {
-    for (uint32_t index = 0; index < doctor->count; index++) {
-        if (doctor->nodes[index].error.code == PYR_OK) {
-            read_node(&doctor->nodes[index], NULL);
+    for (uint32_t index = 0; index < readings->count; index++) {
+        if (readings->nodes[index].error.code == PYR_OK) {
+            read_node(&readings->nodes[index], NULL);
         }
     }
 }
-
-enum pyr_err doctor_load(struct doctor_node *node, const char *path, struct pyr_error *reterr)
-{
-    read_node(node, path);
-    if (node->error.code != PYR_OK) {
-        *reterr = node->error;
-        return reterr->code;
-    }
-    if (!strstr(node->after, UPTIME)) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s' does not contain Pyralog's metrics", path);
-    }
-    return PYR_OK;
-}
-
-void doctor_release(struct doctor *doctor)
-{
-    for (uint32_t index = 0; index < doctor->count; index++) {
-        free(doctor->nodes[index].before);
-        free(doctor->nodes[index].after);
-        tls_context_release(doctor->nodes[index].port.tls);
-        secret_erase(doctor->nodes[index].port.authorization, HTTP_AUTHORIZATION_BYTES);
-    }
-    free(doctor->findings);
-}
-
-/* -- Rules -- */
 
 /* Return the value of @series, which is "\nname{labels} ", in @reading, or 0 if it is absent. */
 static double value_of(const char *reading, const char *series)
@@ -216,14 +149,69 @@ static double value_of(const char *reading, const char *series)
     return line ? strtod(line + strlen(series), NULL) : 0;
 }
 
-double doctor_seconds(const struct doctor_node *node)
+static double elapsed_seconds(const struct node_readings *node)
 {
-    return value_of(node->after, UPTIME) - value_of(node->before, UPTIME);
+    double ns = value_of(node->after, "\ntime_ns ") - value_of(node->before, "\ntime_ns ");
+    /* A reading from a file has no host clock. */
+    return ns > 0 ? ns / NS_PER_S : value_of(node->after, UPTIME) - value_of(node->before, UPTIME);
+}
+
+enum pyr_err readings_add_files(struct readings *readings,
+                                const char *older,
+                                const char *newer,
+                                struct pyr_error *reterr)
+{
+    struct node_readings *node = &readings->nodes[readings->count++];
+    const char *const paths[] = {older, newer};
+
+    for (size_t index = 0; index < COUNT_OF(paths); index++) {
+        read_node(node, paths[index]);
+        if (node->error.code != PYR_OK) {
+            *reterr = node->error;
+            return reterr->code;
+        }
+        if (!strstr(node->after, UPTIME)) {
+            return err_set(reterr, PYR_ERR_INVALID, "'%s' does not contain Pyralog's metrics",
+                           paths[index]);
+        }
+    }
+    double seconds = elapsed_seconds(node);
+    if (!(seconds > 0 && seconds < INT32_MAX)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "'%s' must be saved after '%s', with no restart between them", newer, older);
+    }
+    readings->seconds = (uint32_t)(seconds + 0.5);
+    return PYR_OK;
+}
+
+void readings_destroy(struct readings *readings)
+{
+    for (uint32_t index = 0; readings && index < readings->count; index++) {
+        free(readings->nodes[index].before);
+        free(readings->nodes[index].after);
+        tls_context_release(readings->nodes[index].port.tls);
+        secret_erase(readings->nodes[index].port.authorization, HTTP_AUTHORIZATION_BYTES);
+    }
+    free(readings);
+}
+
+/* -- Measured rules -- */
+
+/* Return the value of the first label of @series, or "" if it has none. */
+static struct formatted first_label(const char *series)
+{
+    struct formatted label = {""};
+    const char *quote = strchr(series, '"');
+    if (quote) {
+        (void)snprintf(label.text, sizeof label.text, "%.*s", (int)strcspn(quote + 1, "\""),
+                       quote + 1);
+    }
+    return label;
 }
 
 /* Add the series that @selector, of @bytes, selects to *@total. Return whether there are any. */
 static bool add_series(struct outcome *outcome,
-                       const struct operand *operand,
+                       const struct rule_operand *operand,
                        const char *selector,
                        size_t bytes,
                        double *total)
@@ -247,7 +235,7 @@ static bool add_series(struct outcome *outcome,
             *total += is_negative ? -value : value;
         } else if (value > *total) {
             *total = value;
-            memcpy(outcome->top, series, sizeof series);
+            outcome->top_label = first_label(series);
         }
         is_found = true;
     }
@@ -255,7 +243,7 @@ static bool add_series(struct outcome *outcome,
 }
 
 /* Return the value of @operand, or NaN if one of its selectors matches nothing. */
-static double evaluate(struct outcome *outcome, const struct operand *operand)
+static double evaluate(struct outcome *outcome, const struct rule_operand *operand)
 {
     double total = 0;
     for (const char *at = operand->series; *at != '\0'; at += strspn(at, " ")) {
@@ -265,152 +253,107 @@ static double evaluate(struct outcome *outcome, const struct operand *operand)
         }
         at += bytes;
     }
-    double elapsed_ns = value_of(outcome->node->after, "\ntime_ns ") -
-                        value_of(outcome->node->before, "\ntime_ns ");
-    /* A reading from a file has no host clock. */
-    double seconds = elapsed_ns > 0 ? elapsed_ns / NS_PER_S : doctor_seconds(outcome->node);
-    return operand->is_rate ? total / seconds : total;
+    return operand->is_rate ? total / elapsed_seconds(outcome->node) : total;
 }
 
-static bool rule_holds(const struct rule *rule, struct outcome *outcome)
+static struct formatted format_measure(enum rule_unit unit, double value)
 {
-    for (size_t index = 0; index < MEASURES_MAX && rule->measures[index].operands[0].series;
-         index++) {
-        const struct measure *measure = &rule->measures[index];
-        double value = evaluate(outcome, &measure->operands[0]);
-        value /= measure->operands[1].series ? evaluate(outcome, &measure->operands[1]) : 1;
-        bool is_condition = isfinite(measure->min) || isfinite(measure->max);
-        if (is_condition && (!isfinite(value) || value < measure->min || value > measure->max)) {
-            return false;
-        }
-        outcome->values[index] = value;
-    }
-    return true;
-}
-
-static void put_value(char *text, enum unit unit, double value)
-{
+    struct formatted result = {"(unknown)"};
     double scaled = (unit == UNIT_TIME ? value * NS_PER_S : value) + 0.5;
+
     if (!(scaled >= 0 && scaled < (double)INT64_MAX)) {
-        finding_say(text, "(unknown)");
-    } else if (unit == UNIT_PERCENT) {
-        finding_say(text, "%.0f%%", value * 100);
+        return result;
+    }
+    uint64_t whole = (uint64_t)scaled;
+    if (unit == UNIT_PERCENT) {
+        (void)snprintf(result.text, sizeof result.text, "%.0f%%", value * 100);
     } else if (unit == UNIT_DECIMAL) {
-        finding_say(text, "%.1f", value);
+        (void)snprintf(result.text, sizeof result.text, "%.1f", value);
     } else if (unit == UNIT_TIME) {
-        uint64_t ns = (uint64_t)scaled;
-        finding_say(text, "%s",
-                    (value < 60 ? format_duration(ns) : format_span(ns / NS_PER_MS)).text);
+        result = value < 60 ? format_duration(whole) : format_span(whole / NS_PER_MS);
     } else {
-        finding_say(text, "%s",
-                    (unit == UNIT_BYTES ? format_bytes : format_count)((uint64_t)scaled).text);
+        result = unit == UNIT_BYTES ? format_bytes(whole) : format_count(whole);
     }
+    return result;
 }
 
-/* Append @pattern to @text, with its {fields} replaced; see doctor_rules.def. */
-static void expand_pattern(char *text,
-                           const char *pattern,
-                           const struct rule *rule,
-                           const struct outcome *outcome)
-{
-    for (const char *open = strchr(pattern, '{'); open; open = strchr(pattern, '{')) {
-        char label[TEXT_BYTES];
-        int index = open[1] - '0';
-        finding_say(text, "%.*s", (int)(open - pattern), pattern);
-        pattern = open + strcspn(open, "}") + 1;
-        (void)snprintf(label, sizeof label, "%.*s=\"", (int)(pattern - open) - 2, open + 1);
-        const char *found = strstr(outcome->top, label);
-        if (index >= 0 && index < MEASURES_MAX) {
-            put_value(text, rule->measures[index].unit, outcome->values[index]);
-        } else if (found) {
-            found += strlen(label);
-            finding_say(text, "%.*s", (int)strcspn(found, "\""), found);
-        } else {
-            finding_say(text, "%" PRId32, outcome->node->id);
-        }
-    }
-    finding_say(text, "%s", pattern);
-}
-
-/* Add a finding to @doctor if @rule holds for @node. */
-static void apply_rule(struct doctor *doctor,
+static void add_advice(struct findings *findings,
                        const struct rule *rule,
-                       const struct doctor_node *node)
+                       const struct node_readings *node,
+                       const char *const *values)
+{
+    finding_add(findings, rule, node->id, values)->address = node->port.address;
+}
+
+/* Add a finding if all measures of @rule hold for @node. */
+static void apply_rule(const struct rule *rule,
+                       const struct node_readings *node,
+                       struct findings *findings)
 {
     struct outcome outcome = {.node = node};
-    bool is_unreachable = node->error.code != PYR_OK;
-    if (is_unreachable != (rule == &rules[0]) || (rule == &rules[1] && !node->store_error[0]) ||
-        !rule_holds(rule, &outcome)) {
-        return;
-    }
-    struct finding *finding = &doctor->findings[doctor->finding_count++];
-    *finding = (struct finding){.kind = rule->kind, .source = rule->source, .node = node};
-    char *const texts[] = {finding->what, finding->why, finding->next, finding->effect};
-    for (size_t index = 0; index < COUNT_OF(texts); index++) {
-        if (rule->texts[index]) {
-            expand_pattern(texts[index], rule->texts[index], rule, &outcome);
-        } else {
-            finding_say(texts[index], "%s",
-                        is_unreachable ? node->error.message : node->store_error);
+    struct formatted texts[RULE_MEASURES_MAX];
+    const char *values[RULE_MEASURES_MAX + 1] = {NULL};
+
+    for (size_t at = 0; at < RULE_MEASURES_MAX && rule->measures[at].unit != UNIT_NONE; at++) {
+        const struct rule_measure *measure = &rule->measures[at];
+        double value = evaluate(&outcome, &measure->operands[0]);
+        value /= measure->operands[1].series ? evaluate(&outcome, &measure->operands[1]) : 1;
+        bool is_condition = isfinite(measure->min) || isfinite(measure->max);
+        if (is_condition && (!isfinite(value) || value < measure->min || value > measure->max)) {
+            return;
         }
+        texts[at] =
+            measure->unit == UNIT_LABEL ? outcome.top_label : format_measure(measure->unit, value);
+        values[at] = texts[at].text;
     }
+    add_advice(findings, rule, node, values);
 }
 
-static void compare_stores(struct doctor *doctor)
+static void compare_stores(struct readings *readings)
 {
-    const struct doctor_node *first = doctor->nodes;
-    while (first + 1 < doctor->nodes + doctor->count && !first->store_url[0]) {
+    const struct node_readings *first = readings->nodes;
+    while (first + 1 < readings->nodes + readings->count && !first->store_url[0]) {
         first++;
     }
-    for (struct doctor_node *node = doctor->nodes; node < doctor->nodes + doctor->count; node++) {
+    for (struct node_readings *node = readings->nodes; node < readings->nodes + readings->count;
+         node++) {
         if (!node->store_error[0] && strcmp(node->store_url, first->store_url) != 0) {
             struct strbuf text = strbuf_of(node->store_error, sizeof node->store_error);
             strbuf_format(&text, "storage.remote.url is '%s', but node %" PRId32 " has '%s'.",
-                          node->store_url, first->id, first->store_url);
+                          node->store_url, first->id.value, first->store_url);
         } else if (node->store_id != 0 && first->store_id != 0 &&
                    node->store_id != first->store_id) {
             (void)snprintf(node->store_error, sizeof node->store_error,
                            "The store is not shared: node %" PRId32
                            " sees other objects at the same "
                            "storage.remote.url. All nodes need the same bucket or network mount.",
-                           first->id);
+                           first->id.value);
         }
     }
 }
 
-enum pyr_err doctor_examine(struct doctor *doctor, struct pyr_error *reterr)
+void readings_advise(struct readings *readings, struct findings *findings)
 {
-    compare_stores(doctor);
-    doctor->findings = calloc(COUNT_OF(rules) * doctor->count + 1, sizeof *doctor->findings);
-    if (!doctor->findings) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the doctor's findings");
-    }
-    for (size_t index = 0; index < COUNT_OF(rules); index++) {
-        for (uint32_t node = 0; node < doctor->count; node++) {
-            apply_rule(doctor, &rules[index], &doctor->nodes[node]);
+    const struct node_readings *end = readings->nodes + readings->count;
+
+    for (const struct node_readings *node = readings->nodes; node < end; node++) {
+        if (node->error.code != PYR_OK) {
+            add_advice(findings, &diagnosis_rules[RULE_PAGES_UNREADABLE], node,
+                       FINDING_VALUES(node->error.message));
         }
     }
-    return PYR_OK;
-}
-
-void doctor_put_json(FILE *out, const struct doctor *doctor, int64_t seconds)
-{
-    struct json json = json_start(out);
-    json_put_int(&json, "seconds", seconds);
-    json_put_uint(&json, "nodes", doctor->count);
-    json_begin_array(&json, "findings");
-    for (uint32_t index = 0; index < doctor->finding_count; index++) {
-        const struct finding *finding = &doctor->findings[index];
-        json_begin_object(&json, NULL);
-        json_put_text(&json, "kind", finding->kind);
-        json_put_int(&json, "node", finding->node->id);
-        json_put_text(&json, "address", finding->node->port.address);
-        json_put_text(&json, "source", finding->source);
-        json_put_text(&json, "title", finding->what);
-        json_put_text(&json, "evidence", finding->why);
-        json_put_text(&json, "change", finding->next);
-        json_put_text(&json, "effect", finding->effect);
-        json_end(&json);
+    compare_stores(readings);
+    for (const struct node_readings *node = readings->nodes; node < end; node++) {
+        if (node->error.code == PYR_OK && node->store_error[0]) {
+            add_advice(findings, &diagnosis_rules[RULE_STORE_UNUSABLE], node,
+                       FINDING_VALUES(node->store_error));
+        }
     }
-    json_finish(&json);
+    for (const struct rule *rule = diagnosis_rules; rule->kind; rule++) {
+        for (const struct node_readings *node = readings->nodes; node < end; node++) {
+            if (rule->measures[0].unit != UNIT_NONE && node->error.code == PYR_OK) {
+                apply_rule(rule, node, findings);
+            }
+        }
+    }
 }

@@ -1,25 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Recommends changes to the configuration, the hosts or the clients of a cluster.
+ * The readings of a deep diagnosis, and the advice that follows from them.
  *
  * A reading of a node is its /metrics page, with the numbers of /debug/config and /debug/host
- * appended in the same "name value" form. The caller takes two readings some seconds apart, and the
- * rules in doctor_rules.def compare them. A rule whose numbers are missing finds nothing.
+ * appended in the same "name value" form. The measured rules in rules.def compare two readings. A
+ * rule whose numbers are missing finds nothing.
+ *
+ * NODE_STATUS cannot replace these pages. A shard answers it, and must not block on /proc or on the
+ * object store. Also, an embedded store has no port, and can only save its metrics to files.
  *
  * Threads: no shared state; the calls block. Memory: heap.
  */
 #pragma once
 
-#include <stdio.h>
-
-#include "admin/health/diagnosis.h"
+#include "admin/health/findings.h"
 #include "admin/http_auth.h"
+#include "admin/snapshot.h"
 #include "config/config_limits.h"
 
-enum { DOCTOR_NODES_MAX = CONFIG_NODES_MAX, DOCTOR_SECONDS_MAX = 60, DOCTOR_TIMEOUT_MS = 10000 };
+enum { READINGS_SECONDS = 5, READINGS_SECONDS_MAX = 60, READINGS_TIMEOUT_MS = 10000 };
 
-struct doctor_node {
-    int32_t id;             /* 0 if unknown. */
+struct node_readings {
+    struct node_id id;      /* 0 if unknown. */
     struct http_port port;  /* The node holds a reference to the TLS context. */
     struct pyr_error error; /* Why the node cannot be read; PYR_OK if it can. */
     char *before;
@@ -29,35 +31,31 @@ struct doctor_node {
     char store_error[PYR_ERROR_MESSAGE_MAX]; /* Why the node cannot use its object store. */
 };
 
-/* Starts zeroed. The caller must call doctor_release. */
-struct doctor {
-    struct doctor_node nodes[DOCTOR_NODES_MAX];
+struct readings {
+    struct node_readings nodes[CONFIG_NODES_MAX];
     uint32_t count;
-    struct finding *findings; /* Set by doctor_examine. */
-    uint32_t finding_count;
+    uint32_t seconds; /* The time between the two readings. */
 };
 
-/** Add the nodes of the cluster, up to DOCTOR_NODES_MAX. Returns the errors of view_open. */
-MUST_CHECK enum pyr_err doctor_add_cluster(struct doctor *doctor,
-                                           struct client *client,
+/** Create readings without nodes. The caller must free them with readings_destroy. */
+MUST_CHECK enum pyr_err readings_create(struct readings **ret_readings, struct pyr_error *reterr);
+
+/** Free @readings, which may be NULL. */
+void readings_destroy(struct readings *readings);
+
+/** Add the nodes of @view, with the credentials of @client. */
+void readings_add_cluster(struct readings *readings,
+                          struct client *client,
+                          const struct view *view);
+
+/** Add a node whose two readings are the metrics in the files @older and @newer. */
+MUST_CHECK enum pyr_err readings_add_files(struct readings *readings,
+                                           const char *older,
+                                           const char *newer,
                                            struct pyr_error *reterr);
 
 /** Take the next reading of every node, and record the error of a node that cannot be read. */
-void doctor_read(struct doctor *doctor);
+void readings_take(struct readings *readings);
 
-/** Take the next reading of @node from the file @path, which holds only metrics. */
-MUST_CHECK enum pyr_err doctor_load(struct doctor_node *node,
-                                    const char *path,
-                                    struct pyr_error *reterr);
-
-/** Return the time between the two readings of @node, in seconds. */
-double doctor_seconds(const struct doctor_node *node);
-
-/** Apply the rules to the last two readings. Call it once. Fails with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err doctor_examine(struct doctor *doctor, struct pyr_error *reterr);
-
-/** Write the findings of an examination that took @seconds. */
-void doctor_put_json(FILE *out, const struct doctor *doctor, int64_t seconds);
-
-/** Free the readings and findings of @doctor. */
-void doctor_release(struct doctor *doctor);
+/** Add the advice that follows from the last two readings to @findings. */
+void readings_advise(struct readings *readings, struct findings *findings);

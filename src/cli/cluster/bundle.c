@@ -56,15 +56,15 @@ static void tar_put(gzFile archive, const char *name, const char *data, size_t b
     (void)gzwrite(archive, block, (unsigned)(-bytes % sizeof block));
 }
 
-static void put_node(gzFile archive, const struct doctor_node *node)
+static void put_node(gzFile archive, const struct node_readings *node)
 {
     for (size_t index = 0; index < COUNT_OF(bundled_pages); index++) {
         char name[TAR_NAME_BYTES / 2];
         struct pyr_error error;
         struct http_page page = {0};
-        enum pyr_err err =
-            http_port_get(&node->port, bundled_pages[index].path, DOCTOR_TIMEOUT_MS, &page, &error);
-        (void)snprintf(name, sizeof name, "node%" PRId32 "/%s%s", node->id,
+        enum pyr_err err = http_port_get(&node->port, bundled_pages[index].path,
+                                         READINGS_TIMEOUT_MS, &page, &error);
+        (void)snprintf(name, sizeof name, "node%" PRId32 "/%s%s", node->id.value,
                        bundled_pages[index].name, err == PYR_OK ? "" : ".error");
         if (err == PYR_OK) {
             tar_put(archive, name, page.text, page.bytes);
@@ -76,8 +76,7 @@ static void put_node(gzFile archive, const struct doctor_node *node)
 }
 
 enum pyr_err bundle_write(const char *path,
-                          const struct doctor *doctor,
-                          int64_t seconds,
+                          const struct diagnosis *diagnosis,
                           struct pyr_error *reterr)
 {
     static const char end[2 * TAR_BLOCK_BYTES];
@@ -91,13 +90,13 @@ enum pyr_err bundle_write(const char *path,
     size_t bytes = 0;
     FILE *out = open_memstream(&report, &bytes);
     ASSERT(out != NULL);
-    doctor_put_json(out, doctor, seconds);
+    diagnosis_put_json(out, diagnosis);
     (void)fclose(out);
     tar_put(archive, "doctor.json", report, bytes);
     free(report);
-    for (uint32_t index = 0; index < doctor->count; index++) {
-        if (doctor->nodes[index].error.code == PYR_OK) {
-            put_node(archive, &doctor->nodes[index]);
+    for (uint32_t index = 0; index < diagnosis->readings->count; index++) {
+        if (diagnosis->readings->nodes[index].error.code == PYR_OK) {
+            put_node(archive, &diagnosis->readings->nodes[index]);
         }
     }
     bool is_written = gzwrite(archive, end, sizeof end) == (int)sizeof end;

@@ -134,7 +134,8 @@ static enum pyr_err check_run(struct cli_session *session, struct pyr_error *ret
         TRY(cli_parse_node(session, &node, reterr));
     }
     TRY(cli_connect(session, reterr));
-    TRY(diagnosis_open(session->client, DIAGNOSIS_PAUSE_MS, diagnosis, reterr));
+    TRY(diagnosis_open(session->client, (struct diagnosis_options){.pause_ms = DIAGNOSIS_PAUSE_MS},
+                       diagnosis, reterr));
     if (node.value > 0 && !view_find_node(diagnosis->now, node)) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "the cluster has no node %" PRId32

@@ -64,7 +64,7 @@ static void verdict_print(const struct findings *findings)
                  findings->count > 0 ? " (run pyralog why for details)" : "");
     for (uint32_t index = 0; index < findings->count; index++) {
         const struct finding *finding = &findings->rows[index];
-        (void)printf("  %s%s\n", finding->is_warning ? "Warning: " : "", finding->what);
+        (void)printf("  %s%s\n", finding_is_warning(finding) ? "Warning: " : "", finding->what);
     }
 }
 
@@ -87,11 +87,13 @@ static void print_status(const struct diagnosis *diagnosis, const struct finding
     view_print_quarantine(view, 0, view->partition_count + 1);
 }
 
-static void status_json(struct json *json, const struct view *view, const struct findings *findings)
+static void status_json(struct json *json, const struct diagnosis *diagnosis)
 {
+    const struct view *view = diagnosis->now;
+
     view_put_cluster(json, view);
-    if (findings) {
-        findings_put_fields(json, findings);
+    if (diagnosis->findings) {
+        diagnosis_put_findings(json, diagnosis);
     } else {
         json_put_null(json, "is_healthy");
     }
@@ -102,10 +104,10 @@ static enum pyr_err status_run(struct cli_session *session, struct pyr_error *re
 {
     struct diagnosis *diagnosis = &session->diagnosis;
     TRY(cli_connect(session, reterr));
-    enum pyr_err err = diagnosis_open(session->client, PAUSE_MS, diagnosis, reterr);
-    if (err == PYR_ERR_DENIED) {
+    enum pyr_err err = diagnosis_open(
+        session->client, (struct diagnosis_options){.pause_ms = PAUSE_MS}, diagnosis, reterr);
+    if (err == PYR_ERR_DENIED && diagnosis->before) {
         /* The user may not see the verdict. */
-        TRY(view_open(session->client, NULL, &diagnosis->before, reterr));
         TRY(view_open(session->client, NULL, &diagnosis->now, reterr));
     } else {
         TRY(err);
@@ -114,7 +116,7 @@ static enum pyr_err status_run(struct cli_session *session, struct pyr_error *re
     }
     diagnosis->now->hides_internal = !session->args.common.lists_internal;
     if (session->is_json) {
-        status_json(cli_json(session), diagnosis->now, diagnosis->findings);
+        status_json(cli_json(session), diagnosis);
     } else {
         print_status(diagnosis, diagnosis->findings);
     }

@@ -3,26 +3,57 @@
  * `pyralog why`: prints the cluster's problems, their causes and suggested actions.
  */
 #include <inttypes.h>
-#include <stdlib.h>
+#include <time.h>
 
 #include "admin/format.h"
 #include "admin/health/diagnosis.h"
 #include "base/assert.h"
-#include "base/time_units.h"
+#include "cli/cluster/bundle.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
 #include "cli/common/topic_print.h"
-#include "client/admin/groups.h"
 
-static void finding_print(const struct finding *finding)
+struct why_options {
+    bool is_deep;
+    int64_t seconds; /* 0 unless given. */
+    bool is_bundle;
+    const char *output;
+    struct args_list addresses;
+    struct args_list files;
+};
+
+/* -- Output -- */
+
+static void print_finding(const struct finding *finding)
 {
-    int column = printf("%s", finding->is_warning ? "Warning:" : "");
+    int column = printf("%s", finding_is_warning(finding) ? "Warning:" : "");
     format_wrapped(stdout, finding->what, column, 0);
     if (finding->why[0] != '\0') {
         format_wrapped(stdout, finding->why, printf("  "), 2);
     }
     format_wrapped(stdout, finding->next, printf("  Next: "), 8);
     (void)printf("\n");
+}
+
+/* Nodes with the same advice share its title, and also its action and effect if those are equal. */
+static void print_advice(const struct findings *findings, uint32_t index)
+{
+    const struct finding *finding = &findings->rows[index];
+    char label[32] = "Reason";
+
+    if (index == 0 || finding[-1].rule != finding->rule) {
+        (void)printf("Advice: %s [%s]\n", finding->what, finding->rule->kind);
+    }
+    if (finding->node.value > 0) {
+        (void)snprintf(label, sizeof label, "Node %" PRId32, finding->node.value);
+    }
+    format_wrapped(stdout, finding->why, printf("  %s: ", label), 10);
+    if (index + 1 == findings->count || strcmp(finding[1].next, finding->next) != 0 ||
+        strcmp(finding[1].effect, finding->effect) != 0) {
+        format_wrapped(stdout, finding->next, printf("  Change: "), 10);
+        format_wrapped(stdout, finding->effect, printf("  Effect: "), 10);
+        (void)printf("\n");
+    }
 }
 
 /* Print the summary for a diagnosis without problems. */
@@ -77,131 +108,209 @@ static void print_copies(const struct diagnosis *diagnosis)
     }
 }
 
-static void why_text(const struct diagnosis *diagnosis,
-                     const struct findings *findings,
-                     const char *name)
+static void print_diagnosis(const struct diagnosis *diagnosis, const char *name)
 {
+    const struct findings *findings = diagnosis->findings;
     const struct append_latency stats = diagnosis_latency(diagnosis);
-    ASSERT(findings->count <= FINDINGS_MAX);
+
     for (uint32_t index = 0; index < findings->count; index++) {
-        finding_print(&findings->rows[index]);
+        if (findings->rows[index].rule->severity == SEVERITY_ADVICE) {
+            print_advice(findings, index);
+        } else {
+            print_finding(&findings->rows[index]);
+        }
     }
     if (findings->omitted > 0) {
         (void)printf("And %" PRIu32 " more.\n\n", findings->omitted);
     }
-    if (findings->problem_count == 0) {
-        print_healthy(diagnosis, name);
-    }
-    print_copies(diagnosis);
-    print_append_stats(&stats);
-    view_print_reassignments(stdout, diagnosis->now, diagnosis->first, diagnosis->count);
-    view_print_quarantine(diagnosis->now, diagnosis->first, diagnosis->count);
-}
-
-/* Report that the cluster has not formed, as @error describes. Return the exit status. */
-static int report_not_formed(const struct pyr_error *error, bool is_json)
-{
-    struct findings *findings = calloc(1, sizeof *findings);
-    ASSERT(findings != NULL);
-    struct finding *finding = finding_add(findings, "not_formed");
-    finding_say(finding->what, "%s", error->message);
-    finding_say(finding->next,
-                "Start every node in node.cluster_nodes. If all are running, check their logs "
-                "for unreachable peers or configurations that differ.");
-    if (is_json) {
-        findings_put_json(stdout, findings, (struct append_latency){.appends = 0});
-    } else {
-        finding_print(finding);
-    }
-    free(findings);
-    return STATUS_PROBLEMS;
-}
-
-/* Report the first partition in which the group @name has an offset past the end. */
-static void check_group(const char *name, const struct pyr_group *group, struct findings *findings)
-{
-    for (size_t index = 0; index < group->partition_count; index++) {
-        const struct pyr_group_partition *row = &group->partitions[index];
-        if (row->offset_end >= 0 && row->offset > row->offset_end) {
-            struct finding *finding = finding_add(findings, "group_past_end");
-            finding_say(finding->what,
-                        "Group '%s' is at offset %" PRId64 " of %s-%" PRIu32
-                        ", which ends at offset %" PRId64 ".",
-                        format_printable(bytes_of_text(name)).text, row->offset, row->topic,
-                        row->partition, row->offset_end);
-            finding_say(finding->why, "Its consumers may hang or skip records. The topic may have "
-                                      "been recreated, or have lost records.");
-            finding_say(finding->next, "Stop the consumers, and run pyralog group reset.");
-            return;
+    if (diagnosis->now) {
+        if (findings->problem_count == 0) {
+            print_healthy(diagnosis, name);
         }
+        print_copies(diagnosis);
+        print_append_stats(&stats);
+        view_print_reassignments(stdout, diagnosis->now, diagnosis->first, diagnosis->count);
+        view_print_quarantine(diagnosis->now, diagnosis->first, diagnosis->count);
+    }
+    if (diagnosis->readings && diagnosis->readings->seconds > 0) {
+        (void)printf("Examined %s for %" PRIu32 " s: %s.\n",
+                     plural(diagnosis->readings->count, "node").text, diagnosis->readings->seconds,
+                     plural(findings->advice_count, "recommendation").text);
     }
 }
 
-/* The coordinators cannot do this check, because the end offsets that they know are not current. */
-static void check_groups(struct cli_session *session)
-{
-    uint64_t deadline_ns = io_now_mono_ns(session->io) + (3 * NS_PER_S);
-    struct pyr_groups *groups = NULL;
-    struct pyr_error error;
+/* -- Input -- */
 
-    if (pyr_groups_read(session->api, &groups, &error) != PYR_OK) {
-        return;
+/* Add the nodes that --http names, or the files that --metrics names, to the diagnosis. */
+static enum pyr_err add_named_nodes(struct cli_session *session, struct pyr_error *reterr)
+{
+    const struct why_options *options = session->options;
+    struct client_profile profile = session->args.common.profile;
+    struct profile_storage storage;
+    ASSERT_STATIC(ARGS_LIST_MAX <= CONFIG_NODES_MAX, "every --http address needs a node");
+
+    if (session->args.operands[0]) {
+        return err_set(reterr, PYR_ERR_INVALID, "--http and --metrics cannot examine a topic");
     }
-    for (size_t index = 0; index < groups->group_count && io_now_mono_ns(session->io) < deadline_ns;
-         index++) {
-        const char *name = groups->groups[index].name;
-        struct pyr_group *group = NULL;
-        if (pyr_group_read(session->api, name, &group, &error) == PYR_OK) {
-            check_group(name, group, session->diagnosis.findings);
-            pyr_group_free(group);
+    TRY(readings_create(&session->diagnosis.readings, reterr));
+    struct readings *readings = session->diagnosis.readings;
+    if (options->files.count > 0) {
+        return options->files.count == 2 && options->addresses.count == 0 && !options->is_bundle
+                   ? readings_add_files(readings, options->files.texts[0], options->files.texts[1],
+                                        reterr)
+                   : err_set(reterr, PYR_ERR_INVALID,
+                             "give --metrics twice, and without --http or --bundle");
+    }
+    TRY(connect_resolve(&profile, &storage, reterr));
+    for (; readings->count < options->addresses.count; readings->count++) {
+        struct http_port *port = &readings->nodes[readings->count].port;
+        TRY(tls_context_open(&(struct tls_options){.files = profile.tls}, &port->tls, reterr));
+        http_auth_format(profile.login, port->authorization);
+        (void)snprintf(port->address, sizeof port->address, "%s",
+                       options->addresses.texts[readings->count]);
+    }
+    return PYR_OK;
+}
+
+/* The cluster could not be read, and @reterr says why. Make that a finding if the cluster has not
+ * formed, or if an archive must be written anyway. Otherwise return the error. */
+static enum pyr_err diagnose_unreadable(struct cli_session *session, struct pyr_error *reterr)
+{
+    const struct why_options *options = session->options;
+    struct diagnosis *diagnosis = &session->diagnosis;
+    const struct pyr_error error = *reterr;
+    bool is_not_formed = connect_is_not_formed(&error);
+
+    if (!is_not_formed && (!options->is_bundle || error.code == PYR_ERR_INVALID)) {
+        return error.code;
+    }
+    if (options->is_deep && !diagnosis->readings) {
+        TRY(readings_create(&diagnosis->readings, reterr));
+    }
+    if (!is_not_formed && diagnosis->readings->count < CONFIG_NODES_MAX) {
+        diagnosis->readings->nodes[diagnosis->readings->count++].error = error;
+    }
+    TRY(diagnose(session->client, diagnosis, NULL, reterr));
+    if (is_not_formed) {
+        REPORT(diagnosis, RULE_NOT_FORMED, (struct node_id){0}, error.message);
+    }
+    return PYR_OK;
+}
+
+/* Set up session->diagnosis, with its findings. */
+static enum pyr_err run_diagnosis(struct cli_session *session, struct pyr_error *reterr)
+{
+    const struct why_options *options = session->options;
+    const char *name = session->args.operands[0];
+    struct diagnosis *diagnosis = &session->diagnosis;
+    uint32_t seconds = options->seconds > 0 ? (uint32_t)options->seconds : READINGS_SECONDS;
+    const struct diagnosis_options polling = {.pause_ms = options->is_deep ? seconds * 1000
+                                                                           : DIAGNOSIS_PAUSE_MS,
+                                              .is_deep = options->is_deep};
+
+    if (options->addresses.count > 0 || options->files.count > 0) {
+        TRY(add_named_nodes(session, reterr));
+        if (options->files.count == 0) {
+            TRY(diagnosis_open(NULL, polling, diagnosis, reterr));
         }
+        return diagnose(NULL, diagnosis, NULL, reterr);
     }
-    pyr_groups_free(groups);
+    session->fails_if_not_formed = true;
+    if (cli_connect(session, reterr) != PYR_OK ||
+        diagnosis_open(session->client, polling, diagnosis, reterr) != PYR_OK) {
+        return diagnose_unreadable(session, reterr);
+    }
+    TRY(diagnose(session->client, diagnosis, name, reterr));
+    if (!name && diagnosis->findings->problem_count == 0) { /* Otherwise its requests may hang. */
+        diagnose_groups(session->api, diagnosis);
+    }
+    return PYR_OK;
+}
+
+/* -- The command -- */
+
+static enum pyr_err write_archive(const struct cli_session *session, struct pyr_error *reterr)
+{
+    const struct why_options *options = session->options;
+    char name[64];
+    struct tm utc;
+
+    (void)fflush(stdout);
+    (void)strftime(name, sizeof name, "pyralog-bundle-%Y%m%dT%H%M%SZ.tar.gz",
+                   gmtime_r(&(time_t){time(NULL)}, &utc));
+    const char *path = options->output ? options->output : name;
+    TRY(bundle_write(path, &session->diagnosis, reterr));
+    (void)fprintf(stderr, "Wrote %s.\n", path);
+    return PYR_OK;
 }
 
 static enum pyr_err why_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    const char *name = session->args.operands[0];
-    struct diagnosis *diagnosis = &session->diagnosis;
-    session->fails_if_not_formed = true;
-    enum pyr_err err = cli_connect(session, reterr);
-    if (err != PYR_OK && connect_is_not_formed(reterr)) {
-        session->status = report_not_formed(reterr, session->is_json);
-        return PYR_OK;
-    }
-    TRY(err);
-    TRY(diagnosis_open(session->client, DIAGNOSIS_PAUSE_MS, diagnosis, reterr));
-    TRY(diagnose(session->client, diagnosis, name, reterr));
-    if (!name && diagnosis->findings->problem_count == 0) { /* Otherwise its requests may hang. */
-        check_groups(session);
-    }
+    struct why_options *options = session->options;
+    const struct diagnosis *diagnosis = &session->diagnosis;
+
+    options->is_bundle |= options->output != NULL;
+    options->is_deep |= options->is_bundle || options->seconds > 0 || options->addresses.count > 0;
+    TRY(run_diagnosis(session, reterr));
     if (session->is_json) {
-        findings_put_json(stdout, diagnosis->findings, diagnosis_latency(diagnosis));
+        diagnosis_put_json(stdout, diagnosis);
     } else {
-        why_text(diagnosis, diagnosis->findings, name);
+        print_diagnosis(diagnosis, session->args.operands[0]);
     }
-    session->status = diagnosis->findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
-    return PYR_OK;
+    if (diagnosis->findings->problem_count > 0 || diagnosis->findings->advice_count > 0) {
+        session->status = STATUS_PROBLEMS;
+    }
+    return options->is_bundle ? write_archive(session, reterr) : PYR_OK;
 }
 
-static const struct args_option why_table[] = {CONNECT_ROWS("print one JSON object")};
+#define FIELD(name) .field = offsetof(struct why_options, name)
+
+static const struct args_option why_table[] = {
+    {"deep", NULL, NULL,
+     "also examine each node's metrics, configuration, host and object store, and recommend "
+     "changes; the next five options imply it",
+     ARGS_FLAG, FIELD(is_deep)},
+    {"seconds", "N", NULL, "how long to watch the nodes (default: 5)", ARGS_NUMBER, FIELD(seconds),
+     .range = {1, READINGS_SECONDS_MAX}},
+    {"bundle", NULL, NULL,
+     "also write a support archive, pyralog-bundle-TIME.tar.gz; it contains no records", ARGS_FLAG,
+     FIELD(is_bundle)},
+    {"output", "FILE", NULL, "write the support archive to this new file; implies --bundle",
+     ARGS_TEXT, FIELD(output)},
+    {"http", "ADDRESS", NULL,
+     "examine only the node at this HTTP address, without asking the cluster; may be repeated",
+     ARGS_LIST, FIELD(addresses)},
+    {"metrics", "FILE", NULL,
+     "examine only saved metrics, such as those of an embedded store; give it twice, the older "
+     "file first",
+     ARGS_LIST, FIELD(files)},
+    CONNECT_ROWS("print one JSON object"),
+};
 
 const struct args_command why_command = {
     .words = "pyralog why",
-    .summary = "diagnose problems and suggest fixes",
-    .usage = LINES("pyralog why [TOPIC[-PARTITION]]"),
+    .summary = "diagnose problems and bottlenecks, and suggest fixes",
+    .usage = LINES("pyralog why [options] [TOPIC[-PARTITION]]"),
     .about =
         LINES("Diagnoses a topic, a partition or the whole cluster: missing leaders, lagging",
               "replicas, and requests or background work that keep failing. Prints each problem",
               "with its cause and a suggested action. It watches the cluster for a second, or",
-              "for four if a problem may pass. Warnings do not change the exit status."),
-    COMMON_OPTIONS(why_table),
+              "for four if a problem may pass. Warnings do not change the exit status. To find",
+              "bottlenecks, add --deep while the cluster is under its usual load. The command",
+              "pyralog doctor is the same as pyralog why --deep."),
+    OPTIONS(why_table, struct why_options),
     .operand = "TOPIC",
     .is_operand_optional = true,
-    .examples = LINES("pyralog why", "pyralog why orders", "pyralog why --json orders-0"),
+    .examples = LINES("pyralog why",
+                      "pyralog why orders",
+                      "pyralog why --json orders-0",
+                      "pyralog why --deep",
+                      "pyralog why --bundle"),
     .statuses = LINES("0  no problems found",
-                      "1  failed: the cluster could not be queried",
+                      "1  failed: the cluster could not be queried, or the archive not written",
                       "2  usage error",
-                      "4  problems found"),
+                      "4  problems found or, with --deep, changes recommended"),
     .run = why_run,
 };
+
+#undef FIELD

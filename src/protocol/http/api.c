@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "admin/describe.h"
-#include "admin/health/readings.h"
+#include "admin/health/diagnosis.h"
 #include "admin/http_auth.h"
 #include "admin/transactions.h"
 #include "base/assert.h"
@@ -124,46 +124,44 @@ static enum pyr_err get_cluster(struct http_request *request, struct pyr_error *
     return respond_view(request, view_put_cluster, reterr);
 }
 
-static enum pyr_err get_why(struct http_request *request, struct pyr_error *reterr)
+static bool wait_for_request(void *ctx, uint32_t ms)
+{
+    return http_sleep(ctx, ms);
+}
+
+static enum pyr_err put_diagnosis(struct http_request *request,
+                                  struct diagnosis_options options,
+                                  struct pyr_error *reterr)
 {
     struct client *client = request->client->client;
-    struct diagnosis diagnosis;
-    TRY(diagnosis_open(client, DIAGNOSIS_PAUSE_MS, &diagnosis, reterr));
-    enum pyr_err err = diagnose(client, &diagnosis, http_query(request, "topic"), reterr);
+    struct diagnosis diagnosis = {.first = 0};
+    enum pyr_err err = diagnosis_open(client, options, &diagnosis, reterr);
     if (err == PYR_OK) {
-        findings_put_json(request->out, diagnosis.findings, diagnosis_latency(&diagnosis));
+        err = diagnose(client, &diagnosis, http_query(request, "topic"), reterr);
+    }
+    if (err == PYR_OK) {
+        diagnosis_put_json(request->out, &diagnosis);
     }
     diagnosis_close(client, &diagnosis);
     return err;
 }
 
-static enum pyr_err run_doctor(struct http_request *request,
-                               struct doctor *doctor,
-                               struct pyr_error *reterr)
+static enum pyr_err get_why(struct http_request *request, struct pyr_error *reterr)
 {
-    int64_t seconds = 5;
-    TRY(http_query_int(request, "seconds", 1, DOCTOR_SECONDS_MAX, &seconds, reterr));
-    TRY(doctor_add_cluster(doctor, request->client->client, reterr));
-    doctor_read(doctor);
-    if (!http_sleep(request, (uint32_t)seconds * 1000)) {
-        return err_set(reterr, PYR_ERR_CLOSED, "the node is stopping");
-    }
-    doctor_read(doctor);
-    TRY(doctor_examine(doctor, reterr));
-    doctor_put_json(request->out, doctor, seconds);
-    return PYR_OK;
+    return put_diagnosis(request, (struct diagnosis_options){.pause_ms = DIAGNOSIS_PAUSE_MS},
+                         reterr);
 }
 
+/* The deep diagnosis has a route of its own, because it counts as a long request. */
 static enum pyr_err get_doctor(struct http_request *request, struct pyr_error *reterr)
 {
-    struct doctor *doctor = calloc(1, sizeof *doctor);
-    if (!doctor) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the metrics of the nodes");
-    }
-    enum pyr_err err = run_doctor(request, doctor, reterr);
-    doctor_release(doctor);
-    free(doctor);
-    return err;
+    int64_t seconds = READINGS_SECONDS;
+    TRY(http_query_int(request, "seconds", 1, READINGS_SECONDS_MAX, &seconds, reterr));
+    const struct diagnosis_options options = {.pause_ms = (uint32_t)seconds * 1000,
+                                              .is_deep = true,
+                                              .wait = wait_for_request,
+                                              .ctx = request};
+    return put_diagnosis(request, options, reterr);
 }
 
 static bool is_abandoned(void *ctx)

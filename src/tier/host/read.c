@@ -262,7 +262,7 @@ static enum status tier_read_status(struct hosted_partition *hosted,
             broker, event, "log '%s': %s; %s", hosted->name, error->message,
             is_lost ? "restore the object, or delete its records and all older ones with "
                       "pyralog topic trim --before=OFFSET"
-                    : "check the store with pyralog doctor");
+                    : "check the store with pyralog why --deep");
     }
     return is_lost ? STATUS_REMOTE_LOST : STATUS_REMOTE_UNAVAILABLE;
 }

@@ -110,7 +110,7 @@ static void check_full_disk(uint64_t backlog_bytes, const char *first_kind, cons
     replica.partition = &partition;
 
     CHECK_INT(diagnose(NULL, &diagnosis, NULL, NULL), PYR_OK);
-    CHECK(strcmp(diagnosis.findings->rows[0].kind, first_kind) == 0);
+    CHECK(strcmp(diagnosis.findings->rows[0].rule->kind, first_kind) == 0);
     CHECK(strstr(diagnosis.findings->rows[1].next, second_next) != NULL);
     CHECK(strstr(diagnosis.findings->rows[1].what, "0 B") == NULL);
     free(diagnosis.findings);
@@ -119,7 +119,7 @@ static void check_full_disk(uint64_t backlog_bytes, const char *first_kind, cons
 TEST(diagnose, starts_with_the_backlog_that_fills_a_disk)
 {
     check_full_disk(5000, "upload_blocked", "Get the uploads working");
-    check_full_disk(0, "disk_full", "pyralog doctor");
+    check_full_disk(0, "disk_full", "pyralog why --deep");
 }
 
 /* Return the findings for the topic @name with one replica, in a cluster of @node_count nodes. The
@@ -221,4 +221,24 @@ TEST(node_status, carries_the_metrics_of_every_shard)
 
     CHECK_INT(node.counters.wal.flushes, 6);
     CHECK_INT(node.counters.turn_max_ns, NS_PER_S / 4);
+}
+
+/* A mistyped field would otherwise abort a diagnosis only when its rule applies. */
+TEST(diagnosis_rules, have_texts_with_valid_fields)
+{
+    for (const struct rule *rule = diagnosis_rules; rule->kind; rule++) {
+        const char *values[RULE_MEASURES_MAX + 1] = {NULL};
+        struct findings *findings = findings_create(1);
+        CHECK(findings != NULL);
+        for (size_t index = 0; index < RULE_MEASURES_MAX; index++) {
+            bool is_measured = rule->measures[0].unit != UNIT_NONE;
+            values[index] = is_measured && rule->measures[index].unit == UNIT_NONE ? NULL : "1";
+        }
+
+        const struct finding *finding = finding_add(findings, rule, (struct node_id){1}, values);
+
+        CHECK(finding->what[0] != '\0' && finding->next[0] != '\0');
+        CHECK_INT(finding->effect[0] != '\0', rule->severity == SEVERITY_ADVICE);
+        free(findings);
+    }
 }

@@ -1,0 +1,125 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The rules of a diagnosis (rules.def), and the list of findings that they produce.
+ *
+ * A rule has a finding's kind, severity and texts. Either it also has its condition, as thresholds
+ * on a node's metrics, or a check in this directory decides when it applies.
+ *
+ * Threads: no shared state. Memory: heap.
+ */
+#pragma once
+
+#include "base/node_id.h"
+
+enum rule_id {
+
+#define RULE(id, ...) RULE_##id,
+#define NODE_WARNING(...)
+#define MEASURED(...)
+#include "admin/health/rules.def"
+};
+
+enum severity {
+    SEVERITY_PROBLEM,   /* The cluster is unhealthy. */
+    SEVERITY_TRANSIENT, /* The same, but only if the finding lasts for a few seconds. */
+    SEVERITY_WARNING,   /* Clients are served, so the finding does not change the verdict. */
+    SEVERITY_ADVICE,    /* A recommendation of a deep diagnosis. It does not change it either. */
+};
+
+/*
+ * A number from a node's readings: the sum of the selected series, or with `is_top` the largest of
+ * them. `series` lists selectors, separated by spaces. A selector is a name, optionally followed by
+ * '{' and text that the labels must contain. A leading '-' subtracts the series.
+ */
+struct rule_operand {
+    const char *series;
+    bool is_delta; /* The change between the readings, instead of the latest value. */
+    bool is_rate;  /* The change per second. */
+    bool is_top;
+};
+
+enum rule_unit {
+    UNIT_NONE, /* Ends the measures of a rule. */
+    UNIT_COUNT,
+    UNIT_DECIMAL,
+    UNIT_PERCENT,
+    UNIT_BYTES,
+    UNIT_TIME,
+    UNIT_LABEL,
+};
+
+struct rule_measure {
+    double min;
+    double max;
+    enum rule_unit unit;
+    struct rule_operand operands[2]; /* The second one, if set, divides the first. */
+};
+
+enum { RULE_MEASURES_MAX = 6 };
+
+struct rule {
+    const char *kind; /* Machine-readable name, such as "node_down". */
+    enum severity severity;
+    const char *what;   /* The problem and its duration. */
+    const char *why;    /* The cause and consequences, or the evidence. */
+    const char *next;   /* The suggested action. */
+    const char *effect; /* For advice: what to expect from the action. */
+    const char *source; /* For advice: "metrics", "config" or "host". */
+    bool is_node_warning;
+    struct rule_measure measures[RULE_MEASURES_MAX];
+};
+
+/* Indexed by enum rule_id. The rules without an id follow, and a NULL kind ends the table. */
+extern const struct rule diagnosis_rules[];
+
+/* The maximum number of problems and warnings, and the size of each text. */
+enum { FINDINGS_MAX = 64, FINDING_BYTES = 640 };
+
+/* A rule that applies, with its texts filled in. */
+struct finding {
+    const struct rule *rule;
+    struct node_id node; /* 0 if the finding is not about one known node. */
+    const char *address; /* For advice: the node's HTTP address. */
+    char what[FINDING_BYTES];
+    char why[FINDING_BYTES];
+    char next[FINDING_BYTES];
+    char effect[FINDING_BYTES];
+};
+
+struct findings {
+    uint32_t count;
+    uint32_t omitted;       /* Findings that did not fit in @rows. */
+    uint32_t problem_count; /* Findings that make the cluster unhealthy, including omitted ones. */
+    uint32_t advice_count;
+    bool is_certain; /* There is a problem that waiting a few seconds would not solve. */
+    struct finding rows[];
+};
+
+/* A part of a sentence, which a check builds as a value for a rule. */
+struct phrase {
+    char text[FINDING_BYTES];
+};
+
+/** Append printf-formatted text to @phrase. */
+void phrase_add(struct phrase *phrase, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+/* The texts for {0}, {1} and so on in a rule. */
+#define FINDING_VALUES(...) ((const char *const[]){__VA_ARGS__, NULL})
+
+/** Return an empty list with space for all advice about @node_count nodes, or NULL if out of
+ * memory. The caller must free it. */
+struct findings *findings_create(uint32_t node_count);
+
+/** Add the finding of @rule about @node, with the NULL-terminated @values.
+ * Returns NULL if the list is full, and then only counts the finding. Advice always fits. */
+struct finding *finding_add(struct findings *findings,
+                            const struct rule *rule,
+                            struct node_id node,
+                            const char *const *values);
+
+/** Return whether @findings has a finding of the rule @id. */
+bool findings_contain(const struct findings *findings, enum rule_id id);
+
+/** Return whether the cluster is healthy in spite of @finding. */
+bool finding_is_warning(const struct finding *finding);
