@@ -21,6 +21,15 @@
 /* The name of the cluster resource. */
 #define ACCESS_CLUSTER_NAME "kafka-cluster"
 
+/* What an entry of the audit log records. */
+enum audit_event {
+    AUDIT_LOGIN,
+    AUDIT_LOGIN_FAILED,
+    AUDIT_ACCESS_DENIED,
+    AUDIT_ACCESS_CHANGE, /* A change of users, quotas or ACLs. */
+    AUDIT_CHANGE,        /* Any other change. */
+};
+
 enum access_kind { ACCESS_CREDENTIAL = 1, ACCESS_QUOTA = 2, ACCESS_ACL = 3 };
 
 /* The `type` of a credential. */

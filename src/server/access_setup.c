@@ -5,21 +5,26 @@
 enum { AUDIT_LINES_PER_SECOND = 1000 };
 
 static void audit(void *ctx,
-                  const char *event,
+                  enum audit_event event,
                   const char *user,
                   const char *address,
                   const char *text)
 {
-    bool is_refusal = strcmp(event, "login_failed") == 0 || strcmp(event, "access_denied") == 0;
+    static const char *const names[] = {[AUDIT_LOGIN] = "login",
+                                        [AUDIT_LOGIN_FAILED] = "login_failed",
+                                        [AUDIT_ACCESS_DENIED] = "access_denied",
+                                        [AUDIT_ACCESS_CHANGE] = "access_change",
+                                        [AUDIT_CHANGE] = "change"};
+    bool is_refusal = event == AUDIT_LOGIN_FAILED || event == AUDIT_ACCESS_DENIED;
     const struct logger_field fields[] = {LOGGER_STRING("user", user),
                                           LOGGER_STRING("address", address),
                                           LOGGER_STRING("text", text),
                                           {.kind = LOGGER_KIND_END}};
-    if (strcmp(event, "access_change") == 0 || strcmp(event, "change") == 0) {
+    if (event == AUDIT_ACCESS_CHANGE || event == AUDIT_CHANGE) {
         /* With a rate limit, a user could hide one change behind many harmless ones. */
-        logger_write_unlimited(ctx, LOGGER_INFO, event, fields);
+        logger_write_unlimited(ctx, LOGGER_INFO, names[event], fields);
     } else {
-        logger_write(ctx, is_refusal ? LOGGER_WARNING : LOGGER_INFO, event, fields);
+        logger_write(ctx, is_refusal ? LOGGER_WARNING : LOGGER_INFO, names[event], fields);
     }
 }
 

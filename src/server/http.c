@@ -521,7 +521,7 @@ static enum pyr_err run_handler(struct exchange *exchange, struct pyr_error *ret
         char text[2 * PYR_ERROR_MESSAGE_MAX];
         (void)snprintf(text, sizeof text, "HTTP %.16s %.400s%s", request->method, request->path,
                        err == PYR_OK ? "" : " (the outcome is unknown)");
-        access->audit(access->ctx, "change", "", request->address, text);
+        access->audit(access->ctx, AUDIT_CHANGE, "", request->address, text);
     }
     return err;
 }

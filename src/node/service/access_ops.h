@@ -25,6 +25,7 @@
 #include <stdatomic.h>
 
 #include "node/service/service.h"
+#include "security/access.h"
 #include "security/credential.h"
 #include "security/jwt.h"
 #include "security/pacer.h"
@@ -57,9 +58,9 @@ struct access_control {
     const char *super_users; /* Separated by semicolons. */
     bool has_admin;
     struct credential admin[2]; /* For SCRAM-SHA-256 and SCRAM-SHA-512. */
-    /** Record @event, a string literal. Called on any shard; it must not block. May be NULL. */
+    /** Record @event. Called on any shard; it must not block. May be NULL. */
     void (*audit)(void *ctx,
-                  const char *event,
+                  enum audit_event event,
                   const char *user,
                   const char *address,
                   const char *text);

@@ -15,7 +15,7 @@
 
 #define ON_CLUSTER(operation) ((struct acl_action){(operation), ACL_CLUSTER, {0}})
 
-void session_audit(const struct session *session, const char *event, const char *text)
+void session_audit(const struct session *session, enum audit_event event, const char *text)
 {
     const struct access_control *access = session->broker->node->access;
     if (access && access->audit && !session->is_internal) {
@@ -42,7 +42,7 @@ enum pyr_err audit_admit_change(const struct access_control *access,
 
 void session_refuse(const struct session *session)
 {
-    session_audit(session, "access_denied",
+    session_audit(session, AUDIT_ACCESS_DENIED,
                   session->user ? "the user's credential was deleted or changed" : "not logged in");
 }
 
@@ -120,7 +120,7 @@ static enum status deny(const struct session *session,
     struct pyr_error error;
     (void)err_set(&error, PYR_ERR_DENIED, "permission denied: user '%s' needs %s",
                   session->user ? session->user : "", needed);
-    session_audit(session, "access_denied", error.message);
+    session_audit(session, AUDIT_ACCESS_DENIED, error.message);
     if (reterr) {
         *reterr = error;
     }
@@ -576,13 +576,13 @@ static void audit_access_changes(const struct topic_op *op, const char *note)
         strbuf_put(&text, note);
         if (line.count > 0 && (op->args.change_count <= SINGLE_LINES_MAX ||
                                line.count + strlen("; ") + text.count >= LINE_BYTES)) {
-            session_audit(op->op.session, "access_change", line_data);
+            session_audit(op->op.session, AUDIT_ACCESS_CHANGE, line_data);
             line = strbuf_of(line_data, sizeof line_data);
         }
         strbuf_format(&line, "%s%s", line.count > 0 ? "; " : "", entry_data);
     }
     if (line.count > 0) {
-        session_audit(op->op.session, "access_change", line_data);
+        session_audit(op->op.session, AUDIT_ACCESS_CHANGE, line_data);
     }
 }
 
@@ -609,5 +609,5 @@ void op_audit(const struct op *op)
     strbuf_put(&text, op_rules_of(op)->name);
     put_subject(op, &text);
     strbuf_put(&text, note);
-    session_audit(op->session, "change", data);
+    session_audit(op->session, AUDIT_CHANGE, data);
 }

@@ -72,7 +72,7 @@ static bool set_user(struct session *session, const char *user, const char *meth
     }
     memcpy(session->user, user, strlen(user) + 1);
     session->is_trusted = session->is_trusted || access_is_superuser(access, user);
-    session_audit(session, "login", method);
+    session_audit(session, AUDIT_LOGIN, method);
     /* A client must not escape its quota by reconnecting. */
     session_charge(session, QUOTA_REQUESTS, 0);
     return true;
@@ -183,7 +183,7 @@ static void fail(struct login_op *login, const char *reason)
     if (session->has_found_credential || strcmp(session->exchange->user, ACCESS_ADMIN) == 0) {
         strbuf_format(&line, " for user '%s'", session->exchange->user);
     }
-    session_audit(session, "login_failed", text);
+    session_audit(session, AUDIT_LOGIN_FAILED, text);
     session->login = LOGIN_FAILED;
     login->is_refusal_final =
         service_metadata(session->broker)->is_current; /* See session_check. */
@@ -580,7 +580,7 @@ void login_start(struct broker_shard *broker, struct op *op)
                    "a connection can log in only once, and while it has no other request pending");
     } else if (login->args.login.caller.count > 0 && !session->is_node) {
         const char *reason = "only a node may log in on behalf of another address";
-        session_audit(session, "login_failed", reason);
+        session_audit(session, AUDIT_LOGIN_FAILED, reason);
         refuse_login(login, STATUS_CLUSTER_DENIED, reason);
     } else if (login->args.login.caller.count > 0 && session->login == LOGIN_NONE &&
                !adopt_caller(session, login->args.login.caller)) {

@@ -210,8 +210,8 @@ bool access_is_superuser(const struct access_control *access, const char *user);
 /** Record the completed administrative change @op in the audit log. */
 void op_audit(const struct op *op);
 
-/** Record @event, a string literal, of @session in the audit log. */
-void session_audit(const struct session *session, const char *event, const char *text);
+/** Record @event of @session in the audit log. */
+void session_audit(const struct session *session, enum audit_event event, const char *text);
 
 /** Return the address of the client of @session, without its port. */
 struct bytes session_host(const struct session *session);

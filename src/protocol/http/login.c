@@ -393,7 +393,7 @@ static enum pyr_err login_acquire(struct http_logins *logins,
 
 static void audit(const struct http_logins *logins,
                   const struct http_request *request,
-                  const char *event,
+                  enum audit_event event,
                   const char *text)
 {
     char line[2 * PYR_ERROR_MESSAGE_MAX];
@@ -435,7 +435,7 @@ enum pyr_err http_login_begin(struct http_logins *logins,
         request->client = request->login->client;
         request->user = request->login->user;
         if (!request->login->is_audited) {
-            audit(logins, request, "login",
+            audit(logins, request, AUDIT_LOGIN,
                   session           ? "session cookie"
                   : secret.is_token ? "token"
                                     : "password");
@@ -475,7 +475,7 @@ void http_login_audit(const struct http_logins *logins,
     bool is_login = request->status != 403 && request->authorization;
     if (request->status == 401 || request->status == 403 ||
         (request->status == 429 && !request->login)) {
-        audit(logins, request, is_login ? "login_failed" : "access_denied", error->message);
+        audit(logins, request, is_login ? AUDIT_LOGIN_FAILED : AUDIT_ACCESS_DENIED, error->message);
     }
 }
 
@@ -559,7 +559,7 @@ static enum pyr_err create_session(struct http_request *request, struct pyr_erro
     (void)http_secret_parse(request->authorization, &session->secret);
     (void)pthread_mutex_unlock(&logins->lock);
     set_cookie(request, cookie, SESSION_S);
-    audit(logins, request, "login", "new session");
+    audit(logins, request, AUDIT_LOGIN, "new session");
     return get_session(request, reterr);
 }
 

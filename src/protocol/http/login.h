@@ -19,9 +19,9 @@
 
 struct http_logins_options {
     const struct http_api *api;
-    /** Record @event, a string literal, in the audit log. */
+    /** Record @event in the audit log. */
     void (*audit)(void *ctx,
-                  const char *event,
+                  enum audit_event event,
                   const char *user,
                   const char *address,
                   const char *text);

@@ -114,7 +114,7 @@ struct wire_access allow(enum acl_operation operation, enum acl_resource type, c
 }
 
 static void on_audit(void *ctx,
-                     const char *event,
+                     enum audit_event event,
                      const char *user,
                      const char *address,
                      const char *text)
@@ -123,8 +123,8 @@ static void on_audit(void *ctx,
     (void)user;
     (void)address;
     CHECK(!strstr(text, PASSWORD));
-    world.logins += strcmp(event, "login") == 0;
-    world.refusals += strcmp(event, "access_denied") == 0;
+    world.logins += event == AUDIT_LOGIN;
+    world.refusals += event == AUDIT_ACCESS_DENIED;
 }
 
 static void create_topic(const char *name)
