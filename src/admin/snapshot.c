@@ -520,6 +520,9 @@ static void query_nodes(struct client *client, struct view *view)
         requests = next;
     }
     free(requests.rows);
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        view->nodes[index].refusal = client_refusal_of(client, view->nodes[index].row->node);
+    }
 }
 
 enum pyr_err view_find_http_address(struct client *client,

@@ -40,6 +40,7 @@ struct view_node {
     /* The node's address from `cluster add` or `set-address`, if a peer fails to reach it there. */
     char listed_address[ADDRESS_BYTES_MAX + 1];
     char trouble[160];            /* The error, if the node did not respond. */
+    enum client_refusal refusal;  /* Why it did not, if that is known. */
     uint32_t shards_unresponsive; /* Shards that did not respond. */
     uint32_t leads;               /* Partitions in this snapshot that the node leads. */
     uint32_t replicas;            /* Partitions listed in this status report that the node hosts. */

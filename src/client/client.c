@@ -142,7 +142,7 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
 
 static void on_closed(void *ctx, const struct transport_from *from, const char *reason)
 {
-    calls_on_closed(ctx, from->connection, reason);
+    calls_on_closed(ctx, from, reason);
 }
 
 /* Add the comma-separated addresses in @text. */

@@ -96,6 +96,15 @@ void client_abort(struct client *client);
 /** Make the calls of @client fail at once on a full disk, instead of waiting for space. */
 void client_fail_on_full_disk(struct client *client);
 
+enum client_refusal {
+    CLIENT_NOT_REFUSED,
+    CLIENT_REFUSED_BY_HOST,  /* Nothing listens at the node's address. */
+    CLIENT_REFUSED_AT_LIMIT, /* The node has too many connections. */
+};
+
+/** Return whether the last attempt to connect to @node was refused, and why. */
+enum client_refusal client_refusal_of(struct client *client, struct node_id node);
+
 /** Return PYR_ERR_IO if the addresses point at the wrong port: no handshake has ever completed, and
  * every address that accepts connections has closed one during the handshake. Does not wait. */
 MUST_CHECK enum pyr_err client_check_addresses(struct client *client, struct pyr_error *reterr);

@@ -231,6 +231,12 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     enum pyr_err err =
         transport_connect(client->transport, address, timeout_ms, &connection, &error);
     client_lock(client);
+    if (err == PYR_ERR_NOT_FOUND) {
+        link->refusal = CLIENT_REFUSED_BY_HOST;
+        err = err_recode(&error, PYR_ERR_IO); /* To callers, the code would mean a missing topic. */
+    } else if (err != PYR_OK || link->refusal == CLIENT_REFUSED_BY_HOST) {
+        link->refusal = CLIENT_NOT_REFUSED;
+    }
     if (err == PYR_OK) {
         /* Hold the lock while sending, so that link->connection is set before another thread
          * handles the response. */
@@ -335,6 +341,15 @@ void links_on_closed(struct client *client, uint64_t connection)
     }
 }
 
+enum client_refusal client_refusal_of(struct client *client, struct node_id node)
+{
+    client_lock(client);
+    const struct client_link *link = links_find(client, node.value, 0);
+    enum client_refusal refusal = link ? link->refusal : CLIENT_NOT_REFUSED;
+    client_unlock(client);
+    return refusal;
+}
+
 enum pyr_err links_check_addresses(const struct client *client, struct pyr_error *reterr)
 {
     const struct client_node *wrong = NULL;
@@ -346,8 +361,8 @@ enum pyr_err links_check_addresses(const struct client *client, struct pyr_error
         }
         wrong = node->has_dropped_handshake ? node : wrong;
     }
-    if (client->tls_error.code != PYR_OK) {
-        return err_set(reterr, PYR_ERR_IO, "%s", client->tls_error.message);
+    if (client->setup_error.code != PYR_OK) {
+        return err_set(reterr, PYR_ERR_IO, "%s", client->setup_error.message);
     }
     if (!wrong || client->was_rejected) {
         return PYR_OK; /* client->last_error has the reason. */
@@ -384,12 +399,19 @@ static void on_handshake(struct client *client,
     struct client_node *node = NULL;
     struct client_link *link = link_of(client, connection.value, &node);
 
+    if (link) {
+        link->refusal =
+            response->error == PYR_ERR_BUSY ? CLIENT_REFUSED_AT_LIMIT : CLIENT_NOT_REFUSED;
+    }
     if (response->error != PYR_OK) {
         struct pyr_error error;
         (void)err_set(&error, response->error, "node rejected this client: %.*s",
                       (int)response->message.count, (const char *)response->message.data);
         client->last_error = error;
         client->was_rejected = true;
+        if (error.code == PYR_ERR_INVALID) { /* For example, the port requires TLS. */
+            client->setup_error = error;
+        }
         /* Delay reconnecting. If the node has never completed a handshake (version 0),
          * links_on_closed() adds the delay instead. */
         if (link && node->version > 0) {

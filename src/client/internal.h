@@ -30,9 +30,10 @@ enum call_state {
 
 /* One connection to a node. */
 struct client_link {
-    uint64_t connection; /* 0: not connected. */
-    uint64_t retry_ns;   /* Earliest time of the next connection attempt. */
-    uint32_t failures;   /* Consecutive failures. */
+    uint64_t connection;         /* 0: not connected. */
+    uint64_t retry_ns;           /* Earliest time of the next connection attempt. */
+    uint32_t failures;           /* Consecutive failures. */
+    enum client_refusal refusal; /* Of the last attempt that has ended. */
     bool is_wanted;
     bool is_unresponsive;      /* A ping is overdue; prefer other nodes. */
     uint64_t last_response_ns; /* Time of the last response. */
@@ -128,10 +129,10 @@ struct client {
     uint64_t refused_ns;      /* When a refresh last failed because the client could not log in. */
     struct client_call refresh;
 
-    struct pyr_error last_error; /* Why the last attempt to connect failed. */
-    bool was_rejected;           /* A node has closed a connection with an error frame. */
-    struct tls_context *tls;     /* NULL: plaintext. The transport holds the reference. */
-    struct pyr_error tls_error;  /* Why TLS has last failed. */
+    struct pyr_error last_error;  /* Why the last attempt to connect failed. */
+    bool was_rejected;            /* A node has closed a connection with an error frame. */
+    struct tls_context *tls;      /* NULL: plaintext. The transport holds the reference. */
+    struct pyr_error setup_error; /* A failure that no retry corrects, such as one of TLS. */
 
     enum credential_type login_type; /* 0: the client does not log in. */
     char user[WIRE_USER_BYTES_MAX + 1];
@@ -323,8 +324,8 @@ void calls_on_response(struct client *client,
                        struct connection_id connection,
                        struct transport_buffer *frame);
 
-/** Retry or fail the calls in flight on @connection, which closed for @reason. */
-void calls_on_closed(struct client *client, struct connection_id connection, const char *reason);
+/** Retry or fail the calls in flight on the connection @from, which closed for @reason. */
+void calls_on_closed(struct client *client, const struct transport_from *from, const char *reason);
 
 /* -- Topics -- */
 

@@ -15,6 +15,7 @@
 
 #include "base/time_units.h"
 #include "client/internal.h"
+#include "security/tls_session.h"
 #include "wire/schema.h"
 
 /* While searching for a leader, the maximum retry delay grows by 1/SEARCH_PARTS of the call's
@@ -322,12 +323,14 @@ void calls_on_response(struct client *client,
     transport_buffer_release(frame);
 }
 
-void calls_on_closed(struct client *client, struct connection_id connection, const char *reason)
+void calls_on_closed(struct client *client, const struct transport_from *from, const char *reason)
 {
+    const struct connection_id connection = from->connection;
+
     client_lock(client);
-    if (strstr(reason, "TLS")) { /* From tls_error, on this end or in the node's rejection. */
-        (void)err_set(&client->tls_error, PYR_ERR_IO, "%s", reason);
-        client->last_error = client->tls_error;
+    if (from->tls && tls_error(from->tls)[0] != '\0') {
+        (void)err_set(&client->setup_error, PYR_ERR_IO, "%s", reason);
+        client->last_error = client->setup_error;
     }
     links_on_closed(client, connection.value);
     for (uint32_t index = 0; index < client->slots_used; index++) {

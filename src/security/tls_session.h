@@ -95,7 +95,7 @@ void tls_refund(const struct tls_session *session);
 /** Return whether the handshake has failed because the other end does not use TLS. */
 bool tls_is_plaintext(const struct tls_session *session);
 
-/** Return the reason for TLS_FAILED, which starts with "TLS". It is valid as long as @session. */
+/** Return the reason for TLS_FAILED, or "" if there was none. It is valid as long as @session. */
 const char *tls_error(const struct tls_session *session);
 
 /** Return the subject of the client's certificate as in RFC 2253, such as "CN=alice,O=Example", or

@@ -504,7 +504,8 @@ bool transport_read_peer_counters(struct transport *transport,
 
 /* -- Client connections -- */
 
-/* Try one URL of a server until @until_ns. After PYR_ERR_IO the caller may try the next. */
+/* Try one URL of a server until @until_ns. After PYR_ERR_IO or PYR_ERR_NOT_FOUND the caller may try
+ * the next. @reterr must not be NULL, because it also holds the error of the previous URL. */
 static enum pyr_err connect_once(struct transport *transport,
                                  const struct address *server,
                                  uint32_t url_index,
@@ -532,10 +533,12 @@ static enum pyr_err connect_once(struct transport *transport,
         return err_set(reterr, PYR_ERR_TIMEOUT, "connection timed out");
     }
     if (!socket.ops && url_index > 0 && dial.error < 0) {
-        return PYR_ERR_IO; /* The name has no IPv6 address: keep the error from IPv4. */
+        return reterr->code; /* The name has no IPv6 address: keep the error from IPv4. */
     }
     if (!socket.ops) {
-        return err_set(reterr, PYR_ERR_IO, "%s", transport->backend->error_text(dial.error));
+        bool is_refused = transport->backend->error_is_refusal(dial.error);
+        return err_set(reterr, is_refused ? PYR_ERR_NOT_FOUND : PYR_ERR_IO, "%s",
+                       transport->backend->error_text(dial.error));
     }
     struct connection_options options = {.kind = TRANSPORT_SERVER,
                                          .socket = socket,
@@ -561,12 +564,14 @@ enum pyr_err transport_connect(struct transport *transport,
     transport->connecting++;
     io_mutex_unlock(&transport->lock);
     uint64_t until_ns = io_now_mono_ns(transport->io) + timeout_ms * NS_PER_MS;
+    struct pyr_error error = {.code = PYR_ERR_IO};
     enum pyr_err err = PYR_ERR_IO;
-    for (uint32_t i = 0; i < server.url_count && err == PYR_ERR_IO; i++) {
-        err = connect_once(transport, &server, i, until_ns, ret_connection, reterr);
+    for (uint32_t i = 0; i < server.url_count && (err == PYR_ERR_IO || err == PYR_ERR_NOT_FOUND);
+         i++) {
+        err = connect_once(transport, &server, i, until_ns, ret_connection, &error);
     }
     if (err != PYR_OK) {
-        err_wrap(reterr, "connect to '%s'", address);
+        (void)err_set(reterr, err, "connect to '%s': %s", address, error.message);
     }
     io_mutex_lock(&transport->lock);
     transport->connecting--;

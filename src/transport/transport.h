@@ -304,8 +304,9 @@ MUST_CHECK enum pyr_err transport_send(struct transport *transport,
  * Connect to the client listener at @address, waiting up to @timeout_ms. If the connection is lost,
  * on_closed is called and it is not reopened.
  *
- * PYR_ERR_TIMEOUT: the attempt timed out. PYR_ERR_IO: the connection was refused. PYR_ERR_INVALID:
- * the address is malformed. Must not be called from a callback.
+ * PYR_ERR_TIMEOUT: the attempt timed out. PYR_ERR_NOT_FOUND: nothing listens at the address.
+ * PYR_ERR_IO: the server is unreachable. PYR_ERR_INVALID: the address is malformed. Must not be
+ * called from a callback.
  */
 MUST_CHECK enum pyr_err transport_connect(struct transport *transport,
                                           const char *address,

@@ -49,14 +49,14 @@ static void report_node_down(const struct diagnosis *diagnosis, const struct vie
         return; /* The node was decommissioned, and the operator was told to stop it. */
     }
     uint64_t since_ms = silent_ms(view, node->row->node);
-    bool is_refused = strstr(node->trouble, "refused") != NULL;
+    bool is_refused = node->refusal == CLIENT_REFUSED_BY_HOST;
     bool is_heard = !is_refused && node_is_seen_by_peers(view, node->row->node);
     enum rule_id rule = is_heard ? RULE_NODE_SEEN_BY_PEERS : RULE_NODE_SILENT;
     struct phrase silence = {""};
 
     if (is_refused) {
         rule = RULE_NODE_NOT_RUNNING;
-    } else if (strstr(node->trouble, "limits.connections")) {
+    } else if (node->refusal == CLIENT_REFUSED_AT_LIMIT) {
         rule = RULE_NODE_FULL;
     }
     if (!is_heard && since_ms > 0) {

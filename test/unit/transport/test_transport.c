@@ -188,7 +188,7 @@ TEST(transport, reports_refused_connection)
     (void)snprintf(address, sizeof address, "%s", endpoint_listen_open(node));
     endpoint_destroy(node);
 
-    CHECK_INT(transport_connect(client->transport, address, 60000, &id, &error), PYR_ERR_IO);
+    CHECK_INT(transport_connect(client->transport, address, 60000, &id, &error), PYR_ERR_NOT_FOUND);
     CHECK(strstr(error.message, address));
     CHECK_INT(transport_connect(client->transport, "nonsense", 60000, &id, &error),
               PYR_ERR_INVALID);
