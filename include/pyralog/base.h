@@ -43,7 +43,7 @@ enum pyr_err {
     PYR_ERR_DISK_FULL = 4,    /* The disk is full. Appends resume once space is available. */
     PYR_ERR_FAILED = 5,       /* An earlier fsync or durable write failed; appends are rejected. */
     PYR_ERR_BUSY = 6,         /* A bounded queue is full; retry later. */
-    PYR_ERR_NO_MEMORY = 7,    /* An allocation failed, or no file descriptor was free. */
+    PYR_ERR_NO_MEMORY = 7,    /* An allocation failed. */
     PYR_ERR_NOT_FOUND = 8,    /* The requested item does not exist. */
     PYR_ERR_OUT_OF_RANGE = 9, /* The offset is before the log start or past the log end. */
     PYR_ERR_LOCKED = 10,      /* Another process or handle has the directory open. */
@@ -60,6 +60,7 @@ enum pyr_err {
     PYR_ERR_FENCED = 21,      /* This writer was fenced by a newer one. */
     PYR_ERR_UNAUTHENTICATED = 22, /* The client has not logged in, or its login has failed. */
     PYR_ERR_DENIED = 23,          /* The user lacks the permission for the request. */
+    PYR_ERR_NO_FILES = 24,        /* No file descriptor was free; retry later. */
 };
 
 /* Maximum size of an error message, including the terminating NUL. */

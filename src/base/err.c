@@ -50,6 +50,11 @@ bool err_can_retry(enum pyr_err err)
     return err_row_find(err)->can_retry;
 }
 
+bool err_is_shortage(enum pyr_err err)
+{
+    return err == PYR_ERR_NO_MEMORY || err == PYR_ERR_NO_FILES;
+}
+
 int err_exit_status(enum pyr_err err)
 {
     return err_row_find(err)->exit_status;
@@ -107,9 +112,10 @@ enum pyr_err err_from_errno(int errnum)
     case EFBIG:
         return PYR_ERR_DISK_FULL;
     case ENOMEM:
-    case EMFILE: /* Like memory, descriptors can run out for a while. The disk is not at fault. */
-    case ENFILE:
         return PYR_ERR_NO_MEMORY;
+    case EMFILE:
+    case ENFILE:
+        return PYR_ERR_NO_FILES;
     case ENOENT:
         return PYR_ERR_NOT_FOUND;
     case EEXIST:

@@ -224,7 +224,7 @@ static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
         health_on_job(broker, NULL, "opening or closing a replica",
                       err == PYR_OK ? NULL : error.message);
     }
-    if (err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO ||
+    if (err == PYR_ERR_DISK_FULL || err_is_shortage(err) || err == PYR_ERR_IO ||
         err == PYR_ERR_CORRUPT) {
         msg->retry_ns = broker->now_ns + RETRY_NS;
         return PYR_ERR_BUSY;

@@ -173,8 +173,8 @@ void segment_log_record_error(struct segment_log *log, enum pyr_err err)
 {
     ASSERT(err != PYR_ERR_BUSY);
 
-    bool is_transient = err == PYR_OK || err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY ||
-                        err == PYR_ERR_INVALID;
+    bool is_transient =
+        err == PYR_OK || err == PYR_ERR_DISK_FULL || err_is_shortage(err) || err == PYR_ERR_INVALID;
     if (!is_transient) {
         log->has_failed = true; /* SEG-6 */
     }

@@ -741,13 +741,8 @@ static enum pyr_err recover_epochs(struct recovery *recovery)
         visit_epoch(&epochs.visit, &point);
     }
     for (size_t index = 0; index < log->count && epochs.err == PYR_OK; index++) {
-        uint64_t shortages = io_file_shortages(log->io);
         enum pyr_err err =
             epochs_of_segment(log, &log->rows[index]->info, &epochs, recovery->reterr);
-        if (err == PYR_ERR_NO_MEMORY && shortages != io_file_shortages(log->io)) {
-            return err_set_errno(recovery->reterr, EMFILE, "cannot read the leader epochs of '%s'",
-                                 log->dir);
-        }
         if (err != PYR_OK) {
             recovery->report->offset_intact = log->rows[index]->info.identity.offset_base;
             return err_set(recovery->reterr, err, "cannot read the leader epochs of '%s': %s",

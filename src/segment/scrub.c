@@ -196,7 +196,7 @@ enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,
     bool is_stale = segment_view_is_stale(&scrub->view);
     int64_t segment_end = scrub->view.info.end.offset;
     segment_log_view_release(log, &scrub->view);
-    if (err == PYR_OK || err == PYR_ERR_NO_MEMORY) {
+    if (err == PYR_OK || err_is_shortage(err)) {
         return err;
     }
     scrub->offset = segment_end;

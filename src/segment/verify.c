@@ -114,7 +114,7 @@ static enum pyr_err verify_batches(struct pass *pass, struct segment_view *view)
         enum pyr_err err = segment_view_read_into(view, want, &pass->buffer, &run, &error);
         if (err != PYR_OK) {
             add_finding(pass, false, view->info.identity.offset_base, error.message);
-            return err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO ? err : PYR_OK;
+            return err_is_shortage(err) || err == PYR_ERR_IO ? err : PYR_OK;
         }
         offset = run.offset_next;
         pass->result->batches += run.batches;
@@ -151,7 +151,7 @@ static enum pyr_err verify_sealed(struct pass *pass, const struct segment_info *
     segment_handle_release(view.handle);
     TRY(err);
     err = segment_rebuild_index(pass->io, pass->dir, info, true, &wrong, &error);
-    if (err == PYR_ERR_NO_MEMORY) {
+    if (err_is_shortage(err)) {
         return err;
     }
     if (err != PYR_OK) {
@@ -192,7 +192,7 @@ static enum pyr_err verify_open(struct pass *pass, const struct segment_info *se
         .is_dry_run = true,
     };
     enum pyr_err err = segment_rebuild(&rebuild, &error);
-    if (err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO) {
+    if (err_is_shortage(err) || err == PYR_ERR_IO) {
         return err;
     }
     if (err != PYR_OK) {
@@ -236,7 +236,7 @@ static enum pyr_err check_end_digest(struct pass *pass,
             .offset_end = offset,
             .is_dry_run = true};
         enum pyr_err err = segment_rebuild(&rebuild, reterr);
-        if (err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO) {
+        if (err_is_shortage(err) || err == PYR_ERR_IO) {
             return err;
         }
         digest = rebuild.info.end.digest;

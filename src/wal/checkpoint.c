@@ -251,7 +251,7 @@ static void work_done(struct io_job *job)
         wal->counters.checkpoints++;
     } else {
         work->state = WAL_CHECKPOINT_NONE;
-        bool can_wait = work->err == PYR_ERR_DISK_FULL || work->err == PYR_ERR_NO_MEMORY;
+        bool can_wait = work->err == PYR_ERR_DISK_FULL || err_is_shortage(work->err);
         if (!can_wait) {
             wal_fail(wal, &work->reason); /* WAL-4: a failed sync is never retried. */
         }

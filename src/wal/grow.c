@@ -130,7 +130,7 @@ static void step_done(struct io_job *job)
         growth->file->bytes = growth->step.header.bytes;
         wal->files.short_count -= growth->file->bytes == wal->identity.file_bytes ? 1 : 0;
         wal->counters.growth_steps++;
-    } else if (err != PYR_ERR_DISK_FULL && err != PYR_ERR_NO_MEMORY) {
+    } else if (err != PYR_ERR_DISK_FULL && !err_is_shortage(err)) {
         wal_fail(wal, &growth->step.reason);
     } else if (wal->state == WAL_STATE_OPEN) {
         io_timer_start(wal->loop, &growth->retry_timer, io_now_mono_ns(wal->io) + RETRY_NS);

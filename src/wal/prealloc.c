@@ -79,7 +79,7 @@ static void prepare_done(struct io_job *job)
         wal->is_prepare_due = true;
         bool is_reserve_back = wal_files_count(&wal->files, WAL_FILE_READY) >= WAL_FILES_RESERVED;
         wal->is_reserve_taken = wal->is_reserve_taken && !is_reserve_back;
-    } else if (err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY) {
+    } else if (err == PYR_ERR_DISK_FULL || err_is_shortage(err)) {
         wal->counters.disk_full += err == PYR_ERR_DISK_FULL ? 1 : 0;
         if (wal->state == WAL_STATE_OPEN) {
             io_timer_start(wal->loop, &wal->retry_timer,

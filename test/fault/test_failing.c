@@ -80,7 +80,7 @@ static void record_acked(const struct shard_fixture *fixture, struct outcome *ou
 static bool is_legal(enum pyr_err err)
 {
     return err == PYR_OK || err == PYR_ERR_FAILED || err == PYR_ERR_DISK_FULL ||
-           err == PYR_ERR_NO_MEMORY || err == PYR_ERR_BUSY;
+           err_is_shortage(err) || err == PYR_ERR_BUSY;
 }
 
 /* Append, delete and advance time, continuing after errors. */
@@ -150,8 +150,7 @@ static bool check_reads(const struct trial *trial, struct shard_fixture *fixture
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
         fixture->error = (struct pyr_error){0};
         bool is_good = shard_case_check(fixture, index, false);
-        bool may_fail = fixture->error.code == PYR_ERR_IO ||
-                        fixture->error.code == PYR_ERR_NO_MEMORY ||
+        bool may_fail = fixture->error.code == PYR_ERR_IO || err_is_shortage(fixture->error.code) ||
                         fixture->error.code == PYR_ERR_DISK_FULL;
         if (!is_good && !may_fail) {
             return report_failure(trial, "reading", &fixture->error);
@@ -224,7 +223,7 @@ static void tally_add(struct tally *tally, const struct outcome *outcome)
     tally->refused += outcome->open_err != PYR_OK;
     tally->failed += outcome->work_err == PYR_ERR_FAILED;
     tally->full += outcome->work_err == PYR_ERR_DISK_FULL;
-    tally->memory += outcome->work_err == PYR_ERR_NO_MEMORY;
+    tally->memory += err_is_shortage(outcome->work_err);
     tally->unseen += outcome->open_err == PYR_OK && outcome->work_err == PYR_OK;
 }
 

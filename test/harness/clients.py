@@ -32,7 +32,7 @@ RETIRED_SHARE = 0.01  # Of the writes that are a key's last, so that old records
 RESCAN_PAUSE_S = 0.5
 # Errors after which a retry may succeed, on this node or another.
 RETRIABLE = {"PYR_ERR_NOT_LEADER", "PYR_ERR_BUSY", "PYR_ERR_TIMEOUT", "PYR_ERR_CLOSED", "PYR_ERR_NOT_FOUND",
-           "PYR_ERR_DISK_FULL", "PYR_ERR_FAILED", "PYR_ERR_NO_MEMORY", "PYR_ERR_IO", "PYR_ERR_LOCKED"}
+           "PYR_ERR_DISK_FULL", "PYR_ERR_FAILED", "PYR_ERR_NO_MEMORY", "PYR_ERR_NO_FILES", "PYR_ERR_IO", "PYR_ERR_LOCKED"}
 
 
 def error_of(fields):

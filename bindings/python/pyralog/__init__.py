@@ -8,8 +8,9 @@ from ._store import Store
 from ._table import Entry, Scan, Table, Transaction
 from .errors import (
     BusyError, ClosedError, ConditionError, CorruptError, DiskFullError, Error, ExistsError, FailedError,
-    FencedError, ForeignError, ForkedError, GapError, InputOutputError, InvalidError, LockedError, NoMemoryError,
-    NotFoundError, NotLeaderError, OutOfRangeError, TimedOutError, TooLargeError, UnsupportedError, VersionError,
+    FencedError, ForeignError, ForkedError, GapError, InputOutputError, InvalidError, LockedError, NoFilesError,
+    NoMemoryError, NotFoundError, NotLeaderError, OutOfRangeError, TimedOutError, TooLargeError, UnsupportedError,
+    VersionError,
 )
 
 __all__ = [
@@ -17,6 +18,6 @@ __all__ = [
     "Setting", "Store", "Table", "Transaction",
     "BusyError", "ClosedError", "ConditionError", "CorruptError", "DiskFullError", "Error",
     "ExistsError", "FailedError", "FencedError", "ForeignError", "ForkedError", "GapError", "InputOutputError",
-    "InvalidError", "LockedError", "NoMemoryError", "NotFoundError", "NotLeaderError", "OutOfRangeError",
-    "TimedOutError", "TooLargeError", "UnsupportedError", "VersionError",
+    "InvalidError", "LockedError", "NoFilesError", "NoMemoryError", "NotFoundError", "NotLeaderError",
+    "OutOfRangeError", "TimedOutError", "TooLargeError", "UnsupportedError", "VersionError",
 ]

@@ -122,6 +122,11 @@ class DeniedError(Error):
     code = "PYR_ERR_DENIED"
 
 
+class NoFilesError(Error):
+    """No file descriptor was free. Retry later, or raise the limit on open files."""
+    code = "PYR_ERR_NO_FILES"
+
+
 class GapError(OutOfRangeError):
     """A consumer reached records that no longer exist. Its next poll continues at `offset_next`.
 

@@ -134,7 +134,7 @@ static enum pyr_err segment_dump(struct dump *dump,
         position += (int64_t)count;
     }
     io_close(dump->offline->io, file);
-    if (err == PYR_ERR_IO || err == PYR_ERR_NO_MEMORY) {
+    if (err == PYR_ERR_IO || err_is_shortage(err)) {
         err_wrap(&damage, "'%s'", path);
         *reterr = damage;
         return err;
@@ -368,7 +368,7 @@ static enum pyr_err dump_after_damage(struct dump *dump,
                      end.position);
     }
     enum pyr_err err = flushes_dump(dump, inspect, wal_inspect_next_lost, &is_damage, &rest_error);
-    return err == PYR_ERR_IO || err == PYR_ERR_NO_MEMORY ? err : PYR_ERR_CORRUPT;
+    return err == PYR_ERR_IO || err_is_shortage(err) ? err : PYR_ERR_CORRUPT;
 }
 
 /* Print the WAL of shard @index, starting at its checkpoint. */

@@ -37,6 +37,9 @@ const char *status_text(enum status status)
 
 enum status status_of(enum pyr_err err)
 {
+    if (err == PYR_ERR_NO_FILES) {
+        return STATUS_NO_MEMORY; /* Older clients do not know the code, and would not retry. */
+    }
     for (int status = 0; status < STATUS_COUNT; status++) {
         if (status_rows[status].err == err) {
             return (enum status)status;

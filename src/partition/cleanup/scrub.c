@@ -210,7 +210,7 @@ static void scrub_apply(struct shard *shard, struct work *work)
      * opening many small files has a cost too. */
     uint64_t cost_bytes = MAX(bytes, SCRUB_COST_BYTES_MIN);
     uint64_t wait_ns = cost_bytes * UINT64_C(1000000000) / shard->options.scrub_bytes_per_s;
-    wait_ns = err == PYR_ERR_NO_MEMORY && wait_ns < SCRUB_YIELD_NS ? SCRUB_YIELD_NS : wait_ns;
+    wait_ns = err_is_shortage(err) && wait_ns < SCRUB_YIELD_NS ? SCRUB_YIELD_NS : wait_ns;
     scrub_schedule(shard, scrub->step_ns + wait_ns);
 }
 

@@ -277,7 +277,7 @@ static enum pyr_err name_complete(struct shard *shard,
         }
     }
     io_free(shard->io, body.data);
-    return err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO ? err : PYR_OK;
+    return err_is_shortage(err) || err == PYR_ERR_IO ? err : PYR_OK;
 }
 
 /* Register the directory @entry as belonging to the deleted log @name. The directory must be empty,

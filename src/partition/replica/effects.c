@@ -49,7 +49,7 @@ void replica_send_to(struct replica *replica,
 
 static bool is_retryable(enum pyr_err err)
 {
-    return err == PYR_ERR_BUSY || err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY;
+    return err == PYR_ERR_BUSY || err == PYR_ERR_DISK_FULL || err_is_shortage(err);
 }
 
 /* Append the batches that extend the log, leaving those not yet appended in *@batches. */

@@ -143,7 +143,6 @@ struct replica {
      * until the log catches up. `snapshot_awaited.end` is 0 if there is no such snapshot. */
     struct quorum_position snapshot_awaited;
     enum pyr_err state_failure; /* Why `state` could not be rebuilt from the log. */
-    bool state_lacks_files;     /* That failure was for lack of file descriptors. */
     uint32_t state_failures;    /* Consecutive failures. */
     uint64_t state_retry_ns;
     struct replica_install *install; /* Copying of segments from peers, or NULL if not running. */

@@ -222,10 +222,6 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     if (replica->is_config_unknown) {
         return PYR_OK;
     }
-    if (replica->state_lacks_files && !is_awaited) {
-        return err_set_errno(reterr, EMFILE, "log '%s': cannot read its replica configuration",
-                             replica->partition->name);
-    }
     if (replica->state_failure != PYR_OK && !is_awaited) {
         return err_set(reterr, replica->state_failure,
                        "log '%s': cannot read its replica configuration: %s",

@@ -46,7 +46,6 @@ struct state_build {
     struct log_reader reader;
     struct segment_view view;
     struct segment_read want;
-    uint64_t file_shortages; /* io_file_shortages() when the build began. */
 };
 
 /* -- The snapshot -- */
@@ -72,7 +71,7 @@ static enum pyr_err snapshot_read(struct io_task *task, struct pyr_error *reterr
                               (int64_t)partition_state_encoded_bytes_max(), &build->snapshot);
     /* An unreadable snapshot counts as a missing one, which can mark the log as corrupt. A lack of
      * memory or descriptors says nothing about the file, so the build fails and is repeated. */
-    if (err_from_errno(errnum) == PYR_ERR_NO_MEMORY) {
+    if (err_is_shortage(err_from_errno(errnum))) {
         return err_set_errno(reterr, errnum, "read '%s'", path);
     }
     return PYR_OK;
@@ -132,7 +131,7 @@ static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
     } else if (replica_replay_start(replica) == 0) {
         partition_state_start(&replica->state, 0, partition->offset_committed);
         err = PYR_OK;
-    } else if (err != PYR_ERR_NO_MEMORY) {
+    } else if (!err_is_shortage(err)) {
         err = snapshot_await(replica, data);
     }
     return err;
@@ -273,7 +272,6 @@ static enum pyr_err build_start(struct replica *replica)
         return PYR_ERR_NO_MEMORY;
     }
     build->replica = replica;
-    build->file_shortages = io_file_shortages(replica->state.io);
     build->reader.buffer_bytes_min = STATE_READ_BYTES;
     replica->build = build;
     if (!replica->partition->is_inline) {
@@ -296,20 +294,12 @@ bool replica_state_build(struct replica *replica)
         }
         err = build_continue(replica);
     }
-    replica->state_lacks_files =
-        err == PYR_ERR_NO_MEMORY && replica->build &&
-        replica->build->file_shortages != io_file_shortages(partition->shard->io);
     replica_state_cancel_build(replica);
     replica->state_failure = err;
     if (replica->snapshot_awaited.end > 0) {
         return true;
     }
-    struct pyr_error error;
     const char *reason = err == PYR_OK ? NULL : err_text(err);
-    if (replica->state_lacks_files) {
-        (void)err_set_errno(&error, EMFILE, "cannot open the log's files");
-        reason = error.message;
-    }
     shard_report_job(partition->shard, partition, "loading the producer state", reason);
     if (replica->state_failure != PYR_OK) {
         uint64_t wait_ns = STATE_RETRY_NS << replica->state_failures;

@@ -238,7 +238,7 @@ int64_t flush_end(const struct partition *partition)
  * a retry. */
 static void on_plan_error(struct shard *shard, enum pyr_err err, const struct pyr_error *error)
 {
-    if (err == PYR_ERR_NO_MEMORY) {
+    if (err_is_shortage(err)) {
         shard->needs_check = true;
     } else if (err != PYR_ERR_BUSY) {
         shard_fail(shard, error);
@@ -249,7 +249,7 @@ static void on_plan_error(struct shard *shard, enum pyr_err err, const struct py
  * pause both kinds of job, because an immediate retry would most likely fail too. */
 static void record_shortage(struct shard *shard, enum pyr_err err)
 {
-    if (err != PYR_ERR_NO_MEMORY) {
+    if (!err_is_shortage(err)) {
         shard->flush.shortage_count = 0;
         return;
     }
@@ -290,7 +290,7 @@ static void append_apply(struct shard *shard, struct work *work)
         shard_disk_full(shard, &error);
         return;
     }
-    if (err == PYR_ERR_NO_MEMORY) {
+    if (err_is_shortage(err)) {
         /* The log still has unflushed data, so a later shard_step() retries the flush. */
         shard->needs_check = true;
         return;
@@ -405,7 +405,7 @@ static void sync_apply(struct shard *shard, struct work *work)
     struct pyr_error error;
     enum pyr_err err = segment_sync_apply(partition->segments, &work->as.sync, &error);
     record_shortage(shard, err);
-    if (err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY) {
+    if (err == PYR_ERR_DISK_FULL || err_is_shortage(err)) {
         /* The sync job ran out of disk space, memory or file descriptors. No fsync has failed, so
          * nothing was lost; request a checkpoint, which retries the sync. */
         shard_checkpoint_request(shard);
@@ -456,7 +456,7 @@ bool flush_plan_sync(struct partition *partition, struct work *work)
     enum pyr_err err = segment_sync_plan(partition->segments, &work->as.sync, &error);
     if (err != PYR_OK) {
         on_plan_error(partition->shard, err, &error);
-        if (err == PYR_ERR_NO_MEMORY) {
+        if (err_is_shortage(err)) {
             /* Request a checkpoint, which will retry this segment sync. */
             shard_checkpoint_request(partition->shard);
         }

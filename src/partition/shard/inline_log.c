@@ -88,7 +88,7 @@ static void create_apply(struct shard *shard, struct work *work)
         shard->inline_logs.retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
         if (error->code == PYR_ERR_DISK_FULL) {
             shard_disk_full(shard, error);
-        } else if (error->code != PYR_OK && error->code != PYR_ERR_NO_MEMORY) {
+        } else if (error->code != PYR_OK && !err_is_shortage(error->code)) {
             shard_fail(shard, error);
         }
         return;

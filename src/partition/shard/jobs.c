@@ -34,7 +34,7 @@ static void work_tail_read(struct work *work)
         work->tail_error = EIO;
     }
     enum pyr_err err = err_from_errno(work->tail_error);
-    if (err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY) {
+    if (err == PYR_ERR_DISK_FULL || err_is_shortage(err)) {
         /* A transient error: treat the sync as not done, so that it is retried. */
         work->as.sync.err =
             err_set_errno(&work->as.sync.error, work->tail_error, "read back '%s'", path);

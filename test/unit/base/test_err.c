@@ -52,7 +52,7 @@ TEST(err_set_errno, says_how_to_get_more_descriptors)
 {
     struct pyr_error error;
 
-    (void)err_set_errno(&error, EMFILE, "open");
+    CHECK_INT(err_set_errno(&error, EMFILE, "open"), PYR_ERR_NO_FILES);
     CHECK_TEXT(error.message, "open: Too many open files; raise the limit (ulimit -n, or "
                               "LimitNOFILE in systemd)");
 }
