@@ -42,8 +42,8 @@ const char *err_text(enum pyr_err err);
 /** Return whether retrying the same call later may succeed. */
 bool err_can_retry(enum pyr_err err);
 
-/** Return whether @err is a lack of memory or of file descriptors. Either can pass, and says nothing
- * about the disk or its data. */
+/** Return whether @err is a lack of memory or of file descriptors. Either can pass, and says
+ * nothing about the disk or its data. */
 bool err_is_shortage(enum pyr_err err);
 
 /** Return the process exit status for @err. */
