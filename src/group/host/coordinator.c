@@ -44,7 +44,7 @@ static enum pyr_err open_groups(struct coordinator_host *host, struct pyr_error 
 static void close_groups(struct coordinator_host *host)
 {
     struct groups *groups = (struct groups *)host;
-    ASSERT(!groups->waiting.first);
+    ASSERT(!groups->waiting.first && !groups->saving.first);
 
     coordinator_destroy(groups->coordinator);
     offsets_destroy(groups->offsets);
@@ -61,7 +61,7 @@ static void resign_groups(struct coordinator_host *host, enum status status, con
     coordinator_clear(groups->coordinator);
     groups->save_count = 0;
     groups->unsaved = NULL;
-    groups->pause_ns = 0;
+    groups->is_pausing = false;
     groups->growth_end = 0;
     groups->load_cursor_bytes = 0;
     queue_fail_all(hosted->broker, &groups->saving, status, message, hosted_leader(hosted));
@@ -76,6 +76,11 @@ static bool load_groups(struct coordinator_host *host)
     struct groups *groups = (struct groups *)host;
     struct broker_shard *broker = host->hosted->broker;
     struct bytes name = {groups->load_cursor, groups->load_cursor_bytes};
+
+    ASSERT(host->state == COORDINATOR_LOADING);
+    /* Nothing that an earlier coordinator was writing or waiting for has survived (CRD-1). */
+    ASSERT(groups->save_count == 0 && !groups->unsaved);
+    ASSERT(!groups->saving.first && !groups->waiting.first);
 
     if (name.count == 0) {
         groups->barrier_end = replica_status(host->hosted->replica).end;
@@ -185,10 +190,11 @@ static void on_expiry_result(struct groups *groups, enum pyr_err err)
     uint64_t now_ns = groups->hosted->broker->now_ns;
 
     if (err == PYR_OK) {
-        groups->pause_ns = 0;
+        groups->is_pausing = false;
         /* Check again soon: more groups may have expired. */
         groups->expiry_ns = now_ns + GROUP_POLL_NS;
-    } else if (groups->pause_ns == 0) {
+    } else if (!groups->is_pausing) {
+        groups->is_pausing = true;
         groups->pause_ns = now_ns + GROUP_DRAIN_NS;
         groups->expiry_ns = now_ns;
     } else if (groups->pause_ns > now_ns) {
@@ -196,7 +202,7 @@ static void on_expiry_result(struct groups *groups, enum pyr_err err)
     } else {
         /* Offset commits were paused to expire a group, but those in flight did not finish in time.
          * Resume them, and retry at the next expiry check. */
-        groups->pause_ns = 0;
+        groups->is_pausing = false;
     }
 }
 
@@ -226,7 +232,7 @@ static void expire_idle_group(struct groups *groups)
         groups->barrier_end = err == PYR_OK ? response.proposal.offset_end : groups->barrier_end;
         on_expiry_result(groups, err);
     } else {
-        groups->pause_ns = 0;
+        groups->is_pausing = false;
     }
     io_free(io, memory);
 }
@@ -237,6 +243,7 @@ void groups_wait(struct groups *groups, struct group_op *op)
 {
     uint64_t due_ns = op->op.deadline_ns;
     ASSERT(op->wait.result == GROUP_PENDING);
+    ASSERT(coordinator_host_is_serving(&groups->host));
 
     queue_push(&groups->waiting, &op->op);
     groups->waiting_ns = MIN(due_ns, groups->waiting_ns);
@@ -279,13 +286,23 @@ static void poll_waiting(struct groups *groups)
     }
 }
 
+static bool are_writes_paused(const struct groups *groups)
+{
+    return groups->is_pausing && groups->pause_ns > groups->hosted->broker->now_ns;
+}
+
 static void begin_groups_step(struct coordinator_host *host)
 {
     struct groups *groups = (struct groups *)host;
+    ASSERT(coordinator_host_is_serving(host));
+    ASSERT(groups->save_count <= GROUP_SAVES_MAX);
+    /* Both offsets are from this epoch, in which the log only grows. */
+    ASSERT_SLOW(MAX(groups->barrier_end, groups->growth_end) <=
+                replica_status(host->hosted->replica).end);
 
     complete_saves(groups);
     poll_waiting(groups); /* Respond before later requests change the group. */
-    groups->holds_commits = groups->pause_ns > host->hosted->broker->now_ns;
+    groups->holds_commits = are_writes_paused(groups);
     groups->holds_members = groups->holds_commits;
 }
 
@@ -314,7 +331,7 @@ static bool end_step(struct coordinator_host *host)
 
     hosted_wake_at(host->hosted, coordinator_step(groups->coordinator, broker->now_ns));
     poll_waiting(groups); /* Respond to members that the step evicted. */
-    if (groups->pause_ns <= broker->now_ns) {
+    if (!are_writes_paused(groups)) {
         start_saves(groups);
     }
     bool has_work = members_step(groups);
@@ -322,10 +339,10 @@ static bool end_step(struct coordinator_host *host)
     hosted_wake_at(host->hosted, groups->waiting_ns);
     /* Set a timer for the next check for expired groups. While offset commits are paused, this
      * function is called on every event loop iteration anyway, so no timer is needed. */
-    if (groups->pause_ns == 0) {
+    if (!groups->is_pausing) {
         hosted_wake_at(host->hosted, groups->expiry_ns);
     }
-    return has_work || groups->save_count > 0 || groups->unsaved || groups->pause_ns != 0;
+    return has_work || groups->save_count > 0 || groups->unsaved || groups->is_pausing;
 }
 
 static enum replica_commit_status groups_commit_status(const struct coordinator_host *host,

@@ -35,6 +35,10 @@ static struct membership *load_group(struct groups *groups,
                                      enum group_kind kind)
 {
     struct member_request timing = {0};
+    ASSERT(kind != GROUP_KIND_CLASSIC);
+    ASSERT(!membership_find(&groups->memberships, commit->group));
+    /* A record before the barrier may delete the group or change its kind. */
+    ASSERT(offsets_end(groups->offsets) >= groups->barrier_end);
 
     set_timing(groups, commit->group, kind, &timing);
     return membership_load(&groups->memberships, groups->offsets, commit, kind, timing.session_ms,
@@ -66,12 +70,15 @@ static void save_group(struct groups *groups, struct membership *group)
     struct hosted_partition *hosted = groups->hosted;
     struct bytes_mut memory = {io_alloc_raw(hosted->broker->io, group->bytes, 1), group->bytes};
     struct replica_response response;
+    ASSERT(group->is_dirty);
+
     if (!memory.data) {
         return;
     }
     struct bytes_mut batch =
         membership_build_batch(group, partition_now_ms(hosted->partition), memory);
     if (hosted_append(hosted, batch, -1, &response, NULL) == PYR_OK) {
+        ASSERT(response.proposal.offset_end > group->saved_end);
         membership_appended(group, response.proposal.offset_end);
     }
     io_free(hosted->broker->io, memory.data);
@@ -83,11 +90,13 @@ static void respond_when_saved(struct groups *groups, struct group_op *op)
 {
     struct broker_shard *broker = groups->hosted->broker;
 
-    if (op->saved_end == INT64_MAX) {
+    if (!op->is_appended) {
         const struct membership *group = membership_find(&groups->memberships, op->group);
-        op->saved_end = !group ? 0 : group->is_dirty ? INT64_MAX : group->saved_end;
+        op->is_appended = !group || !group->is_dirty;
+        op->saved_end = group ? group->saved_end : 0;
     }
-    if (offsets_end(groups->offsets) >= op->saved_end || MUTANT(member_responds_early)) {
+    bool is_saved = op->is_appended && offsets_end(groups->offsets) >= op->saved_end;
+    if (is_saved || MUTANT(member_responds_early)) {
         group_respond(groups, op);
     } else if (op->op.deadline_ns > broker->now_ns) {
         queue_push(&groups->saving, &op->op);
@@ -97,14 +106,16 @@ static void respond_when_saved(struct groups *groups, struct group_op *op)
     }
 }
 
+/* Respond with @result once the group is saved, and return true. As in membership.h, GROUP_PENDING
+ * means that memory ran out and nothing has changed. */
 static bool finish_group_op(struct groups *groups, struct group_op *op, enum group_result result)
 {
     if (result == GROUP_PENDING) {
         op_complete(groups->hosted->broker, &op->op, STATUS_NO_MEMORY);
         return true;
     }
+    ASSERT(!op->is_appended);
     op->wait.result = result;
-    op->saved_end = INT64_MAX;
     respond_when_saved(groups, op);
     return true;
 }

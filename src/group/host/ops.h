@@ -76,7 +76,10 @@ struct group_op {
     group_process_fn *process;
     const struct wire_group_offset *skipped; /* A commit's nonexistent partition, or NULL. */
     struct group_wait wait;
-    int64_t saved_end; /* See `saving` in struct groups. INT64_MAX until the append. */
+    /* For `saving` in struct groups: whether the state that the request has seen is appended, and
+     * if so, where its record ends. */
+    bool is_appended;
+    int64_t saved_end;
     struct replica_response response; /* Tracks the append of this request's records. */
 };
 

@@ -115,6 +115,7 @@ void group_respond(struct groups *groups, struct group_op *op)
     }
     if (is_ok && op->op.kind == OP_GROUP_JOIN) {
         const struct group *group = coordinator_find(groups->coordinator, op->group);
+        ASSERT(group); /* A group with members stays loaded. */
         copy_view(op, group);
         if (bytes_equal(op->view.leader, op->member)) {
             copy_members(op, group);
@@ -180,6 +181,7 @@ static bool append_for(struct groups *groups,
 {
     struct pyr_error error;
     ASSERT(op->wait.result == GROUP_OK);
+    ASSERT(coordinator_host_is_serving(&groups->host));
 
     if (batch->batch.count == 0) {
         group_respond(groups, op);
@@ -442,6 +444,7 @@ static struct group_view summarize(const struct groups *groups, struct bytes nam
     const struct group *group = coordinator_find(groups->coordinator, name);
     const struct membership *membership = find_membership(groups, name);
 
+    ASSERT(!group || !membership); /* A group uses one protocol at a time. */
     if (group || membership) {
         return group ? group_get_description(group) : membership_view(membership);
     }
