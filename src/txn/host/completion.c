@@ -41,6 +41,7 @@ struct completion {
     uint64_t seen_ns;       /* When this completion began, or last found one of its partitions. */
     uint64_t check_ns;      /* When a remainder next looks whether its topics are restored. */
     struct log_id last_log; /* The partition whose marker was committed last. */
+    bool is_remainder;      /* It is the remainder of an earlier commit, not a transaction. */
     bool has_dropped;       /* Some marker is MARKER_DROPPED. */
     bool has_remainder;     /* The record of its remainder has been appended. */
     uint32_t call_count;    /* The markers that are MARKER_IN_FLIGHT. */
@@ -117,7 +118,7 @@ static bool awaits_restore(const struct completion *completion)
 {
     struct broker_shard *broker = completion->task.broker;
 
-    return txn_is_remainder(completion->id) &&
+    return completion->is_remainder &&
            (int64_t)((broker->now_ns - completion->seen_ns) / NS_PER_MS) <=
                service_setting(broker, CLUSTER_CONFIG_DELETE_GRACE_MS);
 }
@@ -180,6 +181,7 @@ static void send_marker(struct completion *completion, struct marker_target *tar
                              .ctx = target,
                              .args.txn_marker = completion->marker};
     ASSERT(target->state == MARKER_MISSING);
+    ASSERT(completion->marker.coordinator_epoch == completion->task.epoch); /* CRD-1 */
 
     if (partition) {
         completion->seen_ns = broker->now_ns;
@@ -246,13 +248,16 @@ static enum task_result check_markers(struct task *task)
 {
     struct completion *completion = (struct completion *)task;
 
+    ASSERT(completion->call_count == 0 && completion->next_target == completion->target_count);
+    ASSERT(completion->done_count <= completion->target_count);
+
     if (completion->done_count == completion->target_count) {
         return TASK_NEXT;
     }
     if (completion->has_failed) {
         return TASK_FAILED;
     }
-    ASSERT(txn_is_remainder(completion->id));
+    ASSERT(completion->is_remainder);
     completion->check_ns = task->broker->now_ns + TXN_RESTORE_CHECK_NS;
     return TASK_REPEAT;
 }
@@ -278,6 +283,7 @@ static bool append_remainder(const struct completion *completion, struct bytes i
     if (!partitions) {
         return false;
     }
+    ASSERT(remainder.state == TXN_PREPARE_COMMIT && remainder.number == completion->marker.number);
     remainder.id = id;
     remainder.partitions = partitions;
     remainder.partition_count = 0;
@@ -299,8 +305,7 @@ static enum task_result store_remainder(struct task *task)
     const struct txn_table *table = &completion->txns->table;
     char text[TXN_REMAINDER_ID_BYTES];
 
-    if (!completion->has_dropped || !completion->marker.is_commit ||
-        txn_is_remainder(completion->id)) {
+    if (!completion->has_dropped || !completion->marker.is_commit || completion->is_remainder) {
         return TASK_NEXT;
     }
     const struct bytes id =
@@ -320,8 +325,8 @@ static enum task_result await_leases(struct task *task)
 {
     const struct completion *completion = (struct completion *)task;
     uint64_t end_ns = completion->dropped_ns + TXN_LEASE_WAIT_NS;
-    bool must_wait = completion->has_dropped && !txn_is_remainder(completion->id) &&
-                     task->broker->now_ns < end_ns;
+    bool must_wait =
+        completion->has_dropped && !completion->is_remainder && task->broker->now_ns < end_ns;
 
     return must_wait ? task_sleep(task, end_ns) : TASK_NEXT;
 }
@@ -332,7 +337,7 @@ static enum task_result record_end(struct task *task)
     struct txn_host *txns = completion->txns;
     ASSERT(completion->done_count == completion->target_count); /* TXC-1 */
 
-    if (txn_is_remainder(completion->id)) {
+    if (completion->is_remainder) {
         const struct txn deletion = {.id = completion->id, .producer = -1};
         return txn_host_store(txns, &deletion) ? TASK_DONE : fail_to_append(completion);
     }
@@ -386,6 +391,7 @@ static bool completion_start(struct txn_host *txns, const struct txn *txn)
     int64_t age_ms = MAX(txn_table_now_ms(&txns->table, broker->now_ns) - txn->updated_ms, 0);
     completion->txns = txns;
     completion->targets = targets;
+    completion->is_remainder = txn_is_remainder(txn->id);
     completion->id.data = memcpy((uint8_t *)targets + bytes, txn->id.data, txn->id.count);
     completion->id.count = txn->id.count;
     completion->marker = (struct wire_txn_marker){.timeout_ms = TXN_MARKER_TIMEOUT_MS,

@@ -69,10 +69,21 @@ bool txn_host_store(struct txn_host *txns, const struct txn *txn)
 {
     struct hosted_partition *hosted = txns->host.hosted;
     struct txn next = *txn;
+    ASSERT(coordinator_host_is_serving(&txns->host));
+    ASSERT(txn_is_remainder(txn->id)); /* Any other id changes only through txn_decide. */
 
     next.updated_ms = txn_table_now_ms(&txns->table, hosted->broker->now_ns);
     return txn_table_write(&txns->table, &next, partition_now_ms(hosted->partition),
                            append_txn_batch, hosted) == PYR_OK;
+}
+
+/* Return whether going from the state @from to @to leaves a decided outcome as it is. */
+static bool keeps_outcome(enum txn_state from, enum txn_state to)
+{
+    if (from == TXN_PREPARE_COMMIT) {
+        return to == TXN_PREPARE_COMMIT || to == TXN_COMPLETE_COMMIT;
+    }
+    return from != TXN_PREPARE_ABORT || to == TXN_PREPARE_ABORT || to == TXN_COMPLETE_ABORT;
 }
 
 /* Append the next state of @txn if @decision changes it, and return the status of the request. */
@@ -99,6 +110,8 @@ static enum status store_decision(struct txn_host *txns,
     if (!decision->is_changed) {
         return statuses[decision->result];
     }
+    ASSERT(keeps_outcome(txn->state, decision->next.state)); /* TXC-1 */
+    ASSERT(!decision->uses_spare || txns->spare_producer >= 0);
     if (!txn_table_has_space(&txns->table, txn, &decision->next)) {
         return STATUS_TXN_FULL;
     }
@@ -134,6 +147,7 @@ static enum status run_request(struct txn_host *txns,
                                struct wire_txn_response *response)
 {
     struct broker_shard *broker = txns->host.hosted->broker;
+    ASSERT(coordinator_host_is_serving(&txns->host));
 
     *response = (struct wire_txn_response){0};
     if (!txn_table_is_current(&txns->table)) {
@@ -494,6 +508,9 @@ static void begin_txn_step(struct coordinator_host *host)
 {
     struct txn_host *txns = (struct txn_host *)host;
 
+    ASSERT(txns->held_count <= TXN_HELD_MAX);
+    ASSERT(txns->completions.call_count <= TXN_MARKERS_MAX);
+
     txns->held_count = 0;
     txn_completions_start(txns);
     run_due(txns, TXN_ORDER_TIMEOUT, TXN_ACTION_TIME_OUT);
@@ -504,6 +521,10 @@ static void begin_txn_step(struct coordinator_host *host)
 static bool load_transactions(struct coordinator_host *host)
 {
     struct txn_table *table = &((struct txn_host *)host)->table;
+
+    /* This coordinator finds the prepared transactions in the log, and sends all markers (CRD-1). */
+    ASSERT(list_is_empty(&((struct txn_host *)host)->completions.all));
+    ASSERT(!host->committing.first);
 
     if (MUTANT(txn_prepared_forgotten)) {
         ((struct txn_host *)host)->completions.next_offset = table->offset_end;

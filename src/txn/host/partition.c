@@ -245,6 +245,7 @@ static void release_write(struct verification *verification, enum status status)
 {
     struct hosted_partition *hosted = verification->task.hosted;
     struct write_wait *wait = first_write(verification);
+    ASSERT(wait->write->producer_id == verification->producer_id);
 
     list_remove(&wait->link);
     if (!is_leader(hosted)) {
@@ -316,6 +317,9 @@ static enum task_result apply_verdict(struct task *task)
     const struct message_op *response = (const struct message_op *)task_response(task);
     struct txn_write *write = first_write(verification)->write;
     enum status status = response->op.status;
+    /* The call was about the first write, and only this task removes writes. */
+    ASSERT(response->args.txn.producer == write->producer_id &&
+           response->args.txn.epoch == write->producer_epoch);
 
     write->number = response->result.txn_response.number;
     write->dropped_number = response->result.txn_response.dropped_number;
@@ -621,6 +625,7 @@ static enum task_result abort_hanging(struct task *task)
         return task_fail(task, "cannot abort a hanging transaction yet: the log accepts no writes");
     }
     const struct producer_row *row = &producers->rows[producers->txns.oldest_row];
+    ASSERT(row->txn.is_open && row->id == suspect->producer_id);
     const struct marker marker = {.producer_id = row->id,
                                   .producer_epoch = row->epoch,
                                   .coordinator_epoch = row->txn.coordinator_epoch};
