@@ -98,6 +98,9 @@ static enum status acquire(struct hosted_share *share, struct share_fetch_op *op
                                             .is_exact = op->is_exact,
                                             .ranges = selection->ranges};
 
+    ASSERT(share->is_loaded); /* SHR-3 */
+    ASSERT(op->acquired_count == 0);
+
     share_acquisition_begin(&acquisition, &share->state, fetch->offset.value);
     select_batches(share, op, &acquisition, selection);
     op->acquired = copy_result(&fetch->op, selection->ranges,
@@ -214,6 +217,9 @@ static void start_read(struct hosted_share *share, struct share_fetch_op *op, in
     int64_t window_end = MAX(state->start + state->rules.locks_max, state->end);
     int64_t bytes = (MIN(records_left, window_end - state->available) * share->record_bytes) +
                     MAX(share->batch_bytes, READ_BYTES_MIN);
+
+    ASSERT(share->is_loaded && !share->reading);
+    ASSERT(op->joined_ns <= share->confirmed_ns || MUTANT(share_reset_unnoticed)); /* SHR-6 */
 
     fetch->offset.value = state->available;
     fetch->level = READ_LEADER; /* A deposed leader must not deliver what its successor finished. */

@@ -73,6 +73,8 @@ static enum pyr_err load(struct hosted_share *share,
     struct hosted_partition *hosted = share->hosted;
     int64_t end = partition_record_bounds(hosted->partition).committed.value;
     bool has_archiving = false;
+    /* Acknowledgements and dead letters refer to a loaded state, and end with it. */
+    ASSERT(!share->is_loaded && !share->acks.first && !share->dead_letters);
 
     if (!share_runs_check(stored->start, stored->runs, &has_archiving)) {
         return err_set(reterr, PYR_ERR_CORRUPT, "it is malformed; reset the group's offsets");
@@ -456,6 +458,7 @@ static void complete_acks(struct hosted_share *share)
 
     while (share->acks.first) {
         const struct share_ack_op *ack = (const struct share_ack_op *)share->acks.first;
+        ASSERT(share->is_loaded && ack->sequence <= share->state.sequence);
         if (ack->sequence <= share->saved_sequence) { /* SHR-2 */
             op_complete(broker, queue_pop(&share->acks), STATUS_OK);
         } else if (ack->op.deadline_ns <= broker->now_ns) {
@@ -552,6 +555,8 @@ static bool poll_share(struct hosted_share *share)
     struct share_partition *state = &share->state;
     uint64_t now_ns = hosted->broker->now_ns;
     bool needs_poll = false;
+    ASSERT(!share->is_loaded || share->saved_sequence <= state->sequence);
+    ASSERT(share->is_loaded || !share->dead_letters);
 
     share->used_ns = share->fetches.first ? now_ns : share->used_ns;
     if (share->is_loaded) {

@@ -123,6 +123,7 @@ static bool groups_share_state(struct groups *groups, struct group_op *op)
         return false;
     }
     struct share_store *store = shares->store;
+    ASSERT(store->task.epoch == groups->host.epoch); /* Its offsets are from this epoch. */
     int64_t *row_end = &store->row_ends[hash % SHARE_ROW_BUCKETS];
     struct wire_group_offset row = {.offset = args->start};
     int64_t end = log_end(groups);
@@ -367,6 +368,7 @@ static void store_lag(struct lag_query *query, const struct message_op *response
     const struct wire_group_offset *row =
         &query->op->result.offsets_response.offsets[lag - query->lags];
 
+    ASSERT(lag >= query->lags && lag < query->lags + query->next);
     if (response->op.status == STATUS_OK) {
         int64_t count = response->result.find_offset_response.offset - row->offset;
         *lag = MAX(count - (int64_t)row->finished, 0);
