@@ -13,9 +13,9 @@
  *
  * A struct txn from the table is valid until the table changes.
  *
- * Threads: only the partition's thread. Reads no clock.   Memory: shared among users like that of
- * consumer groups (coordinator/owner_shares.h).   Reference:
- * docs/reference/formats/transactions.md.
+ * Threads: only the partition's thread. Reads no clock.
+ * Memory: shared among users like that of consumer groups (coordinator/owner_shares.h).
+ * Reference: docs/reference/formats/transactions.md.
  */
 #pragma once
 
