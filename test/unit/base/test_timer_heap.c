@@ -2,6 +2,7 @@
 /*
  * Tests the timer heap against an array of deadlines.
  */
+#include "base/macros.h"
 #include "base/prng.h"
 #include "base/timer_heap.h"
 #include "lib/case.h"
