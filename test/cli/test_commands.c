@@ -21,7 +21,7 @@
  * admin/migrate/groups.c, admin/migrate/migration.c, admin/migrate/source.c, admin/migrate/topics.c
  * and admin/migrate/verify.c, as well as cli/migrate/run.c.
  *
- * cluster/test_transactions.py covers cli/data/txn.c, admin/transactions.c and
+ * cluster/test_txn_tools.py covers cli/data/txn.c, admin/transactions.c and
  * admin/health/consumers.c. cluster/test_whole_transactions.py covers admin/txn_cut.c,
  * admin/backup/commits.c, admin/backup/cut.c, admin/attach/scan.c and admin/attach/hide.c.
  *

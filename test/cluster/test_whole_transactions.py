@@ -14,7 +14,7 @@ import unittest
 import harness
 import rdkafka
 from life_workloads import command, flush
-from test_transactions import QUICK
+from test_txn_tools import QUICK
 
 PAST_MS, FUTURE_MS, UNTIL = 1_600_000_000_000, 1_600_000_100_000, "--until=2020-09-13T12:27:00Z"
 

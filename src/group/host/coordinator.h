@@ -39,7 +39,8 @@ struct groups {
     int64_t barrier_end;
     uint64_t expiry_ns; /* Next check for expired groups. */
     /* Offset commits are paused, at most until `pause_ns`, so that an expired group can be deleted.
-     * The deletion fails if any other group commits first, so steady commits would block it forever. */
+     * The deletion fails if any other group commits first, so steady commits would block it
+     * forever. */
     bool is_pausing;
     uint64_t pause_ns;
     bool holds_commits;      /* The current poll processes no further offset commits. */

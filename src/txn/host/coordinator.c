@@ -522,7 +522,8 @@ static bool load_transactions(struct coordinator_host *host)
 {
     struct txn_table *table = &((struct txn_host *)host)->table;
 
-    /* This coordinator finds the prepared transactions in the log, and sends all markers (CRD-1). */
+    /* This coordinator finds the prepared transactions in the log, and sends all markers
+     * (CRD-1). */
     ASSERT(list_is_empty(&((struct txn_host *)host)->completions.all));
     ASSERT(!host->committing.first);
 

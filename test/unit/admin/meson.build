@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-test('admin', executable('test_admin',
+test('admin_engines', executable('test_admin',
   'test_rebalance_plan.c',
   dep_rdkafka.found() ? 'test_migrate_acls.c' : [],
   dependencies: [migrate_dep, rebalance_dep, case_dep]), protocol: 'tap', suite: 'unit')
