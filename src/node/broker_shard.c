@@ -349,7 +349,7 @@ void broker_step(struct broker_shard *broker)
         return;
     }
     broker->turns++;
-    cluster_clock_step(broker);
+    cluster_clock_step(broker, broker->manager ? broker->manager->node_list.nodes : NULL);
     disk_space_step(broker);
     shard_step(broker->shard);
     io_turn_end_phase("planning flushes, retention and checkpoints");
@@ -436,6 +436,10 @@ enum pyr_err broker_health(const struct broker_shard *broker, struct pyr_error *
 
 /* -- Open and close -- */
 
+static const struct broker_upcalls upcalls = {.receive_msg = broker_on_shard_msg,
+                                              .forget_metadata_log = manager_forget_log,
+                                              .controller_state = manager_controller_state};
+
 enum pyr_err broker_open(struct io_loop *loop,
                          const struct broker_options *options,
                          struct broker_shard **ret_broker,
@@ -457,6 +461,7 @@ enum pyr_err broker_open(struct io_loop *loop,
     shard.on_job_ctx = broker;
     broker->node = options->node;
     broker->env = options->env;
+    broker->upcalls = &upcalls;
     broker->counters = options->counters;
     broker->io = io;
     broker->loop = loop;

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/endian.h"
-#include "node/controller/metadata_manager.h"
+#include "node/internal.h"
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
 #include "node/peer/rpc.h"
@@ -157,9 +157,7 @@ bool hosted_is_of_topic(const struct hosted_partition *hosted, const char *topic
 
 bool hosted_is_metadata(const struct hosted_partition *hosted)
 {
-    const struct metadata_manager *manager = hosted->broker->manager;
-
-    return manager && manager->log == hosted;
+    return hosted->is_metadata;
 }
 
 /* Handle a change of role, epoch or high watermark (replica_options.changed). */
@@ -267,7 +265,6 @@ static enum pyr_err open_start(struct broker_shard *broker,
         .leader_grace_ns = broker->node->silence_grace_ns,
         .seed = prng_next(&broker->prng),
         .has_peers = broker->node->identity->node_count > 1,
-        .has_observers = strcmp(name, METADATA_LOG_NAME) == 0,
         .send = rpc_send,
         .last_heartbeat_ns = heartbeats_heard_ns,
         .confirmed_ns = heartbeats_confirmed_ns,
@@ -291,6 +288,7 @@ static enum pyr_err open_start(struct broker_shard *broker,
     const char *dash = strrchr(name, '-'); /* The name is "<topic>-<partition>". */
     const struct bytes topic = {(const uint8_t *)name, dash ? (size_t)(dash - name) : 0};
     hosted->is_internal = dash && cluster_topic_is_internal(topic);
+    hosted->is_metadata = strcmp(name, METADATA_LOG_NAME) == 0;
     hosted->preferred = config->voters[0].node;
     enum pyr_err err =
         shard_partition_open(broker->shard, name, options, &hosted->partition, reterr);
@@ -305,6 +303,7 @@ static enum pyr_err open_start(struct broker_shard *broker,
                                              hosted->partition->assignment_epoch)}; /* NOD-5 */
     member_options.ctx = hosted;
     member_options.self = hosted->self;
+    member_options.has_observers = hosted->is_metadata;
     member_options.is_urgent = hosted->is_internal;
     err = replica_open_start(hosted->partition, &member_options, &hosted->opening, reterr);
     if (err != PYR_OK) {
@@ -396,8 +395,8 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     shard_partition_release(hosted->partition);
     deactivate_partition(hosted);
     timer_cancel(&broker->timers, &hosted->timer);
-    if (broker->manager) {
-        manager_on_partition_closed(broker->manager, hosted);
+    if (hosted->is_metadata) {
+        broker->upcalls->forget_metadata_log(broker);
     }
     struct hosted_partition **place = &broker->hosted_partitions[bucket_of(&hosted->id)];
     while (*place != hosted) {

@@ -43,6 +43,7 @@ struct hosted_partition {
     struct replica *opening;     /* The replica, until hosted_open() has succeeded. */
     struct bytes_mut compressed; /* See produce_op.is_compressed. */
     struct produce_limits limits;
+    bool is_metadata; /* The log is that of the cluster metadata. */
     bool is_internal; /* The log belongs to an internal topic. */
     bool is_closing;  /* hosted_close has been called, and is waiting for reads to finish. */
 

@@ -10,7 +10,6 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "io/by_path.h"
-#include "node/controller/metadata_manager.h"
 #include "node/disk_space.h"
 #include "segment/file_write.h"
 #include "segment/writer.h"

@@ -49,9 +49,26 @@ struct peer {
     char listeners[LISTENERS_BYTES_MAX + 1];
 };
 
+/* What shard 0 knows as the host of the metadata log. It is all zeros on the other shards. */
+struct controller_state {
+    bool has_lease;      /* See service_controller_has_lease. */
+    bool is_caught_up;   /* See manager_is_caught_up. */
+    int64_t applied_end; /* The end of the metadata image, which the view may not have yet. */
+};
+
+/* The only calls that go from a lower layer of the node to a higher one. */
+struct broker_upcalls {
+    /** Take over @msg, which shard 0 has sent to itself. */
+    void (*receive_msg)(struct broker_shard *broker, struct shard_msg *msg);
+    /** Stop using the replica of the metadata log, which is about to be freed. */
+    void (*forget_metadata_log)(struct broker_shard *broker);
+    struct controller_state (*controller_state)(struct broker_shard *broker);
+};
+
 struct broker_shard {
     const struct broker_node *node;
     struct broker_env env;
+    const struct broker_upcalls *upcalls;
     struct stats_counters *counters; /* May be NULL. */
     struct io *io;
     struct io_loop *loop;

@@ -13,6 +13,8 @@
 /* Maximum size of one metadata change, which is written as a single batch. */
 #define CLUSTER_DECISION_BYTES_MAX ((size_t)(4 * MIB))
 
+#define METADATA_LOG_NAME "__meta-0"
+
 /* Segment size of the metadata log. Compaction deletes whole segments, so up to this much obsolete
  * data stays on disk. */
 #define METADATA_SEGMENT_BYTES ((uint64_t)(16 * MIB))

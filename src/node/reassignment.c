@@ -135,15 +135,14 @@ void reassignment_step(struct broker_shard *broker)
         return;
     }
     broker->reassignment_ns = broker->now_ns + POLL_NS;
-    struct hosted_partition *meta = broker->manager ? broker->manager->log : NULL;
-    if (meta && !replica_leads(meta->replica, NULL) && !MUTANT(target_outlives_controller)) {
-        /* This node does not lead the metadata log, so its plan for reassigning that log would go
-         * stale. */
-        reassignment_cancel(meta);
-    }
     int changes = 0;
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
-        if (one->has_target && (changes < CHANGES_MAX || one == meta)) {
+        if (one->is_metadata && !replica_leads(one->replica, NULL) &&
+            !MUTANT(target_outlives_controller)) {
+            /* Only the controller updates the target of this log, so it would go stale. */
+            reassignment_cancel(one);
+        }
+        if (one->has_target && (changes < CHANGES_MAX || one->is_metadata)) {
             changes += advance_reassignment(one);
         }
     }

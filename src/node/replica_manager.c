@@ -314,15 +314,22 @@ static void strays_step(struct broker_shard *broker)
     broker->stray_ns = broker->now_ns + (has_space ? STRAYS_NS : STRAYS_WAIT_NS);
 }
 
+void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg)
+{
+    ASSERT(msg->kind == SHARD_MSG_START_REPLICA || msg->kind == SHARD_MSG_STOP_REPLICA);
+
+    msg->next = NULL;
+    *(broker->replica_ops ? &broker->replica_ops_last->next : &broker->replica_ops) = msg;
+    broker->replica_ops_last = msg;
+    broker->replica_start_count += msg->kind == SHARD_MSG_START_REPLICA;
+}
+
 void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg)
 {
     switch (msg->kind) {
     case SHARD_MSG_START_REPLICA:
     case SHARD_MSG_STOP_REPLICA:
-        msg->next = NULL;
-        *(broker->replica_ops ? &broker->replica_ops_last->next : &broker->replica_ops) = msg;
-        broker->replica_ops_last = msg;
-        broker->replica_start_count += msg->kind == SHARD_MSG_START_REPLICA;
+        replica_manager_enqueue(broker, msg);
         return;
     case SHARD_MSG_CHECK_STRAY:
         manager_on_stray_check(broker->manager, msg);
@@ -348,7 +355,7 @@ bool shard_msg_send(struct broker_shard *broker, const struct shard_msg *content
     }
     *msg = *contents;
     if (broker->index == 0) {
-        broker_on_shard_msg(broker, msg);
+        broker->upcalls->receive_msg(broker, msg);
     } else if (!broker->env.post_shard_msg(broker->env.ctx, 0, msg)) {
         shard_msg_free(broker, msg);
         return false;

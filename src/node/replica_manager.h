@@ -22,6 +22,9 @@
 #include "node/internal.h"
 #include "node/shard_msg.h"
 
+/** Take over @msg, which starts or stops a replica of @broker, and queue it. */
+void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg);
+
 /** Run some queued operations or, during shutdown, close replicas. */
 void replica_manager_step(struct broker_shard *broker);
 

@@ -23,9 +23,20 @@ ASSERT_STATIC(sizeof(struct topic_op) <= OP_BLOCK_BYTES, "a copy fits into an op
 
 /* -- The controller -- */
 
-bool forwarder_init_copy(struct op *op, const struct wire_admin *request)
+uint8_t admin_action_of(enum op_kind kind)
 {
-    if (request->action >= ACTION_COUNT || !op->origin->manager) {
+    uint8_t action = 0;
+
+    while (action < ACTION_COUNT && actions[action] != kind) {
+        action++;
+    }
+    ASSERT(action < ACTION_COUNT);
+    return action;
+}
+
+bool admin_call_init_copy(struct op *op, const struct wire_admin *request)
+{
+    if (request->action >= ACTION_COUNT || op->origin->index != 0) {
         return false;
     }
     op->kind = actions[request->action];
@@ -34,15 +45,15 @@ bool forwarder_init_copy(struct op *op, const struct wire_admin *request)
     return true;
 }
 
-void forwarder_fill_response(const struct op *op,
-                             struct metadata_encoded_record *memory,
-                             struct wire_admin_response *response)
+void admin_call_fill_response(const struct op *op,
+                              struct metadata_encoded_record *memory,
+                              struct wire_admin_response *response)
 {
     const struct topic_op *copy = (const struct topic_op *)op;
 
     response->request = copy->args.request;
     response->rejected = (uint8_t)copy->rejected;
-    response->metadata_end = metadata_image_end(op->origin->manager->meta);
+    response->metadata_end = op->origin->upcalls->controller_state(op->origin).applied_end;
     if (copy->result) {
         const struct metadata_record record = {.kind = METADATA_RECORD_TOPIC,
                                                .as.topic = *copy->result};
@@ -199,10 +210,7 @@ void forwarder_start(struct broker_shard *broker, struct op *op)
         op_fail(broker, op, &error, (struct node_id){0});
         return;
     }
-    while (actions[topic->args.action] != op->kind) {
-        topic->args.action++;
-        ASSERT(topic->args.action < ACTION_COUNT);
-    }
+    topic->args.action = admin_action_of(op->kind);
     topic->args.log = op->log;
     prng_fill(&broker->prng, (struct bytes_mut){topic->args.request.value, REQUEST_ID_BYTES});
     queue_push(&broker->manager->forwarder.unanswered, op);

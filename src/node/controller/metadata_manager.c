@@ -12,6 +12,7 @@
 
 #include "metadata/topics.h"
 #include "node/feature_level.h"
+#include "node/replica_manager.h"
 #include "node/service/view_publisher.h"
 #include "record/tier_mark.h"
 
@@ -82,7 +83,7 @@ static bool deliver_msg(struct metadata_manager *manager, struct shard_msg *msg)
     }
     uint32_t index = dir_shard_of(msg->name, broker->node->dir->shards);
     if (index == broker->index) {
-        broker_on_shard_msg(broker, msg);
+        replica_manager_enqueue(broker, msg);
         return true;
     }
     return broker->env.post_shard_msg(broker->env.ctx, index, msg);
@@ -485,7 +486,7 @@ void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *
     msg->kind = SHARD_MSG_STOP_REPLICA;
     msg->is_gone = true;
     if (is_gone && from == broker->index) {
-        broker_on_shard_msg(broker, msg);
+        replica_manager_enqueue(broker, msg);
     } else if (!is_gone || !broker->env.post_shard_msg(broker->env.ctx, from, msg)) {
         shard_msg_free(broker, msg); /* Safe to drop: the shard repeats its query periodically. */
     }
@@ -520,15 +521,29 @@ void manager_fail_requests(struct metadata_manager *manager)
                    (struct node_id){0});
 }
 
-void manager_on_partition_closed(struct metadata_manager *manager,
-                                 const struct hosted_partition *hosted)
+void manager_forget_log(struct broker_shard *broker)
 {
-    ASSERT(!manager->applier.is_reading || manager->log != hosted);
+    struct metadata_manager *manager = broker->manager;
+    ASSERT(manager->log && !manager->applier.is_reading);
 
-    if (manager->log == hosted) {
-        manager_fail_requests(manager);
-        manager->log = NULL;
+    manager_fail_requests(manager);
+    manager->log = NULL;
+}
+
+struct controller_state manager_controller_state(struct broker_shard *broker)
+{
+    const struct metadata_manager *manager = broker->manager;
+    if (!manager) {
+        return (struct controller_state){0};
     }
+    struct controller_state state = {.applied_end = metadata_image_end(manager->meta)};
+    if (manager->log) {
+        state.is_caught_up = manager_is_caught_up(manager);
+        state.has_lease = replica_lease_holds(manager->log->replica) &&
+                          node_id_equal(manager_controller(manager), broker->node->self.node) &&
+                          service_metadata(broker)->applied_end == state.applied_end;
+    }
+    return state;
 }
 
 bool manager_step(struct metadata_manager *manager)

@@ -26,8 +26,6 @@
 #include "node/controller/node_list.h"
 #include "node/shard_msg.h"
 
-#define METADATA_LOG_NAME "__meta-0"
-
 /* Maximum number of completed reassignments recorded in one batch. */
 #define COMPLETED_MOVES_MAX 64
 
@@ -108,9 +106,11 @@ MUST_CHECK enum pyr_err manager_open(struct broker_shard *broker, struct pyr_err
 /** Free @manager (NULL does nothing). */
 void manager_close(struct metadata_manager *manager);
 
-/** Handle the closing of @hosted. If it is the metadata log, the controller stops. */
-void manager_on_partition_closed(struct metadata_manager *manager,
-                                 const struct hosted_partition *hosted);
+/** Stop the controller, because the replica of the metadata log has closed. */
+void manager_forget_log(struct broker_shard *broker);
+
+/** Return the state of the controller on @broker, which may be any shard. */
+struct controller_state manager_controller_state(struct broker_shard *broker);
 
 /** Run pending work. Return true if work remains that no event will trigger, so the caller must
  * poll. */

@@ -2,7 +2,7 @@
 #include "node/peer/cluster_clock.h"
 
 #include "base/time_units.h"
-#include "node/controller/metadata_manager.h"
+#include "node/internal.h"
 #include "node/peer/leaders.h"
 #include "node/service/metadata_view.h"
 #include "partition/cleanup/cleanup.h"
@@ -31,15 +31,14 @@ void cluster_clock_on_peer(struct broker_shard *broker, struct peer *peer, int64
 }
 
 /* Return the offset of a clock that a majority of all nodes agrees with, or 0. */
-static int64_t majority_offset_ms(struct broker_shard *broker)
+static int64_t majority_offset_ms(struct broker_shard *broker, const struct cluster_peer *nodes)
 {
     int64_t offsets[CONFIG_NODES_MAX] = {offset_of(broker, io_now_wall_ms(broker->io))};
     uint32_t clock_count = 1;
     uint32_t node_count = 1;
 
     for (int32_t id = 1; id < EPOCH_NODES; id++) {
-        if (id == broker->node->self.node.value ||
-            !broker->manager->node_list.nodes[id].address[0]) {
+        if (id == broker->node->self.node.value || !nodes[id].address[0]) {
             continue;
         }
         const struct peer *peer = broker_find_peer(broker, (struct node_id){id});
@@ -60,7 +59,7 @@ static int64_t majority_offset_ms(struct broker_shard *broker)
     return 0;
 }
 
-void cluster_clock_step(struct broker_shard *broker)
+void cluster_clock_step(struct broker_shard *broker, const struct cluster_peer *nodes)
 {
     struct cluster_clock *clock = &broker->clock;
 
@@ -69,7 +68,7 @@ void cluster_clock_step(struct broker_shard *broker)
         return;
     }
     clock->due_ns = broker->now_ns + NS_PER_S;
-    int64_t offset_ms = broker->manager ? majority_offset_ms(broker) : 0;
+    int64_t offset_ms = nodes ? majority_offset_ms(broker, nodes) : 0;
     if (!clocks_agree(offset_ms, clock->offset_ms)) {
         clock->offset_ms = offset_ms;
     }

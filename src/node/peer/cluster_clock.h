@@ -11,6 +11,7 @@
 
 #include "node/broker_shard.h"
 
+struct cluster_peer;
 struct peer;
 
 struct cluster_clock {
@@ -23,5 +24,6 @@ struct cluster_clock {
 void cluster_clock_on_peer(struct broker_shard *broker, struct peer *peer, int64_t wall_ms);
 
 /** Compare the clocks if that is due, pass the result to the shard's logs, and log a warning when
- * their retention is delayed. */
-void cluster_clock_step(struct broker_shard *broker);
+ * their retention is delayed. @nodes lists the cluster by node id on shard 0, and is NULL on the
+ * other shards. */
+void cluster_clock_step(struct broker_shard *broker, const struct cluster_peer *nodes);

@@ -158,7 +158,7 @@ static void respond_to_call(struct broker_shard *broker,
     struct wire_message response = response_of(op, status);
 
     if (response.kind == WIRE_ADMIN_RESPONSE) {
-        forwarder_fill_response(op, &memory, &response.as.admin_response);
+        admin_call_fill_response(op, &memory, &response.as.admin_response);
         status = STATUS_OK;
     } else if (wire_head_bytes(&response) > WIRE_CALL_BYTES_MAX) {
         status = STATUS_TOO_LARGE;
@@ -203,7 +203,7 @@ static bool copy_request(struct op *op, struct wire_message request)
         return false;
     }
     if (request.kind == WIRE_ADMIN) {
-        return forwarder_init_copy(op, &request.as.admin);
+        return admin_call_init_copy(op, &request.as.admin);
     }
     if (!row || !op_rules_of(&(struct op){.kind = row->kind})->is_called_by_peers) {
         return false;

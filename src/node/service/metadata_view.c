@@ -66,10 +66,7 @@ const struct metadata_view *service_metadata(struct broker_shard *broker)
 
 bool service_controller_has_lease(struct broker_shard *broker)
 {
-    const struct metadata_manager *manager = broker->manager;
-    return manager && manager->log && replica_lease_holds(manager->log->replica) &&
-           node_id_equal(manager_controller(manager), broker->node->self.node) &&
-           service_metadata(broker)->applied_end == metadata_image_end(manager->meta);
+    return broker->upcalls->controller_state(broker).has_lease;
 }
 
 static struct bytes id_bytes(const struct topic_id *id)

@@ -9,7 +9,7 @@
 
 #include "base/time_units.h"
 #include "config/config_limits.h"
-#include "node/controller/metadata_manager.h"
+#include "node/internal.h"
 #include "node/service/tracing.h"
 #include "wire/schema.h"
 
@@ -180,7 +180,8 @@ enum status op_check_epoch(const struct hosted_partition *hosted, const struct o
 static bool is_deleted(struct broker_shard *broker, const struct log_id *log)
 {
     const struct metadata_view *view = service_metadata(broker);
-    bool is_current = service_controller_has_lease(broker) && manager_is_caught_up(broker->manager);
+    const struct controller_state controller = broker->upcalls->controller_state(broker);
+    bool is_current = controller.has_lease && controller.is_caught_up;
 
     return view_is_ready(view) && !view_partition_by_log(view, log) &&
            (is_current || MUTANT(unknown_log_is_deleted));

@@ -2,7 +2,7 @@
 #include "node/service/settings.h"
 
 #include "base/time_units.h"
-#include "node/controller/metadata_manager.h"
+#include "node/internal.h"
 #include "node/service/metadata_view.h"
 #include "node/service/op.h"
 #include "partition/lifecycle.h"
