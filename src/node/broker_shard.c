@@ -325,6 +325,14 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
 
 /* -- Steps -- */
 
+static void release_view(struct broker_shard *broker)
+{
+    view_release(broker->node->views, broker->index); /* VIW-1 */
+    if (broker->index == 0) {
+        view_free_unused(broker->node->views, broker->io, broker->node->dir->shards);
+    }
+}
+
 static void poll_active_partitions(struct broker_shard *broker)
 {
     struct hosted_partition *hosted = broker->active;
@@ -345,7 +353,7 @@ void broker_step(struct broker_shard *broker)
     broker->service.needs_step = false;
     if (broker->is_halted) {
         routing_step(broker);
-        view_release(broker);
+        release_view(broker);
         return;
     }
     broker->turns++;
@@ -379,7 +387,7 @@ void broker_step(struct broker_shard *broker)
     io_turn_end_phase("sending heartbeats and batches to other nodes");
     routing_step(broker);
     io_turn_end_phase("building responses");
-    view_release(broker);
+    release_view(broker);
     broker->backlog.slice_end_ns = 0;
 }
 
@@ -475,7 +483,7 @@ enum pyr_err broker_open(struct io_loop *loop,
     broker->rows = io_alloc_raw(io, BROKER_ROWS_BYTES, BLOCK_BYTES);
     broker->fetch_memory.bytes_max =
         options->fetch_bytes_max > 0 ? options->fetch_bytes_max : FETCH_MEMORY_BYTES_DEFAULT;
-    view_release(broker);
+    release_view(broker);
     leader_calls_open(broker);
     node_bind_handlers(broker);
     bool has_memory = routing_open(broker) && features_open_shard(broker) &&
@@ -558,7 +566,7 @@ void broker_close(struct broker_shard *broker)
     routing_close(broker);
     manager_close(broker->manager);
     leaders_close(broker);
-    view_detach(broker);
+    view_detach(broker->node->views, broker->index);
     shard_close(broker->shard);
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         heartbeat_remove_peer(broker, &broker->peers[number]);

@@ -546,10 +546,67 @@ struct controller_state manager_controller_state(struct broker_shard *broker)
     return state;
 }
 
+static void read_view_status(struct broker_shard *broker, struct view_status *ret_status)
+{
+    const struct metadata_manager *manager = broker->manager;
+    const struct broker_node *node = broker->node;
+    struct pyr_error error;
+    const char *reason = NULL;
+
+    if (node->identity->is_metadata_stale) { /* NOD-6 */
+        reason = "this node's disk has lost metadata; ask another node";
+    } else if (bootstrap_is_pending(&manager->bootstrap)) {
+        error = bootstrap_pending_error(broker);
+        reason = error.message;
+    } else if (metadata_image_end(manager->meta) < manager->known_end ||
+               metadata_image_counts(manager->meta).nodes == 0) {
+        reason = "the node has not loaded the cluster metadata yet; check that a majority of the "
+                 "nodes is up";
+    } else if (manager->is_current &&
+               metadata_image_counts(manager->meta).feature_level < FEATURE_LEVEL_MIN) {
+        /* This node has joined with an empty directory, which identity_check_level() accepts. */
+        reason = "the cluster's feature level is too low for this node; " FEATURE_LEVEL_ADVICE;
+    }
+    memset(ret_status, 0, sizeof *ret_status);
+    if (reason) {
+        string_copy(bytes_of_text(reason), ret_status->not_ready, sizeof ret_status->not_ready);
+    }
+    if (node->identity->state == IDENTITY_FORMED) {
+        ret_status->cluster = node->identity->cluster;
+    }
+    ret_status->received_end = manager->log ? replica_status(manager->log->replica).end : 0;
+    ret_status->applied_end = metadata_image_end(manager->meta);
+    ret_status->clock_offset_ms = broker->clock.offset_ms;
+    ret_status->controller = manager_controller(manager);
+    ret_status->is_current =
+        !reason && ret_status->controller.value != 0 &&
+        (service_metadata(broker)->is_current || manager_is_caught_up(manager));
+    memcpy(ret_status->alive, leaders_live_peers(broker), sizeof ret_status->alive);
+    ret_status->alive[node->self.node.value / 8] |= (uint8_t)(1U << node->self.node.value % 8);
+    memcpy(ret_status->listed, leaders_listed_peers(broker), sizeof ret_status->listed);
+    ret_status->listed[node->self.node.value / 8] |= (uint8_t)(1U << node->self.node.value % 8);
+}
+
+static struct leader_report find_leader(void *ctx, const struct log_id *log)
+{
+    return leaders_find(ctx, log);
+}
+
+/* See view_publish. */
+static bool publish_view(struct metadata_manager *manager, bool is_complete)
+{
+    struct broker_shard *broker = manager->broker;
+    const struct view_source source = {broker->io, manager->meta, find_leader, broker};
+    struct view_status status;
+
+    read_view_status(broker, &status);
+    return view_publish(broker->node->views, &source, &status, is_complete);
+}
+
 bool manager_step(struct metadata_manager *manager)
 {
     if (manager->broker->is_stopping && !manager->log) {
-        return !view_publish(manager->broker, false); /* Do not reopen the log during shutdown. */
+        return !publish_view(manager, false); /* Do not reopen the log during shutdown. */
     }
     if (!manager->log) {
         const struct pyr_error error = bootstrap_pending_error(manager->broker);
@@ -558,7 +615,7 @@ bool manager_step(struct metadata_manager *manager)
         if (bootstrap_step(&manager->bootstrap) && manager->open_ns <= manager->broker->now_ns) {
             log_open(manager);
         }
-        (void)view_publish(manager->broker, false);
+        (void)publish_view(manager, false);
         (void)forwarder_step(manager->broker, 0);
         return true;
     }
@@ -579,7 +636,7 @@ bool manager_step(struct metadata_manager *manager)
     }
     bool has_more = !is_partial && process_changes(manager);
     int64_t end = metadata_image_end(manager->meta);
-    if (!view_publish(manager->broker, end >= manager->known_end)) {
+    if (!publish_view(manager, end >= manager->known_end)) {
         return true; /* VIW-2 */
     }
     producer_ids_step(manager);

@@ -148,7 +148,7 @@ static void entry_store(struct broker_shard *broker,
     const struct bytes value = {(const uint8_t *)&entry, sizeof entry};
 
     if (kv_map_put(&broker->leaders->entries, key_of(&report->log), value, 0, NULL) == PYR_OK) {
-        view_set_leader(broker, report);
+        view_set_leader(broker->node->views, report);
     } else {
         request_later(broker, report->epoch);
     }

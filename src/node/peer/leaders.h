@@ -45,16 +45,6 @@
 struct hosted_partition;
 struct peer;
 
-/* A leader's announcement to all nodes of its epoch and the partition's in-sync replicas. */
-struct leader_report {
-    struct log_id log;
-    int32_t epoch;   /* The leader epoch. Its low 10 bits are the leader's node id. */
-    bool is_leading; /* False once the node has stepped down. */
-    uint8_t in_sync_count;
-    uint16_t in_sync[VIEW_REPLICAS_MAX]; /* Node ids, including the leader's. The rest are 0. */
-    int64_t high_watermark;              /* A record offset, as of the leader's last check. */
-};
-
 /* A leader's record of its in-sync replicas; see peer/in_sync.c. */
 struct in_sync {
     struct leader_report report;

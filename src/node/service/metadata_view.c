@@ -9,8 +9,7 @@
 #include "kv/entry.h"
 #include "metadata/topic_settings.h"
 #include "metadata/topics.h"
-#include "node/controller/metadata_manager.h"
-#include "node/peer/leaders.h"
+#include "node/internal.h"
 #include "node/service/view_publisher.h"
 
 /* view_partition.leader has the epoch in its low half, then this flag, then the in-sync mask. */
@@ -23,20 +22,6 @@ struct view_block {
     /* Version number of the metadata that first used this allocation. Once the allocation is
      * waiting to be freed, the number of the first version that no longer uses it. */
     uint64_t number;
-};
-
-/* The fields of a published copy of the cluster metadata that do not come from the metadata log's
- * records. The struct has no padding, so that it can be compared as bytes. */
-struct view_status {
-    int64_t received_end;
-    int64_t applied_end;
-    int64_t clock_offset_ms;
-    struct cluster_id cluster;
-    struct node_id controller;
-    uint32_t is_current;
-    uint8_t alive[EPOCH_NODES / 8];
-    uint8_t listed[EPOCH_NODES / 8];
-    char not_ready[PYR_ERROR_MESSAGE_MAX];
 };
 
 struct view_version {
@@ -52,16 +37,21 @@ struct view_version {
 
 /* -- Reading -- */
 
-static const struct view_version *newest_of(const struct broker_shard *broker)
+static const struct view_version *newest_of(const struct view_publisher *publisher)
 {
     static const struct view_version empty = {.view.not_ready = "the node is starting"};
-    const struct view_version *newest = atomic_load(&broker->node->views->newest);
+    const struct view_version *newest = atomic_load(&publisher->newest);
     return newest ? newest : &empty;
+}
+
+const struct metadata_view *view_newest(const struct view_publisher *publisher)
+{
+    return &newest_of(publisher)->view;
 }
 
 const struct metadata_view *service_metadata(struct broker_shard *broker)
 {
-    return &newest_of(broker)->view;
+    return view_newest(broker->node->views);
 }
 
 bool service_controller_has_lease(struct broker_shard *broker)
@@ -208,10 +198,10 @@ static void leader_store(struct view_partition *partition, const struct leader_r
     atomic_store_explicit(&partition->high_watermark, report->high_watermark, memory_order_relaxed);
 }
 
-void view_set_leader(struct broker_shard *broker, const struct leader_report *report)
+void view_set_leader(struct view_publisher *publisher, const struct leader_report *report)
 {
     const struct view_partition *partition =
-        view_partition_by_log(service_metadata(broker), &report->log);
+        view_partition_by_log(view_newest(publisher), &report->log);
     if (partition) {
         leader_store(bytes_unconst(partition), report);
     }
@@ -221,8 +211,9 @@ void view_set_leader(struct broker_shard *broker, const struct leader_report *re
 
 /* A view that is being built. */
 struct draft {
-    struct broker_shard *broker;
+    const struct view_source *source;
     const struct metadata_image *meta;
+    uint64_t number; /* That of `next`. */
     struct view_version *next;
     struct view_block *added; /* Memory allocated for `next`; freed if building `next` fails. */
     struct view_block *retired;
@@ -237,12 +228,12 @@ static struct view_block *block_of(const void *memory)
 static void *draft_alloc(struct draft *draft, size_t bytes)
 {
     struct view_block *block =
-        io_alloc_raw(draft->broker->io, sizeof *block + bytes, _Alignof(struct view_block));
+        io_alloc_raw(draft->source->io, sizeof *block + bytes, _Alignof(struct view_block));
     if (!block) {
         draft->has_failed = true;
         return NULL;
     }
-    *block = (struct view_block){draft->added, newest_of(draft->broker)->number + 1};
+    *block = (struct view_block){draft->added, draft->number};
     draft->added = block;
     return block + 1;
 }
@@ -266,12 +257,11 @@ static void blocks_free(struct io *io, struct view_block *block)
     }
 }
 
-static void free_unused(struct broker_shard *broker)
+void view_free_unused(struct view_publisher *publisher, struct io *io, uint32_t shard_count)
 {
-    struct view_publisher *publisher = broker->node->views;
     uint64_t oldest = UINT64_MAX;
 
-    for (uint32_t shard = 0; shard < broker->node->dir->shards; shard++) {
+    for (uint32_t shard = 0; publisher->retired && shard < shard_count; shard++) {
         /* in_use is 1 + the number of the metadata version that a shard uses, or 0 if the shard is
          * not open. That 0 wraps around to UINT64_MAX, so it never lowers `oldest`. */
         uint64_t number = atomic_load(&publisher->in_use[shard]) - 1;
@@ -280,32 +270,28 @@ static void free_unused(struct broker_shard *broker)
     while (publisher->retired && publisher->retired->number <= oldest) { /* VIW-1 */
         struct view_block *block = publisher->retired;
         publisher->retired = block->next;
-        io_free(broker->io, block);
+        io_free(io, block);
     }
 }
 
-void view_release(struct broker_shard *broker)
+void view_release(struct view_publisher *publisher, uint32_t shard)
 {
-    struct view_publisher *publisher = broker->node->views;
-    _Atomic uint64_t *in_use = &publisher->in_use[broker->index];
+    _Atomic uint64_t *in_use = &publisher->in_use[shard];
 
     if (atomic_load(in_use) == 0) {
         /* Keep every metadata snapshot from being freed while the version number of the newest one
          * is read below. */
         atomic_store(in_use, 1);
     }
-    uint64_t number = newest_of(broker)->number;
+    uint64_t number = newest_of(publisher)->number;
     if (atomic_load(in_use) != number + 1) {
         atomic_store(in_use, number + 1);
     }
-    if (broker->index == 0 && publisher->retired) {
-        free_unused(broker);
-    }
 }
 
-void view_detach(struct broker_shard *broker)
+void view_detach(struct view_publisher *publisher, uint32_t shard)
 {
-    atomic_store(&broker->node->views->in_use[broker->index], 0);
+    atomic_store(&publisher->in_use[shard], 0);
 }
 
 static void retire_topics(struct draft *draft, const struct view_version *version)
@@ -371,7 +357,7 @@ static void partition_load(const struct draft *draft,
     for (int index = 0; index < row->removing_count; index++) {
         row->replicas[row->replica_count + index] = partition.removed[index].node;
     }
-    const struct leader_report report = leaders_find(draft->broker, &row->log);
+    const struct leader_report report = draft->source->find_leader(draft->source->ctx, &row->log);
     leader_store(row, &report);
 }
 
@@ -636,57 +622,16 @@ static void records_update(struct draft *draft, const struct view_version *old)
 
 /* -- Publishing -- */
 
-static void status_read(struct broker_shard *broker, struct view_status *ret_status)
+bool view_publish(struct view_publisher *publisher,
+                  const struct view_source *source,
+                  const struct view_status *status,
+                  bool is_complete)
 {
-    const struct metadata_manager *manager = broker->manager;
-    const struct broker_node *node = broker->node;
-    struct pyr_error error;
-    const char *reason = NULL;
+    const struct view_version *old = newest_of(publisher);
+    struct draft draft = {.source = source, .meta = source->meta, .number = old->number + 1};
 
-    if (node->identity->is_metadata_stale) { /* NOD-6 */
-        reason = "this node's disk has lost metadata; ask another node";
-    } else if (bootstrap_is_pending(&manager->bootstrap)) {
-        error = bootstrap_pending_error(broker);
-        reason = error.message;
-    } else if (metadata_image_end(manager->meta) < manager->known_end ||
-               metadata_image_counts(manager->meta).nodes == 0) {
-        reason = "the node has not loaded the cluster metadata yet; check that a majority of the "
-                 "nodes is up";
-    } else if (manager->is_current &&
-               metadata_image_counts(manager->meta).feature_level < FEATURE_LEVEL_MIN) {
-        /* This node has joined with an empty directory, which identity_check_level() accepts. */
-        reason = "the cluster's feature level is too low for this node; " FEATURE_LEVEL_ADVICE;
-    }
-    memset(ret_status, 0, sizeof *ret_status);
-    if (reason) {
-        string_copy(bytes_of_text(reason), ret_status->not_ready, sizeof ret_status->not_ready);
-    }
-    if (node->identity->state == IDENTITY_FORMED) {
-        ret_status->cluster = node->identity->cluster;
-    }
-    ret_status->received_end = manager->log ? replica_status(manager->log->replica).end : 0;
-    ret_status->applied_end = metadata_image_end(manager->meta);
-    ret_status->clock_offset_ms = broker->clock.offset_ms;
-    ret_status->controller = manager_controller(manager);
-    ret_status->is_current =
-        !reason && ret_status->controller.value != 0 &&
-        (newest_of(broker)->status.is_current || manager_is_caught_up(manager));
-    memcpy(ret_status->alive, leaders_live_peers(broker), sizeof ret_status->alive);
-    ret_status->alive[node->self.node.value / 8] |= (uint8_t)(1U << node->self.node.value % 8);
-    memcpy(ret_status->listed, leaders_listed_peers(broker), sizeof ret_status->listed);
-    ret_status->listed[node->self.node.value / 8] |= (uint8_t)(1U << node->self.node.value % 8);
-}
-
-bool view_publish(struct broker_shard *broker, bool is_complete)
-{
-    struct view_publisher *publisher = broker->node->views;
-    const struct view_version *old = newest_of(broker);
-    struct draft draft = {.broker = broker, .meta = broker->manager->meta};
-    struct view_status status;
-
-    status_read(broker, &status);
     bool has_changes = is_complete && old->changes_end != metadata_image_changes_end(draft.meta);
-    if (!has_changes && memcmp(&status, &old->status, sizeof status) == 0) {
+    if (!has_changes && memcmp(status, &old->status, sizeof *status) == 0) {
         return true;
     }
     struct view_version *next = draft.next = draft_alloc(&draft, sizeof *next);
@@ -694,20 +639,20 @@ bool view_publish(struct broker_shard *broker, bool is_complete)
         return false;
     }
     *next = *old;
-    next->number++;
-    memcpy(&next->status, &status, sizeof status);
-    next->view.cluster = status.cluster;
-    next->view.controller = status.controller;
-    next->view.received_end = status.received_end;
-    next->view.applied_end = status.applied_end;
-    next->view.clock_offset_ms = status.clock_offset_ms;
-    next->view.is_current = status.is_current;
-    next->view.not_ready = status.not_ready[0] ? next->status.not_ready : NULL;
+    next->number = draft.number;
+    memcpy(&next->status, status, sizeof *status);
+    next->view.cluster = status->cluster;
+    next->view.controller = status->controller;
+    next->view.received_end = status->received_end;
+    next->view.applied_end = status->applied_end;
+    next->view.clock_offset_ms = status->clock_offset_ms;
+    next->view.is_current = status->is_current;
+    next->view.not_ready = status->not_ready[0] ? next->status.not_ready : NULL;
     if (has_changes) {
         records_update(&draft, old);
     }
     if (draft.has_failed) {
-        blocks_free(broker->io, draft.added);
+        blocks_free(source->io, draft.added);
         return false;
     }
     draft_retire(&draft, old->number > 0 ? old : NULL);

@@ -68,6 +68,16 @@ struct view_leader {
     uint32_t in_sync; /* Bit i is set if replicas[i] is in sync. */
 };
 
+/* A leader's announcement to all nodes of its epoch and the partition's in-sync replicas. */
+struct leader_report {
+    struct log_id log;
+    int32_t epoch;   /* The leader epoch. Its low 10 bits are the leader's node id. */
+    bool is_leading; /* False once the node has stepped down. */
+    uint8_t in_sync_count;
+    uint16_t in_sync[VIEW_REPLICAS_MAX]; /* Node ids, including the leader's. The rest are 0. */
+    int64_t high_watermark;              /* A record offset, as of the leader's last check. */
+};
+
 struct metadata_view {
     struct cluster_id cluster; /* All zeros until the cluster has formed. */
     /* NULL if this copy of the cluster metadata may be served to clients. Otherwise the copy may

@@ -17,7 +17,7 @@
 #include "node/service/metadata_view.h"
 
 struct io;
-struct leader_report;
+struct metadata_image;
 struct view_block;
 struct view_version;
 
@@ -33,6 +33,32 @@ struct view_publisher {
     _Atomic uint32_t node_count;
 };
 
+/* The fields of a published copy of the cluster metadata that do not come from the metadata log's
+ * records. The struct has no padding, so that it can be compared as bytes. */
+struct view_status {
+    int64_t received_end;
+    int64_t applied_end;
+    int64_t clock_offset_ms;
+    struct cluster_id cluster;
+    struct node_id controller;
+    uint32_t is_current;
+    uint8_t alive[EPOCH_NODES / 8];
+    uint8_t listed[EPOCH_NODES / 8];
+    char not_ready[PYR_ERROR_MESSAGE_MAX];
+};
+
+/* What the topics and nodes of a view are built from. */
+struct view_source {
+    struct io *io;
+    const struct metadata_image *meta;
+    /** Return what is known about the leader of @log. */
+    struct leader_report (*find_leader)(void *ctx, const struct log_id *log);
+    void *ctx;
+};
+
+/** Return the newest view, never NULL (VIW-1). Any shard may call this. */
+const struct metadata_view *view_newest(const struct view_publisher *publisher);
+
 /** Return how many nodes the newest view lists, or 0 if it may be outdated. Thread-safe. */
 static inline uint32_t view_publisher_node_count(const struct view_publisher *publisher)
 {
@@ -43,19 +69,24 @@ static inline uint32_t view_publisher_node_count(const struct view_publisher *pu
  * has closed all shards. */
 void view_publisher_deinit(struct view_publisher *publisher, struct io *io);
 
-/** Declare that @broker no longer uses any read-only copy (view) of the cluster metadata. Every
- * shard calls this when it opens, and at the end of each iteration of its event loop. */
-void view_release(struct broker_shard *broker);
+/** Declare that the shard number @shard no longer uses any view. Every shard calls this when it
+ * opens, and at the end of each iteration of its event loop. */
+void view_release(struct view_publisher *publisher, uint32_t shard);
 
-/** Declare that the shard @broker will never read the published cluster metadata again. Any shard
- * may call this. */
-void view_detach(struct broker_shard *broker);
+/** Declare that the shard number @shard will never read a view again. Any shard may call this. */
+void view_detach(struct view_publisher *publisher, uint32_t shard);
 
-/** If the cluster metadata has changed, publish a new read-only copy of it (a view) to all shards.
- * Topic changes are included only if the metadata image @is_complete. Return false if memory ran
- * out; the shards then keep seeing outdated metadata. */
-bool view_publish(struct broker_shard *broker, bool is_complete);
+/** Free the memory of the views that all @shard_count shards have released. */
+void view_free_unused(struct view_publisher *publisher, struct io *io, uint32_t shard_count);
 
-/** Store the leader and in-sync replicas from @report in the cluster metadata that all shards read.
- * Does nothing if that metadata does not list the partition. */
-void view_set_leader(struct broker_shard *broker, const struct leader_report *report);
+/** If @status or the metadata has changed, publish a new view to all shards. Changes of the metadata
+ * are included only if its image @is_complete. Return false if memory ran out; the shards then keep
+ * seeing the outdated view. */
+bool view_publish(struct view_publisher *publisher,
+                  const struct view_source *source,
+                  const struct view_status *status,
+                  bool is_complete);
+
+/** Store the leader and in-sync replicas from @report in the newest view. Does nothing if that view
+ * does not list the partition. */
+void view_set_leader(struct view_publisher *publisher, const struct leader_report *report);
