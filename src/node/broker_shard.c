@@ -347,6 +347,15 @@ static void poll_active_partitions(struct broker_shard *broker)
     }
 }
 
+static void check_health(struct broker_shard *broker)
+{
+    if (health_begin_check(broker)) {
+        tasks_report_failures(broker);
+        health_end_check(broker);
+        health_find_stalled_ops(broker);
+    }
+}
+
 void broker_step(struct broker_shard *broker)
 {
     broker->now_ns = io_now_mono_ns(broker->io);
@@ -369,7 +378,7 @@ void broker_step(struct broker_shard *broker)
     timer_heap_fire(&broker->timers, broker->now_ns);
     backlog_step(broker);
     in_sync_step(broker);
-    health_step(broker);
+    check_health(broker);
     tasks_step(broker);
     poll_active_partitions(broker);
     tasks_step(broker); /* Run the tasks that the partitions have woken. */

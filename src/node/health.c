@@ -7,7 +7,6 @@
 #include "node/internal.h"
 #include "stats/metrics.h"
 
-#define PROBLEM_NS   (3 * NS_PER_S)    /* A series this long is a problem. A failover is shorter. */
 #define QUIET_NS     (8 * NS_PER_S)    /* A series ends after this long without a failure. */
 #define RECOVERED_NS (2 * NS_PER_S)    /* The same, if there is also a sign of recovery. */
 #define JOB_RETRY_NS (3600 * NS_PER_S) /* How long to remember the first failure of a job. */
@@ -16,13 +15,14 @@
 /* A check examines only this many of the oldest operations. */
 enum { CHECKED_OPS_MAX = 16384 };
 
-static const struct log_id no_log;
+const struct log_id health_no_log = {{0}};
 
 /* -- Series of failures -- */
 
 static bool is_problem(const struct failure_series *series)
 {
-    return series->kind != FAILURE_WARNING && series->last_ns - series->first_ns >= PROBLEM_NS;
+    return series->kind != FAILURE_WARNING &&
+           series->last_ns - series->first_ns >= HEALTH_PROBLEM_NS;
 }
 
 static bool is_of_requests(const struct failure_series *series)
@@ -43,7 +43,7 @@ static struct failure_series *series_find(struct health *health,
     return NULL;
 }
 
-static void record_failure(struct broker_shard *broker,
+void health_record_failure(struct broker_shard *broker,
                            const struct log_id *log,
                            const char *activity,
                            enum failure_kind kind,
@@ -69,7 +69,7 @@ static void record_failure(struct broker_shard *broker,
     string_copy(bytes_of_text(error), series->error, sizeof series->error);
 }
 
-static void record_success(struct broker_shard *broker,
+void health_record_success(struct broker_shard *broker,
                            const struct log_id *log,
                            const char *activity)
 {
@@ -86,7 +86,7 @@ static bool has_ended(struct broker_shard *broker, const struct failure_series *
     const struct hosted_partition *hosted = hosted_find(broker, &series->log);
     uint64_t quiet_ns = broker->now_ns - series->last_ns;
 
-    if (!hosted && !log_id_equal(&series->log, &no_log)) {
+    if (!hosted && !log_id_equal(&series->log, &health_no_log)) {
         return true;
     }
     if (series->kind == FAILURE_TASK) { /* It lasts if the latest check has renewed it. */
@@ -106,7 +106,7 @@ static bool has_ended(struct broker_shard *broker, const struct failure_series *
 
 static const struct log_id *log_of(const struct broker_shard *broker, const struct op *op)
 {
-    return op_handler_of(broker, op)->start_on ? &op->log : &no_log;
+    return op_handler_of(broker, op)->start_on ? &op->log : &health_no_log;
 }
 
 /* Return whether @op can wait, or be told to retry, although the server works. */
@@ -151,7 +151,7 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
     switch ((int)status_error(op->status)) {
     case PYR_OK:
         if (!op_is_watch(op) && !is_remote_miss(op)) {
-            record_success(broker, log_of(broker, op), op_rules_of(op)->name);
+            health_record_success(broker, log_of(broker, op), op_rules_of(op)->name);
         }
         return;
     case PYR_ERR_TIMEOUT:
@@ -176,18 +176,18 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
     if (is_refusal || (is_stall && !is_delay_expected(broker, op))) {
         bool is_remote =
             op->status == STATUS_REMOTE_UNAVAILABLE || op->status == STATUS_REMOTE_LOST;
-        record_failure(broker, log_of(broker, op), op_rules_of(op)->name,
-                       is_refusal ? FAILURE_REFUSAL : FAILURE_STALL,
-                       is_remote ? CAUSE_REMOTE_READ : CAUSE_UNKNOWN, op->message);
+        health_record_failure(broker, log_of(broker, op), op_rules_of(op)->name,
+                              is_refusal ? FAILURE_REFUSAL : FAILURE_STALL,
+                              is_remote ? CAUSE_REMOTE_READ : CAUSE_UNKNOWN, op->message);
     }
 }
 
 void health_on_refusal(struct broker_shard *broker, const char *activity, const char *error)
 {
-    record_failure(broker, &no_log, activity, FAILURE_REFUSAL, CAUSE_UNKNOWN, error);
+    health_record_failure(broker, &health_no_log, activity, FAILURE_REFUSAL, CAUSE_UNKNOWN, error);
 }
 
-static void find_stalled_ops(struct broker_shard *broker)
+void health_find_stalled_ops(struct broker_shard *broker)
 {
     uint32_t count = 0;
 
@@ -201,8 +201,8 @@ static void find_stalled_ops(struct broker_shard *broker)
         }
         if (due_ns + NS_PER_S <= broker->now_ns && op->kind != OP_GROUP_JOIN &&
             op->kind != OP_GROUP_SYNC && !is_delay_expected(broker, op)) {
-            record_failure(broker, log_of(broker, op), rule->name, FAILURE_STALL, CAUSE_UNKNOWN,
-                           "requests are waiting, and none completes");
+            health_record_failure(broker, log_of(broker, op), rule->name, FAILURE_STALL,
+                                  CAUSE_UNKNOWN, "requests are waiting, and none completes");
         }
     }
 }
@@ -212,9 +212,10 @@ static void find_stalled_ops(struct broker_shard *broker)
 void health_on_job(void *ctx, const struct log_id *log, const char *job, const char *error)
 {
     if (error) {
-        record_failure(ctx, log ? log : &no_log, job, FAILURE_JOB, CAUSE_UNKNOWN, error);
+        health_record_failure(ctx, log ? log : &health_no_log, job, FAILURE_JOB, CAUSE_UNKNOWN,
+                              error);
     } else {
-        record_success(ctx, log ? log : &no_log, job);
+        health_record_success(ctx, log ? log : &health_no_log, job);
     }
 }
 
@@ -223,30 +224,37 @@ void health_on_failure(struct broker_shard *broker,
                        enum problem_cause cause,
                        const char *error)
 {
-    record_failure(broker, &no_log, activity, FAILURE_EVENT, cause, error);
+    health_record_failure(broker, &health_no_log, activity, FAILURE_EVENT, cause, error);
+}
+
+void health_on_task(struct broker_shard *broker,
+                    const struct log_id *log,
+                    const char *activity,
+                    const char *error,
+                    uint64_t since_ns)
+{
+    health_record_failure(broker, log, activity, FAILURE_TASK, CAUSE_UNKNOWN, error);
+    struct failure_series *series = series_find(&broker->health, log, activity);
+    if (series) {
+        series->first_ns = MIN(series->first_ns, since_ns);
+    }
 }
 
 /* Report @task, which has been failing for a second or more. */
 static void report_task(const struct task *task)
 {
     struct broker_shard *broker = task->broker;
-    const struct log_id *log = task->hosted ? &task->hosted->id : &no_log;
     const char *activity = task->kind->activity;
 
-    if (task->kind->is_warning) {
-        if (broker->now_ns >= task->failing_ns + PROBLEM_NS) {
-            health_warn(broker, activity, task->failure, broker->now_ns);
-        }
-        return;
-    }
-    record_failure(broker, log, activity, FAILURE_TASK, CAUSE_UNKNOWN, task->failure);
-    struct failure_series *series = series_find(&broker->health, log, activity);
-    if (series) {
-        series->first_ns = MIN(series->first_ns, task->failing_ns);
+    if (!task->kind->is_warning) {
+        health_on_task(broker, task->hosted ? &task->hosted->id : &health_no_log, activity,
+                       task->failure, task->failing_ns);
+    } else if (broker->now_ns >= task->failing_ns + HEALTH_PROBLEM_NS) {
+        health_warn(broker, activity, task->failure, broker->now_ns);
     }
 }
 
-static void check_tasks(struct broker_shard *broker)
+void tasks_report_failures(struct broker_shard *broker)
 {
     enum { LOG_LINES_MAX = 8 }; /* Later checks log the other tasks. */
 
@@ -286,21 +294,24 @@ static void check_open_files(struct broker_shard *broker)
     }
 }
 
-void health_step(struct broker_shard *broker)
+bool health_begin_check(struct broker_shard *broker)
+{
+    if (broker->now_ns < broker->health.check_ns) {
+        return false;
+    }
+    broker->health.check_ns = broker->now_ns + NS_PER_S;
+    return true;
+}
+
+void health_end_check(struct broker_shard *broker)
 {
     struct health *health = &broker->health;
 
-    if (broker->now_ns < health->check_ns) {
-        return;
-    }
-    health->check_ns = broker->now_ns + NS_PER_S;
-    check_tasks(broker);
     for (uint32_t index = health->count; index > 0; index--) {
         if (has_ended(broker, &health->series[index - 1])) {
             health->series[index - 1] = health->series[--health->count];
         }
     }
-    find_stalled_ops(broker);
     check_open_files(broker);
     /* Without current metadata, the Kafka front end rejects requests before they are operations. */
     const struct metadata_view *view = service_metadata(broker);
@@ -313,8 +324,8 @@ void health_step(struct broker_shard *broker)
 
 void health_warn(struct broker_shard *broker, const char *kind, const char *text, uint64_t until_ns)
 {
-    record_failure(broker, &no_log, kind, FAILURE_WARNING, CAUSE_UNKNOWN, text);
-    struct failure_series *series = series_find(&broker->health, &no_log, kind);
+    health_record_failure(broker, &health_no_log, kind, FAILURE_WARNING, CAUSE_UNKNOWN, text);
+    struct failure_series *series = series_find(&broker->health, &health_no_log, kind);
     if (series) {
         series->expiry_ns = until_ns + QUIET_NS;
     }

@@ -16,10 +16,20 @@
 #pragma once
 
 #include "base/json.h"
-#include "node/service/service.h"
+#include "base/log_id.h"
+#include "base/time_units.h"
 #include "stats/snapshot.h"
 
+struct broker_shard;
+struct op;
+
 enum { HEALTH_SERIES_MAX = 64 };
+
+/* A series this long is a problem. A failover is shorter. */
+#define HEALTH_PROBLEM_NS (3 * NS_PER_S)
+
+/* Stands for the log of an activity that concerns no partition. */
+extern const struct log_id health_no_log;
 
 enum failure_kind {
     FAILURE_STALL,   /* A request waits or must be retried. Any success shows progress. */
@@ -48,6 +58,30 @@ struct health {
     struct failure_series series[HEALTH_SERIES_MAX];
 };
 
+/** Start or extend the series of @log and @activity, a string constant, with the message @error. */
+void health_record_failure(struct broker_shard *broker,
+                           const struct log_id *log,
+                           const char *activity,
+                           enum failure_kind kind,
+                           enum problem_cause cause,
+                           const char *error);
+
+/** Record a success of @activity on @log, which usually ends its series. */
+void health_record_success(struct broker_shard *broker,
+                           const struct log_id *log,
+                           const char *activity);
+
+/** Record that the task for @activity has been failing since @since_ns, last with @error. The series
+ * ends at the first check that does not repeat this call. */
+void health_on_task(struct broker_shard *broker,
+                    const struct log_id *log,
+                    const char *activity,
+                    const char *error,
+                    uint64_t since_ns);
+
+/** Record the operations that have been waiting too long. */
+void health_find_stalled_ops(struct broker_shard *broker);
+
 /** Record the result of the completed @op. */
 void health_on_op(struct broker_shard *broker, const struct op *op);
 
@@ -72,8 +106,12 @@ void health_warn(struct broker_shard *broker,
                  const char *text,
                  uint64_t until_ns);
 
-/** Once a second, look for stalled operations, and forget the failures that have stopped. */
-void health_step(struct broker_shard *broker);
+/** Return true once a second. The caller then reports the tasks that are failing, and calls
+ * health_end_check. */
+bool health_begin_check(struct broker_shard *broker);
+
+/** Forget the failures that have stopped, and check the node's open files and metadata. */
+void health_end_check(struct broker_shard *broker);
 
 /** Return the number of problems with requests if @of_requests, or else with background work. */
 uint32_t health_problem_count(const struct broker_shard *broker, bool of_requests);

@@ -238,6 +238,9 @@ enum task_result task_read(struct task *task,
 /** Run the tasks of @broker that are ready, for one time slice at most. */
 void tasks_step(struct broker_shard *broker);
 
+/** Log the tasks of @broker that keep failing, and report them to health. */
+void tasks_report_failures(struct broker_shard *broker);
+
 /** End the tasks of @hosted whose epoch is over, and wake those that await its events. */
 void tasks_poll_partition(struct hosted_partition *hosted);
 
