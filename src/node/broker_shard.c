@@ -333,20 +333,6 @@ static void release_view(struct broker_shard *broker)
     }
 }
 
-static void poll_active_partitions(struct broker_shard *broker)
-{
-    struct hosted_partition *hosted = broker->active;
-    broker->active = NULL;
-    while (hosted) {
-        struct hosted_partition *next = hosted->active_next;
-        hosted->is_active = false;
-        if (hosted_poll(hosted)) {
-            hosted_wake(hosted);
-        }
-        hosted = next;
-    }
-}
-
 static void check_health(struct broker_shard *broker)
 {
     if (health_begin_check(broker)) {
@@ -380,7 +366,7 @@ void broker_step(struct broker_shard *broker)
     in_sync_step(broker);
     check_health(broker);
     tasks_step(broker);
-    poll_active_partitions(broker);
+    hosted_poll_active(broker, hosted_poll);
     tasks_step(broker); /* Run the tasks that the partitions have woken. */
     validator_step(broker);
     io_turn_end_phase("serving partitions, groups and tables");

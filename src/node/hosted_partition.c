@@ -59,8 +59,82 @@ void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
     /* Round up, so that many partitions share one wake-up of the shard. */
     uint64_t wake_ns = ((due_ns / BROKER_POLL_NS) + 1) * BROKER_POLL_NS;
     if (!hosted->timer.is_set || hosted->timer.due_ns > wake_ns) {
+        hosted->timer.fire = on_hosted_timer;
         timer_set(&hosted->broker->timers, &hosted->timer, wake_ns);
     }
+}
+
+void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_partition *hosted))
+{
+    struct hosted_partition *hosted = broker->active;
+    broker->active = NULL;
+    while (hosted) {
+        struct hosted_partition *next = hosted->active_next;
+        hosted->is_active = false;
+        if (poll(hosted)) {
+            hosted_wake(hosted);
+        }
+        hosted = next;
+    }
+}
+
+void hosted_add(struct hosted_partition *hosted)
+{
+    struct broker_shard *broker = hosted->broker;
+    struct hosted_partition **chain = &broker->hosted_partitions[bucket_of(&hosted->id)];
+    hosted->next = *chain;
+    *chain = hosted;
+    hosted->all_next = broker->all;
+    if (broker->all) {
+        broker->all->all_prev = hosted;
+    }
+    broker->all = hosted;
+    broker->hosted_count++;
+}
+
+static void deactivate_partition(struct hosted_partition *hosted)
+{
+    if (!hosted->is_active) {
+        return;
+    }
+    ASSERT(*hosted->active_link == hosted);
+    *hosted->active_link = hosted->active_next;
+    if (hosted->active_next) {
+        hosted->active_next->active_link = hosted->active_link;
+    }
+    hosted->is_active = false;
+}
+
+void hosted_remove(struct hosted_partition *hosted)
+{
+    struct broker_shard *broker = hosted->broker;
+    ASSERT(hosted->pin_count == 0);
+
+    deactivate_partition(hosted);
+    timer_cancel(&broker->timers, &hosted->timer);
+    struct hosted_partition **place = &broker->hosted_partitions[bucket_of(&hosted->id)];
+    while (*place != hosted) {
+        place = &(*place)->next;
+    }
+    *place = hosted->next;
+    struct hosted_partition **link = hosted->all_prev ? &hosted->all_prev->all_next : &broker->all;
+    *link = hosted->all_next;
+    if (hosted->all_next) {
+        hosted->all_next->all_prev = hosted->all_prev;
+    }
+    broker->hosted_count--;
+}
+
+void hosted_pin(struct hosted_partition *hosted)
+{
+    hosted->pin_count++;
+}
+
+void hosted_unpin(struct hosted_partition *hosted)
+{
+    ASSERT(hosted->pin_count > 0);
+
+    hosted->pin_count--;
 }
 
 /* -- Hosted partitions -- */
@@ -187,15 +261,8 @@ static void on_replica_changed(void *ctx)
 static void register_partition(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
-    struct hosted_partition **chain = &broker->hosted_partitions[bucket_of(&hosted->id)];
-    hosted->next = *chain;
-    *chain = hosted;
-    hosted->all_next = broker->all;
-    if (broker->all) {
-        broker->all->all_prev = hosted;
-    }
-    broker->all = hosted;
-    broker->hosted_count++;
+
+    hosted_add(hosted);
     if (partition_protect_metadata(hosted->partition)) {
         if (broker->counters) {
             broker->counters->repairs++;
@@ -281,7 +348,6 @@ static enum pyr_err open_start(struct broker_shard *broker,
     }
     hosted->broker = broker;
     hosted->id = options->id;
-    hosted->timer.fire = on_hosted_timer;
     hosted->last_leader = -1;
     hosted->leader_ns = broker->now_ns;
     hosted->key = dir_shard_key(name);
@@ -354,19 +420,6 @@ enum pyr_err hosted_open(struct broker_shard *broker,
     return PYR_OK;
 }
 
-static void deactivate_partition(struct hosted_partition *hosted)
-{
-    if (!hosted->is_active) {
-        return;
-    }
-    ASSERT(*hosted->active_link == hosted);
-    *hosted->active_link = hosted->active_next;
-    if (hosted->active_next) {
-        hosted->active_next->active_link = hosted->active_link;
-    }
-    hosted->is_active = false;
-}
-
 enum pyr_err hosted_close(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
@@ -383,7 +436,7 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     queue_fail_all(hosted->broker, &hosted->awaiting_end, STATUS_NOT_LEADER, error.message,
                    (struct node_id){0});
     replica_stop(hosted->replica);
-    if (hosted->pending_reads > 0 || !replica_is_idle(hosted->replica)) {
+    if (hosted->pin_count > 0 || !replica_is_idle(hosted->replica)) {
         return PYR_ERR_BUSY;
     }
     features_close(hosted);
@@ -393,22 +446,10 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     replica_close(hosted->replica);
     heartbeat_remove_partition(hosted);
     shard_partition_release(hosted->partition);
-    deactivate_partition(hosted);
-    timer_cancel(&broker->timers, &hosted->timer);
     if (hosted->is_metadata) {
         broker->upcalls->forget_metadata_log(broker);
     }
-    struct hosted_partition **place = &broker->hosted_partitions[bucket_of(&hosted->id)];
-    while (*place != hosted) {
-        place = &(*place)->next;
-    }
-    *place = hosted->next;
-    struct hosted_partition **link = hosted->all_prev ? &hosted->all_prev->all_next : &broker->all;
-    *link = hosted->all_next;
-    if (hosted->all_next) {
-        hosted->all_next->all_prev = hosted->all_prev;
-    }
-    broker->hosted_count--;
+    hosted_remove(hosted);
     io_free(broker->io, hosted->time_minimums);
     io_free(broker->io, hosted);
     return PYR_OK;
@@ -523,9 +564,8 @@ static void hosted_read_done(struct log_read *log)
     struct hosted_read *read = (struct hosted_read *)log;
     struct hosted_partition *hosted = read->hosted;
     struct io *io = hosted->broker->io;
-    ASSERT(hosted->pending_reads > 0);
 
-    hosted->pending_reads--;
+    hosted_unpin(hosted);
     if (log->err == PYR_OK && !log->want.is_record_offset && log->reader.run.data.count == 0 &&
         log->reader.run.offset_next > log->want.offset) {
         return_empty_batch(read);
@@ -578,7 +618,7 @@ enum pyr_err hosted_read(struct hosted_partition *hosted,
     *read = (struct hosted_read){.log = *wanted, .hosted = hosted, .done = done};
     read->log.reader.buffer_bytes_min = wanted->want.bytes_max + BLOCK_BYTES;
     read->log.done = read_job_done;
-    hosted->pending_reads++;
+    hosted_pin(hosted);
     if (log_read_try_inline(&read->log)) {
         hosted_read_done(&read->log);
         return PYR_OK;

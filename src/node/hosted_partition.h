@@ -45,7 +45,7 @@ struct hosted_partition {
     struct produce_limits limits;
     bool is_metadata; /* The log is that of the cluster metadata. */
     bool is_internal; /* The log belongs to an internal topic. */
-    bool is_closing;  /* hosted_close has been called, and is waiting for reads to finish. */
+    bool is_closing;  /* hosted_close has been called, and is waiting for pins. */
 
     /* True once this node, since it started, has seen up-to-date cluster metadata that assigns the
      * partition to it. */
@@ -73,7 +73,7 @@ struct hosted_partition {
         acknowledged_end; /* The raw end of the last batch that a producer was told is written. */
     struct op_queue awaiting_end;        /* Offset lookups waiting for such batches to commit. */
     struct op_queue fetching;            /* Fetches waiting for records. */
-    uint32_t pending_reads;              /* Reads, searches and validation jobs in progress. */
+    uint32_t pin_count;                  /* See hosted_pin. */
     append_fn *appender;                 /* See produce_set_appender. */
     struct time_minimums *time_minimums; /* NULL until the first OFFSET_TIME_END. */
 
@@ -119,6 +119,21 @@ struct hosted_partition {
 /** Return the hosted partition with log id @id, or NULL. */
 struct hosted_partition *hosted_find(const struct broker_shard *broker, const struct log_id *id);
 
+/** Add @hosted, which has just opened, to the partitions of its shard. */
+void hosted_add(struct hosted_partition *hosted);
+
+/** Remove @hosted, which has no pins, from the partitions of its shard. It is not polled again. */
+void hosted_remove(struct hosted_partition *hosted);
+
+/** Call @poll for each partition that has been woken, and wake it again if that returns true. */
+void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_partition *hosted));
+
+/** Keep @hosted from being freed while a read or a job uses it. It may still start to close. */
+void hosted_pin(struct hosted_partition *hosted);
+
+/** Release a pin. If @hosted is closing, a later event loop iteration frees it. */
+void hosted_unpin(struct hosted_partition *hosted);
+
 /** Return the write quorum of the latest configuration. */
 int32_t hosted_write_quorum(const struct hosted_partition *hosted);
 
@@ -135,8 +150,8 @@ MUST_CHECK enum pyr_err hosted_open(struct broker_shard *broker,
 /** Free @hosted, which is NULL or was left by an unfinished hosted_open(). May block. */
 void hosted_cancel_open(struct hosted_partition *hosted);
 
-/** Close the local replica @hosted and fail the requests that are waiting on it. On PYR_ERR_BUSY a
- * read is still in progress; call again later. */
+/** Close the local replica @hosted and fail the requests that are waiting on it. On PYR_ERR_BUSY it
+ * is still pinned or writing; call again later. */
 MUST_CHECK enum pyr_err hosted_close(struct hosted_partition *hosted);
 
 /** Schedule the local replica @hosted to be polled in this event loop iteration or the next. */

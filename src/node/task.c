@@ -189,7 +189,7 @@ static void on_close_job_done(struct io_job *job)
 
     free_task(task);
     if (closing) {
-        closing->pending_reads--;
+        hosted_unpin(closing);
     }
 }
 
@@ -356,7 +356,7 @@ static void on_task_job_done(struct io_job *job)
     task->pinned = NULL;
     end_request(task);
     if (pinned) {
-        pinned->pending_reads--;
+        hosted_unpin(pinned);
     }
 }
 
@@ -367,7 +367,7 @@ enum task_result task_job(struct task *task, void (*run)(struct task *task))
     begin_request(task);
     task->pinned = task->hosted;
     if (task->pinned) {
-        task->pinned->pending_reads++;
+        hosted_pin(task->pinned);
     }
     task->job_run = run;
     task->job.run = run_task_job;
@@ -506,7 +506,7 @@ void task_cancel(struct task *task)
     forget_failures(task);
     if (task->kind->close && task->hosted) {
         task->closing = task->hosted;
-        task->closing->pending_reads++;
+        hosted_pin(task->closing);
     }
     task->hosted = NULL;
     if (task->request_count == 0) {

@@ -128,7 +128,7 @@ def feature_rules(tree):
             if "/host/" not in source.path and re.match(r"node/|\w+/host\b", name):
                 yield Problem(source.path, line, "R1", f"'{name}' belongs to a running node: move "
                               f"this code to src/{source.module()}/host/")
-        for match in re.finditer(r"\b(io_job_start|object_store_start|leader_call_\w+|hosted_read)\(|\bpending_reads\b", source.code):
+        for match in re.finditer(r"\b(io_job_start|object_store_start|leader_call_\w+|hosted_read|hosted_pin)\(", source.code):
             yield Problem(source.path, source.line_of(match.start()), "R1",
                           f"a feature does not use '{match[0]}': start the request from a task (node/task.h)")
 

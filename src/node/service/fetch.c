@@ -292,7 +292,7 @@ static void outcomes_continue(struct io_job *job)
         partition_report_damage(partition, lookup->search.offset);
         read->err = err_recode(&read->error, PYR_ERR_CORRUPT);
     }
-    hosted->pending_reads--;
+    hosted_unpin(hosted);
     hosted->broker->read_count--;
     segment_read_finish(hosted, read, &lookup->search);
     abort_search_deinit(&lookup->search, partition->segments);
@@ -325,7 +325,7 @@ static enum pyr_err outcomes_start(struct hosted_partition *hosted, struct log_r
     if (abort_search_add(&lookup->search, run.data)) {
         partition_search_cached_aborts(hosted->partition, &lookup->search);
     }
-    hosted->pending_reads++;
+    hosted_pin(hosted);
     hosted->broker->read_count++;
     outcomes_continue(&lookup->job);
     return PYR_OK;

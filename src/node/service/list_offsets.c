@@ -153,7 +153,7 @@ static void search_begin(struct hosted_partition *hosted, struct find_offset_op 
     lookups->block = batches.data.data;
     lookups->hosted = hosted;
     lookups->find = find;
-    hosted->pending_reads++;
+    hosted_pin(hosted);
     time_search_begin(&lookups->search, io, hosted->partition, find->guess_ms);
     time_search_want_from(&lookups->search, from);
     find->searched_to = replica_local_start(hosted->replica);
@@ -243,7 +243,7 @@ static void lookup_finish_search(struct time_lookups *lookups)
         partition_report_damage(hosted->partition, search->offset);
     }
     io_free(hosted->broker->io, lookups->block);
-    hosted->pending_reads--;
+    hosted_unpin(hosted);
     lookups->hosted = NULL;
     if (continues) {
         search_begin(hosted, find);

@@ -130,7 +130,7 @@ static void job_done(struct io_job *job)
     struct produce_op *produce = validator->produce;
 
     validator->hosted = NULL;
-    hosted->pending_reads--;
+    hosted_unpin(hosted);
     hosted_wake(hosted);
     if (validator->err != PYR_OK) {
         op_fail_as(hosted->broker, &produce->op, validator_status(validator->err),
@@ -182,7 +182,7 @@ void validator_step(struct broker_shard *broker)
         validator_release(hosted);
         validator->job =
             (struct io_job){.run = job_run, .done = job_done, .ctx = validator, .is_urgent = true};
-        hosted->pending_reads++;
+        hosted_pin(hosted);
         io_job_start(broker->loop, &validator->job);
     }
 }

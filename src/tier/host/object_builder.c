@@ -166,7 +166,7 @@ static void aborts_continue(struct io_job *job)
     if (segment_error_is_damage(builder->error.code) || builder->error.code == PYR_ERR_IO) {
         partition_report_damage(hosted->partition, builder->aborts.offset);
     }
-    hosted->pending_reads--;
+    hosted_unpin(hosted);
     read_end(builder);
 }
 
@@ -193,7 +193,7 @@ enum pyr_err object_builder_poll(struct object_builder *builder, struct pyr_erro
                                             .offset = builder->raw_first,
                                             .range_end = builder->raw_next};
     partition_search_cached_aborts(hosted->partition, &builder->aborts);
-    hosted->pending_reads++;
+    hosted_pin(hosted);
     builder->is_reading = true;
     builder->job.ctx = builder;
     aborts_continue(&builder->job);
