@@ -71,8 +71,8 @@ void health_record_success(struct broker_shard *broker,
                            const struct log_id *log,
                            const char *activity);
 
-/** Record that the task for @activity has been failing since @since_ns, last with @error. The series
- * ends at the first check that does not repeat this call. */
+/** Record that the task for @activity has been failing since @since_ns, last with @error. The
+ * series ends at the first check that does not repeat this call. */
 void health_on_task(struct broker_shard *broker,
                     const struct log_id *log,
                     const char *activity,

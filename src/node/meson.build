@@ -1,19 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-# A library of its own, so that the replica simulator can use it without the rest of a node.
-peer_codec_lib = static_library('peer_codec', 'peer/codec.c', include_directories: includes,
-  dependencies: [partition_dep, wire_dep], kwargs: module)
-peer_codec_dep = declare_dependency(link_with: peer_codec_lib, include_directories: includes,
-  dependencies: [partition_dep, wire_dep])
-
 node_lib = static_library('node',
   'applier.c',
   'broker_shard.c',
   'collect_stats.c',
-  'health.c',
   'disk_space.c',
   'feature.c',
   'feature_level.c',
   'handlers.c',
+  'health.c',
   'hosted_partition.c',
   'identity.c',
   'leader_changes.c',
@@ -24,14 +18,12 @@ node_lib = static_library('node',
   'controller/bootstrap.c',
   'controller/controller.c',
   'controller/forwarder.c',
+  'controller/listeners.c',
   'controller/metadata_manager.c',
   'controller/node_list.c',
-  'controller/listeners.c',
   'controller/producer_ids.c',
   'peer/cluster_clock.c',
-  'peer/failure_detector.c',
   'peer/heartbeat.c',
-  'peer/heartbeat_list.c',
   'peer/in_sync.c',
   'peer/leader_call.c',
   'peer/leaders.c',
@@ -54,7 +46,7 @@ node_lib = static_library('node',
   'service/status.c',
   'service/tracing.c',
   'service/validator.c',
-  include_directories: includes, dependencies: [partition_dep, peer_codec_dep, wire_dep, kv_dep, metadata_dep, stats_dep, trace_dep],
+  include_directories: includes, dependencies: [partition_dep, peer_dep, wire_dep, kv_dep, metadata_dep, stats_dep, trace_dep],
   kwargs: module)
 node_dep = declare_dependency(link_with: node_lib, include_directories: includes,
-  dependencies: [partition_dep, peer_codec_dep, wire_dep, kv_dep, metadata_dep, stats_dep, trace_dep])
+  dependencies: [partition_dep, peer_dep, wire_dep, kv_dep, metadata_dep, stats_dep, trace_dep])

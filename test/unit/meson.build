@@ -21,6 +21,7 @@ foreach directory : [
   'kv',
   'tier',
   'metadata',
+  'peer',
   'group',
   'txn',
   'share',

@@ -37,7 +37,8 @@ MAY_INCLUDE = {
     "metadata": _TO_5 + ["security", "transport"],
     # The pyr_kv_* functions pass the calls on a served table to client/table.
     "embed": _TO_5 + ["client"],
-    "node": _TO_5 + ["security", "metadata"],
+    "peer": _TO_5,
+    "node": _TO_5 + ["security", "metadata", "peer"],
     "coordinator": _HOST,
     # A feature may use those in earlier rows.
     **{name: _HOST + FEATURES[:index] for index, name in enumerate(FEATURES)},
@@ -82,6 +83,7 @@ HEADERS_OF_MODULE = {
     "assign": PURE_HEADERS, "wire": PURE_HEADERS | {"stdio.h"},
     "segment": DRIVEN_HEADERS, "wal": DRIVEN_HEADERS, "partition": DRIVEN_HEADERS,
     "stats": DRIVEN_HEADERS, "kv": DRIVEN_HEADERS, "metadata": DRIVEN_HEADERS, "node": DRIVEN_HEADERS,
+    "peer": DRIVEN_HEADERS,
     "protocol": DRIVEN_HEADERS | {"setjmp.h"},  # See decision 0031.
     "base": BASE_HEADERS,
     **{name: DRIVEN_HEADERS for name in FEATURES + ["coordinator"]},

@@ -2,8 +2,8 @@
 #include "node/peer/rpc.h"
 
 #include "node/internal.h"
-#include "node/peer/codec.h"
 #include "node/service/tracing.h"
+#include "peer/codec.h"
 
 /* -- Sending -- */
 

@@ -79,9 +79,9 @@ void view_detach(struct view_publisher *publisher, uint32_t shard);
 /** Free the memory of the views that all @shard_count shards have released. */
 void view_free_unused(struct view_publisher *publisher, struct io *io, uint32_t shard_count);
 
-/** If @status or the metadata has changed, publish a new view to all shards. Changes of the metadata
- * are included only if its image @is_complete. Return false if memory ran out; the shards then keep
- * seeing the outdated view. */
+/** If @status or the metadata has changed, publish a new view to all shards. Changes of the
+ * metadata are included only if its image @is_complete. Return false if memory ran out; the shards
+ * then keep seeing the outdated view. */
 bool view_publish(struct view_publisher *publisher,
                   const struct view_source *source,
                   const struct view_status *status,

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests of node/peer/codec.c: replica messages survive wire encoding with all their fields.
+ * Tests of peer/codec.c: replica messages survive wire encoding with all their fields.
  */
 #include "lib/case.h"
-#include "node/peer/codec.h"
+#include "peer/codec.h"
 
 enum { FRAME_BYTES = 1024, KINDS = CONSENSUS_MESSAGE_KINDS };
 
