@@ -18,6 +18,7 @@ metadata_lib = static_library('metadata',
   'periodic.c',
   'topic_settings.c',
   'topics.c',
+  'view.c',
   include_directories: includes, implicit_include_directories: false,
   dependencies: [base_dep, record_dep, quorum_dep, wire_dep, config_dep, io_dep, replication_dep, partition_dep, kv_dep, security_dep],
   kwargs: module)

@@ -14,6 +14,7 @@
 
 #include "base/time_units.h"
 #include "io/grow.h"
+#include "metadata/view_publisher.h"
 #include "node/controller/metadata_manager.h"
 #include "node/feature_level.h"
 #include "node/handlers.h"
@@ -27,7 +28,6 @@
 #include "node/replica_manager.h"
 #include "node/service/backlog.h"
 #include "node/service/validator.h"
-#include "node/service/view_publisher.h"
 #include "segment/file_write.h"
 
 #define GRACE_NEVER_NS (UINT64_MAX / 4)

@@ -11,9 +11,9 @@
 #include <string.h>
 
 #include "metadata/topics.h"
+#include "metadata/view_publisher.h"
 #include "node/feature_level.h"
 #include "node/replica_manager.h"
-#include "node/service/view_publisher.h"
 #include "record/tier_mark.h"
 
 enum {

@@ -5,9 +5,9 @@
 
 #include "base/time_units.h"
 #include "io/grow.h"
+#include "metadata/view_publisher.h"
 #include "node/peer/cluster_clock.h"
 #include "node/peer/heartbeat.h"
-#include "node/service/view_publisher.h"
 
 /* These times are in election timeouts. */
 enum {

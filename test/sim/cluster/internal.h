@@ -6,9 +6,9 @@
 #pragma once
 
 #include "io/turn.h"
+#include "metadata/view_publisher.h"
 #include "node/disk_space.h"
 #include "node/peer/node_heartbeat.h"
-#include "node/service/view_publisher.h"
 #include "node/shard_msg.h"
 #include "node/task.h"
 #include "sim/cluster/cluster.h"

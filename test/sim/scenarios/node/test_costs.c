@@ -9,7 +9,7 @@
 
 #include "base/time_units.h"
 #include "lib/case.h"
-#include "node/service/view_publisher.h"
+#include "metadata/view_publisher.h"
 #include "sim/cluster/client.h"
 
 enum {

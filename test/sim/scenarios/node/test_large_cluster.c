@@ -10,8 +10,8 @@
 
 #include "base/time_units.h"
 #include "lib/case.h"
+#include "metadata/view_publisher.h"
 #include "node/controller/metadata_manager.h"
-#include "node/service/view_publisher.h"
 #include "sim/cluster/client.h"
 
 enum { NODES = 50, SOME_NODES = METADATA_MEMBERS_MAX + 4, SETTLE_SECONDS_MAX = 60 };

@@ -3,14 +3,15 @@
  * Tests that every node knows the leader and the in-sync replicas of every partition, in a cluster
  * with more nodes than replicas.
  *
- * Covers node/peer/leaders.c, node/peer/in_sync.c and node/service/metadata_view.c.
+ * Covers node/peer/leaders.c, node/peer/in_sync.c and metadata/view.c,
+ * node/service/metadata_view.c.
  * The nodes learn all this from partition/replica/status.c.
  */
 #include "base/time_units.h"
 #include "lib/case.h"
+#include "metadata/view_publisher.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/leaders.h"
-#include "node/service/view_publisher.h"
 #include "sim/cluster/client.h"
 
 enum { NODES = 5, PARTITIONS = 10, ALL_IN_SYNC = 7 };

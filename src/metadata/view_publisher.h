@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Publishes and frees views: numbered, read-only versions of the cluster metadata
- * (metadata_view.h). It works like read-copy-update.
+ * (view.h). It works like read-copy-update.
  *
  * A new view shares memory with the previous one. If topics have changed, it copies only the
  * partitions of those topics, plus two pointers for every topic in the cluster.
@@ -14,7 +14,8 @@
  */
 #pragma once
 
-#include "node/service/metadata_view.h"
+#include "metadata/view.h"
+#include "partition/datadir/datadir.h"
 
 struct io;
 struct metadata_image;
