@@ -7,10 +7,10 @@
 #include "base/time_units.h"
 #include "node/peer/heartbeat.h"
 #include "partition/cleanup/cleanup.h"
+#include "partition/datadir/ballast.h"
 #include "record/iterator.h"
 
-#define BALLAST_NAME "ballast"
-#define ADVICE       "delete or trim topics, delete keys, or add disk space; see `pyralog why`"
+#define ADVICE "delete or trim topics, delete keys, or add disk space; see `pyralog why`"
 
 #define RESERVE_BYTES_MAX  GIB
 #define BALLAST_BYTES_MIN  (512 * KIB)
@@ -43,36 +43,6 @@ static bool is_below(const struct disk_space *space, int64_t bytes)
 }
 
 /* -- Measuring, on the job pool -- */
-
-static int64_t ballast_bytes(const struct dir *dir)
-{
-    char path[PATH_BYTES_MAX];
-    struct io_stat stat;
-    dir_path(dir, BALLAST_NAME, path);
-    return io_stat(dir->io, path, &stat) == 0 ? stat.bytes : 0;
-}
-
-/* Errors are ignored: the node also works without a ballast. */
-static void ballast_resize(const struct dir *dir, int64_t bytes)
-{
-    char path[PATH_BYTES_MAX];
-    struct io_file *file = NULL;
-    dir_path(dir, BALLAST_NAME, path);
-    if (io_open(dir->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file) != 0) {
-        return;
-    }
-    if (bytes > ballast_bytes(dir)) {
-        (void)!io_allocate(dir->io, file, bytes);
-    } else if (io_truncate(dir->io, file, bytes) == 0) {
-        (void)!io_sync(dir->io, file); /* ext4 reuses freed blocks only after a sync. */
-    }
-    io_close(dir->io, file);
-}
-
-void disk_space_shrink_ballast(const struct dir *dir)
-{
-    ballast_resize(dir, ballast_bytes(dir) / 2);
-}
 
 /* The ballast grows with the appends, so that a node with little data takes little space. It
  * shrinks by halves, because the program that has filled the disk may take the first part as

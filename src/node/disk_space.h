@@ -81,9 +81,6 @@ void disk_space_close(struct broker_shard *broker);
  * update the node's state and start a measurement if one is due. */
 void disk_space_step(struct broker_shard *broker);
 
-/** Free half of the ballast in @dir, so that a node can start on a full disk. Blocks. */
-void disk_space_shrink_ballast(const struct dir *dir);
-
 /** Return the free bytes, less those that the write caches have yet to write. */
 int64_t disk_space_free_bytes(const struct disk_space *space);
 

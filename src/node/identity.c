@@ -10,7 +10,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "io/by_path.h"
-#include "node/disk_space.h"
+#include "partition/datadir/ballast.h"
 #include "segment/file_write.h"
 #include "segment/writer.h"
 
@@ -213,7 +213,7 @@ enum pyr_err identity_start(const struct dir *dir,
     identity.has_peers |= nodes > 1 && identity.state != IDENTITY_FORMED;
     enum pyr_err err = identity_save(dir, &identity, reterr);
     if (err == PYR_ERR_DISK_FULL) {
-        disk_space_shrink_ballast(dir);
+        ballast_shrink(dir);
         err = identity_save(dir, &identity, reterr);
     }
     TRY(err);

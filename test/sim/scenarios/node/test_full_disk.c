@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests node/disk_space.c: a cluster with full disks keeps serving, and recovers without a restart.
+ * Tests node/disk_space.c and partition/datadir/ballast.c: a cluster with full disks keeps
+ * serving, and recovers without a restart.
  */
 #include "base/time_units.h"
 #include "lib/case.h"

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "partition/datadir/ballast.h"
+
+#include "io/by_path.h"
+
+#define BALLAST_NAME "ballast"
+
+int64_t ballast_bytes(const struct dir *dir)
+{
+    char path[PATH_BYTES_MAX];
+    struct io_stat stat;
+    dir_path(dir, BALLAST_NAME, path);
+    return io_stat(dir->io, path, &stat) == 0 ? stat.bytes : 0;
+}
+
+void ballast_resize(const struct dir *dir, int64_t bytes)
+{
+    char path[PATH_BYTES_MAX];
+    struct io_file *file = NULL;
+    dir_path(dir, BALLAST_NAME, path);
+    if (io_open(dir->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file) != 0) {
+        return;
+    }
+    if (bytes > ballast_bytes(dir)) {
+        (void)!io_allocate(dir->io, file, bytes);
+    } else if (io_truncate(dir->io, file, bytes) == 0) {
+        (void)!io_sync(dir->io, file); /* ext4 reuses freed blocks only after a sync. */
+    }
+    io_close(dir->io, file);
+}
+
+void ballast_shrink(const struct dir *dir)
+{
+    ballast_resize(dir, ballast_bytes(dir) / 2);
+}
