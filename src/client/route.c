@@ -15,7 +15,7 @@
  *      3. The metadata names another leader: resend the requests to that leader.
  *
  * A leader that is cut off from its peers but not from the client still responds to pings. It fails
- * the waiting requests itself; see hosted_deadline_ns in src/node/hosted_partition.c.
+ * the waiting requests itself; see hosted_deadline_ns in src/node/shard/hosted_partition.c.
  */
 #include "client/internal.h"
 

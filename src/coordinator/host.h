@@ -19,7 +19,7 @@
  */
 #pragma once
 
-#include "node/applier.h"
+#include "node/shard/applier.h"
 
 struct coordinator_host;
 

@@ -4,7 +4,7 @@
  */
 #pragma once
 
-#include "node/feature.h"
+#include "node/feature/feature.h"
 
 /* The rows of features.def. */
 extern const struct feature_list all_features;

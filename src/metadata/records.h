@@ -79,7 +79,7 @@ enum metadata_record_kind {
     METADATA_RECORD_LISTENERS = 12,
 };
 
-/* The formats that the nodes of a cluster may write; see node/feature_level.h. */
+/* The formats that the nodes of a cluster may write; see node/shard/feature_level.h. */
 enum feature_level {
     /* This version does not serve below FEATURE_LEVEL_MIN, but the metadata log of an upgraded
      * cluster may still hold cluster records with levels from 0 on. */

@@ -35,8 +35,8 @@
 
 #include "metadata/cluster_config.h"
 #include "metadata/topic_settings.h"
-#include "node/feature.h"
-#include "node/identity.h"
+#include "node/feature/feature.h"
+#include "node/shard/identity.h"
 #include "partition/lifecycle.h"
 #include "stats/snapshot.h"
 #include "trace/trace.h"

@@ -11,8 +11,8 @@
 
 #include "base/time_units.h"
 #include "node/controller/metadata_manager.h"
-#include "node/leadership.h"
 #include "node/peer/heartbeat.h"
+#include "node/replica/leadership.h"
 #include "partition/cleanup/cleanup.h"
 #include "partition/replica/transactions.h"
 #include "stats/metrics.h"

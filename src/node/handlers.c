@@ -2,12 +2,12 @@
 #include "node/handlers.h"
 
 #include "node/controller/metadata_manager.h"
-#include "node/feature_level.h"
-#include "node/leadership.h"
-#include "node/service/fetch.h"
-#include "node/service/produce.h"
+#include "node/data/fetch.h"
+#include "node/data/produce.h"
+#include "node/replica/leadership.h"
 #include "node/service/settings.h"
 #include "node/service/slow_queries.h"
+#include "node/shard/feature_level.h"
 
 static void metadata_start(struct broker_shard *broker, struct op *op)
 {

@@ -9,19 +9,19 @@
 #include "base/mutant.h"
 #include "base/prng.h"
 #include "node/broker_shard.h"
-#include "node/disk_space.h"
-#include "node/health.h"
-#include "node/leader_changes.h"
+#include "node/data/disk_space.h"
+#include "node/data/list_offsets.h"
+#include "node/data/remote_log.h"
+#include "node/data/validator.h"
 #include "node/peer/cluster_clock.h"
-#include "node/peer/leader_call.h"
+#include "node/replica/leader_changes.h"
 #include "node/service/admin_ops.h"
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
-#include "node/service/list_offsets.h"
-#include "node/service/remote_log.h"
+#include "node/service/leader_call.h"
 #include "node/service/routing.h"
 #include "node/service/tracing.h"
-#include "node/service/validator.h"
+#include "node/shard/health.h"
 #include "wire/messages.h"
 
 /* A peer node, as described by its handshake. */
@@ -191,7 +191,7 @@ void string_copy(struct bytes text, char *ret_text, size_t bytes_max);
 /** Record the completed @op in the statistics. */
 void broker_count_op(struct broker_shard *broker, struct op *op);
 
-/* -- service/status.c -- */
+/* -- node/status.c -- */
 
 /** Bring the gauges in broker->counters, which must not be NULL, up to date. */
 void broker_collect_counters(struct broker_shard *broker);

@@ -27,7 +27,7 @@
 #define REQUESTS_MAX   32768
 #define LONG_POLLS_MAX 131072
 
-/* Maximum calls that a shard makes, and that it serves, at a time (node/peer/leader_call.h). */
+/* Maximum calls that a shard makes, and that it serves, at a time (node/service/leader_call.h). */
 #define LEADER_CALLS_MAX 8192
 
 /* Maximum size of the results of one operation, apart from the batches of a fetch. */

@@ -6,8 +6,8 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
-#include "node/feature_level.h"
 #include "node/peer/node_heartbeat.h"
+#include "node/shard/feature_level.h"
 #include "quorum/epoch.h"
 #include "security/tls_session.h"
 #include "server/server_limits.h"

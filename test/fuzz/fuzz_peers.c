@@ -30,7 +30,7 @@
 #include "fuzz/fuzz.h"
 #include "fuzz/script_cluster.h"
 #include "fuzz/snapshot.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "wire/schema.h"
 #include "wire/text.h"
 

@@ -8,7 +8,7 @@
 #include "base/endian.h"
 #include "base/time_units.h"
 #include "io/testing.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "protocol/kafka/session.h"
 #include "unit/protocol/generate.h"
 

@@ -132,7 +132,7 @@ def feature_rules(tree):
                               f"this code to src/{source.module()}/host/")
         for match in re.finditer(r"\b(io_job_start|object_store_start|leader_call_\w+|hosted_read|hosted_pin)\(", source.code):
             yield Problem(source.path, source.line_of(match.start()), "R1",
-                          f"a feature does not use '{match[0]}': start the request from a task (node/task.h)")
+                          f"a feature does not use '{match[0]}': start the request from a task (node/feature/task.h)")
 
 
 def partition_layer(path):

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
-#include "node/identity.h"
+#include "node/shard/identity.h"
 
 /* Add one WAL entry that follows the corruption to @loss, the tally of what a repair discards. */
 static void loss_count(struct repair_loss *loss, const struct wal_inspect_entry *view)

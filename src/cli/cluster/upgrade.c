@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog cluster upgrade`: raises the cluster's feature level (node/feature_level.h).
+ * `pyralog cluster upgrade`: raises the cluster's feature level (node/shard/feature_level.h).
  */
 #include "cli/cluster/view.h"
 #include "cli/commands.h"

@@ -3,7 +3,7 @@
  * Binds consumer groups to the node: their operations, permissions and state.
  */
 #include "group/host/coordinator.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 
 /* -- Permissions -- */
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "group/host/coordinator.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 
 /* One call measures the lag of about this many committed offsets. The next call continues. */
 enum { LAG_OFFSETS_PER_CALL = 2048 };

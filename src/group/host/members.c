@@ -10,8 +10,8 @@
 #include "group/host/coordinator.h"
 #include "group/topic_regex.h"
 #include "kv/entry.h"
-#include "node/service/metadata_view.h"
 #include "node/service/settings.h"
+#include "node/shard/metadata_view.h"
 
 /* -- Loading -- */
 

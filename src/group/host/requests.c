@@ -9,7 +9,7 @@
 
 #include "group/group_record.h"
 #include "group/host/coordinator.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "txn/host/partition.h"
 
 static void enqueue(struct hosted_partition *hosted, struct op *op)

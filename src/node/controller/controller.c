@@ -16,11 +16,11 @@
 #include "metadata/access.h"
 #include "metadata/topics.h"
 #include "node/controller/metadata_manager.h"
-#include "node/feature_level.h"
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
-#include "node/reassignment.h"
+#include "node/replica/reassignment.h"
 #include "node/service/settings.h"
+#include "node/shard/feature_level.h"
 #include "wire/txn.h"
 
 #define PERIODIC_NS UINT64_C(1000000000)

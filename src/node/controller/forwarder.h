@@ -3,7 +3,7 @@
  * Lets any node accept changes to topics and users, by forwarding them to the controller.
  *
  *     1. The node sends the client's operation to the controller in an ADMIN message, and resends
- *        it until the controller responds (peer/leader_call.h).
+ *        it until the controller responds (service/leader_call.h).
  *     2. The controller runs the operation and then sends an ADMIN_RESPONSE.
  *     3. The node waits until its own copy of the cluster metadata includes the change, and then
  *        responds to the client.

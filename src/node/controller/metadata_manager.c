@@ -12,8 +12,8 @@
 
 #include "metadata/topics.h"
 #include "metadata/view_publisher.h"
-#include "node/feature_level.h"
-#include "node/replica_manager.h"
+#include "node/replica/replica_manager.h"
+#include "node/shard/feature_level.h"
 #include "record/tier_mark.h"
 
 enum {

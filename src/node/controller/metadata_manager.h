@@ -20,11 +20,11 @@
 
 #include "metadata/decommission.h"
 #include "metadata/nodes.h"
-#include "node/applier.h"
 #include "node/controller/bootstrap.h"
 #include "node/controller/forwarder.h"
 #include "node/controller/node_list.h"
-#include "node/shard_msg.h"
+#include "node/shard/applier.h"
+#include "node/shard/shard_msg.h"
 
 /* Maximum number of completed reassignments recorded in one batch. */
 #define COMPLETED_MOVES_MAX 64
@@ -137,7 +137,7 @@ struct node_id manager_controller(const struct metadata_manager *manager);
  * controller was elected, and all that this node knows to be committed since. */
 bool manager_is_caught_up(const struct metadata_manager *manager);
 
-/* -- node/reassignment.c -- */
+/* -- node/replica/reassignment.c -- */
 
 /** Handle the report that @log has finished its reassignment number @move. If this node is the
  * controller, queue the report; otherwise forward it to the controller. */

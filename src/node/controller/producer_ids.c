@@ -13,7 +13,7 @@
 #include "base/time_units.h"
 #include "metadata/nodes.h"
 #include "node/controller/metadata_manager.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 
 /* How long a node waits for a block of producer ids before asking the controller again. */
 #define ID_BLOCK_RETRY_NS (100 * NS_PER_MS)

@@ -4,7 +4,7 @@
 #include "base/time_units.h"
 #include "node/internal.h"
 #include "node/peer/leaders.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "partition/cleanup/cleanup.h"
 
 enum { TOLERANCE_MS = 5 * 60 * 1000 };

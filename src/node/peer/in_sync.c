@@ -9,7 +9,7 @@
 #include "base/time_units.h"
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
-#include "node/shard_msg.h"
+#include "node/shard/shard_msg.h"
 
 #define CHECK_NS NS_PER_S
 

@@ -38,7 +38,7 @@
 #pragma once
 
 #include "node/broker_shard.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "replication/consensus.h"
 #include "wire/messages.h"
 

@@ -7,8 +7,8 @@
 #include "base/endian.h"
 #include "base/time_units.h"
 #include "io/process.h"
-#include "node/health.h"
 #include "node/internal.h"
+#include "node/shard/health.h"
 #include "security/scram.h"
 
 #define FAILURE_DELAY_NS (500 * NS_PER_MS)

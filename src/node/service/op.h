@@ -81,7 +81,7 @@ struct op_rules {
     bool is_forwardable; /* The operation is a struct topic_op; see controller/forwarder.h. */
     bool is_large;       /* A request of a few bytes can have a response of megabytes. */
     bool needs_shard_0;
-    bool is_called_by_peers; /* See peer/leader_call.h. */
+    bool is_called_by_peers; /* See service/leader_call.h. */
     /* True if the operation appends a client's data or commands to a partition. */
     bool is_write;
     /* True if the result can be large. A shard limits the time that it spends on such operations

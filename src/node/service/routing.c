@@ -7,7 +7,7 @@
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
 #include "node/service/tracing.h"
-#include "node/shard_msg.h"
+#include "node/shard/shard_msg.h"
 #include "record/compress.h"
 
 enum {

@@ -3,8 +3,8 @@
 
 #include "base/time_units.h"
 #include "node/internal.h"
-#include "node/service/metadata_view.h"
 #include "node/service/op.h"
+#include "node/shard/metadata_view.h"
 #include "partition/lifecycle.h"
 
 struct cluster_topic service_default_topic(struct broker_shard *broker)

@@ -9,8 +9,8 @@
 #pragma once
 
 #include "base/prng.h"
-#include "node/hosted_partition.h"
 #include "node/service/partition_ops.h"
+#include "node/shard/hosted_partition.h"
 
 /* A follower that had not acknowledged a sampled write when the write completed. */
 struct late_ack {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The file `ballast` in a data directory holds disk space that a node gives back when its disk is
- * full. node/disk_space.h decides its size. All functions block.
+ * full. node/data/disk_space.h decides its size. All functions block.
  */
 #pragma once
 

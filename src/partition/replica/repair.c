@@ -25,7 +25,8 @@
  * if the segment's index is unreadable, or if the disk cannot write the range or read it back.
  *
  * From when a scan confirms damage until all of it is repaired, the replica tells its peers so once
- * per election timeout. The node keeps the leadership away from such a replica (node/leadership.h).
+ * per election timeout. The node keeps the leadership away from such a replica
+ * (node/replica/leadership.h).
  *
  * A replica repairs one range at a time, and serves one request per peer. If no peer supplies the
  * range, it retries later. If all peers have deleted the range, the replica waits until its own log

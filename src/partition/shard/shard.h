@@ -12,7 +12,8 @@
  *
  * A failed WAL write or fsync fails the shard permanently: appends are rejected, but reads
  * continue. On a full disk, appends to unreplicated logs fail with PYR_ERR_DISK_FULL until a retry
- * succeeds. Replicated logs may use the rest of the WAL; node/disk_space.h limits what they append.
+ * succeeds. Replicated logs may use the rest of the WAL; node/data/disk_space.h limits what they
+ * append.
  *
  * Invariants:
  *   SHD-1  a checkpoint's recovery points cover only synced segment data

@@ -9,7 +9,7 @@
 #pragma once
 
 #include "node/service/admin_ops.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "protocol/kafka/call.h"
 
 /* The result for one topic or partition. Both fields point into the response. */

@@ -7,7 +7,7 @@
 #include "base/time_units.h"
 #include "config/config_limits.h"
 #include "node/service/admin_ops.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "protocol/kafka/session.h"
 #include "protocol/protocol_limits.h"
 

@@ -2,7 +2,7 @@
 #include "protocol/kafka/consumer_offsets.h"
 
 #include "base/endian.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "protocol/kafka/groups.h"
 #include "record/iterator.h"
 

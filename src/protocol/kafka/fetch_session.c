@@ -5,8 +5,8 @@
 
 #include "base/time_units.h"
 #include "config/config_limits.h"
-#include "node/service/metadata_view.h"
 #include "node/service/op.h"
+#include "node/shard/metadata_view.h"
 #include "protocol/protocol_limits.h"
 
 /* A user who has sessions on this shard. */

@@ -6,7 +6,7 @@
 #pragma once
 
 #include "group/host/ops.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "protocol/kafka/call.h"
 
 /* Kafka lets the empty group id have offsets, but no members. They are stored under this name. */

@@ -5,7 +5,7 @@
  */
 #include <stdlib.h>
 
-#include "node/disk_space.h"
+#include "node/data/disk_space.h"
 #include "protocol/kafka/admin.h"
 
 enum {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "protocol/kafka/call.h"
 
 bool kafka_may(struct kafka_call *call, enum op_kind kind, struct bytes name)

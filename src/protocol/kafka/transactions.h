@@ -5,7 +5,7 @@
  */
 #pragma once
 
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "protocol/kafka/call.h"
 #include "wire/txn.h"
 

@@ -5,7 +5,7 @@
 #include "kv/entry.h"
 #include "metadata/topics.h"
 #include "node/internal.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "protocol/native/request.h"
 #include "wire/topic_fields.h"
 

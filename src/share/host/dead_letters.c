@@ -10,7 +10,7 @@
 #include "kv/replay.h"
 #include "metadata/topic_settings.h"
 #include "node/internal.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "record/compress.h"
 #include "share/host/leader.h"
 

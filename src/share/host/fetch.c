@@ -4,7 +4,7 @@
  * fetch at a time reads the log like an OP_FETCH, and only then acquires what it has read. So a
  * read that fails or is canceled holds no lock, and does not count as a delivery.
  */
-#include "node/service/fetch.h"
+#include "node/data/fetch.h"
 
 #include <string.h>
 

@@ -5,8 +5,8 @@
 
 #include "base/time_units.h"
 #include "node/internal.h"
-#include "node/service/metadata_view.h"
 #include "node/service/settings.h"
+#include "node/shard/metadata_view.h"
 
 #define REOPEN_NS  (250 * NS_PER_MS) /* Between attempts to open a group that does not exist. */
 #define BLOCKED_NS (5 * NS_PER_S)

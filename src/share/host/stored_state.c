@@ -13,7 +13,7 @@
 #include "group/host/coordinator.h"
 #include "group/share_record.h"
 #include "metadata/topics.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "share/host/leader.h"
 
 ASSERT_STATIC(sizeof(struct group_op) <= OP_BLOCK_BYTES, "a peer's call can be a group operation");

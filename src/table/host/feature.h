@@ -5,7 +5,7 @@
  */
 #pragma once
 
-#include "node/feature.h"
+#include "node/feature/feature.h"
 #include "table/memory.h"
 
 extern const struct feature table_feature;

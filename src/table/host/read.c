@@ -10,8 +10,8 @@
 
 #include "base/mutant.h"
 #include "base/time_units.h"
+#include "node/data/fetch.h"
 #include "node/service/backlog.h"
-#include "node/service/fetch.h"
 #include "node/service/fetch_result.h"
 #include "partition/cleanup/cleanup.h"
 #include "table/host/table.h"

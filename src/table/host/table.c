@@ -7,8 +7,8 @@
 #include "base/mutant.h"
 #include "base/time_units.h"
 #include "kv/replay.h"
+#include "node/data/produce.h"
 #include "node/service/backlog.h"
-#include "node/service/produce.h"
 #include "record/marker.h"
 
 enum {

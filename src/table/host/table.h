@@ -32,7 +32,7 @@
 
 #include "kv/pending.h"
 #include "kv/values.h"
-#include "node/applier.h"
+#include "node/shard/applier.h"
 #include "record/table_indexes.h"
 #include "table/host/feature.h"
 #include "table/host/ops.h"

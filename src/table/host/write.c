@@ -15,8 +15,8 @@
 #include "base/mutant.h"
 #include "base/time_units.h"
 #include "kv/replay.h"
-#include "node/service/metadata_view.h"
-#include "node/service/produce.h"
+#include "node/data/produce.h"
+#include "node/shard/metadata_view.h"
 #include "record/public_record.h"
 #include "table/host/table.h"
 

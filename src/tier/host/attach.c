@@ -4,7 +4,7 @@
 #include <inttypes.h>
 
 #include "node/internal.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "partition/replica/tier.h"
 #include "tier/host/cache.h"
 #include "tier/host/state.h"

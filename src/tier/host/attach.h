@@ -8,7 +8,7 @@
  */
 #pragma once
 
-#include "node/hosted_partition.h"
+#include "node/shard/hosted_partition.h"
 
 /** Return whether @hosted must not serve clients yet, because it lacks its saved offsets. */
 bool tier_is_attaching(const struct hosted_partition *hosted);

@@ -19,7 +19,7 @@
  */
 #pragma once
 
-#include "node/hosted_partition.h"
+#include "node/shard/hosted_partition.h"
 #include "tier/index.h"
 
 struct tier_cache_stats {

@@ -7,7 +7,7 @@
 #include "base/time_units.h"
 #include "io/object_store.h"
 #include "node/controller/metadata_manager.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "partition/replica/tier.h"
 #include "tier/host/cache.h"
 #include "tier/host/owner.h"

@@ -15,7 +15,7 @@
 #pragma once
 
 #include "metadata/topics.h"
-#include "node/hosted_partition.h"
+#include "node/shard/hosted_partition.h"
 #include "record/tier_mark.h"
 
 /** Collect the garbage of @hosted if its manifest has changed. Call this on followers too. */

@@ -5,7 +5,7 @@
  */
 #pragma once
 
-#include "node/hosted_partition.h"
+#include "node/shard/hosted_partition.h"
 #include "segment/aborted.h"
 #include "tier/index.h"
 #include "tier/txn_summary.h"

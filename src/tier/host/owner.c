@@ -8,7 +8,7 @@
 #include "base/time_units.h"
 #include "io/object_store.h"
 #include "node/internal.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "tier/host/state.h"
 #include "tier/index.h"
 

@@ -9,7 +9,7 @@
  */
 #pragma once
 
-#include "node/service/remote_log.h"
+#include "node/data/remote_log.h"
 
 extern const struct remote_log tier_remote_log;
 

@@ -6,7 +6,7 @@
  */
 #pragma once
 
-#include "node/hosted_partition.h"
+#include "node/shard/hosted_partition.h"
 #include "tier/index.h"
 
 /* This many failed rounds in a row are normal: a new store, for example, briefly has no owner. */

@@ -15,7 +15,7 @@
 #pragma once
 
 #include "coordinator/host.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "txn/table.h"
 
 /* The prepared transactions whose markers are being written. */

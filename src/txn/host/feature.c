@@ -2,7 +2,7 @@
 /*
  * Binds transactions to the node: their operations, permissions and state.
  */
-#include "node/service/produce.h"
+#include "node/data/produce.h"
 #include "txn/host/coordinator.h"
 #include "txn/host/partition.h"
 

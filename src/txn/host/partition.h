@@ -14,8 +14,8 @@
  */
 #pragma once
 
-#include "node/hosted_partition.h"
 #include "node/service/partition_ops.h"
+#include "node/shard/hosted_partition.h"
 
 /* The feature's state for a partition. Every replica has it. */
 struct txn_partition {

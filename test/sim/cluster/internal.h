@@ -7,10 +7,10 @@
 
 #include "io/turn.h"
 #include "metadata/view_publisher.h"
-#include "node/disk_space.h"
+#include "node/data/disk_space.h"
+#include "node/feature/task.h"
 #include "node/peer/node_heartbeat.h"
-#include "node/shard_msg.h"
-#include "node/task.h"
+#include "node/shard/shard_msg.h"
 #include "sim/cluster/cluster.h"
 #include "table/host/feature.h"
 

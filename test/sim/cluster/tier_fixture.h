@@ -7,7 +7,7 @@
  */
 #pragma once
 
-#include "node/hosted_partition.h"
+#include "node/shard/hosted_partition.h"
 #include "sim/cluster/check_bucket.h"
 #include "sim/cluster/client.h"
 #include "tier/host/tier.h"

@@ -8,7 +8,7 @@
  */
 #pragma once
 
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "sim/cluster/kafka_client.h"
 
 /* The partitions that transactions write to. The first two are not compacted. */

@@ -7,7 +7,7 @@
  *
  * A Kafka request names its topic, so these clients use KAFKA_TOPIC, which is never deleted.
  */
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "sim/cluster_fuzz/fuzz_internal.h"
 
 enum { TIMEOUT_MS = 2000, SCAN_ONE_IN = 5, FETCH_BYTES = 16384 };

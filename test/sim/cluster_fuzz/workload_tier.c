@@ -11,7 +11,7 @@
 #include <stdlib.h>
 
 #include "node/controller/metadata_manager.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "record/iterator.h"
 #include "sim/cluster/check_bucket.h"
 #include "sim/cluster_fuzz/fuzz_internal.h"

@@ -116,7 +116,7 @@ static void space_set(struct world_node *node, bool is_full)
 }
 
 /* Move the disk of node @number to @machine. The node does not notice, like a real node that joined
- * after bootstrap (node/identity.h). */
+ * after bootstrap (node/shard/identity.h). */
 static void disk_move(struct world *world, int32_t number, int32_t machine)
 {
     struct world_node *node = &world->nodes[number];

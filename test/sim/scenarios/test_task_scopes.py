@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""End each scope at every wait of every task (src/node/task.h), and find no leak and no late step. Prints TAP.
+"""End each scope at every wait of every task (src/node/feature/task.h), and find no leak and no late step. Prints TAP.
 
     test_task_scopes.py DIRECTORY
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests node/identity.c: the identity survives restarts, and a corrupt file is never mistaken for a
- * new node.
+ * Tests node/shard/identity.c: the identity survives restarts, and a corrupt file is never mistaken
+ * for a new node.
  */
 #include <stdio.h>
 
 #include "lib/case.h"
-#include "node/identity.h"
+#include "node/shard/identity.h"
 
 static const struct node_id self = {1};
 

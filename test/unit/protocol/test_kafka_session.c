@@ -12,7 +12,7 @@
 #include "io/testing.h"
 #include "lib/case.h"
 #include "node/service/admin_ops.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "protocol/kafka/admin.h"
 #include "protocol/kafka/fetch_session.h"
 #include "protocol/protocol_limits.h"

@@ -3,7 +3,7 @@
  * Tests record/validate.c with batches that have a valid checksum and are wrong in one way each,
  * both uncompressed and in every compression format (REC-10).
  *
- * Its caller, node/service/validator.c, is tested on a real node by test/cluster/test_requests.py.
+ * Its caller, node/data/validator.c, is tested on a real node by test/cluster/test_requests.py.
  */
 #include "base/limits.h"
 #include "lib/case.h"

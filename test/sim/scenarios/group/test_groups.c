@@ -3,16 +3,15 @@
  * Tests of consumer groups on a simulated cluster: each partition has one owner and committed
  * offsets never decrease, even through crashes.
  *
- * Covers group/host/coordinator.c, group/host/requests.c and node/applier.c, as seen by members
- * and tools.
- * Also covers group/host/feature.c and group/host/lag.c.
+ * Covers group/host/coordinator.c, group/host/requests.c and node/shard/applier.c, as seen by
+ * members and tools. Also covers group/host/feature.c and group/host/lag.c.
  */
 #include <stdio.h>
 
 #include "group/group_limits.h"
 #include "lib/case.h"
 #include "node/internal.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "partition/shard/internal.h"
 #include "record/builder.h"
 #include "sim/cluster/client.h"

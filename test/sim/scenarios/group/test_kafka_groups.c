@@ -10,7 +10,7 @@
  */
 #include "base/time_units.h"
 #include "lib/case.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/group_clients.h"
 #include "sim/cluster/kafka_client.h"

@@ -11,8 +11,8 @@
 #include "base/strbuf.h"
 #include "base/time_units.h"
 #include "lib/case.h"
-#include "node/service/metadata_view.h"
 #include "node/service/service.h"
+#include "node/shard/metadata_view.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/kafka_client.h"
 

@@ -3,7 +3,7 @@
 
 #include "base/time_units.h"
 #include "lib/case.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 
 struct world world;
 

@@ -12,7 +12,7 @@
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/controller/metadata_manager.h"
-#include "node/reassignment.h"
+#include "node/replica/reassignment.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/group_clients.h"
 

@@ -2,12 +2,12 @@
 /*
  * Tests of complete simulated nodes: bootstrap, topics, and keeping records through failures.
  *
- * Covers node/broker_shard.c, node/hosted_partition.c, node/peer/rpc.c, node/peer/heartbeat.c,
- * node/service/service.c, node/service/produce.c, node/service/fetch.c,
- * node/service/list_offsets.c, node/replica_manager.c, node/controller/bootstrap.c,
- * node/leadership.c, node/reassignment.c, node/controller/metadata_manager.c,
- * node/controller/controller.c, protocol/native/metadata.c and node/service/status.c, as seen by
- * peers and clients.
+ * Covers node/broker_shard.c, node/shard/hosted_partition.c, node/replica/rpc.c,
+ * node/peer/heartbeat.c, node/service/service.c, node/data/produce.c, node/data/fetch.c,
+ * node/data/list_offsets.c, node/replica/replica_manager.c, node/controller/bootstrap.c,
+ * node/replica/leadership.c, node/replica/reassignment.c, node/controller/metadata_manager.c,
+ * node/controller/controller.c, protocol/native/metadata.c and node/status.c, as seen by peers and
+ * clients.
  */
 #include <stdio.h>
 #include <string.h>

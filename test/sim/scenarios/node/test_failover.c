@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests when leaders are replaced with the default timeouts, and what node/leader_changes.c logs.
+ * Tests when leaders are replaced with the default timeouts, and what node/replica/leader_changes.c
+ * logs.
  */
 #include <stdio.h>
 #include <string.h>

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests the cluster's feature level (node/feature_level.h). This version serves at only one level,
- * so the tests forge a lower and a higher one.
+ * Tests the cluster's feature level (node/shard/feature_level.h). This version serves at only one
+ * level, so the tests forge a lower and a higher one.
  */
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "metadata/nodes.h"
 #include "node/controller/metadata_manager.h"
-#include "node/feature_level.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/feature_level.h"
+#include "node/shard/metadata_view.h"
 #include "sim/cluster/client.h"
 
 enum { NODES = 3, LAST = NODES - 1 };

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Runs nodes without any feature, and with a toy feature whose task the tests steer.
- * Covers node/feature.c and node/task.c.
+ * Covers node/feature/feature.c and node/feature/task.c.
  */
 #include <stdlib.h>
 

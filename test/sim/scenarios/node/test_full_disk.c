@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests node/disk_space.c and partition/datadir/ballast.c: a cluster with full disks keeps
+ * Tests node/data/disk_space.c and partition/datadir/ballast.c: a cluster with full disks keeps
  * serving, and recovers without a restart.
  */
 #include "base/time_units.h"

@@ -2,11 +2,12 @@
 /*
  * Tests that clients are served while a replica is damaged or slow, and that the replica recovers.
  *
- * Covers node/leadership.c, partition/replica/repair.c and partition/replica/compaction_limit.c.
+ * Covers node/replica/leadership.c, partition/replica/repair.c and
+ * partition/replica/compaction_limit.c.
  */
 #include "base/time_units.h"
 #include "lib/case.h"
-#include "node/hosted_partition.h"
+#include "node/shard/hosted_partition.h"
 #include "partition/replica/internal.h"
 #include "sim/cluster/client.h"
 

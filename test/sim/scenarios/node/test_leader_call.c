@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests calls to the leader of a log (node/peer/leader_call.h). The calls write abort markers.
+ * Tests calls to the leader of a log (node/service/leader_call.h). The calls write abort markers.
  */
 #include "base/time_units.h"
 #include "lib/case.h"

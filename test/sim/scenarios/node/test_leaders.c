@@ -4,7 +4,7 @@
  * with more nodes than replicas.
  *
  * Covers node/peer/leaders.c, node/peer/in_sync.c and metadata/view.c,
- * node/service/metadata_view.c.
+ * node/shard/metadata_view.c.
  * The nodes learn all this from partition/replica/status.c.
  */
 #include "base/time_units.h"

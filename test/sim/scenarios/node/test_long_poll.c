@@ -2,7 +2,7 @@
 /*
  * Tests of long-polling requests, including ones that ask for the longest possible wait.
  *
- * Covers node/service/service.c, and the waiting in node/service/fetch.c and group/host/requests.c.
+ * Covers node/service/service.c, and the waiting in node/data/fetch.c and group/host/requests.c.
  * node/service/backlog.c needs a real clock, and is tested by test/cluster/test_requests.py.
  */
 #include "lib/case.h"

@@ -3,7 +3,7 @@
  * Tests that compaction bounds the metadata log, and that a node that missed compacted records
  * still reaches the current state. Also tests of deleting, restoring and purging topics.
  *
- * Covers node/applier.c and node/controller/metadata_manager.c after the log start offset has
+ * Covers node/shard/applier.c and node/controller/metadata_manager.c after the log start offset has
  * advanced.
  */
 #include "base/endian.h"

@@ -2,11 +2,11 @@
 /*
  * Tests of partition reassignment on a simulated cluster.
  *
- * Covers metadata/reassignment.c, node/reassignment.c and node/replica_manager.c.
+ * Covers metadata/reassignment.c, node/replica/reassignment.c and node/replica/replica_manager.c.
  */
 #include "lib/case.h"
 #include "node/controller/metadata_manager.h"
-#include "node/reassignment.h"
+#include "node/replica/reassignment.h"
 #include "partition/cleanup/trash.h"
 #include "sim/cluster/client.h"
 

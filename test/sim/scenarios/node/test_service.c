@@ -3,7 +3,7 @@
  * Tests of the service layer on one node with three shards, through operations and through native
  * connections.
  *
- * Covers node/health.c,
+ * Covers node/shard/health.c,
  * node/service/routing.c, node/service/fetch_result.c, protocol/native/session.c,
  * protocol/native/arguments.c and protocol/native/results.c. All other cluster tests use them too.
  * Also covers node/handlers.c.
@@ -537,7 +537,7 @@ TEST(service, keeps_leading_while_followers_wait_for_their_disks)
     cluster_sim_destroy(world.cluster);
 }
 
-/* -- Health (node/health.c) -- */
+/* -- Health (node/shard/health.c) -- */
 
 static bool reports_problem(struct world *world, const char *words)
 {

@@ -12,7 +12,7 @@
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/internal.h"
-#include "node/service/metadata_view.h"
+#include "node/shard/metadata_view.h"
 #include "sim/cluster/member_fixture.h"
 
 static void call_producer(struct sim_txn_request *request, int16_t api)

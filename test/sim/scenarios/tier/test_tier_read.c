@@ -2,7 +2,7 @@
 /*
  * Tests fetches and offset lookups in the object store. test_isolation.c tests transactions there.
  *
- * Covers tier/host/read.c, tier/host/cache.c and node/service/remote_log.c.
+ * Covers tier/host/read.c, tier/host/cache.c and node/data/remote_log.c.
  */
 
 #include "base/endian.h"

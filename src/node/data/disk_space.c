@@ -1,0 +1,395 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/data/disk_space.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/time_units.h"
+#include "node/peer/heartbeat.h"
+#include "partition/cleanup/cleanup.h"
+#include "partition/datadir/ballast.h"
+#include "record/iterator.h"
+
+#define ADVICE "delete or trim topics, delete keys, or add disk space; see `pyralog why`"
+
+#define RESERVE_BYTES_MAX  GIB
+#define BALLAST_BYTES_MIN  (512 * KIB)
+#define BALLAST_BYTES_KEPT (64 * KIB) /* Left for the next start of the node. */
+#define SAMPLE_NS          (30 * NS_PER_S)
+#define DISK_QUIET_NS      (10 * NS_PER_S)
+#define WARN_AHEAD_NS      (3600 * NS_PER_S)
+#define WARN_INTERVAL_NS   (300 * NS_PER_S)
+
+int64_t disk_space_default_reserve(uint64_t total_bytes)
+{
+    return MIN((int64_t)(total_bytes / 8), RESERVE_BYTES_MAX);
+}
+
+int64_t disk_space_free_bytes(const struct disk_space *space)
+{
+    int64_t bytes = space->limit_bytes - space->appended_bytes;
+    return MAX(bytes, 0);
+}
+
+/* Return the free space at which a full node accepts produces again. */
+static int64_t resume_bytes(const struct disk_space *space)
+{
+    return space->reserve_bytes + space->reserve_bytes / 4;
+}
+
+static bool is_below(const struct disk_space *space, int64_t bytes)
+{
+    return space->failing_count > 0 || disk_space_free_bytes(space) < bytes;
+}
+
+/* -- Measuring, on the job pool -- */
+
+/* The ballast grows with the appends, so that a node with little data takes little space. It
+ * shrinks by halves, because the program that has filled the disk may take the first part as
+ * well. */
+static int64_t ballast_wanted(const struct disk_space *space)
+{
+    int64_t bytes = space->ballast_bytes;
+    if (is_below(space, space->reserve_bytes / 4)) {
+        return bytes / 2 >= BALLAST_BYTES_KEPT ? bytes / 2 : bytes;
+    }
+    int64_t wanted = BALLAST_BYTES_MIN;
+    while (wanted < space->appended_bytes / 4) {
+        wanted *= 2;
+    }
+    wanted = MIN(wanted, space->reserve_bytes / 2);
+    bool has_space = !is_below(space, 2 * space->reserve_bytes + wanted - bytes);
+    return wanted > bytes && has_space ? wanted : bytes;
+}
+
+static void measure(const struct broker_node *node)
+{
+    struct disk_space *space = node->disk;
+    int64_t flushed_bytes = space->flushed_bytes;
+    uint64_t bytes = 0;
+    if (io_space(node->dir->io, node->dir->path, &bytes) != 0 || bytes > INT64_MAX / 4) {
+        bytes = INT64_MAX / 4; /* Only failing writes will show that this disk is full. */
+    }
+    space->limit_bytes = flushed_bytes + (int64_t)bytes;
+}
+
+static void measure_run(struct io_job *job)
+{
+    const struct broker_node *node = ((const struct broker_shard *)job->ctx)->node;
+    measure(node);
+    int64_t wanted = ballast_wanted(node->disk);
+    if (wanted != node->disk->ballast_bytes) {
+        ballast_resize(node->dir, wanted);
+        node->disk->ballast_bytes = ballast_bytes(node->dir);
+        measure(node);
+    }
+}
+
+/* -- The node's state, on shard 0 -- */
+
+static void forecast(struct disk_space *space, uint64_t now_ns)
+{
+    int64_t bytes = disk_space_free_bytes(space);
+    struct disk_sample *samples = space->samples;
+    const struct disk_sample now = {now_ns, bytes};
+    if (imaxabs(bytes - space->last_change.free_bytes) > space->reserve_bytes / 64) {
+        space->last_change = now;
+    } else if (now_ns >= space->last_change.time_ns + DISK_QUIET_NS &&
+               samples[0].time_ns < space->last_change.time_ns) {
+        samples[0] = space->last_change; /* A burst that has ended predicts nothing. */
+    }
+    if (now_ns >= samples[1].time_ns + SAMPLE_NS || bytes > samples[0].free_bytes) {
+        samples[0] = bytes > samples[0].free_bytes ? now : samples[1];
+        samples[1] = now;
+    }
+    double left_ns = (double)DISK_TIME_LEFT_NS_MAX;
+    if (is_below(space, space->reserve_bytes)) {
+        left_ns = 0;
+    } else if (bytes < samples[0].free_bytes) {
+        left_ns = (double)(now_ns - samples[0].time_ns) * (double)(bytes - space->reserve_bytes) /
+                  (double)(samples[0].free_bytes - bytes);
+    }
+    space->time_left_ns =
+        left_ns < (double)DISK_TIME_LEFT_NS_MAX ? (uint64_t)left_ns : DISK_TIME_LEFT_NS_MAX;
+    /* A burst of writes to a mostly empty disk is no reason to warn. */
+    space->is_running_out =
+        is_below(space, 2 * space->reserve_bytes) ||
+        (space->time_left_ns < WARN_AHEAD_NS && (uint64_t)bytes < space->total_bytes / 5);
+}
+
+static void measure_done(struct io_job *job)
+{
+    struct broker_shard *broker = job->ctx;
+    struct disk_space *space = broker->node->disk;
+    space->is_measuring = false;
+    space->measured_bytes = disk_space_free_bytes(space);
+    forecast(space, broker->now_ns);
+    if (!space->is_running_out || space->time_left_ns == 0 || broker->now_ns < space->warn_ns) {
+        return;
+    }
+    space->warn_ns = broker->now_ns + WARN_INTERVAL_NS;
+    char span[32] = "more than an hour";
+    if (space->time_left_ns < WARN_AHEAD_NS) {
+        (void)snprintf(span, sizeof span, "about %" PRIu64 " min",
+                       space->time_left_ns / (60 * NS_PER_S) + 1);
+    }
+    broker_log_warning(broker, "disk_low",
+                       "%" PRId64
+                       " MiB of disk space are left, and this node refuses produces below %" PRId64
+                       " MiB, which at the current rate takes %s; " ADVICE,
+                       space->measured_bytes / MIB, space->reserve_bytes / MIB, span);
+}
+
+/* Each limit comes before one at which the node warns, alerts, or purges deleted topics. */
+static bool is_tight(const struct disk_space *space)
+{
+    int64_t share = (int64_t)space->total_bytes / (space->time_left_ns < 2 * WARN_AHEAD_NS ? 4 : 8);
+    return is_below(space, MAX(3 * space->reserve_bytes, share));
+}
+
+static void update_state(struct broker_shard *broker)
+{
+    struct disk_space *space = broker->node->disk;
+    _Atomic uint8_t *own = &space->states[broker->node->self.node.value];
+    bool was_full = (*own & ~DISK_TIGHT) >= DISK_FULL;
+    enum disk_state state = is_below(space, 2 * space->reserve_bytes) ? DISK_LOW : DISK_OK;
+    if (is_below(space, was_full ? resume_bytes(space) : space->reserve_bytes)) {
+        state = is_below(space, space->reserve_bytes / 2) ? DISK_EXHAUSTED : DISK_FULL;
+        space->time_left_ns = 0;
+    }
+    uint8_t flagged = (uint8_t)(is_tight(space) ? state + DISK_TIGHT : state);
+    if (flagged == *own) {
+        return;
+    }
+    *own = flagged;
+    space->measure_ns = 0;
+    if (state >= DISK_FULL && !was_full) {
+        space->full_since_ns = broker->now_ns;
+        broker_log_warning(broker, "disk_full",
+                           "the disk is full: this node refuses produces until %" PRId64
+                           " MiB are free (now %" PRId64 " MiB); " ADVICE,
+                           (resume_bytes(space) + MIB - 1) / MIB,
+                           disk_space_free_bytes(space) / MIB);
+    } else if (state < DISK_FULL && was_full) {
+        broker_log(broker, "disk_recovered",
+                   "%" PRId64 " MiB of disk space are free; this node accepts produces again",
+                   disk_space_free_bytes(space) / MIB);
+    }
+}
+
+/* -- Every shard -- */
+
+static uint64_t spare_bytes(const struct disk_space *space)
+{
+    int64_t bytes = disk_space_free_bytes(space) - space->reserve_bytes;
+    return bytes > 0 ? (uint64_t)bytes : 1;
+}
+
+uint64_t disk_space_open(struct broker_shard *broker)
+{
+    measure(broker->node);
+    if (broker->index == 0) {
+        broker->node->disk->ballast_bytes = ballast_bytes(broker->node->dir);
+    }
+    return spare_bytes(broker->node->disk);
+}
+
+void disk_space_close(struct broker_shard *broker)
+{
+    while (broker->index == 0 && broker->node->disk->is_measuring) {
+        io_loop_wait(broker->loop, io_now_mono_ns(broker->io) + BROKER_POLL_NS);
+        (void)io_loop_dispatch(broker->loop);
+    }
+}
+
+void disk_space_step(struct broker_shard *broker)
+{
+    struct disk_space *space = broker->node->disk;
+    const struct shard_disk_use use = shard_disk_use(broker->shard);
+    int64_t appended = use.appended_bytes - broker->disk_use.appended_bytes;
+    int64_t flushed = use.flushed_bytes - broker->disk_use.flushed_bytes;
+    /* Small changes accumulate, so that the shards rarely write to the memory that they share. */
+    if (appended + flushed > space->reserve_bytes / 1024 ||
+        use.is_failing != broker->disk_use.is_failing) {
+        space->appended_bytes += appended;
+        space->flushed_bytes += flushed;
+        space->failing_count += (int32_t)use.is_failing - (int32_t)broker->disk_use.is_failing;
+        broker->disk_use = use;
+    }
+    shard_set_space(broker->shard, space->total_bytes, spare_bytes(space),
+                    is_below(space, 2 * space->reserve_bytes));
+    if (disk_space_state(broker, broker->node->self.node) == DISK_FULL) {
+        shard_hurry_compaction(broker->shard);
+    }
+    if (broker->index != 0) {
+        return;
+    }
+    update_state(broker);
+    bool has_dropped =
+        disk_space_free_bytes(space) < space->measured_bytes - space->measured_bytes / 16;
+    if (!space->is_measuring && (broker->now_ns >= space->measure_ns || has_dropped)) {
+        space->is_measuring = true;
+        space->measure_ns = broker->now_ns + NS_PER_S;
+        space->job = (struct io_job){.run = measure_run, .done = measure_done, .ctx = broker};
+        io_job_start(broker->loop, &space->job);
+    }
+}
+
+enum disk_state disk_space_state(const struct broker_shard *broker, struct node_id node)
+{
+    enum disk_state state =
+        epoch_node_is_valid(node) ? broker->node->disk->states[node.value] & ~DISK_TIGHT : DISK_OK;
+    return MIN(state, DISK_FULL);
+}
+
+uint64_t disk_space_full_ns(const struct broker_shard *broker)
+{
+    bool is_full =
+        broker->index == 0 && disk_space_state(broker, broker->node->self.node) == DISK_FULL;
+    return is_full ? broker->now_ns - broker->node->disk->full_since_ns : 0;
+}
+
+struct node_id disk_space_find_low_node(const struct broker_shard *broker)
+{
+    for (uint32_t index = 0; index < broker->peer_count; index++) {
+        const struct peer *peer = &broker->peers[index];
+        if (peer_is_alive(peer) && disk_space_state(broker, peer->member.node) != DISK_OK) {
+            return peer->member.node;
+        }
+    }
+    struct node_id self = broker->node->self.node;
+    return disk_space_state(broker, self) != DISK_OK ? self : (struct node_id){0};
+}
+
+static uint32_t voters_below(const struct hosted_partition *hosted, enum disk_state state)
+{
+    const struct quorum_set *set = replica_status(hosted->replica).voters;
+    uint32_t voters = 0;
+    for (int32_t number = 0; number < set->member_count; number++) {
+        struct node_id node = set->members[number].node;
+        const struct peer *peer = broker_find_peer(hosted->broker, node);
+        if (peer && peer_is_alive(peer) &&
+            (hosted->broker->node->disk->states[node.value] & ~DISK_TIGHT) < (int)state) {
+            voters |= 1U << number;
+        }
+    }
+    return voters;
+}
+
+uint32_t disk_space_voters(const struct hosted_partition *hosted)
+{
+    return voters_below(hosted, DISK_FULL);
+}
+
+static enum pyr_err check_reserve(const struct hosted_partition *hosted, struct pyr_error *reterr)
+{
+    const struct broker_shard *broker = hosted->broker;
+    const struct disk_space *space = broker->node->disk;
+    const struct replica_status status = replica_status(hosted->replica);
+    struct node_id self = broker->node->self.node;
+    if (status.role != CONSENSUS_LEADER) {
+        return PYR_OK;
+    }
+    if (disk_space_state(broker, self) == DISK_FULL || is_below(space, space->reserve_bytes)) {
+        return err_set(reterr, PYR_ERR_DISK_FULL,
+                       "log '%s': the disk of node %" PRId32 " is full (%" PRId64
+                       " MiB free, %" PRId64 " MiB needed); " ADVICE,
+                       hosted->name, self.value, disk_space_free_bytes(space) / MIB,
+                       (resume_bytes(space) + MIB - 1) / MIB);
+    }
+    for (int32_t number = 0; number < status.voters->member_count; number++) {
+        struct node_id node = status.voters->members[number].node;
+        if (disk_space_state(broker, node) == DISK_FULL &&
+            1 + __builtin_popcount(disk_space_voters(hosted)) < hosted_write_quorum(hosted)) {
+            return err_set(reterr, PYR_ERR_DISK_FULL,
+                           "log '%s': the disk of node %" PRId32
+                           " is full, which leaves fewer replicas than the write quorum of %" PRId32
+                           "; " ADVICE,
+                           hosted->name, node.value, hosted_write_quorum(hosted));
+        }
+    }
+    return PYR_OK;
+}
+
+/* Return whether @produce only deletes keys. Compressed batches are not inspected. */
+static bool only_deletes(const struct produce_op *produce)
+{
+    if (produce->op.kind != OP_PRODUCE) {
+        return produce->only_deletes;
+    }
+    const struct batch_header *header = &produce->validation.header;
+    if (produce->is_restored || batch_codec(header) != BATCH_CODEC_NONE) {
+        return false;
+    }
+    struct record_iter records;
+    struct record_view record;
+    record_iter_init(&records, header, batch_records(produce->batch, header));
+    while (record_iter_next(&records, &record)) {
+        if (!record_is_null(record.value)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
+                                      const struct produce_op *produce,
+                                      struct pyr_error *reterr)
+{
+    const struct disk_space *space = hosted->broker->node->disk;
+    enum pyr_err err = check_reserve(hosted, reterr);
+    if (!replica_status(hosted->replica).options->is_compacted) {
+        return err;
+    }
+    uint32_t voters = voters_below(hosted, DISK_EXHAUSTED);
+    if (err == PYR_OK && (voters == disk_space_voters(hosted) || !only_deletes(produce))) {
+        return PYR_OK;
+    }
+    /* A full follower's idle log rolls only when its leader records the time. */
+    shard_hurry_compaction(hosted->broker->shard);
+    bool has_space = !is_below(space, space->reserve_bytes / 2) &&
+                     1 + __builtin_popcount(voters) >= hosted_write_quorum(hosted);
+    return has_space && only_deletes(produce) ? PYR_OK : err;
+}
+
+static bool has_records(struct bytes batches)
+{
+    struct batch_iter iter = {.rest = batches};
+    while (batch_iter_try_next(&iter)) {
+        if (!batch_is_control(&iter.header)) {
+            return true;
+        }
+    }
+    return iter.rest.count > 0;
+}
+
+bool disk_space_rejects(struct hosted_partition *hosted, const struct wire_message *message)
+{
+    const struct disk_space *space = hosted->broker->node->disk;
+    /* Many messages can arrive before disk_space_step() counts them. */
+    int64_t uncounted = shard_disk_use(hosted->broker->shard).appended_bytes -
+                        hosted->broker->disk_use.appended_bytes;
+    if (hosted->is_internal || !is_below(space, space->reserve_bytes / 2 + uncounted)) {
+        return false;
+    }
+    if (message->kind != WIRE_APPEND) {
+        return message->kind == WIRE_REPAIR_RESPONSE && message->as.repair.is_copy;
+    }
+    const struct wire_append *append = &message->as.append;
+    int64_t end = replica_status(hosted->replica).end;
+    if (message->payload.count == 0) {
+        /* An answer to this probe would only make the leader resend the rejected records. */
+        return hosted->rejected_end > end && append->before.end <= end && append->committed > end;
+    }
+    /* Accept uncommitted records that cannot commit without this replica, because elections and
+     * trims would be stuck behind them. The leader accepts no further ones. */
+    if (append->offset_end > append->committed &&
+        __builtin_popcount(disk_space_voters(hosted)) < hosted_write_quorum(hosted)) {
+        return false;
+    }
+    if (!has_records(message->payload)) {
+        return false;
+    }
+    hosted->rejected_end = append->offset_end;
+    return true;
+}

@@ -1,0 +1,654 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/data/fetch.h"
+
+#include <inttypes.h>
+
+#include "node/internal.h"
+#include "node/service/backlog.h"
+#include "node/service/fetch_result.h"
+#include "partition/replica/transactions.h"
+
+/* How long a fetch waits for a repair, and how often it retries in that time. */
+#define REPAIR_WAIT_NS UINT64_C(2000000000)
+
+enum {
+    REPAIR_RETRIES = 20,
+    /* Maximum unfinished segment reads per shard; further fetches wait. This keeps the disk queue
+     * to a few seconds of work, which bounds how long a new read or the closing of a replica must
+     * wait. */
+    SEGMENT_READS_MAX = 1024,
+};
+
+/* -- Completing -- */
+
+void read_check_end(struct hosted_partition *hosted, struct read_check *check)
+{
+    if (check->read) {
+        replica_read_end(hosted->replica, check->read);
+        io_free(hosted->broker->io, check->read);
+        check->read = NULL;
+    }
+}
+
+/* Return the last stable offset, or -1 in both fields if it is unknown. */
+static struct offset_pair stable_offset(const struct hosted_partition *hosted)
+{
+    struct offset_pair stable;
+
+    return replica_stable_offset(hosted->replica, &stable) ? stable
+                                                           : (struct offset_pair){-1, {-1}};
+}
+
+void fetch_complete(struct hosted_partition *hosted, struct fetch_op *fetch, enum status status)
+{
+    read_check_end(hosted, &fetch->check);
+    fetch->bounds = hosted_bounds(hosted);
+    fetch->stable = replica_may_have_transactions(hosted->replica) ? stable_offset(hosted).record
+                                                                   : fetch->bounds.committed;
+    if (fetch->offset_next.value == fetch->offset.value) {
+        fetch->cleaned_to = fetch->cleaned_to_given;
+    }
+    if (status != STATUS_OK) {
+        fetch->op.leader = hosted_leader(hosted);
+    }
+    if (fetch->on_read) {
+        fetch->on_read(hosted, fetch, status);
+    } else {
+        op_complete(hosted->broker, &fetch->op, status);
+    }
+}
+
+/* Return whether @end, the log's end of the consumer's last epoch, contradicts its position. */
+static bool contradicts(const struct fetch_op *fetch, struct epoch_end end)
+{
+    return fetch->offset.value > end.offset.value ||
+           (end.epoch != EPOCH_NONE && end.epoch != fetch->last_epoch);
+}
+
+static enum pyr_err divergence_error(const struct fetch_op *fetch, struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                   "log diverged: some records that this consumer read before offset %" PRId64
+                   " were lost in disk failures, and their offsets have been reused",
+                   fetch->offset.value);
+}
+
+enum pyr_err fetch_check_divergence(struct fetch_op *fetch,
+                                    struct epoch_end end,
+                                    struct pyr_error *reterr)
+{
+    fetch->divergence = end;
+    fetch->has_diverged = contradicts(fetch, end);
+    return fetch->has_diverged ? divergence_error(fetch, reterr) : PYR_OK;
+}
+
+/* Return whether the consumer's position has diverged from this log, which can happen after a
+ * forced reconfiguration lost records. */
+static bool has_diverged(const struct hosted_partition *hosted,
+                         const struct fetch_op *fetch,
+                         struct record_bounds bounds)
+{
+    if (fetch->last_epoch <= 0 || fetch->offset.value < bounds.start.value ||
+        MUTANT(reader_by_offset_alone)) {
+        return false;
+    }
+    if (fetch->offset.value > bounds.committed.value && fetch->level == READ_LOCAL) {
+        /* The consumer is past this replica's commit offset, which may only mean that the replica
+         * is lagging. The two have certainly diverged only if this replica has already committed a
+         * batch from a newer epoch than the last batch that the consumer read. */
+        const struct replica_status status = replica_status(hosted->replica);
+        return epochs_before(status.epochs, status.committed) > fetch->last_epoch;
+    }
+    return contradicts(fetch, hosted_epoch_end(hosted, fetch->last_epoch));
+}
+
+static void fetch_fail(struct hosted_partition *hosted,
+                       struct fetch_op *fetch,
+                       const struct pyr_error *error)
+{
+    if (error->code == PYR_ERR_OUT_OF_RANGE && has_diverged(hosted, fetch, hosted_bounds(hosted))) {
+        fetch->has_diverged = true;
+        fetch->divergence = hosted_epoch_end(hosted, fetch->last_epoch);
+    }
+    op_set_message(&fetch->op, error->message);
+    /* The replica was deleted on this node, but the partition may still exist on others. */
+    bool is_gone = error->code == PYR_ERR_NOT_FOUND;
+    fetch_complete(hosted, fetch, is_gone ? STATUS_NOT_LEADER : status_of(error->code));
+}
+
+/* -- Consistency levels -- */
+
+/* Start or continue asking a quorum of voters where their logs end, which makes a read
+ * linearizable. Returns PYR_ERR_BUSY until the read may proceed. */
+static enum pyr_err quorum_read_poll(struct hosted_partition *hosted,
+                                     struct read_check *check,
+                                     struct pyr_error *reterr)
+{
+    struct io *io = hosted->broker->io;
+    struct replica_read *read = check->read;
+    if (!read) {
+        read = io_alloc(io, sizeof *read, _Alignof(struct replica_read));
+        if (!read) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting a quorum read");
+        }
+        enum pyr_err err = replica_read_start(hosted->replica, read, reterr);
+        if (err != PYR_OK) {
+            io_free(io, read);
+            return err;
+        }
+        check->read = read;
+    }
+    if (replica_read_step(hosted->replica, read) != QUORUM_READ_DONE) {
+        if (read->retry_ns > hosted->broker->now_ns) {
+            hosted_wake_at(hosted, read->retry_ns);
+        }
+        return PYR_ERR_BUSY;
+    }
+    read_check_end(hosted, check);
+    return PYR_OK;
+}
+
+/* Return whether this leader has committed everything acknowledged before @op arrived. */
+static bool is_newest(struct hosted_partition *hosted,
+                      const struct op *op,
+                      const struct read_check *check)
+{
+    const struct replica_status status = replica_status(hosted->replica);
+    bool is_committed =
+        status.committed >= check->relaxed_ack_end || status.committed == status.end;
+    return is_committed && (replica_lease_holds(hosted->replica) ||
+                            replica_barrier_holds(hosted->replica, op->since_ns));
+}
+
+enum pyr_err read_check_poll(struct hosted_partition *hosted,
+                             const struct op *op,
+                             enum read_level level,
+                             struct read_check *check,
+                             struct pyr_error *reterr)
+{
+    if (level == READ_LEADER && !replica_leads(hosted->replica, NULL)) {
+        return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
+                       hosted->name);
+    }
+    if (check->is_allowed || level == READ_LOCAL) {
+        return PYR_OK;
+    }
+    if (level == READ_QUORUM) {
+        return quorum_read_poll(hosted, check, reterr);
+    }
+    return is_newest(hosted, op, check) ? PYR_OK : PYR_ERR_BUSY;
+}
+
+/* -- Size limits -- */
+
+void fetch_budget_take(struct fetch_op *fetch, size_t wanted)
+{
+    struct fetch_budget *budget = fetch->budget;
+    int64_t granted = (int64_t)wanted;
+
+    if (budget) {
+        int64_t left = atomic_load(&budget->bytes_left);
+        do {
+            granted = left > 0 ? (int64_t)MIN((size_t)left, wanted) : 0;
+        } while (!atomic_compare_exchange_weak(&budget->bytes_left, &left, left - granted));
+    }
+    fetch->bytes_granted = (size_t)granted;
+    fetch->may_exceed =
+        fetch->may_exceed || !budget || !atomic_exchange(&budget->has_records, true);
+}
+
+void fetch_budget_settle(const struct fetch_op *fetch)
+{
+    if (fetch->budget) {
+        atomic_fetch_add(&fetch->budget->bytes_left,
+                         (int64_t)fetch->bytes_granted - (int64_t)fetch->bytes);
+    }
+}
+
+/* -- Reading -- */
+
+/* Park @fetch until the corruption that it found is repaired, or the replica's state is rebuilt.
+ * Return false if it has waited too long. */
+static bool wait_for_repair(struct hosted_partition *hosted, struct fetch_op *fetch)
+{
+    uint64_t now_ns = hosted->broker->now_ns;
+
+    if (fetch->repair_deadline_ns == 0) {
+        fetch->repair_deadline_ns = now_ns + REPAIR_WAIT_NS;
+    }
+    if (now_ns >= fetch->repair_deadline_ns) {
+        return false;
+    }
+    queue_push(&hosted->fetching, &fetch->op);
+    hosted_wake_at(hosted, now_ns + REPAIR_WAIT_NS / REPAIR_RETRIES);
+    return true;
+}
+
+/* Return how many bytes count against the client's fetch memory limit while @fetch reads from a
+ * segment. */
+static int64_t read_charge(const struct fetch_op *fetch)
+{
+    return (int64_t)(fetch->bytes_granted + BLOCK_BYTES);
+}
+
+/* Complete, retry or fail @fetch after its segment @read. @aborts may be NULL. */
+static void segment_read_finish(struct hosted_partition *hosted,
+                                struct log_read *read,
+                                const struct abort_search *aborts)
+{
+    struct fetch_op *fetch = read->ctx;
+    bool has_result = read->err == PYR_OK &&
+                      fetch_result_from_segment(hosted->broker, fetch, &read->reader, aborts);
+    bool may_heal =
+        read->err == PYR_ERR_CORRUPT || read->err == PYR_ERR_IO || read->err == PYR_ERR_TIMEOUT;
+
+    fetch_memory_charge(hosted->broker, fetch, -read_charge(fetch));
+    fetch_budget_settle(fetch);
+    if (read->err == PYR_ERR_BUSY) { /* The segment was removed or rewritten; retry. */
+        queue_push(&hosted->fetching, &fetch->op);
+        hosted_wake(hosted);
+    } else if (read->err == PYR_OK) {
+        fetch_complete(hosted, fetch, has_result ? STATUS_OK : STATUS_NO_MEMORY);
+    } else if (!may_heal || !wait_for_repair(hosted, fetch)) {
+        fetch_fail(hosted, fetch, &read->error);
+    }
+}
+
+/* A finished segment read that waits for the outcomes of its transactions. */
+struct outcome_lookup {
+    struct io_job job;
+    struct hosted_partition *hosted;
+    struct log_read read;
+    struct abort_search search;
+};
+
+static void outcomes_read(struct io_job *job)
+{
+    abort_search_run(&((struct outcome_lookup *)job->ctx)->search);
+}
+
+static void outcomes_continue(struct io_job *job)
+{
+    struct outcome_lookup *lookup = job->ctx;
+    struct hosted_partition *hosted = lookup->hosted;
+    struct partition *partition = hosted->partition;
+    struct log_read *read = &lookup->read;
+    const struct fetch_op *fetch = read->ctx;
+
+    if (abort_search_next(&lookup->search, partition->segments)) {
+        *job = (struct io_job){.run = outcomes_read,
+                               .done = outcomes_continue,
+                               .ctx = lookup,
+                               .is_urgent = true};
+        io_job_start(hosted->broker->loop, job);
+        return;
+    }
+    read->error = lookup->search.error;
+    read->err = read->error.code;
+    if (replica_status(hosted->replica).cleaned->purged_to != fetch->purged_to ||
+        partition_record_bounds(partition).start.value > fetch->offset.value) {
+        read->err = PYR_ERR_BUSY; /* A marker may have been removed since the batches were read. */
+    } else if (segment_error_is_damage(read->err) || read->err == PYR_ERR_IO) {
+        partition_report_damage(partition, lookup->search.offset);
+        read->err = err_recode(&read->error, PYR_ERR_CORRUPT);
+    }
+    hosted_unpin(hosted);
+    hosted->broker->read_count--;
+    segment_read_finish(hosted, read, &lookup->search);
+    abort_search_deinit(&lookup->search, partition->segments);
+    log_reader_deinit(&read->reader);
+    io_free(hosted->broker->io, lookup);
+}
+
+/* Take over the batches of @read, and finish its fetch when their outcomes are known. */
+static enum pyr_err outcomes_start(struct hosted_partition *hosted, struct log_read *read)
+{
+    struct io *io = hosted->broker->io;
+    const struct fetch_op *fetch = read->ctx;
+    const struct segment_run run = read->reader.run;
+
+    if (fetch->stable.value < 0) {
+        return err_set(&read->error, PYR_ERR_TIMEOUT,
+                       "log '%s' is still loading its open transactions; retry", hosted->name);
+    }
+    struct outcome_lookup *lookup = io_alloc(io, sizeof *lookup, _Alignof(struct outcome_lookup));
+    if (!lookup) {
+        return err_set(&read->error, PYR_ERR_NO_MEMORY, "out of memory reading log '%s'",
+                       hosted->name);
+    }
+    *lookup = (struct outcome_lookup){
+        .job.ctx = lookup,
+        .hosted = hosted,
+        .read = {.reader = read->reader, .ctx = read->ctx},
+        .search = {.io = io, .offset = run.offset_next, .range_end = run.offset_next}};
+    read->reader = (struct log_reader){0};
+    if (abort_search_add(&lookup->search, run.data)) {
+        partition_search_cached_aborts(hosted->partition, &lookup->search);
+    }
+    hosted_pin(hosted);
+    hosted->broker->read_count++;
+    outcomes_continue(&lookup->job);
+    return PYR_OK;
+}
+
+static void on_segment_read(struct hosted_partition *hosted, struct log_read *read)
+{
+    const struct fetch_op *fetch = read->ctx;
+    bool needs_outcomes = read->err == PYR_OK && read->reader.run.has_transactions &&
+                          fetch->isolation != ISOLATION_UNCOMMITTED;
+
+    if (needs_outcomes) {
+        read->err = outcomes_start(hosted, read);
+    }
+    if (!needs_outcomes || read->err != PYR_OK) {
+        segment_read_finish(hosted, read, NULL);
+    }
+}
+
+/* Set the result of @fetch from the cached @view, which starts at the raw offset @raw. Return false
+ * if memory runs out. */
+static bool fetch_cached(struct hosted_partition *hosted,
+                         struct fetch_op *fetch,
+                         const struct partition_view *view,
+                         int64_t raw)
+{
+    struct partition *partition = hosted->partition;
+    int64_t internal_count = raw - fetch->offset.value;
+
+    if (fetch->isolation == ISOLATION_UNCOMMITTED ||
+        !replica_may_have_transactions(hosted->replica)) {
+        return fetch_result_from_cache(hosted->broker, fetch, view, internal_count, NULL);
+    }
+    struct abort_search search = {.io = hosted->broker->io,
+                                  .offset = raw,
+                                  .range_end = fetch_cached_end(fetch, view)};
+    partition_search_cached_aborts(partition, &search);
+    bool needs_segments = abort_search_next(&search, partition->segments);
+    ASSERT(!needs_segments); /* The cache extends to the end of the log. */
+    bool has_result = search.error.code == PYR_OK &&
+                      fetch_result_from_cache(hosted->broker, fetch, view, internal_count, &search);
+    abort_search_deinit(&search, partition->segments);
+    return has_result;
+}
+
+/* Start reading up to @bytes_max for @fetch. @view is a reference to the segment to read; this
+ * function takes ownership of it. */
+static void fetch_segment(struct hosted_partition *hosted,
+                          struct fetch_op *fetch,
+                          struct partition_view *view,
+                          size_t bytes_max)
+{
+    struct pyr_error error;
+
+    fetch_budget_take(fetch, MIN(bytes_max, view->segment.info.end.position));
+    if (fetch->bytes_granted == 0 && !fetch->may_exceed) {
+        partition_view_release(hosted->partition, view);
+        fetch_complete(hosted, fetch, STATUS_OK);
+        return;
+    }
+    const struct log_read read = {.ctx = fetch,
+                                  .view = view->segment,
+                                  .want = {.offset = fetch->offset.value,
+                                           .is_record_offset = true,
+                                           .drops_behind = true,
+                                           .offset_end = view->offset_end,
+                                           .bytes_max = fetch->bytes_granted}};
+    fetch->purged_to = replica_status(hosted->replica).cleaned->purged_to;
+    fetch_memory_charge(hosted->broker, fetch, read_charge(fetch));
+    if (hosted_read(hosted, &read, on_segment_read, &error) != PYR_OK) {
+        fetch_memory_charge(hosted->broker, fetch, -read_charge(fetch));
+        fetch_budget_settle(fetch);
+        fetch_fail(hosted, fetch, &error);
+    }
+}
+
+/* Unless the requested offset is remote, acquire a view of it and store its raw offset in
+ * *@ret_raw. Returns PYR_ERR_BUSY until the consistency level of @fetch is satisfied. */
+static enum pyr_err fetch_view(struct hosted_partition *hosted,
+                               struct fetch_op *fetch,
+                               struct partition_view *ret_view,
+                               int64_t *ret_raw,
+                               struct pyr_error *reterr)
+{
+    struct partition *partition = hosted->partition;
+    TRY(read_check_poll(hosted, &fetch->op, fetch->level, &fetch->check, reterr));
+
+    struct record_offset offset = fetch->offset;
+    struct record_bounds bounds = hosted_bounds(hosted);
+    fetch->is_remote = hosted_is_remote(hosted, offset);
+    if (!fetch->is_remote && has_diverged(hosted, fetch, bounds)) {
+        return divergence_error(fetch, reterr);
+    }
+    fetch->check.is_allowed = true;
+    if (fetch->is_remote) {
+        return PYR_OK;
+    }
+    if (offset.value < bounds.start.value || offset.value > bounds.end.value) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "offset %" PRId64 " is out of range: log '%s' starts at %" PRId64
+                       ", and its high watermark is %" PRId64,
+                       offset.value, hosted->name, bounds.start.value, bounds.committed.value);
+    }
+    /* A consumer whose offset is past the high watermark may have read from a replica that is ahead
+     * of this one. Let the fetch wait as if it were at the end of the log, because an error would
+     * make the consumer reset its position. */
+    *ret_raw = offset.value < bounds.committed.value ? partition_raw_floor(partition, offset)
+                                                     : replica_status(hosted->replica).committed;
+    if (fetch->cleaned_to_given <= 0 && offset.value == bounds.start.value) {
+        /* A consumer that begins at the log start has read no records yet, so it needs none of the
+         * tombstones that compaction removed. Disable the check for missed tombstones. */
+        fetch->cleaned_to_given = INT64_MAX;
+    }
+    /* An earlier try may have changed `cleaned_to` without returning any records. */
+    fetch->cleaned_to = fetch->cleaned_to_given;
+    return partition_view_consume(partition, *ret_raw, &fetch->cleaned_to, ret_view, reterr);
+}
+
+/* Return the raw offset of the first transactional batch in the cached @view, or else its end. */
+static int64_t plain_end(const struct partition_view *view)
+{
+    for (struct batch_iter iter = {.rest = view->data}; batch_iter_next(&iter);) {
+        if (batch_is_transactional(&iter.header)) {
+            return iter.header.base_offset;
+        }
+    }
+    return view->offset_next;
+}
+
+/* End @view, which starts at the raw offset @raw, where the isolation of @fetch requires. */
+static void view_isolate(struct hosted_partition *hosted,
+                         struct fetch_op *fetch,
+                         struct partition_view *view,
+                         int64_t raw)
+{
+    bool is_cached = view->kind == PARTITION_VIEW_CACHE;
+    if (fetch->isolation == ISOLATION_UNCOMMITTED || view->kind == PARTITION_VIEW_NONE ||
+        (is_cached && !replica_may_have_transactions(hosted->replica))) {
+        return;
+    }
+    const struct offset_pair stable = stable_offset(hosted);
+    int64_t end = stable.record.value > fetch->offset.value ? stable.raw : raw;
+
+    fetch->stable = stable.record;
+    if (stable.raw < 0) { /* For a segment, outcomes_start() checks what has been read. */
+        end = is_cached ? plain_end(view) : view->offset_end;
+    }
+    if (end >= view->offset_end || MUTANT(fetch_past_stable)) {
+        return;
+    }
+    view->offset_end = end;
+    if (end <= raw) {
+        partition_view_release(hosted->partition, view);
+    } else if (is_cached) {
+        view->data = cache_chunk_slice(view->chunk, raw, end, &(struct cache_cursor){0});
+    }
+}
+
+/* Update the deadline of @fetch, and return when it must stop waiting. A fetch that is still
+ * waiting for its read consistency level to be satisfied gets FETCH_READ_INDEX_NS of extra time. If
+ * the fetch needs a leader (any level but `local`) and none is known, the returned time may be
+ * earlier than the deadline. */
+static uint64_t fetch_deadline_ns(const struct hosted_partition *hosted, struct fetch_op *fetch)
+{
+    struct op *op = &fetch->op;
+
+    op->deadline_ns = op_timeout_ns(op) + (fetch->check.is_allowed ? 0 : FETCH_READ_INDEX_NS);
+    return fetch->level == READ_LOCAL ? op->deadline_ns : hosted_deadline_ns(hosted, op);
+}
+
+/* Serve @fetch from @view, which starts at the raw offset @raw. Takes ownership of @view. */
+static enum fetch_progress fetch_read(struct hosted_partition *hosted,
+                                      struct fetch_op *fetch,
+                                      struct partition_view *view,
+                                      int64_t raw,
+                                      bool is_late)
+{
+    struct broker_shard *broker = hosted->broker;
+    bool is_cached = view->kind == PARTITION_VIEW_CACHE;
+    size_t space = fetch_memory_available(broker, &fetch->op);
+    size_t bytes_min = MIN(fetch->bytes_min, FETCH_BYTES_MAX);
+    size_t bytes_max = MIN(MIN(fetch->bytes_max, FETCH_BYTES_MAX), space);
+    size_t cached = is_cached ? fetch_cached_bytes(view, MAX(bytes_min, bytes_max)) : 0;
+    enum fetch_progress progress = FETCH_DONE;
+
+    if (view->kind == PARTITION_VIEW_NONE || (is_cached && cached < bytes_min && !is_late)) {
+        progress = FETCH_SLEEPS;
+    } else if (space == 0 || (!is_cached && broker->read_count >= SEGMENT_READS_MAX)) {
+        broker->fetch_memory.has_waiting = true;
+        progress = FETCH_RETRIES;
+    } else if (is_cached) {
+        fetch_budget_take(fetch, MIN(bytes_max, cached));
+        bool has_result = fetch_cached(hosted, fetch, view, raw);
+        fetch_budget_settle(fetch);
+        fetch_complete(hosted, fetch, has_result ? STATUS_OK : STATUS_NO_MEMORY);
+    } else {
+        fetch_segment(hosted, fetch, view, bytes_max);
+        return FETCH_DONE;
+    }
+    partition_view_release(hosted->partition, view);
+    if (progress != FETCH_DONE && is_late) {
+        fetch_complete(hosted, fetch, STATUS_OK);
+        return FETCH_DONE;
+    }
+    return progress;
+}
+
+/* -- Running -- */
+
+/* Complete @watch if its partition has changed or its time is up. */
+static enum fetch_progress watch_try(struct hosted_partition *hosted, struct fetch_op *watch)
+{
+    struct record_bounds bounds = hosted_bounds(hosted);
+
+    watch->check.is_allowed = true; /* It returns no records, so it needs no lease. */
+    if (bounds.start.value == watch->bounds.start.value &&
+        bounds.committed.value == watch->bounds.committed.value &&
+        (watch->isolation == ISOLATION_UNCOMMITTED ||
+         stable_offset(hosted).record.value == watch->stable.value) &&
+        (watch->level != READ_LEADER || replica_leads(hosted->replica, NULL)) &&
+        fetch_deadline_ns(hosted, watch) > hosted->broker->now_ns) {
+        return FETCH_SLEEPS;
+    }
+    fetch_complete(hosted, watch, STATUS_OK);
+    return FETCH_DONE;
+}
+
+/* Complete @fetch or start its segment read, if that is possible yet. */
+static enum fetch_progress fetch_try(struct hosted_partition *hosted, struct fetch_op *fetch)
+{
+    struct pyr_error error;
+    struct partition_view view;
+    int64_t raw = 0;
+
+    enum status status = op_check_epoch(hosted, &fetch->op);
+    if (status != STATUS_OK) {
+        fetch_complete(hosted, fetch, status);
+        return FETCH_DONE;
+    }
+    if (fetch->is_watch) {
+        return watch_try(hosted, fetch);
+    }
+    view.kind = PARTITION_VIEW_NONE;
+    enum pyr_err err = fetch_view(hosted, fetch, &view, &raw, &error);
+    bool is_late = fetch_deadline_ns(hosted, fetch) <= hosted->broker->now_ns;
+    if (err == PYR_OK && fetch->is_remote) {
+        return hosted->broker->remote_log->fetch(hosted, fetch, is_late);
+    }
+    if (err == PYR_OK) {
+        view_isolate(hosted, fetch, &view, raw);
+        return fetch_read(hosted, fetch, &view, raw, is_late);
+    }
+    if (err == PYR_ERR_BUSY && !is_late) {
+        return FETCH_RETRIES;
+    }
+    if (err == PYR_ERR_BUSY) {
+        (void)err_set(&error, PYR_ERR_TIMEOUT,
+                      "timed out waiting for a quorum to confirm the read");
+    }
+    fetch_fail(hosted, fetch, &error);
+    return FETCH_DONE;
+}
+
+/* Serve @fetch, which is in no queue, or else park it. */
+static enum fetch_progress fetch_run(struct hosted_partition *hosted, struct fetch_op *fetch)
+{
+    trace_enter(&fetch->op.timer, TRACE_READ, hosted->broker->now_ns);
+    enum fetch_progress progress = fetch_try(hosted, fetch);
+
+    if (progress != FETCH_DONE) {
+        queue_push(&hosted->fetching, &fetch->op);
+    }
+    if (progress == FETCH_SLEEPS) {
+        trace_enter(&fetch->op.timer, TRACE_WAIT, hosted->broker->now_ns);
+        hosted_wake_at(hosted, fetch_deadline_ns(hosted, fetch));
+    }
+    return progress;
+}
+
+void fetch_start(struct hosted_partition *hosted, struct op *op)
+{
+    struct fetch_op *fetch = (struct fetch_op *)op;
+
+    fetch->offset_next = fetch->offset;
+    fetch->cleaned_to_given = fetch->cleaned_to;
+    fetch->check.relaxed_ack_end = replica_relaxed_ack_end(hosted->replica);
+    if (fetch_run(hosted, fetch) == FETCH_RETRIES) {
+        hosted_wake(hosted);
+    }
+}
+
+void fetch_cancel(struct hosted_partition *hosted, struct op *op)
+{
+    if (op->queue == &hosted->fetching) {
+        queue_remove(op);
+        if (fetch_run(hosted, (struct fetch_op *)op) == FETCH_RETRIES) {
+            hosted_wake(hosted);
+        }
+    }
+}
+
+bool fetch_poll(struct hosted_partition *hosted)
+{
+    const struct op *last = hosted->fetching.last;
+    bool needs_poll = false;
+
+    /* Run each queued fetch once. Stop at @last, because fetches that must keep waiting are queued
+     * again behind it. */
+    for (bool is_last = !last; !is_last;) {
+        struct op *op = queue_pop(&hosted->fetching);
+        is_last = op == last;
+        enum fetch_progress progress = fetch_run(hosted, (struct fetch_op *)op);
+        needs_poll = needs_poll || progress == FETCH_RETRIES;
+        if (progress == FETCH_DONE && !is_last && backlog_slice_is_over(hosted->broker)) {
+            return true;
+        }
+    }
+    return needs_poll;
+}
+
+void fetch_drop(struct hosted_partition *hosted, const struct pyr_error *error)
+{
+    while (hosted->fetching.first) {
+        fetch_fail(hosted, (struct fetch_op *)queue_pop(&hosted->fetching), error);
+    }
+}

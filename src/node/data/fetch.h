@@ -1,0 +1,69 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Runs OP_FETCH: returns whole batches up to the high watermark. All offsets in the operation are
+ * those that users see, which do not count control batches (partition/log/offsets.h).
+ *
+ * A fetch first runs the check for its consistency level. `local` has none, `leader` confirms
+ * leadership with a lease or a new round of heartbeats, and `quorum` queries a read quorum. Cached
+ * batches are then returned immediately, and segments are read on the thread pool. If there are no
+ * records, or no memory for them, the fetch waits until that changes or it times out. A fetch that
+ * hits corruption or a read error waits briefly for a repair from another replica.
+ *
+ * A fetch of committed data ends at the last stable offset instead, and looks up the aborted
+ * transactions among its batches (segment/aborted.h). A replica that is rebuilding its state does
+ * not know that offset. It returns no transactional batch meanwhile, but keeps serving the others.
+ */
+#pragma once
+
+#include "node/service/partition_ops.h"
+#include "node/shard/hosted_partition.h"
+
+/* The outcome of an attempt to serve a fetch. */
+enum fetch_progress {
+    FETCH_DONE,    /* No retry needed: the fetch completed, or its disk read has started. */
+    FETCH_SLEEPS,  /* Try again after a commit, or at the deadline. */
+    FETCH_LOADS,   /* Try again when remote records arrive. A timer is set. */
+    FETCH_RETRIES, /* Try again in every step. */
+};
+
+/** Return PYR_OK if the read @op meets its consistency @level, or PYR_ERR_BUSY to wait. The caller
+ * must finish with read_check_end. */
+MUST_CHECK enum pyr_err read_check_poll(struct hosted_partition *hosted,
+                                        const struct op *op,
+                                        enum read_level level,
+                                        struct read_check *check,
+                                        struct pyr_error *reterr);
+
+/** Stop the quorum read of @check, if one is pending. */
+void read_check_end(struct hosted_partition *hosted, struct read_check *check);
+
+/** Start OP_FETCH. */
+void fetch_start(struct hosted_partition *hosted, struct op *op);
+
+/** Make @op stop waiting for records. */
+void fetch_cancel(struct hosted_partition *hosted, struct op *op);
+
+/** Respond to the waiting fetches that are ready. Return true if this function must be called again
+ * soon, or false if the remaining fetches only wait for a commit or a timer. */
+bool fetch_poll(struct hosted_partition *hosted);
+
+/** Fail all parked fetches with @error. */
+void fetch_drop(struct hosted_partition *hosted, const struct pyr_error *error);
+
+/* -- For the feature that serves remote records; see remote_log.h -- */
+
+/** Decide how much @fetch may return of the @wanted bytes, and take that from fetch->budget, a
+ * limit that several fetches may share. */
+void fetch_budget_take(struct fetch_op *fetch, size_t wanted);
+
+/** Return to fetch->budget the bytes that @fetch has taken but not used. */
+void fetch_budget_settle(const struct fetch_op *fetch);
+
+/** Fail with PYR_ERR_OUT_OF_RANGE, and say so in the result of @fetch, if @end, the log's end of
+ * the consumer's last epoch, contradicts the consumer's position. */
+MUST_CHECK enum pyr_err fetch_check_divergence(struct fetch_op *fetch,
+                                               struct epoch_end end,
+                                               struct pyr_error *reterr);
+
+/** Complete @fetch, which is in no queue. */
+void fetch_complete(struct hosted_partition *hosted, struct fetch_op *fetch, enum status status);

@@ -1,0 +1,590 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/data/produce.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "io/grow.h"
+#include "node/data/validator.h"
+#include "node/internal.h"
+#include "node/replica/leadership.h"
+#include "node/service/tracing.h"
+#include "partition/replica/tier.h"
+#include "record/compress.h"
+
+/* -- min.insync.replicas -- */
+
+/* Return whether @produce needs more copies than its commit proves. The setting does not raise the
+ * write quorum, because a partition without that quorum has no leader and cannot be read. */
+static bool needs_extra_copies(const struct hosted_partition *hosted,
+                               const struct produce_op *produce)
+{
+    bool waits =
+        produce->op.kind == OP_PRODUCE ? produce->acks == ACKS_ALL : op_has_records(&produce->op);
+    return waits && hosted->limits.in_sync_min > hosted_write_quorum(hosted);
+}
+
+/* Fail if @hosted leads with fewer in-sync replicas than min.insync.replicas. */
+static enum pyr_err check_in_sync(const struct hosted_partition *hosted, struct pyr_error *reterr)
+{
+    const struct leader_report *report = &hosted->in_sync.report;
+    int32_t count = hosted_live_voter_count(hosted);
+
+    count = MIN(report->in_sync_count, count);
+    if (!report->is_leading || count >= hosted->limits.in_sync_min ||
+        count == replica_status(hosted->replica).voters->member_count) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_BUSY,
+                   "log '%s' has %s in sync, but min.insync.replicas is %" PRId32
+                   "; start the other nodes, or lower the setting",
+                   hosted->name, plural((uint64_t)count, "replica").text,
+                   hosted->limits.in_sync_min);
+}
+
+/* -- Completing -- */
+
+enum status produce_status(const struct replica_response *response)
+{
+    switch (response->result) {
+    case REPLICA_APPENDED:
+    case REPLICA_REPEATED:
+    case REPLICA_OLD: /* A duplicate whose offset is no longer known. */
+        return STATUS_OK;
+    case REPLICA_REFUSED:
+        return response->reason == CONDITION_TOKEN ? STATUS_TOKEN_FENCED : STATUS_UNEXPECTED_END;
+    case REPLICA_GAP:
+        return STATUS_OUT_OF_ORDER_SEQUENCE;
+    case REPLICA_FENCED:
+        return STATUS_PRODUCER_FENCED;
+    case REPLICA_UNKNOWN:
+        return STATUS_UNKNOWN_PRODUCER;
+    case REPLICA_FULL:
+        return STATUS_TOO_MANY_PRODUCERS;
+    case REPLICA_UNVERIFIED: /* A marker overtook the batch. Its retry goes to the coordinator. */
+        return STATUS_NOT_ENOUGH_REPLICAS;
+    case REPLICA_WRONG_TXN:
+        return STATUS_TXN_INVALID_STATE;
+    }
+    ASSERT(false);
+    return STATUS_INVALID_REQUEST;
+}
+
+/* Report where the batch of @produce is, and how many replicas have it. */
+static void fill_receipt(struct hosted_partition *hosted, struct produce_op *produce)
+{
+    const struct replica_response *response = &produce->response;
+    const struct replica_proposal *proposal = &response->proposal;
+    struct replica_receipt reached = {0};
+
+    produce->epoch = proposal->epoch;
+    produce->offset = response->record_offset;
+    produce->offset_end.value =
+        response->record_offset.value + (proposal->offset_end - proposal->offset);
+    produce->is_old_duplicate = response->result == REPLICA_OLD;
+    if (proposal->offset >= 0 &&
+        replica_receipt(hosted->replica, proposal, &reached, NULL) == PYR_OK) {
+        /* The leader always has a copy, so report at least one. */
+        produce->replicas_in_memory = reached.copies > 0 ? reached.copies : 1;
+        produce->replicas_durable = reached.replicas_durable;
+    } else if (produce->acks == ACKS_ALL) {
+        /* After a leader change, or for a duplicate of an old batch, the number of replicas that
+         * hold the batch is unknown. Report the write quorum instead. */
+        bool is_committed =
+            response->depends_on.offset_end <= replica_status(hosted->replica).committed;
+        produce->replicas_in_memory = (uint32_t)hosted_write_quorum(hosted);
+        produce->replicas_durable = is_committed ? produce->replicas_in_memory : 0;
+    }
+}
+
+/* Complete @produce, whose append has committed or needs no commit. */
+static void produce_complete(struct hosted_partition *hosted, struct produce_op *produce)
+{
+    enum status status = produce_status(&produce->response);
+
+    produce->bounds = hosted_bounds(hosted);
+    if (status == STATUS_UNKNOWN_PRODUCER) { /* See partition/state/producers.h. */
+        produce->resume_position = replica_status(hosted->replica).committed;
+    }
+    if (status == STATUS_OK && op_has_records(&produce->op)) {
+        fill_receipt(hosted, produce);
+        hosted->acknowledged_end =
+            MAX(produce->response.proposal.offset_end, hosted->acknowledged_end);
+    }
+    const struct op_handler *handler = op_handler_of(hosted->broker, &produce->op);
+    if (handler->complete) {
+        handler->complete(hosted, produce, status);
+    } else {
+        op_complete(hosted->broker, &produce->op, status);
+    }
+}
+
+/* Respond to completed appends in order (NOD-2). */
+static void respond_to_committed_appends(struct hosted_partition *hosted)
+{
+    struct op_queue *queue = &hosted->awaiting_commit;
+    while (queue->first) {
+        struct op *op = queue->first;
+        struct produce_op *produce = (struct produce_op *)op;
+        enum replica_commit_status fate =
+            replica_response_status(hosted->replica, &produce->response);
+        bool is_over = hosted_deadline_ns(hosted, op) <= hosted->broker->now_ns;
+        bool is_acked = fate == COMMIT_STATUS_COMMITTED || fate == COMMIT_STATUS_ACKNOWLEDGED;
+        bool lacks_copies =
+            is_acked && needs_extra_copies(hosted, produce) &&
+            !replica_has_copies(hosted->replica, produce->response.depends_on.offset_end,
+                                hosted->limits.in_sync_min);
+        /* Only the leader learns of further copies. */
+        bool awaits_copies = lacks_copies &&
+                             node_id_equal(hosted_leader(hosted), hosted->self.node) &&
+                             check_in_sync(hosted, NULL) == PYR_OK;
+        if ((fate == COMMIT_STATUS_PENDING || awaits_copies) && !is_over) {
+            return;
+        }
+        (void)queue_pop(queue);
+        if (lacks_copies) {
+            op->leader = hosted_leader(hosted);
+            op_fail_as(hosted->broker, op, STATUS_TIMEOUT,
+                       "the batch was written, but fewer replicas than min.insync.replicas have "
+                       "confirmed it");
+            continue;
+        }
+        if (op->kind == OP_DELETE_RECORDS && is_acked) {
+            queue_push(&hosted->awaiting_trim, op);
+            continue;
+        }
+        if (is_acked) { /* NOD-3 */
+            produce_complete(hosted, produce);
+            continue;
+        }
+        op->leader = hosted_leader(hosted);
+        /* Do not report a retried batch as lost: its first copy may still be in the log. */
+        enum replica_append_result result = produce->response.result;
+        if (fate == COMMIT_STATUS_LOST && result != REPLICA_REPEATED && result != REPLICA_OLD) {
+            op_fail_as(hosted->broker, op, STATUS_NOT_LEADER,
+                       "the leader changed and the batch was not written");
+        } else {
+            op_fail_as(hosted->broker, op, STATUS_TIMEOUT,
+                       "timed out waiting for the commit; the write may still succeed");
+        }
+    }
+}
+
+/* Respond to each committed request to delete records once the log start offset has advanced, so
+ * that the client cannot read those records afterward. If the request's deadline comes first,
+ * report success anyway, because a committed deletion is certain to take effect. */
+static void respond_to_trims(struct hosted_partition *hosted)
+{
+    while (hosted->awaiting_trim.first) {
+        struct produce_op *produce = (struct produce_op *)hosted->awaiting_trim.first;
+        if (produce->delete_before.value > hosted_bounds(hosted).start.value &&
+            produce->op.deadline_ns > hosted->broker->now_ns) {
+            return;
+        }
+        queue_remove(&produce->op);
+        produce_complete(hosted, produce);
+    }
+}
+
+void produce_cancel(struct hosted_partition *hosted, struct op *op)
+{
+    /* Do not cancel a write that has not been appended yet. Its producer may have sent it with
+     * acks=0 and then closed the connection, and still expects it to be written. */
+    if (op->queue == &hosted->awaiting_commit || op->queue == &hosted->awaiting_trim) {
+        queue_remove(op);
+        op->message = NULL;
+        op_complete(hosted->broker, op, STATUS_CANCELED);
+    }
+}
+
+void produce_abandon(struct hosted_partition *hosted)
+{
+    struct broker_shard *broker = hosted->broker;
+    const char *message = "the replica was closed; the write may still commit";
+    queue_fail_all(broker, &hosted->awaiting_commit, STATUS_TIMEOUT, message, (struct node_id){0});
+    queue_fail_all(broker, &hosted->awaiting_trim, STATUS_TIMEOUT, message, (struct node_id){0});
+}
+
+/* -- Appends -- */
+
+/* Compress @batch into @buffer. Return its new size, or 0 if it should be stored as it is. */
+static size_t batch_compress(struct broker_shard *broker,
+                             enum batch_codec codec,
+                             struct bytes batch,
+                             struct bytes_mut buffer)
+{
+    struct batch_header header;
+    if (batch_header_read(batch, &header, NULL) != PYR_OK ||
+        batch_codec(&header) != BATCH_CODEC_NONE || header.record_count == 0) {
+        return 0;
+    }
+    uint64_t start_ns = io_now_mono_ns(broker->io);
+    size_t bytes = compress_copy_batch(codec, batch, broker->compress_workspace, buffer);
+    validator_count_compression(broker, batch.count, bytes, io_now_mono_ns(broker->io) - start_ns);
+    return bytes;
+}
+
+/* Copy the batch of @produce to @buffer, compressed if the topic asks for that, and return the
+ * size of the copy. Without memory for the codec, the batch stays uncompressed. */
+static size_t batch_copy(const struct hosted_partition *hosted,
+                         const struct produce_op *produce,
+                         struct bytes_mut buffer)
+{
+    struct bytes batch = produce->batch;
+    if (produce->is_compressed && hosted->compressed.count > 0) {
+        batch = (struct bytes){hosted->compressed.data, hosted->compressed.count};
+    }
+    struct broker_shard *broker = hosted->broker;
+    struct bytes_mut *workspace = &broker->compress_workspace;
+    enum batch_codec codec = replica_status(hosted->replica).options->compression;
+    size_t needed = produce->is_compressed ? 0 : compress_copy_workspace_bytes(codec);
+    if (needed > 0 && IO_ENSURE(broker->io, workspace, needed, COMPRESS_WORKSPACE_ALIGNMENT)) {
+        size_t bytes = batch_compress(broker, codec, batch, buffer);
+        if (bytes > 0) {
+            return bytes;
+        }
+    }
+    memcpy(buffer.data, batch.data, batch.count);
+    return batch.count;
+}
+
+/* Convert the expected end of a conditional append to a raw offset, which never matches if the log
+ * ends elsewhere. -1 means no condition. */
+static int64_t raw_expected_end(const struct hosted_partition *hosted,
+                                struct record_offset record_offset)
+{
+    if (record_offset.value < 0) {
+        return record_offset.value;
+    }
+    return record_offset.value == partition_record_bounds(hosted->partition).end.value
+               ? replica_status(hosted->replica).end
+               : INT64_MAX;
+}
+
+void produce_set_time(const struct hosted_partition *hosted,
+                      struct produce_op *produce,
+                      struct bytes_mut copy)
+{
+    if (hosted->limits.sets_append_time && !produce->is_restored && produce->append_time_ms < 0) {
+        produce->append_time_ms = io_now_wall_ms(hosted->broker->io);
+    }
+    if (produce->append_time_ms >= 0) {
+        batch_set_append_time(copy, produce->append_time_ms);
+    } else {
+        batch_set_max_timestamp(copy, produce->validation.header.max_timestamp);
+    }
+}
+
+enum pyr_err produce_append(struct hosted_partition *hosted,
+                            struct produce_op *produce,
+                            struct pyr_error *reterr)
+{
+    struct bytes_mut buffer = {0};
+    TRY(replica_reserve(hosted->replica, produce->batch.count, &buffer, reterr));
+    ASSERT(buffer.count >= produce->batch.count);
+    size_t bytes = batch_copy(hosted, produce, buffer);
+    produce_set_time(hosted, produce, (struct bytes_mut){buffer.data, bytes});
+    const struct replica_request wanted = {.token = produce->token,
+                                           .expected_end =
+                                               raw_expected_end(hosted, produce->expected_end),
+                                           .since_ns = produce->op.since_ns,
+                                           .is_strict = produce->is_strict,
+                                           .is_restored = produce->is_restored,
+                                           .txn_number = produce->txn.number,
+                                           .txn_dropped_number = produce->txn.dropped_number,
+                                           .resume_position = produce->resume_position};
+    enum pyr_err err = replica_append_if(hosted->replica, (struct bytes){buffer.data, bytes},
+                                         &wanted, &produce->response, reterr);
+    if (err != PYR_OK) {
+        replica_unreserve(hosted->replica);
+    }
+    if (err != PYR_OK || produce->response.result != REPLICA_APPENDED) {
+        /* Only a new append gets a time. For a duplicate batch, the original time is unknown. */
+        produce->append_time_ms = -1;
+    }
+    return err;
+}
+
+/* Return the status for a write that @hosted rejects because it is not the leader. This is normally
+ * NOT_LEADER. But if no leader is known and the live voters are a majority, yet fewer than the
+ * write quorum, then no node can lead. The status is then NOT_ENOUGH_REPLICAS, so that the producer
+ * does not search for a leader. */
+static enum status not_leader_status(const struct hosted_partition *hosted,
+                                     struct pyr_error *reterr)
+{
+    int32_t alive = hosted_live_voter_count(hosted);
+    int32_t quorum = hosted_write_quorum(hosted);
+
+    if (hosted_leader(hosted).value != 0 || alive >= quorum ||
+        2 * alive <= replica_status(hosted->replica).voters->member_count) {
+        return STATUS_NOT_LEADER;
+    }
+    (void)err_set(reterr, PYR_ERR_BUSY,
+                  "log '%s': only %" PRId32 " replicas are up, but the write quorum is %" PRId32
+                  "; start the other nodes",
+                  hosted->name, alive, quorum);
+    return STATUS_NOT_ENOUGH_REPLICAS;
+}
+
+static enum pyr_err delete_records(struct hosted_partition *hosted,
+                                   struct produce_op *produce,
+                                   struct pyr_error *reterr)
+{
+    struct replica_proposal proposal;
+    struct record_offset offset = produce->delete_before.value == -1
+                                      ? partition_record_bounds(hosted->partition).committed
+                                      : produce->delete_before;
+    if (produce->delete_before.value < -1) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "cannot trim a log to a negative offset");
+    }
+    TRY(replica_trim(hosted->replica, offset, &proposal, reterr));
+    /* If the log already starts at that offset, there is no commit to wait for. */
+    produce->delete_before = offset;
+    produce->response = (struct replica_response){.result = REPLICA_APPENDED,
+                                                  .proposal = proposal,
+                                                  .depends_on = proposal};
+    return PYR_OK;
+}
+
+/* Validate and append @produce. On STATUS_BUSY, retry later. */
+static enum status append_op(struct hosted_partition *hosted,
+                             struct produce_op *produce,
+                             struct pyr_error *reterr)
+{
+    if (hosted_check_attached(hosted, reterr) != PYR_OK) {
+        return STATUS_BUSY;
+    }
+    if (produce->op.kind == OP_RAISE_TOKEN) {
+        return status_of(
+            replica_raise_token(hosted->replica, produce->token, &produce->response, reterr));
+    }
+    if (produce->op.kind == OP_DELETE_RECORDS) {
+        return status_of(delete_records(hosted, produce, reterr));
+    }
+    if (disk_space_check_produce(hosted, produce, reterr) != PYR_OK) {
+        return STATUS_DISK_FULL;
+    }
+    trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
+    bool has_batch = produce->op.kind == OP_PRODUCE;
+    enum pyr_err err = has_batch ? validator_check(hosted->broker, produce, reterr) : PYR_OK;
+    tracing_enter(hosted->broker, &produce->op, TRACE_APPEND);
+    enum status status;
+    if (err != PYR_OK) {
+        status = validator_status(err);
+    } else if (!has_batch) {
+        status = op_handler_of(hosted->broker, &produce->op)->append(hosted, produce, reterr);
+    } else if (hosted->appender) {
+        status = hosted->appender(hosted, produce, reterr);
+    } else {
+        status = status_of(produce_append(hosted, produce, reterr));
+    }
+    if (status == STATUS_OK) {
+        tracing_on_append(hosted, produce);
+    } else {
+        trace_enter(&produce->op.timer, TRACE_QUEUE, hosted->broker->now_ns);
+    }
+    return status;
+}
+
+/* Append queued operations until the cache is full or a batch has to wait for validation. */
+static void append_queued(struct hosted_partition *hosted)
+{
+    struct broker_shard *broker = hosted->broker;
+    struct op_queue *queue = &hosted->awaiting_space;
+    while (queue->first && broker->validator.hosted != hosted) {
+        struct produce_op *produce = (struct produce_op *)queue->first;
+        struct pyr_error error;
+        enum status status = append_op(hosted, produce, &error);
+        if (produce->op.queue != queue) { /* See append_fn. */
+            ASSERT(status == STATUS_BUSY);
+            continue;
+        }
+        if (status == STATUS_BUSY && produce->op.deadline_ns > broker->now_ns) {
+            return;
+        }
+        (void)queue_pop(queue);
+        validator_release(hosted);
+        features_between_writes(hosted);
+        if (status == STATUS_NOT_LEADER) {
+            status = not_leader_status(hosted, &error);
+        }
+        if (status != STATUS_OK) {
+            produce->op.leader = hosted_leader(hosted);
+            op_fail_as(broker, &produce->op, status, error.message);
+        } else if (produce->acks == ACKS_ALL || produce->op.kind != OP_PRODUCE) {
+            queue_push(&hosted->awaiting_commit, &produce->op);
+        } else {
+            produce_complete(hosted, produce);
+        }
+    }
+}
+
+/* Add a record to the result of the produce @ctx. This may run in the validator's job. The size of
+ * the batch limits the list, so that a small request cannot take much memory. */
+static bool add_invalid_record(void *ctx, uint32_t index, enum record_fault fault)
+{
+    enum { RECORDS_MAX = 1024, INDEX_MASK = (1 << 30) - 1 };
+
+    struct produce_op *produce = ctx;
+    size_t count_max = MIN(produce->batch.count / 2, (size_t)RECORDS_MAX);
+    struct invalid_records *list = produce->invalid;
+
+    if (!list) {
+        list = produce->invalid = region_alloc(
+            &produce->op.results, 1, sizeof *list + (count_max * sizeof list->records[0]));
+    }
+    if (list) {
+        list->records[list->count].index = index & INDEX_MASK;
+        list->records[list->count++].fault = fault & 3;
+    }
+    return list && list->count < count_max;
+}
+
+/* Only a migration appends to a copy or trims it, and only until the cutover (MIG-2). */
+static enum status check_migration(const struct hosted_partition *hosted,
+                                   const struct produce_op *produce,
+                                   struct pyr_error *reterr)
+{
+    bool is_copied = produce->is_restored || produce->is_migration;
+    if (is_copied && hosted->limits.has_migrated) {
+        (void)err_set(reterr, PYR_ERR_INVALID,
+                      "'%s' has been cut over, and no longer follows its source", hosted->name);
+        return STATUS_TOPIC_MIGRATING;
+    }
+    if (!is_copied && hosted->limits.is_migrating) {
+        (void)err_set(
+            reterr, PYR_ERR_INVALID,
+            "'%s' is a copy that `pyralog migrate` is writing; %s the source until the cutover",
+            hosted->name, produce->op.kind == OP_PRODUCE ? "produce to" : "trim");
+        return STATUS_TOPIC_MIGRATING;
+    }
+    return STATUS_OK;
+}
+
+/* Check the header of the batch of @produce. */
+static enum status check_batch(const struct hosted_partition *hosted,
+                               struct produce_op *produce,
+                               struct pyr_error *reterr)
+{
+    const struct produce_limits *limits = &hosted->limits;
+    struct batch_validation *validation = &produce->validation;
+
+    trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
+    enum pyr_err err;
+    if (produce->is_restored) {
+        err = batch_validate_restored(produce->batch, produce->expected_end.value, validation,
+                                      reterr);
+    } else {
+        err = batch_validate_header(produce->batch, validation, reterr);
+    }
+    size_t bytes_max =
+        limits->batch_bytes_max + (produce->is_dead_letter ? DEAD_LETTER_HEADER_BYTES : 0);
+    if (err == PYR_OK && !produce->is_restored && produce->batch.count > bytes_max) {
+        err = err_set(reterr, PYR_ERR_TOO_LARGE,
+                      "the batch has %zu bytes, but the topic's max.message.bytes is %" PRIu32
+                      "; send smaller batches or raise the limit",
+                      produce->batch.count, limits->batch_bytes_max);
+    }
+    if (!limits->sets_append_time && !produce->is_restored &&
+        (limits->before_ms_max < INT64_MAX || limits->after_ms_max < INT64_MAX)) {
+        int64_t now_ms = io_now_wall_ms(hosted->broker->io);
+        validation->has_time_limits = true;
+        validation->earliest_ms = now_ms - limits->before_ms_max;
+        validation->latest_ms =
+            limits->after_ms_max < INT64_MAX - now_ms ? now_ms + limits->after_ms_max : INT64_MAX;
+    }
+    validation->visit = hosted->broker->tracing.options.traces_per_s ? tracing_find_parent : NULL;
+    validation->reject = add_invalid_record;
+    validation->ctx = &produce->op;
+    /* The source of a copy may have records without a key, from before it was compacted. */
+    validation->is_compacted =
+        replica_status(hosted->replica).options->is_compacted && !limits->is_migrating;
+    validation->table = limits->table;
+    validator_add_compression(hosted, produce);
+    if (err == PYR_OK && batch_is_transactional(&validation->header) &&
+        produce->txn.id.count == 0) {
+        err = err_set(reterr, PYR_ERR_INVALID,
+                      "a transactional batch needs a Kafka request with a transactional id");
+    }
+    return validator_status(err);
+}
+
+void produce_set_appender(struct hosted_partition *hosted, append_fn *appender)
+{
+    ASSERT(!appender || !hosted->appender || hosted->appender == appender);
+
+    hosted->appender = appender;
+}
+
+void produce_enqueue(struct hosted_partition *hosted, struct op *op)
+{
+    queue_push(&hosted->awaiting_space, op);
+    if (hosted->awaiting_space.first == op) {
+        append_queued(hosted);
+    } else {
+        tracing_enter(hosted->broker, op, TRACE_QUEUE);
+    }
+    hosted_wake(hosted);
+}
+
+void produce_start(struct hosted_partition *hosted, struct op *op)
+{
+    ASSERT(!hosted_is_unconfirmed(hosted)); /* NOD-7 */
+
+    struct produce_op *produce = (struct produce_op *)op;
+    struct pyr_error error;
+    enum status status = STATUS_OK;
+    if (op->kind == OP_PRODUCE || op->kind == OP_DELETE_RECORDS) {
+        status = check_migration(hosted, produce, &error);
+    }
+    if (status == STATUS_OK && op->kind == OP_PRODUCE) {
+        status = check_batch(hosted, produce, &error);
+    }
+    if (status != STATUS_OK) {
+        op_fail_as(hosted->broker, op, status, error.message);
+        return;
+    }
+    if (op->kind == OP_DELETE_RECORDS && hosted->limits.table.count > 0) {
+        op_fail_as(hosted->broker, op, STATUS_COMPACT_ONLY,
+                   "records cannot be deleted from the start of a table; delete its keys instead");
+        return;
+    }
+    bool is_transactional = batch_is_transactional(&produce->validation.header);
+    if (is_transactional) { /* The producer must not commit a batch that can still be lost. */
+        produce->acks = ACKS_ALL;
+    }
+    if (needs_extra_copies(hosted, produce) && check_in_sync(hosted, &error) != PYR_OK) {
+        op_fail_as(hosted->broker, op, STATUS_NOT_ENOUGH_REPLICAS, error.message);
+        return;
+    }
+    if (op->kind == OP_DELETE_RECORDS && hosted->limits.is_compact_only) {
+        op_complete(hosted->broker, op, STATUS_COMPACT_ONLY);
+        return;
+    }
+    produce->append_time_ms = -1;
+    op->deadline_ns = op_timeout_ns(op);
+    if (features_admit_write(hosted, produce)) {
+        return;
+    }
+    if (is_transactional) { /* Nothing would ever end its transaction. */
+        op_fail_as(hosted->broker, op, STATUS_UNSUPPORTED,
+                   "this node was built without transactions");
+    } else {
+        produce_enqueue(hosted, op);
+    }
+}
+
+bool produce_poll(struct hosted_partition *hosted)
+{
+    const struct replica_status status = replica_status(hosted->replica);
+    if (hosted->traced_sync_ns != status.last_sync->end_ns) {
+        hosted->traced_sync_ns = status.last_sync->end_ns;
+        tracing_on_ack(hosted, hosted->self.node, status.durable, *status.last_sync);
+    }
+    features_between_writes(hosted);
+    append_queued(hosted);
+    respond_to_committed_appends(hosted);
+    respond_to_trims(hosted);
+    return hosted->awaiting_space.first || hosted->awaiting_commit.first ||
+           hosted->awaiting_trim.first;
+}

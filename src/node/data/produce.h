@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Runs OP_PRODUCE, OP_RAISE_TOKEN and OP_DELETE_RECORDS, and queues the writes of features with
+ * them.
+ *
+ * A request passes through two FIFO queues, so a producer's pipelined batches keep their order. In
+ * the first it waits to be validated and for memory to hold its batch; in the second, for its
+ * commit. A request that times out in the first queue was not appended. One that times out in the
+ * second gets STATUS_TIMEOUT and may still commit; an idempotent producer can safely resend it.
+ */
+#pragma once
+
+#include "node/service/partition_ops.h"
+#include "node/shard/hosted_partition.h"
+
+/** Return the status for the log's @response to an append. */
+enum status produce_status(const struct replica_response *response);
+
+/** Set the timestamp in the header of @copy, a copy of the batch of @produce. If the topic uses the
+ * append time, the first call chooses it. */
+void produce_set_time(const struct hosted_partition *hosted,
+                      struct produce_op *produce,
+                      struct bytes_mut copy);
+
+/** Copy the valid batch of @produce into the write cache, and append it. */
+MUST_CHECK enum pyr_err produce_append(struct hosted_partition *hosted,
+                                       struct produce_op *produce,
+                                       struct pyr_error *reterr);
+
+/** Pass each valid batch of a producer to @appender, which may refuse it or call produce_append.
+ * NULL restores the default. Only one feature can be the appender of a partition. */
+void produce_set_appender(struct hosted_partition *hosted, append_fn *appender);
+
+/** Start OP_PRODUCE, OP_RAISE_TOKEN, OP_DELETE_RECORDS, or a write whose handler has `append`. */
+void produce_start(struct hosted_partition *hosted, struct op *op);
+
+/** Queue the write @op, which a feature has held back; see `admit_write` in feature.h. */
+void produce_enqueue(struct hosted_partition *hosted, struct op *op);
+
+/** If the write @op is already appended and is waiting to be committed, complete it now with
+ * STATUS_CANCELED. The write itself is not undone. */
+void produce_cancel(struct hosted_partition *hosted, struct op *op);
+
+/** Retry deferred appends and respond to finished ones. Return whether any are still waiting. */
+bool produce_poll(struct hosted_partition *hosted);
+
+/** Respond to all appended but uncommitted requests that their outcome is unknown. */
+void produce_abandon(struct hosted_partition *hosted);

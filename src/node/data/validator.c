@@ -1,0 +1,188 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/data/validator.h"
+
+#include "node/internal.h"
+#include "record/compress.h"
+
+/* The work of compressing a byte, relative to that of decompressing one. */
+enum { GZIP_COST = 16, OTHER_CODEC_COST = 2 };
+
+/* Return the codec with which the topic compresses the batch of @produce. */
+static enum batch_codec codec_for(const struct hosted_partition *hosted,
+                                  const struct produce_op *produce)
+{
+    const struct batch_header *header = &produce->validation.header;
+    enum batch_codec codec = replica_status(hosted->replica).options->compression;
+    bool is_plain = batch_codec(header) == BATCH_CODEC_NONE && header->record_count > 0;
+    return is_plain && compress_copy_workspace_bytes(codec) > 0 ? codec : BATCH_CODEC_NONE;
+}
+
+void validator_add_compression(const struct hosted_partition *hosted, struct produce_op *produce)
+{
+    enum batch_codec codec = codec_for(hosted, produce);
+    if (codec != BATCH_CODEC_NONE) {
+        produce->validation.cost +=
+            produce->batch.count * (codec == BATCH_CODEC_GZIP ? GZIP_COST : OTHER_CODEC_COST);
+    }
+}
+
+void validator_release(struct hosted_partition *hosted)
+{
+    io_free(hosted->broker->io, hosted->compressed.data);
+    hosted->compressed = (struct bytes_mut){0};
+}
+
+void validator_count_compression(struct broker_shard *broker,
+                                 size_t input_bytes,
+                                 size_t output_bytes,
+                                 uint64_t duration_ns)
+{
+    if (broker->counters) {
+        struct stats_compression *compression = &broker->counters->compression;
+        compression->input_bytes += input_bytes;
+        compression->output_bytes += output_bytes > 0 ? output_bytes : input_bytes;
+        compression->duration_ns += duration_ns;
+    }
+}
+
+/* Any thread may call this. */
+static enum pyr_err validate(struct io *io,
+                             struct batch_validation *validation,
+                             struct pyr_error *reterr)
+{
+    if (batch_codec(&validation->header) == BATCH_CODEC_NONE) {
+        return batch_validate_records(validation, NULL, reterr);
+    }
+    uint8_t *scratch = io_alloc_raw(io, validation->scratch_bytes, COMPRESS_WORKSPACE_ALIGNMENT);
+    if (!scratch) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "cannot allocate %zu bytes to decompress the batch; retry",
+                       validation->scratch_bytes);
+    }
+    enum pyr_err err = batch_validate_records(validation, scratch, reterr);
+    io_free(io, scratch);
+    return err;
+}
+
+enum status validator_status(enum pyr_err err)
+{
+    return err == PYR_ERR_CORRUPT        ? STATUS_CORRUPT_BATCH
+           : err == PYR_ERR_INVALID      ? STATUS_INVALID_RECORD
+           : err == PYR_ERR_TOO_LARGE    ? STATUS_BATCH_TOO_LARGE
+           : err == PYR_ERR_OUT_OF_RANGE ? STATUS_INVALID_TIMESTAMP
+           : err == PYR_ERR_UNSUPPORTED  ? STATUS_UNSUPPORTED_CODEC
+                                         : status_of(err);
+}
+
+enum pyr_err validator_check(struct broker_shard *broker,
+                             struct produce_op *produce,
+                             struct pyr_error *reterr)
+{
+    struct validator *validator = &broker->validator;
+    struct batch_validation *validation = &produce->validation;
+
+    if (produce->is_validated) {
+        return PYR_OK;
+    }
+    if (validation->cost > VALIDATE_STEP_BYTES_MAX - validator->step_cost) {
+        validator->has_waiting = true;
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "timed out waiting for other compressed batches to be validated; the batch "
+                       "was not written");
+    }
+    validator->step_cost += validation->cost;
+    enum pyr_err err = validate(broker->io, validation, reterr);
+    produce->is_validated = err == PYR_OK;
+    /* liblz4 may decode a block of 4 MiB before it finds that the frame declared a smaller size. */
+    if (err != PYR_OK && batch_codec(&validation->header) == BATCH_CODEC_LZ4) {
+        validator->step_cost = VALIDATE_STEP_BYTES_MAX;
+    }
+    return err;
+}
+
+static void job_run(struct io_job *job)
+{
+    struct validator *validator = job->ctx;
+    struct io *io = validator->hosted->broker->io;
+    const struct bytes batch = validator->produce->batch;
+    struct bytes_mut *out = &validator->hosted->compressed;
+
+    validator->err = validate(io, &validator->produce->validation, &validator->error);
+    if (validator->err != PYR_OK || validator->codec == BATCH_CODEC_NONE) {
+        return;
+    }
+    uint64_t start_ns = io_now_mono_ns(io);
+    struct bytes_mut workspace = {.count = compress_copy_workspace_bytes(validator->codec)};
+    workspace.data = io_alloc(io, workspace.count, COMPRESS_WORKSPACE_ALIGNMENT);
+    out->data = io_alloc_raw(io, batch.count, 1);
+    if (workspace.data && out->data) { /* Otherwise the batch stays uncompressed. */
+        out->count = compress_copy_batch(validator->codec, batch, workspace,
+                                         (struct bytes_mut){out->data, batch.count});
+    }
+    io_free(io, workspace.data);
+    validator->compress_ns = io_now_mono_ns(io) - start_ns;
+}
+
+static void job_done(struct io_job *job)
+{
+    struct validator *validator = job->ctx;
+    struct hosted_partition *hosted = validator->hosted;
+    struct produce_op *produce = validator->produce;
+
+    validator->hosted = NULL;
+    hosted_unpin(hosted);
+    hosted_wake(hosted);
+    if (validator->err != PYR_OK) {
+        op_fail_as(hosted->broker, &produce->op, validator_status(validator->err),
+                   validator->error.message);
+        return;
+    }
+    produce->is_validated = true;
+    produce->is_compressed = validator->codec != BATCH_CODEC_NONE;
+    if (produce->is_compressed) {
+        validator_count_compression(hosted->broker, produce->batch.count, hosted->compressed.count,
+                                    validator->compress_ns);
+    }
+    queue_push_front(&hosted->awaiting_space, &produce->op);
+}
+
+/* Return the partition whose first request has waited longest for validation, or NULL. Only the
+ * broker->active list is searched, because a partition with queued requests is always on it. */
+static struct hosted_partition *find_oldest_waiting(const struct broker_shard *broker)
+{
+    struct hosted_partition *oldest = NULL;
+    uint64_t oldest_ns = UINT64_MAX;
+
+    for (struct hosted_partition *hosted = broker->active; hosted; hosted = hosted->active_next) {
+        const struct produce_op *produce = (struct produce_op *)hosted->awaiting_space.first;
+        if (produce && !produce->is_validated && produce->validation.cost > 0 &&
+            produce->op.since_ns < oldest_ns) {
+            oldest = hosted;
+            oldest_ns = produce->op.since_ns;
+        }
+    }
+    return oldest;
+}
+
+void validator_step(struct broker_shard *broker)
+{
+    struct validator *validator = &broker->validator;
+    bool can_start = validator->has_waiting && !validator->hosted;
+    struct hosted_partition *hosted = can_start ? find_oldest_waiting(broker) : NULL;
+
+    validator->step_cost = 0;
+    validator->has_waiting = false;
+    if (hosted) {
+        /* A background job will validate this produce request's batch. Keep the request out of its
+         * queue until then, so that neither a timeout nor the closing of the partition can free the
+         * batch while the job reads it. */
+        validator->hosted = hosted;
+        validator->produce = (struct produce_op *)queue_pop(&hosted->awaiting_space);
+        validator->codec = codec_for(hosted, validator->produce);
+        validator_release(hosted);
+        validator->job =
+            (struct io_job){.run = job_run, .done = job_done, .ctx = validator, .is_urgent = true};
+        hosted_pin(hosted);
+        io_job_start(broker->loop, &validator->job);
+    }
+}

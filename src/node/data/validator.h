@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Decides when, and on which thread, the records of a produced batch are validated.
+ *
+ * An uncompressed batch is validated at once, in less time than it took to receive it. A compressed
+ * batch can be a thousand times more work than its size suggests, so a shard decompresses at most
+ * VALIDATE_STEP_BYTES_MAX in each step of its event loop. The oldest batch that exceeds this budget
+ * is validated on the job pool. A shard runs one such job at a time, which bounds the memory.
+ *
+ * A batch that the topic compresses counts against the same budget. If it does not fit, the job
+ * also compresses it.
+ *
+ * Only the first request in a partition's queue is validated, so appends keep their order.
+ */
+#pragma once
+
+#include "node/service/partition_ops.h"
+#include "node/shard/hosted_partition.h"
+
+/* The state of record validation on a shard. */
+struct validator {
+    /* Codec work, in bytes, done on the shard's thread in this event loop iteration. */
+    size_t step_cost;
+    bool has_waiting;                /* A batch did not fit into this step. */
+    struct hosted_partition *hosted; /* The partition of the running job; NULL if none runs. */
+    struct produce_op *produce;
+    enum batch_codec codec; /* The codec with which the job compresses the batch, if any. */
+    uint64_t compress_ns;
+    struct io_job job;
+    enum pyr_err err;
+    struct pyr_error error;
+};
+
+/** Validate the records of @produce, unless that is already done. It must be the first request in
+ * its partition's queue. On PYR_ERR_BUSY, call again in the next event loop iteration. */
+MUST_CHECK enum pyr_err validator_check(struct broker_shard *broker,
+                                        struct produce_op *produce,
+                                        struct pyr_error *reterr);
+
+/** Add the work of compressing the batch of @produce to its cost, if the topic asks for that. */
+void validator_add_compression(const struct hosted_partition *hosted, struct produce_op *produce);
+
+/** Free the batch that a job has compressed for @hosted, if any. */
+void validator_release(struct hosted_partition *hosted);
+
+/** Count the compression of @input_bytes to @output_bytes, or 0 if it did not shrink. */
+void validator_count_compression(struct broker_shard *broker,
+                                 size_t input_bytes,
+                                 size_t output_bytes,
+                                 uint64_t duration_ns);
+
+/** Return the status for the error @err of a batch's validation. */
+enum status validator_status(enum pyr_err err);
+
+/** Call once per event loop step. Resets the count of bytes that the shard may decompress in one
+ * step to validate produced batches. If a batch that exceeded this limit is waiting, starts a
+ * background job to validate it. */
+void validator_step(struct broker_shard *broker);

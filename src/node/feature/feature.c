@@ -1,0 +1,282 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/feature/feature.h"
+
+#include "metadata/result.h"
+#include "node/internal.h"
+
+/* -- States -- */
+
+static uint32_t feature_index(const struct broker_shard *broker, const struct feature *feature)
+{
+    const struct feature_list list = broker->node->features;
+    uint32_t index = 0;
+
+    while (index < list.count && list.rows[index] != feature) {
+        index++;
+    }
+    ASSERT(index < list.count); /* A feature runs only with the features that it uses. */
+    return index;
+}
+
+void feature_set_node_state(struct broker_node *node, const struct feature *feature, void *state)
+{
+    for (uint32_t index = 0; index < node->features.count; index++) {
+        if (node->features.rows[index] == feature) {
+            node->feature_states[index] = state;
+        }
+    }
+}
+
+void *feature_node_state(const struct broker_shard *broker, const struct feature *feature)
+{
+    return broker->node->feature_states[feature_index(broker, feature)];
+}
+
+void *feature_shard_state(const struct broker_shard *broker, const struct feature *feature)
+{
+    return broker->features[feature_index(broker, feature)];
+}
+
+void *feature_state(const struct hosted_partition *hosted, const struct feature *feature)
+{
+    return hosted->features[feature_index(hosted->broker, feature)];
+}
+
+void *feature_create_state(struct hosted_partition *hosted,
+                           const struct feature *feature,
+                           struct pyr_error *reterr)
+{
+    void **state = &hosted->features[feature_index(hosted->broker, feature)];
+    ASSERT(feature->partition_bytes > 0);
+
+    if (!*state) {
+        *state = io_alloc(hosted->broker->io, feature->partition_bytes, _Alignof(max_align_t));
+    }
+    if (!*state) {
+        (void)err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory serving log '%s'; retry",
+                      hosted->name);
+    }
+    return *state;
+}
+
+void feature_free_state(struct hosted_partition *hosted, const struct feature *feature)
+{
+    void **state = &hosted->features[feature_index(hosted->broker, feature)];
+
+    io_free(hosted->broker->io, *state);
+    *state = NULL;
+}
+
+/* -- Shards -- */
+
+bool features_open_shard(struct broker_shard *broker)
+{
+    const struct feature_list list = broker->node->features;
+    ASSERT(list.count <= FEATURES_MAX);
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        const struct feature *feature = list.rows[index];
+        service_bind_handlers(broker, feature->handlers, feature->handler_count);
+        if (feature->remote_log) {
+            ASSERT(!broker->remote_log);
+            broker->remote_log = feature->remote_log;
+            broker->remote_log_feature = index;
+        }
+        if (feature->shard_bytes == 0) {
+            continue;
+        }
+        broker->features[index] = io_alloc(broker->io, feature->shard_bytes, _Alignof(max_align_t));
+        if (!broker->features[index]) {
+            return false;
+        }
+        if (feature->open_shard) {
+            feature->open_shard(broker, broker->features[index]);
+        }
+    }
+    return true;
+}
+
+void features_close_shard(struct broker_shard *broker)
+{
+    const struct feature_list list = broker->node->features;
+    ASSERT(broker->hosted_count == 0 && broker->tasks.count == 0);
+
+    for (uint32_t index = list.count; index-- > 0;) {
+        if (broker->features[index] && list.rows[index]->close_shard) {
+            list.rows[index]->close_shard(broker, broker->features[index]);
+        }
+        io_free(broker->io, broker->features[index]);
+        broker->features[index] = NULL;
+    }
+}
+
+bool features_report_shard(struct broker_shard *broker, struct stats_rows *rows)
+{
+    const struct feature_list list = broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        const struct feature *feature = list.rows[index];
+        if (feature->report_shard &&
+            !feature->report_shard(broker, broker->features[index], rows)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void features_describe_shard(const struct broker_shard *broker, struct reported_shard *shard)
+{
+    const struct feature_list list = broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (list.rows[index]->describe_shard) {
+            list.rows[index]->describe_shard(broker, broker->features[index], shard);
+        }
+    }
+}
+
+/* -- The cluster metadata -- */
+
+void features_poll_metadata(struct broker_shard *broker)
+{
+    const struct feature_list list = broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (list.rows[index]->poll_metadata) {
+            list.rows[index]->poll_metadata(broker);
+        }
+    }
+}
+
+enum pyr_err features_maintain_metadata(struct broker_shard *broker,
+                                        const struct controller_ctx *ctx,
+                                        struct controller_result *change,
+                                        struct pyr_error *reterr)
+{
+    const struct feature_list list = broker->node->features;
+    ASSERT(change->batch.count == 0);
+
+    for (uint32_t index = 0; index < list.count && change->batch.count == 0; index++) {
+        if (list.rows[index]->maintain_metadata) {
+            TRY(list.rows[index]->maintain_metadata(broker, ctx, change, reterr));
+        }
+    }
+    return PYR_OK;
+}
+
+/* -- Partitions -- */
+
+enum pyr_err features_open(struct hosted_partition *hosted, struct pyr_error *reterr)
+{
+    const struct feature_list list = hosted->broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (list.rows[index]->open) {
+            TRY(list.rows[index]->open(hosted, reterr));
+        }
+    }
+    return PYR_OK;
+}
+
+enum pyr_err features_configure(struct hosted_partition *hosted,
+                                const struct cluster_topic *topic,
+                                int32_t number,
+                                struct pyr_error *reterr)
+{
+    const struct feature_list list = hosted->broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (list.rows[index]->configure) {
+            TRY(list.rows[index]->configure(hosted, topic, number, reterr));
+        }
+    }
+    return PYR_OK;
+}
+
+bool features_poll(struct hosted_partition *hosted)
+{
+    const struct feature_list list = hosted->broker->node->features;
+    bool needs_poll = false;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (hosted->features[index] && list.rows[index]->poll) {
+            needs_poll |= list.rows[index]->poll(hosted, hosted->features[index]);
+        }
+    }
+    return needs_poll;
+}
+
+void features_stop(struct hosted_partition *hosted)
+{
+    const struct feature_list list = hosted->broker->node->features;
+    ASSERT(hosted->is_closing);
+
+    for (uint32_t index = list.count; index-- > 0;) {
+        if (hosted->features[index] && list.rows[index]->stop) {
+            list.rows[index]->stop(hosted, hosted->features[index]);
+        }
+    }
+    tasks_end_all(&hosted->tasks.scoped);
+}
+
+void features_close(struct hosted_partition *hosted)
+{
+    const struct feature_list list = hosted->broker->node->features;
+    ASSERT(list_is_empty(&hosted->tasks.scoped)); /* TSK-2 */
+
+    for (uint32_t index = list.count; index-- > 0;) {
+        if (hosted->features[index] && list.rows[index]->close) {
+            list.rows[index]->close(hosted, hosted->features[index]);
+        }
+        io_free(hosted->broker->io, hosted->features[index]);
+        hosted->features[index] = NULL;
+    }
+}
+
+void features_report(const struct hosted_partition *hosted, struct stats_summary *summary)
+{
+    const struct feature_list list = hosted->broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (hosted->features[index] && list.rows[index]->report) {
+            list.rows[index]->report(hosted, hosted->features[index], summary);
+        }
+    }
+}
+
+void features_describe(const struct hosted_partition *hosted, struct reported_replica *replica)
+{
+    const struct feature_list list = hosted->broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (hosted->features[index] && list.rows[index]->describe) {
+            list.rows[index]->describe(hosted, hosted->features[index], replica);
+        }
+    }
+}
+
+/* -- The path of a write -- */
+
+bool features_admit_write(struct hosted_partition *hosted, struct produce_op *produce)
+{
+    const struct feature_list list = hosted->broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (hosted->features[index] && list.rows[index]->admit_write &&
+            list.rows[index]->admit_write(hosted, hosted->features[index], produce)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void features_between_writes(struct hosted_partition *hosted)
+{
+    const struct feature_list list = hosted->broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (hosted->features[index] && list.rows[index]->between_writes) {
+            list.rows[index]->between_writes(hosted, hosted->features[index]);
+        }
+    }
+}

@@ -1,0 +1,251 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tasks: the one way in which a feature waits. docs/internals/features.md has an example.
+ *
+ * A task runs a table of steps in order. A step never blocks. It starts requests, such as a call to
+ * another leader or a job on the pool, and the next step runs when they have all completed. A step
+ * that needs something else returns TASK_WAIT, and runs again when the task is woken.
+ *
+ *     start -> step 0 -> step 1 -> ... -> last step -> stop -> close -> clear -> freed
+ *                ^         |
+ *                +- clear -+  TASK_REPEAT, or TASK_FAILED and a delay
+ *
+ * Every task has a scope: its shard, a replica, or one epoch in which that replica leads. The node
+ * ends the task when the scope ends, so a step need not check that its partition is still there.
+ * Requests that cannot be canceled may outlast the task. The node frees it after the last of them.
+ *
+ * A task that fails starts over at its first step, after a delay that grows with the time for which
+ * it has been failing. If it keeps failing, the node logs that and reports it to health.
+ *
+ * Invariants:
+ *   TSK-1  a step runs only while its scope lasts, and never inside a call from the task's owner
+ *   TSK-2  `stop` runs exactly once, before the task's replica is freed, and no step runs after it
+ *   TSK-3  the memory of a task, and the results of its requests, stay valid while any of its
+ *          requests is in flight
+ *
+ * Threads: the shard's thread, except for `close` and the function that task_job runs.
+ */
+#pragma once
+
+#include "base/timer_heap.h"
+#include "node/service/op.h"
+
+struct log_read;
+struct task;
+
+enum task_scope {
+    TASK_SCOPE_SHARD,   /* Until the shard halts. */
+    TASK_SCOPE_REPLICA, /* Until the replica starts to close. */
+    TASK_SCOPE_EPOCH,   /* Likewise, or until the replica stops leading in its current epoch. */
+};
+
+enum task_result {
+    TASK_NEXT, /* Go on when no request is in flight. After the last step, the task is done. */
+    /* Run this step again after task_wake, a response, or an event that the step has asked for in
+     * this run with task_sleep or task_wait_in. The step may also run again without a reason. */
+    TASK_WAIT,
+    TASK_REPEAT, /* The attempt has succeeded. Start another one. */
+    TASK_DONE,   /* End the task. */
+    /* Retry later. Only task_fail and the functions that start requests return this. */
+    TASK_FAILED,
+};
+
+enum { TASK_STEPS_MAX = 10 };
+
+struct task_kind {
+    const char *activity; /* Names the work in the node's health, such as "writing markers". */
+    enum task_scope scope;
+    size_t bytes; /* The size of the feature's struct, which starts with a struct task. */
+    enum task_result (*steps[TASK_STEPS_MAX])(struct task *task);
+
+    /** Detach the ending task from its owner, and complete the operations that it holds. A job may
+     * still be running. Optional. */
+    void (*stop)(struct task *task);
+    /** Release what may block, such as an open file. Runs on the job pool, once, after `stop` and
+     * the last request. The replica stays open until it returns. Optional. */
+    void (*close)(struct task *task);
+    /** Free what one attempt has allocated. Runs after each attempt and at the end, when no request
+     * is in flight. Only the task's own memory and the shard are sure to be valid. Optional. */
+    void (*clear)(struct task *task);
+
+    uint64_t retry_ns_max; /* The longest delay between two attempts; 0 for one second. */
+    /* Start calls only while the shard has fewer than this many; 0 for LEADER_CALLS_MAX. */
+    uint32_t calls_max;
+    /* Failures are a user's doing, so they do not make the node unhealthy. `activity` is then the
+     * kind of a warning; see health_warn. */
+    bool is_warning;
+};
+
+/* Tasks that wait for the same event, oldest first. A zeroed queue is empty. It must outlive the
+ * tasks that wait in it. */
+struct task_queue {
+    struct list tasks;
+};
+
+/* Admits a limited number of tasks at a time, in the order in which they ask. It must last as long
+ * as the shard. */
+struct task_gate {
+    struct task_queue waiting;
+    uint32_t holder_count;
+};
+
+enum task_state {
+    TASK_STEPPING, /* Its step is running or waiting. */
+    TASK_JOINING,  /* It waits for its requests before the next step. */
+    TASK_CLEARING, /* Its attempt is over, and it waits for its requests before `clear`. */
+    TASK_PAUSED,   /* It waits for the time of its next attempt. */
+    TASK_ENDED,    /* It has stopped, and waits for its requests before it is freed. */
+};
+
+struct task {
+    const struct task_kind *kind;
+    struct broker_shard *broker;
+    struct hosted_partition *hosted;     /* NULL with TASK_SCOPE_SHARD, and after `stop`. */
+    int32_t epoch;                       /* The leader epoch, with TASK_SCOPE_EPOCH. */
+    uint32_t request_count;              /* Requests in flight. */
+    uint32_t failure_count;              /* Attempts that have failed since the last success. */
+    uint64_t failing_ns;                 /* When the first of those attempts failed. */
+    char failure[PYR_ERROR_MESSAGE_MAX]; /* Why the last of them failed. */
+
+    /* Private to the node. */
+    enum task_state state;
+    uint32_t step;
+    uint64_t attempt_ns; /* When the attempt began. */
+    uint64_t retry_ns;   /* When the next attempt may begin. */
+    bool is_logged;      /* The log mentions its current failures. */
+    struct list_node scope_link;
+    struct list_node ready_link;
+    struct list_node failing_link;
+    struct timer timer;
+    struct task_queue *queue; /* The queue in which it waits, or NULL. */
+    struct list_node queue_link;
+    bool keeps_place; /* The running step has asked to wait in that queue. */
+    struct task_gate *gate;
+    struct list operations;        /* The struct task_request of each operation in flight. */
+    struct list responses;         /* Those that have completed, oldest first. */
+    struct task_request *response; /* The one that task_response returned last. */
+    struct io_job job;
+    void (*job_run)(struct task *task); /* NULL unless the job is in flight. */
+    struct hosted_partition *pinned;    /* The replica that the job keeps open, or NULL. */
+    struct hosted_partition *closing;   /* The replica that stays open for `close`, or NULL. */
+    /* NULL unless a segment read is in flight. */
+    void (*read_consume)(struct task *task, const struct log_read *read);
+};
+
+/* The tasks of a shard. */
+struct shard_tasks {
+    struct list scoped; /* Those with TASK_SCOPE_SHARD. */
+    struct list ready;
+    struct list failing;
+    uint32_t count; /* All tasks, including those that have ended and are not freed yet. */
+};
+
+/* The tasks of a replica. */
+struct hosted_tasks {
+    struct list scoped;
+    struct task_queue polled; /* See task_await_partition. */
+    int32_t oldest_epoch;     /* No task has an older epoch; 0 if none has any. */
+};
+
+/* -- For a task's owner -- */
+
+/** Return a new task for @hosted, zeroed apart from its struct task, or NULL if out of memory. The
+ * caller fills in the rest; the first step runs later. If the scope is over already, the task stops
+ * instead. */
+void *task_start(const struct task_kind *kind, struct hosted_partition *hosted);
+
+/** Like task_start, for TASK_SCOPE_SHARD. */
+void *task_start_on_shard(const struct task_kind *kind, struct broker_shard *broker);
+
+/** End @task, whose step must not be the caller. This calls `stop`, and may free the task. */
+void task_cancel(struct task *task);
+
+/** Run the step of @task again if it has returned TASK_WAIT. A retry is not brought forward. */
+void task_wake(struct task *task);
+
+/** Wake the oldest task in @queue, if there is one. When that task leaves, the next is woken. */
+void task_wake_first(struct task_queue *queue);
+
+/** Wake all tasks in @queue. */
+void task_wake_all(struct task_queue *queue);
+
+/** Return whether the scope of @task lasts. The node may notice its end only later in the turn. */
+bool task_is_in_scope(const struct task *task);
+
+/* -- For steps: waiting and failing -- */
+
+/** Wake @task at @due_ns, unless the step has asked for an earlier time. Return TASK_WAIT. */
+enum task_result task_sleep(struct task *task, uint64_t due_ns);
+
+/** Put @task into @queue, where it keeps its place as long as each run of its step repeats this
+ * call. Return TASK_WAIT. */
+enum task_result task_wait_in(struct task *task, struct task_queue *queue);
+
+/** Return whether no task is ahead of @task in @queue. */
+bool task_is_first(const struct task *task, const struct task_queue *queue);
+
+/** Give up the place of @task in its queue, if it has one. */
+void task_leave_queue(struct task *task);
+
+/** Wake @task at the next event of its replica, such as a commit. Return TASK_WAIT. */
+enum task_result task_await_partition(struct task *task);
+
+/** Return TASK_NEXT once @task is among the at most @holders_max holders of @gate, and TASK_WAIT
+ * until then. A task holds one gate at most, until its attempt is cleared. */
+enum task_result task_acquire(struct task *task, struct task_gate *gate, uint32_t holders_max);
+
+/** Record why the attempt of @task has failed, and return TASK_FAILED. The message is shown to the
+ * operator after the name of the log, so it says what failed and what to do. */
+enum task_result task_fail(struct task *task, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+/* -- For steps: requests. Each function returns TASK_NEXT or TASK_FAILED. -- */
+
+/* An operation for the leader of a log, which may be on any node; see service/leader_call.h. */
+struct task_call {
+    enum op_kind kind;
+    struct log_id log;
+    uint32_t timeout_ms;
+    void *ctx; /* Becomes op->ctx of the response. */
+    union wire_any args;
+};
+
+/** Send @call with a copy of its arguments. The response is a struct message_op. */
+enum task_result task_call(struct task *task, const struct task_call *call);
+
+/** Run a copy of @op, the start of a struct of @bytes, on this node and without checking ACLs. If
+ * the task has a replica, the operation addresses its log. */
+enum task_result task_submit(struct task *task, const struct op *op, size_t bytes);
+
+/** Return the oldest response to task_call or task_submit that @task has not taken yet, or NULL. It
+ * is valid until the next call of this function, or until the attempt is cleared. */
+struct op *task_response(struct task *task);
+
+/** Call @run on the job pool, with the flags in task->job. It may use the task's memory and the
+ * current response, but not the owner. The replica stays open meanwhile. One job at a time. */
+enum task_result task_job(struct task *task, void (*run)(struct task *task));
+
+/** Read from a segment of the task's replica as @wanted describes, and take over `wanted->view`.
+ * Unless the task's scope has ended, @consume gets the result, which is valid only during that
+ * call. It may run before this function returns, and must not start requests. A read whose segment
+ * was replaced fails with PYR_ERR_BUSY: look the offset up again. One read at a time. */
+enum task_result task_read(struct task *task,
+                           const struct log_read *wanted,
+                           void (*consume)(struct task *task, const struct log_read *read));
+
+/* -- For the node -- */
+
+/** Run the tasks of @broker that are ready, for one time slice at most. */
+void tasks_step(struct broker_shard *broker);
+
+/** Log the tasks of @broker that keep failing, and report them to health. */
+void tasks_report_failures(struct broker_shard *broker);
+
+/** End the tasks of @hosted whose epoch is over, and wake those that await its events. */
+void tasks_poll_partition(struct hosted_partition *hosted);
+
+/** End all tasks in @scoped, the list of a closing replica or of a halting shard. */
+void tasks_end_all(struct list *scoped);
+
+/** Wait for the requests of the ended tasks of @broker, which is halted and drained. Blocks. */
+void tasks_close(struct broker_shard *broker);

@@ -1,0 +1,319 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/replica/leadership.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "metadata/leader_balance.h"
+#include "node/peer/heartbeat.h"
+
+enum { LEADERSHIP_ROWS_MAX = 256 };
+
+#define CHECK_INTERVAL_NS UINT64_C(1000000000)
+#define SETTLE_NS         UINT64_C(10000000000)
+#define TRANSFER_PAUSE_NS UINT64_C(200000000)
+#define LEADERSHIP_MIN_NS UINT64_C(30000000000)
+
+/* Disks of equal size fill up and recover almost together, and then a transfer is of no use. */
+#define FULL_DISK_WAIT_NS UINT64_C(2000000000)
+
+/* Return the index of the voter @node, or QUORUM_NO_MEMBER. */
+static int32_t voter_find(const struct hosted_partition *hosted, struct node_id node)
+{
+    const struct quorum_set *set = replica_status(hosted->replica).voters;
+
+    for (int32_t number = 0; number < set->member_count; number++) {
+        if (node_id_equal(set->members[number].node, node)) {
+            return number;
+        }
+    }
+    return QUORUM_NO_MEMBER;
+}
+
+/* Start transferring the leadership of @hosted to the voter on node @to. */
+static enum pyr_err transfer_to(struct hosted_partition *hosted,
+                                struct node_id to,
+                                struct pyr_error *reterr)
+{
+    int32_t number = voter_find(hosted, to);
+    if (!replica_leads(hosted->replica, NULL)) {
+        return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
+                       hosted->name);
+    }
+    if (number == QUORUM_NO_MEMBER) {
+        return err_set(reterr, PYR_ERR_INVALID, "node %d is not a voter of log '%s'", to.value,
+                       hosted->name);
+    }
+    replica_transfer_leadership(hosted->replica, replica_peer(hosted->replica, number).id);
+    hosted_wake(hosted);
+    return PYR_OK;
+}
+
+void leader_move_start(struct hosted_partition *hosted, struct op *op)
+{
+    struct pyr_error error;
+    if (transfer_to(hosted, ((struct message_op *)op)->args.leader_move.node, &error) == PYR_OK) {
+        op_complete(hosted->broker, op, STATUS_OK);
+    } else {
+        op_fail(hosted->broker, op, &error, hosted_leader(hosted));
+    }
+}
+
+void leadership_on_request(struct broker_shard *broker, const struct wire_leader_move *request)
+{
+    struct hosted_partition *hosted = hosted_find(broker, &request->log);
+    if (hosted) {
+        (void)transfer_to(hosted, request->node, NULL);
+    }
+}
+
+void leader_request_start(struct broker_shard *broker, struct op *op)
+{
+    const struct view_partition *partition =
+        view_partition_by_log(service_metadata(broker), &op->log);
+    struct node_id leader = partition ? view_leader(partition).node : (struct node_id){0};
+    struct wire_message message = {
+        .kind = WIRE_TRANSFER_LEADERSHIP,
+        .shard = op->shard_key,
+        .as.leader_move = {op->log, ((struct message_op *)op)->args.leader_move.node}};
+
+    if (broker_find_peer(broker, leader)) {
+        broker_send(broker, leader, BROKER_PRIORITY_DATA, &message);
+    } else {
+        leadership_on_request(broker, &message.as.leader_move);
+    }
+    op_complete(broker, op, STATUS_OK);
+}
+
+/* Return whether voter @number has probably deleted its replica: a reassignment is removing it, and
+ * it does not respond. */
+static bool has_replica_left(const struct hosted_partition *hosted, int32_t number)
+{
+    bool has =
+        hosted->has_target && (replica_elections(hosted->replica).unresponsive >> number & 1) != 0;
+
+    for (int32_t index = 0; has && index < hosted->wanted.rules.voter_count; index++) {
+        has = !replica_id_equal(&hosted->wanted.voters[index],
+                                replica_peer(hosted->replica, number).id);
+    }
+    return has;
+}
+
+/* Return a bit mask of the voters whose node is alive and still has the same disk. */
+static uint32_t voters_alive(const struct hosted_partition *hosted)
+{
+    const struct quorum_set *set = replica_status(hosted->replica).voters;
+    uint32_t alive = 0;
+
+    for (int32_t number = 0; number < set->member_count; number++) {
+        const struct replica_id *voter = &set->members[number];
+        const struct peer *peer = broker_find_peer(hosted->broker, voter->node);
+        bool is_there = peer && peer_is_alive(peer) &&
+                        storage_id_same_disk(&peer->member.storage, &voter->storage);
+        alive |= (uint32_t)(is_there && !has_replica_left(hosted, number)) << number;
+    }
+    return alive;
+}
+
+int32_t hosted_live_voter_count(const struct hosted_partition *hosted)
+{
+    return __builtin_popcount(voters_alive(hosted)) + (replica_status(hosted->replica).is_voter);
+}
+
+void force_reconfigure_start(struct hosted_partition *hosted, struct op *op)
+{
+    const struct wire_force_reconfigure *lost = &((struct message_op *)op)->args.force_reconfigure;
+    struct node_id nodes[WIRE_REPLICAS_MAX];
+    struct pyr_error error;
+    int64_t missing = 0;
+
+    for (uint32_t index = 0; index < lost->node_count; index++) {
+        nodes[index] = lost->nodes[index].node;
+        if (nodes[index].value <= 0) {
+            (void)err_set(&error, PYR_ERR_INVALID, "there is no node %d", nodes[index].value);
+            op_fail(hosted->broker, op, &error, (struct node_id){0});
+            return;
+        }
+    }
+    const struct consensus_force_request order = {nodes, (int32_t)lost->node_count,
+                                                  voters_alive(hosted)};
+    if (replica_force_reconfigure(hosted->replica, &order, &missing, &error) != PYR_OK) {
+        op_fail(hosted->broker, op, &error, (struct node_id){0});
+        return;
+    }
+    /* The number of missing entries includes both records and internal entries (control batches),
+     * because the replica cannot tell them apart in a part of the log that it does not have. */
+    char text[128];
+    (void)snprintf(text, sizeof text,
+                   missing > 0 ? "%" PRId64 " log entries (records and internal entries) are known "
+                                 "to be missing"
+                               : "no records are known to be missing, but some may have been lost",
+                   missing);
+    hosted_wake(hosted);
+    op_set_message(op, text);
+    op_complete(hosted->broker, op, STATUS_OK);
+}
+
+void hosted_transfer_leadership(struct hosted_partition *hosted)
+{
+    const struct replica_status status = replica_status(hosted->replica);
+    ASSERT(status.role == CONSENSUS_LEADER);
+
+    int32_t best = QUORUM_NO_MEMBER;
+    for (int32_t number = 0; number < status.voters->member_count; number++) {
+        bool is_better = best == QUORUM_NO_MEMBER || replica_peer(hosted->replica, number).match >
+                                                         replica_peer(hosted->replica, best).match;
+        best = !replica_peer(hosted->replica, number).is_self && is_better ? number : best;
+    }
+    if (best != QUORUM_NO_MEMBER) {
+        replica_transfer_leadership(hosted->replica, &status.voters->members[best]);
+        hosted_wake(hosted);
+    }
+}
+
+/* Return whether voter @number has all committed records, and can read them as far as is known. */
+static bool has_whole_log(const struct hosted_partition *hosted, int32_t number)
+{
+    return replica_peer(hosted->replica, number).is_caught_up &&
+           !replica_peer_is_damaged(hosted->replica, number);
+}
+
+/* Transfer the leadership of @hosted for @reason, to a voter in the bit mask @voters that has the
+ * whole log. Return whether there is one. */
+static bool transfer_to_any(struct hosted_partition *hosted,
+                            uint32_t voters,
+                            enum consensus_step_down reason)
+{
+    uint32_t count = (uint32_t)replica_status(hosted->replica).voters->member_count;
+
+    for (uint32_t index = 0; index < count; index++) {
+        /* Spread the leaderships. */
+        int32_t number = (int32_t)((hosted->key % count + index) % count);
+        if ((voters >> number & 1) != 0 && has_whole_log(hosted, number)) {
+            replica_step_down(hosted->replica, replica_peer(hosted->replica, number).id, reason);
+            hosted_wake(hosted);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* If this node has led the log for LEADERSHIP_MIN_NS and another voter is the preferred leader,
+ * fill @ret_row and return true. */
+static bool get_balance_candidate(struct hosted_partition *hosted,
+                                  struct balance_candidate *ret_row)
+{
+    struct node_id self = hosted->broker->node->self.node;
+    int32_t number = voter_find(hosted, hosted->preferred);
+
+    int32_t epoch = 0;
+    bool is_mine = node_id_equal(hosted->preferred, self) || number == QUORUM_NO_MEMBER;
+    if (is_mine || !replica_leads(hosted->replica, &epoch)) {
+        return false;
+    }
+    if (hosted->led_epoch != epoch) {
+        hosted->led_epoch = epoch;
+        hosted->led_ns = hosted->broker->now_ns;
+    }
+    if (hosted->broker->now_ns - hosted->led_ns < LEADERSHIP_MIN_NS) {
+        return false;
+    }
+    *ret_row = (struct balance_candidate){.log = hosted->id,
+                                          .preferred = hosted->preferred,
+                                          .is_caught_up = has_whole_log(hosted, number)};
+    return true;
+}
+
+/* This node's disk is full. Transfer the leadership of @hosted to a caught-up voter if a write
+ * quorum has space without this node, and return whether a transfer was started. */
+static bool transfer_from_full_disk(struct hosted_partition *hosted)
+{
+    uint32_t voters = replica_leads(hosted->replica, NULL) ? disk_space_voters(hosted) : 0;
+    if (voters == 0 || __builtin_popcount(voters) < hosted_write_quorum(hosted)) {
+        hosted->full_disk_ns = 0;
+        return false;
+    }
+    if (hosted->full_disk_ns == 0) {
+        hosted->full_disk_ns = hosted->broker->now_ns + FULL_DISK_WAIT_NS;
+    }
+    if (hosted->broker->now_ns < hosted->full_disk_ns) {
+        return false;
+    }
+    return transfer_to_any(hosted, voters, CONSENSUS_STEP_DOWN_FULL_DISK);
+}
+
+static void check_full_disk(struct broker_shard *broker)
+{
+    bool is_full = disk_space_state(broker, broker->node->self.node) == DISK_FULL;
+    struct hosted_partition *one = is_full || broker->was_disk_full ? broker->all : NULL;
+    for (size_t count = 0; one && count < LEADERSHIP_ROWS_MAX; one = one->all_next) {
+        if (is_full) {
+            count += transfer_from_full_disk(one);
+        } else {
+            one->full_disk_ns = 0;
+        }
+    }
+    broker->was_disk_full = is_full;
+}
+
+/* Give the logs that this shard cannot read in full to voters that can. */
+static void check_damaged_logs(struct broker_shard *broker)
+{
+    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        if (replica_is_damaged(one->replica) && replica_leads(one->replica, NULL)) {
+            (void)transfer_to_any(one, voters_alive(one), CONSENSUS_STEP_DOWN_DAMAGED);
+        }
+    }
+}
+
+void leadership_step(struct broker_shard *broker)
+{
+    struct balance_candidate rows[LEADERSHIP_ROWS_MAX];
+    struct balance *balance = broker->balance;
+    size_t count = 0;
+    size_t chosen[BALANCE_ROUND_MAX];
+
+    if (broker->leader_changes.summary_ns <= broker->now_ns) {
+        leader_changes_flush(broker);
+    }
+    if (broker->lead_ns > broker->now_ns || broker->is_stopping) {
+        return;
+    }
+    broker->lead_ns = broker->now_ns + CHECK_INTERVAL_NS;
+    check_full_disk(broker);
+    check_damaged_logs(broker);
+    for (uint32_t number = 0; number < broker->peer_count; number++) {
+        const struct peer *peer = &broker->peers[number];
+        bool can_lead =
+            peer_is_alive(peer) && disk_space_state(broker, peer->member.node) != DISK_FULL;
+        balance_set_node_alive(balance, peer->member.node, can_lead, broker->now_ns);
+    }
+    for (struct hosted_partition *one = broker->all; one && count < LEADERSHIP_ROWS_MAX;
+         one = one->all_next) {
+        count += get_balance_candidate(one, &rows[count]);
+    }
+    size_t chosen_count = balance_choose(balance, rows, count, broker->now_ns, chosen);
+    for (size_t index = 0; index < chosen_count; index++) {
+        struct hosted_partition *hosted = hosted_find(broker, &rows[chosen[index]].log);
+        ASSERT(hosted);
+        int32_t number = voter_find(hosted, hosted->preferred);
+        replica_transfer_leadership(hosted->replica, replica_peer(hosted->replica, number).id);
+    }
+    if (balance->is_moving || balance->succeeded > 0) {
+        broker->lead_ns = broker->now_ns + TRANSFER_PAUSE_NS;
+    }
+}
+
+bool leadership_init(struct broker_shard *broker)
+{
+    const struct balance_timing pace = {.min_uptime_ns = SETTLE_NS,
+                                        .pause_ns = TRANSFER_PAUSE_NS,
+                                        .timeout_ns = 4 * broker->node->timeout_ns};
+    ASSERT(!broker->balance);
+
+    broker->balance = io_alloc(broker->io, sizeof(struct balance), _Alignof(struct balance));
+    if (broker->balance) {
+        balance_init(broker->balance, &pace);
+    }
+    return broker->balance != NULL;
+}

@@ -1,0 +1,41 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Leadership transfer. Only a leader can start one, so each shard handles its own logs.
+ *
+ * An OP_LEADER_MOVE request names the new leader. At shutdown, the most caught-up voter is chosen.
+ * Every second, logs are also returned to their preferred leader if it is alive and caught up
+ * (metadata/leader_balance.h). That happens only after LEADERSHIP_MIN_NS of leadership, so a manual
+ * transfer lasts at least that long.
+ *
+ * A leader whose log is damaged transfers the leadership to a voter that is not known to be
+ * damaged, and does not get it back until its log is repaired.
+ */
+#pragma once
+
+#include "node/shard/hosted_partition.h"
+#include "wire/messages.h"
+
+/** Allocate the leader balancer. Return false if out of memory. */
+bool leadership_init(struct broker_shard *broker);
+
+/** Move leadership back to the preferred leaders. The number of transfers per round doubles while
+ * they succeed. */
+void leadership_step(struct broker_shard *broker);
+
+/** Transfer leadership to the most caught-up voter. */
+void hosted_transfer_leadership(struct hosted_partition *hosted);
+
+/** Run OP_LEADER_MOVE. */
+void leader_move_start(struct hosted_partition *hosted, struct op *op);
+
+/** Run OP_LEADER_REQUEST. */
+void leader_request_start(struct broker_shard *broker, struct op *op);
+
+/** If this node leads the log of @request, transfer the leadership as it asks. */
+void leadership_on_request(struct broker_shard *broker, const struct wire_leader_move *request);
+
+/** Return how many voters of @hosted are up, including this node. */
+int32_t hosted_live_voter_count(const struct hosted_partition *hosted);
+
+/** Run OP_FORCE_RECONFIGURE. */
+void force_reconfigure_start(struct hosted_partition *hosted, struct op *op);

@@ -1,0 +1,209 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/replica/reassignment.h"
+
+#include <inttypes.h>
+
+#include "base/mutant.h"
+#include "node/peer/heartbeat.h"
+
+enum {
+    CHANGES_MAX = 16,   /* Concurrent reassignments per shard. */
+    LEAVE_TIMEOUTS = 8, /* Election timeouts between leadership transfer attempts. */
+};
+
+#define POLL_NS            UINT64_C(50000000)
+#define REPORT_INTERVAL_NS UINT64_C(1000000000)
+
+/* -- Targets -- */
+
+void reassignment_set_target(struct hosted_partition *hosted,
+                             const struct quorum_config *wanted,
+                             uint32_t move)
+{
+    hosted->preferred = wanted->voters[0].node;
+    hosted->wanted = *wanted;
+    hosted->move_reported_ns = move == 0 || move == hosted->move ? hosted->move_reported_ns : 0;
+    hosted->move = move;
+    if (!hosted->has_target && (move > 0 || !replica_has_config(hosted->replica, wanted))) {
+        hosted->has_target = true;
+        hosted->broker->reassignment_count++;
+    }
+}
+
+void reassignment_cancel(struct hosted_partition *hosted)
+{
+    if (hosted->has_target) {
+        ASSERT(hosted->broker->reassignment_count > 0);
+        hosted->has_target = false;
+        hosted->broker->reassignment_count--;
+    }
+}
+
+static bool is_wanted_here(const struct hosted_partition *hosted)
+{
+    bool is_wanted = false;
+
+    for (int32_t index = 0; index < hosted->wanted.rules.voter_count; index++) {
+        is_wanted |= replica_id_equal(&hosted->wanted.voters[index], &hosted->self);
+    }
+    return is_wanted;
+}
+
+/* Report the finished reassignment to the controller periodically, until the metadata records
+ * it. */
+static void report_completion(struct hosted_partition *hosted)
+{
+    struct broker_shard *broker = hosted->broker;
+    bool is_led = replica_leads(hosted->replica, NULL) && is_wanted_here(hosted);
+    bool is_first = hosted->move_reported_ns == 0;
+
+    if (is_led && is_first) {
+        broker_log(broker, "members_changed", "log '%s' has reached its target replica set",
+                   hosted->name);
+    }
+    if (hosted->move == 0) {
+        hosted->move_reported_ns = 0;
+        reassignment_cancel(hosted);
+        return;
+    }
+    if (!is_led || (!is_first && broker->now_ns < hosted->move_reported_ns + REPORT_INTERVAL_NS)) {
+        return;
+    }
+    hosted->move_reported_ns = broker->now_ns;
+    struct shard_msg msg = {.kind = SHARD_MSG_REASSIGNED, .log = hosted->id, .move = hosted->move};
+    (void)shard_msg_send(broker, &msg);
+}
+
+/* If this node leads but is being removed, transfer leadership to a target replica. Return whether
+ * a transfer started. */
+static bool transfer_if_removed(struct hosted_partition *hosted)
+{
+    struct broker_shard *broker = hosted->broker;
+    const struct replica_status status = replica_status(hosted->replica);
+    int32_t best = QUORUM_NO_MEMBER;
+
+    if (status.role != CONSENSUS_LEADER || is_wanted_here(hosted) ||
+        broker->now_ns < hosted->leave_ns) {
+        return false;
+    }
+    for (int32_t index = 0; index < hosted->wanted.rules.voter_count; index++) {
+        const struct replica_id *voter = &hosted->wanted.voters[index];
+        const struct peer *peer = broker_find_peer(broker, voter->node);
+        int32_t number = quorum_set_find(status.voters, voter);
+        bool is_caught_up = number != QUORUM_NO_MEMBER && peer && peer_is_alive(peer) &&
+                            replica_peer(hosted->replica, number).is_caught_up;
+        best = is_caught_up ? number : best;
+    }
+    if (best == QUORUM_NO_MEMBER) {
+        return false;
+    }
+    hosted->leave_ns = broker->now_ns + LEAVE_TIMEOUTS * broker->node->timeout_ns;
+    replica_transfer_leadership(hosted->replica, &status.voters->members[best]);
+    hosted_wake(hosted);
+    return true;
+}
+
+/* Advance the reassignment of @hosted if this node is its leader. Return true if the reassignment
+ * made progress or is waiting for a learner to catch up; only then does it count toward the
+ * concurrency limit, CHANGES_MAX. */
+static bool advance_reassignment(struct hosted_partition *hosted)
+{
+    struct broker_shard *broker = hosted->broker;
+    int64_t end = replica_status(hosted->replica).end;
+    struct pyr_error error;
+
+    if (replica_has_config(hosted->replica, &hosted->wanted)) {
+        report_completion(hosted);
+        return false;
+    }
+    if (transfer_if_removed(hosted)) {
+        return true;
+    }
+    enum pyr_err err = replica_reconfigure(hosted->replica, &hosted->wanted, -1, &error);
+    /* The target replica set is invalid, so retrying would not help. */
+    if (err == PYR_ERR_INVALID) {
+        reassignment_cancel(hosted);
+        broker_log_warning(broker, "members_refused", "%s", error.message);
+    }
+    return err == PYR_ERR_BUSY && (replica_status(hosted->replica).end > end ||
+                                   replica_has_lagging_learner(hosted->replica));
+}
+
+void reassignment_step(struct broker_shard *broker)
+{
+    if (broker->reassignment_count == 0 || broker->reassignment_ns > broker->now_ns) {
+        return;
+    }
+    broker->reassignment_ns = broker->now_ns + POLL_NS;
+    int changes = 0;
+    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        if (one->is_metadata && !replica_leads(one->replica, NULL) &&
+            !MUTANT(target_outlives_controller)) {
+            /* Only the controller updates the target of this log, so it would go stale. */
+            reassignment_cancel(one);
+        }
+        if (one->has_target && (changes < CHANGES_MAX || one->is_metadata)) {
+            changes += advance_reassignment(one);
+        }
+    }
+}
+
+/* -- The metadata log -- */
+
+void reassignment_update_metadata_log(struct metadata_manager *manager)
+{
+    struct replica_id members[METADATA_MEMBERS_MAX];
+
+    /* A controller that is still replaying the log would drop the voters that it has not seen. */
+    if (!replica_leads(manager->log->replica, NULL) || !manager_is_caught_up(manager)) {
+        return;
+    }
+    /* The nodes that stay come first, so that a node that is leaving is never a voter. */
+    uint32_t count = 0;
+    uint32_t staying = 0;
+    for (uint32_t index = 0; index < 2 * EPOCH_NODES && count < METADATA_MEMBERS_MAX; index++) {
+        const struct cluster_peer *entry = &manager->node_list.nodes[index % EPOCH_NODES];
+        struct cluster_node node;
+        bool is_second_pass = index >= EPOCH_NODES;
+        bool has_joined = entry->address[0] && metadata_image_node(manager->meta, entry->id, &node);
+        if (!has_joined && entry->address[0] && manager->node_list.version == 0) {
+            return; /* A configured node has not registered yet. */
+        }
+        if (has_joined && node.is_decommissioning == is_second_pass) {
+            members[count++] = (struct replica_id){node.id, node.storage};
+            staying += !node.is_decommissioning;
+        }
+    }
+    if (staying == 0) {
+        return;
+    }
+    const struct quorum_config wanted = manager_config(members, count, staying);
+    reassignment_set_target(manager->log, &wanted, 0);
+}
+
+/* -- Completion reports -- */
+
+void manager_on_reassigned(struct metadata_manager *manager,
+                           const struct log_id *log,
+                           uint32_t move)
+{
+    if (!manager->log) {
+        return;
+    }
+    if (replica_leads(manager->log->replica, NULL)) {
+        /* If the list is full, drop the report; the leader will repeat it. */
+        bool has_space = manager->completed_move_count < COMPLETED_MOVES_MAX;
+        if (has_space) {
+            manager->completed_moves[manager->completed_move_count++] =
+                (struct cluster_reassignment_done){*log, move};
+            manager->periodic_ns = 0;
+        }
+        return;
+    }
+    struct node_id controller = hosted_leader(manager->log);
+    if (broker_find_peer(manager->broker, controller)) {
+        struct wire_message message = {.kind = WIRE_REASSIGNMENT_DONE,
+                                       .as.reassignment_done = {*log, move}};
+        broker_send(manager->broker, controller, BROKER_PRIORITY_DATA, &message);
+    }
+}

@@ -1,0 +1,456 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/replica/replica_manager.h"
+
+#include <string.h>
+
+#include "node/controller/metadata_manager.h"
+#include "node/peer/leaders.h"
+#include "node/replica/leadership.h"
+#include "node/replica/reassignment.h"
+#include "partition/cleanup/trash.h"
+
+enum {
+    OPS_PER_STEP = 64,     /* As many new logs as one WAL write can record. */
+    BUSY_OPS_PER_STEP = 8, /* At most this many starts, and as many stops, may return BUSY. */
+    END_TURNS_MAX = 100000,
+    /* A periodic scan looks for local logs that were deleted or reassigned. A log that has a leader
+     * is checked only once in this many scans. */
+    STRAY_ROUNDS = 4,
+};
+
+/* Time that one event loop iteration may spend starting and stopping replicas. */
+#define STEP_BUDGET_NS UINT64_C(5000000)
+
+#define RETRY_NS       UINT64_C(5000000000)
+#define STOP_NS        UINT64_C(5000000000)
+#define STRAYS_NS      UINT64_C(10000000000)
+#define STRAYS_WAIT_NS UINT64_C(100000000)
+/* While deleted logs take up scarce disk space, a scan starts this much earlier. */
+#define STRAYS_EARLY_NS UINT64_C(9000000000)
+
+/* -- Starting and stopping replicas -- */
+
+/* Close the replica of the log @id, if it has one, and move the log to the trash. */
+static enum pyr_err delete_log(struct broker_shard *broker,
+                               const struct log_id *id,
+                               const char *name,
+                               struct pyr_error *reterr)
+{
+    struct hosted_partition *hosted = hosted_find(broker, id);
+    if (hosted && hosted_close(hosted) != PYR_OK) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", name);
+    }
+    return shard_partition_delete(broker->shard, name, reterr);
+}
+
+/* Prepare to open the log that @msg identifies by name and id. Delete any log with the same name
+ * but a different id. If the wanted log was deleted and is still in the trash, restore it. */
+static enum pyr_err clear_name_conflict(struct broker_shard *broker,
+                                        const struct shard_msg *msg,
+                                        struct pyr_error *reterr)
+{
+    const struct partition *partition = shard_partition_find(broker->shard, msg->name);
+    if (partition && log_id_equal(&partition->id, &msg->log)) {
+        return PYR_OK;
+    }
+    if (partition) { /* A log of the same name is left over from a deleted topic. */
+        TRY(delete_log(broker, &partition->id, msg->name, reterr));
+    }
+    enum pyr_err err = shard_partition_restore(broker->shard, msg->name, &msg->log, reterr);
+    if (err == PYR_ERR_NOT_FOUND && deleted_has(broker->shard, &msg->log)) {
+        /* A deleted replica of this log is still on disk, but cannot be restored. Remove its
+         * directory first: while that exists, crash recovery treats the log as deleted and would
+         * ignore the new replica's data too. */
+        shard_deleted_expire(broker->shard, &msg->log, UINT32_MAX);
+        shard_hurry(broker->shard);
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being removed", msg->name);
+    }
+    return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
+}
+
+static enum pyr_err finish_creation(struct shard_msg *msg, struct pyr_error *reterr)
+{
+    struct log_load *creation = msg->creation;
+    msg->creation = NULL;
+    return shard_create_log_finish(creation, reterr);
+}
+
+/* Ensure that the log exists. Returns PYR_ERR_BUSY while its creation is queued or running. */
+static enum pyr_err ensure_log(struct broker_shard *broker,
+                               struct shard_msg *msg,
+                               struct pyr_error *reterr)
+{
+    if (msg->creation && shard_create_log_is_done(msg->creation)) {
+        return finish_creation(msg, reterr);
+    }
+    if (msg->creation) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being created", msg->name);
+    }
+    TRY(clear_name_conflict(broker, msg, reterr));
+    if (shard_partition_find(broker->shard, msg->name)) {
+        return PYR_OK;
+    }
+    TRY(shard_create_log_start(broker->shard, msg->name, &msg->options, &msg->creation, reterr));
+    return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being created", msg->name);
+}
+
+/* Before starting the replica that @msg describes, remove any local replica left from an earlier
+ * assignment. Sets *@ret_is_due to false if the replica must not be started: @msg is outdated, or
+ * this node's metadata has not caught up yet. */
+static enum pyr_err prepare_assignment(struct broker_shard *broker,
+                                       const struct shard_msg *msg,
+                                       bool *ret_is_due,
+                                       struct pyr_error *reterr)
+{
+    const struct partition *partition = shard_partition_find(broker->shard, msg->name);
+    bool is_there = partition && log_id_equal(&partition->id, &msg->log);
+
+    *ret_is_due =
+        msg->creation || msg->is_current ||
+        (is_there && partition->assignment_epoch == msg->options.assignment_epoch); /* OFC-3 */
+    if (is_there && partition->assignment_epoch > msg->options.assignment_epoch) {
+        *ret_is_due = false;
+    }
+    if (!*ret_is_due || msg->creation) {
+        return PYR_OK;
+    }
+    if (is_there && partition->assignment_epoch < msg->options.assignment_epoch) {
+        TRY(delete_log(broker, &msg->log, msg->name, reterr));
+        shard_deleted_expire(broker->shard, &msg->log, msg->options.assignment_epoch - 1);
+        return err_set(reterr, PYR_ERR_BUSY, "removing the previous replica of log '%s'",
+                       msg->name);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err start_replica(struct broker_shard *broker,
+                                  struct shard_msg *msg,
+                                  struct pyr_error *reterr)
+{
+    bool is_due = true;
+    TRY(prepare_assignment(broker, msg, &is_due, reterr));
+    if (!is_due) {
+        return PYR_OK;
+    }
+    struct hosted_partition *hosted = hosted_find(broker, &msg->log);
+    if (hosted) {
+        partition_update_options(hosted->partition, &msg->options);
+    } else {
+        TRY(ensure_log(broker, msg, reterr));
+        const struct partition *partition = shard_partition_find(broker->shard, msg->name);
+        if (partition->assignment_epoch != msg->options.assignment_epoch) {
+            return err_set(reterr, PYR_ERR_BUSY,
+                           "log '%s' was restored, but dates from another assignment of the "
+                           "partition to this node",
+                           msg->name);
+        }
+        TRY(hosted_open(broker, msg->name, &msg->options, &msg->config, &msg->opening, reterr));
+        hosted = msg->opening;
+        msg->opening = NULL;
+    }
+    if (msg->round_floor > 0) {
+        replica_set_epoch_floor(hosted->replica, epoch_of(msg->round_floor, hosted->self.node));
+    }
+    hosted->limits = msg->limits;
+    replica_set_copy_rate(hosted->replica, msg->copy_bytes_per_s);
+    hosted->is_closing = false;
+    const struct start_replica_msg *start = (const struct start_replica_msg *)msg;
+    TRY(features_configure(hosted, &start->topic, start->number, reterr));
+    if (msg->is_current) {
+        hosted->is_confirmed = true; /* NOD-7 */
+        hosted_wake(hosted);
+    }
+    if (msg->has_target) {
+        reassignment_set_target(hosted, &msg->wanted, msg->move);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err stop_replica(struct broker_shard *broker,
+                                 const struct shard_msg *msg,
+                                 struct pyr_error *reterr)
+{
+    const struct partition *partition = shard_partition_find(broker->shard, msg->name);
+    bool is_there = partition && log_id_equal(&partition->id, &msg->log);
+    if (msg->has_moved && is_there && partition->assignment_epoch > msg->options.assignment_epoch) {
+        return PYR_OK; /* The partition has since been assigned to this node again. */
+    }
+    if (is_there) {
+        TRY(delete_log(broker, &msg->log, msg->name, reterr));
+    }
+    if (is_there && msg->has_moved) {
+        broker_log(broker, "replica_left",
+                   "log '%s' was reassigned to other nodes; deleting the local replica", msg->name);
+    }
+    if (msg->is_gone) {
+        shard_deleted_expire(broker->shard, &msg->log,
+                             msg->has_moved ? msg->options.assignment_epoch : UINT32_MAX);
+    }
+    return PYR_OK;
+}
+
+/* Return whether an operation on the same log id or name is queued between @first and @msg. */
+static bool op_is_blocked(const struct shard_msg *first, const struct shard_msg *msg)
+{
+    while (first != msg) {
+        if (log_id_equal(&first->log, &msg->log) || strcmp(first->name, msg->name) == 0) {
+            return true;
+        }
+        first = first->next;
+    }
+    return false;
+}
+
+/* Start or stop a replica as @msg requests, unless an earlier request must run first. Returns
+ * PYR_ERR_BUSY if @msg must stay queued for a retry. That includes disk and memory errors: without
+ * a retry, a replica that failed to start would be missing until the node restarts. */
+static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
+{
+    struct pyr_error error = {0};
+
+    if (op_is_blocked(broker->replica_ops, msg)) {
+        return PYR_ERR_BUSY;
+    }
+    enum pyr_err err = PYR_OK;
+    if (msg->kind == SHARD_MSG_START_REPLICA) {
+        err = start_replica(broker, msg, &error);
+    } else {
+        err = stop_replica(broker, msg, &error);
+    }
+    if (err != PYR_OK && err != PYR_ERR_BUSY && msg->retry_ns == 0) {
+        broker_log_failure(broker, "replica_failed", "%s", error.message);
+    }
+    if (err != PYR_ERR_BUSY && msg->retry_ns != 0) {
+        health_on_job(broker, NULL, "opening or closing a replica",
+                      err == PYR_OK ? NULL : error.message);
+    }
+    if (err == PYR_ERR_DISK_FULL || err_is_shortage(err) || err == PYR_ERR_IO ||
+        err == PYR_ERR_CORRUPT) {
+        msg->retry_ns = broker->now_ns + RETRY_NS;
+        return PYR_ERR_BUSY;
+    }
+    return err;
+}
+
+/* Run queued operations in order. Deleting a large topic takes a long time, so once enough stops
+ * are busy, skip the other stops and continue with the starts that are queued behind them. */
+static void run_ops(struct broker_shard *broker)
+{
+    struct shard_msg **place = &broker->replica_ops;
+    struct shard_msg *before = NULL;
+    uint64_t end_ns = io_now_mono_ns(broker->io) + STEP_BUDGET_NS;
+    int busy_starts = 0;
+    int busy_stops = 0;
+    for (int done = 0; *place && done < OPS_PER_STEP && busy_starts < BUSY_OPS_PER_STEP;) {
+        struct shard_msg *msg = *place;
+        bool is_start = msg->kind == SHARD_MSG_START_REPLICA;
+        bool is_skipped = !is_start && busy_stops == BUSY_OPS_PER_STEP;
+        if (is_skipped ? broker->replica_start_count == 0 : io_now_mono_ns(broker->io) >= end_ns) {
+            return;
+        }
+        bool is_due = !is_skipped && msg->retry_ns <= broker->now_ns;
+        if (!is_due || try_op(broker, msg) == PYR_ERR_BUSY) {
+            bool has_job = msg->creation || msg->opening;
+            done += has_job;
+            busy_starts += is_due && is_start && !has_job;
+            busy_stops += is_due && !is_start;
+            place = &msg->next;
+            before = msg;
+            continue;
+        }
+        done++;
+        broker->replica_start_count -= is_start;
+        *place = msg->next;
+        broker->replica_ops_last = msg->next ? broker->replica_ops_last : before;
+        shard_msg_free(broker, msg);
+    }
+}
+
+/* Return whether the current periodic scan should check that @partition has not been deleted or
+ * reassigned, by asking shard 0, which holds the cluster metadata. A log with no open replica or no
+ * leader is checked in every scan. Any other log is checked once every STRAY_ROUNDS scans,
+ * staggered by log id to spread the load. */
+static bool should_check_stray(const struct broker_shard *broker, const struct partition *partition)
+{
+    const uint8_t *id = partition->id.value;
+    const struct hosted_partition *hosted = hosted_find(broker, &partition->id);
+    return !hosted || hosted_leader(hosted).value == 0 ||
+           (id[0] + id[LOG_ID_BYTES - 1] + broker->stray_round) % STRAY_ROUNDS == 0;
+}
+
+/* Ask shard 0 whether log @id still belongs here. Return false if the message could not be
+ * posted. */
+static bool send_stray_check(struct broker_shard *broker, const struct log_id *id, const char *name)
+{
+    struct shard_msg msg = {.kind = SHARD_MSG_CHECK_STRAY, .log = *id, .from = broker->index};
+    string_copy(bytes_of_text(name), msg.name, sizeof msg.name);
+    return shard_msg_send(broker, &msg);
+}
+
+/* Periodically ask shard 0, which holds the cluster metadata, whether each local log was deleted or
+ * reassigned. If shard 0's message queue is full, continue from the same log a little later. */
+static void strays_step(struct broker_shard *broker)
+{
+    uint32_t index = 0;
+    bool has_space = true;
+    bool is_urgent = broker->stray_at == 0 && shard_deleted_first(broker->shard) &&
+                     disk_space_state(broker, broker->node->self.node) != DISK_OK;
+
+    if (broker->stray_ns > broker->now_ns + (is_urgent ? STRAYS_EARLY_NS : 0)) {
+        return;
+    }
+    const struct partition *partition = shard_partition_first(broker->shard);
+    for (; partition && has_space; partition = partition->next, index++) {
+        has_space = index < broker->stray_at || !should_check_stray(broker, partition) ||
+                    send_stray_check(broker, &partition->id, partition->name);
+    }
+    const struct deleted *deleted = shard_deleted_first(broker->shard);
+    for (; deleted && has_space; deleted = deleted->next, index++) {
+        has_space = deleted->is_expired || index < broker->stray_at ||
+                    send_stray_check(broker, &deleted->id, deleted->name);
+    }
+    broker->stray_at = has_space ? 0 : index - 1;
+    broker->stray_round += has_space ? 1 : 0;
+    broker->stray_ns = broker->now_ns + (has_space ? STRAYS_NS : STRAYS_WAIT_NS);
+}
+
+void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg)
+{
+    ASSERT(msg->kind == SHARD_MSG_START_REPLICA || msg->kind == SHARD_MSG_STOP_REPLICA);
+
+    msg->next = NULL;
+    *(broker->replica_ops ? &broker->replica_ops_last->next : &broker->replica_ops) = msg;
+    broker->replica_ops_last = msg;
+    broker->replica_start_count += msg->kind == SHARD_MSG_START_REPLICA;
+}
+
+void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg)
+{
+    switch (msg->kind) {
+    case SHARD_MSG_START_REPLICA:
+    case SHARD_MSG_STOP_REPLICA:
+        replica_manager_enqueue(broker, msg);
+        return;
+    case SHARD_MSG_CHECK_STRAY:
+        manager_on_stray_check(broker->manager, msg);
+        return;
+    case SHARD_MSG_OPS:
+        routing_receive(broker, msg->mail);
+        break;
+    case SHARD_MSG_LEADER_CHANGED:
+        leaders_on_report(broker, &msg->leader);
+        break;
+    case SHARD_MSG_REASSIGNED:
+        manager_on_reassigned(broker->manager, &msg->log, msg->move);
+        break;
+    }
+    shard_msg_free(broker, msg);
+}
+
+bool shard_msg_send(struct broker_shard *broker, const struct shard_msg *contents)
+{
+    struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
+    if (!msg) {
+        return false;
+    }
+    *msg = *contents;
+    if (broker->index == 0) {
+        broker->upcalls->receive_msg(broker, msg);
+    } else if (!broker->env.post_shard_msg(broker->env.ctx, 0, msg)) {
+        shard_msg_free(broker, msg);
+        return false;
+    }
+    return true;
+}
+
+void shard_msg_free(struct broker_shard *broker, struct shard_msg *msg)
+{
+    io_free(broker->io, msg);
+}
+
+/* -- Stopping -- */
+
+void replica_manager_stop(struct broker_shard *broker)
+{
+    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        if (replica_leads(one->replica, NULL)) {
+            hosted_transfer_leadership(one);
+        }
+    }
+}
+
+/* Return whether this node still leads @hosted and another voter could take over. */
+static bool is_transferring(const struct hosted_partition *hosted)
+{
+    return replica_leads(hosted->replica, NULL) &&
+           replica_status(hosted->replica).voters->member_count > 1;
+}
+
+/* A stopping node needs current metadata to refer its clients elsewhere (broker_stay_listed). */
+static bool is_needed_while_listed(const struct hosted_partition *hosted)
+{
+    return hosted_is_metadata(hosted) && hosted->broker->now_ns < hosted->broker->listed_until_ns;
+}
+
+/* During shutdown, close the replicas that have no leadership to hand over, or all replicas if time
+ * is up (@is_late). Return true if a replica stayed open because it has reads in progress. */
+static bool close_replicas(struct broker_shard *broker, bool is_late)
+{
+    bool has_busy = false;
+    struct hosted_partition *next = NULL;
+
+    for (struct hosted_partition *one = broker->all; one; one = next) {
+        next = one->all_next;
+        if (is_late || (!is_transferring(one) && !is_needed_while_listed(one))) {
+            has_busy |= hosted_close(one) != PYR_OK;
+        }
+    }
+    return has_busy;
+}
+
+void replica_manager_step(struct broker_shard *broker)
+{
+    if (broker->is_stopping) {
+        broker->needs_poll |= close_replicas(broker, broker->now_ns - broker->stop_ns > STOP_NS);
+        return;
+    }
+    run_ops(broker);
+    strays_step(broker);
+}
+
+/* During shutdown, wait until the log that @msg is creating, if any, has been created. Its replica
+ * is not started until the next startup. */
+static void await_creation(struct broker_shard *broker, struct shard_msg *msg)
+{
+    while (msg->creation && !shard_create_log_is_done(msg->creation)) {
+        io_loop_wait(broker->loop, io_now_mono_ns(broker->io) + BROKER_POLL_NS);
+        (void)io_loop_dispatch(broker->loop);
+    }
+    if (msg->creation) {
+        (void)finish_creation(msg, NULL); /* Errors do not matter during shutdown. */
+    }
+}
+
+void replica_manager_close(struct broker_shard *broker)
+{
+    for (struct shard_msg *msg = broker->replica_ops; msg; msg = msg->next) {
+        hosted_cancel_open(msg->opening);
+        msg->opening = NULL;
+    }
+    for (int turns = 0; broker->hosted_count > 0; turns++) {
+        ASSERT(turns < END_TURNS_MAX);
+        if (close_replicas(broker, true)) {
+            shard_kick(broker->shard);
+            io_loop_wait(broker->loop, io_now_mono_ns(broker->io) + BROKER_POLL_NS);
+            (void)io_loop_dispatch(broker->loop);
+            shard_step(broker->shard);
+        }
+    }
+    while (broker->replica_ops) {
+        struct shard_msg *next = broker->replica_ops->next;
+        await_creation(broker, broker->replica_ops);
+        shard_msg_free(broker, broker->replica_ops);
+        broker->replica_ops = next;
+    }
+    broker->replica_start_count = 0;
+}

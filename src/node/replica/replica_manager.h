@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Opens, closes and deletes a shard's replicas as told by shard 0, which has the cluster metadata.
+ *
+ * SHARD_MSG_START_REPLICA deletes any log with the same name but another id, restores a deleted log
+ * with this id, and opens it. A missing log is created on the thread pool, so that disk waits do
+ * not delay heartbeats.
+ *
+ * SHARD_MSG_STOP_REPLICA closes the log and marks its directory as deleted. A deleted topic can be
+ * restored during a grace period, so the files are kept until the metadata, not the local clock,
+ * says that this period is over.
+ *
+ * A node that was down for the whole grace period never sees the deletion. Each shard therefore
+ * periodically asks shard 0 whether its logs still exist. It asks most often about logs that are
+ * deleted, or that have no open replica or no leader.
+ *
+ * Operations that cannot run yet are retried in the next event loop iteration, in order for each
+ * log. At shutdown, a leader is closed once another node has taken over, or after a timeout.
+ */
+#pragma once
+
+#include "node/internal.h"
+#include "node/shard/shard_msg.h"
+
+/** Take over @msg, which starts or stops a replica of @broker, and queue it. */
+void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg);
+
+/** Run some queued operations or, during shutdown, close replicas. */
+void replica_manager_step(struct broker_shard *broker);
+
+/** Start transferring all leaderships of this shard. */
+void replica_manager_stop(struct broker_shard *broker);
+
+/** Close all remaining replicas and drop the queued operations. Blocks. */
+void replica_manager_close(struct broker_shard *broker);

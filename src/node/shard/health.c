@@ -1,0 +1,366 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/shard/health.h"
+
+#include <string.h>
+
+#include "base/time_units.h"
+#include "node/internal.h"
+#include "stats/metrics.h"
+
+#define QUIET_NS     (8 * NS_PER_S)    /* A series ends after this long without a failure. */
+#define RECOVERED_NS (2 * NS_PER_S)    /* The same, if there is also a sign of recovery. */
+#define JOB_RETRY_NS (3600 * NS_PER_S) /* How long to remember the first failure of a job. */
+#define PATIENCE_NS  (250 * NS_PER_MS) /* A client that waits less causes its own timeouts. */
+
+/* A check examines only this many of the oldest operations. */
+enum { CHECKED_OPS_MAX = 16384 };
+
+const struct log_id health_no_log = {{0}};
+
+/* -- Series of failures -- */
+
+static bool is_problem(const struct failure_series *series)
+{
+    return series->kind != FAILURE_WARNING &&
+           series->last_ns - series->first_ns >= HEALTH_PROBLEM_NS;
+}
+
+static bool is_of_requests(const struct failure_series *series)
+{
+    return series->kind == FAILURE_STALL || series->kind == FAILURE_REFUSAL;
+}
+
+static struct failure_series *series_find(struct health *health,
+                                          const struct log_id *log,
+                                          const char *activity)
+{
+    for (uint32_t index = 0; index < health->count; index++) {
+        struct failure_series *series = &health->series[index];
+        if (log_id_equal(&series->log, log) && strcmp(series->activity, activity) == 0) {
+            return series;
+        }
+    }
+    return NULL;
+}
+
+void health_record_failure(struct broker_shard *broker,
+                           const struct log_id *log,
+                           const char *activity,
+                           enum failure_kind kind,
+                           enum problem_cause cause,
+                           const char *error)
+{
+    struct health *health = &broker->health;
+    struct failure_series *series = series_find(health, log, activity);
+    uint64_t retry_ns = series ? 3 * (broker->now_ns - series->last_ns) : JOB_RETRY_NS;
+
+    if (!series && health->count == HEALTH_SERIES_MAX) {
+        return; /* The other series soon either end or become problems. */
+    }
+    if (!series) {
+        series = &health->series[health->count++];
+        *series = (struct failure_series){*log, activity, .first_ns = broker->now_ns};
+    }
+    series->kind = kind;
+    series->cause = cause;
+    series->last_ns = broker->now_ns;
+    series->expiry_ns =
+        broker->now_ns + (kind == FAILURE_JOB && retry_ns > QUIET_NS ? retry_ns : QUIET_NS);
+    string_copy(bytes_of_text(error), series->error, sizeof series->error);
+}
+
+void health_record_success(struct broker_shard *broker,
+                           const struct log_id *log,
+                           const char *activity)
+{
+    struct failure_series *series = series_find(&broker->health, log, activity);
+
+    if (series &&
+        (series->kind != FAILURE_REFUSAL || broker->now_ns >= series->last_ns + RECOVERED_NS)) {
+        *series = broker->health.series[--broker->health.count];
+    }
+}
+
+static bool has_ended(struct broker_shard *broker, const struct failure_series *series)
+{
+    const struct hosted_partition *hosted = hosted_find(broker, &series->log);
+    uint64_t quiet_ns = broker->now_ns - series->last_ns;
+
+    if (!hosted && !log_id_equal(&series->log, &health_no_log)) {
+        return true;
+    }
+    if (series->kind == FAILURE_TASK) { /* It lasts if the latest check has renewed it. */
+        return series->last_ns + NS_PER_S < broker->health.check_ns;
+    }
+    if (hosted && is_of_requests(series) && hosted->last_leader > 0 &&
+        hosted->leader_ns >= series->last_ns) {
+        return quiet_ns >= RECOVERED_NS; /* The clients have moved on to a new leader. */
+    }
+    if (broker->health.count > HEALTH_SERIES_MAX / 2 && !is_problem(series)) {
+        return quiet_ns >= QUIET_NS; /* Jobs that have failed once must not fill the table. */
+    }
+    return broker->now_ns >= series->expiry_ns;
+}
+
+/* -- Requests -- */
+
+static const struct log_id *log_of(const struct broker_shard *broker, const struct op *op)
+{
+    return op_handler_of(broker, op)->start_on ? &op->log : &health_no_log;
+}
+
+/* Return whether @op can wait, or be told to retry, although the server works. */
+static bool is_delay_expected(struct broker_shard *broker, const struct op *op)
+{
+    const struct op_rules *rule = op_rules_of(op);
+    const struct hosted_partition *hosted = hosted_find(broker, log_of(broker, op));
+
+    /* Failed logins are slowed down, and changes to the cluster wait for earlier ones. */
+    return op->is_delay_expected || (op_handler_of(broker, op)->start_on && !hosted) ||
+           op->kind == OP_LOGIN || rule->operation == ACL_ALTER;
+}
+
+/* Return whether a client that this node rejects as "not the leader" has nowhere else to go. */
+static bool lacks_other_leader(struct broker_shard *broker, const struct op *op)
+{
+    const struct view_partition *partition =
+        view_partition_by_log(service_metadata(broker), log_of(broker, op));
+    if (!partition || op->status != STATUS_NOT_LEADER) {
+        return false;
+    }
+    struct node_id leader = view_leader(partition).node;
+    return leader.value == 0 || node_id_equal(leader, broker->node->self.node);
+}
+
+/* Return whether @op is a fetch that returned empty without waiting for the object store. Its
+ * success does not show that remote reads work. */
+static bool is_remote_miss(const struct op *op)
+{
+    const struct fetch_op *fetch = (const struct fetch_op *)op;
+
+    return (op->kind == OP_FETCH || op->kind == OP_SHARE_FETCH) && fetch->is_remote &&
+           fetch->offset_next.value == fetch->offset.value;
+}
+
+void health_on_op(struct broker_shard *broker, const struct op *op)
+{
+    bool is_stall = false;
+    bool is_refusal = op->status == STATUS_TABLE_FULL || op->status == STATUS_OFFSETS_FULL ||
+                      op->status == STATUS_NOT_ENOUGH_REPLICAS;
+
+    switch ((int)status_error(op->status)) {
+    case PYR_OK:
+        if (!op_is_watch(op) && !is_remote_miss(op)) {
+            health_record_success(broker, log_of(broker, op), op_rules_of(op)->name);
+        }
+        return;
+    case PYR_ERR_TIMEOUT:
+        is_stall = broker->now_ns >= op->since_ns + PATIENCE_NS;
+        break;
+    case PYR_ERR_NOT_LEADER:
+        is_stall = lacks_other_leader(broker, op);
+        break;
+    case PYR_ERR_BUSY:
+        is_stall = true;
+        break;
+    case PYR_ERR_CORRUPT:
+    case PYR_ERR_IO:
+    case PYR_ERR_DISK_FULL:
+    case PYR_ERR_FAILED:
+    case PYR_ERR_NO_MEMORY:
+        is_refusal = op->status != STATUS_CORRUPT_BATCH;
+        break;
+    default: /* The other codes say what is wrong with the request. */
+        break;
+    }
+    if (is_refusal || (is_stall && !is_delay_expected(broker, op))) {
+        bool is_remote =
+            op->status == STATUS_REMOTE_UNAVAILABLE || op->status == STATUS_REMOTE_LOST;
+        health_record_failure(broker, log_of(broker, op), op_rules_of(op)->name,
+                              is_refusal ? FAILURE_REFUSAL : FAILURE_STALL,
+                              is_remote ? CAUSE_REMOTE_READ : CAUSE_UNKNOWN, op->message);
+    }
+}
+
+void health_on_refusal(struct broker_shard *broker, const char *activity, const char *error)
+{
+    health_record_failure(broker, &health_no_log, activity, FAILURE_REFUSAL, CAUSE_UNKNOWN, error);
+}
+
+void health_find_stalled_ops(struct broker_shard *broker)
+{
+    uint32_t count = 0;
+
+    LIST_FOREACH (link, &broker->service.running) {
+        const struct op *op = container_of(link, struct op, running_link);
+        const struct op_rules *rule = op_rules_of(op);
+        bool may_use_timeout = rule->is_audited || rule->is_long_poll;
+        uint64_t due_ns = may_use_timeout ? op_timeout_ns(op) : op->since_ns;
+        if (++count > CHECKED_OPS_MAX || op->since_ns + NS_PER_S > broker->now_ns) {
+            return;
+        }
+        if (due_ns + NS_PER_S <= broker->now_ns && op->kind != OP_GROUP_JOIN &&
+            op->kind != OP_GROUP_SYNC && !is_delay_expected(broker, op)) {
+            health_record_failure(broker, log_of(broker, op), rule->name, FAILURE_STALL,
+                                  CAUSE_UNKNOWN, "requests are waiting, and none completes");
+        }
+    }
+}
+
+/* -- Background work -- */
+
+void health_on_job(void *ctx, const struct log_id *log, const char *job, const char *error)
+{
+    if (error) {
+        health_record_failure(ctx, log ? log : &health_no_log, job, FAILURE_JOB, CAUSE_UNKNOWN,
+                              error);
+    } else {
+        health_record_success(ctx, log ? log : &health_no_log, job);
+    }
+}
+
+void health_on_failure(struct broker_shard *broker,
+                       const char *activity,
+                       enum problem_cause cause,
+                       const char *error)
+{
+    health_record_failure(broker, &health_no_log, activity, FAILURE_EVENT, cause, error);
+}
+
+void health_on_task(struct broker_shard *broker,
+                    const struct log_id *log,
+                    const char *activity,
+                    const char *error,
+                    uint64_t since_ns)
+{
+    health_record_failure(broker, log, activity, FAILURE_TASK, CAUSE_UNKNOWN, error);
+    struct failure_series *series = series_find(&broker->health, log, activity);
+    if (series) {
+        series->first_ns = MIN(series->first_ns, since_ns);
+    }
+}
+
+/* Report @task, which has been failing for a second or more. */
+static void report_task(const struct task *task)
+{
+    struct broker_shard *broker = task->broker;
+    const char *activity = task->kind->activity;
+
+    if (!task->kind->is_warning) {
+        health_on_task(broker, task->hosted ? &task->hosted->id : &health_no_log, activity,
+                       task->failure, task->failing_ns);
+    } else if (broker->now_ns >= task->failing_ns + HEALTH_PROBLEM_NS) {
+        health_warn(broker, activity, task->failure, broker->now_ns);
+    }
+}
+
+void tasks_report_failures(struct broker_shard *broker)
+{
+    enum { LOG_LINES_MAX = 8 }; /* Later checks log the other tasks. */
+
+    uint32_t line_count = 0;
+
+    LIST_FOREACH (link, &broker->tasks.failing) {
+        struct task *task = container_of(link, struct task, failing_link);
+        if (broker->now_ns < task->failing_ns + NS_PER_S) {
+            return; /* The remaining tasks began to fail even later. */
+        }
+        report_task(task);
+        if (task->is_logged || ++line_count > LOG_LINES_MAX) {
+            continue;
+        }
+        task->is_logged = true;
+        if (task->hosted) {
+            broker_log_warning(broker, "task_retrying", "log '%s': %s", task->hosted->name,
+                               task->failure);
+        } else {
+            broker_log_warning(broker, "task_retrying", "%s", task->failure);
+        }
+    }
+}
+
+/* All shards share the count, so only one of them reports it. */
+static void check_open_files(struct broker_shard *broker)
+{
+    static const char message[] =
+        "the node has run out of file descriptors, so it closes idle files and retries; "
+        "raise the limit on open files (ulimit -n, or LimitNOFILE in systemd)";
+    uint64_t shortages = io_file_shortages(broker->io);
+
+    if (broker->manager && shortages != broker->health.file_shortages) {
+        broker->health.file_shortages = shortages;
+        broker_log_warning(broker, "open_failed", "%s", message);
+        health_on_failure(broker, "open_failed", CAUSE_NO_FILES, message);
+    }
+}
+
+bool health_begin_check(struct broker_shard *broker)
+{
+    if (broker->now_ns < broker->health.check_ns) {
+        return false;
+    }
+    broker->health.check_ns = broker->now_ns + NS_PER_S;
+    return true;
+}
+
+void health_end_check(struct broker_shard *broker)
+{
+    struct health *health = &broker->health;
+
+    for (uint32_t index = health->count; index > 0; index--) {
+        if (has_ended(broker, &health->series[index - 1])) {
+            health->series[index - 1] = health->series[--health->count];
+        }
+    }
+    check_open_files(broker);
+    /* Without current metadata, the Kafka front end rejects requests before they are operations. */
+    const struct metadata_view *view = service_metadata(broker);
+    bool is_stale = broker->manager && view->controller.value != 0 && !view->is_current;
+    const char *reason = view->not_ready ? view->not_ready : "the node is behind the controller";
+    health_on_job(broker, NULL, "loading the cluster metadata", is_stale ? reason : NULL);
+}
+
+/* -- Reporting -- */
+
+void health_warn(struct broker_shard *broker, const char *kind, const char *text, uint64_t until_ns)
+{
+    health_record_failure(broker, &health_no_log, kind, FAILURE_WARNING, CAUSE_UNKNOWN, text);
+    struct failure_series *series = series_find(&broker->health, &health_no_log, kind);
+    if (series) {
+        series->expiry_ns = until_ns + QUIET_NS;
+    }
+}
+
+uint32_t health_problem_count(const struct broker_shard *broker, bool of_requests)
+{
+    uint32_t count = 0;
+
+    for (uint32_t index = 0; index < broker->health.count; index++) {
+        const struct failure_series *series = &broker->health.series[index];
+        count += is_problem(series) && is_of_requests(series) == of_requests;
+    }
+    return count;
+}
+
+void health_put_json(struct broker_shard *broker, struct json *json)
+{
+    json_begin_array(json, "problems");
+    for (uint32_t index = 0; index < broker->health.count; index++) {
+        const struct failure_series *series = &broker->health.series[index];
+        const struct hosted_partition *hosted = hosted_find(broker, &series->log);
+        if ((!is_problem(series) && series->kind != FAILURE_WARNING) || has_ended(broker, series)) {
+            continue;
+        }
+        struct reported_problem problem = {.is_request = is_of_requests(series),
+                                           .cause = series->cause,
+                                           .duration_ms =
+                                               (series->last_ns - series->first_ns) / NS_PER_MS};
+        string_copy(bytes_of_text(series->activity), problem.activity, sizeof problem.activity);
+        string_copy(bytes_of_text(series->error), problem.error, sizeof problem.error);
+        json_begin_object(json, NULL);
+        json_put_text(json, "log", hosted ? hosted->name : "");
+        metrics_put_wire(json, metric_problem_table, SECTION_MAIN, &problem);
+        json_end(json);
+    }
+    json_end(json);
+}

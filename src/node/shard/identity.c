@@ -1,0 +1,222 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/shard/identity.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/checksum.h"
+#include "base/endian.h"
+#include "io/by_path.h"
+#include "partition/datadir/ballast.h"
+#include "segment/file_write.h"
+#include "segment/writer.h"
+
+#define FILE_NAME "pyralog.node"
+
+static const uint8_t magic[4] = {'P', 'N', 'O', 'D'};
+
+enum {
+    IDENTITY_VERSION = 1,
+    STATE_POSITION = 6,
+    /* Position of a one-byte flag in the node's identity file: 1 means that the cluster has other
+     * nodes. If the file lists several initial voters, the flag is redundant and is written as
+     * 0. */
+    HAS_PEERS_POSITION = 7,
+    INCARNATION_POSITION = 8,
+    CLUSTER_POSITION = 16,
+    PROPOSER_POSITION = CLUSTER_POSITION + CLUSTER_ID_BYTES,
+    NODE_POSITION = PROPOSER_POSITION + STORAGE_ID_BYTES,
+    COUNT_POSITION = NODE_POSITION + 4,
+    HEAD_BYTES = COUNT_POSITION + 4,
+    VOTER_BYTES = 4 + STORAGE_ID_BYTES,
+    CRC_BYTES = 4,
+    FILE_BYTES_MAX = HEAD_BYTES + (CLUSTER_FOUNDERS_MAX * VOTER_BYTES) + CRC_BYTES,
+};
+
+/* Decode @file, whose checksum was verified. Return false if its fields are inconsistent. */
+static bool identity_decode(struct bytes file, struct identity *ret_identity)
+{
+    ASSERT(file.count >= HEAD_BYTES + CRC_BYTES);
+
+    uint32_t state = file.data[STATE_POSITION];
+    uint32_t has_peers = file.data[HAS_PEERS_POSITION];
+    uint32_t voters = get_le32(file.data + COUNT_POSITION);
+    bool is_valid = state <= IDENTITY_FORMED && has_peers <= 1 && voters <= CLUSTER_FOUNDERS_MAX &&
+                    file.count == HEAD_BYTES + ((size_t)voters * VOTER_BYTES) + CRC_BYTES;
+    int level = get_le16(file.data + 4) - IDENTITY_VERSION;
+    if (!is_valid || level < 0) {
+        return false;
+    }
+    struct identity identity = {.state = (enum identity_state)state,
+                                .incarnation = get_le64(file.data + INCARNATION_POSITION),
+                                .feature_level = (enum feature_level)level,
+                                .has_peers = has_peers == 1 || voters > 1,
+                                .node = {(int32_t)get_le32(file.data + NODE_POSITION)},
+                                .initial_voter_count = voters};
+    memcpy(identity.cluster.value, file.data + CLUSTER_POSITION, CLUSTER_ID_BYTES);
+    memcpy(identity.proposer.value, file.data + PROPOSER_POSITION, STORAGE_ID_BYTES);
+    const uint8_t *at = file.data + HEAD_BYTES;
+    for (uint32_t voter = 0; voter < voters; voter++, at += VOTER_BYTES) {
+        identity.initial_voters[voter].node.value = (int32_t)get_le32(at);
+        memcpy(identity.initial_voters[voter].storage.value, at + 4, STORAGE_ID_BYTES);
+    }
+    *ret_identity = identity;
+    return true;
+}
+
+static size_t identity_encode(const struct identity *identity, uint8_t *ret_file)
+{
+    ASSERT(identity->initial_voter_count <= CLUSTER_FOUNDERS_MAX);
+    ASSERT(identity->state <= IDENTITY_FORMED);
+
+    memcpy(ret_file, magic, sizeof magic);
+    put_le16(ret_file + 4, (uint16_t)(IDENTITY_VERSION + identity->feature_level));
+    ret_file[STATE_POSITION] = (uint8_t)identity->state;
+    ret_file[HAS_PEERS_POSITION] = identity->has_peers && identity->initial_voter_count <= 1;
+    put_le64(ret_file + INCARNATION_POSITION, identity->incarnation);
+    memcpy(ret_file + CLUSTER_POSITION, identity->cluster.value, CLUSTER_ID_BYTES);
+    memcpy(ret_file + PROPOSER_POSITION, identity->proposer.value, STORAGE_ID_BYTES);
+    put_le32(ret_file + NODE_POSITION, (uint32_t)identity->node.value);
+    put_le32(ret_file + COUNT_POSITION, identity->initial_voter_count);
+    uint8_t *at = ret_file + HEAD_BYTES;
+    for (uint32_t voter = 0; voter < identity->initial_voter_count; voter++, at += VOTER_BYTES) {
+        put_le32(at, (uint32_t)identity->initial_voters[voter].node.value);
+        memcpy(at + 4, identity->initial_voters[voter].storage.value, STORAGE_ID_BYTES);
+    }
+    size_t body = (size_t)(at - ret_file);
+    put_le32(at, checksum_crc32c(0, (struct bytes){ret_file, body}));
+    return body + CRC_BYTES;
+}
+
+/* A missing identity file is an error if the directory has a metadata log. */
+static enum pyr_err blank_check(const struct dir *dir, struct pyr_error *reterr)
+{
+    char path[PATH_BYTES_MAX];
+    struct io_stat stat;
+
+    dir_path(dir, METADATA_LOG_NAME, path);
+    if (io_stat(dir->io, path, &stat) == 0) {
+        return err_set(
+            reterr, PYR_ERR_CORRUPT,
+            "node identity file '%s/%s' is missing, but this directory has been part of a cluster",
+            dir->path, FILE_NAME);
+    }
+    return PYR_OK;
+}
+
+/* Read the file at @path. Return PYR_ERR_NOT_FOUND, without a message, if there is none. */
+static enum pyr_err identity_read(struct io *io,
+                                  const char *path,
+                                  struct identity *ret_identity,
+                                  struct pyr_error *reterr)
+{
+    uint8_t data[FILE_BYTES_MAX + 1];
+    size_t count = 0;
+    int error = io_path_read(io, path, (struct bytes_mut){data, sizeof data}, 0, &count);
+    if (error == ENOENT) {
+        return PYR_ERR_NOT_FOUND;
+    }
+    if (error != 0) {
+        (void)err_set_errno(reterr, error, "read '%s'", path);
+        return PYR_ERR_IO;
+    }
+    bool is_intact = count >= HEAD_BYTES + CRC_BYTES && memcmp(data, magic, sizeof magic) == 0 &&
+                     get_le32(data + count - CRC_BYTES) ==
+                         checksum_crc32c(0, (struct bytes){data, count - CRC_BYTES});
+    if (is_intact && get_le16(data + 4) > IDENTITY_VERSION + FEATURE_LEVEL_MAX) {
+        return err_set(reterr, PYR_ERR_VERSION, "'%s' was written by a newer version of pyralog",
+                       path);
+    }
+    if (!is_intact || !identity_decode((struct bytes){data, count}, ret_identity)) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "'%s' is corrupt: restore it from a backup of this data directory", path);
+    }
+    return PYR_OK;
+}
+
+enum pyr_err identity_load(const struct dir *dir,
+                           struct identity *ret_identity,
+                           struct pyr_error *reterr)
+{
+    char path[PATH_BYTES_MAX];
+    dir_path(dir, FILE_NAME, path);
+    enum pyr_err err = identity_read(dir->io, path, ret_identity, reterr);
+    if (err == PYR_ERR_NOT_FOUND) {
+        *ret_identity = (struct identity){0};
+        return blank_check(dir, reterr);
+    }
+    return err;
+}
+
+enum pyr_err identity_check_level(struct io *io, const char *dir, struct pyr_error *reterr)
+{
+    char path[PATH_BYTES_MAX];
+    struct identity identity = {0};
+    bool fits = snprintf(path, sizeof path, "%s/%s", dir, FILE_NAME) < (int)sizeof path;
+
+    /* A directory that has not joined a cluster holds no data. */
+    if (fits && identity_read(io, path, &identity, NULL) == PYR_OK &&
+        identity.state == IDENTITY_FORMED && identity.feature_level < FEATURE_LEVEL_MIN) {
+        return err_set(reterr, PYR_ERR_VERSION,
+                       "data directory '%s' is too old (feature level %d), and was not "
+                       "changed; " FEATURE_LEVEL_ADVICE,
+                       dir, (int)identity.feature_level);
+    }
+    return PYR_OK;
+}
+
+enum pyr_err identity_save(const struct dir *dir,
+                           const struct identity *identity,
+                           struct pyr_error *reterr)
+{
+    uint8_t data[FILE_BYTES_MAX];
+    struct bytes file = {data, identity_encode(identity, data)};
+    return segment_file_replace(dir->io, dir->path, FILE_NAME, file, reterr);
+}
+
+enum pyr_err identity_save_poll(struct file_write **slot,
+                                struct io_loop *loop,
+                                const struct dir *dir,
+                                const struct identity *identity,
+                                struct pyr_error *reterr)
+{
+    uint8_t data[FILE_BYTES_MAX];
+    const struct file_write_options options = {.loop = loop, .dir = dir->path, .name = FILE_NAME};
+    size_t bytes = identity_encode(identity, data);
+    return file_write_poll(slot, &options, (struct bytes){data, bytes}, reterr);
+}
+
+enum pyr_err identity_start(const struct dir *dir,
+                            struct node_id self,
+                            uint32_t nodes,
+                            struct identity *ret_identity,
+                            struct pyr_error *reterr)
+{
+    struct identity identity = {0};
+    TRY(identity_load(dir, &identity, reterr));
+    if (identity.state != IDENTITY_BLANK && !node_id_equal(identity.node, self)) {
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "node.data_dir: this directory belongs to node %" PRId32
+                       ", but node.node_id is %" PRId32 ": give each node its own directory",
+                       identity.node.value, self.value);
+    }
+    if (identity.state != IDENTITY_FORMED) {
+        identity.feature_level = FEATURE_LEVEL_MIN;
+    }
+    identity.node = self;
+    identity.incarnation++; /* NID-2 */
+    /* A single-node cluster that is being expanded must first reach all of its new peers
+     * (FRM-3). In that case, bootstrap_step() sets has_peers later, once they are all up. */
+    identity.has_peers |= nodes > 1 && identity.state != IDENTITY_FORMED;
+    enum pyr_err err = identity_save(dir, &identity, reterr);
+    if (err == PYR_ERR_DISK_FULL) {
+        ballast_shrink(dir);
+        err = identity_save(dir, &identity, reterr);
+    }
+    TRY(err);
+    *ret_identity = identity;
+    return PYR_OK;
+}
