@@ -8,26 +8,23 @@
  */
 #include "node/broker_shard.h"
 
-#include <stdarg.h>
-#include <stdio.h>
-#include <string.h>
-
 #include "base/time_units.h"
-#include "io/grow.h"
 #include "metadata/view_publisher.h"
 #include "node/controller/metadata_manager.h"
 #include "node/data/validator.h"
 #include "node/handlers.h"
 #include "node/peer/cluster_clock.h"
+#include "node/peer/handshake.h"
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
 #include "node/peer/node_heartbeat.h"
 #include "node/replica/leadership.h"
+#include "node/replica/lifecycle.h"
 #include "node/replica/reassignment.h"
 #include "node/replica/replica_manager.h"
 #include "node/replica/rpc.h"
+#include "node/service/accounting.h"
 #include "node/service/backlog.h"
-#include "node/shard/feature_level.h"
 #include "segment/file_write.h"
 
 #define GRACE_NEVER_NS (UINT64_MAX / 4)
@@ -37,221 +34,7 @@
 /* The time that the announcement of the shutdown then gets to reach the other nodes. */
 #define ANNOUNCE_NS (200 * NS_PER_MS)
 
-/* -- Logging and sending -- */
-
-__attribute__((format(printf, 4, 0))) static void log_formatted(struct broker_shard *broker,
-                                                                enum event_level level,
-                                                                const char *event,
-                                                                const char *format,
-                                                                va_list arguments)
-{
-    char text[PYR_ERROR_MESSAGE_MAX];
-    (void)vsnprintf(text, sizeof text, format, arguments);
-    if (level == EVENT_FAILURE) {
-        health_on_failure(broker, event, CAUSE_UNKNOWN, text);
-    }
-    if (broker->env.log_event) {
-        broker->env.log_event(broker->env.ctx, level, event, text);
-    }
-}
-
-void broker_log(struct broker_shard *broker, const char *event, const char *format, ...)
-{
-    va_list arguments;
-    va_start(arguments, format);
-    log_formatted(broker, EVENT_INFO, event, format, arguments);
-    va_end(arguments);
-}
-
-void broker_log_warning(struct broker_shard *broker, const char *event, const char *format, ...)
-{
-    va_list arguments;
-    va_start(arguments, format);
-    log_formatted(broker, EVENT_WARNING, event, format, arguments);
-    va_end(arguments);
-}
-
-void broker_log_failure(struct broker_shard *broker, const char *event, const char *format, ...)
-{
-    va_list arguments;
-    va_start(arguments, format);
-    log_formatted(broker, EVENT_FAILURE, event, format, arguments);
-    va_end(arguments);
-}
-
-void broker_log_error(struct broker_shard *broker, const char *event, const char *format, ...)
-{
-    va_list arguments;
-    va_start(arguments, format);
-    log_formatted(broker, EVENT_ERROR, event, format, arguments);
-    va_end(arguments);
-}
-
-void string_copy(struct bytes text, char *ret_text, size_t bytes_max)
-{
-    ASSERT(bytes_max > 0);
-
-    size_t count = text.count < bytes_max ? text.count : bytes_max - 1;
-    if (count > 0) {
-        memcpy(ret_text, text.data, count);
-    }
-    ret_text[count] = '\0';
-}
-
-static struct frame_sender sender_of(const struct broker_node *node)
-{
-    struct frame_sender sender = {.storage = node->self.storage,
-                                  .node = node->self.node,
-                                  .incarnation = node->identity->incarnation,
-                                  .boot_id = node->boot_id};
-    if (node->identity->state == IDENTITY_FORMED) {
-        memcpy(sender.cluster.value, node->identity->cluster.value, CLUSTER_ID_BYTES);
-    }
-    return sender;
-}
-
-static bool is_replication(enum wire_kind kind)
-{
-    return (kind >= WIRE_PREVOTE && kind <= WIRE_GET_LOG_END_RESPONSE) ||
-           kind == WIRE_INSTALL_SNAPSHOT || kind == WIRE_REPAIR || kind == WIRE_REPAIR_RESPONSE;
-}
-
-void broker_set_sender(const struct broker_shard *broker,
-                       const struct peer *peer,
-                       struct wire_message *message)
-{
-    /* The caller has already set the storage id of a replication message. */
-    const struct storage_id as = message->sender.storage;
-    message->version = peer ? peer->version : WIRE_VERSION_MIN;
-    message->sender = sender_of(broker->node);
-    message->sender.storage = storage_id_is_set(&as) ? as : message->sender.storage;
-}
-
-void broker_send(struct broker_shard *broker,
-                 struct node_id to,
-                 enum broker_priority priority,
-                 struct wire_message *message)
-{
-    const struct peer *peer = broker_find_peer(broker, to);
-    struct send_buffer space;
-    ASSERT(wire_is_peer(message->kind));
-
-    if (peer && peer->version < WIRE_VERSION &&
-        !feature_level_admits(broker->node, peer->version)) {
-        return; /* FLV-2 */
-    }
-    broker_set_sender(broker, peer, message);
-    size_t head = wire_head_bytes(message);
-    if (!broker->env.buffer_acquire(broker->env.ctx, head + message->payload.count, &space)) {
-        return;
-    }
-    struct pyr_error error;
-    if (wire_encode(message, space.bytes, &head, &error) != PYR_OK) {
-        broker->env.buffer_release(broker->env.ctx, &space);
-        broker_log_warning(broker, "message_lost", "%s: %s", wire_kind_name(message->kind),
-                           error.message);
-        return;
-    }
-    space.payload = message->payload;
-    space.bytes.count = head + message->payload.count;
-    bool is_sharded = peer && is_replication(message->kind) && priority != BROKER_PRIORITY_LIVE;
-    space.peer_shard = is_sharded ? (int32_t)(message->shard % peer->shard_count) : -1;
-    broker->env.peer_send(broker->env.ctx, to, priority, &space);
-}
-
-size_t broker_handshake(const struct broker_node *node, uint32_t lane, struct bytes_mut out)
-{
-    size_t bytes = 0;
-    const struct wire_message message = {
-        .kind = WIRE_HELLO,
-        .shard = lane,
-        .version = WIRE_VERSION_BASE,
-        .sender = sender_of(node),
-        .as.hello = {.version_min = WIRE_VERSION_MIN,
-                     .version_max = WIRE_VERSION,
-                     .shard_count = node->dir->shards,
-                     .cluster_name = bytes_of_text(node->cluster_name),
-                     .client_address = bytes_of_text(node->client_address),
-                     .kafka_address = bytes_of_text(node->kafka_address),
-                     .rack = bytes_of_text(node->rack)}};
-    return wire_encode(&message, out, &bytes, NULL) == PYR_OK ? bytes : 0;
-}
-
-/* -- Peers -- */
-
-struct peer *broker_find_peer(struct broker_shard *broker, struct node_id node)
-{
-    uint32_t number = epoch_node_is_valid(node) ? broker->peer_numbers[node.value] : 0;
-    return number > 0 ? &broker->peers[number - 1] : NULL;
-}
-
-/* Add a zeroed entry for @node to the peers. Return NULL if there are too many, or memory is
- * short. */
-static struct peer *add_peer(struct broker_shard *broker, struct node_id node)
-{
-    ASSERT_STATIC(CONFIG_NODES_MAX - 1 <= UINT8_MAX, "peer_numbers can count all other nodes");
-
-    uint32_t count = broker->peer_count;
-    bool has_space = count < CONFIG_NODES_MAX - 1 && (!broker->leaders || leaders_add_peer(broker));
-    if (!has_space || !IO_RESIZE(broker->io, &broker->peers, count, count + 1)) {
-        return NULL;
-    }
-    broker->peer_numbers[node.value] = (uint8_t)++broker->peer_count;
-    return &broker->peers[count];
-}
-
-static void on_handshake(struct broker_shard *broker, const struct wire_message *message)
-{
-    const struct wire_hello *hello = &message->as.hello;
-    const struct frame_sender *sender = &message->sender;
-    uint8_t version = wire_version_common(hello->version_min, hello->version_max);
-    bool is_good = version > 0 && hello->shard_count > 0 && hello->shard_count <= DIR_SHARDS_MAX &&
-                   epoch_node_is_valid(sender->node) &&
-                   !node_id_equal(sender->node, broker->node->self.node);
-    struct peer *peer = broker_find_peer(broker, sender->node);
-    if (is_good && peer && peer->boot_id == sender->boot_id) {
-        return; /* The peer has not restarted; this is another connection from the same process. */
-    }
-    if (is_good && !peer) {
-        peer = add_peer(broker, sender->node);
-    }
-    if (!is_good || !peer) {
-        broker_log_warning(
-            broker, "handshake_rejected",
-            "rejected handshake from node %d: it is invalid, no protocol version matches, "
-            "or this node has too many peers or too little memory",
-            sender->node.value);
-        return;
-    }
-    heartbeat_remove_peer(broker, peer);
-    *peer = (struct peer){.member = {.node = sender->node, .storage = sender->storage},
-                          .incarnation = sender->incarnation,
-                          .boot_id = sender->boot_id,
-                          .shard_count = hello->shard_count,
-                          .version = version};
-    string_copy(hello->client_address, peer->client_address, sizeof peer->client_address);
-    string_copy(hello->kafka_address, peer->kafka_address, sizeof peer->kafka_address);
-    string_copy(hello->rack, peer->rack, sizeof peer->rack);
-    if (!heartbeat_add_peer(broker, peer)) {
-        broker_log_failure(broker, "heartbeat_error",
-                           "out of memory tracking heartbeats of node %d", sender->node.value);
-    }
-}
-
-/* -- Frames -- */
-
-bool broker_decode(struct broker_shard *broker,
-                   const struct broker_frame *frame,
-                   struct wire_message *ret_message)
-{
-    struct pyr_error error;
-    struct wire_arena space = {.data = broker->scratch, .bytes = BROKER_SCRATCH_BYTES};
-    if (wire_decode(frame->bytes, &space, ret_message, &error) == PYR_OK) {
-        return true;
-    }
-    broker_log_warning(broker, "frame_refused", "%s", error.message);
-    return false;
-}
+/* -- Messages -- */
 
 static void on_manager_message(struct metadata_manager *manager, const struct wire_message *message)
 {
@@ -288,13 +71,13 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
                            wire_kind_name(message.kind), message.sender.node.value);
         is_decoded = false;
     }
-    if (is_decoded && is_replication(message.kind)) {
+    if (is_decoded && broker_is_replication(message.kind)) {
         rpc_receive(broker, &message, frame);
         return;
     }
     switch (is_decoded ? (uint32_t)message.kind : WIRE_NO_KIND) {
     case WIRE_HELLO:
-        on_handshake(broker, &message);
+        handshake_on_message(broker, &message);
         break;
     case WIRE_HEARTBEAT:
         heartbeat_on_request(broker, &message);
@@ -321,6 +104,29 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
         break;
     }
     broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */
+}
+
+void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg)
+{
+    switch (msg->kind) {
+    case SHARD_MSG_START_REPLICA:
+    case SHARD_MSG_STOP_REPLICA:
+        replica_manager_enqueue(broker, msg);
+        return;
+    case SHARD_MSG_CHECK_STRAY:
+        manager_on_stray_check(broker->manager, msg);
+        return;
+    case SHARD_MSG_OPS:
+        routing_receive(broker, msg->mail);
+        break;
+    case SHARD_MSG_LEADER_CHANGED:
+        leaders_on_report(broker, &msg->leader);
+        break;
+    case SHARD_MSG_REASSIGNED:
+        manager_on_reassigned(broker->manager, &msg->log, msg->move);
+        break;
+    }
+    shard_msg_free(broker, msg);
 }
 
 /* -- Steps -- */

@@ -13,6 +13,7 @@
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 #include "node/replica/leadership.h"
+#include "node/status.h"
 #include "partition/cleanup/cleanup.h"
 #include "partition/replica/transactions.h"
 #include "stats/metrics.h"
@@ -235,42 +236,4 @@ void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
         collect_offline(service_metadata(broker), &rows->summary);
     }
     stats_publish_rows(slot, broker->now_ns);
-}
-
-void broker_count_op(struct broker_shard *broker, struct op *op)
-{
-    const struct op_handler *handler = op_handler_of(broker, op);
-    const struct produce_op *produce = (const struct produce_op *)op;
-    const struct fetch_op *fetch = (const struct fetch_op *)op;
-    struct stats_response count = {.is_failed = status_error(op->status) != PYR_OK};
-    enum stats_request category = STATS_REQUEST_ADMIN;
-
-    /* Do not count canceled fetches that returned nothing. One Kafka request can start a fetch on
-     * each of many partitions, and cancel all but one. A watch is not a request either. */
-    if (!broker->counters ||
-        (op_is_fetch(op) && (op->is_canceled || fetch->is_watch) && fetch->bytes == 0)) {
-        return;
-    }
-    if (handler->query_result) {
-        category = STATS_REQUEST_KV;
-        count.bytes = handler->query_result(op).bytes;
-    } else if (op_has_records(op)) {
-        category = STATS_REQUEST_PRODUCE;
-        /* A failed condition is an ordinary result of a write to a table. */
-        count.is_failed &= op->kind == OP_PRODUCE || op->status != STATUS_CONFLICT;
-        bool has_offsets = !count.is_failed && produce->offset_end.value > produce->offset.value;
-        count.records =
-            has_offsets ? (uint64_t)(produce->offset_end.value - produce->offset.value) : 0;
-        count.bytes = count.is_failed ? 0 : produce->batch.count;
-    } else if (op_is_fetch(op)) {
-        category = STATS_REQUEST_FETCH;
-        count.bytes = fetch->bytes;
-    } else if (op_rules_of(op)->is_read || op->kind == OP_PRODUCER_ID) {
-        category = STATS_REQUEST_META;
-    }
-    count.latency_ns = broker->now_ns - op->since_ns;
-    if (category == STATS_REQUEST_FETCH) {
-        count.latency_ns -= MIN(count.latency_ns, op->timer.stage_ns[TRACE_WAIT]);
-    }
-    stats_count(broker->counters, category, &count);
 }

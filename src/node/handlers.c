@@ -8,6 +8,7 @@
 #include "node/service/settings.h"
 #include "node/service/slow_queries.h"
 #include "node/shard/feature_level.h"
+#include "node/status.h"
 
 static void metadata_start(struct broker_shard *broker, struct op *op)
 {

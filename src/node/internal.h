@@ -21,33 +21,10 @@
 #include "node/service/leader_call.h"
 #include "node/service/routing.h"
 #include "node/service/tracing.h"
+#include "node/shard/event_log.h"
 #include "node/shard/health.h"
+#include "node/shard/peers.h"
 #include "wire/messages.h"
-
-/* A peer node, as described by its handshake. */
-struct peer {
-    struct replica_id member;
-    uint64_t incarnation;
-    uint64_t boot_id;
-    uint32_t shard_count;
-    uint8_t version;        /* Highest protocol version that both nodes support. */
-    uint64_t heard_ns;      /* When the peer was last known to be up. */
-    uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat; 0 if there was none. */
-    /* The last version of this node's list of nodes that the peer has acknowledged. */
-    uint64_t node_list_version;
-    int64_t clock_offset_ms; /* The peer's wall clock minus our monotonic clock; 0 if unknown. */
-    char client_address[ADDRESS_BYTES_MAX + 1];
-    char kafka_address[ADDRESS_BYTES_MAX + 1];
-    char rack[CLUSTER_NAME_BYTES_MAX + 1];
-    /* Heartbeat state for each of the peer's shards that can share a log with this shard; NULL if
-     * not tracked. */
-    struct heartbeat_pair *pairs;
-    uint32_t pair_count;
-    uint32_t shard_stride; /* The distance between the indexes of those shards. */
-    bool is_silent;        /* The peer's heartbeat timeout has expired. */
-    bool has_sent_listeners;
-    char listeners[LISTENERS_BYTES_MAX + 1];
-};
 
 /* What shard 0 knows as the host of the metadata log. It is all zeros on the other shards. */
 struct controller_state {
@@ -142,73 +119,3 @@ struct broker_shard {
     struct leader_calls calls;
     struct health health;
 };
-
-/* -- broker_shard.c -- */
-
-/** Return the peer @node, or NULL if it has not sent a handshake. */
-struct peer *broker_find_peer(struct broker_shard *broker, struct node_id node);
-
-/** Log a formatted message under the machine-readable name @event, a string constant. */
-void broker_log(struct broker_shard *broker, const char *event, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
-
-/** Like broker_log, for something that an operator should look into. */
-void broker_log_warning(struct broker_shard *broker, const char *event, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
-
-/** Like broker_log_warning, and also report the message with health_on_failure, so that the node
- * becomes unhealthy if the failure repeats. */
-void broker_log_failure(struct broker_shard *broker, const char *event, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
-
-/** Like broker_log, for damage that lasts until an operator acts. The caller reports it to health,
- * because only the caller knows which partition it concerns and when it ends. */
-void broker_log_error(struct broker_shard *broker, const char *event, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
-
-/** Set the sender of @message, and the protocol version for @peer, which may be NULL. */
-void broker_set_sender(const struct broker_shard *broker,
-                       const struct peer *peer,
-                       struct wire_message *message);
-
-/** Send @message to @to; delivery is not guaranteed. The caller sets kind, shard, payload and
- * body. */
-void broker_send(struct broker_shard *broker,
-                 struct node_id to,
-                 enum broker_priority priority,
-                 struct wire_message *message);
-
-/** Decode @frame; return false if it is invalid. Decoded arrays are valid until the next call. */
-bool broker_decode(struct broker_shard *broker,
-                   const struct broker_frame *frame,
-                   struct wire_message *ret_message);
-
-/** Copy @text into the @bytes_max bytes at @ret_text, truncating it if needed and adding a NUL. */
-void string_copy(struct bytes text, char *ret_text, size_t bytes_max);
-
-/* -- collect_stats.c -- */
-
-/** Record the completed @op in the statistics. */
-void broker_count_op(struct broker_shard *broker, struct op *op);
-
-/* -- node/status.c -- */
-
-/** Bring the gauges in broker->counters, which must not be NULL, up to date. */
-void broker_collect_counters(struct broker_shard *broker);
-
-/** Return the current state of this shard's link to @peer. */
-struct reported_peer broker_collect_link(const struct broker_shard *broker,
-                                         const struct peer *peer);
-
-/** Return the current state of the replica @hosted. */
-struct reported_replica hosted_collect_replica(const struct hosted_partition *hosted);
-
-/** Run OP_QUORUM. */
-void metadata_quorum_start(struct broker_shard *broker, struct op *op);
-
-/** Run OP_LOG_USAGE. */
-void log_usage_start(struct broker_shard *broker, struct op *op);
-
-/** Run OP_NODE_STATUS, which reports this shard's status in pages. The operation's cursor says
- * where the page starts: it is a bucket number in the shard's hash table of partitions. */
-void node_status_start(struct broker_shard *broker, struct op *op);

@@ -9,6 +9,8 @@
  *
  * Counters are cumulative since startup; clients compute rates and latencies from two samples.
  */
+#include "node/status.h"
+
 #include <inttypes.h>
 #include <string.h>
 

@@ -567,3 +567,28 @@ void controller_enqueue(struct broker_shard *broker, struct op *op)
         hosted_wake(manager->log);
     }
 }
+
+void manager_on_reassigned(struct metadata_manager *manager,
+                           const struct log_id *log,
+                           uint32_t move)
+{
+    if (!manager->log) {
+        return;
+    }
+    if (replica_leads(manager->log->replica, NULL)) {
+        /* If the list is full, drop the report; the leader will repeat it. */
+        bool has_space = manager->completed_move_count < COMPLETED_MOVES_MAX;
+        if (has_space) {
+            manager->completed_moves[manager->completed_move_count++] =
+                (struct cluster_reassignment_done){*log, move};
+            manager->periodic_ns = 0;
+        }
+        return;
+    }
+    struct node_id controller = hosted_leader(manager->log);
+    if (broker_find_peer(manager->broker, controller)) {
+        struct wire_message message = {.kind = WIRE_REASSIGNMENT_DONE,
+                                       .as.reassignment_done = {*log, move}};
+        broker_send(manager->broker, controller, BROKER_PRIORITY_DATA, &message);
+    }
+}

@@ -34,18 +34,6 @@ struct forwarder {
  * set, handle it on this node instead. */
 void forwarder_start(struct broker_shard *broker, struct op *op);
 
-/** Return the field `action` of the ADMIN message that forwards an operation of @kind. */
-uint8_t admin_action_of(enum op_kind kind);
-
-/** Make the zeroed @op the controller's copy of the forwarded @request, whose strings and arrays
- * must outlive it. Return false if the request is invalid. */
-bool admin_call_init_copy(struct op *op, const struct wire_admin *request);
-
-/** Add the results of the completed copy @op to @response, which then points into @memory. */
-void admin_call_fill_response(const struct op *op,
-                              struct metadata_encoded_record *memory,
-                              struct wire_admin_response *response);
-
 /** Advance the topic operations that this node forwards to the controller: send new ones, complete
  * answered ones and fail those that timed out. This node's copy of the cluster metadata must
  * reflect the metadata log below offset @view_end. Return whether any operation is still

@@ -12,6 +12,7 @@
 
 #include "metadata/topics.h"
 #include "metadata/view_publisher.h"
+#include "node/replica/lifecycle.h"
 #include "node/replica/replica_manager.h"
 #include "node/shard/feature_level.h"
 #include "record/tier_mark.h"

@@ -137,13 +137,16 @@ struct node_id manager_controller(const struct metadata_manager *manager);
  * controller was elected, and all that this node knows to be committed since. */
 bool manager_is_caught_up(const struct metadata_manager *manager);
 
-/* -- node/replica/reassignment.c -- */
+/* -- upgrade.c -- */
 
-/** Handle the report that @log has finished its reassignment number @move. If this node is the
- * controller, queue the report; otherwise forward it to the controller. */
-void manager_on_reassigned(struct metadata_manager *manager,
-                           const struct log_id *log,
-                           uint32_t move);
+/** Return the highest level that this node and all peers that have connected support. */
+enum feature_level feature_level_of_peers(const struct metadata_manager *manager);
+
+/** Adopt the level in the metadata image. */
+void feature_level_step(struct metadata_manager *manager);
+
+/** Raise the level to the highest that the controller supports. */
+controller_op_fn feature_level_raise;
 
 /* -- producer_ids.c -- */
 
@@ -192,3 +195,9 @@ void topic_op_set_result(struct topic_op *op, const struct cluster_topic *topic)
 
 /** Advance the controller. */
 void controller_step(struct metadata_manager *manager);
+
+/** Handle the report that @log has finished its reassignment number @move. If this node is the
+ * controller, queue the report; otherwise forward it to the controller. */
+void manager_on_reassigned(struct metadata_manager *manager,
+                           const struct log_id *log,
+                           uint32_t move);

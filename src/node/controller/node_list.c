@@ -7,6 +7,7 @@
 #include "base/time_units.h"
 #include "io/by_path.h"
 #include "node/controller/metadata_manager.h"
+#include "node/replica/reassignment.h"
 #include "segment/file_write.h"
 
 #define PEERS_FILE_NAME     "pyralog.peers"
@@ -402,4 +403,37 @@ enum pyr_err node_list_remove_drained(struct metadata_manager *manager,
         }
     }
     return PYR_OK;
+}
+
+/* -- The metadata log -- */
+
+void reassignment_update_metadata_log(struct metadata_manager *manager)
+{
+    struct replica_id members[METADATA_MEMBERS_MAX];
+
+    /* A controller that is still replaying the log would drop the voters that it has not seen. */
+    if (!replica_leads(manager->log->replica, NULL) || !manager_is_caught_up(manager)) {
+        return;
+    }
+    /* The nodes that stay come first, so that a node that is leaving is never a voter. */
+    uint32_t count = 0;
+    uint32_t staying = 0;
+    for (uint32_t index = 0; index < 2 * EPOCH_NODES && count < METADATA_MEMBERS_MAX; index++) {
+        const struct cluster_peer *entry = &manager->node_list.nodes[index % EPOCH_NODES];
+        struct cluster_node node;
+        bool is_second_pass = index >= EPOCH_NODES;
+        bool has_joined = entry->address[0] && metadata_image_node(manager->meta, entry->id, &node);
+        if (!has_joined && entry->address[0] && manager->node_list.version == 0) {
+            return; /* A configured node has not registered yet. */
+        }
+        if (has_joined && node.is_decommissioning == is_second_pass) {
+            members[count++] = (struct replica_id){node.id, node.storage};
+            staying += !node.is_decommissioning;
+        }
+    }
+    if (staying == 0) {
+        return;
+    }
+    const struct quorum_config wanted = manager_config(members, count, staying);
+    reassignment_set_target(manager->log, &wanted, 0);
 }

@@ -54,3 +54,6 @@ controller_op_fn node_list_decommission;
 MUST_CHECK enum pyr_err node_list_remove_drained(struct metadata_manager *manager,
                                                  const struct controller_ctx *ctx,
                                                  struct pyr_error *reterr);
+
+/** Update the target replica set of the metadata log, if this node leads it. */
+void reassignment_update_metadata_log(struct metadata_manager *manager);

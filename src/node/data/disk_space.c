@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/time_units.h"
-#include "node/peer/heartbeat.h"
+#include "node/internal.h"
 #include "partition/cleanup/cleanup.h"
 #include "partition/datadir/ballast.h"
 #include "record/iterator.h"

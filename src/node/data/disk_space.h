@@ -20,7 +20,7 @@
 
 #include <stdatomic.h>
 
-#include "node/broker_shard.h"
+#include "node/shard/node.h"
 
 struct hosted_partition;
 struct produce_op;

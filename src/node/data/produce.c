@@ -7,7 +7,6 @@
 #include "io/grow.h"
 #include "node/data/validator.h"
 #include "node/internal.h"
-#include "node/replica/leadership.h"
 #include "node/service/tracing.h"
 #include "partition/replica/tier.h"
 #include "record/compress.h"

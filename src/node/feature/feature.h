@@ -19,8 +19,8 @@
 #pragma once
 
 #include "node/service/op.h"
+#include "node/shard/node.h"
 
-struct broker_node;
 struct cluster_topic;
 struct controller_ctx;
 struct controller_result;
@@ -30,8 +30,6 @@ struct reported_replica;
 struct reported_shard;
 struct stats_rows;
 struct stats_summary;
-
-enum { FEATURES_MAX = 8 };
 
 struct feature {
     const struct op_handler *handlers; /* For the feature's rows in wire/ops.def. */
@@ -103,12 +101,6 @@ struct feature {
     /** Called between two queued writes, so that the feature's own appends need not wait for
      * all. */
     void (*between_writes)(struct hosted_partition *hosted, void *state);
-};
-
-/* The features of a node, in order. A zeroed list is empty. */
-struct feature_list {
-    const struct feature *const *rows;
-    uint32_t count;
 };
 
 /* -- For the server and the simulator -- */

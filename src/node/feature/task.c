@@ -664,3 +664,44 @@ void tasks_step(struct broker_shard *broker)
         }
     }
 }
+
+/* -- Health -- */
+
+/* Report @task, which has been failing for a second or more. */
+static void report_task(const struct task *task)
+{
+    struct broker_shard *broker = task->broker;
+    const char *activity = task->kind->activity;
+
+    if (!task->kind->is_warning) {
+        health_on_task(broker, task->hosted ? &task->hosted->id : &health_no_log, activity,
+                       task->failure, task->failing_ns);
+    } else if (broker->now_ns >= task->failing_ns + HEALTH_PROBLEM_NS) {
+        health_warn(broker, activity, task->failure, broker->now_ns);
+    }
+}
+
+void tasks_report_failures(struct broker_shard *broker)
+{
+    enum { LOG_LINES_MAX = 8 }; /* Later checks log the other tasks. */
+
+    uint32_t line_count = 0;
+
+    LIST_FOREACH (link, &broker->tasks.failing) {
+        struct task *task = container_of(link, struct task, failing_link);
+        if (broker->now_ns < task->failing_ns + NS_PER_S) {
+            return; /* The remaining tasks began to fail even later. */
+        }
+        report_task(task);
+        if (task->is_logged || ++line_count > LOG_LINES_MAX) {
+            continue;
+        }
+        task->is_logged = true;
+        if (task->hosted) {
+            broker_log_warning(broker, "task_retrying", "log '%s': %s", task->hosted->name,
+                               task->failure);
+        } else {
+            broker_log_warning(broker, "task_retrying", "%s", task->failure);
+        }
+    }
+}

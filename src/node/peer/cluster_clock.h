@@ -9,7 +9,7 @@
  */
 #pragma once
 
-#include "node/broker_shard.h"
+#include "node/shard/node.h"
 
 struct cluster_peer;
 struct peer;

@@ -115,11 +115,6 @@ static void wake_replicas(struct broker_shard *broker, const struct peer *peer)
     }
 }
 
-bool peer_refuses_connections(const struct broker_shard *broker, struct node_id node)
-{
-    return broker->env.peer_is_gone && broker->env.peer_is_gone(broker->env.ctx, node);
-}
-
 /* Return how much longer than an election timeout this shard waits for a heartbeat from @pair. */
 static uint64_t extra_wait_ns(const struct broker_shard *broker,
                               const struct peer *peer,
@@ -132,11 +127,6 @@ static uint64_t extra_wait_ns(const struct broker_shard *broker,
     uint64_t stalled_ns =
         now_ns - pair->heard_ns - failure_detector_silence_ns(&pair->detector, now_ns);
     return broker->node->silence_grace_ns + stalled_ns;
-}
-
-bool peer_is_alive(const struct peer *peer)
-{
-    return peer->pairs && !peer->is_silent;
 }
 
 /* -- Queries from replicas -- */

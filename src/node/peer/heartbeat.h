@@ -92,10 +92,3 @@ bool heartbeats_are_watched(void *ctx);
 /** Return whether the shard that hosts @member of the hosted partition @ctx sends no heartbeats.
  * Implements replica_options.is_down. */
 bool heartbeats_have_stopped(void *ctx, const struct replica_id *member);
-
-/** Return whether the connection to @node has closed and its port refuses a new one. */
-bool peer_refuses_connections(const struct broker_shard *broker, struct node_id node);
-
-/** Return whether heartbeats are arriving within the timeout from every shard of @peer with which
- * this shard shares a log or, if there is none, whether the node is up. */
-bool peer_is_alive(const struct peer *peer);

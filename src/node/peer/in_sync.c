@@ -172,3 +172,40 @@ void in_sync_step(struct broker_shard *broker)
         }
     }
 }
+
+/* -- Live voters -- */
+
+/* Return whether voter @number has probably deleted its replica: a reassignment is removing it, and
+ * it does not respond. */
+static bool has_replica_left(const struct hosted_partition *hosted, int32_t number)
+{
+    bool has =
+        hosted->has_target && (replica_elections(hosted->replica).unresponsive >> number & 1) != 0;
+
+    for (int32_t index = 0; has && index < hosted->wanted.rules.voter_count; index++) {
+        has = !replica_id_equal(&hosted->wanted.voters[index],
+                                replica_peer(hosted->replica, number).id);
+    }
+    return has;
+}
+
+uint32_t hosted_live_voters(const struct hosted_partition *hosted)
+{
+    const struct quorum_set *set = replica_status(hosted->replica).voters;
+    uint32_t alive = 0;
+
+    for (int32_t number = 0; number < set->member_count; number++) {
+        const struct replica_id *voter = &set->members[number];
+        const struct peer *peer = broker_find_peer(hosted->broker, voter->node);
+        bool is_there = peer && peer_is_alive(peer) &&
+                        storage_id_same_disk(&peer->member.storage, &voter->storage);
+        alive |= (uint32_t)(is_there && !has_replica_left(hosted, number)) << number;
+    }
+    return alive;
+}
+
+int32_t hosted_live_voter_count(const struct hosted_partition *hosted)
+{
+    return __builtin_popcount(hosted_live_voters(hosted)) +
+           (replica_status(hosted->replica).is_voter);
+}

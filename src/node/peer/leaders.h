@@ -37,8 +37,8 @@
  */
 #pragma once
 
-#include "node/broker_shard.h"
 #include "node/shard/metadata_view.h"
+#include "node/shard/node.h"
 #include "replication/consensus.h"
 #include "wire/messages.h"
 
@@ -108,3 +108,9 @@ void in_sync_close(struct hosted_partition *hosted);
 
 /** Update the in-sync replicas of the partitions that @broker leads, if that is due. */
 void in_sync_step(struct broker_shard *broker);
+
+/** Return a bit mask of the other voters whose node is alive and still has the same disk. */
+uint32_t hosted_live_voters(const struct hosted_partition *hosted);
+
+/** Return how many voters of @hosted are up, including this node. */
+int32_t hosted_live_voter_count(const struct hosted_partition *hosted);

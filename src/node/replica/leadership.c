@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "metadata/leader_balance.h"
-#include "node/peer/heartbeat.h"
+#include "node/internal.h"
 
 enum { LEADERSHIP_ROWS_MAX = 256 };
 
@@ -85,41 +85,6 @@ void leader_request_start(struct broker_shard *broker, struct op *op)
     op_complete(broker, op, STATUS_OK);
 }
 
-/* Return whether voter @number has probably deleted its replica: a reassignment is removing it, and
- * it does not respond. */
-static bool has_replica_left(const struct hosted_partition *hosted, int32_t number)
-{
-    bool has =
-        hosted->has_target && (replica_elections(hosted->replica).unresponsive >> number & 1) != 0;
-
-    for (int32_t index = 0; has && index < hosted->wanted.rules.voter_count; index++) {
-        has = !replica_id_equal(&hosted->wanted.voters[index],
-                                replica_peer(hosted->replica, number).id);
-    }
-    return has;
-}
-
-/* Return a bit mask of the voters whose node is alive and still has the same disk. */
-static uint32_t voters_alive(const struct hosted_partition *hosted)
-{
-    const struct quorum_set *set = replica_status(hosted->replica).voters;
-    uint32_t alive = 0;
-
-    for (int32_t number = 0; number < set->member_count; number++) {
-        const struct replica_id *voter = &set->members[number];
-        const struct peer *peer = broker_find_peer(hosted->broker, voter->node);
-        bool is_there = peer && peer_is_alive(peer) &&
-                        storage_id_same_disk(&peer->member.storage, &voter->storage);
-        alive |= (uint32_t)(is_there && !has_replica_left(hosted, number)) << number;
-    }
-    return alive;
-}
-
-int32_t hosted_live_voter_count(const struct hosted_partition *hosted)
-{
-    return __builtin_popcount(voters_alive(hosted)) + (replica_status(hosted->replica).is_voter);
-}
-
 void force_reconfigure_start(struct hosted_partition *hosted, struct op *op)
 {
     const struct wire_force_reconfigure *lost = &((struct message_op *)op)->args.force_reconfigure;
@@ -136,7 +101,7 @@ void force_reconfigure_start(struct hosted_partition *hosted, struct op *op)
         }
     }
     const struct consensus_force_request order = {nodes, (int32_t)lost->node_count,
-                                                  voters_alive(hosted)};
+                                                  hosted_live_voters(hosted)};
     if (replica_force_reconfigure(hosted->replica, &order, &missing, &error) != PYR_OK) {
         op_fail(hosted->broker, op, &error, (struct node_id){0});
         return;
@@ -261,7 +226,7 @@ static void check_damaged_logs(struct broker_shard *broker)
 {
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
         if (replica_is_damaged(one->replica) && replica_leads(one->replica, NULL)) {
-            (void)transfer_to_any(one, voters_alive(one), CONSENSUS_STEP_DOWN_DAMAGED);
+            (void)transfer_to_any(one, hosted_live_voters(one), CONSENSUS_STEP_DOWN_DAMAGED);
         }
     }
 }

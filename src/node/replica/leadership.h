@@ -34,8 +34,5 @@ void leader_request_start(struct broker_shard *broker, struct op *op);
 /** If this node leads the log of @request, transfer the leadership as it asks. */
 void leadership_on_request(struct broker_shard *broker, const struct wire_leader_move *request);
 
-/** Return how many voters of @hosted are up, including this node. */
-int32_t hosted_live_voter_count(const struct hosted_partition *hosted);
-
 /** Run OP_FORCE_RECONFIGURE. */
 void force_reconfigure_start(struct hosted_partition *hosted, struct op *op);

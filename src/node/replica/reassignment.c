@@ -4,7 +4,8 @@
 #include <inttypes.h>
 
 #include "base/mutant.h"
-#include "node/peer/heartbeat.h"
+#include "node/internal.h"
+#include "node/shard/shard_msg.h"
 
 enum {
     CHANGES_MAX = 16,   /* Concurrent reassignments per shard. */
@@ -13,8 +14,6 @@ enum {
 
 #define POLL_NS            UINT64_C(50000000)
 #define REPORT_INTERVAL_NS UINT64_C(1000000000)
-
-/* -- Targets -- */
 
 void reassignment_set_target(struct hosted_partition *hosted,
                              const struct quorum_config *wanted,
@@ -145,65 +144,5 @@ void reassignment_step(struct broker_shard *broker)
         if (one->has_target && (changes < CHANGES_MAX || one->is_metadata)) {
             changes += advance_reassignment(one);
         }
-    }
-}
-
-/* -- The metadata log -- */
-
-void reassignment_update_metadata_log(struct metadata_manager *manager)
-{
-    struct replica_id members[METADATA_MEMBERS_MAX];
-
-    /* A controller that is still replaying the log would drop the voters that it has not seen. */
-    if (!replica_leads(manager->log->replica, NULL) || !manager_is_caught_up(manager)) {
-        return;
-    }
-    /* The nodes that stay come first, so that a node that is leaving is never a voter. */
-    uint32_t count = 0;
-    uint32_t staying = 0;
-    for (uint32_t index = 0; index < 2 * EPOCH_NODES && count < METADATA_MEMBERS_MAX; index++) {
-        const struct cluster_peer *entry = &manager->node_list.nodes[index % EPOCH_NODES];
-        struct cluster_node node;
-        bool is_second_pass = index >= EPOCH_NODES;
-        bool has_joined = entry->address[0] && metadata_image_node(manager->meta, entry->id, &node);
-        if (!has_joined && entry->address[0] && manager->node_list.version == 0) {
-            return; /* A configured node has not registered yet. */
-        }
-        if (has_joined && node.is_decommissioning == is_second_pass) {
-            members[count++] = (struct replica_id){node.id, node.storage};
-            staying += !node.is_decommissioning;
-        }
-    }
-    if (staying == 0) {
-        return;
-    }
-    const struct quorum_config wanted = manager_config(members, count, staying);
-    reassignment_set_target(manager->log, &wanted, 0);
-}
-
-/* -- Completion reports -- */
-
-void manager_on_reassigned(struct metadata_manager *manager,
-                           const struct log_id *log,
-                           uint32_t move)
-{
-    if (!manager->log) {
-        return;
-    }
-    if (replica_leads(manager->log->replica, NULL)) {
-        /* If the list is full, drop the report; the leader will repeat it. */
-        bool has_space = manager->completed_move_count < COMPLETED_MOVES_MAX;
-        if (has_space) {
-            manager->completed_moves[manager->completed_move_count++] =
-                (struct cluster_reassignment_done){*log, move};
-            manager->periodic_ns = 0;
-        }
-        return;
-    }
-    struct node_id controller = hosted_leader(manager->log);
-    if (broker_find_peer(manager->broker, controller)) {
-        struct wire_message message = {.kind = WIRE_REASSIGNMENT_DONE,
-                                       .as.reassignment_done = {*log, move}};
-        broker_send(manager->broker, controller, BROKER_PRIORITY_DATA, &message);
     }
 }

@@ -22,7 +22,7 @@
  */
 #pragma once
 
-#include "node/controller/metadata_manager.h"
+#include "node/shard/hosted_partition.h"
 
 /** Set the target replica set to @wanted. @move is the number of the unfinished reassignment, or
  * 0. */
@@ -35,6 +35,3 @@ void reassignment_cancel(struct hosted_partition *hosted);
 
 /** Advance the pending reassignments of the logs that this shard leads. */
 void reassignment_step(struct broker_shard *broker);
-
-/** Update the target replica set of the metadata log, if this node leads it. */
-void reassignment_update_metadata_log(struct metadata_manager *manager);

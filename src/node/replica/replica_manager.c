@@ -3,9 +3,9 @@
 
 #include <string.h>
 
-#include "node/controller/metadata_manager.h"
 #include "node/peer/leaders.h"
 #include "node/replica/leadership.h"
+#include "node/replica/lifecycle.h"
 #include "node/replica/reassignment.h"
 #include "partition/cleanup/trash.h"
 
@@ -322,50 +322,6 @@ void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg)
     *(broker->replica_ops ? &broker->replica_ops_last->next : &broker->replica_ops) = msg;
     broker->replica_ops_last = msg;
     broker->replica_start_count += msg->kind == SHARD_MSG_START_REPLICA;
-}
-
-void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg)
-{
-    switch (msg->kind) {
-    case SHARD_MSG_START_REPLICA:
-    case SHARD_MSG_STOP_REPLICA:
-        replica_manager_enqueue(broker, msg);
-        return;
-    case SHARD_MSG_CHECK_STRAY:
-        manager_on_stray_check(broker->manager, msg);
-        return;
-    case SHARD_MSG_OPS:
-        routing_receive(broker, msg->mail);
-        break;
-    case SHARD_MSG_LEADER_CHANGED:
-        leaders_on_report(broker, &msg->leader);
-        break;
-    case SHARD_MSG_REASSIGNED:
-        manager_on_reassigned(broker->manager, &msg->log, msg->move);
-        break;
-    }
-    shard_msg_free(broker, msg);
-}
-
-bool shard_msg_send(struct broker_shard *broker, const struct shard_msg *contents)
-{
-    struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
-    if (!msg) {
-        return false;
-    }
-    *msg = *contents;
-    if (broker->index == 0) {
-        broker->upcalls->receive_msg(broker, msg);
-    } else if (!broker->env.post_shard_msg(broker->env.ctx, 0, msg)) {
-        shard_msg_free(broker, msg);
-        return false;
-    }
-    return true;
-}
-
-void shard_msg_free(struct broker_shard *broker, struct shard_msg *msg)
-{
-    io_free(broker->io, msg);
 }
 
 /* -- Stopping -- */

@@ -2,7 +2,8 @@
 #include "node/service/leader_call.h"
 
 #include "base/time_units.h"
-#include "node/controller/forwarder.h"
+#include "node/internal.h"
+#include "node/service/admin_call.h"
 #include "node/shard/metadata_view.h"
 
 #define RESEND_NS     (500 * NS_PER_MS) /* Without a response. */

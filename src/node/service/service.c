@@ -10,6 +10,7 @@
 #include "base/time_units.h"
 #include "config/config_limits.h"
 #include "node/internal.h"
+#include "node/service/accounting.h"
 #include "node/service/tracing.h"
 #include "wire/schema.h"
 

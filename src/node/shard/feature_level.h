@@ -7,8 +7,8 @@
  * until then every node can return to the old version.
  *
  * Every feature of this version is available at FEATURE_LEVEL_MIN, and a node does not serve below
- * that level. A new format needs a new level and a new protocol version (level_of_version), and
- * must not be written until service_has_feature() returns true.
+ * that level. A new format needs a new level and a new protocol version (feature_level_of_version),
+ * and must not be written until service_has_feature() returns true.
  *
  * Three checks keep an old program away from the formats of a higher level. Each node copies the
  * level to its identity file, with which the old program does not start. Nodes refuse the old
@@ -18,12 +18,11 @@
  *   FLV-1  the feature level rises only while every registered node is up and supports the new one
  *   FLV-2  a node sends no records to a peer that does not support the cluster's feature level
  *
- * Threads: any, unless a function takes the metadata manager.
+ * Threads: any.
  */
 #pragma once
 
-#include "node/broker_shard.h"
-#include "node/service/op.h"
+#include "node/shard/node.h"
 
 /** Return whether the cluster has reached @level. A node that has just joined cannot tell before
  * its metadata is ready (view_is_ready), and returns false. */
@@ -32,11 +31,5 @@ bool service_has_feature(const struct broker_shard *broker, enum feature_level l
 /** Return whether @node may work with a peer whose highest protocol version is @version. */
 bool feature_level_admits(const struct broker_node *node, uint32_t version);
 
-/** Return the highest level that this node and all peers that have connected support. */
-enum feature_level feature_level_of_peers(const struct metadata_manager *manager);
-
-/** Adopt the level in the metadata image. */
-void feature_level_step(struct metadata_manager *manager);
-
-/** Raise the level to the highest that the controller supports. */
-controller_op_fn feature_level_raise;
+/** Return the highest level of a node whose highest protocol version is @version. */
+enum feature_level feature_level_of_version(uint32_t version);

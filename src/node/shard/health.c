@@ -10,10 +10,6 @@
 #define QUIET_NS     (8 * NS_PER_S)    /* A series ends after this long without a failure. */
 #define RECOVERED_NS (2 * NS_PER_S)    /* The same, if there is also a sign of recovery. */
 #define JOB_RETRY_NS (3600 * NS_PER_S) /* How long to remember the first failure of a job. */
-#define PATIENCE_NS  (250 * NS_PER_MS) /* A client that waits less causes its own timeouts. */
-
-/* A check examines only this many of the oldest operations. */
-enum { CHECKED_OPS_MAX = 16384 };
 
 const struct log_id health_no_log = {{0}};
 
@@ -104,107 +100,9 @@ static bool has_ended(struct broker_shard *broker, const struct failure_series *
 
 /* -- Requests -- */
 
-static const struct log_id *log_of(const struct broker_shard *broker, const struct op *op)
-{
-    return op_handler_of(broker, op)->start_on ? &op->log : &health_no_log;
-}
-
-/* Return whether @op can wait, or be told to retry, although the server works. */
-static bool is_delay_expected(struct broker_shard *broker, const struct op *op)
-{
-    const struct op_rules *rule = op_rules_of(op);
-    const struct hosted_partition *hosted = hosted_find(broker, log_of(broker, op));
-
-    /* Failed logins are slowed down, and changes to the cluster wait for earlier ones. */
-    return op->is_delay_expected || (op_handler_of(broker, op)->start_on && !hosted) ||
-           op->kind == OP_LOGIN || rule->operation == ACL_ALTER;
-}
-
-/* Return whether a client that this node rejects as "not the leader" has nowhere else to go. */
-static bool lacks_other_leader(struct broker_shard *broker, const struct op *op)
-{
-    const struct view_partition *partition =
-        view_partition_by_log(service_metadata(broker), log_of(broker, op));
-    if (!partition || op->status != STATUS_NOT_LEADER) {
-        return false;
-    }
-    struct node_id leader = view_leader(partition).node;
-    return leader.value == 0 || node_id_equal(leader, broker->node->self.node);
-}
-
-/* Return whether @op is a fetch that returned empty without waiting for the object store. Its
- * success does not show that remote reads work. */
-static bool is_remote_miss(const struct op *op)
-{
-    const struct fetch_op *fetch = (const struct fetch_op *)op;
-
-    return (op->kind == OP_FETCH || op->kind == OP_SHARE_FETCH) && fetch->is_remote &&
-           fetch->offset_next.value == fetch->offset.value;
-}
-
-void health_on_op(struct broker_shard *broker, const struct op *op)
-{
-    bool is_stall = false;
-    bool is_refusal = op->status == STATUS_TABLE_FULL || op->status == STATUS_OFFSETS_FULL ||
-                      op->status == STATUS_NOT_ENOUGH_REPLICAS;
-
-    switch ((int)status_error(op->status)) {
-    case PYR_OK:
-        if (!op_is_watch(op) && !is_remote_miss(op)) {
-            health_record_success(broker, log_of(broker, op), op_rules_of(op)->name);
-        }
-        return;
-    case PYR_ERR_TIMEOUT:
-        is_stall = broker->now_ns >= op->since_ns + PATIENCE_NS;
-        break;
-    case PYR_ERR_NOT_LEADER:
-        is_stall = lacks_other_leader(broker, op);
-        break;
-    case PYR_ERR_BUSY:
-        is_stall = true;
-        break;
-    case PYR_ERR_CORRUPT:
-    case PYR_ERR_IO:
-    case PYR_ERR_DISK_FULL:
-    case PYR_ERR_FAILED:
-    case PYR_ERR_NO_MEMORY:
-        is_refusal = op->status != STATUS_CORRUPT_BATCH;
-        break;
-    default: /* The other codes say what is wrong with the request. */
-        break;
-    }
-    if (is_refusal || (is_stall && !is_delay_expected(broker, op))) {
-        bool is_remote =
-            op->status == STATUS_REMOTE_UNAVAILABLE || op->status == STATUS_REMOTE_LOST;
-        health_record_failure(broker, log_of(broker, op), op_rules_of(op)->name,
-                              is_refusal ? FAILURE_REFUSAL : FAILURE_STALL,
-                              is_remote ? CAUSE_REMOTE_READ : CAUSE_UNKNOWN, op->message);
-    }
-}
-
 void health_on_refusal(struct broker_shard *broker, const char *activity, const char *error)
 {
     health_record_failure(broker, &health_no_log, activity, FAILURE_REFUSAL, CAUSE_UNKNOWN, error);
-}
-
-void health_find_stalled_ops(struct broker_shard *broker)
-{
-    uint32_t count = 0;
-
-    LIST_FOREACH (link, &broker->service.running) {
-        const struct op *op = container_of(link, struct op, running_link);
-        const struct op_rules *rule = op_rules_of(op);
-        bool may_use_timeout = rule->is_audited || rule->is_long_poll;
-        uint64_t due_ns = may_use_timeout ? op_timeout_ns(op) : op->since_ns;
-        if (++count > CHECKED_OPS_MAX || op->since_ns + NS_PER_S > broker->now_ns) {
-            return;
-        }
-        if (due_ns + NS_PER_S <= broker->now_ns && op->kind != OP_GROUP_JOIN &&
-            op->kind != OP_GROUP_SYNC && !is_delay_expected(broker, op)) {
-            health_record_failure(broker, log_of(broker, op), rule->name, FAILURE_STALL,
-                                  CAUSE_UNKNOWN, "requests are waiting, and none completes");
-        }
-    }
 }
 
 /* -- Background work -- */
@@ -237,45 +135,6 @@ void health_on_task(struct broker_shard *broker,
     struct failure_series *series = series_find(&broker->health, log, activity);
     if (series) {
         series->first_ns = MIN(series->first_ns, since_ns);
-    }
-}
-
-/* Report @task, which has been failing for a second or more. */
-static void report_task(const struct task *task)
-{
-    struct broker_shard *broker = task->broker;
-    const char *activity = task->kind->activity;
-
-    if (!task->kind->is_warning) {
-        health_on_task(broker, task->hosted ? &task->hosted->id : &health_no_log, activity,
-                       task->failure, task->failing_ns);
-    } else if (broker->now_ns >= task->failing_ns + HEALTH_PROBLEM_NS) {
-        health_warn(broker, activity, task->failure, broker->now_ns);
-    }
-}
-
-void tasks_report_failures(struct broker_shard *broker)
-{
-    enum { LOG_LINES_MAX = 8 }; /* Later checks log the other tasks. */
-
-    uint32_t line_count = 0;
-
-    LIST_FOREACH (link, &broker->tasks.failing) {
-        struct task *task = container_of(link, struct task, failing_link);
-        if (broker->now_ns < task->failing_ns + NS_PER_S) {
-            return; /* The remaining tasks began to fail even later. */
-        }
-        report_task(task);
-        if (task->is_logged || ++line_count > LOG_LINES_MAX) {
-            continue;
-        }
-        task->is_logged = true;
-        if (task->hosted) {
-            broker_log_warning(broker, "task_retrying", "log '%s': %s", task->hosted->name,
-                               task->failure);
-        } else {
-            broker_log_warning(broker, "task_retrying", "%s", task->failure);
-        }
     }
 }
 

@@ -21,7 +21,6 @@
 #include "stats/snapshot.h"
 
 struct broker_shard;
-struct op;
 
 enum { HEALTH_SERIES_MAX = 64 };
 
@@ -78,12 +77,6 @@ void health_on_task(struct broker_shard *broker,
                     const char *activity,
                     const char *error,
                     uint64_t since_ns);
-
-/** Record the operations that have been waiting too long. */
-void health_find_stalled_ops(struct broker_shard *broker);
-
-/** Record the result of the completed @op. */
-void health_on_op(struct broker_shard *broker, const struct op *op);
 
 /** Record that the server cannot take a request of the kind @activity, a string constant. */
 void health_on_refusal(struct broker_shard *broker, const char *activity, const char *error);

@@ -137,23 +137,6 @@ void hosted_unpin(struct hosted_partition *hosted);
 /** Return the write quorum of the latest configuration. */
 int32_t hosted_write_quorum(const struct hosted_partition *hosted);
 
-/** Open this node's replica of the log @name, whose initial replica set is @config (NOD-4). Blocks
- * if it creates the log. On PYR_ERR_BUSY, retry in a later event loop iteration.
- * *@opening is NULL at first, keeps the progress between calls, and is the result on success. */
-MUST_CHECK enum pyr_err hosted_open(struct broker_shard *broker,
-                                    const char *name,
-                                    const struct partition_options *options,
-                                    const struct quorum_config *config,
-                                    struct hosted_partition **opening,
-                                    struct pyr_error *reterr);
-
-/** Free @hosted, which is NULL or was left by an unfinished hosted_open(). May block. */
-void hosted_cancel_open(struct hosted_partition *hosted);
-
-/** Close the local replica @hosted and fail the requests that are waiting on it. On PYR_ERR_BUSY it
- * is still pinned or writing; call again later. */
-MUST_CHECK enum pyr_err hosted_close(struct hosted_partition *hosted);
-
 /** Schedule the local replica @hosted to be polled in this event loop iteration or the next. */
 void hosted_wake(struct hosted_partition *hosted);
 
@@ -207,6 +190,3 @@ uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct 
 /** Return whether @hosted is its log's only voter and is still waiting for the cluster metadata to
  * confirm that this node hosts it (NOD-7). */
 bool hosted_is_unconfirmed(const struct hosted_partition *hosted);
-
-/** Advance the requests that are waiting on @hosted. Return whether it must be polled again. */
-bool hosted_poll(struct hosted_partition *hosted);

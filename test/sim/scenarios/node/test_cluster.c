@@ -2,7 +2,8 @@
 /*
  * Tests of complete simulated nodes: bootstrap, topics, and keeping records through failures.
  *
- * Covers node/broker_shard.c, node/shard/hosted_partition.c, node/replica/rpc.c,
+ * Covers node/shard/event_log.c, node/shard/peers.c, node/shard/shard_msg.c, node/peer/handshake.c,
+ * node/replica/lifecycle.c, node/broker_shard.c, node/shard/hosted_partition.c, node/replica/rpc.c,
  * node/peer/heartbeat.c, node/service/service.c, node/data/produce.c, node/data/fetch.c,
  * node/data/list_offsets.c, node/replica/replica_manager.c, node/controller/bootstrap.c,
  * node/replica/leadership.c, node/replica/reassignment.c, node/controller/metadata_manager.c,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests the cluster's feature level (node/shard/feature_level.h). This version serves at only one
- * level, so the tests forge a lower and a higher one.
+ * Tests the cluster's feature level (node/shard/feature_level.h, node/controller/upgrade.c). This
+ * version serves at only one level, so the tests forge a lower and a higher one.
  */
 #include "base/time_units.h"
 #include "lib/case.h"

@@ -3,7 +3,7 @@
  * Tests of the service layer on one node with three shards, through operations and through native
  * connections.
  *
- * Covers node/shard/health.c,
+ * Covers node/service/accounting.c, node/shard/health.c,
  * node/service/routing.c, node/service/fetch_result.c, protocol/native/session.c,
  * protocol/native/arguments.c and protocol/native/results.c. All other cluster tests use them too.
  * Also covers node/handlers.c.

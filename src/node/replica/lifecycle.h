@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Opens, polls and closes one replica, and connects it to the layers below: heartbeats, produce and
+ * fetch, and the features. replica_manager.h decides which replicas a shard has.
+ */
+#pragma once
+
+#include "node/shard/hosted_partition.h"
+
+/** Open this node's replica of the log @name, whose initial replica set is @config (NOD-4). Blocks
+ * if it creates the log. On PYR_ERR_BUSY, retry in a later event loop iteration.
+ * *@opening is NULL at first, keeps the progress between calls, and is the result on success. */
+MUST_CHECK enum pyr_err hosted_open(struct broker_shard *broker,
+                                    const char *name,
+                                    const struct partition_options *options,
+                                    const struct quorum_config *config,
+                                    struct hosted_partition **opening,
+                                    struct pyr_error *reterr);
+
+/** Free @hosted, which is NULL or was left by an unfinished hosted_open(). May block. */
+void hosted_cancel_open(struct hosted_partition *hosted);
+
+/** Close the local replica @hosted and fail the requests that are waiting on it. On PYR_ERR_BUSY it
+ * is still pinned or writing; call again later. */
+MUST_CHECK enum pyr_err hosted_close(struct hosted_partition *hosted);
+
+/** Advance the requests that are waiting on @hosted. Return whether it must be polled again. */
+bool hosted_poll(struct hosted_partition *hosted);

@@ -1,0 +1,150 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/service/accounting.h"
+
+#include "base/time_units.h"
+#include "node/internal.h"
+
+#define PATIENCE_NS (250 * NS_PER_MS) /* A client that waits less causes its own timeouts. */
+
+/* A check examines only this many of the oldest operations. */
+enum { CHECKED_OPS_MAX = 16384 };
+
+/* -- Statistics -- */
+
+void broker_count_op(struct broker_shard *broker, struct op *op)
+{
+    const struct op_handler *handler = op_handler_of(broker, op);
+    const struct produce_op *produce = (const struct produce_op *)op;
+    const struct fetch_op *fetch = (const struct fetch_op *)op;
+    struct stats_response count = {.is_failed = status_error(op->status) != PYR_OK};
+    enum stats_request category = STATS_REQUEST_ADMIN;
+
+    /* Do not count canceled fetches that returned nothing. One Kafka request can start a fetch on
+     * each of many partitions, and cancel all but one. A watch is not a request either. */
+    if (!broker->counters ||
+        (op_is_fetch(op) && (op->is_canceled || fetch->is_watch) && fetch->bytes == 0)) {
+        return;
+    }
+    if (handler->query_result) {
+        category = STATS_REQUEST_KV;
+        count.bytes = handler->query_result(op).bytes;
+    } else if (op_has_records(op)) {
+        category = STATS_REQUEST_PRODUCE;
+        /* A failed condition is an ordinary result of a write to a table. */
+        count.is_failed &= op->kind == OP_PRODUCE || op->status != STATUS_CONFLICT;
+        bool has_offsets = !count.is_failed && produce->offset_end.value > produce->offset.value;
+        count.records =
+            has_offsets ? (uint64_t)(produce->offset_end.value - produce->offset.value) : 0;
+        count.bytes = count.is_failed ? 0 : produce->batch.count;
+    } else if (op_is_fetch(op)) {
+        category = STATS_REQUEST_FETCH;
+        count.bytes = fetch->bytes;
+    } else if (op_rules_of(op)->is_read || op->kind == OP_PRODUCER_ID) {
+        category = STATS_REQUEST_META;
+    }
+    count.latency_ns = broker->now_ns - op->since_ns;
+    if (category == STATS_REQUEST_FETCH) {
+        count.latency_ns -= MIN(count.latency_ns, op->timer.stage_ns[TRACE_WAIT]);
+    }
+    stats_count(broker->counters, category, &count);
+}
+
+/* -- Health -- */
+
+static const struct log_id *log_of(const struct broker_shard *broker, const struct op *op)
+{
+    return op_handler_of(broker, op)->start_on ? &op->log : &health_no_log;
+}
+
+/* Return whether @op can wait, or be told to retry, although the server works. */
+static bool is_delay_expected(struct broker_shard *broker, const struct op *op)
+{
+    const struct op_rules *rule = op_rules_of(op);
+    const struct hosted_partition *hosted = hosted_find(broker, log_of(broker, op));
+
+    /* Failed logins are slowed down, and changes to the cluster wait for earlier ones. */
+    return op->is_delay_expected || (op_handler_of(broker, op)->start_on && !hosted) ||
+           op->kind == OP_LOGIN || rule->operation == ACL_ALTER;
+}
+
+/* Return whether a client that this node rejects as "not the leader" has nowhere else to go. */
+static bool lacks_other_leader(struct broker_shard *broker, const struct op *op)
+{
+    const struct view_partition *partition =
+        view_partition_by_log(service_metadata(broker), log_of(broker, op));
+    if (!partition || op->status != STATUS_NOT_LEADER) {
+        return false;
+    }
+    struct node_id leader = view_leader(partition).node;
+    return leader.value == 0 || node_id_equal(leader, broker->node->self.node);
+}
+
+/* Return whether @op is a fetch that returned empty without waiting for the object store. Its
+ * success does not show that remote reads work. */
+static bool is_remote_miss(const struct op *op)
+{
+    const struct fetch_op *fetch = (const struct fetch_op *)op;
+
+    return (op->kind == OP_FETCH || op->kind == OP_SHARE_FETCH) && fetch->is_remote &&
+           fetch->offset_next.value == fetch->offset.value;
+}
+
+void health_on_op(struct broker_shard *broker, const struct op *op)
+{
+    bool is_stall = false;
+    bool is_refusal = op->status == STATUS_TABLE_FULL || op->status == STATUS_OFFSETS_FULL ||
+                      op->status == STATUS_NOT_ENOUGH_REPLICAS;
+
+    switch ((int)status_error(op->status)) {
+    case PYR_OK:
+        if (!op_is_watch(op) && !is_remote_miss(op)) {
+            health_record_success(broker, log_of(broker, op), op_rules_of(op)->name);
+        }
+        return;
+    case PYR_ERR_TIMEOUT:
+        is_stall = broker->now_ns >= op->since_ns + PATIENCE_NS;
+        break;
+    case PYR_ERR_NOT_LEADER:
+        is_stall = lacks_other_leader(broker, op);
+        break;
+    case PYR_ERR_BUSY:
+        is_stall = true;
+        break;
+    case PYR_ERR_CORRUPT:
+    case PYR_ERR_IO:
+    case PYR_ERR_DISK_FULL:
+    case PYR_ERR_FAILED:
+    case PYR_ERR_NO_MEMORY:
+        is_refusal = op->status != STATUS_CORRUPT_BATCH;
+        break;
+    default: /* The other codes say what is wrong with the request. */
+        break;
+    }
+    if (is_refusal || (is_stall && !is_delay_expected(broker, op))) {
+        bool is_remote =
+            op->status == STATUS_REMOTE_UNAVAILABLE || op->status == STATUS_REMOTE_LOST;
+        health_record_failure(broker, log_of(broker, op), op_rules_of(op)->name,
+                              is_refusal ? FAILURE_REFUSAL : FAILURE_STALL,
+                              is_remote ? CAUSE_REMOTE_READ : CAUSE_UNKNOWN, op->message);
+    }
+}
+
+void health_find_stalled_ops(struct broker_shard *broker)
+{
+    uint32_t count = 0;
+
+    LIST_FOREACH (link, &broker->service.running) {
+        const struct op *op = container_of(link, struct op, running_link);
+        const struct op_rules *rule = op_rules_of(op);
+        bool may_use_timeout = rule->is_audited || rule->is_long_poll;
+        uint64_t due_ns = may_use_timeout ? op_timeout_ns(op) : op->since_ns;
+        if (++count > CHECKED_OPS_MAX || op->since_ns + NS_PER_S > broker->now_ns) {
+            return;
+        }
+        if (due_ns + NS_PER_S <= broker->now_ns && op->kind != OP_GROUP_JOIN &&
+            op->kind != OP_GROUP_SYNC && !is_delay_expected(broker, op)) {
+            health_record_failure(broker, log_of(broker, op), rule->name, FAILURE_STALL,
+                                  CAUSE_UNKNOWN, "requests are waiting, and none completes");
+        }
+    }
+}

@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The other nodes that a shard knows, and the messages that it exchanges with them.
+ */
+#pragma once
+
+#include "node/shard/node.h"
+#include "wire/messages.h"
+
+/* A peer node, as described by its handshake. */
+struct peer {
+    struct replica_id member;
+    uint64_t incarnation;
+    uint64_t boot_id;
+    uint32_t shard_count;
+    uint8_t version;        /* Highest protocol version that both nodes support. */
+    uint64_t heard_ns;      /* When the peer was last known to be up. */
+    uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat; 0 if there was none. */
+    /* The last version of this node's list of nodes that the peer has acknowledged. */
+    uint64_t node_list_version;
+    int64_t clock_offset_ms; /* The peer's wall clock minus our monotonic clock; 0 if unknown. */
+    char client_address[ADDRESS_BYTES_MAX + 1];
+    char kafka_address[ADDRESS_BYTES_MAX + 1];
+    char rack[CLUSTER_NAME_BYTES_MAX + 1];
+    /* Heartbeat state for each of the peer's shards that can share a log with this shard; NULL if
+     * not tracked. */
+    struct heartbeat_pair *pairs;
+    uint32_t pair_count;
+    uint32_t shard_stride; /* The distance between the indexes of those shards. */
+    bool is_silent;        /* The peer's heartbeat timeout has expired. */
+    bool has_sent_listeners;
+    char listeners[LISTENERS_BYTES_MAX + 1];
+};
+
+/** Return the peer @node, or NULL if it has not sent a handshake. */
+struct peer *broker_find_peer(struct broker_shard *broker, struct node_id node);
+
+/** Return whether heartbeats are arriving within the timeout from every shard of @peer with which
+ * this shard shares a log or, if there is none, whether the node is up. */
+bool peer_is_alive(const struct peer *peer);
+
+/** Return whether the connection to @node has closed and its port refuses a new one. */
+bool peer_refuses_connections(const struct broker_shard *broker, struct node_id node);
+
+/** Return whether messages of @kind are for a replica. */
+bool broker_is_replication(enum wire_kind kind);
+
+/** Set the sender of @message, and the protocol version for @peer, which may be NULL. */
+void broker_set_sender(const struct broker_shard *broker,
+                       const struct peer *peer,
+                       struct wire_message *message);
+
+/** Send @message to @to; delivery is not guaranteed. The caller sets kind, shard, payload and
+ * body. */
+void broker_send(struct broker_shard *broker,
+                 struct node_id to,
+                 enum broker_priority priority,
+                 struct wire_message *message);
+
+/** Decode @frame; return false if it is invalid. Decoded arrays are valid until the next call. */
+bool broker_decode(struct broker_shard *broker,
+                   const struct broker_frame *frame,
+                   struct wire_message *ret_message);
