@@ -19,6 +19,7 @@
 #pragma once
 
 #include "kv/time_search.h"
+#include "node/service/op.h"
 #include "node/service/partition_ops.h"
 #include "node/shard/hosted_partition.h"
 

@@ -14,6 +14,7 @@
  */
 #pragma once
 
+#include "node/service/op.h"
 #include "node/service/partition_ops.h"
 #include "node/shard/hosted_partition.h"
 

@@ -7,6 +7,7 @@
 #pragma once
 
 #include "node/shard/hosted_partition.h"
+#include "node/shard/node.h"
 #include "wire/messages.h"
 
 /* A replication message that is waiting for cache space. */

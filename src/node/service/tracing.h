@@ -11,6 +11,7 @@
 #include "base/prng.h"
 #include "node/service/partition_ops.h"
 #include "node/shard/hosted_partition.h"
+#include "node/shard/node.h"
 
 /* A follower that had not acknowledged a sampled write when the write completed. */
 struct late_ack {

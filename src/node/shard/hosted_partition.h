@@ -8,14 +8,13 @@
  */
 #pragma once
 
-#include "base/timer_heap.h"
-#include "node/feature/feature.h"
-#include "node/feature/task.h"
-#include "node/peer/leaders.h"
-#include "node/service/op.h"
 #include "partition/log/reader.h"
 #include "partition/replica/replica.h"
 #include "record/validate.h"
+
+struct broker_shard;
+struct hosted_partition;
+struct op;
 
 /* The topic configurations that apply to a batch from a producer. */
 struct produce_limits {
@@ -28,89 +27,6 @@ struct produce_limits {
     int64_t before_ms_max; /* How far a timestamp may lie in the past; INT64_MAX for no limit. */
     int64_t after_ms_max;
     struct table_partition table;
-};
-
-/* A replica hosted on this shard, with its parked requests. */
-struct hosted_partition {
-    struct broker_shard *broker;
-    struct hosted_partition *next;     /* Next in the hash bucket. */
-    struct hosted_partition *all_next; /* List of all partitions on this shard. */
-    struct hosted_partition *all_prev;
-    struct log_id id;
-    const char *name;
-    struct partition *partition; /* For reading records. See replica_status() for its state. */
-    struct replica *replica;
-    struct replica *opening;     /* The replica, until hosted_open() has succeeded. */
-    struct bytes_mut compressed; /* See produce_op.is_compressed. */
-    struct produce_limits limits;
-    bool is_metadata; /* The log is that of the cluster metadata. */
-    bool is_internal; /* The log belongs to an internal topic. */
-    bool is_closing;  /* hosted_close has been called, and is waiting for pins. */
-
-    /* True once this node, since it started, has seen up-to-date cluster metadata that assigns the
-     * partition to it. */
-    bool is_confirmed;
-
-    /* Set while the partition is on the active list, which is polled in every step. */
-    bool is_active;
-    struct hosted_partition *active_next;
-    struct hosted_partition **active_link; /* The pointer to this entry in the active list. */
-
-    struct timer timer; /* See hosted_wake_at. */
-    struct hosted_tasks tasks;
-    void *features[FEATURES_MAX]; /* The private state of each feature, or NULL. */
-
-    struct deferred_msg *deferred_first; /* Deferred replication messages, oldest first. */
-    struct deferred_msg *deferred_last;
-    uint32_t deferred_count;
-    int64_t rejected_end; /* The end of the last append that was dropped for lack of disk space. */
-    struct op_queue awaiting_space;  /* Produces waiting for cache space. */
-    struct op_queue awaiting_commit; /* Produces appended and waiting for commit. */
-    uint64_t traced_sync_ns;         /* The end of the last fsync that their traces include. */
-    /* Committed deletions of records, waiting for the log start offset to advance. */
-    struct op_queue awaiting_trim;
-    int64_t
-        acknowledged_end; /* The raw end of the last batch that a producer was told is written. */
-    struct op_queue awaiting_end;        /* Offset lookups waiting for such batches to commit. */
-    struct op_queue fetching;            /* Fetches waiting for records. */
-    uint32_t pin_count;                  /* See hosted_pin. */
-    append_fn *appender;                 /* See produce_set_appender. */
-    struct time_minimums *time_minimums; /* NULL until the first OFFSET_TIME_END. */
-
-    /* The epoch in which the replica led or followed (or EPOCH_NONE), and the version of its
-     * configuration, when the heartbeats to all peers were last updated. */
-    int32_t heartbeat_epoch;
-    uint32_t heartbeat_config;
-
-    struct in_sync in_sync;
-    /* The leader's node id at the last poll; 0 if there was no leader, -1 before the first poll. */
-    int32_t last_leader;
-    bool has_failed;  /* The replica's failure has been logged. */
-    uint64_t repairs; /* Repairs logged so far. */
-    uint64_t failed_repairs;
-    /* How many times this replica has replaced its segments with compacted copies from other
-     * replicas, as of the last log message about it. */
-    uint64_t installs;
-    /* Whether the replica was in crash recovery when its status was last logged. */
-    bool is_recovering;
-    uint64_t leader_ns; /* When the leader last changed. */
-
-    struct replica_id self;      /* Replica id: node, disk and assignment epoch. */
-    struct quorum_config wanted; /* Target replica set. */
-    bool has_target;             /* A reassignment to the replica set `wanted` is pending. */
-    uint32_t move;               /* Number of the unfinished reassignment; 0 if none. */
-    /* When the reassignment's completion was last reported to the controller. */
-    uint64_t move_reported_ns;
-    /* During a reassignment, when to retry transferring leadership to a member of the new replica
-     * set. */
-    uint64_t leave_ns;
-    uint64_t full_disk_ns;    /* When to transfer the leadership because of a full disk, or 0. */
-    struct node_id preferred; /* Preferred leader. */
-    enum consensus_role role; /* Last observed role. */
-    int32_t led_epoch;        /* Epoch in which this node last led. */
-    uint64_t led_ns;          /* When this node was first seen to be the leader in `led_epoch`. */
-    /* Hash of the log's name, which selects its shard on each node; see dir_shard_key. */
-    uint32_t key;
 };
 
 /* Number of buckets in the table of hosted partitions. */

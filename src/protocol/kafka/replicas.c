@@ -5,6 +5,7 @@
  */
 #include <stdlib.h>
 
+#include "node/broker_shard.h"
 #include "node/data/disk_space.h"
 #include "protocol/kafka/admin.h"
 

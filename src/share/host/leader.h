@@ -32,6 +32,7 @@
 #pragma once
 
 #include "metadata/group_config.h"
+#include "node/internal.h"
 #include "node/shard/hosted_partition.h"
 #include "share/host/ops.h"
 #include "share/host/sessions.h"

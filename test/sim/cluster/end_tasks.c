@@ -19,6 +19,7 @@
 
 #include "base/time_units.h"
 #include "node/internal.h"
+#include "node/replica/lifecycle.h"
 #include "sim/cluster/internal.h"
 
 /* Long enough for the requests of an ended task to complete, and for a new leader to start over. */

@@ -8,6 +8,7 @@
  */
 #include <stdlib.h>
 
+#include "node/internal.h"
 #include "node/shard/hosted_partition.h"
 #include "partition/replica/transactions.h"
 #include "sim/cluster_fuzz/workload_txn.h"

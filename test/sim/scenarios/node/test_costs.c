@@ -10,6 +10,7 @@
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "metadata/view_publisher.h"
+#include "node/shard/metadata_view.h"
 #include "sim/cluster/client.h"
 
 enum {

@@ -7,6 +7,7 @@
  */
 #include "base/time_units.h"
 #include "lib/case.h"
+#include "node/internal.h"
 #include "node/shard/hosted_partition.h"
 #include "partition/replica/internal.h"
 #include "sim/cluster/client.h"
