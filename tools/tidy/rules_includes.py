@@ -64,9 +64,14 @@ MAY_INCLUDE = {
     "cli": _TO_7 + ENGINES + ["client", "admin", "protocol", "server", "load", "sim", "objstore"],
 }
 
-# R1. The subdirectories of src/partition, lowest first (see its README.md). Each may use only those
-# before it. The last entry stands for the files in src/partition itself.
-PARTITION_LAYERS = ["cache", "datadir", "state", "shard", "log", "replica", "cleanup", "recovery", ""]
+# R1. The subdirectories of a module, lowest first (see its README.md). Each may use only those before
+# it. The last entry stands for the files in the module's own directory.
+LAYERS = {
+    "partition": ["cache", "datadir", "state", "shard", "log", "replica", "cleanup", "recovery", ""],
+    "node": ["shard", "peer", "service", "feature", "data", "replica", "controller", ""],
+}
+# The headers that every layer may include. node/internal.h joins the state that all layers declare.
+SHARED_HEADERS = {"partition/partition_limits.h", "node/node_limits.h", "node/internal.h"}
 
 # R2. The C library's headers that touch nothing outside the program; what some of them hold besides
 # (the heap, exit) is among the banned calls of rules_code.py.
@@ -135,36 +140,42 @@ def feature_rules(tree):
                           f"a feature does not use '{match[0]}': start the request from a task (node/feature/task.h)")
 
 
-def partition_layer(path):
+def layer_of(path):
     """Return "log" for src/partition/log/read.c and "" for src/partition/open.c."""
-    return path.removeprefix("src/partition/").rpartition("/")[0]
+    return "/".join(path.split("/")[2:-1])
 
 
-def partition_layers(tree):
-    """R1: a subdirectory of src/partition includes, calls and declares nothing of a higher one."""
-    sources = tree.under("src/partition")
-    defined_in = {function.name: partition_layer(source.path) for source in sources
-                  for function in source.functions if not function.is_static}
-    for source in sources:
-        layer = partition_layer(source.path)
-        if layer not in PARTITION_LAYERS:
-            yield Problem(source.path, 1, "R1", f"src/partition/{layer}/ is not a known layer: add "
-                          "it to PARTITION_LAYERS in tools/tidy/rules_includes.py")
-            continue
-        higher = PARTITION_LAYERS[PARTITION_LAYERS.index(layer) + 1:]
-        uses = [(line, name, partition_layer(f"src/{name}"))
-                for line, name, _ in source.includes()
-                if name.startswith("partition/") and name != "partition/partition_limits.h"]
-        # Function names are checked too, because a local prototype needs no include.
-        local = {function.name for function in source.functions}
-        uses += [(source.line_of(match.start()), match[1], defined_in[match[1]])
-                 for match in re.finditer(r"(?<![\w.>])(\w+)\(", source.code)
-                 if match[1] in defined_in and match[1] not in local]
-        for line, name, target in uses:
-            if target in higher:
-                yield Problem(source.path, line, "R1", f"src/partition/{layer}/ may not use "
-                              f"'{name}' from the higher layer src/partition/{target}: move the "
-                              "caller up or the callee down")
+def layer_uses(source, defined_in):
+    """Yield (line, name, layer) for each header and function of its module that @source uses."""
+    for line, name, _ in source.includes():
+        if name.startswith(f"{source.module()}/") and name not in SHARED_HEADERS:
+            yield line, name, layer_of(f"src/{name}")
+    # Function names are checked too, because a prototype can come from a shared header. A name that
+    # follows "=" is a function pointer.
+    local = {function.name for function in source.functions}
+    for match in re.finditer(r"(?<![\w.>])(\w+)\(|= (\w+)[,;}]", source.code):
+        name = match[1] or match[2]
+        if name in defined_in and name not in local:
+            yield source.line_of(match.start()), name, defined_in[name]
+
+
+def layers(tree):
+    """R1: a subdirectory of a layered module includes, calls and declares nothing of a higher one."""
+    for module, order in LAYERS.items():
+        sources = tree.under(f"src/{module}")
+        defined_in = {function.name: layer_of(source.path) for source in sources
+                      for function in source.functions if not function.is_static}
+        for source in sources:
+            layer = layer_of(source.path)
+            if layer not in order:
+                yield Problem(source.path, 1, "R1", f"src/{module}/{layer}/ is not a known layer: add "
+                              "it to LAYERS in tools/tidy/rules_includes.py")
+                continue
+            for line, name, target in layer_uses(source, defined_in):
+                if target in order[order.index(layer) + 1:]:
+                    yield Problem(source.path, line, "R1", f"src/{module}/{layer}/ may not use "
+                                  f"'{name}' from the higher layer src/{module}/{target}: move the "
+                                  "caller up or the callee down")
 
 
 def library_modules(tree):
@@ -203,4 +214,4 @@ def spelling(tree):
                 yield Problem(source.path, 1, "R49", f"include \"{own}\" first")
 
 
-RULES = [include_table, feature_rules, partition_layers, library_modules, sans_io, spelling]
+RULES = [include_table, feature_rules, layers, library_modules, sans_io, spelling]
