@@ -343,6 +343,7 @@ void broker_halt(struct broker_shard *broker)
     broker->is_halted = true;
     leader_changes_flush(broker);
     backlog_close(broker);
+    list_offsets_halt(broker);
     if (broker->shard) {
         replica_manager_close(broker);
     }

@@ -359,3 +359,23 @@ bool list_offsets_poll(struct hosted_partition *hosted)
     }
     return hosted->awaiting_end.first != NULL;
 }
+
+void list_offsets_drop(struct hosted_partition *hosted, const struct pyr_error *error)
+{
+    queue_fail_all(hosted->broker, &hosted->awaiting_end, status_of(error->code), error->message,
+                   (struct node_id){0});
+}
+
+void list_offsets_close(struct hosted_partition *hosted)
+{
+    ASSERT(!hosted->awaiting_end.first && hosted->broker->lookups.hosted != hosted);
+
+    io_free(hosted->broker->io, hosted->time_minimums);
+}
+
+void list_offsets_halt(struct broker_shard *broker)
+{
+    while (broker->lookups.waiting.first) {
+        backlog_refuse(broker, queue_pop(&broker->lookups.waiting));
+    }
+}

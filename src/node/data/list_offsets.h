@@ -43,6 +43,15 @@ void list_offsets_resume(struct hosted_partition *hosted, struct op *op);
 /** Run the lookups that wait on @hosted. Return whether some still wait for a commit. */
 bool list_offsets_poll(struct hosted_partition *hosted);
 
+/** Fail the lookups that wait for a commit of @hosted with @error. */
+void list_offsets_drop(struct hosted_partition *hosted, const struct pyr_error *error);
+
+/** Free what lookups have cached for @hosted, which has no pins. */
+void list_offsets_close(struct hosted_partition *hosted);
+
+/** Fail the lookups that wait for their turn, because @broker halts. */
+void list_offsets_halt(struct broker_shard *broker);
+
 /** Return the newest epoch of the log that is not above @epoch, and the record offset at which it
  * ends. If that is in the object store, return EPOCH_NONE and the local start as an upper bound. */
 struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch);

@@ -200,6 +200,9 @@ void produce_abandon(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
     const char *message = "the replica was closed; the write may still commit";
+
+    queue_fail_all(broker, &hosted->awaiting_space, STATUS_NOT_LEADER, "the replica is closed",
+                   (struct node_id){0});
     queue_fail_all(broker, &hosted->awaiting_commit, STATUS_TIMEOUT, message, (struct node_id){0});
     queue_fail_all(broker, &hosted->awaiting_trim, STATUS_TIMEOUT, message, (struct node_id){0});
 }
@@ -513,6 +516,11 @@ void produce_set_appender(struct hosted_partition *hosted, append_fn *appender)
     ASSERT(!appender || !hosted->appender || hosted->appender == appender);
 
     hosted->appender = appender;
+}
+
+const struct produce_op *produce_next(const struct hosted_partition *hosted)
+{
+    return (const struct produce_op *)hosted->awaiting_space.first;
 }
 
 void produce_enqueue(struct hosted_partition *hosted, struct op *op)

@@ -35,6 +35,9 @@ void produce_set_appender(struct hosted_partition *hosted, append_fn *appender);
 /** Start OP_PRODUCE, OP_RAISE_TOKEN, OP_DELETE_RECORDS, or a write whose handler has `append`. */
 void produce_start(struct hosted_partition *hosted, struct op *op);
 
+/** Return the write that @hosted appends next, or NULL. */
+const struct produce_op *produce_next(const struct hosted_partition *hosted);
+
 /** Queue the write @op, which a feature has held back; see `admit_write` in feature.h. */
 void produce_enqueue(struct hosted_partition *hosted, struct op *op);
 
@@ -45,5 +48,6 @@ void produce_cancel(struct hosted_partition *hosted, struct op *op);
 /** Retry deferred appends and respond to finished ones. Return whether any are still waiting. */
 bool produce_poll(struct hosted_partition *hosted);
 
-/** Respond to all appended but uncommitted requests that their outcome is unknown. */
+/** Fail all writes of the closing @hosted. Those that are appended learn that their outcome is
+ * unknown. */
 void produce_abandon(struct hosted_partition *hosted);

@@ -278,13 +278,10 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
 
     hosted->is_closing = true;
     rpc_drop_deferred(hosted);
-    queue_fail_all(broker, &hosted->awaiting_space, STATUS_NOT_LEADER, error.message,
-                   (struct node_id){0});
     produce_abandon(hosted);
     features_stop(hosted);
     fetch_drop(hosted, &error);
-    queue_fail_all(hosted->broker, &hosted->awaiting_end, STATUS_NOT_LEADER, error.message,
-                   (struct node_id){0});
+    list_offsets_drop(hosted, &error);
     replica_stop(hosted->replica);
     if (hosted->pin_count > 0 || !replica_is_idle(hosted->replica)) {
         return PYR_ERR_BUSY;
@@ -300,7 +297,7 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
         broker->upcalls->forget_metadata_log(broker);
     }
     hosted_remove(hosted);
-    io_free(broker->io, hosted->time_minimums);
+    list_offsets_close(hosted);
     io_free(broker->io, hosted);
     return PYR_OK;
 }

@@ -68,7 +68,4 @@ void backlog_close(struct broker_shard *broker)
     while (broker->backlog.count > 0) {
         backlog_refuse(broker, backlog_pop(&broker->backlog));
     }
-    while (broker->lookups.waiting.first) {
-        backlog_refuse(broker, queue_pop(&broker->lookups.waiting));
-    }
 }

@@ -39,5 +39,5 @@ bool backlog_slice_is_over(struct broker_shard *broker);
 /** Fail the read @op with STATUS_BUSY, because too many reads are waiting. */
 void backlog_refuse(struct broker_shard *broker, struct op *op);
 
-/** Fail the requests in the backlog and the waiting timestamp lookups, because the shard closes. */
+/** Fail the requests in the backlog, because the shard closes. */
 void backlog_close(struct broker_shard *broker);

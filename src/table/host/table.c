@@ -527,7 +527,7 @@ static void engine_prepare(struct table_host *table)
         table_snapshot_load(table);
         return;
     }
-    const struct produce_op *first = (const struct produce_op *)table->hosted->awaiting_space.first;
+    const struct produce_op *first = produce_next(table->hosted);
     bool has_tail = table->applied.raw > table->published.raw ||
                     (table->run && table->run->source != RUN_COMMITTED);
     if (has_tail && !tail_is_valid(table) && !MUTANT(table_keeps_uncommitted)) {

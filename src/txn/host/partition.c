@@ -88,7 +88,7 @@ static void complete(struct hosted_partition *hosted, struct op *op, enum status
 /* A table applies a large batch in several steps before it appends the batch. */
 static bool may_append_marker(const struct hosted_partition *hosted)
 {
-    const struct produce_op *next = (const struct produce_op *)hosted->awaiting_space.first;
+    const struct produce_op *next = produce_next(hosted);
     return (!next || !next->is_applying) && hosted_check_attached(hosted, NULL) == PYR_OK;
 }
 
