@@ -201,13 +201,13 @@ uint64_t broker_deadline_ns(const struct broker_shard *broker)
     if (broker->backlog.is_behind || !list_is_empty(&broker->tasks.ready)) {
         return broker->now_ns;
     }
-    bool has_waiting = broker->active || broker->needs_poll || broker->replica_ops;
+    bool has_waiting = broker->hosted_table.active || broker->needs_poll || broker->replicas.first;
     uint64_t poll_ns = has_waiting ? broker->now_ns + BROKER_POLL_NS : UINT64_MAX;
     poll_ns = MIN(poll_ns, routing_ns);
     poll_ns = MIN(poll_ns, broker->calls.sweep_ns);
     poll_ns = MIN(poll_ns, timer_heap_next_ns(&broker->timers));
     poll_ns = MIN(poll_ns, broker->outbox_ns);
-    return MIN(poll_ns, broker->heartbeat_ns);
+    return MIN(poll_ns, broker->heartbeats.due_ns);
 }
 
 struct io_loop *broker_loop(const struct broker_shard *broker)
@@ -311,7 +311,7 @@ void broker_stay_listed(struct broker_shard *broker)
     ASSERT(!broker->is_stopping);
 
     if (broker->leaders && broker->peer_count > 0) {
-        broker->listed_until_ns = io_now_mono_ns(broker->io) + STAY_LISTED_NS;
+        broker->shutdown.listed_until_ns = io_now_mono_ns(broker->io) + STAY_LISTED_NS;
     }
 }
 
@@ -320,7 +320,7 @@ void broker_stop(struct broker_shard *broker)
     ASSERT(!broker->is_stopping);
 
     broker->is_stopping = true;
-    broker->stop_ns = broker->now_ns;
+    broker->shutdown.since_ns = broker->now_ns;
     replica_manager_stop(broker);
 }
 
@@ -331,8 +331,8 @@ bool broker_is_serving(const struct broker_shard *broker)
 
 bool broker_is_stopped(const struct broker_shard *broker)
 {
-    bool is_unlisted =
-        broker->listed_until_ns == 0 || broker->now_ns >= broker->listed_until_ns + ANNOUNCE_NS;
+    bool is_unlisted = broker->shutdown.listed_until_ns == 0 ||
+                       broker->now_ns >= broker->shutdown.listed_until_ns + ANNOUNCE_NS;
 
     return broker->is_stopping && broker->hosted_count == 0 && is_unlisted;
 }
@@ -378,7 +378,7 @@ void broker_close(struct broker_shard *broker)
     io_free(broker->io, broker->scratch);
     io_free(broker->io, broker->rows);
     io_free(broker->io, broker->compress_workspace.data);
-    io_free(broker->io, broker->balance);
+    io_free(broker->io, broker->leadership.balance);
     io_free(broker->io, broker->query_log);
     io_free(broker->io, broker);
 }

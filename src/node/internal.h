@@ -13,12 +13,19 @@
 #include "node/broker_shard.h"
 #include "node/data/disk_space.h"
 #include "node/data/list_offsets.h"
+#include "node/data/produce.h"
 #include "node/data/remote_log.h"
 #include "node/data/validator.h"
 #include "node/feature/task.h"
 #include "node/peer/cluster_clock.h"
+#include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
 #include "node/replica/leader_changes.h"
+#include "node/replica/leadership.h"
+#include "node/replica/lifecycle.h"
+#include "node/replica/reassignment.h"
+#include "node/replica/replica_manager.h"
+#include "node/replica/rpc.h"
 #include "node/service/admin_ops.h"
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
@@ -31,87 +38,58 @@
 #include "node/shard/peers.h"
 #include "wire/messages.h"
 
-/* A replica hosted on this shard, with its parked requests. */
+/* A replica hosted on this shard, with the requests that wait on it.
+ * Built by: replica/lifecycle.c. */
 struct hosted_partition {
+    /* Owner: replica/lifecycle.c. */
     struct broker_shard *broker;
-    struct hosted_partition *next;     /* Next in the hash bucket. */
-    struct hosted_partition *all_next; /* List of all partitions on this shard. */
-    struct hosted_partition *all_prev;
     struct log_id id;
     const char *name;
+    uint32_t key;           /* The hash of the name, which selects the shard; see dir_shard_key. */
+    struct replica_id self; /* The node, its disk and the assignment epoch. */
+    bool is_metadata;       /* The log is that of the cluster metadata. */
+    bool is_internal;       /* The log belongs to an internal topic. */
     struct partition *partition; /* For reading records. See replica_status() for its state. */
     struct replica *replica;
-    struct replica *opening;     /* The replica, until hosted_open() has succeeded. */
-    struct bytes_mut compressed; /* See produce_op.is_compressed. */
-    struct produce_limits limits;
-    bool is_metadata; /* The log is that of the cluster metadata. */
-    bool is_internal; /* The log belongs to an internal topic. */
-    bool is_closing;  /* hosted_close has been called, and is waiting for pins. */
-
-    /* True once this node, since it started, has seen up-to-date cluster metadata that assigns the
-     * partition to it. */
-    bool is_confirmed;
-
-    /* Set while the partition is on the active list, which is polled in every step. */
-    bool is_active;
-    struct hosted_partition *active_next;
-    struct hosted_partition **active_link; /* The pointer to this entry in the active list. */
-
-    struct timer timer; /* See hosted_wake_at. */
-    struct hosted_tasks tasks;
-    void *features[FEATURES_MAX]; /* The private state of each feature, or NULL. */
-
-    struct deferred_msg *deferred_first; /* Deferred replication messages, oldest first. */
-    struct deferred_msg *deferred_last;
-    uint32_t deferred_count;
-    int64_t rejected_end; /* The end of the last append that was dropped for lack of disk space. */
-    struct op_queue awaiting_space;  /* Produces waiting for cache space. */
-    struct op_queue awaiting_commit; /* Produces appended and waiting for commit. */
-    uint64_t traced_sync_ns;         /* The end of the last fsync that their traces include. */
-    /* Committed deletions of records, waiting for the log start offset to advance. */
-    struct op_queue awaiting_trim;
-    int64_t
-        acknowledged_end; /* The raw end of the last batch that a producer was told is written. */
-    struct op_queue awaiting_end;        /* Offset lookups waiting for such batches to commit. */
-    struct op_queue fetching;            /* Fetches waiting for records. */
-    uint32_t pin_count;                  /* See hosted_pin. */
-    append_fn *appender;                 /* See produce_set_appender. */
-    struct time_minimums *time_minimums; /* NULL until the first OFFSET_TIME_END. */
-
-    /* The epoch in which the replica led or followed (or EPOCH_NONE), and the version of its
-     * configuration, when the heartbeats to all peers were last updated. */
-    int32_t heartbeat_epoch;
-    uint32_t heartbeat_config;
-
-    struct in_sync in_sync;
+    struct replica *opening; /* The replica, until hosted_open() has succeeded. */
     /* The leader's node id at the last poll; 0 if there was no leader, -1 before the first poll. */
     int32_t last_leader;
-    bool has_failed;  /* The replica's failure has been logged. */
-    uint64_t repairs; /* Repairs logged so far. */
-    uint64_t failed_repairs;
-    /* How many times this replica has replaced its segments with compacted copies from other
-     * replicas, as of the last log message about it. */
-    uint64_t installs;
-    /* Whether the replica was in crash recovery when its status was last logged. */
-    bool is_recovering;
     uint64_t leader_ns; /* When the leader last changed. */
+    struct logged_events logged;
 
-    struct replica_id self;      /* Replica id: node, disk and assignment epoch. */
-    struct quorum_config wanted; /* Target replica set. */
-    bool has_target;             /* A reassignment to the replica set `wanted` is pending. */
-    uint32_t move;               /* Number of the unfinished reassignment; 0 if none. */
-    /* When the reassignment's completion was last reported to the controller. */
-    uint64_t move_reported_ns;
-    /* During a reassignment, when to retry transferring leadership to a member of the new replica
-     * set. */
-    uint64_t leave_ns;
-    uint64_t full_disk_ns;    /* When to transfer the leadership because of a full disk, or 0. */
-    struct node_id preferred; /* Preferred leader. */
-    enum consensus_role role; /* Last observed role. */
-    int32_t led_epoch;        /* Epoch in which this node last led. */
-    uint64_t led_ns;          /* When this node was first seen to be the leader in `led_epoch`. */
-    /* Hash of the log's name, which selects its shard on each node; see dir_shard_key. */
-    uint32_t key;
+    /* Owner: replica/replica_manager.c. */
+    struct produce_limits limits;
+    /* hosted_close is waiting for pins. If the partition is assigned again first, it stays open. */
+    bool is_closing;
+    /* Since it started, this node has seen up-to-date metadata that assigns the partition to it. */
+    bool is_confirmed;
+
+    /* Owner: shard/hosted_partition.c. */
+    struct hosted_partition *next;     /* Next in the hash bucket. */
+    struct hosted_partition *all_next; /* The list of all partitions on this shard. */
+    struct hosted_partition *all_prev;
+    bool is_active; /* The partition is on the active list, which is polled in every step. */
+    struct hosted_partition *active_next;
+    struct hosted_partition **active_link; /* The pointer to this entry in the active list. */
+    struct timer timer;                    /* See hosted_wake_at. */
+    uint32_t pin_count;                    /* See hosted_pin. */
+
+    struct hosted_heartbeat heartbeat; /* Owner: peer/heartbeat.c. */
+    struct in_sync in_sync;            /* Owner: peer/in_sync.c. */
+
+    struct hosted_tasks tasks;    /* Owner: feature/task.c. */
+    void *features[FEATURES_MAX]; /* Owner: feature/feature.c. Each feature's state, or NULL. */
+
+    struct hosted_writes writes;   /* Owner: data/produce.c. */
+    struct bytes_mut compressed;   /* Owner: data/validator.c. See produce_op.is_compressed. */
+    struct op_queue fetching;      /* Owner: data/fetch.c. Fetches that wait for records. */
+    struct hosted_lookups lookups; /* Owner: data/list_offsets.c. */
+    int64_t rejected_end; /* Owner: data/disk_space.c. The end of the last append it dropped. */
+
+    struct deferred_msgs deferred;           /* Owner: replica/rpc.c. */
+    struct hosted_leadership leadership;     /* Owner: replica/leadership.c. */
+    struct hosted_reassignment reassignment; /* Owner: replica/reassignment.c. */
+    struct node_id preferred; /* Owner: replica/reassignment.c. The preferred leader. */
 };
 
 /* What shard 0 knows as the host of the metadata log. It is all zeros on the other shards. */
@@ -130,7 +108,14 @@ struct broker_upcalls {
     struct controller_state (*controller_state)(struct broker_shard *broker);
 };
 
+struct shard_shutdown {
+    uint64_t since_ns;        /* When it was requested. */
+    uint64_t listed_until_ns; /* If not 0, it is announced only at this time. */
+};
+
+/* Built by: broker_shard.c. */
 struct broker_shard {
+    /* Owner: broker_shard.c. */
     const struct broker_node *node;
     struct broker_env env;
     const struct broker_upcalls *upcalls;
@@ -139,71 +124,59 @@ struct broker_shard {
     struct io_loop *loop;
     struct shard *shard;
     uint32_t index;
-    struct prng prng;
-    uint64_t now_ns; /* The current time, cached at the start of each event loop step. */
     uint64_t turns;
     bool is_stopping;
     bool is_halted;
-    uint64_t stop_ns;         /* When shutdown was requested. */
-    uint64_t listed_until_ns; /* If not 0, the shutdown is announced only at this time. */
-    struct bytes_mut compress_workspace; /* Allocated when a topic first needs a codec. */
+    struct shard_shutdown shutdown;
+    bool needs_poll; /* Signal: there is pending work for which no event will wake the shard. */
 
-    uint32_t peer_count;
-    struct peer *peers; /* In the order of their first handshakes. A new peer moves the array. */
-    uint8_t peer_numbers[EPOCH_NODES]; /* By node id: 1 + the index in `peers`, or 0. */
+    /* Shared. */
+    uint64_t now_ns; /* The time, as read at the start of the step or of a later request. */
+    struct prng prng;
+    struct timer_heap timers;
+    uint8_t *rows;    /* Holds the array fields of an outgoing message (BROKER_ROWS_BYTES). */
+    uint8_t *scratch; /* Holds the array fields of a decoded message (BROKER_SCRATCH_BYTES). */
 
-    struct hosted_partition *hosted_partitions[HOSTED_BUCKETS]; /* Hash table keyed by log id. */
+    /* Owner: shard/hosted_partition.c. */
+    struct hosted_table hosted_table;
     struct hosted_partition *all;
     uint32_t hosted_count;
-    struct hosted_partition *active;
-    struct timer_heap timers;
-    struct shard_tasks tasks;
+    struct segment_reads reads; /* Owner: shard/hosted_partition.c, data/fetch.c. */
+    struct health health;       /* Owner: shard/health.c. */
+
+    /* Owner: peer/handshake.c. */
+    uint32_t peer_count;
+    uint8_t peer_numbers[EPOCH_NODES]; /* By node id: 1 + the index in `peers`, or 0. */
+    struct peer *peers; /* Owner: peer/. In the order of their handshakes; a new one moves them. */
+
+    struct shard_heartbeats heartbeats; /* Owner: peer/heartbeat.c. */
+    uint64_t outbox_ns; /* Owner: peer/node_heartbeat.c. When to send them, or UINT64_MAX. */
+    struct leader_table *leaders;  /* Owner: peer/leaders.c. NULL except on shard 0. */
+    struct in_sync_checks in_sync; /* Owner: peer/in_sync.c. */
+    struct cluster_clock clock;    /* Owner: peer/cluster_clock.c. */
+
+    struct service service;           /* Owner: service/. */
+    struct leader_calls calls;        /* Owner: service/leader_call.c. */
+    struct backlog backlog;           /* Owner: service/backlog.c. */
+    struct fetch_memory fetch_memory; /* Owner: service/fetch_result.c. */
+    struct tracing tracing;           /* Owner: service/tracing.c, service/settings.c. */
+    struct query_log *query_log; /* Owner: service/slow_queries.c. NULL until the first report. */
+
+    /* Owner: feature/feature.c. */
     void *features[FEATURES_MAX];        /* The private state of each feature, or NULL. */
     const struct remote_log *remote_log; /* NULL if no feature has one. */
     uint32_t remote_log_feature;         /* The index of that feature. */
+    struct shard_tasks tasks;            /* Owner: feature/task.c. */
 
-    struct service service;
-    struct fetch_memory fetch_memory;
-    struct validator validator;
-    struct cluster_clock clock;
-    struct backlog backlog;
-    struct tracing tracing;
-    struct time_lookups lookups;
-    struct shard_disk_use disk_use;  /* As last added to the totals in node->disk. */
-    uint32_t read_count;             /* Segment reads on the job pool or waiting for it. */
-    uint32_t read_job_count;         /* Segment reads on the job pool. */
-    struct hosted_read *reads_first; /* The queue of reads that wait for the job pool. */
-    struct hosted_read *reads_last;
+    struct bytes_mut compress_workspace; /* Owner: data/produce.c. Allocated on first use. */
+    struct validator validator;          /* Owner: data/validator.c. */
+    struct time_lookups lookups;         /* Owner: data/list_offsets.c. */
+    struct shard_disk_use disk_use; /* Owner: data/disk_space.c. As last added to node->disk. */
 
-    uint64_t heartbeat_ns; /* When the next heartbeat is due. */
-    uint64_t outbox_ns;    /* When this shard must send the node's heartbeats, or UINT64_MAX. */
-    /* Value of shard_progress() at the last heartbeat; used to detect an idle shard. */
-    uint64_t heartbeat_progress;
-    bool may_share_less; /* A replica has closed, or its members have changed. */
-    uint64_t recount_ns; /* The earliest time to look for heartbeats that can stop. */
-    uint64_t late_ns;    /* When a peer last sent a late heartbeat or reconnected. */
-    uint64_t lead_ns;    /* Time of the next preferred leader check. */
-    bool was_disk_full;  /* The disk was full at the last such check. */
-    uint64_t in_sync_ns; /* When to check the in-sync replicas next. */
-    uint32_t in_sync_checks;
-    struct leader_table *leaders; /* NULL except on shard 0. */
-    struct balance *balance;
-    struct query_log *query_log; /* NULL until shard 0 gets a report of a slow SQL statement. */
-    struct leader_changes leader_changes;
-    struct metadata_manager *manager; /* Manages the cluster metadata; NULL except on shard 0. */
-    /* The shard must poll, because it has pending work for which no event will wake it. */
-    bool needs_poll;
-    struct shard_msg *replica_ops; /* Queued requests to start or stop replicas. */
-    struct shard_msg *replica_ops_last;
-    uint32_t replica_start_count; /* The requests in `replica_ops` that start a replica. */
-    uint32_t reassignment_count;  /* Number of pending reassignments. */
-    uint64_t reassignment_ns;     /* When to advance the pending reassignments next. */
-    uint64_t stray_ns;            /* Time of the next check for logs of deleted topics. */
-    uint32_t stray_at;    /* Index at which the scan for local logs of deleted topics resumes. */
-    uint32_t stray_round; /* The number of those scans so far. */
+    struct replica_manager replicas;          /* Owner: replica/replica_manager.c. */
+    struct shard_reassignments reassignments; /* Owner: replica/reassignment.c. */
+    struct shard_leadership leadership;       /* Owner: replica/leadership.c. */
+    struct leader_changes leader_changes;     /* Owner: replica/leader_changes.c. */
 
-    uint8_t *rows;    /* Holds the array fields of an outgoing message (BROKER_ROWS_BYTES). */
-    uint8_t *scratch; /* Holds the array fields of a decoded message (BROKER_SCRATCH_BYTES). */
-    struct leader_calls calls;
-    struct health health;
+    struct metadata_manager *manager; /* Owner: controller/. NULL except on shard 0. */
 };

@@ -111,7 +111,7 @@ static void put_partition(const struct hosted_partition *hosted, struct json *js
     json_begin_object(json, NULL);
     json_put_text(json, "log", hosted->name);
     metrics_put_wire(json, metric_replica_table, SECTION_MAIN, &replica);
-    if (hosted_is_metadata(hosted) || hosted->move > 0) {
+    if (hosted_is_metadata(hosted) || hosted->reassignment.move > 0) {
         put_voters(&status, json);
     }
     json_end(json);
@@ -154,7 +154,7 @@ static void put_partitions(struct broker_shard *broker,
     json_begin_array(json, "partitions");
     while (bucket < HOSTED_BUCKETS && rows < STATUS_ROWS_MAX &&
            json->text->count < WIRE_STATUS_BYTES_MAX / 2) {
-        rows += put_chain(session, broker->hosted_partitions[bucket], json);
+        rows += put_chain(session, broker->hosted_table.buckets[bucket], json);
         bucket++;
     }
     json_end(json);

@@ -2,12 +2,15 @@
 """Which file may assign which field of a large struct; CONTRIBUTING.md explains the marks."""
 import re
 
+from .rules_includes import FEATURES
 from .source import Problem
 
 STRUCT = re.compile(r"(?:Built by: ([^\n]*)\n)?^struct (\w+) \{\n(.*?)^\};", re.S | re.M)
 FIELD = re.compile(r"(\w+)(?:\[[^]]*\])?;")
 FILE = re.compile(r"[\w/]+(?:\.[ch]\b|/)")
 ASSIGNMENT = r"(\w+)((?:\.\w+|\[[^]]*\])*)\s*([-+*/|&]?=(?!=)(?: true;)?|\+\+|--)"
+# The modules that are checked, besides the one that declares a struct.
+USERS = ["partition", "node", "embed", "coordinator"] + FEATURES
 RAISES = ("= true;", "|=", "+=", "++")
 
 
@@ -28,7 +31,7 @@ def marked_fields(body):
 
 def writes(source, struct, signals):
     """Yield a match for each assignment to a field of @struct, and each mutable alias of one."""
-    names = {struct, *re.findall(rf"struct {struct} \*(\w+)", source.code)}
+    names = {struct, struct.split("_")[0], *re.findall(rf"struct {struct} \*(\w+)", source.code)}
     access = rf"\b(?:{'|'.join(names)})(?:->|\.)"
     for match in re.finditer(access + ASSIGNMENT, source.code):
         if (match[1] + match[2]).split(".")[-1] not in signals or match[3] not in RAISES:
@@ -40,10 +43,12 @@ def owners(tree):
     """R71: only its owner assigns a field."""
     sources = tree.under("src")
     for header in (source for source in sources if "/* Owner: " in source.text):
-        signals = {name for name, _, is_signal in marked_fields(header.text) if is_signal}
+        signals = {name for other in tree.under(f"src/{header.module()}") if "Signal" in other.text
+                   for name, _, is_signal in marked_fields(other.text) if is_signal}
+        users = tree.under(*(f"src/{module}" for module in [header.module()] + USERS))
         for builders, struct, body in STRUCT.findall(header.text):
             owned = {name: files for name, files, _ in marked_fields(body) if files}
-            for source in tree.under(f"src/{header.module()}", "src/partition", "src/node", "src/embed") if owned else ():
+            for source in users if owned else ():
                 for match in writes(source, struct, signals):
                     files = owned.get(match[1])
                     if files and not any(f"/{file}" in source.path for file in files + FILE.findall(builders)):

@@ -293,7 +293,7 @@ static void outcomes_continue(struct io_job *job)
         read->err = err_recode(&read->error, PYR_ERR_CORRUPT);
     }
     hosted_unpin(hosted);
-    hosted->broker->read_count--;
+    hosted->broker->reads.count--;
     segment_read_finish(hosted, read, &lookup->search);
     abort_search_deinit(&lookup->search, partition->segments);
     log_reader_deinit(&read->reader);
@@ -326,7 +326,7 @@ static enum pyr_err outcomes_start(struct hosted_partition *hosted, struct log_r
         partition_search_cached_aborts(hosted->partition, &lookup->search);
     }
     hosted_pin(hosted);
-    hosted->broker->read_count++;
+    hosted->broker->reads.count++;
     outcomes_continue(&lookup->job);
     return PYR_OK;
 }
@@ -513,7 +513,7 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
 
     if (view->kind == PARTITION_VIEW_NONE || (is_cached && cached < bytes_min && !is_late)) {
         progress = FETCH_SLEEPS;
-    } else if (space == 0 || (!is_cached && broker->read_count >= SEGMENT_READS_MAX)) {
+    } else if (space == 0 || (!is_cached && broker->reads.count >= SEGMENT_READS_MAX)) {
         broker->fetch_memory.has_waiting = true;
         progress = FETCH_RETRIES;
     } else if (is_cached) {

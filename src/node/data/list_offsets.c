@@ -124,12 +124,12 @@ static bool reject_unless_leader(struct broker_shard *broker,
 
 static void search_want_end(struct time_search *search, struct hosted_partition *hosted)
 {
-    if (!hosted->time_minimums) {
-        hosted->time_minimums = io_alloc(hosted->broker->io, sizeof(struct time_minimums),
-                                         _Alignof(struct time_minimums));
+    if (!hosted->lookups.time_minimums) {
+        hosted->lookups.time_minimums = io_alloc(hosted->broker->io, sizeof(struct time_minimums),
+                                                 _Alignof(struct time_minimums));
     }
-    if (hosted->time_minimums) {
-        time_search_want_end(search, hosted->time_minimums,
+    if (hosted->lookups.time_minimums) {
+        time_search_want_end(search, hosted->lookups.time_minimums,
                              epochs_position(replica_status(hosted->replica).epochs).epoch);
     } else {
         (void)err_set(&search->error, PYR_ERR_NO_MEMORY, "out of memory for a search by time");
@@ -343,9 +343,9 @@ void list_offsets_start(struct hosted_partition *hosted, struct op *op)
     find->upper_ms = INT64_MAX;
     find->stride_ms = 1;
     find->searched_to.value = 0;
-    find->awaited_end = hosted->acknowledged_end;
+    find->awaited_end = hosted->writes.acknowledged_end;
     if (!ignores_end(find) && awaits_commit(hosted, op)) {
-        queue_push(&hosted->awaiting_end, op);
+        queue_push(&hosted->lookups.awaiting_end, op);
         hosted_wake(hosted);
     } else {
         list_offsets_resume(hosted, op);
@@ -354,23 +354,24 @@ void list_offsets_start(struct hosted_partition *hosted, struct op *op)
 
 bool list_offsets_poll(struct hosted_partition *hosted)
 {
-    while (hosted->awaiting_end.first && !awaits_commit(hosted, hosted->awaiting_end.first)) {
-        list_offsets_resume(hosted, queue_pop(&hosted->awaiting_end));
+    while (hosted->lookups.awaiting_end.first &&
+           !awaits_commit(hosted, hosted->lookups.awaiting_end.first)) {
+        list_offsets_resume(hosted, queue_pop(&hosted->lookups.awaiting_end));
     }
-    return hosted->awaiting_end.first != NULL;
+    return hosted->lookups.awaiting_end.first != NULL;
 }
 
 void list_offsets_drop(struct hosted_partition *hosted, const struct pyr_error *error)
 {
-    queue_fail_all(hosted->broker, &hosted->awaiting_end, status_of(error->code), error->message,
-                   (struct node_id){0});
+    queue_fail_all(hosted->broker, &hosted->lookups.awaiting_end, status_of(error->code),
+                   error->message, (struct node_id){0});
 }
 
 void list_offsets_close(struct hosted_partition *hosted)
 {
-    ASSERT(!hosted->awaiting_end.first && hosted->broker->lookups.hosted != hosted);
+    ASSERT(!hosted->lookups.awaiting_end.first && hosted->broker->lookups.hosted != hosted);
 
-    io_free(hosted->broker->io, hosted->time_minimums);
+    io_free(hosted->broker->io, hosted->lookups.time_minimums);
 }
 
 void list_offsets_halt(struct broker_shard *broker)

@@ -34,6 +34,12 @@ struct time_lookups {
     struct time_search search;
 };
 
+/* A replica's offset lookups. */
+struct hosted_lookups {
+    struct op_queue awaiting_end;        /* Waiting for acknowledged batches to commit. */
+    struct time_minimums *time_minimums; /* NULL until the first OFFSET_TIME_END. */
+};
+
 /** Start OP_FIND_OFFSET. */
 void list_offsets_start(struct hosted_partition *hosted, struct op *op);
 

@@ -107,8 +107,8 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
     }
     if (status == STATUS_OK && op_has_records(&produce->op)) {
         fill_receipt(hosted, produce);
-        hosted->acknowledged_end =
-            MAX(produce->response.proposal.offset_end, hosted->acknowledged_end);
+        hosted->writes.acknowledged_end =
+            MAX(produce->response.proposal.offset_end, hosted->writes.acknowledged_end);
     }
     const struct op_handler *handler = op_handler_of(hosted->broker, &produce->op);
     if (handler->complete) {
@@ -121,7 +121,7 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
 /* Respond to completed appends in order (NOD-2). */
 static void respond_to_committed_appends(struct hosted_partition *hosted)
 {
-    struct op_queue *queue = &hosted->awaiting_commit;
+    struct op_queue *queue = &hosted->writes.awaiting_commit;
     while (queue->first) {
         struct op *op = queue->first;
         struct produce_op *produce = (struct produce_op *)op;
@@ -149,7 +149,7 @@ static void respond_to_committed_appends(struct hosted_partition *hosted)
             continue;
         }
         if (op->kind == OP_DELETE_RECORDS && is_acked) {
-            queue_push(&hosted->awaiting_trim, op);
+            queue_push(&hosted->writes.awaiting_trim, op);
             continue;
         }
         if (is_acked) { /* NOD-3 */
@@ -174,8 +174,8 @@ static void respond_to_committed_appends(struct hosted_partition *hosted)
  * report success anyway, because a committed deletion is certain to take effect. */
 static void respond_to_trims(struct hosted_partition *hosted)
 {
-    while (hosted->awaiting_trim.first) {
-        struct produce_op *produce = (struct produce_op *)hosted->awaiting_trim.first;
+    while (hosted->writes.awaiting_trim.first) {
+        struct produce_op *produce = (struct produce_op *)hosted->writes.awaiting_trim.first;
         if (produce->delete_before.value > hosted_bounds(hosted).start.value &&
             produce->op.deadline_ns > hosted->broker->now_ns) {
             return;
@@ -189,7 +189,8 @@ void produce_cancel(struct hosted_partition *hosted, struct op *op)
 {
     /* Do not cancel a write that has not been appended yet. Its producer may have sent it with
      * acks=0 and then closed the connection, and still expects it to be written. */
-    if (op->queue == &hosted->awaiting_commit || op->queue == &hosted->awaiting_trim) {
+    if (op->queue == &hosted->writes.awaiting_commit ||
+        op->queue == &hosted->writes.awaiting_trim) {
         queue_remove(op);
         op->message = NULL;
         op_complete(hosted->broker, op, STATUS_CANCELED);
@@ -201,10 +202,12 @@ void produce_abandon(struct hosted_partition *hosted)
     struct broker_shard *broker = hosted->broker;
     const char *message = "the replica was closed; the write may still commit";
 
-    queue_fail_all(broker, &hosted->awaiting_space, STATUS_NOT_LEADER, "the replica is closed",
+    queue_fail_all(broker, &hosted->writes.awaiting_space, STATUS_NOT_LEADER,
+                   "the replica is closed", (struct node_id){0});
+    queue_fail_all(broker, &hosted->writes.awaiting_commit, STATUS_TIMEOUT, message,
                    (struct node_id){0});
-    queue_fail_all(broker, &hosted->awaiting_commit, STATUS_TIMEOUT, message, (struct node_id){0});
-    queue_fail_all(broker, &hosted->awaiting_trim, STATUS_TIMEOUT, message, (struct node_id){0});
+    queue_fail_all(broker, &hosted->writes.awaiting_trim, STATUS_TIMEOUT, message,
+                   (struct node_id){0});
 }
 
 /* -- Appends -- */
@@ -375,8 +378,8 @@ static enum status append_op(struct hosted_partition *hosted,
         status = validator_status(err);
     } else if (!has_batch) {
         status = op_handler_of(hosted->broker, &produce->op)->append(hosted, produce, reterr);
-    } else if (hosted->appender) {
-        status = hosted->appender(hosted, produce, reterr);
+    } else if (hosted->writes.appender) {
+        status = hosted->writes.appender(hosted, produce, reterr);
     } else {
         status = status_of(produce_append(hosted, produce, reterr));
     }
@@ -392,7 +395,7 @@ static enum status append_op(struct hosted_partition *hosted,
 static void append_queued(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
-    struct op_queue *queue = &hosted->awaiting_space;
+    struct op_queue *queue = &hosted->writes.awaiting_space;
     while (queue->first && broker->validator.hosted != hosted) {
         struct produce_op *produce = (struct produce_op *)queue->first;
         struct pyr_error error;
@@ -414,7 +417,7 @@ static void append_queued(struct hosted_partition *hosted)
             produce->op.leader = hosted_leader(hosted);
             op_fail_as(broker, &produce->op, status, error.message);
         } else if (produce->acks == ACKS_ALL || produce->op.kind != OP_PRODUCE) {
-            queue_push(&hosted->awaiting_commit, &produce->op);
+            queue_push(&hosted->writes.awaiting_commit, &produce->op);
         } else {
             produce_complete(hosted, produce);
         }
@@ -513,20 +516,20 @@ static enum status check_batch(const struct hosted_partition *hosted,
 
 void produce_set_appender(struct hosted_partition *hosted, append_fn *appender)
 {
-    ASSERT(!appender || !hosted->appender || hosted->appender == appender);
+    ASSERT(!appender || !hosted->writes.appender || hosted->writes.appender == appender);
 
-    hosted->appender = appender;
+    hosted->writes.appender = appender;
 }
 
 const struct produce_op *produce_next(const struct hosted_partition *hosted)
 {
-    return (const struct produce_op *)hosted->awaiting_space.first;
+    return (const struct produce_op *)hosted->writes.awaiting_space.first;
 }
 
 void produce_enqueue(struct hosted_partition *hosted, struct op *op)
 {
-    queue_push(&hosted->awaiting_space, op);
-    if (hosted->awaiting_space.first == op) {
+    queue_push(&hosted->writes.awaiting_space, op);
+    if (hosted->writes.awaiting_space.first == op) {
         append_queued(hosted);
     } else {
         tracing_enter(hosted->broker, op, TRACE_QUEUE);
@@ -584,14 +587,14 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
 bool produce_poll(struct hosted_partition *hosted)
 {
     const struct replica_status status = replica_status(hosted->replica);
-    if (hosted->traced_sync_ns != status.last_sync->end_ns) {
-        hosted->traced_sync_ns = status.last_sync->end_ns;
+    if (hosted->writes.traced_sync_ns != status.last_sync->end_ns) {
+        hosted->writes.traced_sync_ns = status.last_sync->end_ns;
         tracing_on_ack(hosted, hosted->self.node, status.durable, *status.last_sync);
     }
     features_between_writes(hosted);
     append_queued(hosted);
     respond_to_committed_appends(hosted);
     respond_to_trims(hosted);
-    return hosted->awaiting_space.first || hosted->awaiting_commit.first ||
-           hosted->awaiting_trim.first;
+    return hosted->writes.awaiting_space.first || hosted->writes.awaiting_commit.first ||
+           hosted->writes.awaiting_trim.first;
 }

@@ -14,6 +14,18 @@
 #include "node/service/partition_ops.h"
 #include "node/shard/hosted_partition.h"
 
+/* The writes that wait on a replica. */
+struct hosted_writes {
+    struct op_queue awaiting_space;  /* Not appended yet. The validator borrows the first. */
+    struct op_queue awaiting_commit; /* Appended, and waiting for their commit. */
+    /* Committed deletions of records, waiting for the log start offset to advance. */
+    struct op_queue awaiting_trim;
+    uint64_t traced_sync_ns; /* The end of the last fsync that the traces of writes include. */
+    /* The raw end of the last batch that a producer was told is written. */
+    int64_t acknowledged_end;
+    append_fn *appender; /* See produce_set_appender. */
+};
+
 /** Return the status for the log's @response to an append. */
 enum status produce_status(const struct replica_response *response);
 

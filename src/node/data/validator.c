@@ -143,18 +143,20 @@ static void job_done(struct io_job *job)
         validator_count_compression(hosted->broker, produce->batch.count, hosted->compressed.count,
                                     validator->compress_ns);
     }
-    queue_push_front(&hosted->awaiting_space, &produce->op);
+    queue_push_front(&hosted->writes.awaiting_space, &produce->op);
 }
 
 /* Return the partition whose first request has waited longest for validation, or NULL. Only the
- * broker->active list is searched, because a partition with queued requests is always on it. */
+ * broker->hosted_table.active list is searched, because a partition with queued requests is always
+ * on it. */
 static struct hosted_partition *find_oldest_waiting(const struct broker_shard *broker)
 {
     struct hosted_partition *oldest = NULL;
     uint64_t oldest_ns = UINT64_MAX;
 
-    for (struct hosted_partition *hosted = broker->active; hosted; hosted = hosted->active_next) {
-        const struct produce_op *produce = (struct produce_op *)hosted->awaiting_space.first;
+    for (struct hosted_partition *hosted = broker->hosted_table.active; hosted;
+         hosted = hosted->active_next) {
+        const struct produce_op *produce = (struct produce_op *)hosted->writes.awaiting_space.first;
         if (produce && !produce->is_validated && produce->validation.cost > 0 &&
             produce->op.since_ns < oldest_ns) {
             oldest = hosted;
@@ -177,7 +179,7 @@ void validator_step(struct broker_shard *broker)
          * queue until then, so that neither a timeout nor the closing of the partition can free the
          * batch while the job reads it. */
         validator->hosted = hosted;
-        validator->produce = (struct produce_op *)queue_pop(&hosted->awaiting_space);
+        validator->produce = (struct produce_op *)queue_pop(&hosted->writes.awaiting_space);
         validator->codec = codec_for(hosted, validator->produce);
         validator_release(hosted);
         validator->job =

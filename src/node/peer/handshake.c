@@ -2,6 +2,7 @@
 #include "node/peer/handshake.h"
 
 #include "io/grow.h"
+#include "node/internal.h"
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
 

@@ -26,7 +26,7 @@ enum { SPARE_HEARTBEATS = 5, RTT_SAMPLE_PERIOD = 16 };
 /* Return whether all recent heartbeats were on time. */
 static bool is_steady(const struct broker_shard *broker)
 {
-    return broker->now_ns > broker->late_ns + STEADY_TIMEOUTS * broker->node->timeout_ns;
+    return broker->now_ns > broker->heartbeats.late_ns + STEADY_TIMEOUTS * broker->node->timeout_ns;
 }
 
 /* -- Per-peer-shard state -- */
@@ -266,8 +266,8 @@ void heartbeats_update(struct hosted_partition *hosted)
     int32_t epoch = 0;
     bool leads = replica_leads(hosted->replica, &epoch);
     bool follows = status.leader && replica_follows(hosted->replica, status.leader, epoch);
-    bool is_same_config = hosted->heartbeat_config == (uint32_t)status.config_version;
-    bool is_same_leader = (leads || follows) && hosted->heartbeat_epoch == epoch;
+    bool is_same_config = hosted->heartbeat.config_version == (uint32_t)status.config_version;
+    bool is_same_leader = (leads || follows) && hosted->heartbeat.epoch == epoch;
 
     /* Usually only the commit offset has changed, which does not concern the other nodes. */
     if (is_same_config && is_same_leader && !hosted_is_metadata(hosted)) {
@@ -276,9 +276,9 @@ void heartbeats_update(struct hosted_partition *hosted)
         }
         return;
     }
-    hosted->heartbeat_epoch = leads || follows ? epoch : EPOCH_NONE;
-    hosted->heartbeat_config = (uint32_t)status.config_version;
-    broker->may_share_less |= !is_same_config;
+    hosted->heartbeat.epoch = leads || follows ? epoch : EPOCH_NONE;
+    hosted->heartbeat.config_version = (uint32_t)status.config_version;
+    broker->heartbeats.may_share_less |= !is_same_config;
     share_with_members(hosted, false);
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         if (broker->peers[number].pairs) {
@@ -291,8 +291,8 @@ void heartbeats_update(struct hosted_partition *hosted)
 /* Work out again with which shards of its peers this shard shares a log. */
 static void recount_shared(struct broker_shard *broker)
 {
-    broker->may_share_less = false;
-    broker->recount_ns = broker->now_ns + RECOUNT_TIMEOUTS * broker->node->timeout_ns;
+    broker->heartbeats.may_share_less = false;
+    broker->heartbeats.recount_ns = broker->now_ns + RECOUNT_TIMEOUTS * broker->node->timeout_ns;
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         for (uint32_t index = 0; index < broker->peers[number].pair_count; index++) {
             broker->peers[number].pairs[index].is_shared = false;
@@ -331,7 +331,7 @@ bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
         heartbeats_in_init(&pair->in, broker->io);
         pair_reset_timeout(broker, pair);
     }
-    broker->late_ns = broker->now_ns;
+    broker->heartbeats.late_ns = broker->now_ns;
     wake_replicas(broker, peer);
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
         share_with_members(one, false);
@@ -344,7 +344,7 @@ void heartbeat_remove_partition(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
 
-    broker->may_share_less = true;
+    broker->heartbeats.may_share_less = true;
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         struct peer *peer = &broker->peers[number];
         if (peer->pairs) {
@@ -423,7 +423,8 @@ static bool can_defer_response(const struct broker_shard *broker,
 
     bool is_news = heartbeat->is_full || heartbeat->list_before != heartbeat->list_version ||
                    heartbeat->list_version != pair->in.version || pair->in.exception_count > 0;
-    bool is_idle = is_steady(broker) && shard_progress(broker->shard) == broker->heartbeat_progress;
+    bool is_idle =
+        is_steady(broker) && shard_progress(broker->shard) == broker->heartbeats.progress;
     return !is_news && is_idle && sends_heartbeats(pair) &&
            !is_timed(pair->shard, heartbeat->turn) &&
            node->timeout_ns >= SPARE_HEARTBEATS * node->heartbeat_ns;
@@ -447,7 +448,8 @@ static void peer_step(struct broker_shard *broker, struct peer *peer)
         is_monitored |= is_active;
         failure_detector_poll(&pair->detector, broker->now_ns);
         uint64_t due_ns = pair->heard_ns + tolerated_ns;
-        broker->late_ns = is_active && broker->now_ns > due_ns ? broker->now_ns : broker->late_ns;
+        broker->heartbeats.late_ns =
+            is_active && broker->now_ns > due_ns ? broker->now_ns : broker->heartbeats.late_ns;
         if (broker->now_ns > due_ns) {
             due_ns += extra_wait_ns(broker, peer, pair, broker->now_ns);
         }
@@ -472,16 +474,16 @@ static void peer_step(struct broker_shard *broker, struct peer *peer)
 void heartbeats_step(struct broker_shard *broker)
 {
     const struct broker_node *node = broker->node;
-    if (broker->heartbeat_ns > broker->now_ns) {
+    if (broker->heartbeats.due_ns > broker->now_ns) {
         return;
     }
-    broker->heartbeat_ns = broker->now_ns + node->heartbeat_ns;
+    broker->heartbeats.due_ns = broker->now_ns + node->heartbeat_ns;
     if (node->dir->shards > 1) {
         /* All shards use the same moments, so that their heartbeats fit into one message. */
-        broker->heartbeat_ns -= (broker->now_ns - node->start_ns) % node->heartbeat_ns;
+        broker->heartbeats.due_ns -= (broker->now_ns - node->start_ns) % node->heartbeat_ns;
     }
-    broker->heartbeat_progress = shard_progress(broker->shard);
-    if (broker->may_share_less && broker->recount_ns <= broker->now_ns) {
+    broker->heartbeats.progress = shard_progress(broker->shard);
+    if (broker->heartbeats.may_share_less && broker->heartbeats.recount_ns <= broker->now_ns) {
         recount_shared(broker);
     }
     for (uint32_t number = 0; number < broker->peer_count; number++) {
@@ -600,9 +602,9 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     if (!can_defer_response(broker, pair, &heartbeat)) {
         send_response(broker, peer, pair);
     } else if (broker->node->dir->shards == 1 &&
-               broker->heartbeat_ns < broker->now_ns + broker->node->heartbeat_ns / 2) {
+               broker->heartbeats.due_ns < broker->now_ns + broker->node->heartbeat_ns / 2) {
         /* Send the only shard's own heartbeat early, since its thread is already awake. */
-        broker->heartbeat_ns = broker->now_ns;
+        broker->heartbeats.due_ns = broker->now_ns;
     }
 }
 

@@ -32,7 +32,8 @@
  */
 #pragma once
 
-#include "node/internal.h"
+#include "node/shard/hosted_partition.h"
+#include "node/shard/peers.h"
 #include "peer/failure_detector.h"
 #include "peer/heartbeat_list.h"
 
@@ -52,6 +53,21 @@ struct heartbeat_pair {
     uint64_t deferred_sequence;
     /* Send time of the received heartbeat that this shard has not responded to yet. */
     uint64_t deferred_sent_ns;
+};
+
+/* The state of a replica when the heartbeats to all peers were last updated. */
+struct hosted_heartbeat {
+    int32_t epoch; /* The epoch in which it led or followed, or EPOCH_NONE. */
+    uint32_t config_version;
+};
+
+/* When a shard sends heartbeats, and to whom. */
+struct shard_heartbeats {
+    uint64_t due_ns;
+    uint64_t progress;   /* shard_progress() at the last heartbeat; shows an idle shard. */
+    bool may_share_less; /* A replica has closed, or its members have changed. */
+    uint64_t recount_ns; /* The earliest time to look for heartbeats that can stop. */
+    uint64_t late_ns;    /* When a peer last sent a late heartbeat or reconnected. */
 };
 
 /** Start tracking a new or restarted peer. Return false if out of memory. */

@@ -85,7 +85,7 @@ static void in_sync_check(struct hosted_partition *hosted, int32_t epoch, bool i
     }
     uint32_t turns = 1 + hosted->broker->hosted_count / WATERMARKS_PER_CHECK;
     uint32_t turn = hosted->key / hosted->broker->node->dir->shards;
-    bool is_its_turn = (hosted->broker->in_sync_checks + turn) % turns == 0;
+    bool is_its_turn = (hosted->broker->in_sync.check_count + turn) % turns == 0;
     report->high_watermark = is_its_turn || !before->is_leading
                                  ? partition_record_bounds(hosted->partition).committed.value
                                  : before->high_watermark;
@@ -155,11 +155,11 @@ static bool view_differs(struct hosted_partition *hosted)
 
 void in_sync_step(struct broker_shard *broker)
 {
-    if (broker->in_sync_ns > broker->now_ns) {
+    if (broker->in_sync.due_ns > broker->now_ns) {
         return;
     }
-    broker->in_sync_ns = broker->now_ns + CHECK_NS;
-    bool is_thorough = ++broker->in_sync_checks % THOROUGH_CHECKS == 0;
+    broker->in_sync.due_ns = broker->now_ns + CHECK_NS;
+    bool is_thorough = ++broker->in_sync.check_count % THOROUGH_CHECKS == 0;
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
         int32_t epoch = 0;
         bool leads = replica_leads(one->replica, &epoch) && !hosted_is_metadata(one);
@@ -179,11 +179,11 @@ void in_sync_step(struct broker_shard *broker)
  * it does not respond. */
 static bool has_replica_left(const struct hosted_partition *hosted, int32_t number)
 {
-    bool has =
-        hosted->has_target && (replica_elections(hosted->replica).unresponsive >> number & 1) != 0;
+    bool has = hosted->reassignment.has_target &&
+               (replica_elections(hosted->replica).unresponsive >> number & 1) != 0;
 
-    for (int32_t index = 0; has && index < hosted->wanted.rules.voter_count; index++) {
-        has = !replica_id_equal(&hosted->wanted.voters[index],
+    for (int32_t index = 0; has && index < hosted->reassignment.wanted.rules.voter_count; index++) {
+        has = !replica_id_equal(&hosted->reassignment.wanted.voters[index],
                                 replica_peer(hosted->replica, number).id);
     }
     return has;

@@ -6,6 +6,7 @@
 #include "base/time_units.h"
 #include "io/grow.h"
 #include "metadata/view_publisher.h"
+#include "node/internal.h"
 #include "node/peer/cluster_clock.h"
 #include "node/peer/heartbeat.h"
 
@@ -221,7 +222,7 @@ static void row_add(struct leader_table *table, const struct leader_report *repo
 
 static bool announces_stop(const struct broker_shard *broker)
 {
-    return broker->is_stopping && broker->now_ns >= broker->listed_until_ns;
+    return broker->is_stopping && broker->now_ns >= broker->shutdown.listed_until_ns;
 }
 
 /* Send the leadership reports collected in broker->leaders to the peer with @index. @body supplies

@@ -57,6 +57,12 @@ struct in_sync {
     int64_t committed; /* The commit offset at the previous check. */
 };
 
+/* A shard's checks of the in-sync replicas of its leaders. */
+struct in_sync_checks {
+    uint64_t due_ns;
+    uint32_t check_count;
+};
+
 /* -- leaders.c: the table -- */
 
 /** Create the table that records the leader of every partition. Only shard 0 has this table. Return

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/time_units.h"
+#include "node/internal.h"
 #include "node/peer/heartbeat.h"
 
 static const char *step_down_reason(const struct hosted_partition *hosted)

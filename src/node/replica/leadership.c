@@ -176,11 +176,11 @@ static bool get_balance_candidate(struct hosted_partition *hosted,
     if (is_mine || !replica_leads(hosted->replica, &epoch)) {
         return false;
     }
-    if (hosted->led_epoch != epoch) {
-        hosted->led_epoch = epoch;
-        hosted->led_ns = hosted->broker->now_ns;
+    if (hosted->leadership.led_epoch != epoch) {
+        hosted->leadership.led_epoch = epoch;
+        hosted->leadership.led_ns = hosted->broker->now_ns;
     }
-    if (hosted->broker->now_ns - hosted->led_ns < LEADERSHIP_MIN_NS) {
+    if (hosted->broker->now_ns - hosted->leadership.led_ns < LEADERSHIP_MIN_NS) {
         return false;
     }
     *ret_row = (struct balance_candidate){.log = hosted->id,
@@ -195,13 +195,13 @@ static bool transfer_from_full_disk(struct hosted_partition *hosted)
 {
     uint32_t voters = replica_leads(hosted->replica, NULL) ? disk_space_voters(hosted) : 0;
     if (voters == 0 || __builtin_popcount(voters) < hosted_write_quorum(hosted)) {
-        hosted->full_disk_ns = 0;
+        hosted->leadership.full_disk_ns = 0;
         return false;
     }
-    if (hosted->full_disk_ns == 0) {
-        hosted->full_disk_ns = hosted->broker->now_ns + FULL_DISK_WAIT_NS;
+    if (hosted->leadership.full_disk_ns == 0) {
+        hosted->leadership.full_disk_ns = hosted->broker->now_ns + FULL_DISK_WAIT_NS;
     }
-    if (hosted->broker->now_ns < hosted->full_disk_ns) {
+    if (hosted->broker->now_ns < hosted->leadership.full_disk_ns) {
         return false;
     }
     return transfer_to_any(hosted, voters, CONSENSUS_STEP_DOWN_FULL_DISK);
@@ -210,15 +210,15 @@ static bool transfer_from_full_disk(struct hosted_partition *hosted)
 static void check_full_disk(struct broker_shard *broker)
 {
     bool is_full = disk_space_state(broker, broker->node->self.node) == DISK_FULL;
-    struct hosted_partition *one = is_full || broker->was_disk_full ? broker->all : NULL;
+    struct hosted_partition *one = is_full || broker->leadership.was_disk_full ? broker->all : NULL;
     for (size_t count = 0; one && count < LEADERSHIP_ROWS_MAX; one = one->all_next) {
         if (is_full) {
             count += transfer_from_full_disk(one);
         } else {
-            one->full_disk_ns = 0;
+            one->leadership.full_disk_ns = 0;
         }
     }
-    broker->was_disk_full = is_full;
+    broker->leadership.was_disk_full = is_full;
 }
 
 /* Give the logs that this shard cannot read in full to voters that can. */
@@ -234,17 +234,17 @@ static void check_damaged_logs(struct broker_shard *broker)
 void leadership_step(struct broker_shard *broker)
 {
     struct balance_candidate rows[LEADERSHIP_ROWS_MAX];
-    struct balance *balance = broker->balance;
+    struct balance *balance = broker->leadership.balance;
     size_t count = 0;
     size_t chosen[BALANCE_ROUND_MAX];
 
     if (broker->leader_changes.summary_ns <= broker->now_ns) {
         leader_changes_flush(broker);
     }
-    if (broker->lead_ns > broker->now_ns || broker->is_stopping) {
+    if (broker->leadership.due_ns > broker->now_ns || broker->is_stopping) {
         return;
     }
-    broker->lead_ns = broker->now_ns + CHECK_INTERVAL_NS;
+    broker->leadership.due_ns = broker->now_ns + CHECK_INTERVAL_NS;
     check_full_disk(broker);
     check_damaged_logs(broker);
     for (uint32_t number = 0; number < broker->peer_count; number++) {
@@ -265,7 +265,7 @@ void leadership_step(struct broker_shard *broker)
         replica_transfer_leadership(hosted->replica, replica_peer(hosted->replica, number).id);
     }
     if (balance->is_moving || balance->succeeded > 0) {
-        broker->lead_ns = broker->now_ns + TRANSFER_PAUSE_NS;
+        broker->leadership.due_ns = broker->now_ns + TRANSFER_PAUSE_NS;
     }
 }
 
@@ -274,11 +274,12 @@ bool leadership_init(struct broker_shard *broker)
     const struct balance_timing pace = {.min_uptime_ns = SETTLE_NS,
                                         .pause_ns = TRANSFER_PAUSE_NS,
                                         .timeout_ns = 4 * broker->node->timeout_ns};
-    ASSERT(!broker->balance);
+    ASSERT(!broker->leadership.balance);
 
-    broker->balance = io_alloc(broker->io, sizeof(struct balance), _Alignof(struct balance));
-    if (broker->balance) {
-        balance_init(broker->balance, &pace);
+    broker->leadership.balance =
+        io_alloc(broker->io, sizeof(struct balance), _Alignof(struct balance));
+    if (broker->leadership.balance) {
+        balance_init(broker->leadership.balance, &pace);
     }
-    return broker->balance != NULL;
+    return broker->leadership.balance != NULL;
 }

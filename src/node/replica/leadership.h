@@ -15,6 +15,19 @@
 #include "node/shard/hosted_partition.h"
 #include "wire/messages.h"
 
+/* What decides when a replica gives up its leadership. */
+struct hosted_leadership {
+    int32_t led_epoch;     /* The epoch in which this node last led. */
+    uint64_t led_ns;       /* When this node was first seen to lead in that epoch. */
+    uint64_t full_disk_ns; /* When to transfer the leadership because of a full disk, or 0. */
+};
+
+struct shard_leadership {
+    struct balance *balance;
+    uint64_t due_ns;    /* When to check the leaderships next. */
+    bool was_disk_full; /* The disk was full at the last check. */
+};
+
 /** Allocate the leader balancer. Return false if out of memory. */
 bool leadership_init(struct broker_shard *broker);
 

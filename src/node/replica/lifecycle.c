@@ -19,44 +19,44 @@ static void report_elections(struct hosted_partition *hosted)
     struct stats_counters *numbers = hosted->broker->counters;
     enum consensus_role role = replica_status(hosted->replica).role;
 
-    if (numbers && role != hosted->role) {
+    if (numbers && role != hosted->logged.role) {
         numbers->elections_started += role == CONSENSUS_CANDIDATE;
         numbers->elections_won += role == CONSENSUS_LEADER;
     }
-    if ((role == CONSENSUS_LEADER) != (hosted->role == CONSENSUS_LEADER)) {
+    if ((role == CONSENSUS_LEADER) != (hosted->logged.role == CONSENSUS_LEADER)) {
         leader_changes_add(hosted);
     }
-    hosted->role = role;
+    hosted->logged.role = role;
 }
 
 static void report_repairs(struct hosted_partition *hosted)
 {
     const struct replica_counts *counts = replica_counts(hosted->replica);
     const char *name = hosted->name;
-    ASSERT(counts->repairs >= hosted->repairs);
+    ASSERT(counts->repairs >= hosted->logged.repairs);
 
-    if (counts->repairs > hosted->repairs || counts->installs > hosted->installs) {
+    if (counts->repairs > hosted->logged.repairs || counts->installs > hosted->logged.installs) {
         health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, NULL);
     }
-    if (counts->repairs > hosted->repairs) {
+    if (counts->repairs > hosted->logged.repairs) {
         if (hosted->broker->counters) {
-            hosted->broker->counters->repairs += counts->repairs - hosted->repairs;
+            hosted->broker->counters->repairs += counts->repairs - hosted->logged.repairs;
         }
-        hosted->repairs = counts->repairs;
+        hosted->logged.repairs = counts->repairs;
         broker_log_warning(hosted->broker, "log_repaired",
                            "log '%s': corrupt data on this disk was repaired from an intact copy; "
                            "replace the disk if this happens again",
                            name);
     }
-    if (counts->installs > hosted->installs) {
-        hosted->installs = counts->installs;
+    if (counts->installs > hosted->logged.installs) {
+        hosted->logged.installs = counts->installs;
         broker_log(hosted->broker, "segments_installed",
                    "log '%s': copied whole segments from other replicas, because the records that "
                    "this replica lacked have been compacted, or could not be repaired in place",
                    name);
     }
-    if (counts->repairs_failed > hosted->failed_repairs) {
-        hosted->failed_repairs = counts->repairs_failed;
+    if (counts->repairs_failed > hosted->logged.failed_repairs) {
+        hosted->logged.failed_repairs = counts->repairs_failed;
         health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR,
                       "the log has corrupt or unreadable data on this disk; no reachable replica "
                       "has an intact copy, or the disk did not store it");
@@ -75,18 +75,18 @@ static void report_recovery(struct hosted_partition *hosted)
     bool is_recovering = replica_elections(hosted->replica).is_recovering;
     const char *name = hosted->name;
 
-    if (is_recovering && !hosted->is_recovering) {
+    if (is_recovering && !hosted->logged.is_recovering) {
         broker_log(hosted->broker, "replica_recovering",
                    "log '%s' may have lost acknowledged, unsynced writes in an unclean shutdown; "
                    "it will not vote until it has caught up",
                    name);
-    } else if (!is_recovering && hosted->is_recovering) {
+    } else if (!is_recovering && hosted->logged.is_recovering) {
         broker_log(hosted->broker, "replica_recovered",
                    "this replica of log '%s' may vote in elections again: it has caught up with "
                    "the other replicas on the records written before it crashed",
                    name);
     }
-    hosted->is_recovering = is_recovering;
+    hosted->logged.is_recovering = is_recovering;
 }
 
 /* Handle a change of role, epoch or high watermark (replica_options.changed). */
@@ -98,8 +98,8 @@ static void on_replica_changed(void *ctx)
     if (!hosted->replica) { /* The replica is being opened. */
         return;
     }
-    if (!hosted->has_failed && replica_health(hosted->replica, &error) != PYR_OK) {
-        hosted->has_failed = true;
+    if (!hosted->logged.has_failed && replica_health(hosted->replica, &error) != PYR_OK) {
+        hosted->logged.has_failed = true;
         broker_log_failure(hosted->broker, "replica_failed", "%s", error.message);
         if (hosted_is_metadata(hosted) &&
             replica_status(hosted->replica).role == CONSENSUS_STOPPED) {
@@ -316,5 +316,5 @@ bool hosted_poll(struct hosted_partition *hosted)
         hosted->leader_ns = hosted->broker->now_ns;
     }
     bool has_reported = in_sync_report(hosted);
-    return has_appends || has_fetches || has_work || hosted->deferred_first || !has_reported;
+    return has_appends || has_fetches || has_work || hosted->deferred.first || !has_reported;
 }

@@ -7,6 +7,16 @@
 
 #include "node/shard/hosted_partition.h"
 
+/* The state of a replica as of the last log message or statistic about it. */
+struct logged_events {
+    enum consensus_role role;
+    bool has_failed;
+    bool is_recovering; /* It is recovering writes that it may have lost in a crash. */
+    uint64_t repairs;
+    uint64_t failed_repairs;
+    uint64_t installs; /* How often it has replaced its segments with copies from other replicas. */
+};
+
 /** Open this node's replica of the log @name, whose initial replica set is @config (NOD-4). Blocks
  * if it creates the log. On PYR_ERR_BUSY, retry in a later event loop iteration.
  * *@opening is NULL at first, keeps the progress between calls, and is the result on success. */

@@ -20,21 +20,23 @@ void reassignment_set_target(struct hosted_partition *hosted,
                              uint32_t move)
 {
     hosted->preferred = wanted->voters[0].node;
-    hosted->wanted = *wanted;
-    hosted->move_reported_ns = move == 0 || move == hosted->move ? hosted->move_reported_ns : 0;
-    hosted->move = move;
-    if (!hosted->has_target && (move > 0 || !replica_has_config(hosted->replica, wanted))) {
-        hosted->has_target = true;
-        hosted->broker->reassignment_count++;
+    hosted->reassignment.wanted = *wanted;
+    hosted->reassignment.reported_ns =
+        move == 0 || move == hosted->reassignment.move ? hosted->reassignment.reported_ns : 0;
+    hosted->reassignment.move = move;
+    if (!hosted->reassignment.has_target &&
+        (move > 0 || !replica_has_config(hosted->replica, wanted))) {
+        hosted->reassignment.has_target = true;
+        hosted->broker->reassignments.count++;
     }
 }
 
 void reassignment_cancel(struct hosted_partition *hosted)
 {
-    if (hosted->has_target) {
-        ASSERT(hosted->broker->reassignment_count > 0);
-        hosted->has_target = false;
-        hosted->broker->reassignment_count--;
+    if (hosted->reassignment.has_target) {
+        ASSERT(hosted->broker->reassignments.count > 0);
+        hosted->reassignment.has_target = false;
+        hosted->broker->reassignments.count--;
     }
 }
 
@@ -42,8 +44,8 @@ static bool is_wanted_here(const struct hosted_partition *hosted)
 {
     bool is_wanted = false;
 
-    for (int32_t index = 0; index < hosted->wanted.rules.voter_count; index++) {
-        is_wanted |= replica_id_equal(&hosted->wanted.voters[index], &hosted->self);
+    for (int32_t index = 0; index < hosted->reassignment.wanted.rules.voter_count; index++) {
+        is_wanted |= replica_id_equal(&hosted->reassignment.wanted.voters[index], &hosted->self);
     }
     return is_wanted;
 }
@@ -54,22 +56,25 @@ static void report_completion(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
     bool is_led = replica_leads(hosted->replica, NULL) && is_wanted_here(hosted);
-    bool is_first = hosted->move_reported_ns == 0;
+    bool is_first = hosted->reassignment.reported_ns == 0;
 
     if (is_led && is_first) {
         broker_log(broker, "members_changed", "log '%s' has reached its target replica set",
                    hosted->name);
     }
-    if (hosted->move == 0) {
-        hosted->move_reported_ns = 0;
+    if (hosted->reassignment.move == 0) {
+        hosted->reassignment.reported_ns = 0;
         reassignment_cancel(hosted);
         return;
     }
-    if (!is_led || (!is_first && broker->now_ns < hosted->move_reported_ns + REPORT_INTERVAL_NS)) {
+    if (!is_led ||
+        (!is_first && broker->now_ns < hosted->reassignment.reported_ns + REPORT_INTERVAL_NS)) {
         return;
     }
-    hosted->move_reported_ns = broker->now_ns;
-    struct shard_msg msg = {.kind = SHARD_MSG_REASSIGNED, .log = hosted->id, .move = hosted->move};
+    hosted->reassignment.reported_ns = broker->now_ns;
+    struct shard_msg msg = {.kind = SHARD_MSG_REASSIGNED,
+                            .log = hosted->id,
+                            .move = hosted->reassignment.move};
     (void)shard_msg_send(broker, &msg);
 }
 
@@ -82,11 +87,11 @@ static bool transfer_if_removed(struct hosted_partition *hosted)
     int32_t best = QUORUM_NO_MEMBER;
 
     if (status.role != CONSENSUS_LEADER || is_wanted_here(hosted) ||
-        broker->now_ns < hosted->leave_ns) {
+        broker->now_ns < hosted->reassignment.leave_ns) {
         return false;
     }
-    for (int32_t index = 0; index < hosted->wanted.rules.voter_count; index++) {
-        const struct replica_id *voter = &hosted->wanted.voters[index];
+    for (int32_t index = 0; index < hosted->reassignment.wanted.rules.voter_count; index++) {
+        const struct replica_id *voter = &hosted->reassignment.wanted.voters[index];
         const struct peer *peer = broker_find_peer(broker, voter->node);
         int32_t number = quorum_set_find(status.voters, voter);
         bool is_caught_up = number != QUORUM_NO_MEMBER && peer && peer_is_alive(peer) &&
@@ -96,7 +101,7 @@ static bool transfer_if_removed(struct hosted_partition *hosted)
     if (best == QUORUM_NO_MEMBER) {
         return false;
     }
-    hosted->leave_ns = broker->now_ns + LEAVE_TIMEOUTS * broker->node->timeout_ns;
+    hosted->reassignment.leave_ns = broker->now_ns + LEAVE_TIMEOUTS * broker->node->timeout_ns;
     replica_transfer_leadership(hosted->replica, &status.voters->members[best]);
     hosted_wake(hosted);
     return true;
@@ -111,14 +116,15 @@ static bool advance_reassignment(struct hosted_partition *hosted)
     int64_t end = replica_status(hosted->replica).end;
     struct pyr_error error;
 
-    if (replica_has_config(hosted->replica, &hosted->wanted)) {
+    if (replica_has_config(hosted->replica, &hosted->reassignment.wanted)) {
         report_completion(hosted);
         return false;
     }
     if (transfer_if_removed(hosted)) {
         return true;
     }
-    enum pyr_err err = replica_reconfigure(hosted->replica, &hosted->wanted, -1, &error);
+    enum pyr_err err =
+        replica_reconfigure(hosted->replica, &hosted->reassignment.wanted, -1, &error);
     /* The target replica set is invalid, so retrying would not help. */
     if (err == PYR_ERR_INVALID) {
         reassignment_cancel(hosted);
@@ -130,10 +136,10 @@ static bool advance_reassignment(struct hosted_partition *hosted)
 
 void reassignment_step(struct broker_shard *broker)
 {
-    if (broker->reassignment_count == 0 || broker->reassignment_ns > broker->now_ns) {
+    if (broker->reassignments.count == 0 || broker->reassignments.due_ns > broker->now_ns) {
         return;
     }
-    broker->reassignment_ns = broker->now_ns + POLL_NS;
+    broker->reassignments.due_ns = broker->now_ns + POLL_NS;
     int changes = 0;
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
         if (one->is_metadata && !replica_leads(one->replica, NULL) &&
@@ -141,7 +147,7 @@ void reassignment_step(struct broker_shard *broker)
             /* Only the controller updates the target of this log, so it would go stale. */
             reassignment_cancel(one);
         }
-        if (one->has_target && (changes < CHANGES_MAX || one->is_metadata)) {
+        if (one->reassignment.has_target && (changes < CHANGES_MAX || one->is_metadata)) {
             changes += advance_reassignment(one);
         }
     }

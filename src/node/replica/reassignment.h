@@ -24,6 +24,20 @@
 
 #include "node/shard/hosted_partition.h"
 
+/* A replica's part in the reassignment of its partition. */
+struct hosted_reassignment {
+    bool has_target; /* A reassignment to `wanted` is pending. */
+    struct quorum_config wanted;
+    uint32_t move;        /* The number of the unfinished reassignment; 0 if none. */
+    uint64_t reported_ns; /* When its completion was last reported to the controller. */
+    uint64_t leave_ns;    /* When to retry transferring the leadership to a member of `wanted`. */
+};
+
+struct shard_reassignments {
+    uint32_t count;  /* The replicas that have a target. */
+    uint64_t due_ns; /* When to advance them next. */
+};
+
 /** Set the target replica set to @wanted. @move is the number of the unfinished reassignment, or
  * 0. */
 void reassignment_set_target(struct hosted_partition *hosted,

@@ -7,6 +7,7 @@
 #include "node/replica/leadership.h"
 #include "node/replica/lifecycle.h"
 #include "node/replica/reassignment.h"
+#include "node/shard/shard_msg.h"
 #include "partition/cleanup/trash.h"
 
 enum {
@@ -208,7 +209,7 @@ static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
 {
     struct pyr_error error = {0};
 
-    if (op_is_blocked(broker->replica_ops, msg)) {
+    if (op_is_blocked(broker->replicas.first, msg)) {
         return PYR_ERR_BUSY;
     }
     enum pyr_err err = PYR_OK;
@@ -236,7 +237,7 @@ static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
  * are busy, skip the other stops and continue with the starts that are queued behind them. */
 static void run_ops(struct broker_shard *broker)
 {
-    struct shard_msg **place = &broker->replica_ops;
+    struct shard_msg **place = &broker->replicas.first;
     struct shard_msg *before = NULL;
     uint64_t end_ns = io_now_mono_ns(broker->io) + STEP_BUDGET_NS;
     int busy_starts = 0;
@@ -245,7 +246,7 @@ static void run_ops(struct broker_shard *broker)
         struct shard_msg *msg = *place;
         bool is_start = msg->kind == SHARD_MSG_START_REPLICA;
         bool is_skipped = !is_start && busy_stops == BUSY_OPS_PER_STEP;
-        if (is_skipped ? broker->replica_start_count == 0 : io_now_mono_ns(broker->io) >= end_ns) {
+        if (is_skipped ? broker->replicas.start_count == 0 : io_now_mono_ns(broker->io) >= end_ns) {
             return;
         }
         bool is_due = !is_skipped && msg->retry_ns <= broker->now_ns;
@@ -259,9 +260,9 @@ static void run_ops(struct broker_shard *broker)
             continue;
         }
         done++;
-        broker->replica_start_count -= is_start;
+        broker->replicas.start_count -= is_start;
         *place = msg->next;
-        broker->replica_ops_last = msg->next ? broker->replica_ops_last : before;
+        broker->replicas.last = msg->next ? broker->replicas.last : before;
         shard_msg_free(broker, msg);
     }
 }
@@ -275,7 +276,7 @@ static bool should_check_stray(const struct broker_shard *broker, const struct p
     const uint8_t *id = partition->id.value;
     const struct hosted_partition *hosted = hosted_find(broker, &partition->id);
     return !hosted || hosted_leader(hosted).value == 0 ||
-           (id[0] + id[LOG_ID_BYTES - 1] + broker->stray_round) % STRAY_ROUNDS == 0;
+           (id[0] + id[LOG_ID_BYTES - 1] + broker->replicas.stray_round) % STRAY_ROUNDS == 0;
 }
 
 /* Ask shard 0 whether log @id still belongs here. Return false if the message could not be
@@ -293,25 +294,25 @@ static void strays_step(struct broker_shard *broker)
 {
     uint32_t index = 0;
     bool has_space = true;
-    bool is_urgent = broker->stray_at == 0 && shard_deleted_first(broker->shard) &&
+    bool is_urgent = broker->replicas.stray_at == 0 && shard_deleted_first(broker->shard) &&
                      disk_space_state(broker, broker->node->self.node) != DISK_OK;
 
-    if (broker->stray_ns > broker->now_ns + (is_urgent ? STRAYS_EARLY_NS : 0)) {
+    if (broker->replicas.stray_ns > broker->now_ns + (is_urgent ? STRAYS_EARLY_NS : 0)) {
         return;
     }
     const struct partition *partition = shard_partition_first(broker->shard);
     for (; partition && has_space; partition = partition->next, index++) {
-        has_space = index < broker->stray_at || !should_check_stray(broker, partition) ||
+        has_space = index < broker->replicas.stray_at || !should_check_stray(broker, partition) ||
                     send_stray_check(broker, &partition->id, partition->name);
     }
     const struct deleted *deleted = shard_deleted_first(broker->shard);
     for (; deleted && has_space; deleted = deleted->next, index++) {
-        has_space = deleted->is_expired || index < broker->stray_at ||
+        has_space = deleted->is_expired || index < broker->replicas.stray_at ||
                     send_stray_check(broker, &deleted->id, deleted->name);
     }
-    broker->stray_at = has_space ? 0 : index - 1;
-    broker->stray_round += has_space ? 1 : 0;
-    broker->stray_ns = broker->now_ns + (has_space ? STRAYS_NS : STRAYS_WAIT_NS);
+    broker->replicas.stray_at = has_space ? 0 : index - 1;
+    broker->replicas.stray_round += has_space ? 1 : 0;
+    broker->replicas.stray_ns = broker->now_ns + (has_space ? STRAYS_NS : STRAYS_WAIT_NS);
 }
 
 void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg)
@@ -319,9 +320,9 @@ void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg)
     ASSERT(msg->kind == SHARD_MSG_START_REPLICA || msg->kind == SHARD_MSG_STOP_REPLICA);
 
     msg->next = NULL;
-    *(broker->replica_ops ? &broker->replica_ops_last->next : &broker->replica_ops) = msg;
-    broker->replica_ops_last = msg;
-    broker->replica_start_count += msg->kind == SHARD_MSG_START_REPLICA;
+    *(broker->replicas.first ? &broker->replicas.last->next : &broker->replicas.first) = msg;
+    broker->replicas.last = msg;
+    broker->replicas.start_count += msg->kind == SHARD_MSG_START_REPLICA;
 }
 
 /* -- Stopping -- */
@@ -345,7 +346,8 @@ static bool is_transferring(const struct hosted_partition *hosted)
 /* A stopping node needs current metadata to refer its clients elsewhere (broker_stay_listed). */
 static bool is_needed_while_listed(const struct hosted_partition *hosted)
 {
-    return hosted_is_metadata(hosted) && hosted->broker->now_ns < hosted->broker->listed_until_ns;
+    return hosted_is_metadata(hosted) &&
+           hosted->broker->now_ns < hosted->broker->shutdown.listed_until_ns;
 }
 
 /* During shutdown, close the replicas that have no leadership to hand over, or all replicas if time
@@ -367,7 +369,8 @@ static bool close_replicas(struct broker_shard *broker, bool is_late)
 void replica_manager_step(struct broker_shard *broker)
 {
     if (broker->is_stopping) {
-        broker->needs_poll |= close_replicas(broker, broker->now_ns - broker->stop_ns > STOP_NS);
+        broker->needs_poll |=
+            close_replicas(broker, broker->now_ns - broker->shutdown.since_ns > STOP_NS);
         return;
     }
     run_ops(broker);
@@ -389,7 +392,7 @@ static void await_creation(struct broker_shard *broker, struct shard_msg *msg)
 
 void replica_manager_close(struct broker_shard *broker)
 {
-    for (struct shard_msg *msg = broker->replica_ops; msg; msg = msg->next) {
+    for (struct shard_msg *msg = broker->replicas.first; msg; msg = msg->next) {
         hosted_cancel_open(msg->opening);
         msg->opening = NULL;
     }
@@ -402,11 +405,11 @@ void replica_manager_close(struct broker_shard *broker)
             shard_step(broker->shard);
         }
     }
-    while (broker->replica_ops) {
-        struct shard_msg *next = broker->replica_ops->next;
-        await_creation(broker, broker->replica_ops);
-        shard_msg_free(broker, broker->replica_ops);
-        broker->replica_ops = next;
+    while (broker->replicas.first) {
+        struct shard_msg *next = broker->replicas.first->next;
+        await_creation(broker, broker->replicas.first);
+        shard_msg_free(broker, broker->replicas.first);
+        broker->replicas.first = next;
     }
-    broker->replica_start_count = 0;
+    broker->replicas.start_count = 0;
 }

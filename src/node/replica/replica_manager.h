@@ -19,8 +19,21 @@
  */
 #pragma once
 
-#include "node/internal.h"
-#include "node/shard/shard_msg.h"
+#include "node/shard/hosted_partition.h"
+
+struct shard_msg;
+
+struct replica_manager {
+    /* The queue of requests to start or stop replicas. */
+    struct shard_msg *first;
+    struct shard_msg *last;
+    uint32_t start_count; /* The queued requests that start a replica. */
+
+    /* The scan for local logs that were deleted or reassigned. */
+    uint64_t stray_ns;    /* When it runs next. */
+    uint32_t stray_at;    /* The index at which it resumes. */
+    uint32_t stray_round; /* The number of scans so far. */
+};
 
 /** Take over @msg, which starts or stops a replica of @broker, and queue it. */
 void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg);

@@ -85,7 +85,7 @@ static void defer_msg(struct hosted_partition *hosted, const struct broker_frame
 {
     struct broker_shard *broker = hosted->broker;
     struct deferred_msg *held = NULL;
-    if (hosted->deferred_count < MSGS_HELD_MAX) {
+    if (hosted->deferred.count < MSGS_HELD_MAX) {
         held = io_alloc(broker->io, sizeof *held, _Alignof(struct deferred_msg));
     }
     if (!held) {
@@ -93,35 +93,35 @@ static void defer_msg(struct hosted_partition *hosted, const struct broker_frame
         return;
     }
     held->frame = *frame;
-    if (hosted->deferred_last) {
-        hosted->deferred_last->next = held;
+    if (hosted->deferred.last) {
+        hosted->deferred.last->next = held;
     } else {
-        hosted->deferred_first = held;
+        hosted->deferred.first = held;
     }
-    hosted->deferred_last = held;
-    hosted->deferred_count++;
+    hosted->deferred.last = held;
+    hosted->deferred.count++;
     hosted_wake(hosted);
 }
 
 static void release_first_deferred(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
-    struct deferred_msg *held = hosted->deferred_first;
-    ASSERT(hosted->deferred_count > 0);
+    struct deferred_msg *held = hosted->deferred.first;
+    ASSERT(hosted->deferred.count > 0);
 
-    hosted->deferred_first = held->next;
-    hosted->deferred_last = held->next ? hosted->deferred_last : NULL;
-    hosted->deferred_count--;
+    hosted->deferred.first = held->next;
+    hosted->deferred.last = held->next ? hosted->deferred.last : NULL;
+    hosted->deferred.count--;
     broker->env.frame_release(broker->env.ctx, held->frame.handle); /* NOD-1 */
     io_free(broker->io, held);
 }
 
 void rpc_retry_deferred(struct hosted_partition *hosted)
 {
-    while (hosted->deferred_first) {
+    while (hosted->deferred.first) {
         struct wire_message message;
         struct peer_msg msg;
-        bool is_read = broker_decode(hosted->broker, &hosted->deferred_first->frame, &message) &&
+        bool is_read = broker_decode(hosted->broker, &hosted->deferred.first->frame, &message) &&
                        peer_msg_from_wire(&message, &msg);
         ASSERT(is_read); /* Cannot fail: the frame was decoded successfully when it arrived. */
         if (!drop_if_disk_full(hosted, &message) && msg_deliver(hosted, &msg) == PYR_ERR_BUSY) {
@@ -133,7 +133,7 @@ void rpc_retry_deferred(struct hosted_partition *hosted)
 
 void rpc_drop_deferred(struct hosted_partition *hosted)
 {
-    while (hosted->deferred_first) {
+    while (hosted->deferred.first) {
         release_first_deferred(hosted);
     }
 }
@@ -157,7 +157,7 @@ void rpc_receive(struct broker_shard *broker,
     if (hosted && drop_if_disk_full(hosted, message)) {
         hosted = NULL;
     }
-    bool waits = hosted && (hosted->deferred_first || msg_deliver(hosted, &msg) == PYR_ERR_BUSY);
+    bool waits = hosted && (hosted->deferred.first || msg_deliver(hosted, &msg) == PYR_ERR_BUSY);
     if (waits) {
         defer_msg(hosted, frame);
         return;

@@ -16,6 +16,13 @@ struct deferred_msg {
     struct broker_frame frame;
 };
 
+/* The replication messages that wait for space in a replica, oldest first. */
+struct deferred_msgs {
+    struct deferred_msg *first;
+    struct deferred_msg *last;
+    uint32_t count;
+};
+
 /** Send a replication message for the hosted partition @ctx. Implements replica_options.send. */
 void rpc_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg);
 

@@ -32,7 +32,7 @@ struct fetch_memory {
     /* Total size of the write cache chunks that fetch results keep in memory. A chunk is counted
      * once for each result that refers to it. */
     uint64_t cache_bytes;
-    bool has_waiting; /* A fetch is waiting for memory. */
+    bool has_waiting; /* Signal: a fetch is waiting for memory. */
 };
 
 /* Keeps a fetch's data in memory until the result is released. One allocation holds this struct,

@@ -33,7 +33,7 @@ struct service {
     struct mail_queue *outboxes; /* One for each shard of the node. */
     bool has_mail;               /* Some outbox is not empty. */
     bool is_mail_blocked;        /* The last attempt to post an outbox failed. */
-    bool needs_step;             /* Work has arrived since the last step began. */
+    bool needs_step;             /* Signal: work has arrived since the last step began. */
     struct op *spare_ops;
     uint32_t spare_count;
     struct fetch_session_cache fetch_sessions;

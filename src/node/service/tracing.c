@@ -73,7 +73,7 @@ void tracing_on_ack(struct hosted_partition *hosted,
 
     /* Start with the oldest write. Few writes are acknowledged and still waiting for their commit,
      * whereas thousands can be waiting for an acknowledgement. */
-    for (struct op *op = hosted->awaiting_commit.first; op; op = op->next) {
+    for (struct op *op = hosted->writes.awaiting_commit.first; op; op = op->next) {
         struct produce_op *produce = (struct produce_op *)op;
         struct trace_replica *replica = find_replica(produce, node);
         if (replica && produce->response.proposal.offset_end > offset_end) {

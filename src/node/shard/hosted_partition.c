@@ -17,7 +17,7 @@ static uint32_t bucket_of(const struct log_id *id)
 
 struct hosted_partition *hosted_find(const struct broker_shard *broker, const struct log_id *id)
 {
-    struct hosted_partition *hosted = broker->hosted_partitions[bucket_of(id)];
+    struct hosted_partition *hosted = broker->hosted_table.buckets[bucket_of(id)];
     while (hosted && !log_id_equal(&hosted->id, id)) {
         hosted = hosted->next;
     }
@@ -30,12 +30,12 @@ void hosted_wake(struct hosted_partition *hosted)
 
     if (!hosted->is_active) {
         hosted->is_active = true;
-        hosted->active_next = broker->active;
-        hosted->active_link = &broker->active;
-        if (broker->active) {
-            broker->active->active_link = &hosted->active_next;
+        hosted->active_next = broker->hosted_table.active;
+        hosted->active_link = &broker->hosted_table.active;
+        if (broker->hosted_table.active) {
+            broker->hosted_table.active->active_link = &hosted->active_next;
         }
-        broker->active = hosted;
+        broker->hosted_table.active = hosted;
     }
 }
 
@@ -59,8 +59,8 @@ void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
 
 void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_partition *hosted))
 {
-    struct hosted_partition *hosted = broker->active;
-    broker->active = NULL;
+    struct hosted_partition *hosted = broker->hosted_table.active;
+    broker->hosted_table.active = NULL;
     while (hosted) {
         struct hosted_partition *next = hosted->active_next;
         hosted->is_active = false;
@@ -74,7 +74,7 @@ void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_
 void hosted_add(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
-    struct hosted_partition **chain = &broker->hosted_partitions[bucket_of(&hosted->id)];
+    struct hosted_partition **chain = &broker->hosted_table.buckets[bucket_of(&hosted->id)];
     hosted->next = *chain;
     *chain = hosted;
     hosted->all_next = broker->all;
@@ -105,7 +105,7 @@ void hosted_remove(struct hosted_partition *hosted)
 
     deactivate_partition(hosted);
     timer_cancel(&broker->timers, &hosted->timer);
-    struct hosted_partition **place = &broker->hosted_partitions[bucket_of(&hosted->id)];
+    struct hosted_partition **place = &broker->hosted_table.buckets[bucket_of(&hosted->id)];
     while (*place != hosted) {
         place = &(*place)->next;
     }
@@ -229,7 +229,7 @@ struct hosted_read {
     struct log_read log;
     struct hosted_partition *hosted;
     hosted_read_fn done;
-    struct hosted_read *next; /* In the queue that starts at broker->reads_first. */
+    struct hosted_read *next; /* In the queue that starts at broker->reads.first. */
     uint8_t empty[BATCH_HEADER_BYTES];
 };
 
@@ -274,10 +274,10 @@ static void hosted_read_done(struct log_read *log)
  * the job pool. */
 static void start_read_jobs(struct broker_shard *broker)
 {
-    while (broker->reads_first && broker->read_job_count < SEGMENT_READ_JOBS_MAX) {
-        struct hosted_read *read = broker->reads_first;
-        broker->reads_first = read->next;
-        broker->read_job_count++;
+    while (broker->reads.first && broker->reads.job_count < SEGMENT_READ_JOBS_MAX) {
+        struct hosted_read *read = broker->reads.first;
+        broker->reads.first = read->next;
+        broker->reads.job_count++;
         log_read_start(&read->log, broker->loop);
     }
 }
@@ -286,8 +286,8 @@ static void read_job_done(struct log_read *log)
 {
     struct broker_shard *broker = ((struct hosted_read *)log)->hosted->broker;
 
-    broker->read_count--;
-    broker->read_job_count--;
+    broker->reads.count--;
+    broker->reads.job_count--;
     start_read_jobs(broker);
     hosted_read_done(log);
 }
@@ -312,9 +312,9 @@ enum pyr_err hosted_read(struct hosted_partition *hosted,
         hosted_read_done(&read->log);
         return PYR_OK;
     }
-    broker->read_count++;
-    *(broker->reads_first ? &broker->reads_last->next : &broker->reads_first) = read;
-    broker->reads_last = read;
+    broker->reads.count++;
+    *(broker->reads.first ? &broker->reads.last->next : &broker->reads.first) = read;
+    broker->reads.last = read;
     start_read_jobs(broker);
     return PYR_OK;
 }

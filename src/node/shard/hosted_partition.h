@@ -32,6 +32,19 @@ struct produce_limits {
 /* Number of buckets in the table of hosted partitions. */
 #define HOSTED_BUCKETS 16384
 
+struct hosted_table {
+    struct hosted_partition *buckets[HOSTED_BUCKETS]; /* Keyed by log id. */
+    struct hosted_partition *active;                  /* The partitions that must be polled. */
+};
+
+/* A shard's reads of segments that did not complete inline; see hosted_read. */
+struct segment_reads {
+    uint32_t count;            /* On the job pool, or waiting for it. A fetch adds its own jobs. */
+    uint32_t job_count;        /* On the job pool. */
+    struct hosted_read *first; /* The queue of those that wait. */
+    struct hosted_read *last;
+};
+
 /** Return the hosted partition with log id @id, or NULL. */
 struct hosted_partition *hosted_find(const struct broker_shard *broker, const struct log_id *id);
 

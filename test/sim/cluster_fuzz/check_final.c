@@ -33,16 +33,16 @@ enum { READ_BYTES = 1024 * 1024, LOG_BYTES_MAX = 64 * 1024 * 1024 };
 static const char *shard_pending(const struct broker_shard *broker)
 {
     const struct metadata_manager *manager = broker->manager;
-    if (broker->replica_ops) {
+    if (broker->replicas.first) {
         return "a shard has pending replica operations";
     }
     if (broker->service.running_count > 0) {
         return "a shard has pending requests";
     }
-    if (broker->reassignment_count > 0) {
+    if (broker->reassignments.count > 0) {
         return "a log has not reached its target replicas";
     }
-    if (broker->active || broker->needs_poll) {
+    if (broker->hosted_table.active || broker->needs_poll) {
         return "a shard is busy";
     }
     if (manager &&
@@ -261,9 +261,9 @@ static void trace_replica(struct fuzz *fuzz, const struct hosted_partition *host
                   (long long)log->offset_start, (long long)log->offset_end,
                   (long long)log->offset_committed, now.is_changing ? " changing" : "");
     put_config(&text, &now.config);
-    if (hosted->has_target) {
-        strbuf_format(&text, "; reassignment %u targets", hosted->move);
-        put_config(&text, &hosted->wanted);
+    if (hosted->reassignment.has_target) {
+        strbuf_format(&text, "; reassignment %u targets", hosted->reassignment.move);
+        put_config(&text, &hosted->reassignment.wanted);
     }
     fuzz_trace(fuzz, "log '%s' at%s", log->name, line);
 }

@@ -512,7 +512,7 @@ TEST(add_nodes, controller_that_is_behind_keeps_the_added_voters)
 
     reassignment_update_metadata_log(manager);
 
-    CHECK(!manager->log->has_target);
+    CHECK(!manager->log->reassignment.has_target);
     metadata_image_destroy(manager->meta);
     manager->meta = current;
     cluster_sim_destroy(growing.cluster);

@@ -69,11 +69,11 @@ TEST(background, deleting_a_large_topic_does_not_delay_a_new_one)
 
     /* A restore must not overtake the deletion of the same log. */
     CHECK_INT(ask_delete_or_restore(cluster, 1, WIRE_TOPIC_RESTORE, "large", 4), PYR_OK);
-    while (broker->replica_ops) {
+    while (broker->replicas.first) {
         CHECK(cluster_sim_step(cluster, end_ns));
     }
     CHECK_INT(broker->hosted_count, hosted_count + 1);
-    CHECK_INT(broker->replica_start_count, 0);
+    CHECK_INT(broker->replicas.start_count, 0);
     cluster_sim_destroy(cluster);
 }
 

@@ -682,10 +682,10 @@ TEST(cluster_sim, former_controller_drops_its_target_config)
     replica_config(former->manager->log->replica, &now);
     now.config.voters[2].storage.value[0]++;
     reassignment_set_target(former->manager->log, &now.config, 0);
-    CHECK_INT(former->reassignment_count, 1);
+    CHECK_INT(former->reassignments.count, 1);
 
     cluster_sim_run(cluster, S);
 
-    CHECK_INT(former->reassignment_count, 0);
+    CHECK_INT(former->reassignments.count, 0);
     cluster_sim_destroy(cluster);
 }

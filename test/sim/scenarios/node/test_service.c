@@ -385,7 +385,7 @@ TEST(service, ends_the_waits_of_a_closed_connection_but_keeps_its_writes)
     }
     cluster_sim_disconnect(connection);
     run_ms(&world, 1);
-    CHECK(hosted_find(world.owner, &world.log)->awaiting_space.first);
+    CHECK(hosted_find(world.owner, &world.log)->writes.awaiting_space.first);
     run_ms(&world, 20000);
     CHECK(cluster_sim_has_ended(connection));
     struct produce_op produce = produce_of(batch_of(memory, 10, 1));

@@ -244,7 +244,7 @@ TEST(table_sharing, a_partly_applied_batch_is_discarded_if_it_times_out_or_the_l
     struct served table = create(cluster, "table", 1, "v:bytes:52:8");
     int32_t deposed = table.leader;
     start_large_batch(&table);
-    host_on(&table, deposed)->hosted->awaiting_space.first->deadline_ns = 0;
+    host_on(&table, deposed)->hosted->writes.awaiting_space.first->deadline_ns = 0;
     cluster_sim_run(cluster, NS_PER_S);
     CHECK_INT(stat_on(&table, deposed).keys, 0);
 
