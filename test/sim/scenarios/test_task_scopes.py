@@ -24,6 +24,11 @@ SCENARIOS = [
     ("share_invariants", ""),
     ("txn_host", "no_coordinator_knows"),
     ("transactions_sim", "delet"),
+    ("table_host", "repeated_increment"),
+    ("table_host", "reads_evicted_values"),
+    ("table_host", "its_end_is_committed"),
+    ("table_host", "applied_in_slices"),
+    ("table_host", "keys_displace"),
 ]
 
 # The steps whose waits no scenario can reach, and why.

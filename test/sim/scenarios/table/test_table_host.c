@@ -953,6 +953,39 @@ TEST(table_host, ignores_a_snapshot_that_is_damaged_or_does_not_match)
     cluster_sim_destroy(world.cluster);
 }
 
+TEST(table_host, uses_a_snapshot_only_once_its_end_is_committed)
+{
+    char path[PATH_BYTES_MAX];
+    uint8_t encoded[KV_SNAPSHOT_HEADER_BYTES];
+    struct world world;
+    world_begin(&world, (struct wire_settings){.table_memory_bytes = 2 * MIB});
+    put_big(&world, 0, BIG_KEYS);
+    run_ms(&world, 2000);
+
+    /* The leader appends an entry that cannot commit, and its snapshot claims to rely on it. */
+    int32_t number = world.leader;
+    struct wire_table_change failing = put_of("absent", "");
+    failing.condition = PYR_KV_IF_PRESENT;
+    cluster_sim_crash(world.cluster, (number + 1) % NODES);
+    cluster_sim_crash(world.cluster, (number + 2) % NODES);
+    CHECK_INT(attempt(&world, world.next, failing).error, PYR_ERR_TIMEOUT);
+    struct kv_snapshot_header header = snapshot_of(&world, number, path);
+    header.position.offset_end = replica_status(hosted_on(&world, number)->replica).end;
+    kv_snapshot_header_encode(encoded, &header);
+    cluster_sim_crash(world.cluster, number);
+    CHECK(sim_disk_poke(cluster_sim_disk(world.cluster, number), path, 0,
+                        (struct bytes){encoded, sizeof encoded}));
+
+    cluster_sim_start(world.cluster, number);
+    run_ms(&world, 2000);
+    CHECK_INT(table_of(hosted_on(&world, number))->state, TABLE_LOADING);
+    cluster_sim_start(world.cluster, (number + 1) % NODES);
+    settle(&world, number);
+    CHECK_INT(world.snapshots_ignored, 0);
+    expect_big(&world, number, BIG_KEYS);
+    cluster_sim_destroy(world.cluster);
+}
+
 TEST(table_host, failed_save_keeps_the_previous_snapshot)
 {
     static const enum sim_kind kinds[] = {SIM_OPEN, SIM_WRITE, SIM_SYNC, SIM_RENAME};
