@@ -145,7 +145,7 @@ void kafka_handle_unregister_broker(struct kafka_call *call)
 enum { FEATURES_EPOCH = 2 };
 
 /* Kafka's features, which are always turned on. */
-static const struct feature {
+static const struct kafka_feature {
     const char *name;
     int16_t version_min;
     int16_t version;
@@ -164,7 +164,7 @@ void kafka_list_features(struct kafka_call *call)
     KAFKA_ROWS(call, response, supported_features, COUNT_OF(features));
     KAFKA_ROWS(call, response, finalized_features, COUNT_OF(features));
     for (size_t index = 0; index < COUNT_OF(features); index++) {
-        const struct feature *feature = &features[index];
+        const struct kafka_feature *feature = &features[index];
         const struct bytes name = bytes_of_text(feature->name);
         response->supported_features[index] =
             (struct kafka_supported_feature){name, feature->version_min, feature->version};
