@@ -5,20 +5,19 @@ from pathlib import Path
 
 from .source import ENGINES, Problem, component_of
 
-# R1. Each module and the modules it may include, as docs/architecture.md has them.
-_TO_3 = ["base", "record", "quorum", "wire", "config", "io", "stats", "trace", "wal", "segment",
-         "replication", "profile", "assign"]
-_TO_4 = _TO_3 + ["partition"]
 FEATURES = re.findall(r"^FEATURE\((\w+)\)", (Path(__file__).parents[2] / "src/features/features.def").read_text(), re.M)
-_TO_5 = _TO_4 + ["kv"]
-_TO_6 = _TO_5 + ["security", "transport", "metadata", "embed"]
-_HOST = _TO_5 + ["security", "metadata", "node", "coordinator"]
-_TO_7 = _TO_6 + ["node", "features"] + FEATURES
-_ADMIN = _TO_6 + ["client", "admin", "tier"]
+
+# R1. Each module and the modules it may include, by the layers of src/README.md.
+_FOUNDATIONS = ["base", "record", "wire", "config", "io", "security", "assign", "stats", "trace", "profile"]
+_NETWORK = ["transport", "objstore"]  # These foundations use sockets, so simulated code must not know them.
+_LOG = _FOUNDATIONS + ["quorum", "wal", "segment", "replication", "partition", "kv"]
+_NODE = _LOG + ["metadata", "peer", "node"]
+_FEATURES = _NODE + ["coordinator", "features"] + FEATURES
+_ADMIN = _LOG + _NETWORK + ["metadata", "client", "embed", "admin"]
 MAY_INCLUDE = {
+    # Foundations
     "base": [],
     "record": ["base"],
-    "quorum": ["base"],
     "assign": ["base"],
     "wire": ["base", "record"],
     "config": ["base"],
@@ -26,42 +25,50 @@ MAY_INCLUDE = {
     "stats": ["base", "io"],
     "trace": ["base", "io", "wire"],
     "profile": ["base", "io"],
-    "wal": ["base", "io", "stats"],
-    "segment": ["base", "record", "io"],
-    "replication": ["base", "record", "quorum"],
     "security": ["base", "wire"],
     "transport": ["base", "wire", "io", "security"],
     "objstore": ["base", "io", "security", "transport"],
-    "partition": _TO_3,
-    "kv": _TO_4,
-    "metadata": _TO_5 + ["security", "transport"],
-    # The pyr_kv_* functions pass the calls on a served table to client/table.
-    "embed": _TO_5 + ["client"],
-    "peer": _TO_5,
-    "node": _TO_5 + ["security", "metadata", "peer"],
-    "coordinator": _HOST,
-    # A feature may use those in earlier rows.
-    **{name: _HOST + FEATURES[:index] for index, name in enumerate(FEATURES)},
+
+    # Log
+    "quorum": ["base"],
+    "wal": ["base", "io", "stats"],
+    "segment": ["base", "record", "io"],
+    "replication": ["base", "record", "quorum"],
+    "partition": _FOUNDATIONS + ["quorum", "wal", "segment", "replication"],
+    "kv": _LOG,
+
+    # Node
+    "metadata": _LOG,
+    "peer": _LOG,
+    "node": _NODE,
+
+    # Features. Each may use those in earlier rows of features.def.
+    "coordinator": _NODE,
+    **{name: _NODE + ["coordinator"] + FEATURES[:index] for index, name in enumerate(FEATURES)},
     "features": ["node"],
-    # client/table merges scans in the key order that kv defines.
+
+    # Libraries. client/table merges scans in the key order of kv, and embed passes calls on served tables to it.
     "client": ["base", "record", "assign", "wire", "security", "transport", "io", "trace", "kv"],
-    "admin": _TO_6 + ["client"],
-    # An engine reports through admin/engine.h. No part of src/admin may include src/cli.
-    "admin/attach": _ADMIN + ["objstore"],
-    "admin/backup": _ADMIN + ["objstore", "admin/import"],
+    "embed": _LOG + ["client"],
+    "sql": ["base", "wire", "io", "trace", "client", "kv"],
+
+    # Server. Its HTTP API is a client of the cluster.
+    "protocol": _FEATURES + ["transport"],
+    "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol"],
+    "console": ["base", "protocol"],
+    "server": _FEATURES + _NETWORK + ["client", "embed", "admin", "console", "protocol"],
+
+    # Tools. An engine reports through admin/engine.h, and no part of src/admin may include src/cli.
+    "admin": _LOG + ["transport", "metadata", "client"],
+    "admin/attach": _ADMIN + ["tier"],
+    "admin/backup": _ADMIN + ["admin/import"],
     "admin/import": _ADMIN,
     "admin/inspect": _ADMIN + ["node"],
     "admin/migrate": _ADMIN + ["protocol", "admin/import"],
     "admin/rebalance": _ADMIN,
     "admin/setup": _ADMIN + ["server"],
-    "sql": ["base", "wire", "io", "trace", "client", "kv"],
-    "protocol": _TO_7,
-    "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol"],
-    "console": ["base", "protocol"],
-    "server": _TO_7 + ["client", "admin", "console", "protocol", "objstore"],
-    # The load tool shares cli/common: argument parsing and formatting.
-    "load": _TO_7 + ["client", "admin", "server", "cli"],
-    "cli": _TO_7 + ENGINES + ["client", "admin", "protocol", "server", "load", "sim", "objstore"],
+    "load": _ADMIN + ["server", "cli"],  # It shares cli/common: argument parsing and formatting.
+    "cli": _ADMIN + ENGINES + ["protocol", "server", "load", "sim"],
 }
 
 # R1. The subdirectories of a module, lowest first (see its README.md). Each may use only those before
@@ -117,7 +124,7 @@ def include_table(tree):
         module = source.component()
         if module not in MAY_INCLUDE:
             yield Problem(source.path, 1, "R1", f"src/{module}/ is no module of the include table, give "
-                          "it a row in docs/architecture.md and in tools/tidy/rules_includes.py")
+                          "it a row in src/README.md and in tools/tidy/rules_includes.py")
             continue
         allowed = set(MAY_INCLUDE[module]) | {module}
         for line, name, is_system in source.includes():
