@@ -1,5 +1,4 @@
 # SPDX-License-Identifier: Apache-2.0
-test('node', executable('test_node',
-  'test_identity.c',
-  dependencies: [node_dep, case_dep]),
+# Linking every object of the node shows that it needs no feature.
+test('node', executable('test_node', 'test_identity.c', link_whole: node_lib, dependencies: [node_dep, case_dep]),
   protocol: 'tap', suite: 'unit')
