@@ -15,7 +15,7 @@
 bool topic_is_tiered(const struct wire_topic *topic)
 {
     const struct topic_setting phase = topic_setting_of(topic, TOPIC_CONFIG_TIER_PHASE);
-    return tier_phase_is_on((uint32_t)strtoul(phase.value.text, NULL, 10));
+    return tier_mode_of((uint32_t)strtoul(phase.value.text, NULL, 10)) == TIER_ON;
 }
 
 const char *topic_sync(const struct wire_topic *topic)

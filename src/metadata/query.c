@@ -236,7 +236,8 @@ bool metadata_image_has_tiered_topic(const struct metadata_image *meta)
     while (entry && kv_entry_key(entry).data[0] == kind) {
         const struct metadata_record record = metadata_image_decode_entry(entry);
         int64_t phase = topic_config_number(&record.as.topic, TOPIC_CONFIG_TIER_PHASE);
-        if (record.as.topic.state != CLUSTER_TOPIC_PURGED && tier_phase_is_on((uint32_t)phase)) {
+        if (record.as.topic.state != CLUSTER_TOPIC_PURGED &&
+            tier_mode_of((uint32_t)phase) == TIER_ON) {
             return true;
         }
         entry = kv_local_table_after(&meta->records, kv_entry_key(entry));

@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "record/compress.h"
+#include "record/tier_mark.h"
 #include "wire/topic_fields.h"
 
 /* -- Overrides -- */
@@ -428,7 +429,7 @@ static enum pyr_err derive_tiering(struct editor *editor, struct pyr_error *rete
     int64_t phase = topic_config_number(topic, TOPIC_CONFIG_TIER_PHASE);
     bool is_repeated =
         editor->edit->configs.replaces_all && topic_config_number(&editor->before, key) != 0;
-    bool was_on = phase % 2 == 1;
+    bool was_on = tier_mode_of((uint32_t)phase) == TIER_ON;
     bool is_on = topic_config_number(topic, key) != 0 &&
                  (was_on || (editor->is_changed[key] && !is_repeated));
     const char *refusal = NULL;

@@ -15,8 +15,12 @@ struct tier_stamp {
     uint32_t serial;     /* Counts that leader's objects from 1. */
 };
 
+enum tier_mode { TIER_NEVER_ON, TIER_ON, TIER_TURNED_OFF };
+
+enum { TIER_FIRST_PHASE = 1 }; /* That of a topic which is tiered from its creation. */
+
 struct tier_mark {
-    uint32_t phase; /* 0 if the log was never tiered. Rises when tiering is turned on or off. */
+    uint32_t phase; /* Rises when tiering is turned on or off; see tier_mode_of. */
     struct tier_stamp manifest;
     int64_t start;         /* The first readable record offset. A trim may put it above `end`. */
     int64_t end;           /* The record offset at which the uploaded data ends. */
@@ -42,8 +46,11 @@ static inline int64_t tier_mark_next(const struct tier_mark *mark)
     return mark->start > mark->end ? mark->start : mark->end;
 }
 
-/** Return whether tiering is on in @phase. */
-static inline bool tier_phase_is_on(uint32_t phase)
+/** Decode @phase. Each change of the setting adds one to it, so odd phases are on. */
+static inline enum tier_mode tier_mode_of(uint32_t phase)
 {
-    return phase % 2 == 1;
+    if (phase == 0) {
+        return TIER_NEVER_ON;
+    }
+    return phase % 2 == 1 ? TIER_ON : TIER_TURNED_OFF;
 }

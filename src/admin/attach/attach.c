@@ -331,7 +331,7 @@ static bool is_selected(const struct name_list *names, const struct saved_topic 
 
 static bool is_tiering_on(const struct saved_topic *topic)
 {
-    return tier_phase_is_on(topic->phase) &&
+    return tier_mode_of(topic->phase) == TIER_ON &&
            strcmp(tail_text(topic->tail, "remote.storage.enable"), "true") == 0;
 }
 
@@ -491,7 +491,7 @@ static enum pyr_err copy_manifest(struct attach *attach,
     ASSERT(index.stamp.generation < attach->generation);
 
     index.stamp = (struct tier_stamp){.generation = attach->generation};
-    index.phase = 1;
+    index.phase = TIER_FIRST_PHASE;
     tier_index_encode(&index, entries, put.data);
     free(entries);
     tier_key_manifest(put.key, &index.log, index.stamp);

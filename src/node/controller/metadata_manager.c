@@ -176,7 +176,7 @@ static void apply_tiering(const struct cluster_topic *topic,
                           struct partition_options *options)
 {
     options->is_tiered =
-        tier_phase_is_on((uint32_t)topic_config_number(topic, TOPIC_CONFIG_TIER_PHASE));
+        tier_mode_of((uint32_t)topic_config_number(topic, TOPIC_CONFIG_TIER_PHASE)) == TIER_ON;
     if (!options->is_tiered) {
         return;
     }

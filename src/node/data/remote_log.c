@@ -8,7 +8,7 @@ const struct tier_mark *hosted_remote_mark(const struct hosted_partition *hosted
 {
     const struct tier_mark *mark = replica_tier_mark(hosted->replica);
 
-    return mark && tier_phase_is_on(mark->phase) && hosted->broker->remote_log ? mark : NULL;
+    return mark && tier_mode_of(mark->phase) == TIER_ON && hosted->broker->remote_log ? mark : NULL;
 }
 
 enum log_start_state hosted_start_state(const struct hosted_partition *hosted)
@@ -31,7 +31,7 @@ struct record_bounds hosted_bounds(const struct hosted_partition *hosted)
     if (hosted_start_state(hosted) != LOG_START_KNOWN) {
         bounds.start.value = 0;
     } else if (mark && (mark->start > bounds.start.value ||
-                        (tier_phase_is_on(mark->phase) && hosted->broker->remote_log))) {
+                        (tier_mode_of(mark->phase) == TIER_ON && hosted->broker->remote_log))) {
         bounds.start.value = mark->start;
     }
     return bounds;

@@ -87,7 +87,7 @@ int64_t replica_compaction_limit(struct replica *replica, int64_t wanted)
     struct offset_pair stable;
     bool is_ready = replica_accepts_events(replica) && replica_stable_offset(replica, &stable) &&
                     replica->damage < 0 && !partition->is_compaction_paused &&
-                    !tier_phase_is_on(replica->state.tier.committed.phase);
+                    tier_mode_of(replica->state.tier.committed.phase) != TIER_ON;
     int64_t limit = is_ready ? wanted : 0;
     if (is_ready && !MUTANT(compaction_without_snapshot) &&
         !replica_snapshot_covers(replica, limit)) {

@@ -45,7 +45,7 @@ enum pyr_err replica_tier_note_eviction(struct replica *replica,
                                         struct pyr_error *reterr)
 {
     struct tier_mark mark = *partition_state_newest_mark(&replica->state);
-    if (!tier_phase_is_on(mark.phase) || start.value <= mark.start) {
+    if (tier_mode_of(mark.phase) != TIER_ON || start.value <= mark.start) {
         return PYR_OK;
     }
     int64_t before_ms = mark.evicted_ms;
@@ -92,10 +92,10 @@ enum pyr_err replica_trim(struct replica *replica,
 {
     const struct partition *partition = replica->partition;
     struct tier_mark mark = *partition_state_newest_mark(&replica->state);
-    if (mark.phase > 0 || partition->options.is_tiered) {
+    if (tier_mode_of(mark.phase) != TIER_NEVER_ON || partition->options.is_tiered) {
         TRY(check_settled(replica, reterr));
     }
-    if (!tier_phase_is_on(mark.phase) ||
+    if (tier_mode_of(mark.phase) != TIER_ON ||
         offset.value > partition_record_bounds(partition).committed.value) {
         return replica_delete_records(replica, offset, ret_proposal,
                                       reterr); /* Checks the range. */
@@ -116,7 +116,7 @@ int64_t replica_deletion_limit(const struct replica *replica)
         return 0;
     }
     /* The setting and the mark each protect the data, because either may arrive first. */
-    if (!tier_phase_is_on(mark->phase)) {
+    if (tier_mode_of(mark->phase) != TIER_ON) {
         return partition->options.is_tiered ? 0 : partition->offset_committed;
     }
     const struct record_offset next = {tier_mark_next(mark)};
@@ -133,7 +133,7 @@ enum pyr_err replica_tier_delete_local(struct replica *replica, bool is_space_lo
     struct record_offset start = {mark->start};
     struct replica_proposal proposal;
 
-    if (is_space_low && tier_phase_is_on(mark->phase)) {
+    if (is_space_low && tier_mode_of(mark->phase) == TIER_ON) {
         int64_t limit = replica_deletion_limit(replica);
         /* Deleting up to the commit offset rolls the active segment; see log_start.c. */
         if (limit < partition->offset_committed ||

@@ -15,14 +15,14 @@ bool tier_is_attaching(const struct hosted_partition *hosted)
         return false;
     }
     const struct tier_mark *mark = replica_tier_mark(hosted->replica);
-    return !mark || mark->phase == 0;
+    return !mark || tier_mode_of(mark->phase) == TIER_NEVER_ON;
 }
 
 enum pyr_err tier_attach_poll(struct hosted_partition *hosted, struct pyr_error *reterr)
 {
     const struct replica_status status = replica_status(hosted->replica);
     int64_t end = partition_record_bounds(hosted->partition).end.value;
-    struct tier_mark mark = {.phase = 1,
+    struct tier_mark mark = {.phase = TIER_FIRST_PHASE,
                              .manifest.generation = tier_settings_of(hosted).source_generation,
                              .timestamp_max = -1};
     struct replica_response response;

@@ -242,7 +242,7 @@ enum pyr_err tier_owner_check_replicas(const struct hosted_partition *hosted,
                 node);
         }
     }
-    if (tier_phase_is_on(tier_settings_of(hosted).phase) &&
+    if (tier_mode_of(tier_settings_of(hosted).phase) == TIER_ON &&
         !service_metadata(hosted->broker)->is_bound_to_store) { /* TIR-8 */
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "the controller has not confirmed the object store yet; check that its "

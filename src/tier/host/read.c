@@ -38,7 +38,7 @@ static bool is_start_known(const struct hosted_partition *hosted)
     const struct replica_status status = replica_status(hosted->replica);
     bool is_current = status.role == CONSENSUS_LEADER && status.committed > status.epoch_start;
 
-    return mark && (is_current || tier_phase_is_on(mark->phase) ||
+    return mark && (is_current || tier_mode_of(mark->phase) == TIER_ON ||
                     mark->phase >= tier_settings_of(hosted).phase);
 }
 

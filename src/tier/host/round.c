@@ -302,8 +302,8 @@ bool tier_object_is_due(const struct tier_leader *leader, int64_t from, int64_t 
 {
     const struct hosted_partition *hosted = leader->hosted;
     struct offset_pair stable;
-    if (!tier_phase_is_on(tier_settings_of(hosted).phase) || tier_settings_of(hosted).is_paused ||
-        !replica_stable_offset(hosted->replica, &stable)) {
+    if (tier_mode_of(tier_settings_of(hosted).phase) != TIER_ON ||
+        tier_settings_of(hosted).is_paused || !replica_stable_offset(hosted->replica, &stable)) {
         return false;
     }
     if (MUTANT(tier_uploads_unstable)) {

@@ -183,7 +183,7 @@ static void age_backlog(struct tier_leader *leader, const struct tier_mark *mark
     const struct record_bounds bounds = partition_record_bounds(hosted->partition);
     uint64_t interval_ns = leader->published.phase == mark->phase ? options->interval_ns : 0;
 
-    if (tier_mark_next(mark) >= bounds.committed.value || !tier_phase_is_on(mark->phase)) {
+    if (tier_mark_next(mark) >= bounds.committed.value || tier_mode_of(mark->phase) != TIER_ON) {
         leader->waiting_ms = 0;
         return;
     }
@@ -209,7 +209,7 @@ static bool round_is_due(struct tier_leader *leader, const struct tier_mark *mar
     const struct remote_options *options = &hosted->broker->node->remote;
     int64_t limit = 0;
 
-    if (!tier_phase_is_on(mark->phase)) { /* An empty manifest makes all objects garbage. */
+    if (tier_mode_of(mark->phase) != TIER_ON) { /* An empty manifest makes all objects garbage. */
         return published->phase != mark->phase && options->store;
     }
     if (published->phase != mark->phase || leader->failure_count > 0 ||
@@ -342,7 +342,7 @@ bool tier_status(const struct hosted_partition *hosted, struct tier_status *ret_
     const struct tier_partition *tier = tier_partition_of(hosted);
     const struct tier_leader *leader = tier ? tier->leader : NULL;
     const struct tier_mark *mark = replica_tier_mark(hosted->replica);
-    if (!leader || !mark || !tier_phase_is_on(tier_settings_of(hosted).phase) ||
+    if (!leader || !mark || tier_mode_of(tier_settings_of(hosted).phase) != TIER_ON ||
         !replica_leads(hosted->replica, NULL)) {
         return false;
     }

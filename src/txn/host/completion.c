@@ -64,8 +64,8 @@ static bool is_log_tiered(struct broker_shard *broker, const struct log_id *log)
     const struct topic_id id = cluster_log_topic(log, &(int32_t){0});
     const struct view_topic *found = view_topic_by_id(service_metadata(broker), &id);
 
-    return found &&
-           tier_phase_is_on((uint32_t)topic_config_number(&found->topic, TOPIC_CONFIG_TIER_PHASE));
+    return found && tier_mode_of((uint32_t)topic_config_number(&found->topic,
+                                                               TOPIC_CONFIG_TIER_PHASE)) == TIER_ON;
 }
 
 /* Link the tiered partitions of @completion into a ring. */

@@ -160,7 +160,7 @@ static enum pyr_err check_starts(struct bucket_checker *checker, const struct br
         const struct tier_mark *mark =
             tier_settings_of(one).phase > 0 ? &log_of(checker, &one->id)->mark : NULL;
         int64_t start = one->partition->record_start.value;
-        if (mark && tier_phase_is_on(mark->phase) && start > tier_mark_next(mark)) {
+        if (mark && tier_mode_of(mark->phase) == TIER_ON && start > tier_mark_next(mark)) {
             return err_set(&checker->error, PYR_ERR_CORRUPT,
                            "'%s' starts at %" PRId64
                            " on node %d, but is uploaded only to %" PRId64,
