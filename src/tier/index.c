@@ -296,25 +296,25 @@ static bool key_match(const char *key, const char *pattern, uint32_t *words)
     return *key == '\0';
 }
 
-bool tier_key_parse(const char *key,
-                    struct log_id *ret_log,
-                    int64_t *ret_end,
-                    struct tier_stamp *ret_stamp)
+struct tier_key tier_key_parse(const char *key)
 {
     enum { END = LOG_ID_BYTES / sizeof(uint32_t), STAMP = END + 2, WORDS = STAMP + 3, BITS = 32 };
 
     uint32_t words[WORDS] = {0};
     bool is_data = key_match(key, "topics/WWW/W/d/WW-W-W-W", words) && words[END] <= INT32_MAX;
     if (!is_data && !key_match(key, "topics/WWW/W/m/W-W-W", words)) {
-        return false;
-    }
-    for (size_t index = 0; index < END; index++) {
-        put_be32(ret_log->value + (index * sizeof *words), words[index]);
+        return (struct tier_key){.kind = TIER_KEY_OTHER};
     }
     const uint32_t *stamp = &words[is_data ? STAMP : END];
-    *ret_end = is_data ? (int64_t)((uint64_t)words[END] << BITS | words[END + 1]) : -1;
-    *ret_stamp = (struct tier_stamp){stamp[0], stamp[1], stamp[2]};
-    return true;
+    struct tier_key parsed = {.kind = is_data ? TIER_KEY_DATA : TIER_KEY_MANIFEST,
+                              .stamp = {stamp[0], stamp[1], stamp[2]}};
+    for (size_t index = 0; index < END; index++) {
+        put_be32(parsed.log.value + (index * sizeof *words), words[index]);
+    }
+    if (is_data) {
+        parsed.end = (int64_t)((uint64_t)words[END] << BITS | words[END + 1]);
+    }
+    return parsed;
 }
 
 void tier_deleted_key(char *ret_key, const struct log_id *log, uint32_t generation)

@@ -59,6 +59,16 @@ struct tier_query {
     uint32_t level;
 };
 
+enum tier_key_kind { TIER_KEY_OTHER, TIER_KEY_MANIFEST, TIER_KEY_DATA };
+
+/* The parts of a key. With TIER_KEY_OTHER, they are all zero. */
+struct tier_key {
+    enum tier_key_kind kind;
+    struct log_id log;
+    struct tier_stamp stamp;
+    int64_t end; /* With TIER_KEY_DATA: where the records of the object or page end. */
+};
+
 /** Return the encoded size of an index with @count entries. */
 size_t tier_index_bytes(uint32_t count, size_t tail_bytes);
 
@@ -105,11 +115,8 @@ void tier_key_manifest(char *ret_key, const struct log_id *log, struct tier_stam
 /** Write the key of an object or page whose records end at the offset @end. */
 void tier_key_data(char *ret_key, const struct log_id *log, int64_t end, struct tier_stamp stamp);
 
-/** Parse the key of an object, a page or a manifest, for which *@ret_end is -1. */
-bool tier_key_parse(const char *key,
-                    struct log_id *ret_log,
-                    int64_t *ret_end,
-                    struct tier_stamp *ret_stamp);
+/** Parse @key, which may be any text. */
+struct tier_key tier_key_parse(const char *key);
 
 /** Write the key which says that the owner with @generation is purging the topic of @log. */
 void tier_deleted_key(char *ret_key, const struct log_id *log, uint32_t generation);

@@ -98,17 +98,15 @@ static void try_index(struct bytes data)
 static void try_key(const char *key)
 {
     char again[OBJECT_KEY_BYTES];
-    struct log_id log;
-    struct tier_stamp stamp;
-    int64_t end = 0;
+    const struct tier_key parsed = tier_key_parse(key);
 
-    if (!tier_key_parse(key, &log, &end, &stamp)) {
+    if (parsed.kind == TIER_KEY_OTHER) {
         return;
     }
-    if (end < 0) {
-        tier_key_manifest(again, &log, stamp);
+    if (parsed.kind == TIER_KEY_MANIFEST) {
+        tier_key_manifest(again, &parsed.log, parsed.stamp);
     } else {
-        tier_key_data(again, &log, end, stamp);
+        tier_key_data(again, &parsed.log, parsed.end, parsed.stamp);
     }
     ASSERT(strcmp(key, again) == 0);
 }

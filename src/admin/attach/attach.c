@@ -17,14 +17,18 @@ enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, TAIL_BYTES_MAX = 2048, READ_ATTEMPTS = 5
  * and not the object. */
 enum { DOWNLOAD_ATTEMPTS = 2 };
 
+/* What the listing of the store has shown of a partition. */
+struct listed_partition {
+    enum { LISTED_NOTHING, LISTED_ONLY_OBJECTS, LISTED_MANIFEST } content;
+    struct tier_stamp manifest; /* The newest one, or zero. */
+};
+
 struct saved_topic {
     struct saved_topic *next;
     struct topic_id id;
-    /* The newest one of each partition. If there is none, the generation is 0, and the serial is 1
-     * if the partition has other objects. */
-    struct tier_stamp *manifests;
-    int32_t manifest_count;
-    uint32_t generation; /* The highest in `manifests`. */
+    struct listed_partition *listed; /* By partition number. */
+    int32_t listed_count;
+    uint32_t generation; /* The highest of their manifests. */
     uint32_t phase;      /* The highest in the manifests of that generation. */
     bool is_deleted;
     bool is_ours;                 /* A leader of this cluster has written a manifest. */
@@ -131,7 +135,8 @@ static enum pyr_err get_manifest(struct attach *attach,
         }
         TRY(object_store_call(attach->store, &list, reterr));
         for (size_t index = 0; index < list.count; index++) {
-            (void)tier_key_parse(attach->keys[index], &(struct log_id){0}, &(int64_t){0}, &stamp);
+            const struct tier_key found = tier_key_parse(attach->keys[index]);
+            stamp = found.kind == TIER_KEY_MANIFEST ? found.stamp : stamp;
         }
     }
     return err_set(reterr, PYR_ERR_BUSY, "another cluster is changing %s; stop it, and try again",
@@ -148,8 +153,8 @@ static enum pyr_err read_manifest(struct attach *attach,
     const struct log_id log = cluster_log_id(&topic->id, number);
     struct object_request get = {.verb = OBJECT_GET, .data = {attach->data, sizeof attach->data}};
 
-    if (number >= topic->manifest_count || topic->manifests[number].generation == 0) {
-        if (number < topic->manifest_count && topic->manifests[number].serial > 0) {
+    if (number >= topic->listed_count || topic->listed[number].content != LISTED_MANIFEST) {
+        if (number < topic->listed_count && topic->listed[number].content == LISTED_ONLY_OBJECTS) {
             tier_key_prefix(get.key, &log, 'd');
             return err_set(reterr, PYR_ERR_CORRUPT,
                            "the objects in %s have no manifest; restore it, or move them away to "
@@ -160,7 +165,7 @@ static enum pyr_err read_manifest(struct attach *attach,
         return PYR_OK;
     }
     for (int attempt = 0; attempt < DOWNLOAD_ATTEMPTS; attempt++) {
-        TRY(get_manifest(attach, &log, topic->manifests[number], &get, reterr));
+        TRY(get_manifest(attach, &log, topic->listed[number].manifest, &get, reterr));
         if (tier_index_decode((struct bytes){attach->data, get.count}, &log, ret_index) == PYR_OK &&
             ret_index->tail.count <= TAIL_BYTES_MAX - 2) {
             return PYR_OK;
@@ -175,14 +180,13 @@ static enum pyr_err read_manifest(struct attach *attach,
 static void add_key(struct attach *attach, const char *key, char *after)
 {
     struct saved_topic *topic = attach->topics;
-    struct tier_stamp stamp;
-    struct log_id log;
-    int64_t end = 0;
+    const struct tier_key parsed = tier_key_parse(key);
+    const struct tier_stamp stamp = parsed.stamp;
     int32_t number = -1;
 
-    if (!tier_key_parse(key, &log, &end, &stamp)) {
+    if (parsed.kind == TIER_KEY_OTHER) {
         if (topic) { /* A former owner cannot delete a topic that has since been attached. */
-            log = cluster_log_id(&topic->id, 0);
+            const struct log_id log = cluster_log_id(&topic->id, 0);
             tier_deleted_key(after, &log, topic->generation);
             topic->is_deleted |=
                 strcmp(key, after) >= 0 && strncmp(key, after, strcspn(after, "-") + 1) == 0;
@@ -190,11 +194,10 @@ static void add_key(struct attach *attach, const char *key, char *after)
         memcpy(after, key, OBJECT_KEY_BYTES);
         return;
     }
-    const struct topic_id id = cluster_log_topic(&log, &number);
+    const struct topic_id id = cluster_log_topic(&parsed.log, &number);
     memcpy(after, key, OBJECT_KEY_BYTES);
-    if (end >= 0) {
-        tier_key_prefix(after, &log, 'm'); /* Skip the partition's other objects. */
-        stamp = (struct tier_stamp){.serial = 1};
+    if (parsed.kind == TIER_KEY_DATA) {
+        tier_key_prefix(after, &parsed.log, 'm'); /* Skip the partition's other objects. */
     }
     if (number < 0 || number >= TOPIC_PARTITIONS_MAX) {
         return;
@@ -208,11 +211,16 @@ static void add_key(struct attach *attach, const char *key, char *after)
         attach->topics = topic;
     }
     bool has_space =
-        number < topic->manifest_count ||
-        IO_RESIZE(attach->io, &topic->manifests, (size_t)topic->manifest_count, (size_t)number + 1);
+        number < topic->listed_count ||
+        IO_RESIZE(attach->io, &topic->listed, (size_t)topic->listed_count, (size_t)number + 1);
     ASSERT(has_space);
-    topic->manifest_count = MAX(number + 1, topic->manifest_count);
-    topic->manifests[number] = stamp;
+    topic->listed_count = MAX(number + 1, topic->listed_count);
+    if (parsed.kind == TIER_KEY_DATA) { /* A partition's manifests are listed after its objects. */
+        topic->listed[number] = (struct listed_partition){.content = LISTED_ONLY_OBJECTS};
+        return;
+    }
+    topic->listed[number] = (struct listed_partition){LISTED_MANIFEST, stamp};
+    /* This command stores its copies with the serial 0, and leaders count from 1. */
     topic->is_ours |=
         attach->is_owner && stamp.generation == attach->generation && stamp.serial > 0;
     topic->generation = MAX(stamp.generation, topic->generation);
@@ -223,7 +231,7 @@ static void free_topics(struct attach *attach)
     while (attach->topics) {
         struct saved_topic *topic = attach->topics;
         attach->topics = topic->next;
-        io_free(attach->io, topic->manifests);
+        io_free(attach->io, topic->listed);
         free(topic);
     }
 }
@@ -232,7 +240,7 @@ static enum pyr_err read_tail(struct attach *attach,
                               struct saved_topic *topic,
                               struct pyr_error *reterr)
 {
-    for (int32_t number = 0; number < topic->manifest_count && !topic->is_deleted; number++) {
+    for (int32_t number = 0; number < topic->listed_count && !topic->is_deleted; number++) {
         char tail[TAIL_BYTES_MAX] = "";
         struct tier_index index = {0};
         enum pyr_err err = read_manifest(attach, topic, number, &index, reterr);
@@ -419,7 +427,7 @@ static enum pyr_err plan(struct attach *attach, bool is_quiet, struct pyr_error 
 static int32_t count_saved_partitions(const struct saved_topic *topic)
 {
     int64_t count = MIN(tail_number(topic->tail, "partitions"), TOPIC_PARTITIONS_MAX);
-    return (int32_t)MAX(topic->manifest_count, count);
+    return (int32_t)MAX(topic->listed_count, count);
 }
 
 /* Return the newest generation among the manifests that have yet to be attached, or 0. */
@@ -428,8 +436,8 @@ static uint32_t find_lost_generation(const struct attach *attach)
     uint32_t lost = 0;
 
     for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
-        for (int32_t number = 0; topic->target && number < topic->manifest_count; number++) {
-            uint32_t generation = topic->manifests[number].generation;
+        for (int32_t number = 0; topic->target && number < topic->listed_count; number++) {
+            uint32_t generation = topic->listed[number].manifest.generation;
             lost = generation < attach->generation ? MAX(generation, lost) : lost;
         }
     }
@@ -549,7 +557,7 @@ static enum pyr_err verify(struct attach *attach,
 static enum pyr_err verify_all_objects(struct attach *attach, struct pyr_error *reterr)
 {
     for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
-        for (int32_t number = 0; topic->target && number < topic->manifest_count; number++) {
+        for (int32_t number = 0; topic->target && number < topic->listed_count; number++) {
             struct tier_index index = {0};
             TRY(read_manifest(attach, topic, number, &index, reterr));
             TRY(verify(attach, &index, reterr));

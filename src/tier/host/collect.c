@@ -204,11 +204,11 @@ static enum pyr_err find_key(struct hosted_partition *hosted,
                              struct pyr_error *reterr)
 {
     struct tier_entry entry = {.level = UINT32_MAX};
-    struct tier_stamp stamp;
-    struct log_id log;
-    int64_t end;
+    const struct tier_key parsed = tier_key_parse(key);
+    const struct tier_stamp stamp = parsed.stamp;
+    int64_t end = parsed.end;
 
-    int order = tier_key_parse(key, &log, &end, &stamp) && log_id_equal(&log, &hosted->id)
+    int order = parsed.kind != TIER_KEY_OTHER && log_id_equal(&parsed.log, &hosted->id)
                     ? tier_stamp_compare(stamp, manifest)
                     : 0;
     if (order == 0 || (order > 0 && !MUTANT(tier_collects_newer))) {
@@ -355,9 +355,8 @@ enum pyr_err tier_newest_manifest(struct hosted_partition *hosted,
         collector->newest = (struct tier_stamp){0};
     }
     for (const char *key = scan_key(scan); key; key = scan_key(scan)) {
-        struct log_id log;
-        int64_t end;
-        (void)tier_key_parse(key, &log, &end, &collector->newest);
+        const struct tier_key found = tier_key_parse(key);
+        collector->newest = found.kind == TIER_KEY_MANIFEST ? found.stamp : collector->newest;
         scan_advance(scan, false);
     }
     scan->hosted = scan->request_count > 0 ? hosted : NULL;

@@ -96,7 +96,8 @@ static enum pyr_err check_log(struct bucket_checker *checker, struct bucket_log 
         const char *key = checker->store->objects[at].key;
         log->is_purged |= memcmp(key, topic, topic_bytes) == 0 && strstr(key, "/deleted");
         if (memcmp(key, manifests, manifests_bytes) == 0) {
-            (void)tier_key_parse(key, &(struct log_id){0}, &(int64_t){0}, &highest);
+            const struct tier_key parsed = tier_key_parse(key);
+            highest = parsed.kind == TIER_KEY_MANIFEST ? parsed.stamp : highest;
         }
     }
     if (!log->is_purged && tier_stamp_compare(highest, mark->manifest) > 0) {
@@ -216,10 +217,11 @@ const char *bucket_find_orphan(struct bucket_checker *checker, const struct log_
     (void)check_manifest(checker, log, log_of(checker, log)->mark.manifest, &manifest);
     for (size_t at = 0; at < store->count; at++) {
         const struct sim_object *object = &store->objects[at];
-        struct log_id owner;
-        if (!object->is_referenced &&
-            tier_key_parse(object->key, &owner, &(int64_t){0}, &manifest.stamp) &&
-            log_id_equal(&owner, log)) {
+        if (object->is_referenced) {
+            continue;
+        }
+        const struct tier_key parsed = tier_key_parse(object->key);
+        if (parsed.kind != TIER_KEY_OTHER && log_id_equal(&parsed.log, log)) {
             return object->key;
         }
     }

@@ -96,22 +96,21 @@ TEST(index, checks_the_framing_of_a_block)
 TEST(index, parses_only_its_own_keys)
 {
     char key[OBJECT_KEY_BYTES] = {0};
-    struct log_id log = {{0}};
-    struct tier_stamp parsed = {0};
-    int64_t end = 0;
 
     tier_key_manifest(key, &log_id, stamp);
     CHECK(strcmp(key, "topics/ab0102030405060708090a0b/0000001a/m/00000001-00000002-000000ff") ==
           0);
-    CHECK(tier_key_parse(key, &log, &end, &parsed) && end == -1 && parsed.serial == 255);
+    struct tier_key parsed = tier_key_parse(key);
+    CHECK(parsed.kind == TIER_KEY_MANIFEST && parsed.stamp.serial == 255);
     tier_key_data(key, &log_id, INT64_C(0x123456789a), stamp);
-    CHECK(tier_key_parse(key, &log, &end, &parsed) && end == INT64_C(0x123456789a));
-    CHECK(log_id_equal(&log, &log_id) && tier_stamp_compare(parsed, stamp) == 0);
+    parsed = tier_key_parse(key);
+    CHECK(parsed.kind == TIER_KEY_DATA && parsed.end == INT64_C(0x123456789a));
+    CHECK(log_id_equal(&parsed.log, &log_id) && tier_stamp_compare(parsed.stamp, stamp) == 0);
     size_t count = strlen(key);
     key[count] = '0';
-    CHECK(!tier_key_parse(key, &log, &end, &parsed));
+    CHECK_INT(tier_key_parse(key).kind, TIER_KEY_OTHER);
     while (count > 0) {
         key[--count] = '\0';
-        CHECK(!tier_key_parse(key, &log, &end, &parsed));
+        CHECK_INT(tier_key_parse(key).kind, TIER_KEY_OTHER);
     }
 }
