@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/time_units.h"
+#include "io/object_store.h"
 #include "node/internal.h"
 
 #define TASK_RETRY_NS_MIN (20 * NS_PER_MS)
@@ -408,6 +409,34 @@ enum task_result task_read(struct task *task,
     return TASK_NEXT;
 }
 
+static void on_task_object_done(struct object_request *request)
+{
+    struct task *task = request->ctx;
+    ASSERT(task->broker->tasks.object_request_count > 0);
+
+    request->ctx = NULL;
+    task->broker->tasks.object_request_count--;
+    end_request(task);
+}
+
+enum task_result task_object(struct task *task, struct object_request *request)
+{
+    struct broker_shard *broker = task->broker;
+    ASSERT(broker->node->remote.store && !task_object_is_pending(request));
+
+    begin_request(task);
+    broker->tasks.object_request_count++;
+    request->done = on_task_object_done;
+    request->ctx = task;
+    object_store_start(broker->node->remote.store, broker->loop, request);
+    return TASK_NEXT;
+}
+
+bool task_object_is_pending(const struct object_request *request)
+{
+    return request->ctx != NULL;
+}
+
 /* -- Starting and ending -- */
 
 /* Return the epoch in which @hosted leads, or 0. */
@@ -551,11 +580,15 @@ void tasks_poll_partition(struct hosted_partition *hosted)
 
 void tasks_close(struct broker_shard *broker)
 {
+    struct object_store *store = broker->node->remote.store;
     ASSERT(broker->is_halted);
 
     tasks_end_all(&broker->tasks.scoped);
     while (broker->tasks.count > 0) {
         ASSERT(io_loop_pending(broker->loop) > 0);
+        if (broker->tasks.object_request_count > 0) {
+            store->cancel(store, broker->loop);
+        }
         io_loop_wait(broker->loop, io_now_mono_ns(broker->io) + BROKER_POLL_NS);
         (void)io_loop_dispatch(broker->loop);
     }
@@ -673,6 +706,9 @@ static void report_task(const struct task *task)
     struct broker_shard *broker = task->broker;
     const char *activity = task->kind->activity;
 
+    if (task->kind->is_only_logged) {
+        return;
+    }
     if (!task->kind->is_warning) {
         health_on_task(broker, task->hosted ? &task->hosted->id : &health_no_log, activity,
                        task->failure, task->failing_ns);

@@ -31,6 +31,7 @@
 #include "node/service/op.h"
 
 struct log_read;
+struct object_request;
 struct task;
 
 enum task_scope {
@@ -49,6 +50,15 @@ enum task_result {
     /* Retry later. Only task_fail and the functions that start requests return this. */
     TASK_FAILED,
 };
+
+/* Return the result of @call from a step, unless it is TASK_NEXT. */
+#define TASK_TRY(call)                          \
+    do {                                        \
+        enum task_result task_result_ = (call); \
+        if (task_result_ != TASK_NEXT) {        \
+            return task_result_;                \
+        }                                       \
+    } while (0)
 
 enum { TASK_STEPS_MAX = 10 };
 
@@ -74,6 +84,9 @@ struct task_kind {
     /* Failures are a user's doing, so they do not make the node unhealthy. `activity` is then the
      * kind of a warning; see health_warn. */
     bool is_warning;
+    /* The node only logs the failures, because the feature's own status shows them, or because they
+     * harm no client. */
+    bool is_only_logged;
 };
 
 /* Tasks that wait for the same event, oldest first. A zeroed queue is empty. It must outlive the
@@ -138,6 +151,7 @@ struct shard_tasks {
     struct list ready;
     struct list failing;
     uint32_t count; /* All tasks, including those that have ended and are not freed yet. */
+    uint32_t object_request_count; /* Their requests to the object store that are in flight. */
 };
 
 /* The tasks of a replica. */
@@ -233,6 +247,14 @@ enum task_result task_read(struct task *task,
                            const struct log_read *wanted,
                            void (*consume)(struct task *task, const struct log_read *read));
 
+/** Send @request to the node's object store, which must exist. The request and its buffer belong to
+ * the task, which frees them in `clear` at the earliest. The node sets `done` and `ctx`. A store that
+ * hangs delays the task's next attempt, but never the closing of its replica. */
+enum task_result task_object(struct task *task, struct object_request *request);
+
+/** Return whether @request, which is zeroed or was passed to task_object, is in flight. */
+bool task_object_is_pending(const struct object_request *request);
+
 /* -- For the node -- */
 
 /** Run the tasks of @broker that are ready, for one time slice at most. */
@@ -247,5 +269,6 @@ void tasks_poll_partition(struct hosted_partition *hosted);
 /** End all tasks in @scoped, the list of a closing replica or of a halting shard. */
 void tasks_end_all(struct list *scoped);
 
-/** Wait for the requests of the ended tasks of @broker, which is halted and drained. Blocks. */
+/** Cancel the object store requests of the ended tasks of @broker, which is halted and drained, and
+ * wait for all of their requests. Blocks. */
 void tasks_close(struct broker_shard *broker);
