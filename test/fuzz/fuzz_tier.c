@@ -9,6 +9,7 @@
  */
 #include "base/checksum.h"
 #include "base/endian.h"
+#include "base/time_units.h"
 #include "cli/commands.h"
 #include "fuzz/fake/cluster.h"
 #include "fuzz/fake/command.h"
@@ -121,28 +122,12 @@ static struct {
     struct object_request *pending;
 } fake;
 
-REPLACE(hosted_find);
 REPLACE(hosted_wake);
-REPLACE(hosted_wake_at);
 REPLACE(health_on_job);
-
-struct hosted_partition *fake_hosted_find(const struct broker_shard *broker,
-                                          const struct log_id *id)
-{
-    (void)broker;
-    (void)id;
-    return &fake.hosted;
-}
 
 void fake_hosted_wake(struct hosted_partition *hosted)
 {
     (void)hosted;
-}
-
-void fake_hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
-{
-    (void)hosted;
-    (void)due_ns;
 }
 
 void fake_health_on_job(void *ctx, const struct log_id *log, const char *job, const char *error)
@@ -159,36 +144,47 @@ static void start_request(struct object_store *store,
 {
     (void)store;
     (void)loop;
-    ASSERT(!fake.pending);
+    request->next = fake.pending;
     fake.pending = request;
 }
 
-/* Complete the request that a call has started. Return whether that call must be repeated. */
-static bool must_repeat(enum pyr_err err, const struct pyr_error *error)
+/* Run the cache's tasks, and complete their requests. Return whether the call that has returned
+ * @result must be repeated. */
+static bool must_repeat(enum tier_result result, const struct tier_reader *reader)
 {
-    struct object_request *request = fake.pending;
-
-    fuzz_check_error(err, error);
-    ASSERT((err == PYR_ERR_BUSY) == (request != NULL));
-    if (request) {
-        fake.pending = NULL;
-        request->error.code = object_store_call(fake.node.remote.store, request, &request->error);
-        request->done(request);
+    if (result == TIER_FAILED) {
+        fuzz_check_error(reader->error.code, &reader->error);
     }
-    return request != NULL;
+    if (result != TIER_WAITING) {
+        return false;
+    }
+    ASSERT(fake.broker.tasks.count > 0);
+    fake.broker.now_ns += NS_PER_S;
+    timer_heap_fire(&fake.broker.timers, fake.broker.now_ns);
+    while (!list_is_empty(&fake.broker.tasks.ready)) {
+        tasks_step(&fake.broker);
+        while (fake.pending) {
+            struct object_request *request = fake.pending;
+            fake.pending = request->next;
+            request->error.code =
+                object_store_call(fake.node.remote.store, request, &request->error);
+            request->done(request);
+        }
+    }
+    return true;
 }
 
 /* A fetch walks over the batches of a loaded block without any further check. */
-static void try_block(const struct tier_entry *block)
+static void try_block(struct tier_reader *reader, const struct tier_entry *block)
 {
     struct batch_iter iter = {.position = 0};
-    struct pyr_error error;
-    enum pyr_err err;
+    enum tier_result result;
 
     do {
-        err = tier_load(&fake.hosted, NULL, block, &iter.rest, &error);
-    } while (must_repeat(err, &error));
-    for (int64_t internal_count = block->internal_count; err == PYR_OK && batch_iter_next(&iter);) {
+        result = tier_load_block(reader, block, &iter.rest);
+    } while (must_repeat(result, reader));
+    for (int64_t internal_count = block->internal_count;
+         result == TIER_OK && batch_iter_next(&iter);) {
         internal_count += batch_internal_count(iter.data.data);
         ASSERT(batch_offset_end(&iter.header) - internal_count <= block->end);
     }
@@ -196,19 +192,20 @@ static void try_block(const struct tier_entry *block)
 
 static void try_lookups(struct tier_query query)
 {
-    for (int count = 0; count < LOOKUPS_MAX; count++) {
+    struct tier_reader reader = tier_reader_of(&fake.hosted);
+    enum tier_result result = TIER_OK;
+
+    for (int count = 0; count < LOOKUPS_MAX && result == TIER_OK; count++) {
         struct tier_entry block = {0};
-        struct pyr_error error;
-        enum pyr_err err;
         do {
-            err = tier_find(&fake.hosted, fuzz_stamp, query, &block, &error);
-        } while (must_repeat(err, &error));
-        if (err != PYR_OK) {
-            return;
+            result = tier_find(&reader, fuzz_stamp, query, &block);
+        } while (must_repeat(result, &reader));
+        if (result == TIER_OK) {
+            ASSERT(block.level == TIER_BLOCK && block.first < block.end && block.end > query.from);
+            try_block(&reader, &block);
+            query.from = block.end;
         }
-        ASSERT(block.level == TIER_BLOCK && block.first < block.end && block.end > query.from);
-        try_block(&block);
-        query.from = block.end;
+        tier_reader_release(&reader);
     }
 }
 
@@ -228,6 +225,8 @@ static void try_cache(struct object_store *store)
     for (enum tier_field field = TIER_BY_OFFSET; field <= TIER_BY_BYTES; field++) {
         try_lookups((struct tier_query){.field = field, .from = field, .above = 1});
     }
+    tasks_end_all(&fake.broker.tasks.scoped);
+    ASSERT(fake.broker.tasks.count == 0);
     tier_cache_close(&fake.broker);
 }
 

@@ -24,7 +24,7 @@ fuzz_targets = {
   'sql': sql_dep,
   'table': kv_dep,
   'tier': declare_dependency(dependencies: [fake_command_dep, tier_feature_dep],
-    link_args: '-Wl,--wrap=hosted_find,--wrap=hosted_wake,--wrap=hosted_wake_at,--wrap=health_on_job'),
+    link_args: '-Wl,--wrap=hosted_wake,--wrap=health_on_job'),
   # Two sources instead of the transport's library, which the fuzz build would otherwise not need.
   'tls': declare_dependency(dependencies: [io_dep, security_dep],
     sources: files('../../src/transport/socket_address.c', '../../src/transport/tls_stream.c')),

@@ -42,6 +42,9 @@ static struct offset_pair stable_offset(const struct hosted_partition *hosted)
 void fetch_complete(struct hosted_partition *hosted, struct fetch_op *fetch, enum status status)
 {
     read_check_end(hosted, &fetch->check);
+    if (fetch->remote_state) {
+        hosted->broker->remote_log->end_fetch(fetch);
+    }
     fetch->bounds = hosted_bounds(hosted);
     fetch->stable = replica_may_have_transactions(hosted->replica) ? stable_offset(hosted).record
                                                                    : fetch->bounds.committed;

@@ -39,6 +39,8 @@ struct remote_log {
     enum fetch_progress (*fetch)(struct hosted_partition *hosted,
                                  struct fetch_op *fetch,
                                  bool is_late);
+    /** Free fetch->remote_state, which `fetch` has set, because the fetch is completing. */
+    void (*end_fetch)(struct fetch_op *fetch);
     /** Take over @find, which needs the start of the log while that is not known. */
     void (*await_start)(struct hosted_partition *hosted, struct find_offset_op *find);
     /** Like hosted_epoch_end, for the remote find->epoch. Return false to take over @find. */

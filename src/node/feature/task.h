@@ -248,8 +248,8 @@ enum task_result task_read(struct task *task,
                            void (*consume)(struct task *task, const struct log_read *read));
 
 /** Send @request to the node's object store, which must exist. The request and its buffer belong to
- * the task, which frees them in `clear` at the earliest. The node sets `done` and `ctx`. A store that
- * hangs delays the task's next attempt, but never the closing of its replica. */
+ * the task, which frees them in `clear` at the earliest. The node sets `done` and `ctx`. A store
+ * that hangs delays the task's next attempt, but never the closing of its replica. */
 enum task_result task_object(struct task *task, struct object_request *request);
 
 /** Return whether @request, which is zeroed or was passed to task_object, is in flight. */

@@ -173,6 +173,7 @@ struct fetch_op {
     /* If a feature has called fetch_start, this receives the outcome in place of op_complete. */
     void (*on_read)(struct hosted_partition *hosted, struct fetch_op *fetch, enum status status);
     struct fetch_result *result;
+    void *remote_state; /* What a remote fetch holds while it waits, or NULL; see remote_log.h. */
     struct read_check check;
     uint64_t repair_deadline_ns; /* When to stop waiting for the repair of corrupt data, or 0. */
     /* A copy of the `cleaned_to` value that the client sent. Reading the log updates `cleaned_to`,

@@ -7,7 +7,12 @@
 #include "node/shard/metadata_view.h"
 #include "partition/replica/tier.h"
 #include "tier/host/cache.h"
-#include "tier/host/state.h"
+#include "tier/host/tier.h"
+
+struct attachment {
+    struct task task;
+    struct tier_reader reader;
+};
 
 bool tier_is_attaching(const struct hosted_partition *hosted)
 {
@@ -18,27 +23,20 @@ bool tier_is_attaching(const struct hosted_partition *hosted)
     return !mark || tier_mode_of(mark->phase) == TIER_NEVER_ON;
 }
 
-enum pyr_err tier_attach_poll(struct hosted_partition *hosted, struct pyr_error *reterr)
+/* Append the next batch that brings the log to the saved @manifest. */
+static enum pyr_err append_next_batch(struct hosted_partition *hosted,
+                                      const struct tier_index *manifest,
+                                      struct pyr_error *reterr)
 {
-    const struct replica_status status = replica_status(hosted->replica);
     int64_t end = partition_record_bounds(hosted->partition).end.value;
-    struct tier_mark mark = {.phase = TIER_FIRST_PHASE,
-                             .manifest.generation = tier_settings_of(hosted).source_generation,
-                             .timestamp_max = -1};
+    const struct record_offset target = {MAX(manifest->start, manifest->end)};
     struct replica_response response;
-    struct tier_index manifest;
 
-    hosted_wake_at(hosted, hosted->broker->now_ns + 10 * BROKER_POLL_NS);
-    if (status.committed < status.end) {
-        return PYR_ERR_BUSY;
-    }
-    TRY(tier_manifest(hosted, mark.manifest, &manifest, reterr));
-    const struct record_offset target = {MAX(manifest.start, manifest.end)};
     if (end < target.value) {
         uint8_t gap[BATCH_HEADER_BYTES];
         const struct bytes_mut batch = {gap, sizeof gap};
         const struct replica_request request = {.token = CONDITION_NONE,
-                                                .expected_end = status.end,
+                                                .expected_end = replica_status(hosted->replica).end,
                                                 .is_restored = true};
         (void)batch_build_gap(batch, end, target.value);
         return hosted_append_if(hosted, batch, &request, &response, reterr);
@@ -46,15 +44,61 @@ enum pyr_err tier_attach_poll(struct hosted_partition *hosted, struct pyr_error 
     if (replica_local_start(hosted->replica).value < target.value) {
         return replica_delete_records(hosted->replica, target, &response.proposal, reterr);
     }
-    mark.start = manifest.start;
-    mark.end = manifest.end;
-    for (uint32_t index = 0; index < manifest.count; index++) {
-        int64_t timestamp = tier_index_entry(&manifest, index).timestamp_max;
+    struct tier_mark mark = {.phase = TIER_FIRST_PHASE,
+                             .manifest = manifest->stamp,
+                             .start = manifest->start,
+                             .end = manifest->end,
+                             .timestamp_max = -1};
+    for (uint32_t index = 0; index < manifest->count; index++) {
+        int64_t timestamp = tier_index_entry(manifest, index).timestamp_max;
         mark.timestamp_max = MAX(timestamp, mark.timestamp_max);
     }
     mark.evicted_ms = mark.timestamp_max;
     return replica_tier_propose(hosted->replica, &mark, &response.proposal, reterr);
 }
+
+/* Each run decides from the committed log, and appends one batch at most. */
+static enum task_result continue_attaching(struct task *task)
+{
+    struct tier_reader *reader = &((struct attachment *)task)->reader;
+    struct hosted_partition *hosted = task->hosted;
+    const struct replica_status status = replica_status(hosted->replica);
+    const struct tier_stamp saved = {.generation = tier_settings_of(hosted).source_generation};
+    struct tier_index manifest = {0};
+    struct pyr_error error;
+
+    if (!tier_is_attaching(hosted)) {
+        return TASK_DONE;
+    }
+    if (!replica_tier_is_settled(hosted->replica) || status.committed < status.end) {
+        return tier_await_replica(task);
+    }
+    tier_reader_bind_task(reader, task);
+    TASK_TRY(tier_reader_step_result(reader, tier_load_manifest(reader, saved, &manifest)));
+    enum pyr_err err = append_next_batch(hosted, &manifest, &error);
+    if (err != PYR_OK && err != PYR_ERR_BUSY) { /* That would only be a full write cache. */
+        return task_fail(task, "%s", error.message);
+    }
+    return tier_await_replica(task);
+}
+
+static void clear_attachment(struct task *task)
+{
+    tier_reader_release(&((struct attachment *)task)->reader);
+}
+
+const struct task_kind tier_attach_task = {
+    .activity = "attaching a partition",
+    .scope = TASK_SCOPE_EPOCH,
+    .bytes = sizeof(struct attachment),
+    .steps = {continue_attaching},
+    .stop = tier_stop_work,
+    .clear = clear_attachment,
+    .retry_ns_max = TIER_RETRY_NS_MAX,
+    .is_only_logged = true,
+};
+
+/* -- The topic's settings -- */
 
 /* Return whether a manifest holds the setting @key of @topic, whose value is @text. */
 static bool is_saved(const struct cluster_topic *topic, enum topic_config key, const char *text)

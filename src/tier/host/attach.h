@@ -8,13 +8,13 @@
  */
 #pragma once
 
+#include "node/feature/task.h"
 #include "node/shard/hosted_partition.h"
+
+extern const struct task_kind tier_attach_task;
 
 /** Return whether @hosted must not serve clients yet, because it lacks its saved offsets. */
 bool tier_is_attaching(const struct hosted_partition *hosted);
-
-/** Take the next step on a leader that is attaching. PYR_ERR_BUSY is not a failure. */
-MUST_CHECK enum pyr_err tier_attach_poll(struct hosted_partition *hosted, struct pyr_error *reterr);
 
 /** Write the topic's name and settings to @out, as the tail of a manifest. 2 KiB is enough. Return
  * the size, or 0 if this node's metadata lacks the topic. */

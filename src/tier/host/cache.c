@@ -1,627 +1,412 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "tier/host/cache.h"
 
-#include <inttypes.h>
-
-#include "base/checksum.h"
-#include "io/object_store.h"
-#include "node/internal.h"
-#include "tier/host/state.h"
-
-#define CACHE_RETRY_NS NS_PER_S       /* A failed request is not repeated for this long. */
-#define HOLD_NS        (2 * NS_PER_S) /* How long an item waits for the reader that asked for it. */
-#define CACHE_IDLE_NS  (10 * NS_PER_S) /* A reader that pauses this long seems to be gone. */
-#define PAUSE_NS       (NS_PER_S / 4)  /* A reader at full speed returns within this time. */
-
-/* How long a failure waits for its reader. This is Kafka's default max.poll.interval.ms. */
-#define UNSEEN_NS (300 * NS_PER_S)
+#include "io/grow.h"
+#include "tier/host/cache_internal.h"
 
 enum {
-    BUCKETS = 1024,
-    QUEUED_MAX = 4096,
-    BLOCK_LOADS_MAX = 32,
-    INDEX_LOADS_MAX = 8,
-    INDEXES_MIN = 16, /* However large they are, the indexes of one descent must fit together. */
+    QUEUED_MAX = 4096, /* Beyond this, a queued item is dropped with its last pin. */
     AHEAD_BLOCKS = 8,
 };
 
-enum item_state { ITEM_QUEUED, ITEM_LOADING, ITEM_DONE, ITEM_STATES };
-
-/* All blocks, or all indexes. */
-struct pool {
-    struct broker_shard *broker;
-    struct list items[ITEM_STATES]; /* The item to load or evict next is first. */
-    uint32_t counts[ITEM_STATES];
-    uint64_t bytes, bytes_max; /* Queued items do not count. */
-    bool has_blocks;
+struct tier_pin {
+    struct tier_item *item;
+    bool has_seen_failure; /* The reader keeps getting that error while the cache retries. */
 };
 
-struct item {
-    struct list_node link, bucket_link;
-    struct pool *pool;
-    enum item_state state;
-    struct log_id log;
-    struct tier_entry entry; /* For a manifest, `key_end` is -1. */
-    bool is_awaited;         /* A reader has missed the item, and has not read it yet. */
-    bool is_retrying;
-    bool is_committed; /* This manifest is known to have been committed in the log. */
-    uint64_t since_ns; /* When the item was last asked for or, unless abandoned, arrived. */
-    uint64_t idle_ns;  /* From this time on, read-ahead may evict the item. */
-    uint64_t used_ns;  /* When the item arrived or was last read. */
-    /* The session that has yet to finish the block, or NULL. It may be gone, so only compare it. */
-    const void *reader;
-    size_t charged_bytes;
-    struct object_request request; /* Holds the data or the error. */
-    struct tier_index index;
-};
+/* -- Readers -- */
 
-struct tier_cache {
-    struct pool blocks, indexes;
-    struct list buckets[BUCKETS];
-    uint64_t hits, misses;
-};
-
-/* -- Items -- */
-
-static struct tier_cache *cache_of(struct broker_shard *broker)
+struct tier_reader tier_reader_of(struct hosted_partition *hosted)
 {
-    if (!tier_shard_of(broker)->cache && broker->node->remote.store) {
-        struct tier_cache *cache = io_alloc(broker->io, sizeof *cache, _Alignof(struct tier_cache));
-        uint64_t quarter = broker->node->remote.shard_memory_bytes / 2 / 4;
-        if (cache) {
-            cache->blocks =
-                (struct pool){.broker = broker, .bytes_max = 3 * quarter, .has_blocks = true};
-            cache->indexes =
-                (struct pool){.broker = broker, .bytes_max = MAX(quarter, (uint64_t)MIB)};
+    return (struct tier_reader){.broker = hosted->broker, .hosted = hosted};
+}
+
+void tier_reader_bind_task(struct tier_reader *reader, struct task *task)
+{
+    ASSERT(!reader->task || reader->task == task);
+
+    reader->broker = task->broker;
+    reader->hosted = task->hosted;
+    reader->task = task;
+}
+
+/* Make @reader wait for @item, which it has pinned, or for nothing if that is NULL. */
+static void set_awaited(struct tier_reader *reader, struct tier_item *item)
+{
+    if (reader->awaited) {
+        list_remove(&reader->wait_link);
+    }
+    reader->awaited = item;
+    if (item) {
+        list_push_back(&item->waiters, &reader->wait_link);
+    }
+}
+
+/* Return the pin of @reader on the item for @entry, which is queued if it is new. Return NULL if
+ * out of memory. */
+static struct tier_pin *pin_item(struct tier_reader *reader,
+                                 enum item_kind kind,
+                                 const struct tier_entry *entry)
+{
+    struct tier_item *item = tier_item_find(reader->hosted, kind, entry);
+
+    for (size_t index = 0; item && index < reader->pin_count; index++) {
+        if (reader->pins[index].item == item) {
+            return &reader->pins[index];
         }
-        tier_shard_of(broker)->cache = cache;
     }
-    return tier_shard_of(broker)->cache;
-}
-
-static void publish_counters(const struct broker_shard *broker)
-{
-    const struct tier_cache_stats stats = tier_cache_stats(broker);
-
-    if (broker->counters) {
-        broker->counters->remote_cache_bytes = stats.bytes;
-        broker->counters->remote_cache_hits = stats.hits;
-        broker->counters->remote_cache_misses = stats.misses;
-    }
-}
-
-static void item_unlink(struct item *item)
-{
-    list_remove(&item->link);
-    item->pool->counts[item->state]--;
-    item->pool->bytes -= item->charged_bytes;
-    publish_counters(item->pool->broker);
-}
-
-/* Put @item at the front or the back of the list for @state. */
-static void item_move(struct item *item, enum item_state state, bool is_front)
-{
-    if (list_is_linked(&item->link)) {
-        item_unlink(item);
-    }
-    item->state = state;
-    item->charged_bytes = state == ITEM_QUEUED ? 0 : sizeof *item + item->request.data.count;
-    item->pool->counts[state]++;
-    item->pool->bytes += item->charged_bytes;
-    publish_counters(item->pool->broker);
-    (is_front ? list_push_front : list_push_back)(&item->pool->items[state], &item->link);
-}
-
-static void item_free(struct item *item)
-{
-    item_unlink(item);
-    list_remove(&item->bucket_link);
-    io_free(item->pool->broker->io, item->request.data.data);
-    io_free(item->pool->broker->io, item);
-}
-
-/* Find the item for @entry, or queue a new one. Return NULL if that is impossible now. */
-static struct item *item_get(struct hosted_partition *hosted, const struct tier_entry *entry)
-{
-    struct tier_cache *cache = cache_of(hosted->broker);
-    if (!cache) {
+    if (!IO_RESERVE(reader->broker->io, &reader->pins, &reader->pin_capacity,
+                    reader->pin_count + 1)) {
         return NULL;
     }
-    struct pool *pool = entry->level == TIER_BLOCK ? &cache->blocks : &cache->indexes;
-    uint64_t hash = checksum_hash64((uint64_t)entry->stamp.serial + entry->position,
-                                    (struct bytes){hosted->id.value, LOG_ID_BYTES});
-    LIST_FOREACH (link, &cache->buckets[hash % BUCKETS]) {
-        struct item *item = container_of(link, struct item, bucket_link);
-        const struct tier_entry *other = &item->entry;
-        if (log_id_equal(&item->log, &hosted->id) && other->level == entry->level &&
-            other->position == entry->position && other->end == entry->end &&
-            tier_stamp_compare(other->stamp, entry->stamp) == 0) {
-            return item;
-        }
+    item = item ? item : tier_item_create(reader->hosted, kind, entry);
+    if (!item) {
+        return NULL;
     }
-    struct item *item = pool->counts[ITEM_QUEUED] < QUEUED_MAX
-                            ? io_alloc(hosted->broker->io, sizeof *item, _Alignof(struct item))
-                            : NULL;
-    if (item) {
-        *item = (struct item){.pool = pool, .log = hosted->id, .entry = *entry};
-        list_push_front(&cache->buckets[hash % BUCKETS], &item->bucket_link);
-        /* A descent that has begun goes first, before other manifests can evict its own. */
-        item_move(item, ITEM_QUEUED, !pool->has_blocks && entry->key_end >= 0);
+    if (item->pin_count++ == 0) {
+        item->pinned_turn = item->pool->turn;
     }
-    return item;
+    reader->pins[reader->pin_count] = (struct tier_pin){.item = item};
+    return &reader->pins[reader->pin_count++];
 }
 
-/* -- Sharing the space -- */
-
-static bool is_reserved(const struct item *item)
+/* Release the pins of @reader, except the one on the item that it awaits. A queued item keeps its
+ * place without a pin, because a Kafka fetch ends as soon as any other partition has records. */
+static void release_pins(struct tier_reader *reader)
 {
-    return item->reader && (item->state == ITEM_LOADING ||
-                            item->pool->broker->now_ns < item->used_ns + CACHE_IDLE_NS);
-}
+    struct tier_pool *freed = NULL;
+    size_t kept_count = 0;
 
-/* Return whether @reader must finish a block before it gets @wanted. The last quarter of the pool
- * is for readers that have no block, so that they do not wait for a slow one. */
-static bool is_over_quota(const struct item *wanted, const void *reader)
-{
-    struct pool *pool = wanted->pool;
-    uint64_t bytes = wanted->entry.bytes;
-    bool has_block = false;
-
-    for (int state = ITEM_LOADING; reader && state <= ITEM_DONE; state++) {
-        LIST_FOREACH (link, &pool->items[state]) {
-            const struct item *item = container_of(link, struct item, link);
-            bytes += is_reserved(item) ? item->charged_bytes : 0;
-            has_block = has_block || (item->reader == reader && is_reserved(item));
-        }
-    }
-    return has_block && bytes > pool->bytes_max / 4 * 3;
-}
-
-/* Note that @fetch waits for @wanted. Its session gives up the blocks that it has left behind in
- * the same partition, and those that it does not read while it waits. */
-static void reserve(struct item *wanted, const struct op *fetch)
-{
-    LIST_FOREACH (link, &wanted->pool->items[ITEM_DONE]) {
-        struct item *item = container_of(link, struct item, link);
-        if (item->reader == fetch->session &&
-            (log_id_equal(&item->log, &wanted->log) ||
-             wanted->pool->broker->now_ns >= MAX(item->used_ns, fetch->since_ns) + PAUSE_NS)) {
-            item->reader = NULL;
-        }
-    }
-    if (!wanted->reader ||
-        (wanted->state == ITEM_QUEUED && is_over_quota(wanted, wanted->reader))) {
-        wanted->reader = fetch->session;
-    }
-}
-
-/* Return the item to evict for @wanted, or NULL. Reserved blocks go last, and of those the most
- * recently used one, or else readers that take turns would each evict the next one's block. */
-static struct item *find_victim(const struct item *wanted)
-{
-    struct pool *pool = wanted->pool;
-    uint64_t now_ns = pool->broker->now_ns;
-    struct item *victim = NULL;
-
-    LIST_FOREACH (link, &pool->items[ITEM_DONE]) {
-        struct item *item = container_of(link, struct item, link);
-        bool is_in_use = item->is_awaited || (item->reader && now_ns < item->used_ns + PAUSE_NS);
-        bool is_held = (is_in_use && now_ns < item->since_ns + HOLD_NS) ||
-                       (!wanted->is_awaited && (now_ns < item->idle_ns || is_reserved(item)));
-        if (pool->has_blocks ? is_held : pool->counts[ITEM_DONE] <= INDEXES_MIN) {
+    for (size_t index = 0; index < reader->pin_count; index++) {
+        struct tier_item *item = reader->pins[index].item;
+        ASSERT(item->pin_count > 0);
+        if (item == reader->awaited) {
+            reader->pins[kept_count++] = reader->pins[index];
             continue;
         }
-        victim = item;
-        if (!is_reserved(item)) {
-            break;
+        if (--item->pin_count > 0) {
+            continue;
+        }
+        if (item->state == ITEM_QUEUED && item->pool->counts[ITEM_QUEUED] > QUEUED_MAX) {
+            tier_item_free(item);
+        } else if (item->state == ITEM_LOADED && item->kind == ITEM_BLOCK) {
+            freed = item->pool;
         }
     }
-    return victim;
+    reader->pin_count = kept_count;
+    if (freed) {
+        tier_pool_start_loads(freed);
+    }
 }
 
-/* Evict items until @wanted fits into its pool. Return whether it may be loaded now. */
-static bool make_space(const struct item *wanted)
+void tier_reader_release(struct tier_reader *reader)
 {
-    const struct pool *pool = wanted->pool;
-
-    while (pool->bytes + sizeof *wanted + wanted->entry.bytes > pool->bytes_max) {
-        struct item *victim = find_victim(wanted);
-        if (!victim) {
-            return !pool->has_blocks || pool->bytes == 0;
-        }
-        item_free(victim);
+    if (!reader->pins) {
+        return;
     }
+    set_awaited(reader, NULL);
+    release_pins(reader);
+    io_free(reader->broker->io, reader->pins);
+    reader->pins = NULL;
+    reader->pin_capacity = 0;
+}
+
+enum task_result tier_reader_step_result(const struct tier_reader *reader, enum tier_result result)
+{
+    ASSERT(result != TIER_NO_MATCH);
+
+    if (result == TIER_FAILED) {
+        return task_fail(reader->task, "%s", reader->error.message);
+    }
+    return result == TIER_OK ? TASK_NEXT : TASK_WAIT;
+}
+
+bool tier_reader_take_failure(struct tier_reader *reader)
+{
+    struct tier_item *item = reader->awaited;
+
+    if (!item || !item->is_failure_unseen) {
+        return false;
+    }
+    item->is_failure_unseen = false;
+    reader->error = item->error;
     return true;
 }
 
-/* Return whether @reader, or another reader that has not paused, waits for space. */
-static bool is_contended(struct pool *pool, const void *reader)
-{
-    LIST_FOREACH (link, &pool->items[ITEM_QUEUED]) {
-        const struct item *item = container_of(link, struct item, link);
-        if (item->reader == reader || pool->broker->now_ns < item->since_ns + HOLD_NS) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* -- Loading -- */
-
-/* Replace the buffer of @item with a copy of @data. */
-static bool item_copy(struct item *item, struct bytes data)
-{
-    struct io *io = item->pool->broker->io;
-    uint8_t *copy = data.count > 0 ? io_alloc_raw(io, data.count, sizeof(uint64_t)) : NULL;
-
-    if (copy) {
-        memcpy(copy, data.data, data.count);
-        io_free(io, item->request.data.data);
-        item->request.data = (struct bytes_mut){copy, data.count};
-        item->request.count = data.count;
-    }
-    return copy != NULL;
-}
-
-/* Decode the index in @item, and set its error if its data is not what its entry describes. */
-static void item_verify(struct item *item)
-{
-    const struct tier_entry *entry = &item->entry;
-    struct object_request *request = &item->request;
-    const struct bytes data = {request->data.data, request->count};
-    enum pyr_err err =
-        entry->level == TIER_BLOCK ? PYR_OK : tier_index_decode(data, &item->log, &item->index);
-    bool is_intact = false;
-
-    if (entry->level == TIER_BLOCK) {
-        is_intact = data.count == entry->bytes &&
-                    (request->crc == entry->crc || MUTANT(tier_skips_checksum)) &&
-                    tier_block_is_valid(data, entry);
-    } else if (err == PYR_OK) {
-        is_intact = entry->key_end < 0 ? tier_stamp_compare(item->index.stamp, entry->stamp) == 0
-                                       : tier_index_is_child(&item->index, entry);
-    }
-    if (err == PYR_ERR_VERSION) {
-        (void)err_set(&request->error, err, "object '%s' has a newer format; upgrade this node",
-                      request->key);
-    } else if (!is_intact) {
-        (void)err_set(&request->error, PYR_ERR_CORRUPT,
-                      "object '%s' is damaged at or after byte %" PRIu32, request->key,
-                      entry->position);
-    }
-}
-
-/* Make @item available to readers. It has an error, or has been verified. */
-static void item_finish(struct item *item)
-{
-    struct broker_shard *broker = item->pool->broker;
-    struct object_request *request = &item->request;
-    struct hosted_partition *hosted = hosted_find(broker, &item->log);
-
-    if (request->error.code != PYR_OK) {
-        io_free(broker->io, request->data.data);
-        request->data = (struct bytes_mut){0};
-        item->reader = NULL;
-    }
-    item->used_ns = io_now_mono_ns(broker->io);
-    /* Do not hold an item whose reader has stopped asking: that would stall the queue behind it. */
-    bool is_abandoned = item->is_awaited && item->used_ns > item->since_ns + HOLD_NS;
-    if (is_abandoned && request->error.code == PYR_OK) {
-        item->reader = NULL;
-    } else {
-        item->since_ns = item->used_ns;
-    }
-    item_move(item, ITEM_DONE, false);
-    if (hosted) {
-        hosted_wake(hosted);
-        broker->service.needs_step = true;
-    }
-}
-
-static void item_load(struct item *item);
-static void pool_start_loads(struct pool *pool);
-
-static void on_loaded(struct object_request *request)
-{
-    struct item *item = request->ctx;
-    struct broker_shard *broker = item->pool->broker;
-
-    if (request->error.code != PYR_ERR_TIMEOUT) {
-        health_on_job(broker, NULL, "remote_read_stalled", NULL);
-    }
-    if (request->error.code == PYR_OK && item->entry.key_end < 0) { /* Its size was unknown. */
-        (void)item_copy(item, (struct bytes){request->data.data, request->count});
-    }
-    if (request->error.code == PYR_OK) {
-        item_verify(item);
-    }
-    /* Single failures are routine on S3, and a download can be garbled on its way. */
-    item->is_retrying = !item->is_retrying && (request->error.code == PYR_ERR_IO ||
-                                               request->error.code == PYR_ERR_CORRUPT);
-    if (item->is_retrying) {
-        io_free(broker->io, request->data.data);
-        item_load(item);
-        return;
-    }
-    item_finish(item);
-    pool_start_loads(item->pool);
-}
-
-static void item_load(struct item *item)
-{
-    struct broker_shard *broker = item->pool->broker;
-    const struct tier_entry *entry = &item->entry;
-    struct object_request *request = &item->request;
-
-    *request = (struct object_request){
-        .verb = OBJECT_GET,
-        .data = {io_alloc_raw(broker->io, entry->bytes, sizeof(uint64_t)), entry->bytes},
-        .position = entry->position,
-        .done = on_loaded,
-        .ctx = item};
-    if (entry->key_end < 0) {
-        tier_key_manifest(request->key, &item->log, entry->stamp);
-    } else {
-        tier_key_data(request->key, &item->log, entry->key_end, entry->stamp);
-    }
-    if (request->data.data) {
-        item_move(item, ITEM_LOADING, false);
-        object_store_start(broker->node->remote.store, broker->loop, request);
-    } else {
-        (void)err_set(&request->error, PYR_ERR_NO_MEMORY, "out of memory reading object '%s'",
-                      request->key);
-        item_finish(item);
-    }
-}
-
-static void pool_start_loads(struct pool *pool)
-{
-    uint32_t loads_max = pool->has_blocks ? BLOCK_LOADS_MAX : INDEX_LOADS_MAX;
-    const void *skipped = NULL;
-
-    LIST_FOREACH (link, &pool->items[ITEM_QUEUED]) {
-        struct item *item = container_of(link, struct item, link);
-        if (pool->broker->now_ns > item->since_ns + (item->reader ? CACHE_IDLE_NS : HOLD_NS) ||
-            !hosted_find(pool->broker, &item->log)) {
-            item_free(item);
-        } else if ((skipped && item->reader == skipped) || is_over_quota(item, item->reader)) {
-            skipped = item->reader;
-        } else if (pool->counts[ITEM_LOADING] < loads_max && make_space(item)) {
-            item_load(item);
-        } else {
-            return;
-        }
-    }
-}
-
-static enum pyr_err item_read(struct hosted_partition *hosted,
-                              const struct op *fetch,
-                              const struct tier_entry *entry,
-                              struct bytes *ret_data,
-                              struct tier_index *ret_index,
-                              struct pyr_error *reterr)
-{
-    struct broker_shard *broker = hosted->broker;
-    struct item *item = item_get(hosted, entry);
-
-    if (!broker->node->remote.store) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "this node has no object store; set storage.remote.url and restart it");
-    }
-    if (item && item->state == ITEM_DONE) {
-        const struct pyr_error *error = &item->request.error;
-        if (error->code == PYR_OK) {
-            item_move(item, ITEM_DONE, false);
-            *ret_data = (struct bytes){item->request.data.data, item->request.count};
-            *ret_index = item->index;
-            return PYR_OK;
-        }
-        if (item->is_awaited && broker->now_ns < item->since_ns + UNSEEN_NS) {
-            item->is_awaited = false; /* A reader that cannot wait must see the failure too. */
-            item->since_ns = broker->now_ns;
-        }
-        if (broker->now_ns < item->since_ns + CACHE_RETRY_NS) {
-            hosted_wake_at(hosted, item->since_ns + CACHE_RETRY_NS);
-            return err_set(reterr, error->code, "%s", error->message);
-        }
-        item_move(item, ITEM_QUEUED, false);
-    }
-    if (item) {
-        item->is_awaited = true;
-        item->since_ns = broker->now_ns;
-        if (fetch) {
-            reserve(item, fetch);
-        }
-        if (!is_over_quota(item, item->reader)) { /* Avoid a pass over the queue for each miss. */
-            pool_start_loads(item->pool);
-        }
-    }
-    hosted_wake_at(hosted, broker->now_ns + PAUSE_NS); /* To keep its place in the queue. */
-    return err_set(reterr, PYR_ERR_BUSY, "the object store has not responded yet");
-}
-
-enum pyr_err tier_load(struct hosted_partition *hosted,
-                       const struct op *fetch,
-                       const struct tier_entry *entry,
-                       struct bytes *ret_data,
-                       struct pyr_error *reterr)
-{
-    return item_read(hosted, fetch, entry, ret_data, &(struct tier_index){0}, reterr);
-}
-
-enum pyr_err tier_load_index(struct hosted_partition *hosted,
-                             const struct tier_entry *entry,
-                             struct tier_index *ret_index,
-                             struct pyr_error *reterr)
-{
-    return item_read(hosted, NULL, entry, &(struct bytes){0}, ret_index, reterr);
-}
+/* -- Reading -- */
 
 static struct tier_entry manifest_entry(struct tier_stamp stamp)
 {
-    return (struct tier_entry){.level = UINT32_MAX,
-                               .stamp = stamp,
-                               .key_end = -1,
-                               .bytes = TIER_MANIFEST_BYTES_MAX};
+    return (struct tier_entry){.stamp = stamp, .bytes = TIER_MANIFEST_BYTES_MAX};
 }
 
-enum pyr_err tier_manifest(struct hosted_partition *hosted,
-                           struct tier_stamp stamp,
-                           struct tier_index *ret_index,
-                           struct pyr_error *reterr)
+/* Ask for @item, which @reader has pinned and which is not loaded. */
+static void request_item(const struct tier_reader *reader, struct tier_item *item)
+{
+    struct tier_pool *pool = item->pool;
+
+    /* Without its task, a failure may be of any age, so it says nothing about the store. */
+    if (item->state == ITEM_FAILED && !item->load) {
+        tier_item_move(item, ITEM_QUEUED, false);
+    }
+    item->was_asked_for = true;
+    item->is_missed = true;
+    item->used_turn = pool->turn;
+    if (item->kind == ITEM_BLOCK && reader->session != 0 && item->state != ITEM_FAILED) {
+        tier_item_reserve(item, reader->session);
+    }
+    if (item->state == ITEM_QUEUED && !tier_item_is_over_quota(item)) {
+        tier_pool_start_loads(pool);
+    }
+    if (item->state == ITEM_QUEUED && item->kind == ITEM_BLOCK) {
+        tier_pool_note_refusal(pool);
+        tier_pool_start_arbiter(pool);
+    }
+}
+
+/* Pin the item for @entry, and start to load it if necessary. */
+static enum tier_result read_item(struct tier_reader *reader,
+                                  enum item_kind kind,
+                                  const struct tier_entry *entry,
+                                  const struct tier_item **ret_item)
+{
+    if (!reader->broker->node->remote.store) {
+        (void)err_set(&reader->error, PYR_ERR_UNSUPPORTED,
+                      "this node has no object store; set storage.remote.url and restart it");
+        return TIER_FAILED;
+    }
+    set_awaited(reader, NULL);
+    struct tier_pin *pin = pin_item(reader, kind, entry);
+    if (!pin) {
+        (void)err_set(&reader->error, PYR_ERR_NO_MEMORY, "out of memory reading the object store");
+        return TIER_FAILED;
+    }
+    struct tier_item *item = pin->item;
+    if (item->state == ITEM_LOADED) {
+        tier_item_move(item, ITEM_LOADED, false);
+        *ret_item = item;
+        return TIER_OK;
+    }
+    request_item(reader, item);
+    set_awaited(reader, item);
+    pin->has_seen_failure |= item->state == ITEM_FAILED;
+    if (!pin->has_seen_failure) {
+        return TIER_WAITING;
+    }
+    reader->error = item->error;
+    return TIER_FAILED;
+}
+
+enum tier_result tier_load_manifest(struct tier_reader *reader,
+                                    struct tier_stamp stamp,
+                                    struct tier_index *ret_index)
 {
     const struct tier_entry entry = manifest_entry(stamp);
+    const struct tier_item *item = NULL;
 
-    return tier_load_index(hosted, &entry, ret_index, reterr);
+    TIER_TRY(read_item(reader, ITEM_MANIFEST, &entry, &item));
+    *ret_index = item->index;
+    return TIER_OK;
 }
 
-struct tier_stamp tier_manifest_for(struct hosted_partition *hosted,
+enum tier_result tier_load_index(struct tier_reader *reader,
+                                 const struct tier_entry *entry,
+                                 struct tier_index *ret_index)
+{
+    const struct tier_item *item = NULL;
+    ASSERT(entry->level != TIER_BLOCK);
+
+    TIER_TRY(read_item(reader, ITEM_INDEX, entry, &item));
+    *ret_index = item->index;
+    return TIER_OK;
+}
+
+enum tier_result tier_load_block(struct tier_reader *reader,
+                                 const struct tier_entry *entry,
+                                 struct bytes *ret_data)
+{
+    const struct tier_item *item = NULL;
+    ASSERT(entry->level == TIER_BLOCK);
+
+    enum tier_result result = read_item(reader, ITEM_BLOCK, entry, &item);
+    if (result == TIER_OK) {
+        *ret_data = (struct bytes){item->data.data, item->data.count};
+    } else {
+        release_pins(reader);
+    }
+    return result;
+}
+
+enum tier_result tier_find(struct tier_reader *reader,
+                           struct tier_stamp manifest,
+                           struct tier_query query,
+                           struct tier_entry *ret_entry)
+{
+    struct tier_index root;
+    struct tier_entry entry;
+
+    TIER_TRY(tier_load_manifest(reader, manifest, &root));
+    query.from = MAX(query.from, root.start);
+    while (tier_index_find(&root, query, &entry)) {
+        bool has_match = true;
+        while (has_match && entry.level > query.level) {
+            struct tier_index index;
+            TIER_TRY(tier_load_index(reader, &entry, &index));
+            has_match = tier_index_find(&index, query, &entry);
+        }
+        if (has_match) {
+            *ret_entry = entry;
+            return TIER_OK;
+        }
+        query.from = entry.end; /* The entry matched only because of records before `from`. */
+    }
+    return TIER_NO_MATCH;
+}
+
+/* Return whether @item is a cached manifest of @log that the one of @mark continues. */
+static bool is_ancestor(const struct tier_item *item,
+                        const struct log_id *log,
+                        const struct tier_mark *mark)
+{
+    const struct tier_stamp stamp = item->index.stamp;
+
+    /* Between two leaders, the log may have been rolled back. */
+    return item->is_committed && item->state == ITEM_LOADED && log_id_equal(&item->log, log) &&
+           item->index.phase == mark->phase && stamp.generation == mark->manifest.generation &&
+           stamp.epoch == mark->manifest.epoch && stamp.serial < mark->manifest.serial;
+}
+
+struct tier_stamp tier_manifest_for(struct tier_reader *reader,
                                     const struct tier_mark *mark,
                                     int64_t offset)
 {
     const struct tier_entry entry = manifest_entry(mark->manifest);
-    /* A leader must use the newest one, because it reports a missing page as lost. */
-    struct item *newest = replica_leads(hosted->replica, NULL) ? NULL : item_get(hosted, &entry);
     const struct tier_stamp *best = NULL;
 
-    if (!newest) {
+    /* A leader must use the newest one, because it reports a missing page as lost. */
+    if (replica_leads(reader->hosted->replica, NULL)) {
         return mark->manifest;
     }
-    newest->is_committed = true;
-    if (newest->state == ITEM_DONE ||
-        tier_load_index(hosted, &entry, &(struct tier_index){0}, NULL) != PYR_ERR_BUSY) {
+    enum tier_result result = tier_load_manifest(reader, mark->manifest, &(struct tier_index){0});
+    struct tier_item *newest = tier_item_find(reader->hosted, ITEM_MANIFEST, &entry);
+    if (newest) {
+        newest->is_committed = true;
+    }
+    if (!newest || result != TIER_WAITING) {
         return mark->manifest;
     }
-    LIST_FOREACH (link, &tier_shard_of(hosted->broker)->cache->indexes.items[ITEM_DONE]) {
-        const struct item *item = container_of(link, struct item, link);
-        const struct tier_index *index = &item->index;
-        /* Between two leaders, the log may have been rolled back. */
-        bool is_ancestor = item->is_committed && item->request.error.code == PYR_OK &&
-                           log_id_equal(&item->log, &hosted->id) && index->phase == mark->phase &&
-                           index->stamp.generation == entry.stamp.generation &&
-                           index->stamp.epoch == entry.stamp.epoch &&
-                           index->stamp.serial < entry.stamp.serial;
-        if (is_ancestor && offset < index->end && (!best || index->stamp.serial > best->serial)) {
-            best = &index->stamp;
+    LIST_FOREACH (link, &newest->pool->done) {
+        const struct tier_item *item = container_of(link, struct tier_item, link);
+        if (is_ancestor(item, &newest->log, mark) && offset < item->index.end &&
+            (!best || item->index.stamp.serial > best->serial)) {
+            best = &item->index.stamp;
         }
     }
     return best ? *best : mark->manifest;
 }
+
+void tier_cache_note_use(struct tier_reader *reader,
+                         const struct tier_entry *block,
+                         bool is_finished)
+{
+    struct stats_counters *counters = reader->broker->counters;
+    struct tier_item *item = tier_item_find(reader->hosted, ITEM_BLOCK, block);
+    ASSERT(item && item->state == ITEM_LOADED && item->pin_count > 0);
+
+    if (counters) {
+        counters->remote_cache_misses += item->is_missed;
+        counters->remote_cache_hits += !item->is_missed;
+    }
+    if (is_finished) {
+        item->session = 0;
+    } else if (!tier_item_is_reserved(item)) {
+        item->session = reader->session;
+    }
+    item->is_missed = false;
+    item->is_finished = is_finished;
+    item->used_turn = item->pool->turn;
+    tier_item_move(item, ITEM_LOADED, is_finished);
+}
+
+/* Start to load @block, unless it is cached. Return false if there is no space for it. */
+static bool load_ahead(const struct tier_reader *reader, const struct tier_entry *block)
+{
+    struct tier_item *item = tier_item_find(reader->hosted, ITEM_BLOCK, block);
+
+    if (item) {
+        item->is_finished = false;
+        item->used_turn = item->pool->turn;
+        return item->state != ITEM_QUEUED;
+    }
+    item = tier_item_create(reader->hosted, ITEM_BLOCK, block);
+    if (item && tier_item_make_space(item, true)) {
+        tier_item_load(item);
+        return true;
+    }
+    if (item) {
+        tier_item_free(item);
+    }
+    return false;
+}
+
+void tier_read_ahead(struct tier_reader *reader,
+                     const struct tier_mark *mark,
+                     int64_t from,
+                     int64_t end)
+{
+    struct tier_pool *pool = &tier_shard_of(reader->broker)->cache->blocks;
+    struct tier_entry block = {.end = from};
+    int count = 0;
+
+    tier_reader_release(reader); /* The readers that wait get the space first. */
+    const struct tier_stamp manifest = tier_manifest_for(reader, mark, from);
+    bool has_space = !tier_pool_is_contended(pool, reader->session);
+    while (has_space && count < AHEAD_BLOCKS && block.end < end &&
+           pool->counts[ITEM_LOADING] < BLOCK_LOADS_MAX / 2 &&
+           tier_find(reader, manifest, (struct tier_query){.from = block.end}, &block) == TIER_OK) {
+        has_space = load_ahead(reader, &block);
+        count++;
+    }
+    if (!has_space) {
+        tier_pool_note_refusal(pool);
+    } else if (count == AHEAD_BLOCKS) {
+        /* Load the next object's index too, so that its blocks can be requested without delay. */
+        const struct tier_query next = {.from = MIN(block.key_end, end - 1)};
+        enum tier_result ignored = tier_find(reader, manifest, next, &block);
+        (void)ignored;
+    }
+    tier_reader_release(reader);
+}
+
+/* -- The cache -- */
 
 void tier_cache_add_manifest(struct hosted_partition *hosted,
                              struct tier_stamp stamp,
                              struct bytes data)
 {
     const struct tier_entry entry = manifest_entry(stamp);
-    struct item *item = item_get(hosted, &entry);
-
-    if (item && item->state == ITEM_QUEUED && make_space(item) && item_copy(item, data)) {
-        item_verify(item);
-        item_finish(item);
+    struct tier_item *item = tier_item_find(hosted, ITEM_MANIFEST, &entry)
+                                 ? NULL
+                                 : tier_item_create(hosted, ITEM_MANIFEST, &entry);
+    if (!item) {
+        return;
     }
-}
-
-enum pyr_err tier_find(struct hosted_partition *hosted,
-                       struct tier_stamp manifest,
-                       struct tier_query query,
-                       struct tier_entry *ret_entry,
-                       struct pyr_error *reterr)
-{
-    struct tier_entry entry = manifest_entry(manifest);
-
-    do {
-        struct tier_index index = {0};
-        bool is_root = entry.key_end < 0;
-        TRY(tier_load_index(hosted, &entry, &index, reterr));
-        query.from = is_root ? MAX(query.from, index.start) : query.from;
-        if (tier_index_find(&index, query, &entry)) {
-            continue;
-        }
-        if (is_root) {
-            return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "the manifest has no such entry");
-        }
-        query.from = entry.end; /* The entry matched only because of records before `from`. */
-        entry = manifest_entry(manifest);
-    } while (entry.key_end < 0 || entry.level > query.level);
-    *ret_entry = entry;
-    return PYR_OK;
-}
-
-void tier_cache_release(struct hosted_partition *hosted,
-                        const struct op *fetch,
-                        const struct tier_entry *block,
-                        bool is_finished)
-{
-    struct tier_cache *cache = tier_shard_of(hosted->broker)->cache;
-    struct item *item = item_get(hosted, block);
-    ASSERT(item && item->state == ITEM_DONE);
-
-    cache->misses += item->is_awaited;
-    cache->hits += !item->is_awaited;
-    item->is_awaited = false;
-    if (is_finished) {
-        item->reader = NULL;
-    } else if (!is_reserved(item)) {
-        item->reader = fetch ? fetch->session : NULL;
+    (void)tier_item_make_space(item, false);
+    const struct bytes_mut copy = tier_copy_manifest(hosted->broker->io, data);
+    if (!copy.data || tier_item_accept(item, copy, 0, NULL) != PYR_OK) {
+        tier_item_free(item);
     }
-    item->used_ns = hosted->broker->now_ns;
-    item->idle_ns = is_finished ? 0 : hosted->broker->now_ns + CACHE_IDLE_NS;
-    item_move(item, ITEM_DONE, is_finished);
-    pool_start_loads(item->pool);
-}
-
-void tier_read_ahead(struct hosted_partition *hosted,
-                     const struct op *fetch,
-                     struct tier_stamp manifest,
-                     int64_t from,
-                     int64_t end)
-{
-    struct pool *pool = &tier_shard_of(hosted->broker)->cache->blocks;
-    bool has_space = !is_contended(pool, fetch->session);
-    struct tier_entry block = {.end = from};
-
-    for (int count = 0; count < AHEAD_BLOCKS; count++) {
-        bool is_wanted =
-            block.end < end && has_space && pool->counts[ITEM_LOADING] < BLOCK_LOADS_MAX / 2 &&
-            tier_find(hosted, manifest, (struct tier_query){.from = block.end}, &block, NULL) ==
-                PYR_OK;
-        struct item *item = is_wanted ? item_get(hosted, &block) : NULL;
-        if (!item || (item->state == ITEM_QUEUED && item->is_awaited)) {
-            return;
-        }
-        item->idle_ns = hosted->broker->now_ns + CACHE_IDLE_NS;
-        if (item->state == ITEM_QUEUED && !make_space(item)) {
-            item_free(item);
-            return;
-        }
-        if (item->state == ITEM_QUEUED) {
-            item_load(item);
-        }
-    }
-    /* Load the next object's index too, so that its blocks can be requested without delay. */
-    const struct tier_query next = {.from = MIN(block.key_end, end - 1)};
-    enum pyr_err ignored = tier_find(hosted, manifest, next, &block, NULL);
-    (void)ignored;
-}
-
-struct tier_cache_stats tier_cache_stats(const struct broker_shard *broker)
-{
-    const struct tier_cache *cache = tier_shard_of(broker)->cache;
-
-    if (!cache) {
-        return (struct tier_cache_stats){0};
-    }
-    return (struct tier_cache_stats){cache->blocks.bytes + cache->indexes.bytes, cache->hits,
-                                     cache->misses};
 }
 
 void tier_cache_close(struct broker_shard *broker)
 {
-    for (size_t index = 0; tier_shard_of(broker)->cache && index < BUCKETS; index++) {
-        LIST_FOREACH (link, &tier_shard_of(broker)->cache->buckets[index]) {
-            item_free(container_of(link, struct item, bucket_link));
+    struct tier_shard *shard = tier_shard_of(broker);
+
+    for (size_t index = 0; shard->cache && index < CACHE_BUCKETS; index++) {
+        LIST_FOREACH (link, &shard->cache->buckets[index]) {
+            tier_item_free(container_of(link, struct tier_item, bucket_link));
         }
     }
-    io_free(broker->io, tier_shard_of(broker)->cache);
-    tier_shard_of(broker)->cache = NULL;
+    io_free(broker->io, shard->cache);
+    shard->cache = NULL;
 }

@@ -5,8 +5,8 @@
 #include "base/time_units.h"
 #include "io/object_store.h"
 #include "stats/metrics.h"
-#include "tier/host/collect.h"
-#include "tier/host/owner.h"
+#include "tier/host/cache.h"
+#include "tier/host/purge.h"
 #include "tier/host/read.h"
 #include "tier/host/tier.h"
 
@@ -26,7 +26,8 @@ static enum pyr_err configure_tiering(struct hosted_partition *hosted,
         .is_paused = topic_config_number(topic, TOPIC_CONFIG_REMOTE_COPY) != 0,
         .source_generation = number < source.partition_count ? (uint32_t)source.generation : 0};
 
-    if (settings.phase == 0 && settings.source_generation == 0 && !tier_partition_of(hosted)) {
+    if (tier_mode_of(settings.phase) == TIER_NEVER_ON && settings.source_generation == 0 &&
+        !tier_partition_of(hosted)) {
         return PYR_OK;
     }
     if (!feature_create_state(hosted, &tier_feature, reterr)) {
@@ -41,7 +42,7 @@ static bool poll_tiering(struct hosted_partition *hosted, void *state)
     const struct tier_partition *tier = state;
 
     tier_resume_lookups(hosted);
-    if (tier->settings.phase > 0) {
+    if (tier_mode_of(tier->settings.phase) != TIER_NEVER_ON) {
         tier_poll(hosted);
     }
     return false;
@@ -49,22 +50,24 @@ static bool poll_tiering(struct hosted_partition *hosted, void *state)
 
 static void stop_tiering(struct hosted_partition *hosted, void *state)
 {
-    struct tier_partition *tier = state;
-
-    queue_fail_all(hosted->broker, &tier->lookups, STATUS_NOT_LEADER, "the replica is closed",
-                   (struct node_id){0});
+    (void)state;
+    tier_drop_lookups(hosted);
 }
 
 static void close_tiering(struct hosted_partition *hosted, void *state)
 {
-    (void)state;
-    tier_forget(hosted);
+    struct tier_partition *tier = state;
+    ASSERT(list_is_empty(&tier->lookups));
+
+    io_free(hosted->broker->io, tier->leader);
 }
 
 static void close_tier_shard(struct broker_shard *broker, void *state)
 {
-    (void)state;
-    tier_close(broker);
+    const struct tier_shard *shard = state;
+    ASSERT(shard->uploads.bytes == 0 && shard->uploads.rounds.holder_count == 0);
+
+    tier_cache_close(broker);
 }
 
 /* -- Statistics -- */
@@ -106,7 +109,7 @@ static void describe_tier_shard(const struct broker_shard *broker,
                                 struct reported_shard *shard)
 {
     const struct remote_options *options = &broker->node->remote;
-    (void)state;
+    const struct tier_shard *tier = state;
 
     if (options->store) {
         string_copy(bytes_of_text(options->store->url), shard->remote_url,
@@ -119,7 +122,7 @@ static void describe_tier_shard(const struct broker_shard *broker,
         if (tier_status(one, &status) && status.error) {
             struct strbuf text = strbuf_of(shard->upload_error, sizeof shard->upload_error);
             strbuf_format(&text, "%s: %s", one->name, status.error);
-            shard->upload_cause = tier_owner_cause(broker);
+            shard->upload_cause = tier->owner.cause;
             return;
         }
     }
@@ -127,20 +130,31 @@ static void describe_tier_shard(const struct broker_shard *broker,
 
 /* -- The controller -- */
 
+static void poll_store_metadata(struct broker_shard *broker)
+{
+    if (broker->node->remote.store) {
+        tier_binding_poll(broker);
+        tier_purge_poll(broker);
+    }
+}
+
 static enum pyr_err maintain_store_metadata(struct broker_shard *broker,
                                             const struct controller_ctx *ctx,
                                             struct controller_result *change,
                                             struct pyr_error *reterr)
 {
-    TRY(tier_update_binding(broker, ctx, reterr));
-    return change->batch.count > 0 ? PYR_OK : tier_finish_purge(broker, ctx, reterr);
+    if (!broker->node->remote.store) {
+        return PYR_OK;
+    }
+    TRY(tier_update_binding(broker, ctx, change, reterr));
+    return change->batch.count > 0 ? PYR_OK : tier_finish_purge(broker, ctx, change, reterr);
 }
 
 const struct feature tier_feature = {
     .shard_bytes = sizeof(struct tier_shard),
     .close_shard = close_tier_shard,
     .describe_shard = describe_tier_shard,
-    .poll_metadata = tier_controller_step,
+    .poll_metadata = poll_store_metadata,
     .maintain_metadata = maintain_store_metadata,
     .partition_bytes = sizeof(struct tier_partition),
     .configure = configure_tiering,

@@ -8,6 +8,9 @@
  * One URL can name different stores on different nodes, so each node also registers with a key. The
  * first claim needs a majority of the nodes, and an upload needs all of the partition's replicas.
  *
+ * A shard runs one ownership check at a time, and all tasks that wait share its result. The checks
+ * are numbered, so a task can ask for one that has started after some event.
+ *
  * Invariants:
  *   TIR-6  A manifest is committed only if an ownership check that started after its upload
  *          succeeds. A cluster that attaches claims first and lists afterward, so it sees every
@@ -18,6 +21,7 @@
 #pragma once
 
 #include "node/broker_shard.h"
+#include "node/feature/task.h"
 #include "stats/snapshot.h"
 
 /* The error of a bound cluster whose store has no owner. The argument is the store's URL. */
@@ -25,24 +29,34 @@
     "storage.remote.url does not hold this cluster's data: %s has no owner; check that it is " \
     "mounted, and is the same store as before on all nodes"
 
-/** Succeed if a check that started after @since_ns found that this cluster owns the prefix.
- * PYR_ERR_BUSY: a check is running; set a timer and call again. PYR_ERR_FOREIGN: another cluster
- * owns it, or none. PYR_ERR_UNSUPPORTED: this node has no store. Other errors are the store's. */
-MUST_CHECK enum pyr_err tier_owner_confirm(struct broker_shard *broker,
-                                           uint64_t since_ns,
-                                           uint32_t *ret_generation,
-                                           struct pyr_error *reterr);
+/* The longest delay before work that needs the object store is retried. */
+#define TIER_RETRY_NS_MAX UINT64_C(8000000000)
+
+/* The ownership checks of a shard. */
+struct tier_owner {
+    struct task *check;        /* The one after `ended_count`, or NULL if none is running. */
+    struct task_queue waiting; /* For that check. */
+    uint64_t ended_count;      /* Also the number of the last check, because they count from 1. */
+
+    /* The result of the last check. */
+    uint64_t ended_ns;
+    struct pyr_error error;          /* PYR_OK if this cluster owns the prefix. */
+    enum problem_cause cause;        /* Set if only an operator can correct the error. */
+    uint32_t generation;             /* Of the highest claim. */
+    bool is_registered[EPOCH_NODES]; /* By node id. */
+};
+
+/** Return the number of the first check that starts after this call. */
+uint64_t tier_owner_next_check(const struct broker_shard *broker);
+
+/** Return the number of the last check if its result is recent, or else that of the next to end. */
+uint64_t tier_owner_recent_check(const struct broker_shard *broker);
+
+/** Wait until check @number has ended, and start checks as necessary. Return TASK_NEXT and set
+ * *@ret_generation if the last check has found that this cluster owns the prefix, or else fail. */
+enum task_result tier_owner_confirm(struct task *task, uint64_t number, uint32_t *ret_generation);
 
 /** Succeed if the last check found all replicas of @hosted registered in this node's store,
  * and if the cluster is bound to the store or @hosted is no longer tiered. */
 MUST_CHECK enum pyr_err tier_owner_check_replicas(const struct hosted_partition *hosted,
                                                   struct pyr_error *reterr);
-
-/** Return the `since_ns` that accepts a check from the last ten seconds. */
-uint64_t tier_owner_recent_ns(const struct broker_shard *broker);
-
-/** Return the cause of the failure of the last check, or CAUSE_UNKNOWN. */
-enum problem_cause tier_owner_cause(const struct broker_shard *broker);
-
-/** Free the shard's state. No request may be in flight. */
-void tier_owner_close(struct broker_shard *broker);

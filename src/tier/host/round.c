@@ -2,308 +2,436 @@
 #include "tier/host/round.h"
 
 #include <inttypes.h>
-#include <stdalign.h>
 
 #include "base/checksum.h"
 #include "base/time_units.h"
 #include "io/grow.h"
-#include "io/object_store.h"
-#include "node/internal.h"
 #include "partition/replica/tier.h"
 #include "partition/replica/transactions.h"
 #include "tier/host/attach.h"
 #include "tier/host/cache.h"
-#include "tier/host/collect.h"
+#include "tier/host/key_scan.h"
 #include "tier/host/object_builder.h"
-#include "tier/host/owner.h"
-#include "tier/host/state.h"
+#include "tier/host/tier.h"
 
-enum { ROUNDS_MAX = 8, ROUND_OBJECTS_MAX = 8, PUT_ATTEMPTS = 3 };
-
-struct tier_round {
-    struct hosted_partition *hosted;
-    uint64_t number;
-    size_t step;
-    uint64_t owner_ns;     /* The ownership must be confirmed after this time. */
-    struct tier_mark mark; /* Starts as the committed mark, and becomes the next one. */
-    bool is_manifest_missing;
-    bool has_listed;            /* The round has looked for a substitute manifest. */
-    struct tier_entry *entries; /* Of the next manifest. */
-    size_t capacity;
-    uint32_t count;
-    uint32_t object_count;
-    uint32_t put_count; /* Requests in flight. */
-    uint32_t settings_crc;
-    struct tier_txn_summary summary; /* Of `entries`. */
-    struct object_builder *builder;
-    struct pyr_error error; /* Of a PUT. */
+enum {
+    ROUNDS_MAX = 8, /* Per shard. */
+    ROUND_OBJECTS_MAX = 8,
+    PUT_ATTEMPTS = 3,   /* Single failures are routine on S3, and a new round costs far more. */
+    BRIEF_FAILURES = 2, /* This many failed attempts say nothing about the store's free space. */
 };
 
-/* It may outlive its round and its partition. */
-struct put {
-    struct object_request request;
-    struct broker_shard *broker;
-    struct log_id log;
-    uint64_t round;
+/* After a failed PUT, a round keeps its place among the ROUNDS_MAX for this long. Otherwise a shard
+ * with many partitions would fill objects at full speed for a store that refuses them all. */
+#define REFUSED_PUT_NS NS_PER_S
+
+struct upload {
+    struct list_node link;
+    struct object_request request; /* It owns the data. */
     uint32_t failure_count;
 };
 
-static enum pyr_err no_memory(struct pyr_error *reterr)
+/* What one attempt of a round holds. It starts zeroed. */
+struct round_attempt {
+    uint64_t owner_check;       /* The ownership check to wait for. */
+    struct tier_mark mark;      /* Starts as the committed mark, and becomes the next one. */
+    struct key_scan *manifests; /* NULL unless the committed manifest is missing. */
+
+    struct tier_entry *entries; /* Of the next manifest. */
+    size_t capacity;
+    uint32_t count;
+    struct tier_txn_summary summary; /* Of `entries`. */
+    uint32_t settings_crc;
+
+    uint32_t object_count;
+    bool has_order; /* `order` is in use, and counts against the shard's memory for uploads. */
+    struct object_order order;
+    struct list uploads;        /* Those that are not known to have succeeded. */
+    struct pyr_error put_error; /* Set once one of them has failed for good. */
+    uint64_t give_up_ns;        /* When the attempt fails because of that. */
+};
+
+struct round {
+    struct task task;
+    struct tier_reader reader;
+    struct round_attempt attempt;
+};
+
+static struct round_attempt *attempt_of(struct task *task)
 {
-    return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an upload");
+    return &((struct round *)task)->attempt;
 }
 
-static void wake_queue(struct tier_uploads *uploads)
+static enum task_result fail_for_memory(struct task *task)
 {
-    struct list_node *node = list_first(&uploads->queue);
-    for (int place = 0; node && place < ROUNDS_MAX; place++) {
-        hosted_wake(container_of(node, struct tier_leader, link)->hosted);
-        node = list_next(&uploads->queue, node);
+    return task_fail(task, "out of memory for an upload");
+}
+
+/* -- Memory -- */
+
+static void release_upload_bytes(struct broker_shard *broker, uint64_t bytes)
+{
+    struct tier_uploads *uploads = &tier_shard_of(broker)->uploads;
+    ASSERT(uploads->bytes >= bytes);
+
+    uploads->bytes -= bytes;
+    task_wake_first(&uploads->memory);
+}
+
+/* Return TASK_NEXT once the memory for an object is reserved for @task. */
+static enum task_result reserve_object(struct task *task)
+{
+    const struct remote_options *options = &task->broker->node->remote;
+    struct tier_uploads *uploads = &tier_shard_of(task->broker)->uploads;
+    /* A round that holds nothing may exceed the limit by one object, so that even a tiny limit
+     * allows progress. */
+    uint64_t needed = list_is_empty(&attempt_of(task)->uploads) ? 0 : options->object_bytes;
+
+    if (!task_is_first(task, &uploads->memory) ||
+        uploads->bytes + needed > options->shard_memory_bytes / 2) {
+        return task_wait_in(task, &uploads->memory);
+    }
+    task_leave_queue(task);
+    uploads->bytes += options->object_bytes;
+    return TASK_NEXT;
+}
+
+static void drop_order(struct task *task)
+{
+    struct round_attempt *attempt = attempt_of(task);
+
+    if (attempt->has_order) {
+        object_order_clear(&attempt->order, task->broker->io);
+        attempt->has_order = false;
+        release_upload_bytes(task->broker, task->broker->node->remote.object_bytes);
     }
 }
 
-/* Return the position of @leader in the queue, or ROUNDS_MAX if it is further back. */
-static int queue_place(const struct tier_uploads *uploads, const struct tier_leader *leader)
+/* -- Sending -- */
+
+static void free_upload(struct broker_shard *broker, struct upload *upload)
 {
-    int place = 0;
-    for (const struct list_node *node = list_first(&uploads->queue);
-         node != &leader->link && place < ROUNDS_MAX; place++) {
-        node = list_next(&uploads->queue, node);
-    }
-    return place;
+    ASSERT(!task_object_is_pending(&upload->request)); /* TSK-3 */
+
+    list_remove(&upload->link);
+    release_upload_bytes(broker, upload->request.data.count);
+    io_free(broker->io, upload->request.data.data);
+    io_free(broker->io, upload);
 }
 
-/* -- Requests -- */
-
-static void put_done(struct object_request *request)
+/* Take over @data, and start to store it under @key. */
+static enum task_result start_upload(struct task *task, const char *key, struct bytes_mut data)
 {
-    struct put *put = request->ctx;
-    struct broker_shard *broker = put->broker;
-    struct hosted_partition *hosted = hosted_find(broker, &put->log);
-    const struct tier_partition *tier = hosted ? tier_partition_of(hosted) : NULL;
-    struct tier_round *round = tier && tier->leader ? tier->leader->round : NULL;
-    bool has_failed = request->error.code != PYR_OK && !MUTANT(tier_ignores_put_error);
+    struct upload *upload = NULL;
 
-    if (round && round->number == put->round) {
-        if (has_failed && request->error.code != PYR_ERR_TIMEOUT &&
-            ++put->failure_count < PUT_ATTEMPTS) {
-            object_store_start(broker->node->remote.store, broker->loop, request);
-            return;
+    if (!IO_RESIZE(task->broker->io, &upload, 0, 1)) {
+        io_free(task->broker->io, data.data);
+        return fail_for_memory(task);
+    }
+    upload->request = (struct object_request){.verb = OBJECT_PUT, .data = data};
+    string_copy(bytes_of_text(key), upload->request.key, sizeof upload->request.key);
+    list_push_back(&attempt_of(task)->uploads, &upload->link);
+    tier_shard_of(task->broker)->uploads.bytes += data.count;
+    return task_object(task, &upload->request);
+}
+
+/* Free the uploads that have succeeded, and repeat those that have failed. Return TASK_NEXT unless
+ * one has failed for good. */
+static enum task_result check_uploads(struct task *task)
+{
+    struct round_attempt *attempt = attempt_of(task);
+    uint64_t now_ns = task->broker->now_ns;
+
+    LIST_FOREACH (link, &attempt->uploads) {
+        struct upload *upload = container_of(link, struct upload, link);
+        if (task_object_is_pending(&upload->request)) {
+            continue;
         }
-        if (has_failed) {
-            round->error = request->error;
-            tier_shard_of(broker)->uploads->retry_ns = broker->now_ns + NS_PER_S;
+        enum pyr_err err = MUTANT(tier_ignores_put_error) ? PYR_OK : upload->request.error.code;
+        bool is_first_failure = err != PYR_OK && attempt->put_error.code == PYR_OK;
+        if (is_first_failure && err != PYR_ERR_TIMEOUT && ++upload->failure_count < PUT_ATTEMPTS) {
+            (void)task_object(task, &upload->request);
+            continue;
         }
-        round->put_count--;
+        if (is_first_failure) {
+            attempt->put_error = upload->request.error;
+            attempt->give_up_ns = now_ns + (err == PYR_ERR_TIMEOUT ? 0 : REFUSED_PUT_NS);
+        }
+        free_upload(task->broker, upload);
     }
-    tier_shard_of(broker)->uploads->bytes -= request->data.count;
-    wake_queue(tier_shard_of(broker)->uploads);
-    io_free(broker->io, request->data.data);
-    io_free(broker->io, put);
+    if (attempt->put_error.code == PYR_OK) {
+        return TASK_NEXT;
+    }
+    drop_order(task);
+    return now_ns < attempt->give_up_ns ? task_sleep(task, attempt->give_up_ns)
+                                        : task_fail(task, "%s", attempt->put_error.message);
 }
 
-/* Take over @data, and store it as the object of @entry, or as the manifest if that is NULL. */
-static enum pyr_err put_start(struct tier_round *round,
-                              const struct tier_entry *entry,
-                              struct bytes_mut data,
-                              struct pyr_error *reterr)
+/* Return TASK_NEXT once the store has acknowledged all that the round has sent. */
+static enum task_result await_uploads(struct task *task)
 {
-    struct broker_shard *broker = round->hosted->broker;
-    struct put *put = io_alloc(broker->io, sizeof *put, alignof(struct put));
-    if (!put) {
-        io_free(broker->io, data.data);
-        return no_memory(reterr);
-    }
-    *put = (struct put){.request = {.verb = OBJECT_PUT, .data = data, .done = put_done, .ctx = put},
-                        .broker = broker,
-                        .log = round->hosted->id,
-                        .round = round->number};
-    if (entry) {
-        tier_key_data(put->request.key, &put->log, entry->key_end, entry->stamp);
-    } else {
-        tier_key_manifest(put->request.key, &put->log, round->mark.manifest);
-        tier_cache_add_manifest(round->hosted, round->mark.manifest,
-                                (struct bytes){data.data, data.count});
-    }
-    round->put_count++;
-    tier_shard_of(broker)->uploads->bytes += data.count;
-    object_store_start(broker->node->remote.store, broker->loop, &put->request);
-    return PYR_OK;
+    TASK_TRY(check_uploads(task));
+    return list_is_empty(&attempt_of(task)->uploads) ? TASK_NEXT : TASK_WAIT;
 }
 
-static struct tier_stamp next_stamp(const struct tier_round *round)
+static struct tier_stamp next_stamp(const struct task *task)
 {
-    tier_partition_of(round->hosted)->leader->stamp.serial++;
-    return tier_partition_of(round->hosted)->leader->stamp;
+    struct tier_leader *leader = tier_leader_of(task);
+    ASSERT(leader->stamp.generation > 0); /* An ownership check has succeeded. */
+
+    leader->stamp.serial++;
+    return leader->stamp;
 }
 
-/* Store the last @count entries: as the manifest if there are @settings, and otherwise as a page,
- * which replaces them. */
-static enum pyr_err put_index(struct tier_round *round,
-                              uint32_t count,
-                              struct bytes settings,
-                              struct pyr_error *reterr)
+/* Encode the last @count entries, and @tail, as an index with @stamp. The result, which the caller
+ * must free, is NULL if out of memory. */
+static struct bytes_mut encode_index(struct task *task,
+                                     struct tier_stamp stamp,
+                                     uint32_t count,
+                                     struct bytes tail)
 {
-    struct tier_entry *entries = count > 0 ? &round->entries[round->count - count] : NULL;
-    const struct tier_index index = {.log = round->hosted->id,
-                                     .stamp = next_stamp(round),
-                                     .phase = round->mark.phase,
+    const struct round_attempt *attempt = attempt_of(task);
+    const struct tier_index index = {.log = task->hosted->id,
+                                     .stamp = stamp,
+                                     .phase = attempt->mark.phase,
                                      .count = count,
-                                     .start = round->mark.start,
-                                     .end = round->mark.end,
-                                     .tail = settings};
-    size_t bytes = tier_index_bytes(count, settings.count);
-    const struct bytes_mut data = {io_alloc(round->hosted->broker->io, bytes, 1), bytes};
+                                     .start = attempt->mark.start,
+                                     .end = attempt->mark.end,
+                                     .tail = tail};
+    size_t bytes = tier_index_bytes(count, tail.count);
+    const struct bytes_mut data = {io_alloc(task->broker->io, bytes, 1), bytes};
+
+    if (data.data) {
+        tier_index_encode(&index, count > 0 ? &attempt->entries[attempt->count - count] : NULL,
+                          data);
+    }
+    return data;
+}
+
+/* Take over @data, and start to store it as the object or page of @entry. */
+static enum task_result put_data(struct task *task,
+                                 const struct tier_entry *entry,
+                                 struct bytes_mut data)
+{
+    char key[OBJECT_KEY_BYTES];
+
+    tier_key_data(key, &task->hosted->id, entry->key_end, entry->stamp);
+    return start_upload(task, key, data);
+}
+
+/* Store the last @count entries as a page, which replaces them. */
+static enum task_result put_page(struct task *task, uint32_t count)
+{
+    struct round_attempt *attempt = attempt_of(task);
+    struct tier_entry *first = &attempt->entries[attempt->count - count];
+    const struct tier_stamp stamp = next_stamp(task);
+    const struct bytes_mut data = encode_index(task, stamp, count, (struct bytes){0});
+
     if (!data.data) {
-        return no_memory(reterr);
+        return fail_for_memory(task);
     }
-    tier_index_encode(&index, entries, data);
-    if (settings.count > 0 || !entries) {
-        round->mark.manifest = index.stamp;
-        return put_start(round, NULL, data, reterr);
-    }
-    *entries = tier_entry_parent(entries, count, index.stamp, 0, (struct bytes){data.data, bytes});
-    round->count -= count - 1;
-    return put_start(round, entries, data, reterr);
+    *first = tier_entry_parent(first, count, stamp, 0, (struct bytes){data.data, data.count});
+    attempt->count -= count - 1;
+    return put_data(task, first, data);
 }
 
-/* -- The steps of a round -- */
+/* -- Beginning -- */
 
-static enum pyr_err confirm_owner(struct tier_round *round, struct pyr_error *reterr)
+static enum task_result begin_round(struct task *task)
 {
-    struct hosted_partition *hosted = round->hosted;
-    struct tier_stamp *stamp = &tier_partition_of(hosted)->leader->stamp;
-    enum pyr_err err =
-        tier_owner_confirm(hosted->broker, round->owner_ns, &stamp->generation, reterr);
-    if (err == PYR_ERR_BUSY) {
-        hosted_wake_at(hosted, hosted->broker->now_ns);
+    struct round_attempt *attempt = attempt_of(task);
+    struct hosted_partition *hosted = task->hosted;
+
+    TASK_TRY(task_acquire(task, &tier_shard_of(task->broker)->uploads.rounds, ROUNDS_MAX));
+    if (!replica_tier_is_settled(hosted->replica)) {
+        return tier_await_replica(task);
     }
-    return err == PYR_OK ? tier_owner_check_replicas(hosted, reterr) : err;
+    if (task->failure_count > 0) {
+        tier_age_backlog(tier_leader_of(task));
+    }
+    attempt->mark = *replica_tier_mark(hosted->replica);
+    /* A node that the last successful check has missed may have registered since. */
+    bool is_incomplete = tier_shard_of(task->broker)->owner.error.code == PYR_OK &&
+                         tier_owner_check_replicas(hosted, NULL) != PYR_OK;
+    attempt->owner_check =
+        is_incomplete ? tier_owner_next_check(task->broker) : tier_owner_recent_check(task->broker);
+    tier_reader_bind_task(&((struct round *)task)->reader, task);
+    return TASK_NEXT;
 }
 
-/* Append the entries of @index that overlap the range of the mark. */
-static enum pyr_err take_entries(struct tier_round *round,
-                                 const struct tier_index *index,
-                                 struct pyr_error *reterr)
+static enum task_result confirm_owner(struct task *task)
 {
-    if (!IO_RESERVE(round->hosted->broker->io, &round->entries, &round->capacity,
-                    (size_t)round->count + index->count)) {
-        return no_memory(reterr);
-    }
-    for (uint32_t number = 0; number < index->count; number++) {
-        const struct tier_entry entry = tier_index_entry(index, number);
-        if (MAX(entry.first, round->mark.start) < MIN(entry.end, round->mark.end)) {
-            round->entries[round->count++] = entry;
-        }
-    }
-    return PYR_OK;
+    struct tier_stamp *stamp = &tier_leader_of(task)->stamp;
+    struct pyr_error error;
+
+    TASK_TRY(tier_owner_confirm(task, attempt_of(task)->owner_check, &stamp->generation));
+    return tier_owner_check_replicas(task->hosted, &error) == PYR_OK
+               ? TASK_NEXT
+               : task_fail(task, "%s", error.message);
 }
 
-enum pyr_err tier_check_stamp(struct hosted_partition *hosted,
-                              struct tier_stamp stamp,
-                              struct pyr_error *reterr)
+/* -- The committed manifest -- */
+
+enum task_result tier_check_stamp(struct task *task, struct tier_stamp stamp)
 {
-    const struct tier_leader *leader = tier_partition_of(hosted)->leader;
-    int32_t own = replica_status(hosted->replica).epoch;
+    const struct tier_leader *leader = tier_leader_of(task);
+    struct hosted_partition *hosted = task->hosted;
+    int32_t own = task->epoch;
     int32_t epoch = (int32_t)stamp.epoch;
 
-    if (!leader || stamp.generation != leader->stamp.generation ||
+    if (stamp.generation != leader->stamp.generation ||
         tier_stamp_compare(stamp, leader->stamp) <= 0 || epoch < own ||
         !epoch_is_plausible(epoch, own)) {
-        return PYR_OK;
+        return TASK_NEXT;
     }
     if (epoch > own || epoch_next(own, hosted->self.node, &epoch) == PYR_OK) {
         replica_on_heartbeat_rejected(hosted->replica, &hosted->self, epoch);
     }
-    return err_set(reterr, PYR_ERR_CONDITION,
-                   "a newer leader has written to the store, so this leader steps down");
+    return task_fail(task, "a newer leader has written to the store, so this leader steps down");
 }
 
-/* Load the committed manifest. An unclean recovery can bring back a mark whose manifest has been
- * collected. The newest manifest then takes its place. */
-static enum pyr_err load_manifest(struct tier_round *round, struct pyr_error *reterr)
+/* Return TASK_NEXT if the round's stamps will be higher than that of its manifest (TIR-3). */
+static enum task_result check_manifest_stamp(struct task *task)
 {
-    struct hosted_partition *hosted = round->hosted;
-    struct tier_mark *mark = &round->mark;
-    struct tier_index index;
+    const struct tier_stamp manifest = attempt_of(task)->mark.manifest;
 
-    if (round->is_manifest_missing) {
-        enum pyr_err found = tier_newest_manifest(hosted, &mark->manifest, reterr);
-        TRY(found == PYR_ERR_NOT_FOUND ? PYR_OK : found);
-        round->is_manifest_missing = false;
+    TASK_TRY(tier_check_stamp(task, manifest));
+    return tier_stamp_compare(manifest, tier_leader_of(task)->stamp) > 0
+               ? task_fail(task, "a newer leader or another cluster has written to the store")
+               : TASK_NEXT;
+}
+
+/* An unclean recovery can bring back a mark whose manifest has been collected. The newest manifest
+ * then takes its place. */
+static enum task_result choose_manifest(struct task *task)
+{
+    struct tier_reader *reader = &((struct round *)task)->reader;
+    struct round_attempt *attempt = attempt_of(task);
+    struct tier_mark *mark = &attempt->mark;
+
+    if (!attempt->manifests) {
+        TASK_TRY(check_manifest_stamp(task));
+        if (mark->start >= mark->end) {
+            return TASK_NEXT;
+        }
+        enum tier_result result =
+            tier_load_manifest(reader, mark->manifest, &(struct tier_index){0});
+        if (result != TIER_FAILED || reader->error.code != PYR_ERR_NOT_FOUND) {
+            return result == TIER_WAITING ? TASK_WAIT : TASK_NEXT;
+        }
+        tier_reader_release(reader); /* So that the cache stops asking for it. */
+        TASK_TRY(key_scan_start(&attempt->manifests, task, &task->hosted->id, 'm'));
     }
-    TRY(tier_check_stamp(hosted, mark->manifest, reterr));
-    if (tier_stamp_compare(mark->manifest, tier_partition_of(hosted)->leader->stamp) >
-        0) { /* TIR-3 */
-        return err_set(reterr, PYR_ERR_CONDITION,
-                       "a newer leader or another cluster has written to the store");
+    for (;;) { /* The keys sort by their stamps. */
+        const char *text = NULL;
+        TASK_TRY(key_scan_peek(attempt->manifests, &text));
+        if (!text) {
+            return check_manifest_stamp(task);
+        }
+        const struct tier_key key = tier_key_parse(text);
+        if (key.kind == TIER_KEY_MANIFEST) {
+            mark->manifest = key.stamp;
+        }
+        key_scan_advance(attempt->manifests, false);
     }
+}
+
+/* Append the entries of @index that overlap the range of the mark. */
+static enum task_result take_entries(struct task *task, const struct tier_index *index)
+{
+    struct round_attempt *attempt = attempt_of(task);
+
+    if (!IO_RESERVE(task->broker->io, &attempt->entries, &attempt->capacity,
+                    (size_t)attempt->count + index->count)) {
+        return fail_for_memory(task);
+    }
+    for (uint32_t number = 0; number < index->count; number++) {
+        const struct tier_entry entry = tier_index_entry(index, number);
+        if (MAX(entry.first, attempt->mark.start) < MIN(entry.end, attempt->mark.end)) {
+            attempt->entries[attempt->count++] = entry;
+        }
+    }
+    return TASK_NEXT;
+}
+
+static enum task_result load_manifest(struct task *task)
+{
+    struct tier_reader *reader = &((struct round *)task)->reader;
+    struct round_attempt *attempt = attempt_of(task);
+    struct tier_mark *mark = &attempt->mark;
+    struct tier_index index = {0};
+
     if (mark->start >= mark->end) {
-        return PYR_OK;
+        return TASK_NEXT;
     }
-    enum pyr_err err = tier_manifest(hosted, mark->manifest, &index, reterr);
-    if (err == PYR_ERR_NOT_FOUND && !round->has_listed) {
-        round->is_manifest_missing = round->has_listed = true;
-        hosted_wake(hosted);
-        return PYR_ERR_BUSY;
-    }
-    if (err == PYR_ERR_NOT_FOUND || err == PYR_ERR_CORRUPT) {
-        err_wrap(reterr,
+    enum tier_result result = tier_load_manifest(reader, mark->manifest, &index);
+    if (result == TIER_FAILED &&
+        (reader->error.code == PYR_ERR_NOT_FOUND || reader->error.code == PYR_ERR_CORRUPT)) {
+        err_wrap(&reader->error,
                  "if storage.remote.url has changed, change it back; otherwise restore the "
                  "manifest, or give up all uploaded records and trim the topic to offset %" PRId64,
                  mark->end);
     }
-    TRY(err);
-    if (!tier_summary_parse(index.tail, &round->summary)) {
+    TASK_TRY(tier_reader_step_result(reader, result));
+    if (!tier_summary_parse(index.tail, &attempt->summary)) {
         /* Version 0.2.0 wrote the manifest, so any of its objects may have transactions. */
-        round->summary = (struct tier_txn_summary){.end = mark->end,
-                                                   .stable = mark->end,
-                                                   .unlinked_end = mark->end};
+        attempt->summary = (struct tier_txn_summary){.end = mark->end,
+                                                     .stable = mark->end,
+                                                     .unlinked_end = mark->end};
     }
     if (index.end > mark->end) {
         /* The summary describes records that the next manifest no longer has. */
-        round->summary.end = MIN(round->summary.end, mark->end);
-        round->summary.stable = 0;
-        round->summary.stable_ms = 0;
-        broker_log(hosted->broker, "upload_rolled_back",
+        attempt->summary.end = MIN(attempt->summary.end, mark->end);
+        attempt->summary.stable = 0;
+        attempt->summary.stable_ms = 0;
+        broker_log(task->broker, "upload_rolled_back",
                    "log '%s' was rolled back to before its upload of offsets %" PRId64
                    " to %" PRId64
                    "; that upload is discarded, and the log's current records will replace it",
-                   hosted->name, mark->end, index.end - 1);
+                   task->hosted->name, mark->end, index.end - 1);
     }
     mark->start = MAX(mark->start, MIN(index.start, mark->end));
-    return take_entries(round, &index, reterr);
+    return take_entries(task, &index);
 }
 
 /* Make the entries end where the mark does, which matters only for a substitute manifest. */
-static enum pyr_err cut_manifest(struct tier_round *round, struct pyr_error *reterr)
+static enum task_result cut_manifest(struct task *task)
 {
-    while (round->mark.start < round->mark.end) {
-        const struct tier_entry *last = round->count > 0 ? &round->entries[round->count - 1] : NULL;
-        struct tier_index page;
-        if (last && last->end == round->mark.end) {
+    struct tier_reader *reader = &((struct round *)task)->reader;
+    struct round_attempt *attempt = attempt_of(task);
+
+    while (attempt->mark.start < attempt->mark.end) {
+        const struct tier_entry *last =
+            attempt->count > 0 ? &attempt->entries[attempt->count - 1] : NULL;
+        struct tier_index page = {0};
+        if (last && last->end == attempt->mark.end) {
             break;
         }
         if (!last || last->level <= TIER_OBJECT) {
-            return err_set(reterr, PYR_ERR_CORRUPT,
-                           "no manifest in the store covers the offsets below %" PRId64
-                           "; restore the missing manifest, or give those records up with `pyralog "
-                           "topic trim`",
-                           round->mark.end);
+            return task_fail(task,
+                             "no manifest in the store covers the offsets below %" PRId64
+                             "; restore the missing manifest, or give those records up with "
+                             "`pyralog topic trim`",
+                             attempt->mark.end);
         }
-        TRY(tier_load_index(round->hosted, last, &page, reterr));
-        round->count--;
-        TRY(take_entries(round, &page, reterr));
+        TASK_TRY(tier_reader_step_result(reader, tier_load_index(reader, last, &page)));
+        attempt->count--;
+        TASK_TRY(take_entries(task, &page));
     }
-    return PYR_OK;
+    tier_reader_release(reader);
+    return TASK_NEXT;
 }
+
+/* -- Objects -- */
 
 bool tier_object_is_due(const struct tier_leader *leader, int64_t from, int64_t *ret_limit)
 {
     const struct hosted_partition *hosted = leader->hosted;
+    const struct tier_settings settings = tier_settings_of(hosted);
     struct offset_pair stable;
-    if (tier_mode_of(tier_settings_of(hosted).phase) != TIER_ON ||
-        tier_settings_of(hosted).is_paused || !replica_stable_offset(hosted->replica, &stable)) {
+
+    if (tier_mode_of(settings.phase) != TIER_ON || settings.is_paused ||
+        !replica_stable_offset(hosted->replica, &stable)) {
         return false;
     }
     if (MUTANT(tier_uploads_unstable)) {
@@ -318,264 +446,249 @@ bool tier_object_is_due(const struct tier_leader *leader, int64_t from, int64_t 
                     hosted->broker->node->remote.object_bytes);
 }
 
-static enum pyr_err builder_start(struct tier_round *round,
-                                  int64_t raw_limit,
-                                  struct pyr_error *reterr)
+/* Return how many objects the round may upload. Unused objects are deleted from the store only
+ * after a new manifest is committed, so some rounds upload only that. */
+static uint32_t objects_allowed(struct task *task)
 {
-    struct broker_shard *broker = round->hosted->broker;
-    const struct remote_options *options = &broker->node->remote;
-    /* The oldest round may exceed the limit by one object, so that it always makes progress. */
-    bool is_oldest = queue_place(tier_shard_of(broker)->uploads,
-                                 tier_partition_of(round->hosted)->leader) == 0 &&
-                     round->put_count == 0;
-    if (tier_shard_of(broker)->uploads->bytes + (is_oldest ? 0 : options->object_bytes) >
-        options->shard_memory_bytes / 2) {
-        return PYR_ERR_BUSY;
-    }
-    const struct tier_entry none = {.end = tier_mark_next(&round->mark), .epoch = -1};
-    if (!IO_RESERVE(broker->io, &round->entries, &round->capacity, round->count + 1) ||
-        !IO_RESIZE(broker->io, &round->builder, 0, 1)) {
-        return no_memory(reterr);
-    }
-    round->builder->hosted = round->hosted;
-    round->builder->previous = round->count > 0 ? round->entries[round->count - 1] : none;
-    round->builder->raw_limit = raw_limit;
-    round->builder->summary = round->summary;
-    tier_shard_of(broker)->uploads->bytes += options->object_bytes;
-    return PYR_OK;
-}
-
-static void builder_free(struct tier_round *round)
-{
-    struct broker_shard *broker = round->hosted->broker;
-    if (round->builder) {
-        object_builder_deinit(round->builder);
-        io_free(broker->io, round->builder);
-        round->builder = NULL;
-        tier_shard_of(broker)->uploads->bytes -= broker->node->remote.object_bytes;
-    }
-}
-
-/* Store the complete object, and a page for each level of the index that it fills. */
-static enum pyr_err put_object(struct tier_round *round, struct pyr_error *reterr)
-{
-    uint32_t fanout = round->hosted->broker->node->remote.fanout;
-    struct tier_entry *entry = &round->entries[round->count++];
-    struct bytes_mut data = object_builder_seal(round->builder, next_stamp(round), entry);
-
-    round->summary = round->builder->summary;
-    builder_free(round);
-    round->mark.end = entry->end;
-    TRY(put_start(round, entry, data, reterr));
-    fanout = fanout > 0 ? fanout : TIER_FANOUT;
-    while (round->count >= fanout &&
-           round->entries[round->count - fanout].level == round->entries[round->count - 1].level) {
-        TRY(put_index(round, fanout, (struct bytes){0}, reterr));
-    }
-    return PYR_OK;
-}
-
-/* Return whether @round should upload a manifest but no data. Unused objects are deleted from the
- * store only after a new manifest is committed. */
-static bool skips_objects(const struct tier_round *round)
-{
-    const struct tier_leader *leader = tier_partition_of(round->hosted)->leader;
+    const struct tier_leader *leader = tier_leader_of(task);
+    const struct tier_mark *mark = &attempt_of(task)->mark;
     /* The store may be full. Retention frees it only through a manifest from this leader. */
-    bool may_free_space = leader->failure_count > TIER_BRIEF_FAILURES &&
-                          (leader->published.phase != round->mark.phase ||
-                           leader->published.start < round->mark.start);
+    bool may_free_space =
+        task->failure_count > BRIEF_FAILURES &&
+        (leader->published.phase != mark->phase || leader->published.start < mark->start);
 
     /* Because the first manifest precedes all objects, `pyralog cluster attach` can tell a lost
      * manifest from an unfinished upload. */
-    return may_free_space || leader->owes_manifest || round->mark.manifest.generation == 0;
+    if (may_free_space || leader->owes_manifest || mark->manifest.generation == 0) {
+        return 0;
+    }
+    /* Rounds that keep failing should leave little garbage behind. */
+    return task->failure_count > 0 ? 1 : ROUND_OBJECTS_MAX;
 }
 
-static enum pyr_err put_objects(struct tier_round *round, struct pyr_error *reterr)
+/* Have the next object filled, up to the raw offset @raw_limit. */
+static enum task_result order_object(struct task *task, int64_t raw_limit)
 {
-    const struct hosted_partition *hosted = round->hosted;
-    /* Rounds that keep failing should leave little garbage behind. */
-    uint32_t count_max =
-        tier_partition_of(hosted)->leader->failure_count > 0 ? 1 : ROUND_OBJECTS_MAX;
+    struct round_attempt *attempt = attempt_of(task);
+    const struct tier_entry none = {.end = tier_mark_next(&attempt->mark), .epoch = -1};
 
-    if (skips_objects(round)) {
-        return PYR_OK;
+    TASK_TRY(reserve_object(task));
+    attempt->has_order = true;
+    attempt->order = (struct object_order){
+        .previous = attempt->count > 0 ? attempt->entries[attempt->count - 1] : none,
+        .raw_limit = raw_limit,
+        .stamp = next_stamp(task),
+        .summary = attempt->summary};
+    return object_order_start(&attempt->order, task) ? TASK_NEXT : fail_for_memory(task);
+}
+
+/* Store the object that was ordered, and a page for each level of the index that it fills. */
+static enum task_result put_object(struct task *task)
+{
+    struct round_attempt *attempt = attempt_of(task);
+    const struct tier_entry entry = attempt->order.entry;
+    const struct bytes_mut data = attempt->order.data;
+    uint32_t fanout = task->broker->node->remote.fanout;
+
+    if (attempt->order.error.code != PYR_OK) {
+        return task_fail(task, "%s", attempt->order.error.message);
     }
-    for (; round->object_count < count_max; round->object_count++) {
-        int64_t from = tier_mark_next(&round->mark);
-        int64_t local_start = replica_local_start(hosted->replica).value;
+    if (!IO_RESERVE(task->broker->io, &attempt->entries, &attempt->capacity, attempt->count + 1)) {
+        return fail_for_memory(task);
+    }
+    ASSERT(data.data && entry.first == attempt->order.previous.end && entry.first < entry.end);
+    attempt->entries[attempt->count++] = entry;
+    attempt->summary = attempt->order.summary;
+    attempt->mark.end = entry.end;
+    attempt->object_count++;
+    attempt->order.data = (struct bytes_mut){0};
+    drop_order(task);
+    TASK_TRY(put_data(task, &entry, data));
+    fanout = fanout > 0 ? fanout : TIER_FANOUT;
+    while (attempt->count >= fanout && attempt->entries[attempt->count - fanout].level ==
+                                           attempt->entries[attempt->count - 1].level) {
+        TASK_TRY(put_page(task, fanout));
+    }
+    return TASK_NEXT;
+}
+
+/* Fill one object after another, and send each while the next is being filled. */
+static enum task_result put_objects(struct task *task)
+{
+    struct round_attempt *attempt = attempt_of(task);
+    const struct replica *replica = task->hosted->replica;
+
+    TASK_TRY(check_uploads(task));
+    if (!replica_tier_is_settled(replica)) {
+        return tier_await_replica(task);
+    }
+    while (attempt->object_count < objects_allowed(task)) {
+        int64_t from = tier_mark_next(&attempt->mark);
+        int64_t local_start = replica_local_start(replica).value;
         int64_t raw_limit = 0;
-        if (!round->builder &&
-            !tier_object_is_due(tier_partition_of(hosted)->leader, from, &raw_limit)) {
+        if (!attempt->has_order && !tier_object_is_due(tier_leader_of(task), from, &raw_limit)) {
             break;
         }
-        if (from < local_start && local_start <= replica_tier_mark(hosted->replica)->start) {
-            builder_free(round); /* A trim has overtaken the round. */
+        if (from < local_start && local_start <= replica_tier_mark(replica)->start) {
+            drop_order(task); /* A trim has overtaken the round. */
             break;
         }
         if (from < local_start) {
-            return err_set(reterr, PYR_ERR_CORRUPT,
-                           "offsets %" PRId64 " to %" PRId64 " are neither local nor uploaded; "
-                           "trim the topic past them",
-                           from, local_start - 1);
+            return task_fail(task,
+                             "offsets %" PRId64 " to %" PRId64 " are neither local nor uploaded; "
+                             "trim the topic past them",
+                             from, local_start - 1);
         }
-        if (!round->builder) {
-            TRY(builder_start(round, raw_limit, reterr));
+        if (!attempt->has_order) {
+            TASK_TRY(order_object(task, raw_limit));
         }
-        TRY(object_builder_poll(round->builder, reterr));
-        TRY(put_object(round, reterr));
+        if (attempt->order.builder) {
+            return TASK_WAIT;
+        }
+        TASK_TRY(put_object(task));
     }
-    return PYR_OK;
+    return await_uploads(task);
 }
 
-static enum pyr_err await_puts(struct tier_round *round, struct pyr_error *reterr)
-{
-    (void)reterr;
-    round->owner_ns = io_now_mono_ns(round->hosted->broker->io); /* TIR-6 */
-    return round->put_count > 0 ? PYR_ERR_BUSY : PYR_OK;
-}
+/* -- The new manifest -- */
 
 struct bytes tier_settings_text(const struct hosted_partition *hosted)
 {
     ASSERT_STATIC(BROKER_ROWS_BYTES >= TIER_MANIFEST_BYTES_MAX / 4, "the settings fit");
     const struct bytes_mut out = {hosted->broker->rows, TIER_MANIFEST_BYTES_MAX / 4};
+
     return (struct bytes){out.data, tier_describe_topic(hosted, out)};
 }
 
-/* Return the tail of the manifest: the @settings from tier_settings_text(), and the summary. */
-static struct bytes append_summary(struct tier_round *round, struct bytes settings)
+/* Return the tail of the manifest: the @settings from tier_settings_text, and the summary. */
+static struct bytes append_summary(struct task *task, struct bytes settings)
 {
-    const struct hosted_partition *hosted = round->hosted;
-    struct tier_txn_summary *summary = &round->summary;
+    const struct hosted_partition *hosted = task->hosted;
+    struct round_attempt *attempt = attempt_of(task);
+    struct tier_txn_summary *summary = &attempt->summary;
     struct strbuf text = strbuf_of((char *)hosted->broker->rows + settings.count,
                                    BROKER_ROWS_BYTES - settings.count);
     ASSERT(settings.data == hosted->broker->rows);
 
     if (summary->stable >= summary->end &&
-        tier_mark_next(&round->mark) >= partition_record_bounds(hosted->partition).end.value) {
+        tier_mark_next(&attempt->mark) >= partition_record_bounds(hosted->partition).end.value) {
         summary->stable_ms = io_now_wall_ms(hosted->broker->io);
     }
     tier_summary_format(summary, &text);
     return (struct bytes){settings.data, settings.count + text.count};
 }
 
-static enum pyr_err put_manifest(struct tier_round *round, struct pyr_error *reterr)
+static enum task_result put_manifest(struct task *task)
 {
-    const struct bytes settings = tier_settings_text(round->hosted);
-    tier_partition_of(round->hosted)->leader->owes_manifest = true;
+    struct round_attempt *attempt = attempt_of(task);
+    struct tier_mark *mark = &attempt->mark;
+    const struct bytes settings = tier_settings_text(task->hosted);
+    char key[OBJECT_KEY_BYTES];
+    /* TIR-3, TIR-5: the store has all that the manifest refers to. */
+    ASSERT(list_is_empty(&attempt->uploads) && attempt->put_error.code == PYR_OK);
+    ASSERT(!attempt->has_order);
+
+    tier_leader_of(task)->owes_manifest = true;
     if (settings.count == 0) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND,
-                       "this node does not have the topic's metadata yet");
+        return task_fail(task, "this node does not have the topic's metadata yet");
     }
-    round->settings_crc = checksum_crc32c(0, settings);
-    round->mark.timestamp_max = -1;
-    for (uint32_t number = 0; number < round->count; number++) {
-        round->mark.timestamp_max =
-            MAX(round->mark.timestamp_max, round->entries[number].timestamp_max);
+    attempt->settings_crc = checksum_crc32c(0, settings);
+    mark->timestamp_max = -1;
+    for (uint32_t number = 0; number < attempt->count; number++) {
+        mark->timestamp_max = MAX(mark->timestamp_max, attempt->entries[number].timestamp_max);
     }
-    return put_index(round, round->count, append_summary(round, settings), reterr);
+    const struct tier_stamp stamp = next_stamp(task);
+    ASSERT(tier_stamp_compare(stamp, mark->manifest) > 0); /* TIR-3 */
+    const struct bytes_mut data =
+        encode_index(task, stamp, attempt->count, append_summary(task, settings));
+    if (!data.data) {
+        return fail_for_memory(task);
+    }
+    mark->manifest = stamp;
+    tier_cache_add_manifest(task->hosted, stamp, (struct bytes){data.data, data.count});
+    tier_key_manifest(key, &task->hosted->id, stamp);
+    return start_upload(task, key, data);
 }
 
-static enum pyr_err propose_mark(struct tier_round *round, struct pyr_error *reterr)
+static enum task_result await_manifest(struct task *task)
 {
-    struct hosted_partition *hosted = round->hosted;
-    struct replica_proposal proposal;
-    struct tier_mark mark = round->mark;
+    TASK_TRY(await_uploads(task));
+    attempt_of(task)->owner_check = tier_owner_next_check(task->broker); /* TIR-6 */
+    return TASK_NEXT;
+}
 
-    if (mark.manifest.generation != tier_partition_of(hosted)->leader->stamp.generation) {
-        return err_set(reterr, PYR_ERR_CONDITION,
-                       "the owner of the store changed during the upload");
+static enum task_result propose_mark(struct task *task)
+{
+    const struct round_attempt *attempt = attempt_of(task);
+    struct tier_leader *leader = tier_leader_of(task);
+    struct replica *replica = task->hosted->replica;
+    struct tier_mark mark = attempt->mark;
+    struct pyr_error error;
+
+    if (!replica_tier_is_settled(replica)) {
+        return tier_await_replica(task);
     }
-    mark.start = MAX(mark.start, replica_tier_mark(hosted->replica)->start);
-    mark.evicted_ms = MIN(mark.timestamp_max, replica_tier_mark(hosted->replica)->evicted_ms);
-    hosted_wake(hosted); /* To retry if the write cache is full. */
-    TRY(replica_tier_propose(hosted->replica, &mark, &proposal, reterr));
-    tier_partition_of(hosted)->leader->owes_manifest = false;
-    if (round->object_count > 0) {
-        tier_partition_of(hosted)->leader->waiting_ms = 0;
+    const struct tier_mark *committed = replica_tier_mark(replica);
+    if (mark.manifest.generation != leader->stamp.generation) {
+        return task_fail(task, "the owner of the store changed during the upload");
     }
-    tier_partition_of(hosted)->leader->published = (struct tier_published){
+    /* Only this leader changes the phase, and it cancels its round first. */
+    ASSERT(mark.phase == committed->phase);
+    /* Trims and evictions may have been committed during the round. */
+    mark.start = MAX(mark.start, committed->start);
+    mark.evicted_ms = MIN(mark.timestamp_max, committed->evicted_ms);
+    enum pyr_err err = replica_tier_propose(replica, &mark, &(struct replica_proposal){0}, &error);
+    if (err == PYR_ERR_BUSY) { /* The write cache is full. */
+        return tier_await_replica(task);
+    }
+    if (err != PYR_OK) {
+        return task_fail(task, "%s", error.message);
+    }
+    leader->owes_manifest = false;
+    leader->has_new_settings = false;
+    leader->expiry_ns = 0;
+    if (attempt->object_count > 0) {
+        leader->waiting_ms = 0;
+    }
+    leader->published = (struct tier_published){
         .phase = mark.phase,
-        .settings_crc = round->settings_crc,
-        .start = round->mark.start,
-        .bytes_end = round->count > 0 ? round->entries[round->count - 1].bytes_end : 0,
-        .time_ns = hosted->broker->now_ns};
-    return PYR_OK;
+        .settings_crc = attempt->settings_crc,
+        .start = attempt->mark.start,
+        .bytes_end = attempt->count > 0 ? attempt->entries[attempt->count - 1].bytes_end : 0,
+        .time_ns = task->broker->now_ns};
+    return TASK_DONE;
 }
 
-static enum pyr_err round_start(struct tier_leader *leader, struct pyr_error *reterr)
+/* A store that hangs can delay `clear` for long, so give up what the requests do not need. */
+static void stop_round(struct task *task)
 {
-    struct broker_shard *broker = leader->hosted->broker;
-    struct tier_uploads *uploads = tier_shard_of(broker)->uploads;
-
-    if (!list_is_linked(&leader->link)) {
-        list_push_back(&uploads->queue, &leader->link);
-    }
-    if (queue_place(uploads, leader) == ROUNDS_MAX) {
-        return PYR_ERR_BUSY;
-    }
-    if (broker->now_ns < uploads->retry_ns) {
-        hosted_wake_at(leader->hosted, uploads->retry_ns);
-        return PYR_ERR_BUSY;
-    }
-    if (!IO_RESIZE(broker->io, &leader->round, 0, 1)) {
-        return no_memory(reterr);
-    }
-    *leader->round = (struct tier_round){.hosted = leader->hosted,
-                                         .number = ++uploads->round_count,
-                                         .owner_ns = tier_owner_recent_ns(broker),
-                                         .mark = *replica_tier_mark(leader->hosted->replica)};
-    if (tier_owner_check_replicas(leader->hosted, NULL) != PYR_OK) {
-        leader->round->owner_ns = broker->now_ns; /* The node may have registered since. */
-    }
-    return PYR_OK;
+    drop_order(task);
+    tier_reader_release(&((struct round *)task)->reader);
+    tier_stop_work(task);
 }
 
-static bool is_reading(const struct tier_round *round)
+static void clear_round(struct task *task)
 {
-    return round && round->builder && round->builder->is_reading;
+    struct round_attempt *attempt = attempt_of(task);
+
+    drop_order(task);
+    tier_reader_release(&((struct round *)task)->reader);
+    LIST_FOREACH (link, &attempt->uploads) {
+        free_upload(task->broker, container_of(link, struct upload, link));
+    }
+    io_free(task->broker->io, attempt->manifests);
+    io_free(task->broker->io, attempt->entries);
+    *attempt = (struct round_attempt){0};
 }
 
-enum pyr_err tier_round_poll(struct tier_leader *leader, struct pyr_error *reterr)
-{
-    /* A step is repeated until it succeeds. */
-    static enum pyr_err (*const steps[])(struct tier_round *, struct pyr_error *) = {
-        confirm_owner, load_manifest, cut_manifest,  put_objects, await_puts,
-        put_manifest,  await_puts,    confirm_owner, propose_mark};
-
-    if (!leader->round) {
-        TRY(round_start(leader, reterr));
-    }
-    struct tier_round *round = leader->round;
-    ASSERT(round);
-    if (is_reading(round)) {
-        return PYR_ERR_BUSY;
-    }
-    if (round->error.code != PYR_OK) {
-        return err_set(reterr, round->error.code == PYR_ERR_TIMEOUT ? PYR_ERR_TIMEOUT : PYR_ERR_IO,
-                       "%s", round->error.message);
-    }
-    for (; round->step < COUNT_OF(steps); round->step++) {
-        TRY(steps[round->step](round, reterr));
-    }
-    return PYR_OK;
-}
-
-bool tier_round_end(struct tier_leader *leader)
-{
-    struct broker_shard *broker = leader->hosted->broker;
-
-    if (is_reading(leader->round)) {
-        return false;
-    }
-    if (leader->round) {
-        builder_free(leader->round);
-        io_free(broker->io, leader->round->entries);
-        io_free(broker->io, leader->round);
-        leader->round = NULL;
-    }
-    if (list_is_linked(&leader->link)) {
-        list_remove(&leader->link);
-        wake_queue(tier_shard_of(broker)->uploads);
-    }
-    return true;
-}
+const struct task_kind tier_round_task = {
+    .activity = "uploading to the object store",
+    .scope = TASK_SCOPE_EPOCH,
+    .bytes = sizeof(struct round),
+    .steps = {begin_round, confirm_owner, choose_manifest, load_manifest, cut_manifest, put_objects,
+              put_manifest, await_manifest, confirm_owner, propose_mark},
+    .stop = stop_round,
+    .clear = clear_round,
+    .retry_ns_max = TIER_RETRY_NS_MAX,
+    .is_only_logged = true,
+};

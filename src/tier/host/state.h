@@ -1,10 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The state that the node keeps for tiered storage.
+ * The state that the node keeps for tiered storage. Each part of a shard's state is declared in the
+ * header of the file that owns it.
  */
 #pragma once
 
 #include "node/internal.h"
+#include "tier/host/binding.h"
+#include "tier/host/owner.h"
+#include "tier/host/round.h"
 
 extern const struct feature tier_feature;
 
@@ -18,19 +22,20 @@ struct tier_settings {
 /* A partition has this state if its topic was ever tiered, or if a lookup has had to wait. */
 struct tier_partition {
     struct tier_settings settings;
-    struct op_queue lookups;      /* Offset lookups that wait for the store, or for the mark. */
-    struct tier_leader *leader;   /* NULL until the replica leads a tiered partition. */
-    struct tier_garbage *garbage; /* See collect.h. */
+    struct list lookups;        /* Offset lookups that wait for the store, or for the mark. */
+    struct tier_leader *leader; /* NULL until the replica leads; see tier.h. */
 };
 
-/* Each part is allocated when it is first needed. */
 struct tier_shard {
-    struct tier_uploads *uploads;
-    struct tier_cache *cache;
-    struct tier_owner *owner;
-    struct tier_collector *collector;
-    struct task *disk_watch;
-    uint64_t read_log_ns[32]; /* When a failed remote read may be logged again, by its hash. */
+    struct tier_cache *cache; /* NULL until it is first needed. */
+    struct tier_uploads uploads;
+    struct tier_owner owner;
+    struct tier_binding binding; /* Used on shard 0. */
+    struct task *purge;          /* On the controller, while it deletes the objects of a topic. */
+    int64_t unpurged_end;        /* The metadata had no topic to purge when it ended here. */
+    struct task_gate collecting; /* Admits one garbage collection at a time. */
+    struct task *disk_watch;     /* Runs while the shard leads a tiered partition. */
+    uint64_t read_log_ns[32];    /* When a failed remote read may be logged again, by its hash. */
 };
 
 /** Return the state of @hosted, or NULL if it has none. */

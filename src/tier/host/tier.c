@@ -4,24 +4,23 @@
 #include "base/checksum.h"
 #include "base/time_units.h"
 #include "io/grow.h"
-#include "io/object_store.h"
-#include "node/internal.h"
 #include "node/peer/heartbeat.h"
 #include "partition/replica/tier.h"
 #include "tier/host/attach.h"
-#include "tier/host/cache.h"
 #include "tier/host/collect.h"
-#include "tier/host/owner.h"
-#include "tier/host/round.h"
+#include "tier/host/retention.h"
 
-#define TIER_RETRY_NS (125 * NS_PER_MS)
-#define REFRESH_NS    (10 * NS_PER_S) /* Between manifests that add no objects. */
-#define TIER_CHECK_NS (60 * NS_PER_S)
+/* A replica announces no event when it can propose again, so a leader looks this often. */
+#define BACKPRESSURE_NS (125 * NS_PER_MS)
 
-enum {
-    RETRY_DOUBLINGS = 6,
-    SMALL_LOG_SHARE = 64, /* Low disk space hurries only logs above object_bytes divided by this. */
-};
+#define REFRESH_NS        (10 * NS_PER_S) /* Between manifests that add no objects. */
+#define SETTINGS_CHECK_NS (60 * NS_PER_S)
+
+/* Shorter failures are normal: a new store, for example, briefly has no owner. */
+#define BRIEF_FAILURE_NS NS_PER_S
+
+/* Low disk space hurries only logs above object_bytes divided by this. */
+enum { SMALL_LOG_SHARE = 64 };
 
 /* Return whether @due_ns has come. If not, wake @hosted at that time. */
 static bool has_come(struct hosted_partition *hosted, uint64_t due_ns)
@@ -32,101 +31,71 @@ static bool has_come(struct hosted_partition *hosted, uint64_t due_ns)
     return due_ns <= hosted->broker->now_ns;
 }
 
-static void report_error(struct tier_leader *leader, const struct pyr_error *error)
+static void poll_again_soon(struct hosted_partition *hosted)
 {
-    struct broker_shard *broker = leader->hosted->broker;
+    hosted_wake_at(hosted, hosted->broker->now_ns + BACKPRESSURE_NS);
+}
 
-    leader->error = *error;
-    if (broker->now_ns >= tier_shard_of(broker)->uploads->log_ns) {
-        tier_shard_of(broker)->uploads->log_ns = broker->now_ns + TIER_CHECK_NS;
-        broker_log_warning(broker, "upload_delayed",
-                           "tiering of log '%s' is delayed and will be retried: %s",
-                           leader->hosted->name, error->message);
+/* -- The leader's tasks -- */
+
+struct tier_leader *tier_leader_of(const struct task *task)
+{
+    struct tier_leader *leader = tier_partition_of(task->hosted)->leader;
+    ASSERT(leader && leader->stamp.epoch == (uint32_t)task->epoch);
+
+    return leader;
+}
+
+static void start_work(struct tier_leader *leader, enum tier_work work)
+{
+    static const struct task_kind *const kinds[TIER_WORK_COUNT] = {
+        [TIER_ATTACHING] = &tier_attach_task,
+        [TIER_UPLOADING] = &tier_round_task,
+        [TIER_EXPIRING] = &tier_retention_task,
+        [TIER_COLLECTING] = &tier_collect_task};
+
+    if (!leader->tasks[work]) {
+        leader->tasks[work] = task_start(kinds[work], leader->hosted);
+    }
+    if (!leader->tasks[work]) {
+        poll_again_soon(leader->hosted);
     }
 }
 
-/* -- Retention in the store -- */
-
-/* Raise *@start past the objects whose @field is at most @above. */
-static enum pyr_err skip_objects(struct hosted_partition *hosted,
-                                 enum tier_field field,
-                                 int64_t above,
-                                 int64_t *start,
-                                 struct pyr_error *reterr)
+static void cancel_work(struct tier_leader *leader, enum tier_work work)
 {
-    const struct tier_mark *mark = replica_tier_mark(hosted->replica);
-    const struct tier_query query = {field, *start, above, TIER_OBJECT};
-    struct tier_entry kept;
-    enum pyr_err err = tier_find(hosted, mark->manifest, query, &kept, reterr);
-    if (err == PYR_ERR_OUT_OF_RANGE) {
-        *start = mark->end;
-        return PYR_OK;
+    if (leader->tasks[work]) {
+        task_cancel(leader->tasks[work]);
     }
-    TRY(err);
-    *start = MAX(*start, kept.first);
-    return PYR_OK;
+    ASSERT(!leader->tasks[work]);
 }
 
-/* Trim the expired objects, or schedule the next check. Only an expiry needs the index. */
-static enum pyr_err apply_retention(struct tier_leader *leader,
-                                    const struct tier_mark *mark,
-                                    struct pyr_error *reterr)
+static void cancel_all_work(struct tier_leader *leader)
 {
-    struct hosted_partition *hosted = leader->hosted;
-    const struct partition_options *options = replica_status(hosted->replica).options;
-    struct record_offset start = {mark->start};
-    uint64_t wait_ms = TIER_CHECK_NS / NS_PER_MS;
-
-    if (leader->oldest.end <= mark->start) {
-        const struct tier_query query = {.from = mark->start, .level = TIER_OBJECT};
-        struct tier_entry oldest;
-        TRY(tier_find(hosted, mark->manifest, query, &oldest, reterr));
-        leader->oldest = oldest;
+    for (enum tier_work work = 0; work < TIER_WORK_COUNT; work++) {
+        cancel_work(leader, work);
     }
-    if (options->retention_ms > 0 && options->retention_ms < INT64_MAX / 2) {
-        int64_t expired_ms = partition_now_ms(hosted->partition) - (int64_t)options->retention_ms -
-                             CLOCK_RECORD_INTERVAL_MS - 1;
-        wait_ms = MIN(wait_ms, (uint64_t)leader->oldest.clock_ms - (uint64_t)expired_ms);
-        if (leader->oldest.clock_ms <= expired_ms) {
-            TRY(skip_objects(hosted, TIER_BY_CLOCK, expired_ms, &start.value, reterr));
+}
+
+void tier_stop_work(struct task *task)
+{
+    struct tier_leader *leader = tier_leader_of(task);
+
+    for (enum tier_work work = 0; work < TIER_WORK_COUNT; work++) {
+        if (leader->tasks[work] == task) {
+            leader->tasks[work] = NULL;
         }
     }
-    int64_t excess_end =
-        leader->published.bytes_end - (int64_t)MIN(options->retention_bytes, (uint64_t)INT64_MAX);
-    if (options->retention_bytes > 0 && leader->oldest.bytes_end <= excess_end) {
-        TRY(skip_objects(hosted, TIER_BY_BYTES, excess_end, &start.value, reterr));
-    }
-    if (start.value > mark->start) {
-        struct replica_proposal proposal;
-        hosted_wake(hosted);
-        return replica_trim(hosted->replica, start, &proposal, reterr);
-    }
-    leader->expiry_ns = hosted->broker->now_ns + (wait_ms * NS_PER_MS);
-    hosted_wake_at(hosted, leader->expiry_ns);
-    return PYR_OK;
+    hosted_wake(leader->hosted); /* More work may be due. */
 }
 
-static void poll_retention(struct tier_leader *leader, const struct tier_mark *mark)
+enum task_result tier_await_replica(struct task *task)
 {
-    struct hosted_partition *hosted = leader->hosted;
-    struct pyr_error error;
-
-    if (mark->start >= mark->end || leader->published.phase != mark->phase ||
-        !has_come(hosted, leader->expiry_ns)) {
-        return;
-    }
-    enum pyr_err err = apply_retention(leader, mark, &error);
-    if (err == PYR_OK && leader->failure_count == 0) {
-        leader->error.code = PYR_OK;
-    } else if (err != PYR_OK && err != PYR_ERR_BUSY) {
-        err_wrap(&error, "cannot apply retention (`pyralog topic trim` still works)");
-        report_error(leader, &error);
-        leader->expiry_ns = hosted->broker->now_ns + REFRESH_NS;
-        hosted_wake_at(hosted, leader->expiry_ns);
-    }
+    poll_again_soon(task->hosted);
+    return task_await_partition(task);
 }
 
-/* -- When to upload -- */
+/* -- Low disk space -- */
 
 /* Return whether the disk of a live replica is tight, or worse. */
 static bool is_space_low(const struct hosted_partition *hosted)
@@ -146,13 +115,20 @@ static bool is_space_low(const struct hosted_partition *hosted)
 /* Once a second, wake the leaders that have a replica on a disk that is low on space. */
 static enum task_result watch_disks(struct task *task)
 {
+    bool has_leader = false;
+
     for (struct hosted_partition *one = task->broker->all; one; one = one->all_next) {
         const struct tier_partition *tier = tier_partition_of(one);
-        if (tier && tier->leader && !one->is_closing && is_space_low(one)) {
+        if (!tier || !tier->leader || one->is_closing ||
+            replica_status(one->replica).role != CONSENSUS_LEADER) {
+            continue;
+        }
+        has_leader = true;
+        if (is_space_low(one)) {
             hosted_wake(one);
         }
     }
-    return task_sleep(task, task->broker->now_ns + NS_PER_S);
+    return has_leader ? task_sleep(task, task->broker->now_ns + NS_PER_S) : TASK_DONE;
 }
 
 static void stop_disk_watch(struct task *task)
@@ -168,41 +144,55 @@ static const struct task_kind disk_watch_task = {
     .stop = stop_disk_watch,
 };
 
+/* -- When to upload -- */
+
 static uint64_t backlog_ns(const struct tier_leader *leader)
 {
     int64_t age_ms = partition_now_ms(leader->hosted->partition) - leader->waiting_ms;
+
     return leader->waiting_ms > 0 && age_ms > 0 ? (uint64_t)age_ms * NS_PER_MS : 0;
 }
 
-/* Make the backlog due if it is old enough. A new leader does not wait, so that frequent elections
- * cannot postpone the upload. */
-static void age_backlog(struct tier_leader *leader, const struct tier_mark *mark, bool is_low)
+/* Note since when the records after @mark have waited. Return whether there are any. */
+static bool note_backlog(struct tier_leader *leader, const struct tier_mark *mark)
 {
-    struct hosted_partition *hosted = leader->hosted;
-    const struct remote_options *options = &hosted->broker->node->remote;
-    const struct record_bounds bounds = partition_record_bounds(hosted->partition);
-    uint64_t interval_ns = leader->published.phase == mark->phase ? options->interval_ns : 0;
+    const struct hosted_partition *hosted = leader->hosted;
 
-    if (tier_mark_next(mark) >= bounds.committed.value || tier_mode_of(mark->phase) != TIER_ON) {
+    if (tier_mode_of(mark->phase) != TIER_ON ||
+        tier_mark_next(mark) >= partition_record_bounds(hosted->partition).committed.value) {
         leader->waiting_ms = 0;
-        return;
+        return false;
     }
     if (leader->waiting_ms == 0) {
         leader->waiting_ms = replica_suffix(hosted->replica, tier_mark_next(mark)).clock_ms;
     }
-    if (is_low && replica_suffix(hosted->replica, bounds.start.value).bytes >
-                      options->object_bytes / SMALL_LOG_SHARE) {
+    return true;
+}
+
+void tier_age_backlog(struct tier_leader *leader)
+{
+    struct hosted_partition *hosted = leader->hosted;
+    const struct tier_mark *mark = replica_tier_mark(hosted->replica);
+    const struct remote_options *options = &hosted->broker->node->remote;
+    const struct record_bounds bounds = partition_record_bounds(hosted->partition);
+
+    if (!note_backlog(leader, mark)) {
+        return;
+    }
+    /* A new leader does not wait, so that frequent elections cannot postpone the upload. */
+    uint64_t interval_ns = leader->published.phase == mark->phase ? options->interval_ns : 0;
+    if (is_space_low(hosted) && replica_suffix(hosted->replica, bounds.start.value).bytes >
+                                    options->object_bytes / SMALL_LOG_SHARE) {
         interval_ns = MIN(interval_ns, NS_PER_S);
     }
     /* The backlog's age is an estimate, so it alone must not cause a stream of small objects. */
     uint64_t due_ns = hosted->broker->now_ns + interval_ns - MIN(interval_ns, backlog_ns(leader));
-    if (!leader->round &&
-        has_come(hosted, MAX(due_ns, leader->published.time_ns + (interval_ns / 2)))) {
+    if (has_come(hosted, MAX(due_ns, leader->published.time_ns + (interval_ns / 2)))) {
         leader->due_end = bounds.committed.value;
     }
 }
 
-static bool round_is_due(struct tier_leader *leader, const struct tier_mark *mark)
+static bool is_round_due(struct tier_leader *leader, const struct tier_mark *mark)
 {
     struct hosted_partition *hosted = leader->hosted;
     const struct tier_published *published = &leader->published;
@@ -212,12 +202,12 @@ static bool round_is_due(struct tier_leader *leader, const struct tier_mark *mar
     if (tier_mode_of(mark->phase) != TIER_ON) { /* An empty manifest makes all objects garbage. */
         return published->phase != mark->phase && options->store;
     }
-    if (published->phase != mark->phase || leader->failure_count > 0 ||
+    if (published->phase != mark->phase ||
         tier_object_is_due(leader, tier_mark_next(mark), &limit)) {
         return true;
     }
     if (leader->settings_ns <= hosted->broker->now_ns) {
-        leader->settings_ns = hosted->broker->now_ns + TIER_CHECK_NS;
+        leader->settings_ns = hosted->broker->now_ns + SETTINGS_CHECK_NS;
         leader->has_new_settings =
             checksum_crc32c(0, tier_settings_text(hosted)) != published->settings_crc;
     }
@@ -226,126 +216,136 @@ static bool round_is_due(struct tier_leader *leader, const struct tier_mark *mar
            has_come(hosted, published->time_ns + MIN(options->interval_ns, REFRESH_NS));
 }
 
-/* Record the result of a round or of an attach. */
-static void note_result(struct tier_leader *leader, enum pyr_err err, const struct pyr_error *error)
+/* -- Leading -- */
+
+/* Bring the log to the @phase of the topic's settings, which differs from that of @mark. */
+static void change_phase(struct tier_leader *leader, const struct tier_mark *mark, uint32_t phase)
 {
-    if (err == PYR_ERR_BUSY) {
-        return;
-    }
-    (void)tier_round_end(leader);
-    hosted_wake(leader->hosted);
-    if (err == PYR_OK) {
-        leader->error.code = PYR_OK;
-        leader->failure_count = 0;
-        leader->has_new_settings = false;
-        leader->expiry_ns = 0;
-        return;
-    }
-    leader->failure_count = MIN(leader->failure_count + 1, RETRY_DOUBLINGS);
-    leader->retry_ns =
-        leader->hosted->broker->now_ns + ((uint64_t)TIER_RETRY_NS << leader->failure_count);
-    if (leader->failure_count > TIER_BRIEF_FAILURES || err == PYR_ERR_TIMEOUT) {
-        report_error(leader, error);
+    /* No task may propose a mark of the old phase after that of the new one. */
+    cancel_work(leader, TIER_UPLOADING);
+    cancel_work(leader, TIER_EXPIRING);
+    leader->oldest = (struct tier_entry){0};
+    /* A lower phase means that the settings are stale. */
+    if (phase > mark->phase && replica_tier_start_phase(leader->hosted->replica, phase) != PYR_OK) {
+        poll_again_soon(leader->hosted);
     }
 }
 
-/* Do the work of a settled leader. Return false if that must be tried again soon. */
-static bool lead(struct tier_leader *leader)
+/* Start the work that is due on a leader whose marks are all committed. */
+static void start_due_work(struct tier_leader *leader)
 {
     struct hosted_partition *hosted = leader->hosted;
     const struct tier_mark mark = *replica_tier_mark(hosted->replica);
-    bool is_low = is_space_low(hosted);
-    struct pyr_error error;
+    uint32_t phase = tier_settings_of(hosted).phase;
 
     if (tier_is_attaching(hosted)) {
-        if (has_come(hosted, leader->retry_ns)) {
-            note_result(leader, tier_attach_poll(hosted, &error), &error);
-        }
-        return true;
+        start_work(leader, TIER_ATTACHING);
+        return;
     }
-    if (replica_tier_delete_local(hosted->replica, is_low) != PYR_OK) {
-        hosted_wake_at(hosted, hosted->broker->now_ns + TIER_RETRY_NS);
+    if (replica_tier_delete_local(hosted->replica, is_space_low(hosted)) != PYR_OK) {
+        poll_again_soon(hosted);
     }
-    if (tier_settings_of(hosted).phase !=
-        mark.phase) { /* A lower phase means that the settings are stale. */
-        leader->oldest.end = 0;
-        return tier_round_end(leader) &&
-               (tier_settings_of(hosted).phase < mark.phase ||
-                replica_tier_start_phase(hosted->replica, tier_settings_of(hosted).phase) ==
-                    PYR_OK);
+    if (tier_has_garbage(leader, &mark) && has_come(hosted, leader->collected.next_ns)) {
+        start_work(leader, TIER_COLLECTING);
     }
-    age_backlog(leader, &mark, is_low);
-    poll_retention(leader, &mark);
-    if (list_is_linked(&leader->link) ||
-        (has_come(hosted, leader->retry_ns) && round_is_due(leader, &mark))) {
-        note_result(leader, tier_round_poll(leader, &error), &error);
+    if (phase != mark.phase) {
+        change_phase(leader, &mark, phase);
+        return;
     }
-    return true;
+    if (tier_has_uploaded_records(leader, &mark) && has_come(hosted, leader->expiry_ns)) {
+        start_work(leader, TIER_EXPIRING);
+    }
+    if (leader->tasks[TIER_UPLOADING]) { /* Later records wait for a round of their own. */
+        (void)note_backlog(leader, &mark);
+        return;
+    }
+    tier_age_backlog(leader);
+    if (is_round_due(leader, &mark)) {
+        start_work(leader, TIER_UPLOADING);
+    }
 }
 
-/* Return the state of the leader of @epoch, or NULL if out of memory. It lasts for the whole
- * epoch, so that no stamp is used twice. */
-static struct tier_leader *leader_of(struct hosted_partition *hosted, uint32_t epoch)
+/* Return the state of @hosted as the leader of @epoch, or NULL if out of memory. */
+static struct tier_leader *become_leader(struct hosted_partition *hosted, uint32_t epoch)
 {
-    struct broker_shard *broker = hosted->broker;
+    struct tier_partition *tier = tier_partition_of(hosted);
+    struct tier_shard *shard = tier_shard_of(hosted->broker);
 
-    if (!tier_shard_of(broker)->disk_watch) {
-        tier_shard_of(broker)->disk_watch = task_start_on_shard(&disk_watch_task, broker);
-    }
-    if ((!tier_shard_of(broker)->uploads &&
-         !IO_RESIZE(broker->io, &tier_shard_of(broker)->uploads, 0, 1)) ||
-        (!tier_partition_of(hosted)->leader &&
-         !IO_RESIZE(broker->io, &tier_partition_of(hosted)->leader, 0, 1))) {
+    if (!tier->leader && !IO_RESIZE(hosted->broker->io, &tier->leader, 0, 1)) {
         return NULL;
     }
-    struct tier_leader *leader = tier_partition_of(hosted)->leader;
-    if (leader && leader->stamp.epoch != epoch) {
-        *leader = (struct tier_leader){.hosted = hosted, .stamp.epoch = epoch};
+    if (tier->leader->stamp.epoch != epoch) {
+        cancel_all_work(tier->leader);
+        *tier->leader = (struct tier_leader){.hosted = hosted, .stamp.epoch = epoch};
     }
-    return leader;
+    if (!shard->disk_watch) {
+        shard->disk_watch = task_start_on_shard(&disk_watch_task, hosted->broker);
+    }
+    return shard->disk_watch ? tier->leader : NULL;
 }
 
 void tier_poll(struct hosted_partition *hosted)
 {
     const struct replica_status status = replica_status(hosted->replica);
-    struct tier_leader *leader = tier_partition_of(hosted)->leader;
-    bool leads =
-        status.role == CONSENSUS_LEADER && !hosted->is_closing && !hosted_is_unconfirmed(hosted);
-    bool may_continue = leads && replica_tier_mark(hosted->replica) && leader &&
-                        leader->stamp.epoch == (uint32_t)status.epoch;
 
-    tier_collect_poll(hosted);
-    if ((leader && !may_continue && !tier_round_end(leader)) || !leads) {
+    if (status.role != CONSENSUS_LEADER || hosted->is_closing) {
         return;
     }
-    leader = leader_of(hosted, (uint32_t)status.epoch);
-    if (!leader || !replica_tier_is_settled(hosted->replica) || !lead(leader)) {
-        hosted_wake_at(hosted, hosted->broker->now_ns + TIER_RETRY_NS);
+    struct tier_leader *leader = tier_partition_of(hosted)->leader;
+    bool is_unconfirmed = hosted_is_unconfirmed(hosted);
+    if (leader && (is_unconfirmed || !replica_tier_mark(hosted->replica))) {
+        cancel_all_work(leader);
+    }
+    if (is_unconfirmed) { /* NOD-7 */
+        return;
+    }
+    leader = become_leader(hosted, (uint32_t)status.epoch);
+    if (leader && replica_tier_is_settled(hosted->replica)) {
+        start_due_work(leader);
+    } else {
+        poll_again_soon(hosted);
     }
 }
 
 void tier_configure(struct hosted_partition *hosted, const struct tier_settings *settings)
 {
-    tier_partition_of(hosted)->settings = *settings;
-    if (tier_partition_of(hosted)->leader) {
-        tier_partition_of(hosted)->leader->expiry_ns = 0;
+    struct tier_partition *tier = tier_partition_of(hosted);
+
+    tier->settings = *settings;
+    if (tier->leader) {
+        tier->leader->expiry_ns = 0;
         /* This shard's view of the metadata may lag a little. */
-        tier_partition_of(hosted)->leader->settings_ns = hosted->broker->now_ns + NS_PER_S;
+        tier->leader->settings_ns = hosted->broker->now_ns + NS_PER_S;
     }
-    if (settings->phase > 0) {
-        hosted_wake(hosted);
+    hosted_wake(hosted);
+}
+
+/* -- Status -- */
+
+/* Return why the work of @leader keeps failing, or NULL. Garbage delays no record, so the failures
+ * of its collection are only logged. */
+static const char *lasting_failure(const struct tier_leader *leader)
+{
+    for (enum tier_work work = 0; work < TIER_WORK_COUNT; work++) {
+        const struct task *task = leader->tasks[work];
+        if (task && work != TIER_COLLECTING && task->failure_count > 0 &&
+            task->broker->now_ns >= task->failing_ns + BRIEF_FAILURE_NS) {
+            return task->failure;
+        }
     }
+    return NULL;
 }
 
 bool tier_status(const struct hosted_partition *hosted, struct tier_status *ret_status)
 {
     const struct tier_partition *tier = tier_partition_of(hosted);
-    const struct tier_leader *leader = tier ? tier->leader : NULL;
     const struct tier_mark *mark = replica_tier_mark(hosted->replica);
-    if (!leader || !mark || tier_mode_of(tier_settings_of(hosted).phase) != TIER_ON ||
+
+    if (!tier || !tier->leader || !mark || tier_mode_of(tier->settings.phase) != TIER_ON ||
         !replica_leads(hosted->replica, NULL)) {
         return false;
     }
+    const struct tier_leader *leader = tier->leader;
     int64_t bytes =
         leader->published.bytes_end - (leader->oldest.bytes_end - leader->oldest.position);
     *ret_status = (struct tier_status){
@@ -356,33 +356,6 @@ bool tier_status(const struct hosted_partition *hosted, struct tier_status *ret_
             mark->start < mark->end && leader->oldest.end > 0 && bytes > 0 ? (uint64_t)bytes : 0,
         .backlog_bytes = replica_suffix(hosted->replica, tier_mark_next(mark)).bytes,
         .backlog_ns = backlog_ns(leader),
-        .error = leader->error.code != PYR_OK ? leader->error.message : NULL};
+        .error = lasting_failure(leader)};
     return true;
-}
-
-void tier_forget(struct hosted_partition *hosted)
-{
-    if (tier_partition_of(hosted)->leader) {
-        bool has_ended = tier_round_end(tier_partition_of(hosted)->leader);
-        ASSERT(has_ended);
-        io_free(hosted->broker->io, tier_partition_of(hosted)->leader);
-    }
-    tier_collect_forget(hosted);
-}
-
-void tier_close(struct broker_shard *broker)
-{
-    struct object_store *store = broker->node->remote.store;
-    bool is_used = tier_shard_of(broker)->uploads || tier_shard_of(broker)->cache ||
-                   tier_shard_of(broker)->owner || tier_shard_of(broker)->collector;
-
-    while (store && is_used && io_loop_pending(broker->loop) > 0) {
-        store->cancel(store, broker->loop);
-        io_loop_wait(broker->loop, io_now_mono_ns(broker->io) + BROKER_POLL_NS);
-        (void)io_loop_dispatch(broker->loop);
-    }
-    tier_collect_close(broker);
-    tier_cache_close(broker);
-    tier_owner_close(broker);
-    io_free(broker->io, tier_shard_of(broker)->uploads);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests of tier/host/owner.c, tier/host/collect.c and tier/host/attach.c.
+ * Tests of tier/host/owner.c, tier/host/binding.c, tier/host/collect.c, tier/host/purge.c,
+ * tier/host/key_scan.c and tier/host/attach.c.
  */
 #include <stdio.h>
 

@@ -2,7 +2,8 @@
 /*
  * Tests fetches and offset lookups in the object store. test_isolation.c tests transactions there.
  *
- * Covers tier/host/read.c, tier/host/cache.c and node/data/remote_log.c.
+ * Covers tier/host/read.c, tier/host/cache.c, tier/host/cache_pool.c, tier/host/cache_load.c and
+ * node/data/remote_log.c.
  */
 
 #include "base/endian.h"
@@ -155,7 +156,7 @@ static void check_error(struct tiered *fixture, int32_t number, enum pyr_err err
     const struct wire_fetch_response response = tiered_fetch(fixture, number, 0).as.fetch_response;
     CHECK_INT(response.error, err);
     CHECK(memmem(response.message.data, response.message.count, text, strlen(text)) != NULL);
-    tiered_run(fixture, 1100); /* The cache forgets the error. */
+    tiered_run(fixture, 1100); /* The cache stops retrying. */
 }
 
 TEST(tier_read, names_a_damaged_or_missing_object)
@@ -170,8 +171,8 @@ TEST(tier_read, names_a_damaged_or_missing_object)
         object.data.data[positions[index]] ^= 1;
         check_error(fixture, leader, PYR_ERR_CORRUPT, object.key); /* TIR-7 */
         CHECK_INT(find(fixture, OFFSET_AT_TIME, 0).status, STATUS_REMOTE_LOST);
+        tiered_run(fixture, 1100); /* Or else a retry would cache the repaired block. */
         object.data.data[positions[index]] ^= 1;
-        tiered_run(fixture, 1100);
     }
     sim_store_remove(fixture->store, object.key);
     check_error(fixture, leader, PYR_ERR_CORRUPT, object.key);
@@ -310,7 +311,7 @@ TEST(tier_read, serves_a_hundred_readers_from_four_blocks)
     cluster_sim_wake(fixture->cluster, 0);
     for (int ms = 0; done < READERS; ms++) {
         CHECK(ms < 1000);
-        CHECK(tier_cache_stats(hosted->broker).bytes < (BLOCKS * VALUE_BYTES) + 64000);
+        CHECK(tier_cache_bytes(hosted->broker) < (BLOCKS * VALUE_BYTES) + 64000);
         cluster_sim_run(fixture->cluster, NS_PER_MS);
     }
     for (int index = 0; index < READERS; index++) {
@@ -442,6 +443,7 @@ static struct consumed consume(struct consumer *consumers, size_t count)
         kafka_client_disconnect(&consumers[index].client);
     }
     result.percent = (fixture->store->base.bytes[OBJECT_GET] - before) * 100 / delivered;
+    print_message("%d ms, %d percent\n", result.ms, (int)result.percent);
     tiered_stop(fixture);
     for (size_t index = 0; index < count; index++) {
         kafka_client_deinit(&consumers[index].client);

@@ -3,8 +3,8 @@
  * Tests uploads, local deletion and retention of tiered topics. The fixture checks the store and
  * TIR-1 all the time.
  *
- * Covers tier/host/feature.c, tier/host/tier.c, tier/host/round.c, tier/host/object_builder.c and
- * partition/replica/tier.c.
+ * Covers tier/host/feature.c, tier/host/tier.c, tier/host/round.c, tier/host/object_builder.c,
+ * tier/host/retention.c and partition/replica/tier.c.
  */
 #include "lib/case.h"
 #include "node/internal.h"
@@ -63,7 +63,7 @@ static void finish(struct tiered *fixture, int64_t offset)
     CHECK_INT(status.start, offset);
     CHECK_INT(status.uploaded_end, fixture->end);
     CHECK_INT(status.backlog_bytes + status.backlog_ns, 0);
-    CHECK_INT(tier_shard_of(leader_of(fixture)->broker)->uploads->bytes, 0);
+    CHECK_INT(tier_shard_of(leader_of(fixture)->broker)->uploads.bytes, 0);
     CHECK(!bucket_find_orphan(&fixture->checker, &fixture->log));
     tiered_check_records(fixture, tiered_leader(fixture), offset);
     tiered_stop(fixture);
@@ -434,7 +434,7 @@ TEST(tier_upload, serves_many_partitions_with_memory_for_one_object)
     sim_store_heal(fixture->store);
     for (int tick = 0; tick < 2000; tick++) {
         tiered_run(fixture, 5);
-        CHECK(tier_shard_of(leader_of(fixture)->broker)->uploads->bytes < 8 * KIB);
+        CHECK(tier_shard_of(leader_of(fixture)->broker)->uploads.bytes < 8 * KIB);
     }
     for (uint32_t index = 0; index < 20; index++) {
         CHECK_INT(fixture->checker.logs[index].mark.end, 40);
