@@ -29,6 +29,14 @@ SCENARIOS = [
     ("table_host", "its_end_is_committed"),
     ("table_host", "applied_in_slices"),
     ("table_host", "keys_displace"),
+    ("tier_upload", "cuts_the_newest"),
+    ("tier_upload", "sends_no_objects"),
+    ("tier_upload", "keeps_a_trim"),
+    ("tier_upload", "memory_for_one"),
+    ("tier_attach", "purges_a_topic"),
+    ("tier_attach", "survives_a_failover"),
+    ("tier_read", "in_a_full_cache"),
+    ("service", "isolation_survives_tiering"),
 ]
 
 # The steps whose waits no scenario can reach, and why.

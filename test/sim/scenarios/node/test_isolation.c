@@ -252,15 +252,20 @@ static int check_all(struct world *world)
     return markers;
 }
 
-/* Let the replicas flush and compact, and then empty their caches. */
-static void flush_all(struct world *world)
+static void evict_caches(struct world *world)
 {
-    settle(world, 40);
     for (int32_t number = 0; number < NODES; number++) {
         struct partition *partition = hosted_on(world, number)->partition;
         cache_evict_below(&partition->cached, INT64_MAX);
         CHECK(cache_first(&partition->cached) < 0 || cache_first(&partition->cached) > 100);
     }
+}
+
+/* Let the replicas flush and compact, and then empty their caches. */
+static void flush_all(struct world *world)
+{
+    settle(world, 40);
+    evict_caches(world);
 }
 
 /* Restart one follower with an empty disk, and afterward the leader with its own. */
@@ -406,7 +411,12 @@ TEST(isolation, survives_tiering)
     tiered_run(fixture, 40000);
     (void)check_all(&world);
 
+    /* The upload finds the remaining batches, and their marker, only in the segments. */
+    fixture->store->fault.effect = SIM_STORE_FAILS;
     end_transaction(&world, 0, ABORTED);
+    tiered_run(fixture, 40000);
+    evict_caches(&world);
+    sim_store_heal(fixture->store);
     tiered_run(fixture, 40000);
     CHECK(tiered_status(fixture).local_start > 150);
     (void)check_all(&world);

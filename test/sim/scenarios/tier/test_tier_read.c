@@ -333,6 +333,7 @@ struct consumer {
     int64_t skip;         /* How far it seeks forward after each record. */
     int pause_ms;         /* After each response with records. */
     int sleep_ms;
+    uint32_t failure_percent; /* Of the store's requests, while this consumer runs. */
 
     struct kafka_client client;
     int64_t offsets[WIDE_PARTITIONS];
@@ -371,7 +372,8 @@ static void on_consumed(void *ctx,
     consumer->is_fetching = false;
     for (uint32_t index = 0; index < topic->partitions_count; index++) {
         const struct kafka_fetch_response_partition *row = &topic->partitions[index];
-        CHECK_INT(row->error_code, KAFKA_NONE);
+        CHECK(row->error_code == KAFKA_NONE ||
+              (row->error_code == KAFKA_KAFKA_STORAGE_ERROR && consumer->failure_percent > 0));
         if (row->records.pieces[0].count > 0) {
             consumer->bytes += row->records.pieces[0].count;
             consumer->offsets[row->partition_index] += 1 + consumer->skip;
@@ -428,6 +430,10 @@ static struct consumed consume(struct consumer *consumers, size_t count)
     for (struct consumer *each = consumers; each < consumers + count; each++) {
         each->client = (struct kafka_client){.on_response = on_consumed, .ctx = each};
         CHECK(kafka_client_connect(&each->client, fixture->cluster, 0, 0));
+        if (each->failure_percent > 0) {
+            fixture->store->fault = (struct sim_store_fault){.effect = SIM_STORE_FAILS,
+                                                             .percent = each->failure_percent};
+        }
     }
     for (int ms = 0, running = 1; running > 0; ms++) {
         CHECK(ms < 600000);
@@ -484,6 +490,20 @@ TEST(tier_read, downloads_once_for_each_of_many_consumers)
             (struct consumer){.first = index, .count = 1, .end = WIDE_RECORDS, .pause_ms = 10};
     }
     CHECK(consume(group, COUNT_OF(group)).percent < 115);
+}
+
+TEST(tier_read, retries_failed_downloads_in_a_full_cache)
+{
+    static struct consumer group[WIDE_PARTITIONS];
+
+    for (int index = 0; index < WIDE_PARTITIONS; index++) {
+        group[index] = (struct consumer){.first = index,
+                                         .count = 1,
+                                         .end = WIDE_RECORDS,
+                                         .pause_ms = 10,
+                                         .failure_percent = 40};
+    }
+    CHECK(consume(group, COUNT_OF(group)).percent < 150);
 }
 
 TEST(tier_read, does_not_wait_for_slow_consumers)

@@ -249,6 +249,30 @@ TEST(tier_upload, trims_while_the_store_is_down)
     finish(fixture, 177);
 }
 
+TEST(tier_upload, keeps_a_trim_that_is_uncommitted_when_a_round_ends)
+{
+    struct tiered *fixture = start(TIERED_SETTINGS);
+    produce(fixture, 50, 10000);
+    fixture->store->fault =
+        (struct sim_store_fault){.effect = SIM_STORE_HOLDS, .verbs = PUTS, .name = "/m/"};
+    produce(fixture, 5, 2000);
+    CHECK_INT(fixture->store->waiting_count, 1);
+
+    int32_t leader = tiered_leader(fixture);
+    struct replica *replica = leader_of(fixture)->replica;
+    isolate(fixture, leader, true);
+    cluster_sim_wake(fixture->cluster, leader);
+    CHECK_INT(
+        replica_trim(replica, (struct record_offset){20}, &(struct replica_proposal){0}, NULL),
+        PYR_OK);
+    int64_t end = replica_status(replica).end;
+    sim_store_heal(fixture->store);
+    tiered_run(fixture, 100);
+    CHECK_INT(replica_status(replica).end, end);
+    isolate(fixture, leader, false);
+    finish(fixture, 20);
+}
+
 TEST(tier_upload, can_be_turned_on_paused_and_turned_off)
 {
     struct tiered *fixture = start("segment.bytes=4096 remote.log.delete.on.disable=true");
