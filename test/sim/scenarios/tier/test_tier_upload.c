@@ -159,6 +159,7 @@ TEST(tier_upload, ignores_the_manifest_of_a_deposed_leader)
         sim_store_heal(fixture->store);
         tiered_run(fixture, 5000);
         CHECK(tiered_leader(fixture) != old);
+        CHECK_INT(replica_tier_mark(tiered_replica(fixture, old)->replica)->end, 50);
         isolate(fixture, old, false);
         produce(fixture, 20, 0);
         finish(fixture, 0);
