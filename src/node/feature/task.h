@@ -52,13 +52,8 @@ enum task_result {
 };
 
 /* Return the result of @call from a step, unless it is TASK_NEXT. */
-#define TASK_TRY(call)                          \
-    do {                                        \
-        enum task_result task_result_ = (call); \
-        if (task_result_ != TASK_NEXT) {        \
-            return task_result_;                \
-        }                                       \
-    } while (0)
+#define TASK_TRY(call) \
+    RETURN_IF(enum task_result try_step = (call), try_step != TASK_NEXT, try_step)
 
 enum { TASK_STEPS_MAX = 10 };
 

@@ -34,13 +34,7 @@ enum tier_result {
 };
 
 /* Return the result of @call unless it is TIER_OK. */
-#define TIER_TRY(call)                     \
-    do {                                   \
-        enum tier_result result_ = (call); \
-        if (result_ != TIER_OK) {          \
-            return result_;                \
-        }                                  \
-    } while (0)
+#define TIER_TRY(call) RETURN_IF(enum tier_result try_read = (call), try_read != TIER_OK, try_read)
 
 /* It must stay in place while it has pins. */
 struct tier_reader {

@@ -536,6 +536,14 @@ static enum remote_search find_remote_time(struct hosted_partition *hosted,
     return result == TIER_OK ? REMOTE_SEARCH_FOUND : REMOTE_SEARCH_LOCAL;
 }
 
+static struct remote_lookup *take_oldest_lookup(struct list *lookups)
+{
+    struct list_node *link = list_pop_front(lookups);
+    ASSERT(link);
+
+    return container_of(link, struct remote_lookup, link);
+}
+
 void tier_resume_lookups(struct hosted_partition *hosted)
 {
     struct list *lookups = &tier_partition_of(hosted)->lookups;
@@ -544,8 +552,7 @@ void tier_resume_lookups(struct hosted_partition *hosted)
     /* An operation that must wait again gets a new lookup, behind @last. The old one keeps its pins
      * until then. */
     for (bool is_last = !last; !is_last;) {
-        struct remote_lookup *lookup =
-            container_of(list_pop_front(lookups), struct remote_lookup, link);
+        struct remote_lookup *lookup = take_oldest_lookup(lookups);
         is_last = &lookup->link == last;
         list_offsets_resume(hosted, &lookup->find->op);
         lookup_free(lookup);
@@ -557,8 +564,7 @@ void tier_drop_lookups(struct hosted_partition *hosted)
     struct list *lookups = &tier_partition_of(hosted)->lookups;
 
     while (!list_is_empty(lookups)) {
-        struct remote_lookup *lookup =
-            container_of(list_pop_front(lookups), struct remote_lookup, link);
+        struct remote_lookup *lookup = take_oldest_lookup(lookups);
         lookup->find->op.leader = (struct node_id){0};
         op_fail_as(hosted->broker, &lookup->find->op, STATUS_NOT_LEADER, "the replica is closed");
         lookup_free(lookup);
