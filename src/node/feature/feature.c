@@ -82,10 +82,12 @@ bool features_open_shard(struct broker_shard *broker)
             broker->remote_log = feature->remote_log;
             broker->remote_log_feature = index;
         }
-        if (feature->shard_bytes == 0) {
+        if (feature->shard_bytes == 0 && !feature->open_shard && !feature->close_shard) {
             continue;
         }
-        broker->features[index] = io_alloc(broker->io, feature->shard_bytes, _Alignof(max_align_t));
+        /* The block also records that the feature is open, so it is never empty. */
+        broker->features[index] =
+            io_alloc(broker->io, MAX(feature->shard_bytes, 1), _Alignof(max_align_t));
         if (!broker->features[index]) {
             return false;
         }
