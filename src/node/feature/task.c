@@ -734,10 +734,11 @@ void tasks_report_failures(struct broker_shard *broker)
         }
         task->is_logged = true;
         if (task->hosted) {
-            broker_log_warning(broker, "task_retrying", "log '%s': %s", task->hosted->name,
-                               task->failure);
+            broker_log_warning(broker, "task_retrying", "log '%s': %s: %s", task->hosted->name,
+                               task->kind->activity, task->failure);
         } else {
-            broker_log_warning(broker, "task_retrying", "%s", task->failure);
+            broker_log_warning(broker, "task_retrying", "%s: %s", task->kind->activity,
+                               task->failure);
         }
     }
 }

@@ -97,7 +97,7 @@ static void count_retries(void *ctx, int32_t number, const char *event, const ch
     (void)ctx;
     (void)number;
     if (strcmp(event, "task_retrying") == 0) {
-        CHECK_TEXT(text, "log '" ASK_TOPIC "-0': the toy is broken");
+        CHECK_TEXT(text, "log '" ASK_TOPIC "-0': playing: the toy is broken");
         toy.logged_count++;
     }
 }
