@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A shard's log messages. The server or the simulator receives them through broker_env.log_event.
+ * The server drops frequent lines of one event, and counts them in `lines_suppressed`.
  */
 #pragma once
 
