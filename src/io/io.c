@@ -49,6 +49,7 @@ void io_init(struct io *io, const struct io_ops *ops, uint64_t seed)
     atomic_init(&io->file_shortages, 0);
     memset(&io->usage, 0, sizeof io->usage);
     (void)pthread_mutex_init(&io->usage.lock, NULL);
+    budget_init(io);
     atomic_init(&io->allocations_until_failure, 0);
     io->description[0] = 0;
 }
@@ -56,6 +57,7 @@ void io_init(struct io *io, const struct io_ops *ops, uint64_t seed)
 void io_deinit(struct io *io)
 {
     ASSERT(io_testing_allocations_live(io) == 0); /* IO-9 */
+    budget_deinit(io);
     (void)pthread_mutex_destroy(&io->usage.lock);
     struct usage_sampler *sampler = io->usage.sampler;
     if (sampler) {

@@ -93,8 +93,8 @@ const char *io_describe(const struct io *io);
 /** Allocate memory and charge it to the subsystem of the source @file. Use the macros below. */
 void *io_alloc_for(struct io *io, size_t count, size_t alignment, bool is_zeroed, const char *file);
 
-/** Allocate @count zeroed bytes at @alignment (a power of two), or return NULL. Free them with
- * io_free(). Thread-safe. */
+/** Allocate @count zeroed bytes at @alignment (a power of two), or return NULL, as happens
+ * at the limit of io/budget.h. Free them with io_free(). Thread-safe. */
 #define io_alloc(io, count, alignment) io_alloc_for(io, count, alignment, true, __FILE__)
 
 /** Allocate like io_alloc(), but without zeroing. An alignment of IO_LARGE_PAGE_BYTES requests huge

@@ -89,9 +89,18 @@ static int64_t sample_weight(uint64_t bytes)
     return bytes > SAMPLE_BYTES ? (int64_t)bytes : SAMPLE_BYTES;
 }
 
+/* Return the memory that an allocation of @bytes takes, with its tag and the C library's header.
+ * The library could tell the exact size, but that differs between two runs of the simulator. */
+static int64_t footprint_of(uint64_t bytes)
+{
+    return (int64_t)align_up(bytes + sizeof(struct tag) + sizeof(size_t), _Alignof(max_align_t));
+}
+
 static void count_allocation(struct io *io, struct tag *tag, void *frame)
 {
-    struct usage_memory *memory = &usage_local(io)->memory[tag->subsystem];
+    struct usage *local = usage_local(io);
+    struct usage_memory *memory = &local->memory[tag->subsystem];
+    budget_count(&io->budget, &local->unpublished_bytes, footprint_of(tag->bytes));
     usage_add(&memory->allocations, 1);
     uint64_t before = usage_add(&memory->allocated_bytes, tag->bytes);
     bool is_sampled = before % SAMPLE_BYTES + tag->bytes >= SAMPLE_BYTES;
@@ -115,7 +124,7 @@ void *io_alloc_for(struct io *io, size_t count, size_t alignment, bool is_zeroed
 
     bool must_fail = io->allocations_until_failure > 0 &&
                      atomic_fetch_sub(&io->allocations_until_failure, 1) == 1;
-    if (must_fail || count > SIZE_MAX / 2) {
+    if (must_fail || count > SIZE_MAX / 4 || !budget_fits(&io->budget, count)) {
         usage_add(&io->failed_allocations, 1);
         return NULL;
     }
@@ -148,7 +157,9 @@ void io_free(struct io *io, void *memory)
     struct tag *tag = tag_of(memory);
     ASAN_UNPOISON_MEMORY_REGION(tag, sizeof *tag);
     ASSERT(tag->subsystem < USAGE_SUBSYSTEM_COUNT);
-    struct usage_memory *counters = &usage_local(io)->memory[tag->subsystem];
+    struct usage *local = usage_local(io);
+    struct usage_memory *counters = &local->memory[tag->subsystem];
+    budget_count(&io->budget, &local->unpublished_bytes, -footprint_of(tag->bytes));
     usage_add(&counters->frees, 1);
     usage_add(&counters->freed_bytes, tag->bytes);
     if (tag->stack) {

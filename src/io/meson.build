@@ -2,6 +2,7 @@
 # Without implicit includes: <assert.h> of a system header must not find base/assert.h.
 io_lib = static_library('io',
   'affinity.c',
+  'budget.c',
   'file_posix.c',
   'dir_posix.c',
   'disk_scheduler.c',

@@ -14,6 +14,7 @@
 
 #include <stdatomic.h>
 
+#include "io/budget_internal.h"
 #include "io/io.h"
 #include "io/usage.h"
 
@@ -186,6 +187,7 @@ struct io {
     uint32_t job_threads; /* The size of each loop's job pool; 0 if loops have none. */
     char description[IO_DESCRIPTION_BYTES_MAX];
     struct usage_state usage;
+    struct budget budget;
 };
 
 /* The part of an open file that all implementations share. */

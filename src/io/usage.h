@@ -131,6 +131,8 @@ struct usage {
     struct usage_ops files[USAGE_FILE_COUNT][USAGE_OP_COUNT];
     struct usage_lookups caches[USAGE_CACHE_COUNT];
     _Atomic uint64_t syncs; /* Successful calls of io_sync and io_sync_dir. */
+    /* The change in allocated memory that the budget's total does not have yet. It is signed. */
+    _Atomic uint64_t unpublished_bytes;
 };
 
 /* An object that keeps its own counts. `add` adds them to @usage, and may run on any thread. */
