@@ -153,11 +153,6 @@ static void poll_leadership(struct coordinator_host *host)
 
 /* -- Requests -- */
 
-uint32_t coordinator_owner_of(const struct session *session)
-{
-    return checksum_crc32c(0, session->user ? bytes_of_text(session->user) : session_host(session));
-}
-
 void coordinator_host_enqueue(struct hosted_partition *hosted,
                               struct coordinator_host *host,
                               const struct coordinator_kind *kind,

@@ -108,7 +108,3 @@ static inline bool coordinator_host_is_serving(const struct coordinator_host *ho
 
 /** Run pending work. Return whether @host must be polled again soon. */
 bool coordinator_host_poll(struct coordinator_host *host);
-
-/** Return the owner against whose share the requests of @session count
- * (coordinator/owner_shares.h). */
-uint32_t coordinator_owner_of(const struct session *session);

@@ -150,7 +150,7 @@ static bool refuse(struct groups *groups,
 struct group_commit groups_commit_of(const struct groups *groups, const struct group_op *op)
 {
     uint32_t owner = op->op.kind == OP_SHARE_STATE ? offsets_owner(groups->offsets, op->group)
-                                                   : coordinator_owner_of(op->op.session);
+                                                   : session_account(op->op.session);
 
     return (struct group_commit){.group = op->group,
                                  .now_ms = partition_now_ms(groups->hosted->partition),

@@ -48,6 +48,11 @@ struct bytes session_host(const struct session *session)
     return (struct bytes){(const uint8_t *)session->address, count};
 }
 
+uint32_t session_account(const struct session *session)
+{
+    return budget_account_of(session->user ? bytes_of_text(session->user) : session_host(session));
+}
+
 /* -- The user of a session -- */
 
 bool access_is_superuser(const struct access_control *access, const char *user)

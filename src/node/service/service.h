@@ -27,6 +27,7 @@
 #include "base/list.h"
 #include "base/log_id.h"
 #include "base/node_id.h"
+#include "io/budget.h"
 #include "io/region.h"
 #include "node/node_limits.h"
 #include "trace/trace.h"
@@ -169,6 +170,10 @@ const char *status_text(enum status status);
 
 /** Start @session for a connection from @address on the shard @broker. */
 void session_init(struct session *session, struct broker_shard *broker, const char *address);
+
+/** Return the account (io/budget.h) that pays for what @session holds: that of its user or, without
+ * a login, of its host. */
+uint32_t session_account(const struct session *session);
 
 /** Free the memory of @session, which has no pending operation. */
 void session_deinit(struct session *session);

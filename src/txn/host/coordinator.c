@@ -273,7 +273,7 @@ static enum status run_op(struct txn_host *txns, struct message_op *op)
         strbuf_put(&client, "@");
         strbuf_put_bytes(&client, session_host(session));
         request.args.client = bytes_of_text(data);
-        request.owner = coordinator_owner_of(session);
+        request.owner = session_account(session);
     }
     return run_request(txns, &request, &op->result.txn_response);
 }

@@ -342,6 +342,10 @@ enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
                                                  .seed = prng_next(&cluster->prng),
                                                  .now_ns = cluster->now_ns});
     sim_step_wall(node->sim, node->wall_ms);
+    uint64_t memory_bytes = cluster->options.memory_bytes[number];
+    budget_configure(sim_io(node->sim),
+                     (struct budget_options){memory_bytes > 0 ? memory_bytes : BUDGET_UNLIMITED,
+                                             .is_exact = true});
     for (uint32_t index = 0; index < node->broker_count; index++) {
         struct cluster_sim_broker *broker = &node->brokers[index];
         *broker = (struct cluster_sim_broker){.node = node, .index = index};

@@ -41,9 +41,10 @@ struct cluster_sim_options {
     uint64_t silence_grace_ns;
     uint64_t grace_ns;         /* How long a deleted topic can be restored; 0: one hour. */
     uint64_t replace_after_ns; /* The setting replication.replace_after_ms. */
-    uint32_t shards[CLUSTER_SIM_NODES_MAX]; /* Shards per node; 0: one. */
-    uint32_t mailbox_max;                   /* Mailbox capacity per shard; 0: ample. */
-    uint64_t cache_bytes;                   /* Per shard; 0: 4 MiB. */
+    uint32_t shards[CLUSTER_SIM_NODES_MAX];       /* Shards per node; 0: one. */
+    uint64_t memory_bytes[CLUSTER_SIM_NODES_MAX]; /* limits.memory per node; 0: unlimited. */
+    uint32_t mailbox_max;                         /* Mailbox capacity per shard; 0: ample. */
+    uint64_t cache_bytes;                         /* Per shard; 0: 4 MiB. */
     uint64_t disk_bytes; /* The size that disks report; 0: unknown, with a reserve of 256 KiB. */
     uint64_t fetch_bytes_max;        /* See struct broker_options. */
     uint64_t metadata_segment_bytes; /* This and the next: see struct broker_node. */
