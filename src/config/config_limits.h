@@ -50,6 +50,9 @@
 #define ELECTION_TIMEOUT_MS_MAX     60000
 #define HEARTBEAT_MS_DEFAULT        50
 
+/* The smallest limits.memory; see io/budget.h. */
+#define MEMORY_BYTES_MIN (48 * MIB)
+
 /* NETWORK_BYTES_* is the memory for network buffers; the minimum fits a few of the largest frames.
  * CONNECTIONS_* is the limit on concurrent client connections. */
 #define NETWORK_BYTES_DEFAULT ((uint64_t)(256 * MIB))

@@ -70,15 +70,11 @@ static enum pyr_err child_run(struct tuner *tuner,
         fflush(stdout) != 0 || !freopen("/dev/null", "w", stdout)) {
         return err_set_errno(reterr, errno, "write to '%s'", tuner->dir);
     }
-    const struct host host = host_detect("");
-    char cache[64];
-    (void)snprintf(cache, sizeof cache, "storage.cache_config.max_size=%" PRIu64,
-                   host_cache_bytes(&host));
     const struct dev_cluster_options nodes = {.dir = "data",
                                               .file = "node.json",
                                               .nodes = config->topic.replication_factor,
                                               .port = -1,
-                                              .defaults = (const char *const[]){cache, NULL},
+                                              .defaults = (const char *const[]){NULL},
                                               .assignments = isolated,
                                               .assignment_count = COUNT_OF(isolated),
                                               .failed = node_failed};

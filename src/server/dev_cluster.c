@@ -228,7 +228,6 @@ static enum pyr_err node_prepare(struct dev_cluster *dev_cluster,
     (void)mkdir(store + strlen(STORE_SETTING), S_IRWXU); /* Its first use reports a failure. */
     /* Use small limits, because the nodes share one machine. */
     const char *const small[] = {"storage.shards=1",
-                                 "storage.cache_config.max_size=64MiB",
                                  "storage.wal.files_max=8",
                                  "limits.network_bytes=96MiB",
                                  "storage.remote.memory_bytes=64MiB",
@@ -365,6 +364,7 @@ enum pyr_err dev_cluster_start(const struct dev_cluster_options *options,
     dev_cluster->options = *options;
     dev_cluster->port_holder = -1;
     dev_cluster->host = host_detect("");
+    dev_cluster->host.memory_bytes /= (uint64_t)options->nodes; /* The nodes share the process. */
     dev_cluster->host.files_max = host_raise_files();
     enum pyr_err err =
         io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &dev_cluster->io, reterr);

@@ -173,7 +173,7 @@ static enum pyr_err get_host(struct http_request *request, struct pyr_error *ret
 {
     const struct pages *pages = request->ctx;
     uint32_t shards = (uint32_t)stats_slot_count(pages->stats);
-    const struct memory_plan plan = memory_plan(pages->config, shards, &pages->host);
+    const struct memory_plan plan = memory_plan(pages->config, &pages->host);
     struct utsname system = {.release = ""};
     (void)reterr;
     (void)uname(&system);
@@ -185,8 +185,8 @@ static enum pyr_err get_host(struct http_request *request, struct pyr_error *ret
     json_put_int(&json, "machine_cores", sysconf(_SC_NPROCESSORS_ONLN));
     json_put_uint(&json, "files_max", pages->host.files_max);
     json_put_uint(&json, "memory_limit_bytes", pages->host.memory_bytes);
-    json_put_uint(&json, "memory_planned_bytes", plan.total);
-    json_put_uint(&json, "table_planned_bytes", plan.table_pool_bytes);
+    json_put_uint(&json, "memory_planned_bytes", plan.bytes_max);
+    json_put_uint(&json, "cache_bytes", plan.cache_bytes);
     json_put_text(&json, "kernel", system.release);
     json_put_text(&json, "io_backend", io_describe(pages->io));
     host_put_facts("", &json);

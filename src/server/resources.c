@@ -171,13 +171,6 @@ struct host host_detect(const char *root)
     return host;
 }
 
-uint64_t host_cache_bytes(const struct host *host)
-{
-    uint64_t bytes = (uint64_t)host->cores * SERVER_CACHE_BYTES_PER_CORE;
-    bytes = bytes < host->memory_bytes / 8 ? bytes : align_down(host->memory_bytes / 8, MIB);
-    return MAX(bytes, CACHE_BYTES_DEFAULT);
-}
-
 uint64_t host_anonymous_bytes(void)
 {
     char line[SMALL_FILE_BYTES];

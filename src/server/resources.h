@@ -50,9 +50,6 @@ struct host_file_reserves host_reserve_files(const struct host *host,
                                              uint32_t segments_open_max,
                                              uint32_t shards);
 
-/** Return the default size of the write cache on @host. */
-uint64_t host_cache_bytes(const struct host *host);
-
 /** Return this process's resident memory without mapped files, or 0 if it is unknown. */
 uint64_t host_anonymous_bytes(void);
 

@@ -56,6 +56,7 @@
 
 struct server {
     struct server_options options;
+    struct memory_plan plan;
     struct io *io;
     struct io_loop *loop; /* Used only during startup. */
     struct dir dir;
@@ -249,7 +250,7 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
 {
     const struct config *config = server->options.config;
     const struct config_node *node = &config->node;
-    uint64_t cache_bytes = node->cache_enabled ? (uint64_t)node->cache_max_size / shards : 0;
+    uint64_t cache_bytes = node->cache_enabled ? server->plan.cache_bytes / shards : 0;
     uint64_t scrub_bytes = (uint64_t)node->scrub_bytes_per_s;
     return (struct shard_options){
         .dir = &server->dir,
@@ -269,18 +270,6 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
     };
 }
 
-/* Return the number of shards (threads that each own some of the logs) for a new data directory. */
-static uint32_t shards_wanted(const struct server_options *options)
-{
-    int64_t configured = options->config->node.shards;
-    uint32_t cores = options->host.cores;
-    if (configured > 0) {
-        return (uint32_t)configured;
-    }
-    uint32_t usual = cores > 1 ? cores - 1 : 1;
-    return MIN(usual, STORE_SHARDS_MAX);
-}
-
 /* Open the data directory, reshard it if needed, and increment the node's incarnation (its count of
  * process starts). */
 static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
@@ -290,7 +279,8 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
                                                  .helps_while_waiting = true};
     const struct dir_options dir_options = {.path = config->data_dir,
                                             .must_exist = config->must_exist,
-                                            .shards = shards_wanted(&server->options)};
+                                            .shards = config->shards > 0 ? (uint32_t)config->shards
+                                                                         : server->plan.shards};
     TRY(err_check_errno(reterr, io_loop_create(server->io, &loop_options, &server->loop),
                         "create an event loop"));
     TRY(identity_check_level(server->io, config->data_dir, reterr));
@@ -308,22 +298,22 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
                           (uint32_t)config->cluster_nodes.count, &server->identity, reterr);
 }
 
-/* Log the node's worst-case memory use, and fail if the host has too little memory for it. */
-static enum pyr_err start_plan(struct server *server, struct pyr_error *reterr)
+/* Check that the memory budget suits the host and the data directory, and log it. */
+static enum pyr_err start_budget(struct server *server, struct pyr_error *reterr)
 {
-    struct memory_plan plan =
-        memory_plan(server->options.config, server->dir.shards, &server->options.host);
-    server->tables.bytes_max = plan.table_bytes;
-    server->tables.machine_bytes_max = plan.spare_bytes;
-    server->remote.shard_memory_bytes = plan.remote_bytes / server->dir.shards;
-    char words[PYR_ERROR_MESSAGE_MAX];
-    struct strbuf text = strbuf_of(words, sizeof words);
-    memory_plan_put(&plan, &text);
-    LOG(server->options.logger, LOGGER_INFO, "memory_plan",
-        LOGGER_NUMBER("mib_max", plan.total / (uint64_t)MIB),
-        LOGGER_NUMBER("mib_available", server->options.host.memory_bytes / (uint64_t)MIB),
-        LOGGER_STRING("parts", words));
-    return memory_plan_check(&plan, &server->options.host, reterr);
+    const struct memory_plan *plan = &server->plan;
+    uint32_t shards = server->dir.shards;
+
+    TRY(memory_plan_check(plan, &server->options.host, shards, reterr));
+    LOG(server->options.logger, LOGGER_INFO, "memory_budget",
+        LOGGER_NUMBER("mib", plan->bytes_max / MIB), LOGGER_STRING("source", plan->source),
+        LOGGER_NUMBER("write_cache_mib", plan->cache_bytes / MIB));
+
+    server->tables.bytes_max = plan->table_bytes;
+    server->tables.machine_bytes_max = plan->bytes_max;
+
+    server->remote.shard_memory_bytes = plan->remote_bytes / shards;
+    return PYR_OK;
 }
 
 /* Log what an acknowledgement means, and any warnings about the configuration. */
@@ -840,7 +830,7 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
                            server->options.logger, reterr));
     TRY_WRAP(start_store(server, reterr), reterr, "storage.remote");
     TRY(start_dir(server, reterr));
-    TRY(start_plan(server, reterr));
+    TRY(start_budget(server, reterr));
     log_guarantees(server);
     TRY(start_network(server, reterr));
     TRY(tracer_open(server->io, &server->options.config->node, server->options.logger,
@@ -867,6 +857,8 @@ enum pyr_err server_start(const struct server_options *options,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the node");
     }
     server->options = *options;
+    server->plan = memory_plan(options->config, &options->host);
+    budget_configure(io, (struct budget_options){.bytes_max = server->plan.bytes_max});
     server->client_port.held = -1;
     server->kafka_port.held = -1;
     server->http_port.held = -1;

@@ -24,7 +24,3 @@
 
 /* Threads per shard for background jobs, such as writing and creating segments. */
 #define SERVER_JOB_THREADS 4
-
-/* By default, the write cache has this much per core, unless that is less than CACHE_BYTES_DEFAULT
- * or more than an eighth of the memory. */
-#define SERVER_CACHE_BYTES_PER_CORE (64 * MIB)

@@ -69,7 +69,7 @@ TEST(serve, starts_and_stops)
 
     (void)log_until(log, text, "node_started");
     const char *line = log_until(log, text, "cluster_formed");
-    CHECK(strstr(text, "node 1: memory_plan mib_max=") != NULL);
+    CHECK(strstr(text, "node 1: memory_budget mib=") != NULL);
     CHECK(strstr(text, "node 1: node_started clients=127.0.0.1:") != NULL);
     CHECK(line != NULL);
     CHECK_INT(kill(node, SIGHUP), 0);
@@ -123,7 +123,7 @@ TEST(serve, explains_startup_failures)
 {
     CHECK_INT(chdir(case_dir()), 0);
     check_refused("--set=storage.cache_config.max_size=1024TiB",
-                  "lower storage.cache_config.max_size", 1);
+                  "more than a quarter of the memory budget", 1);
     check_refused("--set=network.client_address=0.0.0.0:0", "set network.allow_insecure", 2);
     check_refused("--set=network.client_address=192.0.2.1:9", "allowed: a loopback address", 2);
     check_refused("--set=log.file=nowhere/node.log", "log.file: cannot open the log file", 1);

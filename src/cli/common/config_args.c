@@ -30,12 +30,7 @@ enum pyr_err config_args_load(const struct args_command *command,
                               struct pyr_error *reterr)
 {
     struct settings *settings = NULL;
-    const struct host host = host_detect("");
-    char cache[64];
-    (void)snprintf(cache, sizeof cache, "storage.cache_config.max_size=%" PRIu64,
-                   host_cache_bytes(&host));
-    struct settings_sources sources = {.defaults = (const char *const[]){cache, NULL},
-                                       .file = file,
+    struct settings_sources sources = {.file = file,
                                        .environment = (const char *const *)environ,
                                        .assignments = assignments->texts,
                                        .assignment_count = assignments->count};

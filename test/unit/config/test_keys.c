@@ -78,6 +78,8 @@ static const struct expected_key expected_keys[] = {
      "1800001"},
     {"groups.share_lock_ms", AT(node.share_lock_ms), "\"30s\"", "1000", "30m", 1800000, "999",
      "1800001"},
+    {"limits.memory", AT(node.memory_bytes_max), "\"0B\"", "48MiB", "1024TiB", INT64_C(1) << 50,
+     "50331647", "1125899906842625"},
     {"limits.network_bytes", AT(node.network_bytes_max), "\"256MiB\"", "96MiB", "1TiB",
      INT64_C(1) << 40, "100663295", "9223372036854775808"},
     {"limits.table_bytes", AT(node.table_bytes_max), "\"0B\"", "8MiB", "1024TiB", INT64_C(1) << 50,
@@ -118,7 +120,7 @@ static const struct expected_key expected_keys[] = {
      INT64_C(31536000000), "-1", "31536000001"},
     {"storage.accept_clock_step", AT(node.accept_clock_step), FLAG("false", "true", 1)},
     {"storage.cache_config.enabled", AT(node.cache_enabled), FLAG("true", "false", 0)},
-    {"storage.cache_config.max_size", AT(node.cache_max_size), "\"256MiB\"", "64KiB", "1TiB",
+    {"storage.cache_config.max_size", AT(node.cache_max_size), "\"0B\"", "64KiB", "1TiB",
      INT64_C(1) << 40, "65535", "9223372036854775808"},
     {"storage.cache_config.max_buffer_time_ms", AT(node.max_buffer_time_ms), "\"1s\"", "0",
      "4294967295", 4294967295, "-1", "4294967296"},
@@ -248,7 +250,6 @@ TEST(config_keys, have_the_defaults_of_the_embedded_log)
     CHECK_INT(config->node.delete_grace_ms, store.delete_grace_ms);
     CHECK_INT(config->node.accept_clock_step, store.accept_clock_step);
     CHECK_INT(config->node.cache_enabled, store.cache_enabled);
-    CHECK_INT(config->node.cache_max_size, store.cache_max_size);
     CHECK_INT(config->node.max_buffer_time_ms, store.max_buffer_time_ms);
     CHECK_INT(config->node.scrub_bytes_per_s, store.scrub_bytes_per_s);
     CHECK_INT(config->node.scrub_interval_ms, store.scrub_interval_ms);

@@ -1,74 +1,65 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests server/memory_plan.c: the plan follows the configuration, and is rejected if it is too
- * large.
+ * Tests server/memory_plan.c: the budget follows the host, and other sizes follow the budget.
  */
 #include "lib/case.h"
 #include "server/memory_plan.h"
 
 static struct config_loaded loaded;
 
-static uint64_t pool_bytes(const struct memory_plan *plan, const char *name)
+static struct memory_plan plan_for(uint32_t cores, int64_t bytes, enum host_source source)
 {
-    for (size_t index = 0; index < plan->count; index++) {
-        if (strcmp(plan->pools[index].name, name) == 0) {
-            return plan->pools[index].bytes;
-        }
-    }
-    return 0;
+    const struct host host = {(uint64_t)bytes, source, cores, .files_max = 0};
+
+    return memory_plan(&loaded.config, &host);
 }
 
-/* PLN-1: raising a limit raises the total. */
-TEST(memory_plan, adds_up_what_is_configured)
+/* Return the error of a node with @shards in a control group of @bytes, or "". */
+static const char *error_for(int64_t bytes, uint32_t shards)
 {
-    const struct host host = {.memory_bytes = (uint64_t)16 << 30};
+    static struct pyr_error error;
+    const struct host host = {.memory_bytes = (uint64_t)bytes,
+                              .memory_source = HOST_CGROUP,
+                              .cores = 16};
+    const struct memory_plan plan = memory_plan(&loaded.config, &host);
+
+    return memory_plan_check(&plan, &host, shards, &error) == PYR_OK ? "" : error.message;
+}
+
+TEST(memory_plan, takes_a_control_group_or_half_of_a_machine)
+{
     (void)config_init(&loaded);
-    struct memory_plan before = memory_plan(&loaded.config, 1, &host);
-    uint64_t sum = 0;
-    for (size_t index = 0; index < before.count; index++) {
-        sum += before.pools[index].bytes;
-    }
-    CHECK_INT(before.total, sum);
-    CHECK_INT(pool_bytes(&before, "cache"), CACHE_BYTES_DEFAULT);
+    CHECK_INT(plan_for(2, 128 * MIB, HOST_CGROUP).bytes_max, 128 * MIB);
+    CHECK_INT(plan_for(2, 8 * GIB, HOST_PHYSICAL).bytes_max, 4 * GIB);
+    CHECK_INT(plan_for(2, 64 * MIB, HOST_PHYSICAL).bytes_max, 48 * MIB);
 
-    loaded.config.node.cache_max_size += MIB;
-    loaded.config.node.network_bytes_max += 2 * MIB;
-    struct memory_plan after = memory_plan(&loaded.config, 1, &host);
-    CHECK_INT(after.total - before.total, 4 * MIB); /* The working memory grows by 1 MiB. */
-
-    struct memory_plan two = memory_plan(&loaded.config, 2, &host);
-    CHECK_INT(pool_bytes(&two, "wal"), 2 * pool_bytes(&after, "wal"));
-    CHECK_INT(pool_bytes(&two, "cache"), pool_bytes(&after, "cache"));
+    loaded.config.node.memory_bytes_max = 100 * MIB;
+    CHECK_INT(plan_for(2, 128 * MIB, HOST_CGROUP).bytes_max, 100 * MIB);
 }
 
-TEST(memory_plan, is_refused_with_its_sum_if_it_does_not_fit)
+TEST(memory_plan, sizes_the_shards_and_the_cache_by_cores_and_memory)
 {
-    struct pyr_error error;
-    struct host host = {.memory_bytes = (uint64_t)512 * MIB, .memory_source = HOST_CGROUP};
-    struct memory_plan plan = {.pools = {{"cache", (uint64_t)256 * MIB},
-                                         {"log", 256 * KIB},
-                                         {"network", (uint64_t)256 * MIB}},
-                               .count = 3,
-                               .total = (uint64_t)512 * MIB + 256 * KIB};
-
-    CHECK_INT(memory_plan_check(&plan, &host, &error), PYR_ERR_NO_MEMORY);
-    CHECK_TEXT(
-        error.message,
-        "the node may use 512 MiB of memory, above the 512 MiB of the control group's limit: lower "
-        "storage.cache_config.max_size (cache 256 MiB + log 256 KiB + network 256 MiB)");
-    host.memory_bytes = plan.total;
-    CHECK_INT(memory_plan_check(&plan, &host, &error), PYR_OK);
-}
-
-TEST(memory_plan, gives_tables_a_quarter_of_the_memory_if_that_fits)
-{
-    struct host host = {.memory_bytes = (uint64_t)16 << 30};
     (void)config_init(&loaded);
-    struct memory_plan plan = memory_plan(&loaded.config, 1, &host);
-    CHECK_INT(plan.table_bytes, host.memory_bytes / 4);
+    CHECK_INT(plan_for(1, 64 * GIB, HOST_CGROUP).shards, 1);
+    CHECK_INT(plan_for(16, 64 * GIB, HOST_CGROUP).shards, 15);
+    CHECK_INT(plan_for(16, 512 * MIB, HOST_CGROUP).shards, 4);
+    CHECK_INT(plan_for(16, 64 * MIB, HOST_CGROUP).shards, 1);
 
-    host.memory_bytes -= plan.spare_bytes - (100 * MIB);
-    plan = memory_plan(&loaded.config, 1, &host);
-    CHECK_INT(plan.table_bytes, 80 * MIB);
-    CHECK_INT(memory_plan_check(&plan, &host, NULL), PYR_OK);
+    CHECK_INT(plan_for(2, 64 * GIB, HOST_CGROUP).cache_bytes, 256 * MIB);
+    CHECK_INT(plan_for(16, 64 * GIB, HOST_CGROUP).cache_bytes, GIB);
+    CHECK_INT(plan_for(16, 128 * MIB, HOST_CGROUP).cache_bytes, 16 * MIB);
+}
+
+TEST(memory_plan, says_what_to_change_if_the_budget_is_too_small)
+{
+    (void)config_init(&loaded);
+    CHECK_TEXT(error_for(64 * MIB, 1), "");
+    CHECK(strstr(error_for(32 * MIB, 1), "at least 48 MiB of memory, but the control group's"));
+    CHECK(strstr(error_for(256 * MIB, 15), "set storage.shards=2"));
+
+    loaded.config.node.cache_max_size = 256 * MIB;
+    CHECK(strstr(error_for(512 * MIB, 1), "storage.cache_config.max_size is 256 MiB"));
+    loaded.config.node.memory_bytes_max = GIB;
+    CHECK(strstr(error_for(512 * MIB, 1), "lower limits.memory"));
+    CHECK_TEXT(error_for(GIB, 1), "");
 }

@@ -118,14 +118,6 @@ TEST(host, file_reserves_leave_space_for_clients_beside_a_full_segment_cache)
     }
 }
 
-TEST(host, sizes_the_cache_by_cores_and_memory)
-{
-    CHECK_INT(host_cache_bytes(&(struct host){.cores = 2, .memory_bytes = 64 * GIB}), 256 * MIB);
-    CHECK_INT(host_cache_bytes(&(struct host){.cores = 16, .memory_bytes = 64 * GIB}), GIB);
-    CHECK_INT(host_cache_bytes(&(struct host){.cores = 16, .memory_bytes = 4 * GIB}), 512 * MIB);
-    CHECK_INT(host_cache_bytes(&(struct host){.cores = 16, .memory_bytes = GIB}), 256 * MIB);
-}
-
 TEST(host, reports_the_counters_of_the_kernel)
 {
     const char *root = case_dir();
