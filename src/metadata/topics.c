@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/endian.h"
 #include "base/mutant.h"
 #include "config/config_limits.h"
 #include "metadata/cluster_config.h"
@@ -586,10 +587,13 @@ enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
     TRY(find_topic(ctx, selector, CLUSTER_TOPIC_DELETED, &topic, reterr));
     struct cluster_topic existing = {0};
     if (metadata_image_topic_by_name(ctx->meta, topic.name, &existing)) { /* TOP-1 */
+        /* Once that topic is deleted too, the name alone would select it. */
+        const uint8_t *id = topic.id.value;
         return err_set(
             reterr, PYR_ERR_EXISTS,
-            "topic '%s' already exists; delete it before restoring the earlier topic of that name",
-            topic.name);
+            "a newer topic has the name '%s'; delete it, and then restore the earlier one "
+            "with pyralog topic restore --id=%016" PRIx64 "%016" PRIx64,
+            topic.name, get_be64(id), get_be64(id + sizeof(uint64_t)));
     }
     topic.state = CLUSTER_TOPIC_ACTIVE;
     topic.since_ms = ret_result->time_ms;

@@ -189,6 +189,23 @@ static void check_out(struct program *program, const char *text)
     free(program);
 }
 
+/* The error's advice recovers "orders", which has 4 partitions, after its name was reused. */
+static void check_restores_by_id(const char *server)
+{
+    char id[sizeof "--id=" + 32];
+
+    check_prints(PROGRAM("pyralog", "topic", "delete", "orders", server), "deleted");
+    check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "created");
+    struct program *refused = PROGRAM("pyralog", "topic", "restore", "orders", server);
+    CHECK(strstr(refused->err, "--id="));
+    (void)snprintf(id, sizeof id, "%s", strstr(refused->err, "--id="));
+    free(refused);
+
+    check_prints(PROGRAM("pyralog", "topic", "delete", "orders", server), "deleted");
+    check_prints(PROGRAM("pyralog", "topic", "restore", id, "orders", server), "restored");
+    check_prints(PROGRAM("pyralog", "topic", "list", "--json", server), "\"partition_count\":4");
+}
+
 TEST(topic, create_alter_delete_restore)
 {
     struct test_node test_node = start_node();
@@ -244,6 +261,7 @@ TEST(topic, create_alter_delete_restore)
     check_out(PROGRAM("pyralog", "topic", "restore", "orders", server),
               "restored topic 'orders'\n");
     check_prints(PROGRAM("pyralog", "topic", "describe", "orders", server), "topic orders\n");
+    check_restores_by_id(server);
 
     kill_node(&test_node);
 }

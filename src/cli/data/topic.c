@@ -17,6 +17,7 @@ struct topic_options {
     const char *flags[TOPIC_CONFIG_COUNT]; /* The value of each setting's own option, or NULL. */
     struct args_list configs;
     struct args_list resets;
+    const char *id;
     bool is_table;
     bool drops_table;
     bool keeps_all;
@@ -306,11 +307,15 @@ static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *re
 
 static enum pyr_err restore_run(struct cli_session *session, struct pyr_error *reterr)
 {
+    const struct topic_options *options = session->options;
+    const char *name = session->args.operands[0];
+
     TRY(cli_connect(session, reterr));
-    TRY(pyr_topic_restore(session->api, session->args.operands[0], reterr));
+    TRY(options->id ? client_topic_restore_by_id(session->client, name, options->id, reterr)
+                    : pyr_topic_restore(session->api, name, reterr));
     print_state(session, "restored");
-    if (transactions_are_open(session->client, session->args.operands[0])) {
-        warn_of_transaction(session->args.operands[0]);
+    if (transactions_are_open(session->client, name)) {
+        warn_of_transaction(name);
     }
     return PYR_OK;
 }
@@ -437,12 +442,17 @@ const struct args_command topic_delete_command = {
     .run = delete_run,
 };
 
+static const struct args_option restore_table[] = {
+    {"id", "ID", NULL, "restore this deleted topic instead of the latest one that had the name",
+     ARGS_TEXT, FIELD(id)},
+    CONNECT_ROWS("print one JSON object")};
+
 const struct args_command topic_restore_command = {
     .words = "pyralog topic restore",
     .summary = "restore a deleted topic",
-    .usage = LINES("pyralog topic restore TOPIC"),
+    .usage = LINES("pyralog topic restore [--id=ID] TOPIC"),
     .about = LINES("Restores a recently deleted topic with all of its records."),
-    COMMON_OPTIONS(connect_table),
+    OPTIONS(restore_table, struct topic_options),
     .operand = "TOPIC",
     .examples = LINES("pyralog topic restore orders"),
     .run = restore_run,

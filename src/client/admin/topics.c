@@ -525,6 +525,26 @@ enum pyr_err pyr_topic_restore(struct pyr_client *client,
     return client_topic_await_leaders(client->client, name, reterr);
 }
 
+enum pyr_err client_topic_restore_by_id(struct client *client,
+                                        const char *name,
+                                        const char *id,
+                                        struct pyr_error *reterr)
+{
+    struct wire_message message = {.kind = WIRE_TOPIC_RESTORE,
+                                   .as.topic_selector.name = bytes_of_text(name)};
+
+    if (strlen(id) != 2 * TOPIC_ID_BYTES || id[strspn(id, "0123456789abcdef")] != '\0') {
+        return err_set(reterr, PYR_ERR_INVALID, "the topic id '%s' is not %d hexadecimal digits",
+                       id, 2 * TOPIC_ID_BYTES);
+    }
+    for (size_t index = 0; index < TOPIC_ID_BYTES; index++) {
+        const char digits[] = {id[2 * index], id[(2 * index) + 1], '\0'};
+        message.as.topic_selector.topic.value[index] = (uint8_t)strtoul(digits, NULL, 16);
+    }
+    TRY(client_run(client, NULL, &message, NULL, reterr));
+    return client_topic_await_leaders(client, name, reterr);
+}
+
 enum pyr_err pyr_topic_delete_before(struct pyr_client *client,
                                      const char *name,
                                      uint32_t partition,

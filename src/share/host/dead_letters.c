@@ -175,7 +175,8 @@ static void build_batch(struct task *task)
 static const char *target_fault(const struct view_topic *topic)
 {
     if (!topic) {
-        return "the topic does not exist; create it with errors.deadletterqueue.group.enable=true";
+        return "the topic does not exist; restore it, or create it with "
+               "errors.deadletterqueue.group.enable=true";
     }
     return topic_config_number(&topic->topic, TOPIC_CONFIG_DEAD_LETTERS)
                ? NULL
