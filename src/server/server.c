@@ -743,16 +743,20 @@ static bool server_teardown(struct server *server)
 {
     http_api_stop(&server->api);
     http_logins_stop(server->logins);
-    http_close(server->http);
-    http_logins_close(server->logins);
-    pages_stop_history(&server->pages);
-    http_api_close(&server->api);
-    port_release(&server->http_port);
     port_release(&server->kafka_port);
     port_release(&server->client_port);
     if (server->worker_count > 0 && !workers_stop(server)) {
         return false;
     }
+    /* A page may be waiting for an object store that hangs. */
+    if (server->remote.store) {
+        server->remote.store->cancel(server->remote.store, NULL);
+    }
+    http_close(server->http);
+    http_logins_close(server->logins);
+    pages_stop_history(&server->pages);
+    http_api_close(&server->api);
+    port_release(&server->http_port);
     socket_server_destroy(server->clients);
     named_listeners_close(&server->listeners);
     object_store_close(server->remote.store);

@@ -7,6 +7,7 @@ import socket
 import ssl
 import subprocess
 import tempfile
+import time
 import unittest
 from pathlib import Path
 
@@ -141,7 +142,13 @@ class ObjectStore(unittest.TestCase):
         cluster.type("topic", "create", "--config=remote.storage.enable=true", "t").check_returncode()
         with listener.accept()[0]:
             cluster.type("produce", "t", lines="a\n").check_returncode()
+            host, port = str(cluster.nodes[1].http).rsplit(":", 1)
+            page = self.stack.enter_context(socket.create_connection((host, int(port))))
+            page.sendall(b"GET /debug/store HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            self.stack.enter_context(listener.accept()[0])  # The page's probe hangs too.
+            start = time.monotonic()
             cluster.stop()
+            self.assertLess(time.monotonic() - start, 25)
 
     def test_added_node(self):
         """store: `cluster add` gives the new node the cluster's store"""
