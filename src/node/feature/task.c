@@ -10,6 +10,7 @@
 #include "node/internal.h"
 
 #define TASK_RETRY_NS_MIN (20 * NS_PER_MS)
+#define LOG_REPEAT_NS     (60 * NS_PER_S)
 
 /* Bounds a turn in the simulator, where a time slice never ends. */
 enum { TASK_RUNS_PER_STEP = 4096 };
@@ -514,7 +515,7 @@ static void forget_failures(struct task *task)
         list_remove(&task->failing_link);
     }
     task->failure_count = 0;
-    task->is_logged = false;
+    task->logged_ns = 0;
 }
 
 void task_cancel(struct task *task)
@@ -713,7 +714,7 @@ static void report_task(const struct task *task)
         health_on_task(broker, task->hosted ? &task->hosted->id : &health_no_log, activity,
                        task->failure, task->failing_ns);
     } else if (broker->now_ns >= task->failing_ns + HEALTH_PROBLEM_NS) {
-        health_warn(broker, activity, task->failure, broker->now_ns);
+        health_warn_of_task(broker, activity, task->failure);
     }
 }
 
@@ -729,10 +730,11 @@ void tasks_report_failures(struct broker_shard *broker)
             return; /* The remaining tasks began to fail even later. */
         }
         report_task(task);
-        if (task->is_logged || ++line_count > LOG_LINES_MAX) {
+        bool is_due = task->logged_ns == 0 || broker->now_ns >= task->logged_ns + LOG_REPEAT_NS;
+        if (!is_due || ++line_count > LOG_LINES_MAX) {
             continue;
         }
-        task->is_logged = true;
+        task->logged_ns = broker->now_ns;
         if (task->hosted) {
             broker_log_warning(broker, "task_retrying", "log '%s': %s: %s", task->hosted->name,
                                task->kind->activity, task->failure);

@@ -120,7 +120,7 @@ struct task {
     uint32_t step;
     uint64_t attempt_ns; /* When the attempt began. */
     uint64_t retry_ns;   /* When the next attempt may begin. */
-    bool is_logged;      /* The log mentions its current failures. */
+    uint64_t logged_ns;  /* When the log last mentioned its current failures, or 0. */
     struct list_node scope_link;
     struct list_node ready_link;
     struct list_node failing_link;

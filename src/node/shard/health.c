@@ -181,13 +181,26 @@ void health_end_check(struct broker_shard *broker)
 
 /* -- Reporting -- */
 
-void health_warn(struct broker_shard *broker, const char *kind, const char *text, uint64_t until_ns)
+static void list_warning(struct broker_shard *broker,
+                         const char *kind,
+                         const char *text,
+                         uint64_t expiry_ns)
 {
     health_record_failure(broker, &health_no_log, kind, FAILURE_WARNING, CAUSE_UNKNOWN, text);
     struct failure_series *series = series_find(&broker->health, &health_no_log, kind);
     if (series) {
-        series->expiry_ns = until_ns + QUIET_NS;
+        series->expiry_ns = expiry_ns;
     }
+}
+
+void health_warn(struct broker_shard *broker, const char *kind, const char *text, uint64_t until_ns)
+{
+    list_warning(broker, kind, text, until_ns + QUIET_NS);
+}
+
+void health_warn_of_task(struct broker_shard *broker, const char *kind, const char *text)
+{
+    list_warning(broker, kind, text, broker->now_ns + RECOVERED_NS);
 }
 
 uint32_t health_problem_count(const struct broker_shard *broker, bool of_requests)

@@ -99,6 +99,9 @@ void health_warn(struct broker_shard *broker,
                  const char *text,
                  uint64_t until_ns);
 
+/** Like health_warn, for a task that is failing. The warning ends soon after the calls do. */
+void health_warn_of_task(struct broker_shard *broker, const char *kind, const char *text);
+
 /** Return true once a second. The caller then reports the tasks that are failing, and calls
  * health_end_check. */
 bool health_begin_check(struct broker_shard *broker);

@@ -135,7 +135,7 @@ static void clear_purge(struct task *task)
 }
 
 static const struct task_kind purge_task = {
-    .activity = "deleting the objects of a topic",
+    .activity = "purge_blocked",
     .scope = TASK_SCOPE_EPOCH,
     .bytes = sizeof(struct purge),
     .steps = {put_marker, note_marker, delete_all_but_marker, await_late_uploads, scan_topic,
@@ -143,7 +143,7 @@ static const struct task_kind purge_task = {
     .stop = stop_purge,
     .clear = clear_purge,
     .retry_ns_max = TIER_RETRY_NS_MAX,
-    .is_only_logged = true,
+    .is_warning = true,
 };
 
 void tier_purge_poll(struct broker_shard *broker)

@@ -20,6 +20,7 @@ static struct {
     uint32_t started_count;
     uint32_t stopped_count;
     uint32_t logged_count;
+    uint32_t shard_count;
     struct broker_shard *broker; /* Where the task last ran. */
 } toy;
 
@@ -75,7 +76,15 @@ static bool poll_toy(struct hosted_partition *hosted, void *state)
     return false;
 }
 
+static void open_toy_shard(struct broker_shard *broker, void *state)
+{
+    (void)broker;
+    (void)state;
+    toy.shard_count++;
+}
+
 static const struct feature toy_feature = {
+    .open_shard = open_toy_shard,
     .partition_bytes = sizeof(struct toy_state),
     .open = open_toy,
     .poll = poll_toy,
@@ -118,6 +127,7 @@ static struct toy_world start_with(const struct feature_list *features)
     CHECK_INT(ask_create(world.cluster, NODES, ASK_TOPIC, 1), PYR_OK);
     cluster_sim_run(world.cluster, 3 * NS_PER_S);
     CHECK(ask_partition(world.cluster, 0, ASK_TOPIC, &world.log, &world.leader));
+    CHECK((toy.shard_count > 0) == (features->count > 0));
     return world;
 }
 
@@ -174,6 +184,8 @@ TEST(features, have_a_failing_task_retried_and_reported)
     CHECK_INT(toy.attempt_count, 10);
     CHECK_INT(toy.logged_count, 1);
     CHECK_INT(health_problem_count(toy.broker, false), 1);
+    cluster_sim_run(world.cluster, 60 * NS_PER_S);
+    CHECK_INT(toy.logged_count, 2);
 
     toy.must_fail = false;
     cluster_sim_run(world.cluster, 2500 * NS_PER_MS);
