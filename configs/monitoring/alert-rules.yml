@@ -147,6 +147,14 @@ groups:
           summary: "Uploads from {{ $labels.instance }} are delayed, with a backlog of {{ $value | humanize1024 }}B"
           description: "The backlog stays on disk. `pyralog why` shows the last error, and `pyralog why --deep` tests the object store."
 
+      - alert: PyralogMemoryShort
+        expr: rate(pyralog_memory_refusals_total[2m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses or delays work for lack of memory"
+          description: "`pyralog why` names the user that holds the most. Delete what is not needed, or raise limits.memory."
+
       - alert: PyralogDiskSpaceLow
         expr: pyralog_disk_free_bytes / pyralog_disk_total_bytes < 0.1
         for: 5m

@@ -250,6 +250,22 @@ const struct metric metric_follower_table[] = {
 };
 #undef ROW
 
+#define ROW struct budget_totals
+static const struct metric budget_table[] = {
+    {"pyralog_memory_budget_bytes", "memory_budget_bytes", NODE(bytes_max),
+     "The node's memory budget, which limits.memory sets."},
+    {"pyralog_memory_used_bytes", "memory_used_bytes", NODE(bytes),
+     "Memory that counts toward the budget, including that of libraries and SQL workers."},
+    {"pyralog_memory_state_bytes", NULL, NODE(state_bytes),
+     "Memory for state, which stays until it expires or is deleted, such as offsets and tables."},
+    {"pyralog_memory_state_free_bytes", NULL, NODE(state_bytes_free),
+     "Memory that is left for more state."},
+    {"pyralog_memory_refusals_total", NULL, NODE(refusals),
+     "Times that the node refused or delayed a client's work for lack of memory."},
+    {0},
+};
+#undef ROW
+
 /* A row of one of the arrays in struct usage, with the totals that it does not store. */
 struct usage_row {
     uint64_t count;
@@ -284,6 +300,12 @@ static const struct metric memory_table[] = {
      "Bytes that the subsystem has allocated, including those freed since."},
     {"pyralog_memory_growth_bytes_per_second", NULL, BOTH(memory.growth_bytes_per_second),
      "Steady growth of the subsystem's memory over the last 20 minutes, or 0."},
+    {0},
+};
+
+static const struct metric charge_table[] = {
+    {"pyralog_memory_charged_bytes", NULL, NODE(bytes),
+     "Memory that all accounts together hold for this use."},
     {0},
 };
 
@@ -480,6 +502,19 @@ static void each_subsystem(struct metric_walk *walk)
     }
 }
 
+static void each_budget(struct metric_walk *walk)
+{
+    visit(walk, &walk->budget, "", "", "");
+}
+
+static void each_use(struct metric_walk *walk)
+{
+    for (enum memory_use use = 0; use < MEMORY_USE_COUNT; use++) {
+        const struct usage_row row = {.bytes = walk->budget.uses[use]};
+        visit(walk, &row, budget_use_name(use), "", "");
+    }
+}
+
 static void each_site(struct metric_walk *walk)
 {
     for (size_t site = 0; site < USAGE_SITE_COUNT; site++) {
@@ -516,6 +551,8 @@ const struct metric_family metric_families[] = {
     {"File I/O", {"file", "op"}, NULL, each_io, io_table},
     {"Object store", {"verb"}, NULL, each_verb, store_table},
     {"Memory", {"subsystem"}, NULL, each_subsystem, memory_table},
+    {"Memory budget", {NULL}, "", each_budget, budget_table},
+    {"Memory by use", {"use"}, NULL, each_use, charge_table},
     {"Locks and queues", {"site"}, NULL, each_site, wait_table},
     {"Caches", {"cache"}, NULL, each_cache, cache_table},
     {"Cache misses", {"cache", "reason"}, NULL, each_miss, miss_table},

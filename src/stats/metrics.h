@@ -12,6 +12,7 @@
 #pragma once
 
 #include "base/json.h"
+#include "io/budget.h"
 #include "io/usage.h"
 #include "stats/report.h"
 
@@ -67,6 +68,7 @@ struct metric_walk {
     const struct stats_partition **partitions; /* The partitions of all shards, sorted. */
     size_t partition_count;
     struct usage usage;
+    struct budget_totals budget;
     struct stats_requests requests; /* Scratch space for totals over all shards. */
 };
 

@@ -384,6 +384,7 @@ static enum pyr_err write_report(const struct stats_report *report,
     }
     qsort(walk->partitions, count, pointer_bytes, compare_partitions);
     usage_read(report->io, &walk->usage);
+    walk->budget = budget_read(report->io);
     put(writer);
     io_free(report->io, writer);
     return PYR_OK;
