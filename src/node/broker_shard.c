@@ -13,6 +13,7 @@
 #include "node/controller/metadata_manager.h"
 #include "node/data/validator.h"
 #include "node/handlers.h"
+#include "node/memory_holders.h"
 #include "node/peer/cluster_clock.h"
 #include "node/peer/handshake.h"
 #include "node/peer/heartbeat.h"
@@ -141,10 +142,14 @@ static void release_view(struct broker_shard *broker)
 
 static void check_health(struct broker_shard *broker)
 {
-    if (health_begin_check(broker)) {
-        tasks_report_failures(broker);
-        health_end_check(broker);
-        health_find_stalled_ops(broker);
+    if (!health_begin_check(broker)) {
+        return;
+    }
+    tasks_report_failures(broker);
+    health_end_check(broker);
+    health_find_stalled_ops(broker);
+    if (broker->index == 0) {
+        memory_holders_check(broker);
     }
 }
 

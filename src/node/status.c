@@ -18,6 +18,7 @@
 #include "base/strbuf.h"
 #include "base/time_units.h"
 #include "node/controller/metadata_manager.h"
+#include "node/memory_holders.h"
 #include "node/peer/heartbeat.h"
 #include "stats/metrics.h"
 
@@ -60,6 +61,9 @@ static void put_shard(struct broker_shard *broker, bool may_describe, struct jso
                 sizeof shard.peer_address);
     if (may_describe) {
         features_describe_shard(broker, &shard);
+    }
+    if (may_describe && broker->index == 0) {
+        memory_holders_describe(broker, &shard);
     }
     if (broker->counters) {
         broker_collect_counters(broker);

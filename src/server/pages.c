@@ -185,7 +185,6 @@ static enum pyr_err get_host(struct http_request *request, struct pyr_error *ret
     json_put_int(&json, "machine_cores", sysconf(_SC_NPROCESSORS_ONLN));
     json_put_uint(&json, "files_max", pages->host.files_max);
     json_put_uint(&json, "memory_limit_bytes", pages->host.memory_bytes);
-    json_put_uint(&json, "memory_planned_bytes", plan.bytes_max);
     json_put_uint(&json, "cache_bytes", plan.cache_bytes);
     json_put_text(&json, "kernel", system.release);
     json_put_text(&json, "io_backend", io_describe(pages->io));

@@ -45,10 +45,11 @@ EDITS = {
                       "pyralog_written_records_total": [0, 30000]},
     "lock_contention": {'pyralog_waits_total{site="transport"': [0, 3000], 'pyralog_wait_seconds_total{site="transport"': [0, 0.8],
                         'pyralog_wait_acquisitions_total{site="transport"': [0, 10000]},
-    "memory_limit": {"anonymous_bytes": 900 * MIB, "memory_limit_bytes": GIB},
+    "memory_limit": {"pyralog_memory_state_bytes": 90 * MIB, "pyralog_memory_state_free_bytes": 10 * MIB,
+                     'pyralog_memory_charged_bytes{use="offsets"': 80 * MIB},
     "swapping": {"swapped_bytes": 200 * MIB},
     "out_of_memory": {"machine_available_bytes": 100 * MIB},
-    "memory_growth": {'pyralog_memory_bytes{subsystem="group"': [8 * GIB, 8 * GIB + MIB]},
+    "memory_growth": {'pyralog_memory_bytes{subsystem="group"': [7 * GIB, 7 * GIB + MIB], "pyralog_memory_used_bytes": 7 * GIB},
     "memory_fragmented": {"anonymous_bytes": 8 * GIB},
     "page_cache_misses": {'pyralog_cache_misses_total{cache="page"': [0, 90], READ + "_count": [0, 90], READ + "_sum": [0, 3],
                           READ + '_bucket{le="0.25"': [0, 90]},
@@ -58,7 +59,7 @@ EDITS = {
 }
 IDLE_HOST = {"time_ns": [0, 10**9], "cores": 4, "machine_cores": 4, "machine_idle_seconds": [0, 4], "swapped_bytes": 0,
              "recovery_seconds": 0.1, "machine_memory_bytes": 32 * GIB, "machine_available_bytes": 16 * GIB,
-             "memory_limit_bytes": 32 * GIB, "anonymous_bytes": 20 * MIB, "pyralog_disk_free_bytes": 1024 * GIB}
+             "pyralog_memory_budget_bytes": 8 * GIB, "anonymous_bytes": 20 * MIB, "pyralog_disk_free_bytes": 1024 * GIB}
 
 
 def page(node, path):
@@ -189,6 +190,7 @@ class Doctor(unittest.TestCase):
         self.assertCountEqual([(expected[one["address"]], one["kind"]) for one in findings], [(kind, kind) for kind in cases if kind])
         evidence = {one["kind"]: one["evidence"] for one in findings}
         self.assertIn("The subsystem group grows by 1.0 MiB/s", evidence["memory_growth"])
+        self.assertIn("The largest use is offsets, with 80.0 MiB", evidence["memory_limit"])
         self.assertIn("30% of 10,000 lock acquisitions", evidence["lock_contention"])
         for finding in findings:
             if finding["kind"] in EDITS:

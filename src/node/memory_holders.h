@@ -1,0 +1,20 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tells operators who holds the node's memory (io/budget.h).
+ *
+ * Logs store only the number of an account, so a follower or a restarted node does not know its
+ * name. Shard 0 finds it by hashing the names of the users in the cluster metadata. An address or a
+ * deleted user cannot be found this way, and is shown as a number.
+ */
+#pragma once
+
+#include "stats/snapshot.h"
+
+struct broker_shard;
+
+/** Name the largest accounts, and raise a warning if the budget has refused anything since the last
+ * call. Call this once a second on shard 0. */
+void memory_holders_check(struct broker_shard *broker);
+
+/** Set the fields of @shard that describe the budget and its largest account. */
+void memory_holders_describe(struct broker_shard *broker, struct reported_shard *shard);
