@@ -239,6 +239,7 @@ class Diagnostics(unittest.TestCase):
             screen = Screen([harness.program(), "top", "--interval=200ms", self.server], 24, 80)
             self.addCleanup(screen.close)
             screen.wait_for("partition", lambda: any(line.startswith("orders-2 ") for line in screen.lines()))
+            self.assertRegex("\n".join(screen.lines()), r"LARGEST HOLDER.*\n +1 +[\d.]+ MiB +[\d.]+ [MG]iB")
             self.assertLessEqual(len(screen.lines()), 24)
             self.assertLessEqual(max(len(line) for line in screen.lines()), 80)
 

@@ -2,7 +2,7 @@
 /*
  * Renders `pyralog top`: rates, latencies and lag between two cluster snapshots.
  *
- * Nodes come first, then partitions, busiest first.
+ * Nodes and their memory come first, then partitions, busiest first.
  *
  * Threads: no shared state.
  */

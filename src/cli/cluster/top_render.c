@@ -171,6 +171,32 @@ static void list_nodes(const struct diagnosis *top, FILE *out, struct json *json
     listing_end(&listing);
 }
 
+static void list_memory(const struct diagnosis *top, FILE *out, struct json *json)
+{
+    static const struct listing_column columns[] = {
+        {"node", "NODE", 4, CELL_NUMBER},
+        {"bytes", "MEMORY", 10, CELL_BYTES},
+        {"bytes_max", "BUDGET", 10, CELL_BYTES},
+        {"holder", " LARGEST HOLDER", -24, CELL_TEXT},
+        {"holder_bytes", "HOLDS", 10, CELL_BYTES},
+        {"holder_use", " MOSTLY FOR", -12, CELL_TEXT},
+        {0},
+    };
+    const struct listing listing = listing_begin(out, json, "memory", columns);
+    for (uint32_t index = 0; index < top->now->response->node_count; index++) {
+        const struct view_node *node = &top->now->nodes[index];
+        const struct reported_shard *status = &node->status;
+        if (status->memory_bytes_max == 0) {
+            continue; /* The node is down or old, or the user may not describe the cluster. */
+        }
+        LISTING_ROW(&listing, {.number = node->row->node.value},
+                    {.number = (int64_t)status->memory_bytes},
+                    {.number = (int64_t)status->memory_bytes_max}, {.text = status->holder},
+                    {.number = (int64_t)status->holder_bytes}, {.text = status->holder_use});
+    }
+    listing_end(&listing);
+}
+
 static void list_partitions(const struct diagnosis *top, FILE *out, struct json *json)
 {
     static const struct listing_column columns[] = {
@@ -211,6 +237,8 @@ void top_print(const struct diagnosis *top, FILE *out)
     (void)fputc('\n', out);
     list_nodes(top, out, NULL);
     (void)fputc('\n', out);
+    list_memory(top, out, NULL);
+    (void)fputc('\n', out);
     list_partitions(top, out, NULL);
 }
 
@@ -219,6 +247,7 @@ void top_print_json(const struct diagnosis *top)
     struct json json = json_start(stdout);
     json_put_uint(&json, "span_ms", (top->now->time_ns - top->before->time_ns) / NS_PER_MS);
     list_nodes(top, stdout, &json);
+    list_memory(top, stdout, &json);
     list_partitions(top, stdout, &json);
     json_finish(&json);
 }
