@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 profile_deps = [base_dep, io_dep, dep_zlib]
 profile_lib = static_library('profile',
+  'budget_report.c',
   'cpu.c',
   'flame_graph.c',
   'pprof.c',

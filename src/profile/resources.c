@@ -235,6 +235,11 @@ static void put_memory(struct run *run)
                                                    {"stack", "  ALLOCATED BY", LABEL},
                                                    {0}};
 
+    if (run->request->anonymous_bytes && run->request->format == PYR_PROFILE_JSON) {
+        profile_put_budget(run->request, &run->json);
+    } else if (run->request->anonymous_bytes) {
+        profile_print_budget(run->request);
+    }
     begin_table(run, "subsystems", columns);
     for (size_t index = 0; index < USAGE_SUBSYSTEM_COUNT; index++) {
         const struct usage_memory *memory = &run->after.memory[index];

@@ -22,6 +22,8 @@ struct profile_request {
     bool (*sleep)(void *ctx, uint32_t ms); /* Returns false to cancel the profile. */
     void *ctx;
     FILE *out;
+    /* Measures the process's resident memory. NULL if @io has no budget to report. */
+    uint64_t (*anonymous_bytes)(void);
 };
 
 /** Sample the stacks that allocate memory or wait for locks, until @io is destroyed. Does nothing
@@ -34,7 +36,14 @@ MUST_CHECK enum pyr_err profile_resources(const struct profile_request *request,
 
 /* -- Between the files of this module -- */
 
+struct json;
 struct usage;
+
+/** Write the budget and its largest accounts into the open object of @json. */
+void profile_put_budget(const struct profile_request *request, struct json *json);
+
+/** Print the same as text. */
+void profile_print_budget(const struct profile_request *request);
 
 /** Write the waits between the readings @before and @after as an SVG heat map. */
 void profile_write_heat_map(const struct usage *before, const struct usage *after, FILE *out);

@@ -156,7 +156,8 @@ enum pyr_err profiler_get_resources(struct http_request *request, struct pyr_err
                                             .duration_ms = (uint64_t)seconds * 1000,
                                             .sleep = sleep_for_client,
                                             .ctx = request,
-                                            .out = request->out};
+                                            .out = request->out,
+                                            .anonymous_bytes = host_anonymous_bytes};
     TRY(profile_resources(&profile, reterr));
     request->content_type = formats[format].content_type;
     return PYR_OK;

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests profiles of running nodes. Covers server/profiler.c and cli/cluster/profile.c."""
+"""Tests profiles of running nodes. Covers server/profiler.c, profile/budget_report.c and cli/cluster/profile.c."""
 import contextlib
 import csv
 import ctypes
@@ -89,6 +89,7 @@ class Profile(unittest.TestCase):
         self.produce().check_returncode()
         self.assertGreater(self.rows("heap", "subsystems", "subsystem")["wal",]["bytes"], 0)
         self.assertRegex(self.resources("heap"), r"\nwal +[\d.]+ [KM]iB")
+        self.assertRegex(self.resources("heap"), r"\n +[\d.]+ MiB  budget\n")
         self.assertRegex(self.resources("heap", "-f", "collapsed"), r"(?m)^wal;.*wal_open.* \d+$")
         self.assertGreater(self.rows("locks", "sites", "site")["connection",]["acquisitions"], 0)
         self.assertGreater(self.rows("locks", "sites", "site")["job_queue",]["mean_ns"], 0)
