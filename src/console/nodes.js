@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The list of nodes, and each node's charts, shards, peers and configuration.
+// The list of nodes, and each node's charts, memory, shards, peers and configuration.
 import { may, tryNode } from "./api.js";
 import { badge, h, link, meter, patch, path, stat, tabs } from "./dom.js";
 import { bytes, integer, milliseconds, nanoseconds, percent, sum } from "./format.js";
@@ -7,7 +7,9 @@ import { HistoryCharts } from "./history.js";
 import { go, needsDescribe } from "./page.js";
 import { column, numeric, Table } from "./table.js";
 
-const VIEWS = { charts: "Charts", internals: "Shards and peers", configuration: "Configuration" };
+const VIEWS = {
+  charts: "Charts", memory: "Memory", internals: "Shards and peers", configuration: "Configuration",
+};
 const microseconds = (value) => nanoseconds(value * 1e3);
 const diskShare = (status) => status && 1 - status.disk_free_bytes / status.disk_total_bytes;
 
@@ -58,7 +60,7 @@ function showNode(page, id, view) {
     h("a", { href: `#/profiler?node=${encodeURIComponent(id)}` }, "Profile this node");
   page.show({ title: `Node ${id}`, parent: ["Nodes", "nodes"], actions: profile },
     stats, tabs(VIEWS, view, "nodes", id), content);
-  const update = ({ internals, configuration }[view] ?? charts)(page, content, get);
+  const update = ({ memory, internals, configuration }[view] ?? charts)(page, content, get);
   page.poll(async () => {
     const status = await get("status", { partitions: 0 });
     patch(stats,
@@ -81,6 +83,37 @@ function charts(page, content) {
   content.append(history.element);
   return ({ node, client_address }) =>
     history.update([{ node, address: client_address, is_up: true }]);
+}
+
+function memory(page, content, get) {
+  const largestFirst = (parts) => Object.entries(parts).filter(([, held]) => held > 0)
+    .map(([name, held]) => [name.replace("_", " "), held]).sort((a, b) => b[1] - a[1]);
+  let budget = 0;
+  const share = (held) => meter(held / budget, bytes(held));
+  const stats = h(".stats.with-notes");
+  const accounts = new Table([
+    column("User or address", (row) => row.name ?? `#${row.id}`),
+    column("Holds", (row) => row.bytes, share),
+    column("For", (row) =>
+      largestFirst(row.uses).map(([use, held]) => `${use} ${bytes(held)}`).join(", ")),
+  ], { title: "Largest holders", none: ["No client holds memory"] });
+  const uses = new Table([
+    column("Use", ([use]) => use),
+    column("Memory", ([, held]) => held, share),
+  ], { title: "Memory by use" });
+  content.append(stats, accounts.element, uses.element);
+  return async () => {
+    const report = await get("debug/memory");
+    const parts = { ...report.uses, ...report.external };
+    budget = report.budget_bytes;
+    patch(stats, stat("Budget", bytes(budget), "limits.memory"),
+      stat("In use", bytes(report.used_bytes), `${bytes(report.resident_bytes)} resident`),
+      stat("State", bytes(report.state_bytes), `${bytes(report.state_free_bytes)} more fits`),
+      stat("Refusals", integer(report.refusals), "Since the node started"));
+    accounts.update(report.accounts);
+    uses.update(largestFirst(
+      { ...parts, "the node itself": report.used_bytes - sum(Object.values(parts), (n) => n) }));
+  };
 }
 
 function internals(page, content) {

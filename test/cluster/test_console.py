@@ -108,7 +108,7 @@ class Console(unittest.TestCase):
         self.capture("overview")
 
     def test_nodes(self):
-        """the node pages show another node's peers and configuration"""
+        """the node pages show another node's memory, peers and configuration"""
         browser = self.open("nodes")
         self.wait_column(1, ["Node 1", "Node 2", "Node 3"])
         browser.wait_text("td", "free")
@@ -116,6 +116,9 @@ class Console(unittest.TestCase):
         browser.click("td a", "Node 2")
         browser.wait_text(".legend b", "MiB")
         self.capture("node")
+        browser.click(".tabs a", "Memory")
+        browser.wait_text("td", "the node itself")
+        self.capture("node-memory")
         browser.click(".tabs a", "Shards and peers")
         browser.wait("the peers", lambda: browser.texts("td a") == ["Node 1", "Node 3"])
         self.capture("node-internals")
