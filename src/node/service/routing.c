@@ -217,6 +217,7 @@ void service_submit(struct session *session, struct op *op)
     op->timer.start_ns = op->timer.start_ns > 0 ? op->timer.start_ns : broker->now_ns;
     trace_enter(&op->timer, TRACE_QUEUE, broker->now_ns);
     op->session = session;
+    op->account = session_account(session);
     struct pyr_error error;
     enum status verdict = op_admit(broker, op, &error);
     op->shard = rule->needs_shard_0 ? 0 : op->shard_key % broker->node->dir->shards;

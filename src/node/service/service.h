@@ -103,6 +103,7 @@ struct op_mail {
 struct op {
     /* Arguments. */
     enum op_kind kind;
+    uint32_t account; /* Set by service_submit(): that of the session. Any shard may read it. */
     void (*done)(struct op *op);
     void *ctx;         /* For the front end. */
     struct log_id log; /* The partition, if the operation addresses one. */
