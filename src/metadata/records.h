@@ -84,8 +84,9 @@ enum feature_level {
     /* This version does not serve below FEATURE_LEVEL_MIN, but the metadata log of an upgraded
      * cluster may still hold cluster records with levels from 0 on. */
     FEATURE_LEVEL_BASE = 0,
-    FEATURE_LEVEL_MIN = 3, /* Those of version 0.2.0. */
-    FEATURE_LEVEL_MAX = FEATURE_LEVEL_MIN
+    FEATURE_LEVEL_MIN = 3,      /* Those of version 0.2.0. */
+    FEATURE_LEVEL_ACCOUNTS = 4, /* Stored state has accounts, and no fixed limits. */
+    FEATURE_LEVEL_MAX = FEATURE_LEVEL_ACCOUNTS
 };
 
 /* How an operator brings a cluster to FEATURE_LEVEL_MIN. */

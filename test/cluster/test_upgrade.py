@@ -82,7 +82,7 @@ class Case(unittest.TestCase):
         data = self.directory / "data"
         self.start(**{"node.data_dir": str(data)})
         self.check_content()
-        self.assertEqual(self.objects("cluster", "upgrade"), [{"level": 3, "level_max": 3}])
+        self.assertEqual(self.objects("cluster", "upgrade"), [{"level": 4, "level_max": 4}])
         self.cluster.stop()
         subprocess.run([harness.program(), "log", "verify", data], check=True, stdout=subprocess.DEVNULL)
 

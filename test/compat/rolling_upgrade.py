@@ -100,8 +100,7 @@ class Scenario:
         for program in harness.program(), self.old, harness.program():
             for number in self.cluster.nodes:
                 self.replace(number, program)
-        # While both versions have the same feature level, this changes nothing.
-        assert json.loads(self.cluster.type("cluster", "upgrade", "--json").stdout) == {"level": 3, "level_max": 3}
+        assert json.loads(self.cluster.type("cluster", "upgrade", "--json").stdout) == {"level": 4, "level_max": 4}
 
     def read_numbers(self, topic, partition):
         return [int(word) for word in self.cluster.type("consume", f"-p{partition}", topic).stdout.split()]

@@ -5,6 +5,9 @@
 
 enum feature_level feature_level_of_version(uint32_t version)
 {
+    if (version >= WIRE_VERSION_ACCOUNTS) {
+        return FEATURE_LEVEL_ACCOUNTS;
+    }
     return version >= WIRE_VERSION_MIN ? FEATURE_LEVEL_MIN : FEATURE_LEVEL_BASE;
 }
 

@@ -6,9 +6,9 @@
  * starts at the highest level that its nodes support. After an upgrade, an operator raises it, and
  * until then every node can return to the old version.
  *
- * Every feature of this version is available at FEATURE_LEVEL_MIN, and a node does not serve below
- * that level. A new format needs a new level and a new protocol version (feature_level_of_version),
- * and must not be written until service_has_feature() returns true.
+ * A node does not serve below FEATURE_LEVEL_MIN. A new format needs a new level and a new protocol
+ * version (feature_level_of_version), and must not be written until service_has_feature() returns
+ * true.
  *
  * Three checks keep an old program away from the formats of a higher level. Each node copies the
  * level to its identity file, with which the old program does not start. Nodes refuse the old

@@ -136,7 +136,7 @@ static void create_topic(const char *name)
               PYR_OK);
 }
 
-void world_open(void)
+void world_open_as(uint8_t version)
 {
     memset(&world, 0, sizeof world);
     world.prng = prng_of(case_seed(1), 0);
@@ -153,6 +153,9 @@ void world_open(void)
                                                                      .shards = {2, 1, 3},
                                                                      .metadata_segment_bytes = 4096,
                                                                      .access = &world.access});
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_set_version(world.cluster, number, version);
+    }
     cluster_sim_start_nodes(world.cluster, NODES);
     cluster_sim_run(world.cluster, 10 * NS_PER_S);
     create_topic(ASK_TOPIC);
@@ -162,6 +165,11 @@ void world_open(void)
         service_metadata(cluster_sim_broker(world.cluster, 0, 0)), bytes_of_text(ASK_TOPIC));
     world.topic = topic->topic.id;
     world.log = topic->partitions[0].log;
+}
+
+void world_open(void)
+{
+    world_open_as(WIRE_VERSION);
 }
 
 void on_done(struct op *op)

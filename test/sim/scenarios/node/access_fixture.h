@@ -63,5 +63,8 @@ struct wire_access allow(enum acl_operation operation, enum acl_resource type, c
 /** Start a cluster with the topic ASK_TOPIC, and the user ann, who has no permissions. */
 void world_open(void);
 
+/** Like world_open(), with nodes that speak the protocol up to @version. */
+void world_open_as(uint8_t version);
+
 /** Set the flag that the context of @op points to. */
 void on_done(struct op *op);

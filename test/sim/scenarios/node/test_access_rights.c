@@ -84,9 +84,9 @@ static void create_topic_with(const char *name, const char *setting, const char 
 }
 
 /* Start a cluster in which the share group GROUP has one record of ASK_TOPIC to deliver. */
-static void open_queue(void)
+static void open_queue(uint8_t version)
 {
-    world_open();
+    world_open_as(version);
     create_topic_with(DEAD_LETTERS, "errors.deadletterqueue.group.enable", "true");
     const struct wire_group_offset start = {.topic = world.topic};
     struct group_op reset = {.op.kind = OP_SHARE_RESET,
@@ -148,7 +148,7 @@ static enum status reject_as(const char *user)
 SLOW_TEST(access_rights, a_dead_letter_needs_the_rights_of_the_user_who_asked_for_it)
 {
     struct wire_access write = allow(ACL_WRITE, ACL_TOPIC, DEAD_LETTERS);
-    open_queue();
+    open_queue(WIRE_VERSION);
     alter(allow(ACL_ALTER_CONFIGS, ACL_GROUP, GROUP), 0);
     alter(allow(ACL_DESCRIBE, ACL_TOPIC, ASK_TOPIC), 0);
     alter(write, 0);
@@ -185,10 +185,9 @@ static void restart_nodes(uint8_t version)
 /* SHR-7: the protocol of version 0.2.0 does not tell the controller who made a change. */
 SLOW_TEST(access_rights, dead_letter_settings_without_an_author_have_no_rights)
 {
-    open_queue();
+    open_queue(WIRE_VERSION_MIN);
     alter(allow(ACL_ALTER_CONFIGS, ACL_GROUP, GROUP), 0);
     alter(allow(ACL_WRITE, ACL_TOPIC, DEAD_LETTERS), 0);
-    restart_nodes(WIRE_VERSION_MIN);
     configure_group("ann", GROUP_CONFIG_DEAD_LETTER_TOPIC, DEAD_LETTERS);
     configure_group("ann", GROUP_CONFIG_DEAD_LETTER_COPY, "true");
     restart_nodes(WIRE_VERSION);
@@ -206,7 +205,8 @@ SLOW_TEST(access_rights, dead_letter_settings_without_an_author_have_no_rights)
 /* Nobody could name an author yet, so waiting would stall the queue during a rolling upgrade. */
 SLOW_TEST(access_rights, dead_letters_need_no_author_while_the_controller_is_old)
 {
-    open_queue();
+    open_queue(WIRE_VERSION_MIN);
+    restart_nodes(WIRE_VERSION);
     struct broker_shard *broker = cluster_sim_broker(world.cluster, 0, 0);
     const struct acl_action action = {ACL_WRITE, ACL_TOPIC, bytes_of_text(DEAD_LETTERS)};
     CHECK(!author_may(broker, (struct bytes){0}, action));
@@ -215,8 +215,9 @@ SLOW_TEST(access_rights, dead_letters_need_no_author_while_the_controller_is_old
 
     int32_t controller =
         service_metadata(cluster_sim_broker(world.cluster, 0, 0))->controller.value;
-    for (int32_t shard = 0; shard < 2; shard++) {
-        broker = cluster_sim_broker(world.cluster, controller % NODES, (uint32_t)shard);
+    int32_t number = controller % NODES;
+    for (uint32_t shard = 0; shard < cluster_sim_shard_count(world.cluster, number); shard++) {
+        broker = cluster_sim_broker(world.cluster, number, shard);
         CHECK(author_may(broker, (struct bytes){0}, action));
     }
     cluster_sim_destroy(world.cluster);
@@ -224,7 +225,7 @@ SLOW_TEST(access_rights, dead_letters_need_no_author_while_the_controller_is_old
 
 TEST(access_rights, a_share_consumer_needs_to_write_to_the_dead_letter_topic)
 {
-    open_queue();
+    open_queue(WIRE_VERSION);
     alter(allow(ACL_READ, ACL_GROUP, GROUP), 0);
     alter(allow(ACL_READ, ACL_TOPIC, ASK_TOPIC), 0);
     CHECK_INT(acquire_as("ann"), STATUS_OK);
@@ -306,7 +307,7 @@ TEST(access_rights, a_deletion_shows_only_a_reader_whether_the_key_existed)
 TEST(access_rights, an_operation_is_checked_for_every_resource_that_it_names)
 {
     const struct wire_access id = allow(ACL_WRITE, ACL_TRANSACTIONAL_ID, "billing");
-    open_queue();
+    open_queue(WIRE_VERSION);
     alter(allow(ACL_READ, ACL_TOPIC, ASK_TOPIC), 0);
     alter(id, 0);
     struct message_op add = {.op.kind = OP_TXN_ADD,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests the cluster's feature level (node/shard/feature_level.h, node/controller/upgrade.c). This
- * version serves at only one level, so the tests forge a lower and a higher one.
+ * Tests the cluster's feature level (node/shard/feature_level.h, node/controller/upgrade.c). The
+ * tests forge a level that is too low for this version, and one that is too high.
  */
 #include "base/time_units.h"
 #include "lib/case.h"
@@ -22,7 +22,7 @@ static void check_level(struct cluster_sim *cluster, enum feature_level level)
         CHECK_INT(metadata_image_counts(broker->manager->meta).feature_level, level);
         CHECK(view_is_ready(service_metadata(broker)) == (level >= FEATURE_LEVEL_MIN));
         CHECK_INT(identity_load(broker_node_of(broker)->dir, &stored, NULL), PYR_OK);
-        CHECK_INT(stored.feature_level, MAX(level, FEATURE_LEVEL_MIN));
+        CHECK_INT(stored.feature_level, FEATURE_LEVEL_MAX); /* It never falls. */
     }
 }
 
