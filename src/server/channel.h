@@ -21,7 +21,7 @@
 
 #include "base/list.h"
 #include "server/channel_stream.h"
-#include "server/client_memory.h"
+#include "server/request_pool.h"
 #include "server/socket_server.h"
 
 #define CHANNEL_PREFIX_BYTES_MAX  PROTOCOL_HEAD_BYTES

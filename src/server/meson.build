@@ -5,7 +5,7 @@ server_lib = static_library('server', files(
   'access_setup.c',
   'channel.c',
   'channel_stream.c',
-  'client_memory.c',
+  'request_pool.c',
   'socket_server.c',
   'dev_cluster.c',
   'resources.c',

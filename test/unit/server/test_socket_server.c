@@ -4,7 +4,7 @@
  * advances. All processors run on the test's thread.
  *
  * Covers server/socket_server.c, server/channel.c, server/channel_stream.c and
- * server/client_memory.c.
+ * server/request_pool.c.
  */
 #include <arpa/inet.h>
 #include <errno.h>

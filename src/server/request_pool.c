@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "server/client_memory.h"
+#include "server/request_pool.h"
 
 #include "base/assert.h"
 #include "config/config_limits.h"
