@@ -204,6 +204,9 @@ void budget_name_account(struct io *io, uint32_t account, struct bytes name)
 /* Return what @account holds of @class. The node's own account counts as empty. */
 static int64_t held_bytes(struct budget *budget, uint32_t account, enum memory_class class)
 {
+    if (account == ACCOUNT_NODE) {
+        return 0;
+    }
     (void)pthread_mutex_lock(&budget->lock);
     const struct account *found = *find_account(budget, account);
     int64_t bytes = found ? (int64_t)found->classes[class] : 0;
