@@ -226,7 +226,6 @@ ROWS += [
     setting("network.backend = socket", "nng", 3, "1 producer", {"network.backend": "socket"}),
     setting("shards = 2", "1", 1, "64 producers", {"storage.shards": 2}),
     setting("heartbeat_ms = 5", "50", 3, "64 producers", {"replication.heartbeat_ms": 5}),
-    setting("network_bytes = 96 MiB", "256 MiB", 1, THOUSANDS, {"limits.network_bytes": 96 << 20}),
     setting("level = debug", "info", 1, "64 producers", {"log.level": "debug"}),
 ]
 

@@ -53,12 +53,9 @@
 /* The smallest limits.memory; see io/budget.h. */
 #define MEMORY_BYTES_MIN (48 * MIB)
 
-/* NETWORK_BYTES_* is the memory for network buffers; the minimum fits a few of the largest frames.
- * CONNECTIONS_* is the limit on concurrent client connections. */
-#define NETWORK_BYTES_DEFAULT ((uint64_t)(256 * MIB))
-#define NETWORK_BYTES_MIN     ((uint64_t)(96 * MIB))
-#define CONNECTIONS_DEFAULT   16384
-#define CONNECTIONS_MAX       1000000
+/* The limit on concurrent client connections. */
+#define CONNECTIONS_DEFAULT 16384
+#define CONNECTIONS_MAX     1000000
 
 /* Limits on configuration errors: how many are stored (all are counted), the length of each
  * message, and how many bytes of the invalid value a message quotes. */

@@ -287,8 +287,6 @@ enum pyr_err broker_open(struct io_loop *loop,
     broker->tracing.prng = prng_of(options->seed, 1);
     broker->scratch = io_alloc_raw(io, BROKER_SCRATCH_BYTES, BLOCK_BYTES);
     broker->rows = io_alloc_raw(io, BROKER_ROWS_BYTES, BLOCK_BYTES);
-    broker->fetch_memory.bytes_max =
-        options->fetch_bytes_max > 0 ? options->fetch_bytes_max : FETCH_MEMORY_BYTES_DEFAULT;
     release_view(broker);
     leader_calls_open(broker);
     node_bind_handlers(broker);

@@ -45,8 +45,6 @@ struct broker_options {
     struct stats_counters *counters; /* Request counters, owned by the caller. May be NULL. */
     struct broker_tracing tracing;
     uint64_t seed;
-    /* Memory for fetch results that are not sent yet; 0 means FETCH_MEMORY_BYTES_DEFAULT. */
-    uint64_t fetch_bytes_max;
 };
 
 /** Open the shard on @loop, with all replicas that the node is known to host. Blocks during

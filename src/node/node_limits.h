@@ -22,24 +22,23 @@
 /* The nodes with the lowest ids form a new cluster, at most this many. The others join it. */
 #define CLUSTER_FOUNDERS_MAX 16
 
-/* A shard stops reading requests while REQUESTS_MAX are pending. Long polls (fetch, group join,
- * group sync) count against LONG_POLLS_MAX instead; any beyond that are answered at once. */
-#define REQUESTS_MAX   32768
-#define LONG_POLLS_MAX 131072
+/* These bound the time that a shard spends on waiting operations. While REQUESTS_MAX are pending,
+ * it reads only from connections that have none. Long polls (fetch, group join, group sync) count
+ * against LONG_POLLS_MAX instead; beyond that, each session may have SESSION_POLLS_MIN, and further
+ * ones are answered at once. */
+#define REQUESTS_MAX      32768
+#define LONG_POLLS_MAX    131072
+#define SESSION_POLLS_MIN 64
 
 /* Maximum calls that a shard makes, and that it serves, at a time (node/service/leader_call.h). */
 #define LEADER_CALLS_MAX 8192
 
-/* Maximum size of the results of one operation, apart from the batches of a fetch. */
+/* Maximum size of the results of one operation, apart from the batches of a fetch. A small memory
+ * budget lowers it. */
 #define OP_RESULTS_BYTES_MAX ((size_t)(32 * MIB))
 
 /* How soon a shard posts operations again after another shard's mailbox was full. */
 #define MAIL_RETRY_NS UINT64_C(1000000)
-
-/* A shard's memory for unsent fetch results (node/service/fetch_result.h), and the number of
- * counters that track each session's share of it (indexed by session id modulo this number). */
-#define FETCH_MEMORY_BYTES_DEFAULT ((uint64_t)(64 * MIB))
-#define FETCH_ACCOUNTS             4093
 
 /* How long a shard serves reads before it does its other work; see node/service/backlog.h. */
 #define READ_SLICE_NS UINT64_C(10000000)

@@ -9,8 +9,8 @@
  *     writes the response      <-- send ------   when the operations have completed
  *     the connection is gone   --- close ---->   cancels the operations, then frees its state
  *
- * The host stops reading a connection while it has too many requests or unsent bytes, and stops
- * reading all connections while the shard is overloaded. It never drops a response.
+ * The host stops reading a connection while it has too many requests or unsent bytes, or while its
+ * account may take no more memory. It never drops a response.
  *
  * Invariants:
  *   FRO-1  the front end releases each frame exactly once, and the host each response
@@ -41,26 +41,6 @@ struct response {
     struct response *next; /* A queue link that the host may use. */
 };
 
-/* The memory that the node's requests use apart from their frames and records: decoded fields,
- * operations and responses that are being built. */
-struct working_memory {
-    int64_t bytes;
-    int64_t bytes_max;
-};
-
-/** Return whether more than 3/8 of @memory is used, in which case large requests must wait. One
- * request may need half of the memory, so admitting it at 3/8 still leaves 1/8 for small ones. */
-static inline bool working_memory_is_short(struct working_memory memory)
-{
-    return memory.bytes > memory.bytes_max / 8 * 3;
-}
-
-/** Return whether so much of @memory is used that all requests must wait. */
-static inline bool working_memory_is_full(struct working_memory memory)
-{
-    return memory.bytes > memory.bytes_max / 8 * 7;
-}
-
 /* The functions through which a protocol implementation calls its host (the server or the
  * simulator). @connection is the pointer that the host passed to the protocol's `open` callback.
  * These functions never call the protocol's `receive` or `close` callback synchronously. */
@@ -75,10 +55,9 @@ struct protocol_host {
     /** Called once after `close`, possibly from inside it, when all frames and responses have been
      * released. The session no longer exists, and the host may free @connection. */
     void (*closed)(void *connection);
-    /** Add @bytes, which may be 0 or negative, to the count of memory that the node uses for
-     * decoded requests and unfinished responses. Return the new total and its limit. The caller
-     * must enforce the limit. */
-    struct working_memory (*charge)(void *connection, int64_t bytes);
+    /** Add @bytes, which may be negative, to the memory that the connection holds apart from its
+     * frames. This never fails; node/service/client_memory.h tells how much it may take. */
+    void (*charge)(void *connection, int64_t bytes);
 };
 
 /* The functions and settings that implement one client wire protocol. All other code is the same
@@ -91,7 +70,7 @@ struct protocol {
     /** Store the size of the frame that starts with @prefix, including the prefix. An error means
      * that the client does not speak this protocol, or that the frame is too large. */
     enum pyr_err (*frame_bytes)(const uint8_t *prefix, size_t *ret_bytes, struct pyr_error *reterr);
-    /** Make space in *@head, the first FRAME_BYTES_MAX of a larger frame, by removing data that the
+    /** Make space in *@head, the start of a frame that is too large, by removing data that the
      * protocol can refuse unread. The host must discard the next *@ret_skip_bytes of the frame, and
      * append the rest; it calls again if that does not fit. An error ends the connection. May be
      * NULL. */
@@ -123,9 +102,10 @@ struct protocol {
                   uint32_t bytes);
     /** Handle an untrusted @frame, which includes its length prefix, and take ownership of it. */
     void (*receive)(struct protocol_session *session, const struct broker_frame *frame);
-    /** Answer long polls (requests that are waiting for new records) immediately, to free their
-     * memory. The server calls this periodically while memory is short. May be NULL. */
-    void (*end_long_polls)(struct protocol_session *session);
+    /** Give up the memory that the client can do without: answer the requests that wait for
+     * records, and forget what only saves work. The host calls this periodically while the account
+     * is short of memory. May be NULL. */
+    void (*give_way)(struct protocol_session *session);
     /** End @session, because its connection has closed. */
     void (*close)(struct protocol_session *session);
 };

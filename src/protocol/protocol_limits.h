@@ -28,13 +28,6 @@
 /* A connection starts no further request while more than this much of its responses is unsent. */
 #define KAFKA_UNSENT_BYTES_MAX ((size_t)(256 * KIB))
 
-/* Fetch sessions may use this fraction of the working memory. It is below the 3/8 at which large
- * requests wait, so sessions alone never hold up a request. */
-#define KAFKA_FETCH_SESSION_MEMORY_DIVISOR 4
-
-/* As in Kafka, a fetch session that was not used for this long can be evicted by any other. */
-#define KAFKA_FETCH_SESSION_UNUSED_MS 120000
-
 /* Concurrent HTTP connections, and the memory of each for request headers. Bodies are counted
  * separately. */
 #define HTTP_CONNECTIONS_MAX      128

@@ -42,6 +42,29 @@ static void progress_add(struct progress *progress, size_t bytes)
     }
 }
 
+/* -- Memory -- */
+
+static void release_frame(struct channel *channel, struct request_buffer *buffer)
+{
+    connection_memory_add(&channel->memory, buffer ? -(int64_t)buffer->bytes : 0);
+    request_release(&channel->processor->pool, buffer);
+}
+
+static void follow_account(struct channel *channel)
+{
+    if (channel->service) {
+        connection_memory_follow(&channel->memory, channel->service);
+    }
+}
+
+size_t channel_waiting_bytes(const struct channel *channel)
+{
+    const struct channel *oldest =
+        LIST_FRONT(&channel->processor->starved, struct channel, read_link);
+
+    return oldest && oldest->memory.account == channel->memory.account ? oldest->frame_bytes : 0;
+}
+
 /* -- Scheduling -- */
 
 /* Return how many more bytes of the current frame must arrive before it can get a buffer. */
@@ -63,10 +86,11 @@ static bool needs_buffer(const struct channel *channel)
  * unfinished requests or on unsent responses, or a quota. */
 static bool is_throttled(const struct channel *channel)
 {
+    const struct socket_server *server = channel->processor->server;
     return !channel->frame &&
            (channel->resume.is_started || channel->pending_count >= CHANNEL_PENDING_MAX ||
-            channel->pending_bytes >= CHANNEL_PENDING_BYTES_MAX ||
-            channel->unsent_bytes >= CHANNEL_UNSENT_BYTES_MAX);
+            channel->pending_bytes >= server->pending_bytes_max ||
+            channel->unsent_bytes >= server->unsent_bytes_max);
 }
 
 static void schedule_flush(struct channel *channel)
@@ -209,7 +233,6 @@ static void host_send(void *connection, struct response *response)
     }
     channel->last = response;
     channel->unsent_bytes += response->bytes + CHANNEL_CALL_BYTES;
-    channel->processor->unsent_bytes += response->bytes + CHANNEL_CALL_BYTES;
     schedule_flush(channel);
 }
 
@@ -243,6 +266,7 @@ static void free_leftover(struct channel *channel)
 {
     io_free(io_of(channel), channel->leftover);
     channel->processor->leftover_bytes -= channel->leftover_count;
+    connection_memory_add(&channel->memory, -(int64_t)channel->leftover_count);
     channel->leftover = NULL;
     channel->leftover_count = 0;
     channel->leftover_used = 0;
@@ -251,7 +275,7 @@ static void free_leftover(struct channel *channel)
 static void drop_input(struct channel *channel)
 {
     free_leftover(channel);
-    request_release(&channel->processor->pool, channel->frame);
+    release_frame(channel, channel->frame);
     channel->frame = NULL;
 }
 
@@ -264,7 +288,6 @@ static void dequeue(struct channel *channel, size_t bytes)
         channel->first = response->next;
         channel->first_sent -= response->bytes;
         channel->unsent_bytes -= response->bytes + CHANNEL_CALL_BYTES;
-        channel->processor->unsent_bytes -= response->bytes + CHANNEL_CALL_BYTES;
         channel->response.age_ms = 0;
         response->release(response); /* FRO-1 */
     }
@@ -377,6 +400,7 @@ void channel_flush(struct channel *channel)
     }
     if (channel->state == CHANNEL_RELEASED) {
         list_remove(&channel->link);
+        connection_memory_close(&channel->memory);
         tls_close(channel->stream.tls);
         io_free(io_of(channel), channel);
         return;
@@ -405,6 +429,16 @@ void channel_flush(struct channel *channel)
     channel_wake(channel);
 }
 
+void channel_drop(struct channel *channel, const struct pyr_error *error)
+{
+    /* A client that is still sending gets time to read the error; its frame is freed either way. */
+    bool may_linger = channel->frame && !channel->first;
+
+    channel_reject(channel, error);
+    channel->ending_ms = may_linger ? channel->ending_ms : 0;
+    channel_flush(channel);
+}
+
 /* -- Reading -- */
 
 static void host_frame_release(void *connection, const struct broker_frame *frame)
@@ -413,16 +447,16 @@ static void host_frame_release(void *connection, const struct broker_frame *fram
     struct request_buffer *buffer = frame->handle;
     channel->pending_count--;
     channel->pending_bytes -= buffer->bytes;
-    request_release(&channel->processor->pool, buffer);
+    release_frame(channel, buffer);
     schedule_read(channel);
     if (channel->state == CHANNEL_FINISHING) {
         schedule_flush(channel);
     }
 }
 
-static struct working_memory host_charge(void *connection, int64_t bytes)
+static void host_charge(void *connection, int64_t bytes)
 {
-    return processor_charge(((struct channel *)connection)->processor, bytes);
+    connection_memory_add(&((struct channel *)connection)->memory, bytes);
 }
 
 static const struct protocol_host channel_host = {
@@ -457,6 +491,7 @@ static bool check_login(struct channel *channel, size_t bytes)
 static void parse_prefix(struct channel *channel)
 {
     const struct protocol *protocol = channel->protocol;
+    uint32_t bytes_max = channel->processor->server->frame_bytes_max;
     struct pyr_error error;
     size_t bytes = 0;
     if (bytes_equal((struct bytes){channel->prefix, channel->prefix_count}, protocol->keepalive)) {
@@ -465,10 +500,11 @@ static void parse_prefix(struct channel *channel)
         return;
     }
     enum pyr_err err = protocol->frame_bytes(channel->prefix, &bytes, &error);
-    if (err == PYR_OK && bytes > FRAME_BYTES_MAX && !protocol->shorten) {
+    if (err == PYR_OK && bytes > bytes_max && !protocol->shorten) {
         err = err_set(&error, PYR_ERR_TOO_LARGE,
-                      "announced a frame of %zu bytes, which is too long (maximum %" PRIu32 ")",
-                      bytes, FRAME_BYTES_MAX);
+                      "announced a frame of %zu bytes, which is too long (maximum %" PRIu32 "); "
+                      "send less at a time, or raise limits.memory",
+                      bytes, bytes_max);
     }
     if (err != PYR_ERR_CORRUPT && channel->frame_bytes == 0 &&
         channel->prefix_count >= sizeof(uint32_t) &&
@@ -482,18 +518,41 @@ static void parse_prefix(struct channel *channel)
         return;
     }
     ASSERT(bytes >= channel->prefix_count);
-    channel->frame_bytes = (uint32_t)MIN(bytes, FRAME_BYTES_MAX);
+    channel->frame_bytes = (uint32_t)MIN(bytes, bytes_max);
     channel->excess_bytes = (uint32_t)bytes - channel->frame_bytes;
     channel->needs_admission = channel->service && session_has_quotas(channel->service);
     channel->request = (struct progress){.bytes = 0};
+}
+
+/* Return a buffer for the current frame, given that @more bytes have been read, or NULL if it must
+ * wait. A frame that has its whole buffer needs no more memory, so frames cannot deadlock. */
+static struct request_buffer *acquire_frame(struct channel *channel, size_t more)
+{
+    struct processor *processor = channel->processor;
+    const struct socket_server_options *options = &processor->server->options;
+    bool is_idle = channel->pending_count == 0 && !channel->first;
+    bool is_announced = channel->frame_bytes > CLIENT_SMALL_FRAME_BYTES &&
+                        channel->frame_filled + more < CHANNEL_HEAD_BYTES;
+    size_t bytes = is_announced ? CHANNEL_HEAD_BYTES : channel->frame_bytes;
+
+    if (!channel->frame && channel->pending_count > 0 &&
+        options->is_overloaded(processor->broker)) {
+        return NULL;
+    }
+    follow_account(channel);
+    /* Smaller frames must not keep an older one waiting forever. */
+    if (!connection_memory_admits(&channel->memory, bytes, is_idle,
+                                  channel_waiting_bytes(channel))) {
+        return NULL;
+    }
+    return request_acquire(&processor->pool, bytes);
 }
 
 /* Allocate or enlarge the buffer of the current frame, given that @more bytes have been read.
  * Return false if reading must pause. */
 static bool grow_frame(struct channel *channel, size_t more)
 {
-    struct processor *processor = channel->processor;
-    if (!channel->frame && (is_throttled(channel) || processor_is_overloaded(processor))) {
+    if (is_throttled(channel)) {
         return false; /* CHN-2 */
     }
     if (channel->needs_admission &&
@@ -503,17 +562,16 @@ static bool grow_frame(struct channel *channel, size_t more)
         return false;
     }
     channel->needs_admission = false;
-    struct request_buffer *frame =
-        request_acquire(&processor->pool, channel->frame_bytes, channel->frame_filled + more);
+    struct request_buffer *frame = acquire_frame(channel, more);
     if (!frame) {
-        processor->lacked_request_memory = true;
         cancel_read(channel);
-        list_push_back(&processor->starved, &channel->read_link);
+        list_push_back(&channel->processor->starved, &channel->read_link);
         return false;
     }
+    connection_memory_add(&channel->memory, frame->bytes);
     memcpy(frame->data, channel->frame ? channel->frame->data : channel->prefix,
            channel->frame_filled);
-    request_release(&processor->pool, channel->frame);
+    release_frame(channel, channel->frame);
     channel->frame = frame;
     channel->paused_ms = 0;
     return true;
@@ -535,7 +593,8 @@ static void shorten_frame(struct channel *channel)
     }
     size_t bytes = head.count + channel->excess_bytes - skip_bytes;
     channel->frame_filled = (uint32_t)head.count;
-    channel->frame->count = channel->frame_bytes = (uint32_t)MIN(bytes, FRAME_BYTES_MAX);
+    channel->frame->count = channel->frame_bytes =
+        (uint32_t)MIN(bytes, channel->processor->server->frame_bytes_max);
     channel->excess_bytes = (uint32_t)bytes - channel->frame_bytes;
     channel->skip_bytes = (uint32_t)skip_bytes;
 }
@@ -544,7 +603,6 @@ static void deliver(struct channel *channel)
 {
     struct request_buffer *buffer = channel->frame;
     const struct broker_frame frame = {.bytes = {buffer->data, buffer->count}, .handle = buffer};
-    request_confirm(&channel->processor->pool, buffer);
     channel->frame = NULL;
     channel->prefix_count = 0;
     channel->pending_count++;
@@ -613,6 +671,7 @@ static void keep_leftover(struct channel *channel, struct bytes rest)
     memcpy(channel->leftover, rest.data, rest.count);
     channel->leftover_count = (uint32_t)rest.count;
     channel->processor->leftover_bytes += rest.count;
+    connection_memory_add(&channel->memory, (int64_t)rest.count);
 }
 
 /* Return how many bytes to read beyond the buffer of the current frame. */
@@ -777,6 +836,9 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
     ASSERT(channel->protocol->prefix_bytes <= CHANNEL_PREFIX_BYTES_MAX);
     channel->state = CHANNEL_OPEN;
     list_push_back(&processor->channels, &channel->link);
+    connection_memory_open(&channel->memory, io_of(channel),
+                           (struct bytes){(const uint8_t *)channel->address, channel->host_bytes},
+                           CHANNEL_IDLE_BYTES + (channel->stream.tls ? CHANNEL_TLS_BYTES : 0));
     (void)atomic_fetch_add(&processor->server->host_counts[channel->host], 1);
     if (refusal) {
         channel_reject(channel, refusal);
@@ -800,13 +862,10 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
 
 /* -- Timeouts -- */
 
-/* Advance @progress by one tick. Fail if the client takes more than @deadline_ms to do @action.
- * While memory @is_short, also fail if it transfers less than CHANNEL_PROGRESS_BYTES in
- * CHANNEL_PROGRESS_MS. */
+/* Advance @progress by one tick. Fail if the client takes more than @deadline_ms to do @action. */
 static enum pyr_err progress_tick(struct progress *progress,
                                   const char *action,
                                   uint32_t deadline_ms,
-                                  bool is_short,
                                   struct pyr_error *reterr)
 {
     progress->age_ms += CHANNEL_TICK_MS;
@@ -815,18 +874,11 @@ static enum pyr_err progress_tick(struct progress *progress,
         return err_set(reterr, PYR_ERR_TIMEOUT, "the client did not %s within %" PRIu32 " ms",
                        action, deadline_ms);
     }
-    if (is_short && progress->slow_ms > CHANNEL_PROGRESS_MS) {
-        return err_set(reterr, PYR_ERR_TIMEOUT,
-                       "the node is short of memory and the client is too slow to %s: less than "
-                       "%zu bytes in %d ms",
-                       action, CHANNEL_PROGRESS_BYTES, CHANNEL_PROGRESS_MS);
-    }
     return PYR_OK;
 }
 
-static enum pyr_err tick_input(struct channel *channel, uint64_t now_ns, struct pyr_error *reterr)
+static enum pyr_err tick_input(struct channel *channel, struct pyr_error *reterr)
 {
-    const struct memory_share *share = &channel->processor->server->memory.requests;
     bool is_paused = needs_buffer(channel) || channel->stream.is_readable ||
                      channel->processor->handshake == channel;
     channel->paused_ms = is_paused ? channel->paused_ms + CHANNEL_TICK_MS : 0;
@@ -840,7 +892,7 @@ static enum pyr_err tick_input(struct channel *channel, uint64_t now_ns, struct 
     }
     if (channel->stream.is_handshaking && !is_paused) {
         return progress_tick(&channel->request, "complete the TLS handshake", CHANNEL_HANDSHAKE_MS,
-                             false, reterr);
+                             reterr);
     }
     if (!is_logged_in(channel)) {
         channel->login_ms += is_paused || channel->pending_count > 0 ? 0 : CHANNEL_TICK_MS;
@@ -853,13 +905,11 @@ static enum pyr_err tick_input(struct channel *channel, uint64_t now_ns, struct 
     if (is_paused || channel->prefix_count == 0) {
         return PYR_OK;
     }
-    return progress_tick(&channel->request, "send its request", CHANNEL_FRAME_MS,
-                         channel->frame && now_ns < share->short_until_ns, reterr);
+    return progress_tick(&channel->request, "send its request", CHANNEL_FRAME_MS, reterr);
 }
 
-static enum pyr_err tick_output(struct channel *channel, uint64_t now_ns, struct pyr_error *reterr)
+static enum pyr_err tick_output(struct channel *channel, struct pyr_error *reterr)
 {
-    const struct memory_share *share = &channel->processor->server->memory.responses;
     uint32_t idle_ms = channel->protocol->idle_ms;
     channel->unwritten_ms += CHANNEL_TICK_MS;
     if (!channel->first || channel->stream.is_writable || channel->stream.is_handshaking) {
@@ -871,7 +921,7 @@ static enum pyr_err tick_output(struct channel *channel, uint64_t now_ns, struct
     }
     /* A Kafka consumer may leave a response unread while its application is busy. */
     return progress_tick(&channel->response, "read its response", MAX(idle_ms, CHANNEL_FRAME_MS),
-                         now_ns < share->short_until_ns, reterr);
+                         reterr);
 }
 
 static void release_nothing(struct response *response)
@@ -879,28 +929,22 @@ static void release_nothing(struct response *response)
     (void)response;
 }
 
-static bool is_memory_short(const struct channel *channel, uint64_t now_ns)
-{
-    const struct client_memory *memory = &channel->processor->server->memory;
-    return now_ns < memory->requests.short_until_ns || now_ns < memory->responses.short_until_ns;
-}
-
-void channel_tick(struct channel *channel, uint64_t now_ns)
+void channel_tick(struct channel *channel)
 {
     const struct protocol *protocol = channel->protocol;
     struct pyr_error error;
-    if (channel->state == CHANNEL_OPEN && channel->pending_count > 0 && protocol->end_long_polls &&
-        is_memory_short(channel, now_ns)) {
-        protocol->end_long_polls(channel->session);
+    if (channel->state == CHANNEL_OPEN) {
+        follow_account(channel);
     }
+    connection_memory_settle(&channel->memory);
     if (channel->state != CHANNEL_OPEN) {
         channel->ending_ms -= channel->ending_ms > 0 ? CHANNEL_TICK_MS : 0;
         schedule_flush(channel);
-    } else if (tick_output(channel, now_ns, &error) != PYR_OK) {
+    } else if (tick_output(channel, &error) != PYR_OK) {
         host_disconnect(channel, error.message);
         /* Close at once, because the client is not reading its responses. */
         channel->ending_ms = 0;
-    } else if (tick_input(channel, now_ns, &error) != PYR_OK) {
+    } else if (tick_input(channel, &error) != PYR_OK) {
         channel_reject(channel, &error);
     } else if (channel->stream.has_hung_up && channel->paused_ms > CHANNEL_HUNG_UP_MS) {
         channel_finish(channel, 0, "closed by the other end while reading was paused");

@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * One client connection, and the state that it shares with socket_server.c.
+ * One client connection, and the state that it shares with socket_server.c and reclaim.c.
  *
  * A read puts the rest of the current frame directly into that frame's buffer, and further bytes
  * into the processor's read buffer, from which frames are copied. Many small frames therefore cost
  * one read, only the start of a large frame is copied, and an idle connection holds no buffer.
  *
  * Reading pauses before the next frame if the connection has too many pending requests or unsent
- * bytes, if its user is over a quota, if the shard is overloaded, or if there is no memory. Bytes
- * that were already read are then kept aside. The timeouts for receiving from the client do not run
- * while reading is paused, and the idle timeout does not run while a request is pending.
+ * bytes, if its user is over a quota, if the shard is overloaded, or if its account gets no memory.
+ * Bytes that were already read are then kept aside. The timeouts for receiving from the client do
+ * not run while reading is paused, and the idle timeout does not run while a request is pending.
  *
  *            the client closed its end, or the node stops
  *     OPEN ------------------------------------------------> FINISHING ---+
@@ -20,6 +20,8 @@
 #pragma once
 
 #include "base/list.h"
+#include "node/service/client_memory.h"
+#include "server/channel_limits.h"
 #include "server/channel_stream.h"
 #include "server/request_pool.h"
 #include "server/socket_server.h"
@@ -65,6 +67,9 @@ struct channel {
     struct list_node read_link;  /* In `readable`, `handshaking`, `starved`, or no list. */
     struct list_node flush_link; /* In `unflushed`, or in no list. */
 
+    struct connection_memory memory;
+    uint8_t magnitude; /* Owner: reclaim.c. */
+
     /* Input. */
     uint8_t prefix[CHANNEL_PREFIX_BYTES_MAX];
     uint32_t prefix_count;
@@ -101,7 +106,8 @@ struct channel {
     struct progress request;
     struct progress response;
 
-    uint32_t host; /* The bucket of the client's IP address. */
+    uint32_t host;       /* The bucket of the client's IP address. */
+    uint32_t host_bytes; /* The length of `address` without its port. */
     char address[CHANNEL_ADDRESS_BYTES_MAX];
 };
 
@@ -113,7 +119,7 @@ struct processor {
     struct list channels;      /* All, oldest first. */
     struct list readable;      /* Channels that wait for their turn to read. */
     struct list handshaking;   /* Channels that wait for `handshake_job`. */
-    struct list starved;       /* Channels that wait for memory. */
+    struct list starved;       /* Channels that wait for memory or the shard, oldest first. */
     struct list unflushed;     /* Channels to write, close or free. */
     uint32_t ending_count;     /* Channels that are finishing or rejecting. */
     uint64_t tick_ns;          /* Time of the next check for timeouts. */
@@ -125,14 +131,6 @@ struct processor {
     uint64_t request_count;
     uint64_t request_count_seen; /* `request_count` at the last tick. */
     uint64_t leftover_bytes;
-    uint64_t unsent_bytes;
-    /* The part of `unsent_bytes` that is reserved in client_memory.responses. */
-    uint64_t unsent_reserved;
-    bool lacked_request_memory; /* True if memory for a request was refused since the last tick. */
-    bool lacked_response_memory;
-    /* Bytes that this thread's requests have allocated, minus those freed, since the thread last
-     * updated the node-wide total in socket_server.working_bytes. */
-    int64_t working_bytes;
 
     /* Other threads read these. */
     _Atomic uint32_t socket_count; /* Shard 0 increments this for each socket that it adds. */
@@ -154,8 +152,9 @@ struct client_listener {
 
 struct socket_server {
     struct socket_server_options options;
-    struct client_memory memory;
-    _Atomic int64_t working_bytes; /* See struct working_memory. */
+    uint32_t frame_bytes_max; /* This and the next two follow from the memory budget. */
+    uint64_t pending_bytes_max;
+    uint64_t unsent_bytes_max;
     struct client_listener listeners[SOCKET_SERVER_LISTENERS];
     _Atomic uint32_t listener_count;
     _Atomic uint32_t open_count;  /* Channels in CHANNEL_OPEN. */
@@ -164,12 +163,9 @@ struct socket_server {
     struct processor *processors[STORE_SHARDS_MAX];
 };
 
-/** Return whether the channels of @processor must not start another request for now. */
-bool processor_is_overloaded(struct processor *processor);
-
-/** Add @bytes to the node's count of memory used for processing requests. Return the count and its
- * limit. The count is approximate, because each shard publishes its changes in batches. */
-struct working_memory processor_charge(struct processor *processor, int64_t bytes);
+/** Return the size of the frame that has waited longest for memory on the processor of @channel, if
+ * it belongs to the same account. Otherwise return 0. */
+size_t channel_waiting_bytes(const struct channel *channel);
 
 /** Count the new @channel as open, and start its session unless @refusal is set. */
 void channel_open(struct channel *channel, const struct pyr_error *refusal);
@@ -196,5 +192,8 @@ void channel_finish(struct channel *channel, uint32_t within_ms, const char *rea
 /** Log @error, send it to the client if the protocol can, and close @channel soon. */
 void channel_reject(struct channel *channel, const struct pyr_error *error);
 
+/** Like channel_reject, but free the memory of @channel at once. */
+void channel_drop(struct channel *channel, const struct pyr_error *error);
+
 /** Advance the timeouts of @channel by CHANNEL_TICK_MS, and send a keepalive if one is due. */
-void channel_tick(struct channel *channel, uint64_t now_ns);
+void channel_tick(struct channel *channel);

@@ -7,24 +7,22 @@
 
 #include "client/client_limits.h"
 
-/* Client requests and unsent responses may each use three eighths of the network memory. Part of
- * the requests' share is reserved for requests of up to CHANNEL_SMALL_BYTES. */
-#define CHANNEL_SHARE_EIGHTHS 3
-#define CHANNEL_SMALL_BYTES   ((size_t)(16 * KIB))
+/* The memory that is charged for an idle client connection with its session, and in addition for
+ * its TLS session. */
+#define CHANNEL_IDLE_BYTES ((uint32_t)(1 * KIB))
+#define CHANNEL_TLS_BYTES  ((uint32_t)(40 * KIB))
 
-/* Working memory holds decoded requests and responses that are being built. Its limit is half the
- * size of the network buffer memory, and is in addition to it. A shard updates the node-wide usage
- * count only when its own usage has changed by CHANNEL_WORKING_STEP_BYTES. */
-#define CHANNEL_WORKING_BYTES(network_bytes) ((network_bytes) / 2)
-#define CHANNEL_WORKING_STEP_BYTES           ((int64_t)(64 * KIB))
-
-/* The memory budgeted for one idle client connection with its session, and for a protocol's state
- * for one request or response. */
-#define CHANNEL_IDLE_BYTES ((uint64_t)(1 * KIB))
+/* Flow control adds this to the size of each response, for the protocol's state. */
 #define CHANNEL_CALL_BYTES ((size_t)(1 * KIB))
 
+/* A frame gets its whole buffer only after this much of it has arrived, so that announcing a long
+ * frame ties up little. */
+#define CHANNEL_HEAD_BYTES ((uint32_t)(1 * KIB))
+
 /* A client connection is not read while it has this many requests without a response, or this many
- * bytes of such requests or of unsent responses. */
+ * bytes of such requests or of unsent responses. On a small node, neither size exceeds the memory
+ * budget divided by CHANNEL_WINDOW_DIVISOR. */
+#define CHANNEL_WINDOW_DIVISOR    16
 #define CHANNEL_PENDING_MAX       (2 * CLIENT_CALLS_MAX)
 #define CHANNEL_PENDING_BYTES_MAX ((uint64_t)(2 * BATCH_BYTES_MAX))
 #define CHANNEL_UNSENT_BYTES_MAX  ((uint64_t)(8 * MIB))
@@ -44,8 +42,8 @@
 #define CHANNEL_COPY_BYTES   ((size_t)512)
 
 /* Client timeouts are checked every CHANNEL_TICK_MS. A client has CHANNEL_FRAME_MS to send a
- * request. While memory is short, it must also transfer CHANNEL_PROGRESS_BYTES in every
- * CHANNEL_PROGRESS_MS. */
+ * request. While its account is short of memory, it must also transfer CHANNEL_PROGRESS_BYTES in
+ * every CHANNEL_PROGRESS_MS. */
 #define CHANNEL_TICK_MS        250
 #define CHANNEL_FRAME_MS       30000
 #define CHANNEL_PROGRESS_MS    1000
@@ -61,7 +59,7 @@
 #define CHANNEL_LOGIN_MS          5000
 
 /* A node pauses reading from a client while it lacks memory or a shard is busy. If a pause lasts
- * longer than CHANNEL_STALL_MS, the node reports itself as stalled. If it lasts longer than
+ * longer than CHANNEL_STALL_MS, the node reports it. If it lasts longer than
  * CHANNEL_HUNG_UP_MS and the client has disconnected, the node drops the unread requests. */
 #define CHANNEL_STALL_MS   2500
 #define CHANNEL_HUNG_UP_MS 5000

@@ -510,10 +510,14 @@ ASSERT_STATIC(TRANSPORT_BACKEND_NNG == 1, "socket|nng");
 
 enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
 {
+    /* The windows keep the buffers within a small budget. The limit on all buffers stays high,
+     * because a follower must accept any frame that its leader sends. */
+    uint64_t window_bytes = MIN(TRANSPORT_WINDOW_BYTES_DEFAULT, budget_limit(network->io) / 32);
     const struct transport_options options = {
         .io = network->io,
         .backend = (enum transport_backend)network->config->network_backend,
-        .limits = {.buffer_bytes_max = (uint64_t)network->config->network_bytes_max,
+        .limits = {.window_bytes = window_bytes,
+                   .pending_bytes_max = window_bytes,
                    .connections_max = TRANSPORT_OUTBOUND_MAX / 2,
                    .files_reserved = network->files_reserved},
         .shard_count = network->worker_count,

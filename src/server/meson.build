@@ -5,6 +5,7 @@ server_lib = static_library('server', files(
   'access_setup.c',
   'channel.c',
   'channel_stream.c',
+  'reclaim.c',
   'request_pool.c',
   'socket_server.c',
   'dev_cluster.c',

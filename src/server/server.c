@@ -119,8 +119,8 @@ const char *server_health(const struct server *server)
     return NULL;
 }
 
-/* The HTTP health check. Unlike the check for the systemd watchdog, it also fails when network
- * buffer memory runs out. The watchdog must ignore that condition, or a client could get the node
+/* The HTTP health check. Unlike the check for the systemd watchdog, it also fails when memory for
+ * network buffers runs out. The watchdog must ignore that condition, or a client could get the node
  * killed by filling the buffers. */
 static const char *health_text(void *ctx)
 {
@@ -128,8 +128,7 @@ static const char *health_text(void *ctx)
     const char *problem = server_health(server);
     if (!problem && (transport_read_counters(server->network.transport).is_stalled ||
                      socket_server_read_counters(server->clients).is_stalled)) {
-        return "requests are stalled: the network memory (limits.network_bytes) or a shard's "
-               "request queue is full";
+        return "requests are stalled because the node is out of memory; raise limits.memory";
     }
     return problem;
 }
@@ -461,14 +460,12 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
         .transport = server->network.transport,
         .pacer = &server->access.control.pacer,
         .node = &server->node,
-        .network_bytes = (uint64_t)config->network_bytes_max,
         .connections_max = connections_max(server, (uint64_t)config->connections_max),
         .host_connections_max = (uint32_t)config->host_connections_max,
         .files_reserved = file_reserves(server).from_clients,
         .shard_count = shards,
         .is_overloaded = service_is_overloaded,
-        .on_refusal = health_on_refusal,
-        .lacks_fetch_memory = service_lacks_fetch_memory};
+        .on_refusal = health_on_refusal};
     return socket_server_create(&options, &server->clients, reterr);
 }
 
@@ -583,8 +580,7 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
         .io = server->io,
         .broker = {.node = &server->node,
                    .shard = shard_options_of(server, server->dir.shards),
-                   .tracing = tracer_shard_options(server->tracer, server->dir.shards),
-                   .fetch_bytes_max = socket_server_fetch_bytes(server->clients)},
+                   .tracing = tracer_shard_options(server->tracer, server->dir.shards)},
         .ctx = server,
         .is_pinned = server->options.config->node.pin_shards,
         .after_iteration = on_loop_iteration,

@@ -12,6 +12,7 @@
 #include "base/time_units.h"
 #include "io/process.h"
 #include "server/channel.h"
+#include "server/reclaim.h"
 #include "transport/address.h"
 #include "transport/socket_address.h"
 
@@ -22,13 +23,12 @@ enum { EVENTS_MAX = 256, ACCEPTS_MAX = 64 };
  * call and each request counts as some bytes too. */
 enum { WORK_BYTES_MAX = 4 << 20, WORK_BYTES_PER_READ = 16 << 10, WORK_BYTES_PER_REQUEST = 1 << 10 };
 
+/* While a shard is overloaded, a connection with more requests than this loses its long polls. */
+enum { MODEST_REQUESTS_MAX = 2 };
+
 /* How often a client connection that is waiting for memory tries again. It must poll, because other
  * shards do not wake this one when they free memory. */
 #define RETRY_NS (5 * NS_PER_MS)
-
-/* Bytes of unsent responses that a shard may hold without charging them to the node's memory budget
- * for clients. */
-#define UNRESERVED_BYTES_MAX ((uint64_t)(256 * KIB))
 
 /* -- Accepting -- */
 
@@ -97,7 +97,8 @@ static int accept_one(struct client_listener *listener, struct processor *proces
     memcpy(channel->address, address, sizeof address);
     const char *colon = strrchr(channel->address, ':');
     struct bytes host = {(const uint8_t *)channel->address,
-                         colon ? (size_t)(colon - channel->address) : 0};
+                         colon ? (size_t)(colon - channel->address) : strlen(channel->address)};
+    channel->host_bytes = (uint32_t)host.count;
     channel->host = checksum_crc32c(0, host) % SOCKET_SERVER_HOSTS;
 
     /* A new socket is already writable, so EPOLLOUT fires at once. That event tells the thread that
@@ -182,6 +183,12 @@ static void admit(struct processor *processor, struct channel *channel)
     if (processor->is_stopping) {
         (void)err_set(&error, PYR_ERR_CLOSED, "the node is stopping");
         is_refused = true;
+    } else if (!budget_admits_reserve(processor->server->options.io, CHANNEL_TLS_BYTES)) {
+        (void)err_set(
+            &error, PYR_ERR_BUSY,
+            "the node has no memory for another connection; retry, or raise limits.memory");
+        processor->server->options.on_refusal(processor->broker, "connection", error.message);
+        is_refused = true;
     } else if (host_max > 0 && processor->server->host_counts[channel->host] >= host_max) {
         (void)err_set(&error, PYR_ERR_BUSY,
                       "too many connections from this address: the limit is %" PRIu32
@@ -205,32 +212,6 @@ static void admit(struct processor *processor, struct channel *channel)
 }
 
 /* -- The event loop -- */
-
-bool processor_is_overloaded(struct processor *processor)
-{
-    struct socket_server *server = processor->server;
-    if (processor->unsent_bytes > processor->unsent_reserved + UNRESERVED_BYTES_MAX) {
-        uint64_t more = processor->unsent_bytes - processor->unsent_reserved;
-        if (!client_memory_reserve(&server->memory, &server->memory.responses, more)) {
-            processor->lacked_response_memory = true;
-            return true;
-        }
-        processor->unsent_reserved += more;
-    }
-    return server->options.is_overloaded(processor->broker);
-}
-
-struct working_memory processor_charge(struct processor *processor, int64_t bytes)
-{
-    struct socket_server *server = processor->server;
-    processor->working_bytes += bytes;
-    if (imaxabs(processor->working_bytes) >= CHANNEL_WORKING_STEP_BYTES) {
-        (void)atomic_fetch_add(&server->working_bytes, processor->working_bytes);
-        processor->working_bytes = 0;
-    }
-    return (struct working_memory){server->working_bytes + processor->working_bytes,
-                                   (int64_t)CHANNEL_WORKING_BYTES(server->options.network_bytes)};
-}
 
 /* Poll all sockets and record their new events. Return whether the one extra descriptor in the
  * epoll set (passed to processor_start() as @other_fd) is readable. */
@@ -261,13 +242,11 @@ static bool poll_events(struct processor *processor)
     return is_other_readable;
 }
 
-/* Read each readable client connection once. Stop early after WORK_BYTES_MAX of work, or if
- * @processor is overloaded. */
+/* Read each readable client connection once. Stop early after WORK_BYTES_MAX of work. */
 static void read_channels(struct processor *processor)
 {
     uint64_t work = 0;
-    while (work < WORK_BYTES_MAX && !list_is_empty(&processor->readable) &&
-           !processor_is_overloaded(processor)) {
+    while (work < WORK_BYTES_MAX && !list_is_empty(&processor->readable)) {
         struct list_node *node = list_pop_front(&processor->readable);
         uint64_t before = processor->request_count;
         work += channel_read(container_of(node, struct channel, read_link));
@@ -287,51 +266,60 @@ static void retry_starved(struct processor *processor)
     }
 }
 
-static void report_stall(struct processor *processor)
+/* Return whether @channel waits for more memory than the node could free for it. */
+static bool is_hopeless(const struct channel *channel)
+{
+    struct io *io = channel->memory.io;
+    const struct budget_totals totals = budget_read(io);
+    uint64_t attainable = budget_available(io, ACCOUNT_NODE, MEMORY_REQUESTS) +
+                          totals.uses[MEMORY_REQUESTS] + totals.uses[MEMORY_WORKERS];
+
+    return channel->frame_bytes > CLIENT_SMALL_FRAME_BYTES && attainable < channel->frame_bytes;
+}
+
+/* Report it if a channel has waited long for memory or for the shard. The node counts as stalled
+ * only if its reserve is used up, because any user can exhaust its own share. */
+static void check_starved(struct processor *processor)
 {
     const struct socket_server_options *options = &processor->server->options;
-    if (options->is_overloaded(processor->broker)) {
-        options->on_refusal(
-            processor->broker, "client",
-            "requests stay unread because a shard's queue is full; reduce the load");
-    } else if (!list_is_empty(&processor->starved) || processor_is_overloaded(processor)) {
-        options->on_refusal(
-            processor->broker, "client",
-            "requests are waiting for memory; reduce the load, or raise limits.network_bytes");
+    struct channel *oldest = LIST_FRONT(&processor->starved, struct channel, read_link);
+    bool is_late = oldest && oldest->paused_ms > CHANNEL_STALL_MS;
+    struct pyr_error error;
+
+    processor->is_stalled =
+        is_late && !budget_admits_reserve(options->io, CLIENT_SMALL_FRAME_BYTES);
+    if (!is_late) {
+        return;
+    }
+    options->on_refusal(
+        processor->broker, "client",
+        options->is_overloaded(processor->broker)
+            ? "requests stay unread because a shard's queue is full; reduce the load"
+            : "requests are waiting for memory; reduce the load, or raise limits.memory");
+    if (oldest->paused_ms > CHANNEL_FRAME_MS && is_hopeless(oldest)) {
+        (void)err_set(&error, PYR_ERR_NO_MEMORY,
+                      "a request of %" PRIu32 " bytes does not fit into the node's free memory; "
+                      "send less at a time, or raise limits.memory",
+                      oldest->frame_bytes);
+        channel_reject(oldest, &error);
     }
 }
 
-static void tick(struct processor *processor, uint64_t now_ns)
+static void tick(struct processor *processor)
 {
     struct socket_server *server = processor->server;
-    struct memory_share *responses = &server->memory.responses;
-    uint64_t until_ns = now_ns + 2 * (uint64_t)CHANNEL_PROGRESS_MS * NS_PER_MS;
-    bool is_stalled = false;
-    /* Called only to reserve memory for unsent responses. */
-    (void)processor_is_overloaded(processor);
-    if (processor->lacked_request_memory) {
-        server->memory.requests.short_until_ns = until_ns;
-    }
-    /* A client that reads slowly ties up the memory of its unsent responses and of their requests.
-     * If that memory is running low, flag the shortage so that such clients are disconnected before
-     * the server has to stop reading requests or serving fetches. */
-    if (processor->lacked_response_memory || responses->bytes > responses->bytes_max / 2 ||
-        server->options.lacks_fetch_memory(processor->broker) ||
-        working_memory_is_short(processor_charge(processor, 0))) {
-        responses->short_until_ns = until_ns;
-    }
-    processor->lacked_request_memory = false;
-    processor->lacked_response_memory = false;
+    bool is_overloaded = server->options.is_overloaded(processor->broker);
     LIST_FOREACH (node, &processor->channels) {
         struct channel *channel = container_of(node, struct channel, link);
-        channel_tick(channel, now_ns);
-        is_stalled |= list_is_linked(&channel->read_link) && channel->paused_ms > CHANNEL_STALL_MS;
+        channel_tick(channel);
+        if (is_overloaded && channel->state == CHANNEL_OPEN && channel->protocol->give_way &&
+            channel->pending_count > MODEST_REQUESTS_MAX) {
+            channel->protocol->give_way(channel->session);
+        }
     }
-    processor->is_stalled = is_stalled;
-    if (is_stalled) {
-        report_stall(processor);
-    }
-    request_pool_return_credit(&processor->pool);
+    request_pool_resize(&processor->pool);
+    reclaim_memory(processor);
+    check_starved(processor);
     if (processor->request_count == processor->request_count_seen) {
         request_pool_trim(&processor->pool);
     }
@@ -351,7 +339,7 @@ bool processor_receive(struct processor *processor, uint64_t now_ns)
     read_channels(processor);
     if (now_ns >= processor->tick_ns) {
         processor->tick_ns = now_ns + CHANNEL_TICK_MS * NS_PER_MS;
-        tick(processor, now_ns);
+        tick(processor);
     }
     for (uint32_t index = 0; index < listener_count_of(processor); index++) {
         accept_some(processor, &processor->server->listeners[index]);
@@ -361,7 +349,6 @@ bool processor_receive(struct processor *processor, uint64_t now_ns)
 
 void processor_flush(struct processor *processor)
 {
-    struct client_memory *memory = &processor->server->memory;
     /* channel_flush may put a client connection back on this list. Stop at the current last
      * element, so that such a connection waits for the next event loop iteration. */
     const struct list_node *last = list_last(&processor->unflushed);
@@ -374,18 +361,12 @@ void processor_flush(struct processor *processor)
         channel_start_handshake(
             container_of(list_pop_front(&processor->handshaking), struct channel, read_link));
     }
-    if (processor->unsent_reserved > processor->unsent_bytes) {
-        client_memory_release(memory, &memory->responses,
-                              processor->unsent_reserved - processor->unsent_bytes);
-        processor->unsent_reserved = processor->unsent_bytes;
-    }
 }
 
 uint64_t processor_deadline_ns(struct processor *processor)
 {
-    bool has_work = !list_is_empty(&processor->unflushed) ||
-                    (!list_is_empty(&processor->readable) && !processor_is_overloaded(processor));
-    bool needs_tick = !list_is_empty(&processor->channels) || processor->pool.request_credit > 0;
+    bool has_work = !list_is_empty(&processor->unflushed) || !list_is_empty(&processor->readable);
+    bool needs_tick = !list_is_empty(&processor->channels) || processor->pool.cached_bytes > 0;
     for (uint32_t index = 0; index < listener_count_of(processor); index++) {
         has_work |= can_accept(&processor->server->listeners[index]);
         needs_tick |= processor->server->listeners[index].has_failed;
@@ -469,7 +450,7 @@ static int processor_create(struct socket_server *server, uint32_t index)
     }
     server->processors[index] = processor;
     processor->server = server;
-    request_pool_init(&processor->pool, &server->memory);
+    processor->pool.io = server->options.io;
     list_init(&processor->channels);
     processor->epoll = epoll_create1(EPOLL_CLOEXEC);
     return processor->epoll >= 0 ? 0 : errno;
@@ -486,8 +467,10 @@ enum pyr_err socket_server_create(const struct socket_server_options *options,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for client connections");
     }
     server->options = *options;
-    client_memory_init(&server->memory, options->io, options->transport, options->network_bytes,
-                       options->shard_count);
+    uint64_t window_bytes = budget_limit(options->io) / CHANNEL_WINDOW_DIVISOR;
+    server->frame_bytes_max = client_frame_bytes_max(options->io);
+    server->pending_bytes_max = MIN(CHANNEL_PENDING_BYTES_MAX, window_bytes);
+    server->unsent_bytes_max = MIN(CHANNEL_UNSENT_BYTES_MAX, window_bytes);
     for (uint32_t index = 0; index < options->shard_count && error == 0; index++) {
         error = processor_create(server, index);
     }
@@ -539,21 +522,14 @@ void socket_server_destroy(struct socket_server *server)
     for (uint32_t index = 0; index < server->options.shard_count && server->processors[index];
          index++) {
         struct processor *processor = server->processors[index];
-        ASSERT(processor_is_empty(processor) && processor->pool.small_bytes == 0);
-        request_pool_return_credit(&processor->pool);
+        ASSERT(processor_is_empty(processor));
         request_pool_trim(&processor->pool);
         if (processor->epoll >= 0) {
             (void)close(processor->epoll);
         }
         io_free(server->options.io, processor);
     }
-    client_memory_deinit(&server->memory);
     io_free(server->options.io, server);
-}
-
-uint64_t socket_server_fetch_bytes(const struct socket_server *server)
-{
-    return server->memory.responses.bytes_max / server->options.shard_count;
 }
 
 struct processor *socket_server_processor(struct socket_server *server, uint32_t index)

@@ -18,8 +18,8 @@
  * Invariants:
  *   CHN-1  the frames that a protocol receives, with the keepalives between them, are exactly the
  *          bytes that the client sent
- *   CHN-2  a connection is closed only because of its own client's behavior, or at the connection
- *          limit; overload only pauses reading
+ *   CHN-2  a connection is closed only because of its own client's behavior, at the connection
+ *          limit, or because its account hoards memory (reclaim.h); overload only pauses reading
  *
  * Threads: a processor belongs to its shard's thread. Call the other functions from the server's
  * thread, unless noted.
@@ -38,18 +38,15 @@ struct listener_rules;
 struct socket_server_options {
     struct io *io;
     struct logger *logger;
-    struct transport *transport; /* Shares the memory limit with the clients. */
+    struct transport *transport; /* Its spare buffers are freed with those of the clients. */
     const struct broker_node *node;
     struct pacer *pacer; /* Paces new TLS connections; may be NULL. */
-    uint64_t network_bytes;
     _Atomic uint32_t connections_max;
     _Atomic uint32_t host_connections_max; /* The limit per IP address; 0 means no limit. */
     uint32_t files_reserved;               /* See process_lacks_files(). */
     uint32_t shard_count;
-    /** Return whether the shard @broker can take no more requests for now. */
+    /** Return whether the shard @broker has too many pending requests. */
     bool (*is_overloaded)(const struct broker_shard *broker);
-    /** Return whether fetches on the shard @broker are short of memory for their results. */
-    bool (*lacks_fetch_memory)(const struct broker_shard *broker);
     /** Called when a limit of the whole node, not of one client, keeps a client from service. */
     void (*on_refusal)(struct broker_shard *broker, const char *activity, const char *error);
 };
@@ -66,7 +63,7 @@ struct socket_server_counters {
     uint64_t connections;
     uint64_t bytes_received;
     uint64_t bytes_sent;
-    bool is_stalled; /* A request has waited for memory or for its shard for several seconds. */
+    bool is_stalled; /* Even a small request has waited for memory for several seconds. */
 };
 
 /** Create the processors, without listeners. The caller must call socket_server_destroy. */
@@ -85,9 +82,6 @@ void socket_server_destroy(struct socket_server *server);
 
 /** Return the totals of all shards. Thread-safe. */
 struct socket_server_counters socket_server_read_counters(const struct socket_server *server);
-
-/** Return each shard's part of the memory for responses. */
-uint64_t socket_server_fetch_bytes(const struct socket_server *server);
 
 /** Return the processor of shard @index. */
 struct processor *socket_server_processor(struct socket_server *server, uint32_t index);

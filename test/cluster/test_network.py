@@ -113,7 +113,7 @@ class SlowClients(Case):
 
     def test_unread_responses(self):
         """network: clients that never read their responses do not stop a producer or a consumer"""
-        cluster = self.start(1, {"limits.network_bytes": "96MiB"})
+        cluster = self.start(1, {"limits.memory": "96MiB"})
         lines = ("x" * 900000 + "\n") * 8
         self.check_round_trip(cluster, "orders", lines)
         with cluster.connect(1) as client:
@@ -129,18 +129,6 @@ class SlowClients(Case):
 
         harness.wait_for("the memory for responses to be short", is_memory_short)
         self.check_round_trip(cluster, "clicks", lines)
-
-    def test_health_during_a_stall(self):
-        """network: /health fails while a request waits for memory, and recovers"""
-        cluster = self.start(1, {"limits.network_bytes": "96MiB"})
-        node = cluster.nodes[1]
-        holder = self.open_socket(node.client, struct.pack("<I", 24 * MIB) + bytes(7 * MIB))
-        stop = self.drip([holder], bytes(64 << 10), 0.05)
-        self.drip([self.open_socket(node.client, struct.pack("<I", 24 * MIB))], bytes(512 << 10), 0.05)
-        harness.wait_for("a stall", lambda: "limits.network_bytes" in health(node), 25)
-        stop()
-        harness.wait_for("recovery", lambda: health(node) == "ok")
-        cluster.kill(1)  # Unblocks the senders.
 
     def test_slow_http_requests(self):
         """network: slow HTTP requests do not block /health"""

@@ -5,6 +5,7 @@
 
 #include "node/internal.h"
 #include "node/service/backlog.h"
+#include "node/service/client_memory.h"
 #include "node/service/fetch_result.h"
 #include "partition/replica/transactions.h"
 
@@ -227,8 +228,7 @@ static bool wait_for_repair(struct hosted_partition *hosted, struct fetch_op *fe
     return true;
 }
 
-/* Return how many bytes count against the client's fetch memory limit while @fetch reads from a
- * segment. */
+/* Return how many bytes are promised to @fetch while it reads from a segment. */
 static int64_t read_charge(const struct fetch_op *fetch)
 {
     return (int64_t)(fetch->bytes_granted + BLOCK_BYTES);
@@ -240,14 +240,20 @@ static void segment_read_finish(struct hosted_partition *hosted,
                                 const struct abort_search *aborts)
 {
     struct fetch_op *fetch = read->ctx;
+
+    fetch_memory_promise(hosted->broker, fetch, -read_charge(fetch));
+    /* A first batch may be far larger than what was promised. */
+    if (read->err == PYR_OK && read->reader.run.data.count > (size_t)read_charge(fetch) &&
+        !session_memory_is_ready(hosted->broker->io, fetch->op.session)) {
+        read->err = PYR_ERR_BUSY;
+    }
     bool has_result = read->err == PYR_OK &&
                       fetch_result_from_segment(hosted->broker, fetch, &read->reader, aborts);
     bool may_heal =
         read->err == PYR_ERR_CORRUPT || read->err == PYR_ERR_IO || read->err == PYR_ERR_TIMEOUT;
 
-    fetch_memory_charge(hosted->broker, fetch, -read_charge(fetch));
     fetch_budget_settle(fetch);
-    if (read->err == PYR_ERR_BUSY) { /* The segment was removed or rewritten; retry. */
+    if (read->err == PYR_ERR_BUSY) { /* Memory is short, or the segment has changed; retry. */
         queue_push(&hosted->fetching, &fetch->op);
         hosted_wake(hosted);
     } else if (read->err == PYR_OK) {
@@ -397,9 +403,9 @@ static void fetch_segment(struct hosted_partition *hosted,
                                            .offset_end = view->offset_end,
                                            .bytes_max = fetch->bytes_granted}};
     fetch->purged_to = replica_status(hosted->replica).cleaned->purged_to;
-    fetch_memory_charge(hosted->broker, fetch, read_charge(fetch));
+    fetch_memory_promise(hosted->broker, fetch, read_charge(fetch));
     if (hosted_read(hosted, &read, on_segment_read, &error) != PYR_OK) {
-        fetch_memory_charge(hosted->broker, fetch, -read_charge(fetch));
+        fetch_memory_promise(hosted->broker, fetch, -read_charge(fetch));
         fetch_budget_settle(fetch);
         fetch_fail(hosted, fetch, &error);
     }

@@ -6,45 +6,60 @@
 
 #include "base/endian.h"
 #include "node/internal.h"
+#include "node/service/client_memory.h"
 
 enum {
     SLICE_BYTES_MIN = 8 << 10, /* Smaller batches are copied. */
     /* Fetch results may reference at most 1/CACHE_SHARES of the write cache. */
     CACHE_SHARES = 4,
+    GRANT_PARTS = 8, /* A fetch takes at most this fraction of what its account may take. */
+    CHARGED_BYTES_MIN = 32 << 10, /* See fetch_result.charged_bytes. */
     PREFETCH_DISTANCE = 4 << 10,
     PREFETCH_STEP = 64,
 };
 
 /* -- Fetch memory -- */
 
-static uint32_t account_of(const struct op *op)
-{
-    return (uint32_t)(op->session->id % FETCH_ACCOUNTS);
-}
-
 size_t fetch_memory_available(const struct broker_shard *broker, const struct op *op)
 {
-    const struct fetch_memory *memory = &broker->fetch_memory;
-    uint64_t taken = memory->bytes + memory->accounts[account_of(op)];
+    /* The budget lets an account take seven eighths of the free memory, of which the promised part
+     * still looks free. */
+    size_t promised = broker->fetch_memory.promised_bytes / 8 * 7;
+    size_t wanted = promised + (GRANT_PARTS * FETCH_BYTES_MAX);
+    size_t granted = session_memory_grant(broker->io, op->session, wanted);
 
-    return taken < memory->bytes_max ? (size_t)(memory->bytes_max - taken) : 0;
-}
-
-static void account_charge(struct broker_shard *broker, uint32_t account, int64_t bytes)
-{
-    struct fetch_memory *memory = &broker->fetch_memory;
-
-    memory->bytes += (uint64_t)bytes;
-    memory->accounts[account] += (uint64_t)bytes;
-    if (bytes < 0 && memory->has_waiting) {
-        memory->has_waiting = false;
-        broker->service.needs_step = true;
+    if (granted < wanted && !session_memory_is_ready(broker->io, op->session)) {
+        return 0;
     }
+    if (granted >= promised + GRANT_PARTS) {
+        return (granted - promised) / GRANT_PARTS;
+    }
+    /* One batch at a time keeps consumers going while producers use up their account's share. */
+    return promised == 0 && broker->fetch_memory.bytes == 0 ? 1 : 0;
 }
 
-void fetch_memory_charge(struct broker_shard *broker, const struct fetch_op *fetch, int64_t bytes)
+void fetch_memory_promise(struct broker_shard *broker, const struct fetch_op *fetch, int64_t bytes)
 {
-    account_charge(broker, account_of(&fetch->op), bytes);
+    broker->fetch_memory.promised_bytes += (uint64_t)bytes;
+    budget_charge(broker->io, session_account(fetch->op.session), MEMORY_REQUESTS, bytes);
+}
+
+/* Add @bytes to what @result holds for the session of @op, and @pinned_bytes of the write cache. */
+static void result_hold(struct broker_shard *broker,
+                        const struct op *op,
+                        struct fetch_result *result,
+                        size_t bytes,
+                        size_t pinned_bytes)
+{
+    broker->fetch_memory.bytes += bytes;
+    result->bytes += bytes;
+    if (bytes + pinned_bytes >= CHARGED_BYTES_MIN) {
+        result->account = session_account(op->session);
+        result->charged_bytes += bytes;
+        result->pinned_bytes += pinned_bytes;
+        budget_charge(broker->io, result->account, MEMORY_REQUESTS, (int64_t)bytes);
+        budget_charge(broker->io, result->account, MEMORY_CACHE_PINS, (int64_t)pinned_bytes);
+    }
 }
 
 struct fetch_result *fetch_result_reserve(struct broker_shard *broker,
@@ -55,19 +70,26 @@ struct fetch_result *fetch_result_reserve(struct broker_shard *broker,
         io_alloc(broker->io, sizeof *result, alignof(struct fetch_result));
 
     if (result) {
-        *result = (struct fetch_result){.account = account_of(op), .bytes = bytes};
-        account_charge(broker, result->account, (int64_t)bytes);
+        result_hold(broker, op, result, bytes, 0);
     }
     return result;
 }
 
 void fetch_result_free(struct broker_shard *broker, struct fetch_result *result)
 {
+    struct fetch_memory *memory = &broker->fetch_memory;
+
     for (uint32_t index = 0; index < result->chunk_count; index++) {
-        broker->fetch_memory.cache_bytes -= result->chunks[index]->bytes_max;
+        memory->cache_bytes -= result->chunks[index]->bytes_max;
         cache_chunk_release(result->chunks[index]);
     }
-    account_charge(broker, result->account, -(int64_t)result->bytes);
+    memory->bytes -= result->bytes;
+    budget_charge(broker->io, result->account, MEMORY_REQUESTS, -(int64_t)result->charged_bytes);
+    budget_charge(broker->io, result->account, MEMORY_CACHE_PINS, -(int64_t)result->pinned_bytes);
+    if (memory->has_waiting) {
+        memory->has_waiting = false;
+        broker->service.needs_step = true;
+    }
     io_free(broker->io, result->buffer);
     io_free(broker->io, result);
 }
@@ -338,11 +360,10 @@ static bool result_create(struct broker_shard *broker,
     packer.result = (struct fetch_result *)(void *)memory;
     packer.pieces = (struct bytes *)(void *)(memory + pieces_at);
     packer.copies = memory + copies_at;
-    *packer.result = (struct fetch_result){.account = account_of(&fetch->op),
-                                           .bytes = bytes,
-                                           .chunk_count = counted->chunk_count};
+    *packer.result = (struct fetch_result){.chunk_count = counted->chunk_count};
     broker->fetch_memory.cache_bytes += packer.cache_space - counted->cache_space;
-    fetch_memory_charge(broker, fetch, (int64_t)bytes);
+    result_hold(broker, &fetch->op, packer.result, bytes,
+                source->chunk ? counted->bytes - counted->copied_bytes : 0);
     (void)pack_all(&packer, *source);
     ASSERT(packer.piece_count == counted->piece_count);
     fetch->result = packer.result;
@@ -416,8 +437,7 @@ bool fetch_result_from_segment(struct broker_shard *broker,
     }
     if (takes_buffer) {
         fetch->result->buffer = reader->buffer.data;
-        fetch->result->bytes += reader->buffer.count;
-        fetch_memory_charge(broker, fetch, (int64_t)reader->buffer.count);
+        result_hold(broker, &fetch->op, fetch->result, reader->buffer.count, 0);
         reader->buffer = (struct bytes_mut){0};
     }
     return true;

@@ -12,9 +12,9 @@
  *   - Any other batch is copied. For a small batch, that is cheaper than two more iovecs.
  *
  * Slow clients keep these buffers in use for a long time. Fetches may therefore pin only a quarter
- * of the write cache; beyond that, batches are copied. Copies and read buffers count against the
- * shard's fetch memory limit. A client gets more of that memory only while it holds less than
- * remains free, so a few slow clients cannot use it all.
+ * of the write cache; beyond that, batches are copied. Pinned batches, copies and read buffers are
+ * charged to the client's account. A fetch takes only a part of what that account may still take,
+ * so fetches shrink as memory runs short, and wait when there is none.
  *
  * Threads: the partition's shard. Any thread may read the buffers.
  */
@@ -25,10 +25,8 @@
 
 /* The memory that a shard's fetch results hold. */
 struct fetch_memory {
-    uint64_t bytes_max;
     uint64_t bytes;
-    /* `bytes` split by session: the index is the session id modulo FETCH_ACCOUNTS. */
-    uint64_t accounts[FETCH_ACCOUNTS];
+    uint64_t promised_bytes; /* For segment reads that have not allocated their buffers yet. */
     /* Total size of the write cache chunks that fetch results keep in memory. A chunk is counted
      * once for each result that refers to it. */
     uint64_t cache_bytes;
@@ -40,17 +38,22 @@ struct fetch_memory {
 struct fetch_result {
     struct op_mail mail; /* Carries the result back to its shard when it is released. */
     uint32_t account;
-    size_t bytes;    /* Charged to the fetch memory. */
-    uint8_t *buffer; /* The buffer of the segment read, or NULL. */
+    size_t bytes;
+    /* The part of `bytes` that is charged to `account`. The front end charges a small result with
+     * its connection, which takes no lock. */
+    size_t charged_bytes;
+    size_t pinned_bytes; /* Charged to `account` for batches in the write cache. */
+    uint8_t *buffer;     /* The buffer of the segment read, or NULL. */
     uint32_t chunk_count;
     struct cache_chunk *chunks[];
 };
 
-/** Return how many more bytes of fetch memory the session of @op may use. */
+/** Return how many bytes @op may read now, or 0 if it must wait for memory. */
 size_t fetch_memory_available(const struct broker_shard *broker, const struct op *op);
 
-/** Add @bytes, which may be negative, to the fetch memory that the session of @fetch uses. */
-void fetch_memory_charge(struct broker_shard *broker, const struct fetch_op *fetch, int64_t bytes);
+/** Add @bytes, which may be negative, to the memory that is promised to the segment read of
+ * @fetch. */
+void fetch_memory_promise(struct broker_shard *broker, const struct fetch_op *fetch, int64_t bytes);
 
 /** Return the size of the committed batches in the cache, from the log position that @view refers
  * to onward. Counting stops once the size reaches @enough. */

@@ -112,6 +112,9 @@ void service_bind_handlers(struct broker_shard *broker,
 /** Return the handler for the kind of @op. It is zeroed if the node lacks the feature. */
 const struct op_handler *op_handler_of(const struct broker_shard *broker, const struct op *op);
 
+/** Return the most memory that the results of an operation may take on this node. */
+size_t op_results_bytes_max(const struct io *io);
+
 /** Check @op and pass it to its handler. */
 void op_dispatch(struct broker_shard *broker, struct op *op);
 

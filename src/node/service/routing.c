@@ -15,6 +15,7 @@ enum {
      * rounds of callbacks, and leaves the rest to the next step. */
     COMPLETION_ROUNDS_MAX = 4,
     SPARE_OPS_MAX = 4096,
+    SPARE_OPS_DIVISOR = 256, /* Spare operations take at most this fraction of the memory budget. */
 };
 
 /* -- Mail -- */
@@ -162,11 +163,31 @@ void session_cancel(struct session *session)
     }
 }
 
+void session_end_reads(struct session *session)
+{
+    LIST_FOREACH (link, &session->ops) {
+        struct op *op = container_of(link, struct op, session_link);
+        if (op_rules_of(op)->is_read) {
+            service_cancel(op);
+        }
+    }
+}
+
+bool session_is_writing(const struct session *session)
+{
+    LIST_FOREACH (link, &session->ops) {
+        if (op_rules_of(container_of(link, struct op, session_link))->is_write) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void op_attach(struct broker_shard *broker, struct op *op)
 {
     op->origin = broker;
     op->results.io = broker->io;
-    op->results.bytes_max = OP_RESULTS_BYTES_MAX;
+    op->results.bytes_max = op_results_bytes_max(broker->io);
 }
 
 /* Count the untrusted @batch as more than its size if it expands unusually far. Otherwise a client
@@ -226,10 +247,12 @@ void service_submit(struct session *session, struct op *op)
         charge_expansion(session, ((const struct produce_op *)op)->batch);
     }
     op->away_count = 1;
-    op->is_long_poll = would_wait && service->long_poll_count < LONG_POLLS_MAX;
+    op->is_long_poll = would_wait && (service->long_poll_count < LONG_POLLS_MAX ||
+                                      session->long_poll_count < SESSION_POLLS_MIN);
     op->is_canceled = would_wait && !op->is_long_poll;
     if (op->is_long_poll) {
         service->long_poll_count++;
+        session->long_poll_count++;
     }
     service->submitted_count++;
     service->pending_count++;
@@ -274,6 +297,18 @@ static struct fetch_result **fetch_memory_of(struct op *op)
     return handler && handler->query_result ? handler->query_result(op).charge : NULL;
 }
 
+size_t service_result_bytes(struct op *op)
+{
+    struct fetch_result **place = fetch_memory_of(op);
+    const struct fetch_result *result = place ? *place : NULL;
+
+    if (!result) {
+        return op->results.bytes;
+    }
+    /* The result of a query stands for its region. */
+    return (op_is_fetch(op) ? op->results.bytes : 0) + result->bytes - result->charged_bytes;
+}
+
 void service_release(struct op *op)
 {
     struct fetch_result **result = fetch_memory_of(op);
@@ -294,11 +329,6 @@ void service_release(struct op *op)
 bool service_is_overloaded(const struct broker_shard *broker)
 {
     return broker->service.pending_count - broker->service.long_poll_count >= REQUESTS_MAX;
-}
-
-bool service_lacks_fetch_memory(const struct broker_shard *broker)
-{
-    return broker->fetch_memory.bytes > broker->fetch_memory.bytes_max / 4 * 3;
 }
 
 struct fetch_session_cache *service_fetch_sessions(struct broker_shard *broker)
@@ -329,7 +359,8 @@ void service_op_destroy(struct op *op)
     struct service *service = &op->origin->service;
 
     service_release(op);
-    if (service->spare_count == SPARE_OPS_MAX) {
+    if (service->spare_count >=
+        MIN(SPARE_OPS_MAX, budget_limit(op->origin->io) / SPARE_OPS_DIVISOR / OP_BLOCK_BYTES)) {
         io_free(op->origin->io, op);
         return;
     }
@@ -405,6 +436,7 @@ void routing_step(struct broker_shard *broker)
             mail = mail->next;
             list_remove(&op->session_link);
             service->long_poll_count -= op->is_long_poll;
+            op->session->long_poll_count -= op->is_long_poll;
             service->pending_count--;
             account_for(op);
             op->done(op); /* SVC-1 */

@@ -11,6 +11,7 @@
 #include "config/config_limits.h"
 #include "node/internal.h"
 #include "node/service/accounting.h"
+#include "node/service/client_memory.h"
 #include "node/service/tracing.h"
 #include "wire/schema.h"
 
@@ -190,6 +191,23 @@ static bool is_deleted(struct broker_shard *broker, const struct log_id *log)
 
 /* -- Running -- */
 
+size_t op_results_bytes_max(const struct io *io)
+{
+    /* The encoded response is a second copy. */
+    return MIN(OP_RESULTS_BYTES_MAX, client_request_bytes_max(io) / 2);
+}
+
+/* Limit the results of @op to the memory that its user may take. Fetches and queries wait for
+ * memory instead, and a write has no large results. */
+static void limit_results(struct broker_shard *broker, struct op *op)
+{
+    if (!op->session->is_internal && !op_rules_of(op)->is_write && !op_is_fetch(op) &&
+        !op_handler_of(broker, op)->query_result) {
+        op->results.bytes_max = session_request_limit(broker->io, op->session, op->results.bytes,
+                                                      op->results.bytes_max);
+    }
+}
+
 static void dispatch_to_partition(struct hosted_partition *hosted, struct op *op)
 {
     struct pyr_error error;
@@ -215,6 +233,7 @@ void op_dispatch(struct broker_shard *broker, struct op *op)
 
     /* A group join or sync waits for the other members. A fetch sets its own stages. */
     trace_enter(&op->timer, rule->is_long_poll ? TRACE_WAIT : TRACE_EXECUTE, broker->now_ns);
+    limit_results(broker, op);
     if (hosted && rule->is_write && hosted->is_internal) {
         /* A client's write would break the state machine of an internal log on all replicas. */
         (void)err_set(&error, PYR_ERR_INVALID,
@@ -271,7 +290,13 @@ void op_complete(struct broker_shard *broker, struct op *op, enum status status)
 {
     ASSERT(!op->queue);
 
-    if (status == STATUS_OK && op->results.has_failed) {
+    if (status == STATUS_OK && op->results.has_failed &&
+        op->results.bytes_max < op_results_bytes_max(broker->io)) {
+        status = STATUS_NO_MEMORY;
+        op->message =
+            "the response does not fit into the memory that is free for this user; retry, "
+            "request fewer items at a time, or raise limits.memory";
+    } else if (status == STATUS_OK && op->results.has_failed) {
         bool is_full = op->results.bytes > op->results.bytes_max / 2;
         status = is_full ? STATUS_TOO_LARGE : STATUS_NO_MEMORY;
         op->message = is_full ? "the response is too large; request fewer items at a time" : NULL;

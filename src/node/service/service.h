@@ -63,7 +63,8 @@ struct session {
     const struct listener_rules *listener; /* NULL unless the client uses a named listener. */
 
     /* Private to the service. */
-    struct list ops;  /* The submitted operations that have not completed. */
+    struct list ops; /* The submitted operations that have not completed. */
+    uint32_t long_poll_count;
     bool is_trusted;  /* The user is a superuser, or authentication is off. */
     bool is_internal; /* The operations come from other nodes, which have authorized them. */
     bool is_kafka;    /* ACLs apply to the topic names that Kafka clients see. */
@@ -81,8 +82,6 @@ struct session {
 
 /* The Kafka fetch sessions of one shard; see protocol/kafka/fetch_session.h. */
 struct fetch_session_cache {
-    struct list users;
-    size_t bytes;
     uint32_t session_count;
     uint32_t partition_count;
     uint64_t opened_count;
@@ -183,9 +182,14 @@ void session_deinit(struct session *session);
  * until they have completed. */
 void session_cancel(struct session *session);
 
-/** Start the client operation @op; all protocols submit their requests here. At most LONG_POLLS_MAX
- * fetch, group join and group sync requests may wait per shard. Beyond that, @op completes without
- * waiting. */
+/** Make the fetches and queries of @session complete soon if they are only waiting. */
+void session_end_reads(struct session *session);
+
+/** Return whether @session has a write that waits for the node. */
+bool session_is_writing(const struct session *session);
+
+/** Start the client operation @op; all protocols submit their requests here. A long poll beyond
+ * LONG_POLLS_MAX completes without waiting. */
 void service_submit(struct session *session, struct op *op);
 
 /** Make @op complete soon if it is only waiting. A fetch then completes as if its time were up. A
@@ -196,13 +200,13 @@ void service_cancel(struct op *op);
 /** Free the results of @op, which has completed or was never submitted. */
 void service_release(struct op *op);
 
-/** Return whether the connections of @broker have so many pending operations that the server must
- * stop reading requests. Long polls do not count, so that they cannot hold up producers. */
-bool service_is_overloaded(const struct broker_shard *broker);
+/** Return the memory in the results of the completed @op that the front end must charge to its
+ * connection. Large results of reads are charged by the shard that has made them. */
+size_t service_result_bytes(struct op *op);
 
-/** Return whether unsent fetch responses hold most of the memory that @broker allows for them. If
- * so, the server should disconnect clients that are not reading their responses. */
-bool service_lacks_fetch_memory(const struct broker_shard *broker);
+/** Return whether the connections of @broker have so many pending operations that each may have
+ * only one request at a time. Long polls do not count, so that they cannot hold up producers. */
+bool service_is_overloaded(const struct broker_shard *broker);
 
 /** Return the fetch sessions of @broker. The service only reports their counts. */
 struct fetch_session_cache *service_fetch_sessions(struct broker_shard *broker);

@@ -7,6 +7,7 @@
 #include "base/time_units.h"
 #include "config/config_limits.h"
 #include "node/service/admin_ops.h"
+#include "node/service/client_memory.h"
 #include "node/shard/metadata_view.h"
 #include "protocol/kafka/session.h"
 #include "protocol/protocol_limits.h"
@@ -15,7 +16,7 @@ enum {
     FORMAT_BYTES_MAX = 1024,
     METADATA_POLL_MS = 2,
     /* One Kafka request may split into many internal operations; at most this many run at once.
-     * Otherwise a single request could reach REQUESTS_MAX, at which its shard stops reading from
+     * Otherwise a single request could reach REQUESTS_MAX, at which its shard slows down
      * all clients. Operations that may have a very large result have a lower limit. */
     WINDOW_OPS = 1024,
     WINDOW_LARGE_OPS = 16,
@@ -23,9 +24,9 @@ enum {
     QUEUED_MS_DEFAULT = 20000,
 };
 
-/* How long kafka_run_large waits for memory. The waiting calls hold memory themselves, so without a
- * limit they could wait for each other forever. */
-enum { MEMORY_WAIT_MS = 10000 };
+/* How long kafka_run_large waits for memory. After that, the call tries to do with the reserve, so
+ * that an operator can look at a node that is full. */
+enum { MEMORY_WAIT_MS = 500 };
 
 /* An operation that a call has submitted. */
 struct call_op {
@@ -48,10 +49,12 @@ static void run(struct call_state *state, const struct call_op *done)
     jmp_buf on_no_memory;
     jmp_buf *outer = state->on_no_memory; /* Not NULL only inside kafka_run_large. */
     state->on_no_memory = &on_no_memory;
-    (void)call_charge(state);
+    call_charge(state);
     if (setjmp(on_no_memory) != 0) {
-        kafka_disconnect(&state->call, "the node is out of memory, or the request needs more "
-                                       "memory than one request may use");
+        kafka_disconnect(
+            &state->call,
+            "the request needs more memory than is free for its user, or than one request may use; "
+            "request fewer items at a time, or raise limits.memory");
         call_abort(state);
     } else if (done) {
         done->on_done(&state->call, done->op, done->ctx);
@@ -115,24 +118,25 @@ void call_release(struct call_state *state)
     }
     region_clear(&state->region);
     state->results_bytes = 0;
-    (void)call_charge(state);
+    call_charge(state);
 }
 
 /* -- Memory -- */
 
-struct working_memory call_charge(struct call_state *state)
+void call_charge(struct call_state *state)
 {
     const struct kafka_session *session = state->session;
-    int64_t bytes = (int64_t)(state->region.bytes + state->results_bytes);
-    struct working_memory node =
-        session->host->charge(session->connection, bytes - (int64_t)state->charged_bytes);
-    int64_t node_left = node.bytes_max - node.bytes;
-    int64_t call_left = (node.bytes_max / 2) - bytes;
-    int64_t left = MIN(node_left, call_left);
+    struct io *io = state->region.io;
+    size_t bytes = state->region.bytes + state->results_bytes;
+    size_t limit =
+        session_request_limit(io, &session->service, bytes, client_request_bytes_max(io));
 
-    state->charged_bytes = (size_t)bytes;
-    state->region.bytes_max = state->region.bytes + (left > 0 ? (size_t)left : 0);
-    return node;
+    if (state->header.key == KAFKA_API_Produce) { /* It has not waited; see has_memory(). */
+        limit = MAX(limit, client_usual_bytes(io));
+    }
+    session->host->charge(session->connection, (int64_t)bytes - (int64_t)state->charged_bytes);
+    state->charged_bytes = bytes;
+    state->region.bytes_max = state->region.bytes + (limit - bytes);
 }
 
 static void *check_memory(struct kafka_call *call, void *memory)
@@ -143,7 +147,7 @@ static void *check_memory(struct kafka_call *call, void *memory)
         longjmp(*state->on_no_memory, 1);
     }
     if (state->region.bytes + state->results_bytes != state->charged_bytes) {
-        (void)call_charge(state);
+        call_charge(state);
     }
     return memory;
 }
@@ -228,9 +232,10 @@ static void on_op_done(struct op *op)
     if (state->is_aborted && op->results.bytes > 0) { /* No response will need them. */
         service_release(op);
     }
-    if (op->results.bytes > 0) { /* The callback has not released them. */
-        state->results_bytes += op->results.bytes;
-        (void)call_charge(state);
+    size_t bytes = service_result_bytes(op);
+    if (bytes > 0) { /* The callback has not released the results. */
+        state->results_bytes += bytes;
+        call_charge(state);
     }
     submit_queued(state);
     call_run_steps(state);
@@ -316,7 +321,7 @@ static void await_turn(struct kafka_call *call);
 /* If the node has no memory for a large response, make @call try again later, and return true. */
 static bool waits_for_memory(struct kafka_call *call)
 {
-    bool waits = working_memory_is_full(call_charge(call_state_of(call))) &&
+    bool waits = !session_memory_is_ready(call_state_of(call)->region.io, call->session) &&
                  kafka_remaining_ms(call, MEMORY_WAIT_MS) > 0;
 
     if (waits) {

@@ -322,11 +322,12 @@ enum pyr_err kafka_decode_response(struct bytes frame,
 
 /* -- Produce requests that are too large -- */
 
-/* Batches are kept until the request has the first size. It must end up below the second, so that
- * each pass over the request makes space for much more of it. */
-enum { SHORTENED_KEPT_BYTES = 17 << 20, SHORTENED_BYTES_MAX = 18 << 20 };
+/* Batches are kept until the request has the first size, in 24ths of its buffer. It must end up
+ * below the second, so that each pass over the request makes space for much more of it. */
+enum { SHORTENED_PARTS = 24, SHORTENED_KEPT_PARTS = 17, SHORTENED_PARTS_MAX = 18 };
 
-ASSERT_STATIC(BATCH_BYTES_MAX < SHORTENED_KEPT_BYTES, "the first valid batch is always kept");
+ASSERT_STATIC(BATCH_BYTES_MAX < FRAME_BYTES_MAX / SHORTENED_PARTS * SHORTENED_KEPT_PARTS,
+              "the first valid batch is always kept");
 
 /* Rewrites a request in place, behind the decoder. */
 struct shortener {
@@ -363,7 +364,8 @@ static void shorten_partition(struct shortener *shortener)
     size_t bytes = take_open_length(decoder);
     size_t end = decoder->at + bytes;
     bool fits = bytes <= BATCH_BYTES_MAX &&
-                shortener->written + end - shortener->read <= SHORTENED_KEPT_BYTES;
+                shortener->written + end - shortener->read <=
+                    decoder->frame.count / SHORTENED_PARTS * SHORTENED_KEPT_PARTS;
 
     if (!fits && bytes > BATCH_HEADER_BYTES &&
         decoder->at + BATCH_HEADER_BYTES <= decoder->frame.count) {
@@ -413,11 +415,13 @@ enum pyr_err kafka_shorten_produce(struct bytes_mut *head,
     if (shortener.read < head->count) {
         keep_until(&shortener, head->count);
     }
-    if (shortener.written > SHORTENED_BYTES_MAX) {
+    if (shortener.written > head->count / SHORTENED_PARTS * SHORTENED_PARTS_MAX) {
         return err_set(
             reterr, PYR_ERR_TOO_LARGE,
-            "the request has a size of %u bytes, but a Kafka request must have at most %d",
-            get_be32(head->data), KAFKA_REQUEST_BYTES_MAX);
+            "the request has a size of %u bytes, but a Kafka request must have at most %zu%s",
+            get_be32(head->data),
+            MIN(head->count - KAFKA_PREFIX_BYTES, (size_t)KAFKA_REQUEST_BYTES_MAX),
+            head->count < FRAME_BYTES_MAX ? "; send less at a time, or raise limits.memory" : "");
     }
     *ret_skip_bytes = shortener.read - head->count;
     head->count = shortener.written;

@@ -3,19 +3,9 @@
 
 #include <stdalign.h>
 
-#include "base/time_units.h"
 #include "config/config_limits.h"
-#include "node/service/op.h"
+#include "node/service/client_memory.h"
 #include "node/shard/metadata_view.h"
-#include "protocol/protocol_limits.h"
-
-/* A user who has sessions on this shard. */
-struct fetch_user {
-    struct list_node link;
-    struct list sessions; /* The least recently used session is first. */
-    size_t bytes;
-    struct bytes name; /* The bytes follow this struct. */
-};
 
 static struct io *io_of(const struct kafka_session *connection)
 {
@@ -27,13 +17,12 @@ static struct fetch_session_cache *cache_of(const struct kafka_session *connecti
     return service_fetch_sessions(connection->service.broker);
 }
 
-/* Add @bytes, which may be negative, to the memory that @session uses. */
-static void charge(struct fetch_session *session, int64_t bytes)
+/* Bring the charge of @session up to date. */
+static void charge(struct fetch_session *session)
 {
-    session->bytes += (size_t)bytes;
-    session->user->bytes += (size_t)bytes;
-    cache_of(session->connection)->bytes += (size_t)bytes;
-    (void)session->connection->host->charge(session->connection->connection, bytes);
+    budget_charge(io_of(session->connection), session->account, MEMORY_SESSIONS,
+                  (int64_t)session->bytes - (int64_t)session->charged_bytes);
+    session->charged_bytes = session->bytes;
 }
 
 /* -- Watches -- */
@@ -199,7 +188,7 @@ static bool grow_table(struct fetch_session *session)
         }
     }
     io_free(io_of(session->connection), old);
-    charge(session, (int64_t)((count - old_count) * sizeof(void *)));
+    session->bytes += (count - old_count) * sizeof(void *);
     return true;
 }
 
@@ -232,7 +221,7 @@ static bool put_entry(struct fetch_session *session,
     list_push_back(&session->active, &entry->link);
     session->entry_count++;
     cache_of(session->connection)->partition_count++;
-    charge(session, (int64_t)bytes);
+    session->bytes += bytes;
     return true;
 }
 
@@ -248,7 +237,7 @@ static void remove_entry(struct fetch_session *session, struct fetch_entry **pla
     list_remove(&entry->link);
     session->entry_count--;
     cache_of(session->connection)->partition_count--;
-    charge(session, -(int64_t)(sizeof *entry + entry->topic.count));
+    session->bytes -= sizeof *entry + entry->topic.count;
     if (entry->watch.op.done) {
         service_cancel(&entry->watch.op);
     } else {
@@ -258,48 +247,24 @@ static void remove_entry(struct fetch_session *session, struct fetch_entry **pla
 
 /* -- The cache -- */
 
-/* Find or add the user of @connection. Return NULL if memory runs out. */
-static struct fetch_user *user_of(const struct kafka_session *connection)
-{
-    const struct session *client = &connection->service;
-    struct bytes name = client->user ? bytes_of_text(client->user) : session_host(client);
-    struct list *users = &cache_of(connection)->users;
-
-    LIST_FOREACH (link, users) {
-        if (bytes_equal(container_of(link, struct fetch_user, link)->name, name)) {
-            return container_of(link, struct fetch_user, link);
-        }
-    }
-    struct fetch_user *user =
-        io_alloc(io_of(connection), sizeof *user + name.count, alignof(struct fetch_user));
-    if (user) {
-        user->name = (struct bytes){memcpy(user + 1, name.data, name.count), name.count};
-        list_push_back(users, &user->link);
-    }
-    return user;
-}
-
 static void open_session(struct kafka_call *call)
 {
     struct kafka_session *connection = call_state_of(call)->session;
     struct fetch_session_cache *cache = cache_of(connection);
     struct fetch_session *session =
         io_alloc(io_of(connection), sizeof *session, alignof(struct fetch_session));
-    struct fetch_user *user = session ? user_of(connection) : NULL;
 
-    if (!user) {
-        io_free(io_of(connection), session);
+    if (!session) {
         return;
     }
     *session = (struct fetch_session){.id = (int32_t)(cache->opened_count++ % INT32_MAX) + 1,
                                       .connection = connection,
-                                      .user = user,
+                                      .account = session_account(call->session),
+                                      .bytes = sizeof *session,
                                       .hash_seed = call_state_of(call)->start_ns,
                                       .has_topic_ids = call->version >= FETCH_VERSION_TOPIC_IDS};
-    list_push_back(&user->sessions, &session->user_link);
     cache->session_count++;
     connection->fetch_session = session;
-    charge(session, (int64_t)(sizeof *session + sizeof *user + user->name.count));
 }
 
 void fetch_session_close(struct kafka_session *connection)
@@ -310,7 +275,7 @@ void fetch_session_close(struct kafka_session *connection)
     if (!session) {
         return;
     }
-    if (waiting) { /* Make it respond, but not from inside another connection's handler. */
+    if (waiting) { /* Make it respond, but not from inside this function. */
         waiting->call.is_interrupted = true;
         kafka_cancel_ops(&waiting->call);
         kafka_sleep(&waiting->call, 0, waiting->step);
@@ -320,69 +285,44 @@ void fetch_session_close(struct kafka_session *connection)
             remove_entry(session, &session->buckets[index]);
         }
     }
-    charge(session, -(int64_t)session->bytes);
-    list_remove(&session->user_link);
-    if (list_is_empty(&session->user->sessions)) {
-        list_remove(&session->user->link);
-        io_free(io_of(connection), session->user);
-    }
+    session->bytes = 0;
+    charge(session);
     cache_of(connection)->session_count--;
     connection->fetch_session = NULL;
     io_free(io_of(connection), session->buckets);
     io_free(io_of(connection), session);
 }
 
-/* Return the session to evict so that @session can grow by @bytes, or NULL. */
-static const struct fetch_session *choose_victim(const struct fetch_session *session, size_t bytes)
+void fetch_session_evict(struct kafka_session *connection)
 {
-    const struct fetch_session *victim = NULL;
-    size_t most_bytes = session->user->bytes + bytes;
-
-    LIST_FOREACH (link, &cache_of(session->connection)->users) {
-        struct fetch_user *user = container_of(link, struct fetch_user, link);
-        const struct fetch_session *oldest =
-            LIST_FRONT(&user->sessions, struct fetch_session, user_link);
-        ASSERT(oldest);
-        if (oldest->used_ns + (KAFKA_FETCH_SESSION_UNUSED_MS * NS_PER_MS) < session->used_ns) {
-            return oldest;
-        }
-        if (user->bytes > most_bytes) {
-            most_bytes = user->bytes;
-            victim = oldest;
-        }
+    if (connection->fetch_session) {
+        cache_of(connection)->evicted_count++;
+        fetch_session_close(connection);
     }
-    return victim;
 }
 
-/* Make space for the partitions that @call adds to @session. Return false if there is none. */
+/* Return whether there is memory for the partitions that @call adds to @session. */
 static bool reserve(struct kafka_call *call, const struct fetch_session *session)
 {
     const struct kafka_fetch_request *request = &call->request.fetch;
-    struct fetch_session_cache *cache = cache_of(session->connection);
-    size_t share = (size_t)call_charge(call_state_of(call)).bytes_max /
-                   KAFKA_FETCH_SESSION_MEMORY_DIVISOR / broker_node_of(call->broker)->dir->shards;
-    /* Watches are long polls, and must leave some for the requests. */
-    size_t bytes_max = MIN(share, LONG_POLLS_MAX / 2 * sizeof(struct fetch_entry));
+    struct io *io = io_of(session->connection);
     size_t bytes = 0;
 
     for (uint32_t t = 0; t < request->topics_count; t++) {
         const struct kafka_fetch_request_topic *topic = &request->topics[t];
         struct bytes key = fetch_topic_key(call, topic->topic, &topic->topic_id);
-        for (uint32_t p = 0; p < topic->partitions_count && bytes <= bytes_max; p++) {
+        for (uint32_t p = 0; p < topic->partitions_count; p++) {
             bool is_new = !fetch_session_find(session, key, topic->partitions[p].partition);
             bytes += is_new ? sizeof(struct fetch_entry) + key.count + (2 * sizeof(void *)) : 0;
         }
     }
-    while (bytes > 0 && cache->bytes + bytes > bytes_max) {
-        const struct fetch_session *victim = choose_victim(session, bytes);
-        if (!victim) {
-            cache->refused_count++;
-            return false;
-        }
-        cache->evicted_count++;
-        fetch_session_close(victim->connection);
+    /* The reads of the new partitions take as much again, and the account must not become short. */
+    if (bytes == 0 || budget_admits(io, session->account, MEMORY_SESSIONS,
+                                    2 * (bytes + client_usual_bytes(io)))) {
+        return true;
     }
-    return true;
+    cache_of(session->connection)->refused_count++;
+    return false;
 }
 
 /* -- Requests -- */
@@ -408,9 +348,6 @@ static bool update(struct kafka_call *call, struct fetch_session *session)
     uint32_t forgotten_count = session->buckets ? request->forgotten_topics_data_count : 0;
 
     session->epoch = (session->epoch % INT32_MAX) + 1;
-    session->used_ns = call_state_of(call)->start_ns;
-    list_remove(&session->user_link);
-    list_push_back(&session->user->sessions, &session->user_link);
     bool fits = !has_long_name(request) && reserve(call, session);
     for (uint32_t t = 0; t < request->topics_count; t++) {
         const struct kafka_fetch_request_topic *topic = &request->topics[t];
@@ -426,6 +363,7 @@ static bool update(struct kafka_call *call, struct fetch_session *session)
             remove_entry(session, place_of(session, key, topic->partitions[p]));
         }
     }
+    charge(session);
     return fits;
 }
 

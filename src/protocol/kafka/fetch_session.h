@@ -13,9 +13,8 @@
  * A session belongs to its connection, which has at most one. It therefore needs no lock, no other
  * client can use it, and it ends with the connection.
  *
- * Sessions may use a quarter of the node's working memory, divided evenly among the shards. In a
- * full cache, a session can evict those that are no longer used, and those of a user who has more
- * memory than its own user would get. Without authentication, each client host counts as a user.
+ * A session is charged to its client's account. It is refused if it would leave the account short
+ * of memory, and evicted when the account is short.
  *
  * Threads: the shard that owns the connection.
  */
@@ -51,14 +50,13 @@ struct fetch_session {
 
     /* Private to fetch_session.c. */
     struct kafka_session *connection;
-    struct fetch_user *user;
-    struct list_node user_link;
+    uint32_t account;
     struct fetch_entry **buckets;
     uint32_t bucket_count;
     uint32_t entry_count;
     uint64_t hash_seed;
     size_t bytes;
-    uint64_t used_ns;
+    size_t charged_bytes;
     int64_t metadata_end; /* The metadata against which the idle partitions were last checked. */
     bool has_topic_ids;
 };
@@ -106,6 +104,9 @@ bool fetch_session_record(struct fetch_entry *entry,
 
 /** Close the fetch session of @connection, if it has one. */
 void fetch_session_close(struct kafka_session *connection);
+
+/** Like fetch_session_close, but count the session as evicted. */
+void fetch_session_evict(struct kafka_session *connection);
 
 /** Make the incremental fetch @call read the struct fetch_entry @ctx. Defined in fetch.c. */
 void fetch_read_entry(struct kafka_call *call, struct op *op, void *ctx);

@@ -260,7 +260,9 @@ static int16_t check_shortened(struct kafka_call *call,
     }
     size_t bytes = (size_t)get_be32(batch.data + BATCH_LENGTH_POSITION) + BATCH_LENGTH_POSITION +
                    sizeof(int32_t);
-    if (bytes <= BATCH_BYTES_MAX) {
+    uint64_t bytes_max =
+        MIN(BATCH_BYTES_MAX, budget_cluster_limit(call_state_of(call)->region.io) / 16);
+    if (bytes <= bytes_max) {
         *ret_message =
             "the batch did not fit into the node's buffer for one request; send it again";
         return KAFKA_NOT_ENOUGH_REPLICAS; /* Retriable, and implies that nothing was written. */
@@ -269,7 +271,7 @@ static int16_t check_shortened(struct kafka_call *call,
         (const char *)kafka_format(
             call,
             "the batch has %zu bytes, but max.message.bytes is at most %d; send smaller batches",
-            bytes, (int)BATCH_BYTES_MAX)
+            bytes, (int)bytes_max)
             .data;
     return KAFKA_MESSAGE_TOO_LARGE;
 }

@@ -6,13 +6,19 @@
 #include "base/endian.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
+#include "node/service/client_memory.h"
 #include "protocol/kafka/fetch_session.h"
 #include "protocol/protocol_limits.h"
 
 enum { REASON_BYTES_MAX = 512 };
 
-/* A request is large if decoding it takes more memory than this: some 500 partitions. */
-enum { SMALL_REQUEST_BYTES = 16 << 10 };
+/* A request is large if decoding it takes more memory than this: some 100 partitions. Serving it
+ * takes up to 40 times as much. */
+enum { SMALL_REQUEST_BYTES = 3 << 10 };
+
+/* How long a call waits for memory before it starts anyway. The waiting calls hold memory
+ * themselves, so without a limit they could wait for each other forever. */
+#define CALL_MEMORY_WAIT_NS (10 * NS_PER_S)
 
 static kafka_step_fn *const handlers[KAFKA_API_KEY_END] = {
 #define API(key, Name, name, first, last, flexible, handler) [key] = (handler),
@@ -115,24 +121,37 @@ static struct call_state *call_at(struct kafka_session *session, struct list_nod
     return link == &session->calls.sentinel ? NULL : container_of(link, struct call_state, link);
 }
 
-/* Return whether the node has the working memory to start @state. If not, try again later. */
-static bool has_memory(struct kafka_session *session, struct call_state *state)
+/* Return whether the call @state can be served from the reserve. A Produce always can, because
+ * queued ones may hold all of their account's share, and only running them frees it. */
+static bool fits_reserve(const struct kafka_session *session, struct call_state *state)
 {
-    struct working_memory memory = call_charge(state);
-    if (!working_memory_is_short(memory)) {
+    if (state->header.key == KAFKA_API_Produce) {
         return true;
     }
-    if (!state->is_large && !working_memory_is_full(memory)) {
-        struct region trial = {.io = state->region.io, .bytes_max = SMALL_REQUEST_BYTES};
-        state->is_large = kafka_decode_request(state->frame.bytes, &trial, &state->call.request,
-                                               NULL) == PYR_ERR_NO_MEMORY;
-        region_clear(&trial);
-        if (!state->is_large) {
-            return true;
-        }
+    if (state->is_large || session->unsent_bytes > 0 ||
+        !budget_admits_reserve(state->region.io, CLIENT_SMALL_FRAME_BYTES)) {
+        return false;
     }
-    io_timer_start(session->loop, &session->resume,
-                   io_now_mono_ns(state->region.io) + (KAFKA_MEMORY_POLL_MS * NS_PER_MS));
+    struct region trial = {.io = state->region.io, .bytes_max = SMALL_REQUEST_BYTES};
+    state->is_large = kafka_decode_request(state->frame.bytes, &trial, &state->call.request,
+                                           NULL) == PYR_ERR_NO_MEMORY;
+    region_clear(&trial);
+    return !state->is_large;
+}
+
+/* Return whether there is memory to start @state. If not, try again later. */
+static bool has_memory(struct kafka_session *session, struct call_state *state)
+{
+    struct io *io = state->region.io;
+    if (session_memory_is_ready(io, &session->service) || fits_reserve(session, state)) {
+        return true;
+    }
+    uint64_t now_ns = io_now_mono_ns(io);
+    state->start_ns = state->start_ns > 0 ? state->start_ns : now_ns;
+    if (now_ns - state->start_ns >= CALL_MEMORY_WAIT_NS) {
+        return true;
+    }
+    io_timer_start(session->loop, &session->resume, now_ns + (KAFKA_MEMORY_POLL_MS * NS_PER_MS));
     return false;
 }
 
@@ -189,7 +208,7 @@ static void start(struct call_state *state)
         return;
     }
     struct pyr_error error;
-    (void)call_charge(state);
+    call_charge(state);
     enum pyr_err err = PYR_OK;
     if (state->is_bare) {
         call->request.sasl_authenticate.auth_bytes =
@@ -197,7 +216,7 @@ static void start(struct call_state *state)
     } else {
         err = kafka_decode_request(state->frame.bytes, &state->region, &call->request, &error);
     }
-    (void)call_charge(state);
+    call_charge(state);
     kafka_set_defaults(api->response, &call->response);
     if (err == PYR_ERR_UNSUPPORTED && api->key == KAFKA_API_ApiVersions) {
         /* Respond in version 0, which every client can parse. The response lists the versions to
@@ -216,6 +235,7 @@ static void free_call(struct call_state *state)
 {
     state->session->call_count--;
     call_release(state);
+    state->session->host->charge(state->session->connection, -(int64_t)sizeof *state);
     io_free(state->region.io, state);
 }
 
@@ -276,10 +296,8 @@ static bool encode_response(struct call_state *state)
     }
     struct kafka_frame frame = {0};
     struct pyr_error error;
-    /* Let this request use up to half of the node's memory limit for requests, even if other
-     * requests have used up that memory, so that it still gets its response. Once queued for
-     * sending, the response counts toward the server's separate limit for responses. */
-    state->region.bytes_max = (size_t)call_charge(state).bytes_max / 2;
+    /* A call that has come this far gets its response, even if its account is over its share. */
+    state->region.bytes_max = MAX(state->region.bytes, client_request_bytes_max(state->region.io));
     set_throttle_time(state);
     enum pyr_err err;
     if (state->is_bare) {
@@ -288,7 +306,7 @@ static bool encode_response(struct call_state *state)
         err = kafka_encode_response(&state->header, &state->call.response, &state->region, &frame,
                                     &error);
     }
-    (void)call_charge(state);
+    call_charge(state);
     if (err != PYR_OK) {
         err_wrap(&error, "cannot encode the response");
         kafka_disconnect(&state->call, error.message);
@@ -461,11 +479,12 @@ static void session_receive(struct protocol_session *opaque, const struct broker
     state->call.broker = session->service.broker;
     list_push_back(&session->calls, &state->link);
     session->call_count++;
+    session->host->charge(session->connection, sizeof *state);
     session->waiting = session->waiting ? session->waiting : state;
     kafka_session_advance(session);
 }
 
-static void session_end_long_polls(struct protocol_session *opaque)
+static void session_give_way(struct protocol_session *opaque)
 {
     struct kafka_session *session = (struct kafka_session *)opaque;
     struct call_state *first = call_at(session, session->calls.sentinel.next);
@@ -473,6 +492,7 @@ static void session_end_long_polls(struct protocol_session *opaque)
          state = call_at(session, state->link.next)) {
         state->call.is_interrupted = true;
     }
+    fetch_session_evict(session);
     if (first && first->call.is_interruptible && !first->call.is_interrupted) {
         call_interrupt(first);
         kafka_session_advance(session);
@@ -505,6 +525,6 @@ const struct protocol protocol_kafka = {
     .service_session = service_session,
     .admit = session_admit,
     .receive = session_receive,
-    .end_long_polls = session_end_long_polls,
+    .give_way = session_give_way,
     .close = session_close,
 };

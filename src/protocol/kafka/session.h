@@ -7,8 +7,8 @@
  * (KAF-2), and finishes when its handler has no asynchronous work left. Calls leave the queue in
  * request order (KAF-1), and each is freed once the server has sent its response.
  *
- * A call's memory counts against the node's working memory (protocol/protocol.h) from its start
- * until it is freed. Calls wait while that memory is low.
+ * A call's memory is charged to its connection until the call is freed. A call waits for memory
+ * before it starts; one that outgrows its limit later is aborted (node/service/client_memory.h).
  */
 #pragma once
 
@@ -27,7 +27,7 @@
 #define KAFKA_FIRST_BATCHES_MAX 128
 
 /* How often a request retries while the node is short of memory for processing requests. */
-#define KAFKA_MEMORY_POLL_MS 50
+#define KAFKA_MEMORY_POLL_MS 20
 
 struct kafka_session {
     struct session service;
@@ -68,9 +68,9 @@ struct call_state {
     struct region region;
     struct response response;
     size_t results_bytes; /* The memory in the results of the completed operations. */
-    size_t charged_bytes; /* This request's memory, as counted against the node's limit. */
+    size_t charged_bytes; /* The part of `region` and the results that is charged. */
 
-    uint64_t start_ns;
+    uint64_t start_ns;   /* Until the call starts: since when it has waited for memory, or 0. */
     bool has_waited;     /* The handler has waited for an operation or a timer. */
     struct call_op *ops; /* All operations that were submitted, newest first. */
     /* Operations that have not started, oldest first. They wait because a request may run only a
@@ -88,7 +88,7 @@ struct call_state {
     bool is_aborted;  /* The request was abandoned: run no more callbacks and send no response. */
     bool disconnects; /* The connection closes after this call. */
     bool is_bare;     /* The request and its response are only a SASL message and its size. */
-    bool is_large;    /* The call must not start while working memory is short. */
+    bool is_large;    /* The call must not start while memory is short. */
 };
 
 /** Return the private state of @call. */
@@ -113,10 +113,9 @@ bool kafka_is_librdkafka(const struct kafka_session *session);
 
 /* -- call.c -- */
 
-/** Update the node's memory accounting with what the request @state uses now, and limit the
- * request's further allocations to what the node has left. Return the node's memory use and
- * limit. */
-struct working_memory call_charge(struct call_state *state);
+/** Charge the connection for what the call @state holds now, and limit the call's further
+ * allocations to what its account may take. */
+void call_charge(struct call_state *state);
 
 /** Run the steps of @state that are due. */
 void call_run_steps(struct call_state *state);

@@ -48,7 +48,8 @@ struct native_request {
     struct list_node link; /* In the session's queue of requests that wait to start. */
     struct broker_frame frame;
     uint64_t correlation;
-    enum wire_kind kind;
+    uint32_t charged_bytes;
+    uint16_t kind; /* An enum wire_kind. */
     uint8_t version;
     bool is_large; /* True if the request counts against LARGE_RESPONSES_MAX. */
 

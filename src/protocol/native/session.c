@@ -87,6 +87,15 @@ static void session_unreference(struct protocol_session *session)
     }
 }
 
+/* Charge the connection for @request itself, and for @bytes that it holds apart from that. */
+static void request_charge(struct native_request *request, size_t bytes)
+{
+    int64_t before = request->charged_bytes;
+
+    request->charged_bytes = (uint32_t)(OP_BLOCK_BYTES + bytes);
+    request->session->host->charge(request->session->connection, request->charged_bytes - before);
+}
+
 static void request_start(struct native_request *request)
 {
     struct protocol_session *session = request->session;
@@ -110,6 +119,7 @@ static void request_free(struct native_request *request)
     if (request->head.data != request->head_space) {
         io_free(session->session.broker->io, request->head.data);
     }
+    session->host->charge(session->connection, -(int64_t)request->charged_bytes);
     service_op_destroy(&request->as.op);
     session_unreference(session);
 }
@@ -155,6 +165,8 @@ static void request_finish(struct native_request *request, bool has_response)
 
     session->host->frame_release(session->connection, &request->frame); /* FRO-1 */
     if (has_response && response_assemble(request)) {
+        size_t head_bytes = request->head.data != request->head_space ? request->head.count : 0;
+        request_charge(request, head_bytes + service_result_bytes(&request->as.op));
         session->host->send(session->connection, &request->response);
         return;
     }
@@ -271,6 +283,7 @@ static void request_admit(struct native_request *request)
 
     request->as.op.done = on_op_done;
     request->as.op.ctx = request;
+    request_charge(request, request->as.op.results.bytes); /* The arrays of its arguments. */
     request->is_large = op_rules_of(&request->as.op)->is_large;
     if (!request->is_large || session->large_count < LARGE_RESPONSES_MAX) {
         request_start(request);
@@ -314,7 +327,7 @@ static void session_receive(struct protocol_session *session, const struct broke
         reject_frame(request, &error);
         return;
     }
-    request->kind = message.kind;
+    request->kind = (uint16_t)message.kind;
     /* Clients send the oldest version that has a request's fields, but these responses grew. */
     bool has_grown = message.kind == WIRE_GROUP_LIST || message.kind == WIRE_GROUP_DESCRIBE ||
                      message.kind == WIRE_OFFSETS_FETCH || message.kind == WIRE_TABLE_READ ||
@@ -359,6 +372,11 @@ static struct session *service_session(struct protocol_session *session)
     return &session->session;
 }
 
+static void session_give_way(struct protocol_session *session)
+{
+    session_end_reads(&session->session);
+}
+
 static void session_close(struct protocol_session *session)
 {
     session->is_closed = true;
@@ -384,4 +402,5 @@ const struct protocol protocol_native = {.name = "native",
                                          .service_session = service_session,
                                          .admit = session_admit,
                                          .receive = session_receive,
+                                         .give_way = session_give_way,
                                          .close = session_close};

@@ -18,7 +18,7 @@
 
 enum {
     PAGE_BYTES_MAX = 1 << 20, /* A result ends with the entry that reaches this size. */
-    /* Smaller results do not count against the fetch memory. The limit on requests bounds them. */
+    /* Smaller results are charged with their connection. */
     CHARGED_BYTES_MIN = 4 << 10,
     PAGE_SKIPS_MAX = 4096, /* A page ends after this many expired, deleted or uncommitted keys. */
 };
@@ -194,8 +194,8 @@ static void read_complete(struct hosted_partition *hosted,
         return;
     }
     bool is_charged = op->results.bytes >= CHARGED_BYTES_MIN;
-    if (is_charged) { /* The encoded response is a second copy. */
-        read->charge = fetch_result_reserve(hosted->broker, op, 2 * op->results.bytes);
+    if (is_charged) {
+        read->charge = fetch_result_reserve(hosted->broker, op, op->results.bytes);
     }
     bool has_memory = (!is_charged || read->charge) && !op->results.has_failed;
     if (has_memory && read->loads) {
@@ -233,7 +233,8 @@ static bool read_must_wait(struct table_host *table,
                       hosted->name, table->published.version, version_min);
     } else if (fetch_memory_available(hosted->broker, &read->op) == 0) {
         hosted->broker->fetch_memory.has_waiting = true;
-        (void)err_set(reterr, PYR_ERR_TIMEOUT, "unsent responses hold all memory for reads");
+        (void)err_set(reterr, PYR_ERR_TIMEOUT,
+                      "this user's requests and unsent responses hold all of its memory");
     } else {
         return false;
     }
@@ -326,7 +327,7 @@ static bool read_try(struct hosted_partition *hosted, struct table_read_op *read
 
     read->op.is_delay_expected = readiness != READ_IS_READY && asks_too_early(hosted, read);
     if (readiness == READ_MUST_WAIT) {
-        if (read_deadline_ns(hosted, read) > hosted->broker->now_ns) {
+        if (read_deadline_ns(hosted, read) > hosted->broker->now_ns && !read->op.is_canceled) {
             return false;
         }
         err_wrap(&error, "the read timed out");
@@ -352,7 +353,9 @@ void table_read_start(struct hosted_partition *hosted, struct op *op)
 
 void table_read_cancel(struct hosted_partition *hosted, struct op *op)
 {
-    const struct pyr_error error = {.code = PYR_ERR_CLOSED, .message = "the read was canceled"};
+    const struct pyr_error error = {
+        .code = PYR_ERR_BUSY,
+        .message = "the read was canceled because too many requests were waiting; retry"};
     const struct table_host *table = table_of(hosted);
 
     if (table && op->queue == &table->reading) {

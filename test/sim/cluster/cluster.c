@@ -265,8 +265,7 @@ static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_e
                   .scrub_bytes_per_s = scrub_ns > 0 ? MIB : 0,
                   .scrub_interval_ns = scrub_ns,
                   .delete_grace_ns = node->cluster->options.grace_ns},
-        .seed = prng_next(&node->cluster->prng),
-        .fetch_bytes_max = node->cluster->options.fetch_bytes_max};
+        .seed = prng_next(&node->cluster->prng)};
     return broker_open(broker->loop, &options, &broker->broker, &report, reterr);
 }
 

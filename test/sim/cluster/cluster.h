@@ -46,7 +46,6 @@ struct cluster_sim_options {
     uint32_t mailbox_max;                         /* Mailbox capacity per shard; 0: ample. */
     uint64_t cache_bytes;                         /* Per shard; 0: 4 MiB. */
     uint64_t disk_bytes; /* The size that disks report; 0: unknown, with a reserve of 256 KiB. */
-    uint64_t fetch_bytes_max;        /* See struct broker_options. */
     uint64_t metadata_segment_bytes; /* This and the next: see struct broker_node. */
     uint32_t requests_max;
     uint32_t inline_from;                /* See struct shard_options. */

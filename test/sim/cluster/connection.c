@@ -8,10 +8,26 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/time_units.h"
 #include "node/service/service.h"
 #include "sim/cluster/internal.h"
 
+/* As in server/channel_limits.h. */
+enum { IDLE_BYTES = 1024, TICK_MS = 250, STALLED_TICKS_MAX = 4 };
+
 /* -- The node's end -- */
+
+/* Frames do not come from io_alloc(), so the budget must be told of them. */
+static void count_frame(struct cluster_sim_connection *connection, int64_t bytes)
+{
+    budget_count_external(connection->memory.io, MEMORY_EXTERNAL_LIBRARIES, bytes);
+    connection_memory_add(&connection->memory, bytes);
+}
+
+static struct session *service_of(const struct cluster_sim_connection *connection)
+{
+    return connection->client.protocol->service_session(connection->session);
+}
 
 static void send_to_client(struct cluster_sim_connection *connection, struct bytes_mut data)
 {
@@ -62,6 +78,7 @@ static void host_frame_release(void *ctx, const struct broker_frame *frame)
     struct cluster_sim_connection *connection = ctx;
     ASSERT(connection->frame_count > 0); /* FRO-1 */
     connection->frame_count--;
+    count_frame(connection, -(int64_t)frame->bytes.count);
     links_frame_free(frame->handle);
 }
 
@@ -78,16 +95,13 @@ static void host_closed(void *ctx)
     struct cluster_sim_connection *connection = ctx;
     ASSERT(!connection->session && !connection->has_ended);
     ASSERT(connection->frame_count == 0 && !connection->unsent); /* FRO-1 */
-    ASSERT(connection->working_bytes == 0);
+    connection_memory_close(&connection->memory);
     connection->has_ended = true;
 }
 
-/* The simulator checks the accounting, but lets every connection have the whole working memory. */
-static struct working_memory host_charge(void *ctx, int64_t bytes)
+static void host_charge(void *ctx, int64_t bytes)
 {
-    struct cluster_sim_connection *connection = ctx;
-    connection->working_bytes += bytes;
-    return (struct working_memory){connection->working_bytes, 128 * MIB};
+    connection_memory_add(&((struct cluster_sim_connection *)ctx)->memory, bytes);
 }
 
 static const struct protocol_host host = {.send = host_send,
@@ -107,6 +121,7 @@ static void session_end(struct cluster_sim_connection *connection)
 {
     struct protocol_session *session = connection->session;
     connection->session = NULL;
+    io_timer_stop(connection->broker->loop, &connection->tick);
     while (connection->unread) {
         links_frame_free(unread_pop(connection));
     }
@@ -131,6 +146,7 @@ static void frame_receive(struct cluster_sim_connection *connection,
     } else {
         ASSERT(bytes == frame->count);
         connection->frame_count++;
+        count_frame(connection, (int64_t)frame->count);
         protocol->receive(connection->session,
                           &(struct broker_frame){{frame->data, frame->count}, frame});
         return;
@@ -138,10 +154,53 @@ static void frame_receive(struct cluster_sim_connection *connection,
     links_frame_free(frame);
 }
 
+static bool may_read(struct cluster_sim_connection *connection)
+{
+    bool is_idle = connection->frame_count == 0 && !connection->unsent;
+
+    if (connection->unread->count == 0) {
+        return true;
+    }
+    connection_memory_follow(&connection->memory, service_of(connection));
+    return (connection->frame_count == 0 || !service_is_overloaded(connection->broker->broker)) &&
+           connection_memory_admits(&connection->memory, connection->unread->count, is_idle, 0);
+}
+
+/* Apply the rules of server/reclaim.h, though not to the largest connection first. */
+static void reclaim(struct cluster_sim_connection *connection)
+{
+    struct connection_memory *memory = &connection->memory;
+
+    if (connection_memory_shortage(memory, connection->unread ? connection->unread->count : 0) ==
+        0) {
+        return;
+    }
+    connection->client.protocol->give_way(connection->session);
+    if (connection->stalled_ticks > STALLED_TICKS_MAX ||
+        (!connection->unsent && !session_is_writing(service_of(connection)) &&
+         connection_memory_is_hoarding(memory, memory->bytes, 0))) {
+        host_disconnect(connection, "the node is short of memory");
+    }
+}
+
+static void on_tick(struct io_timer *timer)
+{
+    struct cluster_sim_connection *connection = timer->ctx;
+    struct connection_memory *memory = &connection->memory;
+
+    connection->stalled_ticks = connection->unsent ? connection->stalled_ticks + 1 : 0;
+    connection_memory_follow(memory, service_of(connection));
+    connection_memory_settle(memory);
+    if (!connection->is_rejected) {
+        reclaim(connection);
+    }
+    io_timer_start(connection->broker->loop, timer,
+                   io_now_mono_ns(memory->io) + (TICK_MS * NS_PER_MS));
+}
+
 static void connection_read(struct cluster_sim_connection *connection)
 {
-    while (connection->unread && !connection->is_rejected &&
-           !service_is_overloaded(connection->broker->broker)) {
+    while (connection->unread && !connection->is_rejected && may_read(connection)) {
         frame_receive(connection, unread_pop(connection));
     }
     if (connection->is_rejected) {
@@ -226,6 +285,15 @@ struct cluster_sim_connection *cluster_sim_connect(struct cluster_sim *cluster,
     connection->session =
         client->protocol->open(connection->broker->broker, &host, connection, "client:1024");
     ASSERT(connection->session);
+    struct io *io = io_loop_io(connection->broker->loop);
+    connection_memory_open(&connection->memory, io, session_host(service_of(connection)),
+                           IDLE_BYTES);
+    if (budget_limit(io) < BUDGET_UNLIMITED) {
+        connection->tick = (struct io_timer){.fire = on_tick, .ctx = connection};
+        io_timer_start(connection->broker->loop, &connection->tick,
+                       io_now_mono_ns(io) + (TICK_MS * NS_PER_MS));
+        node->is_stale = true;
+    }
     return connection;
 }
 

@@ -10,6 +10,7 @@
 #include "node/data/disk_space.h"
 #include "node/feature/task.h"
 #include "node/peer/node_heartbeat.h"
+#include "node/service/client_memory.h"
 #include "node/shard/shard_msg.h"
 #include "sim/cluster/cluster.h"
 #include "table/host/feature.h"
@@ -50,12 +51,14 @@ struct cluster_sim_connection {
     struct cluster_sim_connection *next;
     struct cluster_sim_broker *broker;
     struct protocol_session *session; /* NULL once the node has closed its end. */
-    struct cluster_sim_frame *unread; /* Requests that wait because the shard is overloaded. */
+    struct cluster_sim_frame *unread; /* Requests that wait for memory or for the shard. */
     struct cluster_sim_frame *unread_last;
     struct response *unsent;
     struct response *unsent_last;
     uint32_t frame_count; /* Frames that the front end has not released. */
-    int64_t working_bytes;
+    struct connection_memory memory;
+    struct io_timer tick; /* Runs only if the node's memory is limited. */
+    uint32_t stalled_ticks;
     bool is_stalled;
     bool is_rejected; /* The node's end is about to close. */
     bool is_closed;   /* The client's end has closed. */

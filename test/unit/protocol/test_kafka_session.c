@@ -18,7 +18,7 @@
 #include "protocol/protocol_limits.h"
 #include "sim/io/io.h"
 
-enum { CALLS_MAX = 16, TEXT_BYTES = 512, POLL_MS = 5, WORKING_BYTES = 16 << 20 };
+enum { CALLS_MAX = 16, TEXT_BYTES = 512, POLL_MS = 5, MEMORY_BYTES = 64 << 20 };
 
 static struct world {
     struct sim_disk *disk;
@@ -41,7 +41,7 @@ static struct world {
     struct response *responses[CALLS_MAX];
     int response_count;
     int64_t charged_bytes;
-    int64_t other_bytes; /* The working memory of other connections. */
+    int64_t other_bytes; /* The memory that the rest of the node takes. */
     char reason[TEXT_BYTES];
     bool is_closed;
 } world;
@@ -158,6 +158,21 @@ void service_release(struct op *op)
     world.released_count++;
 }
 
+size_t service_result_bytes(struct op *op)
+{
+    return op->results.bytes;
+}
+
+struct bytes session_host(const struct session *session)
+{
+    return bytes_of_text(session->address);
+}
+
+uint32_t session_account(const struct session *session)
+{
+    return budget_account_of(session_host(session));
+}
+
 static void on_send(void *connection, struct response *response)
 {
     (void)connection;
@@ -186,11 +201,10 @@ static void on_closed(void *connection)
     world.is_closed = true;
 }
 
-static struct working_memory on_charge(void *connection, int64_t bytes)
+static void on_charge(void *connection, int64_t bytes)
 {
     (void)connection;
     world.charged_bytes += bytes;
-    return (struct working_memory){world.charged_bytes + world.other_bytes, WORKING_BYTES};
 }
 
 /* -- Handlers -- */
@@ -213,6 +227,11 @@ void fetch_session_close(struct kafka_session *connection)
     CHECK(!connection->fetch_session);
 }
 
+void fetch_session_evict(struct kafka_session *connection)
+{
+    CHECK(!connection->fetch_session);
+}
+
 static int16_t key_of(struct kafka_call *call)
 {
     return call_state_of(call)->header.key;
@@ -223,7 +242,7 @@ static void on_done(struct kafka_call *call, struct op *op, void *ctx)
     CHECK(ctx == call);
     world.callback_count++;
     if (op->status == STATUS_NO_MEMORY) {
-        KAFKA_NEW(call, char, WORKING_BYTES / 2);
+        KAFKA_NEW(call, char, MEMORY_BYTES / 4);
         fail();
     } else if (op->status != STATUS_OK) {
         kafka_disconnect(call, "the write\nfailed");
@@ -279,6 +298,7 @@ static void begin(kafka_step_fn *handler)
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
     world = (struct world){.disk = sim_disk_create(), .handler = handler};
     world.sim = sim_create(&(struct sim_options){.disk = world.disk});
+    budget_configure(sim_io(world.sim), (struct budget_options){MEMORY_BYTES, .is_exact = true});
     CHECK_INT(
         io_loop_create(sim_io(world.sim), &(struct io_loop_options){.ops_max = 1}, &world.loop), 0);
     CHECK_INT(io_create(&options, &world.client_io, NULL), PYR_OK);
@@ -475,7 +495,15 @@ TEST(kafka_session, starts_no_call_while_a_large_response_is_unsent)
     end();
 }
 
-/* -- Working memory -- */
+/* -- Memory -- */
+
+enum { RESERVE_ONLY = MEMORY_BYTES / 8 * 7, NO_RESERVE = MEMORY_BYTES / 16 * 15 };
+
+static void take_other_memory(int64_t bytes)
+{
+    budget_count_external(sim_io(world.sim), MEMORY_EXTERNAL_OVERHEAD, bytes - world.other_bytes);
+    world.other_bytes = bytes;
+}
 
 static void run_next_timer(void)
 {
@@ -489,28 +517,45 @@ TEST(kafka_session, pauses_large_requests_first_when_memory_runs_short)
     static struct bytes names[10000];
     const union kafka_request large = {.delete_groups = {names, 10000}};
     begin(submit_one);
-    world.other_bytes = WORKING_BYTES;
+    take_other_memory(NO_RESERVE);
     ask(KAFKA_API_DeleteGroups);
     deliver(encode(KAFKA_API_DeleteGroups, 2, large));
     run_next_timer();
-    CHECK_INT(world.op_count + world.charged_bytes, 0);
+    CHECK_INT(world.op_count, 0);
 
-    world.other_bytes = WORKING_BYTES / 2;
+    take_other_memory(RESERVE_ONLY);
     run_next_timer();
     CHECK_INT(world.op_count, 1);
     complete(0, STATUS_OK);
     take_response(0, 0);
     run_next_timer();
-    CHECK_INT(world.op_count + world.charged_bytes, 1);
+    CHECK_INT(world.op_count, 1);
 
-    world.other_bytes = 0;
+    take_other_memory(0);
     run_next_timer();
     CHECK(world.charged_bytes > (int64_t)sizeof names);
-    world.other_bytes = WORKING_BYTES; /* A call that has started still gets its response. */
+    take_other_memory(RESERVE_ONLY); /* A call that has started still gets its response. */
     world.ops[1]->results.bytes = MIB;
     complete(1, STATUS_OK);
     CHECK(world.charged_bytes > MIB);
     take_response(1, 1);
+    end();
+}
+
+TEST(kafka_session, starts_a_produce_at_once_and_no_call_waits_forever)
+{
+    static struct bytes names[1000];
+    begin(submit_one);
+    take_other_memory(RESERVE_ONLY);
+    produce(1);
+    deliver(
+        encode(KAFKA_API_DeleteGroups, 2, (union kafka_request){.delete_groups = {names, 1000}}));
+    complete(0, STATUS_OK);
+    CHECK_INT(world.op_count, 1);
+
+    run_timers();
+
+    CHECK_INT(world.op_count, 2);
     end();
 }
 
@@ -520,11 +565,11 @@ TEST(kafka_session, builds_a_large_response_only_when_there_is_memory)
     ask(KAFKA_API_Metadata);
     for (int index = 0; index < 2; index++) {
         struct metadata_op *turn = (struct metadata_op *)world.ops[index];
-        world.other_bytes = index == 0 ? WORKING_BYTES : 0;
+        take_other_memory(index == 0 ? RESERVE_ONLY : 0);
         turn->read(turn, NULL);
         complete(index, STATUS_OK);
         CHECK_INT(world.response_count, index);
-        world.other_bytes = 0;
+        take_other_memory(0);
         run_timers();
     }
     CHECK(take_response(0, 0).metadata.brokers_count > 0);
@@ -537,7 +582,7 @@ TEST(kafka_session, ends_the_running_and_the_queued_long_polls_on_request)
     ask(KAFKA_API_Fetch);
     ask(KAFKA_API_Fetch);
 
-    protocol_kafka.end_long_polls(world.session);
+    protocol_kafka.give_way(world.session);
 
     CHECK(world.is_canceled[0]);
     ask(KAFKA_API_Fetch);
@@ -632,7 +677,7 @@ TEST(kafka_session, aborts_a_call_that_exceeds_its_memory)
     CHECK(world.is_canceled[1]);
     complete(1, STATUS_OK);
 
-    CHECK(strstr(world.reason, "needs more memory than one request may use"));
+    CHECK(strstr(world.reason, "than one request may use"));
     CHECK_INT(world.callback_count, 1);
     CHECK_INT(world.op_count, 2);
     CHECK_INT(world.response_count, 0);

@@ -3,8 +3,8 @@
  * Tests client connections over real sockets, with an echo protocol and a clock that the test
  * advances. All processors run on the test's thread.
  *
- * Covers server/socket_server.c, server/channel.c, server/channel_stream.c and
- * server/request_pool.c.
+ * Covers server/socket_server.c, server/channel.c, server/channel_stream.c,
+ * server/reclaim.c, server/request_pool.c and node/service/client_memory.c.
  */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -19,7 +19,6 @@
 #include "base/endian.h"
 #include "base/prng.h"
 #include "base/time_units.h"
-#include "config/config_limits.h"
 #include "lib/case.h"
 #include "server/channel.h"
 #include "server/free_port.h"
@@ -27,6 +26,8 @@
 enum { HOST_ONE = 0x7f000001, HOST_TWO = 0x7f000002 };
 
 enum { IDLE_MS = 5000, STREAM_BYTES = 24 << 20, STEPS_MAX = 200000 };
+
+enum { MEMORY_BYTES = 64 << 20, FRAME_BYTES = MEMORY_BYTES / 8 };
 
 /* Run the node until @condition holds. Time stands still, except for retries. */
 #define RUN_UNTIL(condition)                     \
@@ -50,6 +51,7 @@ struct call {
     struct broker_frame frame;
     struct list_node link;
     struct bytes pieces[3];
+    int64_t charged_bytes;
 };
 
 static struct {
@@ -61,7 +63,6 @@ static struct {
     uint64_t now_ns;
     char refusal[PYR_ERROR_MESSAGE_MAX]; /* The last one reported. */
     bool is_overloaded;
-    bool lacks_fetch_memory;
     bool parks;            /* Keep the requests in `parked` instead of responding. */
     size_t response_bytes; /* If not 0, respond with this many bytes instead of the request. */
     struct list parked;
@@ -82,12 +83,21 @@ static void session_free_if_unused(struct protocol_session *session)
     }
 }
 
+/* Act as if @call had allocated @bytes. */
+static void charge(struct call *call, int64_t bytes)
+{
+    call->charged_bytes += bytes;
+    call->session->host->charge(call->session->connection, bytes);
+    budget_count_external(node.options.io, MEMORY_EXTERNAL_OVERHEAD, bytes);
+}
+
 static void call_release(struct response *response)
 {
     struct call *call = container_of(response, struct call, response);
     if (call->frame.handle) {
         call->session->host->frame_release(call->session->connection, &call->frame);
     }
+    charge(call, -call->charged_bytes);
     call->session->call_count--;
     session_free_if_unused(call->session);
     free(call);
@@ -101,6 +111,7 @@ static void call_respond(struct call *call)
         all = (struct bytes){stream, node.response_bytes};
         session->host->frame_release(session->connection, &call->frame);
         call->frame.handle = NULL;
+        charge(call, (int64_t)node.response_bytes);
     }
     call->pieces[0] = (struct bytes){all.data, 4};
     call->pieces[2] = (struct bytes){all.data + 4, all.count - 4};
@@ -167,7 +178,7 @@ static void echo_close(struct protocol_session *session)
     session_free_if_unused(session);
 }
 
-static void echo_end_long_polls(struct protocol_session *session)
+static void echo_give_way(struct protocol_session *session)
 {
     (void)session;
     respond_to_parked();
@@ -184,11 +195,6 @@ static void on_refusal(struct broker_shard *broker, const char *activity, const 
 static bool is_overloaded(const struct broker_shard *broker)
 {
     return !broker && node.is_overloaded;
-}
-
-static bool lacks_fetch_memory(const struct broker_shard *broker)
-{
-    return !broker && node.lacks_fetch_memory;
 }
 
 static void ignore_frame(void *ctx,
@@ -239,21 +245,19 @@ static void node_start(uint32_t shards, uint32_t connections_max)
                                       .open = echo_open,
                                       .receive = echo_receive,
                                       .close = echo_close};
-    *options = (struct socket_server_options){.network_bytes = NETWORK_BYTES_MIN,
-                                              .connections_max = connections_max,
+    *options = (struct socket_server_options){.connections_max = connections_max,
                                               .shard_count = shards,
                                               .is_overloaded = is_overloaded,
-                                              .on_refusal = on_refusal,
-                                              .lacks_fetch_memory = lacks_fetch_memory};
+                                              .on_refusal = on_refusal};
     CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &options->io, NULL),
               PYR_OK);
+    budget_configure(options->io, (struct budget_options){MEMORY_BYTES, .is_exact = true});
     (void)snprintf(node.log_path, sizeof node.log_path, "%s/log", case_dir());
     CHECK_INT(logger_open(options->io,
                           &(struct logger_options){.file = node.log_path, .level = LOGGER_INFO},
                           &options->logger, NULL),
               PYR_OK);
     const struct transport_options peers = {.io = options->io,
-                                            .limits = {.buffer_bytes_max = NETWORK_BYTES_MIN},
                                             .callbacks = {.on_frame = ignore_frame}};
     CHECK_INT(transport_create(&peers, &options->transport, NULL), PYR_OK);
     CHECK_INT(socket_server_create(options, &node.server, NULL), PYR_OK);
@@ -276,8 +280,7 @@ static void node_stop(int lines, const char *text)
     }
     respond_to_parked();
     pass_ms(2 * CHANNEL_ENDING_MS);
-    CHECK_INT(node.sessions + processor_at(0)->unsent_bytes, 0);
-    CHECK_INT(node.server->memory.provisional_bytes, 0);
+    CHECK_INT(node.sessions, 0);
     socket_server_destroy(node.server);
     transport_destroy(node.options.transport);
     logger_close(node.options.logger);
@@ -289,6 +292,20 @@ static void node_stop(int lines, const char *text)
     }
     CHECK_INT(fclose(log), 0);
     CHECK(lines < 0 ? count > 0 : count == lines);
+}
+
+static uint64_t request_bytes(void)
+{
+    return budget_read(node.options.io).uses[MEMORY_REQUESTS];
+}
+
+/* Let the node itself take all memory except for @bytes and the headroom. */
+static void leave_free(int64_t bytes)
+{
+    int64_t total = (int64_t)budget_read(node.options.io).bytes;
+
+    budget_count_external(node.options.io, MEMORY_EXTERNAL_OVERHEAD,
+                          (MEMORY_BYTES / 8 * 7) - total - bytes);
 }
 
 /* -- Clients -- */
@@ -390,12 +407,10 @@ TEST(socket_server, echoes_frames_from_any_split)
     node_start(1, 10);
     int fd = connect_from(HOST_ONE);
     for (uint64_t round = 0; round < case_scale(24); round++) {
-        /* In some rounds, buffers must grow, or nothing can be read ahead. */
-        uint64_t provisional = round % 2 == 1 ? 2 << 20 : 0;
+        /* In some rounds, nothing can be read ahead. */
         uint64_t leftover = round % 3 == 2 ? CHANNEL_LEFTOVER_BYTES_MAX : 0;
         size_t end = make_frames(&prng, round == 0 ? 1000 : 100);
         uint64_t most = prng_chance(&prng, 1, 2) ? 400000 : 900;
-        node.server->memory.provisional_bytes += provisional;
         processor_at(0)->leftover_bytes += leftover;
         for (size_t sent = 0; sent < end;) {
             size_t count = 1 + prng_below(&prng, most);
@@ -406,11 +421,9 @@ TEST(socket_server, echoes_frames_from_any_split)
         node.is_overloaded = false;
         CHECK_INT(receive(fd, back, end), end);
         CHECK_BYTES(back, stream, end);
-        node.server->memory.provisional_bytes -= provisional;
         processor_at(0)->leftover_bytes -= leftover;
-        CHECK_INT(processor_at(0)->pool.small_bytes + processor_at(0)->leftover_bytes +
-                      node.server->memory.requests.bytes,
-                  processor_at(0)->pool.request_credit);
+        pass_ms(CHANNEL_TICK_MS);
+        CHECK_INT(request_bytes(), 0);
     }
     CHECK_INT(counters().bytes_received, counters().bytes_sent);
     CHECK_INT(close(fd), 0);
@@ -460,19 +473,21 @@ TEST(socket_server, listens_on_a_unix_socket)
 /* -- Pausing -- */
 
 /* CHN-2 */
-TEST(socket_server, overload_pauses_reading_and_shows_as_a_stall)
+TEST(socket_server, overload_leaves_each_connection_one_request)
 {
     node_start(1, 10);
     int fd = connect_from(HOST_ONE);
     node.is_overloaded = true;
+    node.parks = true;
+    send_frame(fd, 100, 100);
     send_frame(fd, 100, 100);
     pass_ms(2 * CHANNEL_FRAME_MS);
-    CHECK(node.received == 0 && counters().is_stalled);
+    CHECK_INT(node.received, 1);
     CHECK(strstr(node.refusal, "queue is full"));
     CHECK(processor_deadline_ns(processor_at(0)) > node.now_ns); /* The shard does not spin. */
     node.is_overloaded = false;
     pass_ms(CHANNEL_TICK_MS);
-    CHECK(node.received == 1 && !counters().is_stalled);
+    CHECK_INT(node.received, 2);
     CHECK_INT(close(fd), 0);
     node_stop(0, NULL);
 }
@@ -482,6 +497,7 @@ TEST(socket_server, parked_requests_pause_reading_and_are_not_idle)
     enum { COUNT = CHANNEL_PENDING_MAX + 50 };
 
     node_start(1, 10);
+    node.server->pending_bytes_max = CHANNEL_PENDING_BYTES_MAX;
     node.parks = true;
     node.response_bytes = 5;
     int fds[2] = {connect_from(HOST_ONE), connect_from(HOST_ONE)};
@@ -554,22 +570,21 @@ TEST(socket_server, error_survives_unread_input)
 {
     node_start(1, 10);
     int fd = connect_from(HOST_ONE);
-    send_frame(fd, 1 << 30, 12 << 20);
-    CHECK_INT(node.server->memory.requests.bytes, 0);
+    send_frame(fd, 12 << 20, 12 << 20);
+    CHECK_INT(request_bytes(), 0);
     check_error(fd, "too long");
-    node_stop(1, "too long");
+    node_stop(1, "raise limits.memory");
 }
 
-TEST(socket_server, charges_for_bytes_that_have_arrived)
+TEST(socket_server, announced_frames_take_little_memory)
 {
     int fds[200];
     node_start(1, 1000);
     for (size_t index = 0; index < 200; index++) {
         fds[index] = connect_from(HOST_ONE);
         send_frame(fds[index], 1 << 20, 16);
-        CHECK(node.server->memory.requests.bytes > 1 << 20); /* The first gets a whole buffer. */
     }
-    CHECK(node.server->memory.requests.bytes + processor_at(0)->pool.small_bytes < 2 << 20);
+    CHECK(request_bytes() < 1 << 20);
     int fd = connect_from(HOST_ONE);
     check_echo(fd, 900000);
     CHECK_INT(close(fd), 0);
@@ -580,7 +595,7 @@ TEST(socket_server, charges_for_bytes_that_have_arrived)
 }
 
 /* Clients that together send more than fits must not all end up waiting for a larger buffer. */
-TEST(socket_server, growing_frames_do_not_deadlock)
+TEST(socket_server, partial_frames_do_not_deadlock)
 {
     enum { CLIENTS = 40, BYTES = 3 << 20 };
 
@@ -605,57 +620,46 @@ TEST(socket_server, growing_frames_do_not_deadlock)
     node_stop(0, NULL);
 }
 
-TEST(socket_server, slow_sender_gives_way_when_memory_is_short)
-{
-    enum { BYTES = 20 << 20 };
+/* -- Memory -- */
 
-    node_start(2, 10);
+static bool is_starved(void)
+{
+    return !list_is_empty(&processor_at(0)->starved);
+}
+
+/* Without logins, the other clients may share the address of the one that stalls. */
+TEST(reclaim, drops_the_largest_slow_sender_first)
+{
+    enum { BYTES = FRAME_BYTES - 4 };
+
+    node_start(1, 10);
     node.response_bytes = 8;
+    int lesser = connect_from(HOST_ONE);
     int slow = connect_from(HOST_ONE);
     int other = connect_from(HOST_ONE);
     int small = connect_from(HOST_ONE);
-    send_frame(slow, BYTES, BYTES / 2);
-    RUN_UNTIL(counters().bytes_received == 4 + BYTES / 2);
+    leave_free(14 * MIB);
+    send_frame(lesser, BYTES / 8, 4000);
+    send_frame(slow, BYTES, 4000);
     pass_ms(2 * CHANNEL_PROGRESS_MS);
-    CHECK_INT(counters().connections, 3);
+    CHECK_INT(counters().connections, 4);
 
-    size_t sent = 0;
-    RUN_UNTIL((sent += send_some(other, stream + sent, BYTES - sent),
-               !list_is_empty(&processor_at(1)->starved)));
+    send_frame(other, BYTES, 4000);
+    RUN_UNTIL(is_starved());
     send_frame(small, 100, 100);
     RUN_UNTIL(node.received == 1);
-    pass_ms(2 * CHANNEL_TICK_MS);
+    pass_ms(CHANNEL_TICK_MS);
     check_error(slow, "too slow to send its request");
-    send_frame(small, 100, 100);
-    send_all(other, stream + sent, 4 + BYTES - sent);
-    RUN_UNTIL(node.received == 3);
-    CHECK_INT(close(other) + close(small), 0);
+    send_all(other, stream, BYTES - 4000);
+    RUN_UNTIL(node.received == 2);
+    CHECK_INT(close(other) + close(small) + close(lesser), 0);
     node_stop(1, "too slow to send its request");
 }
 
-TEST(socket_server, reports_a_long_wait_for_request_memory)
+/* One unread response on each of a few connections, with requests behind it, stopped a node. */
+TEST(reclaim, bounds_unread_responses_and_serves_other_accounts)
 {
-    node_start(1, 10);
-    struct client_memory *memory = &node.server->memory;
-    int fd = connect_from(HOST_ONE);
-    memory->requests.bytes += memory->requests.bytes_max;
-    processor_at(0)->pool.small_bytes += memory->small_bytes_max;
-    send_frame(fd, 100, 100);
-    pass_ms(CHANNEL_STALL_MS / 2);
-    CHECK(node.refusal[0] == '\0');
-    pass_ms(CHANNEL_STALL_MS);
-    CHECK(strstr(node.refusal, "waiting for memory"));
-    memory->requests.bytes -= memory->requests.bytes_max;
-    processor_at(0)->pool.small_bytes -= memory->small_bytes_max;
-    pass_ms(CHANNEL_TICK_MS);
-    CHECK_INT(close(fd), 0);
-    node_stop(0, NULL);
-}
-
-/* CHM-1 */
-TEST(socket_server, unread_responses_are_bounded)
-{
-    enum { CLIENTS = 12, REQUESTS = 100 };
+    enum { CLIENTS = 16, REQUESTS = 100 };
 
     int fds[CLIENTS];
     node_start(1, 100);
@@ -665,21 +669,26 @@ TEST(socket_server, unread_responses_are_bounded)
     }
     for (size_t index = 0; index < CLIENTS; index++) {
         fds[index] = connect_from(HOST_ONE);
+        leave_free((24 * MIB) - (int64_t)request_bytes());
         send_all(fds[index], stream, 5 * (size_t)REQUESTS);
-        CHECK(processor_at(0)->unsent_bytes <= (index + 1) * (CHANNEL_UNSENT_BYTES_MAX + MIB));
+        node.response_bytes = is_starved() ? 100 : node.response_bytes;
     }
-    CHECK(processor_at(0)->unsent_bytes < node.server->memory.responses.bytes_max + 2 * MIB);
-    CHECK(transport_reserve(node.options.transport, NETWORK_BYTES_MIN / 4));
-    transport_unreserve(node.options.transport, NETWORK_BYTES_MIN / 4);
+    CHECK(is_starved() && request_bytes() < 23 * MIB);
+    node.response_bytes = 0;
+    int other = connect_from(HOST_TWO);
+    check_echo(other, 500000);
+
     pass_ms(2 * CHANNEL_PROGRESS_MS);
-    CHECK(counters().connections < CLIENTS);
+    CHECK(counters().connections <= CLIENTS && counters().connections > CLIENTS / 2);
+    check_echo(other, 500000);
     for (size_t index = 0; index < CLIENTS; index++) {
         CHECK_INT(close(fds[index]), 0);
     }
+    CHECK_INT(close(other), 0);
     node_stop(-1, "too slow to read its response");
 }
 
-TEST(socket_server, slow_reader_stays_until_fetches_lack_memory)
+TEST(reclaim, keeps_a_slow_reader_until_its_account_is_short)
 {
     node_start(2, 10);
     node.protocol.idle_ms = 600000;
@@ -688,35 +697,86 @@ TEST(socket_server, slow_reader_stays_until_fetches_lack_memory)
     send_frame(fd, 1, 1);
     pass_ms(2 * CHANNEL_FRAME_MS);
     CHECK_INT(counters().connections, 1);
-    node.lacks_fetch_memory = true;
-    pass_ms(2 * CHANNEL_PROGRESS_MS);
+    leave_free(3 * MIB);
+    pass_ms(CHANNEL_TICK_MS);
     CHECK_INT(node.sessions, 0);
     CHECK_INT(close(fd), 0);
     node_stop(1, "too slow to read its response");
 }
 
-TEST(socket_server, ends_long_polls_while_any_memory_is_short)
+TEST(reclaim, ends_long_polls_when_memory_is_short_or_the_shard_is_overloaded)
 {
-    for (int kind = 0; kind < 3; kind++) {
+    for (int is_overload = 0; is_overload < 2; is_overload++) {
         node_start(2, 10);
-        node.protocol.end_long_polls = echo_end_long_polls;
+        node.protocol.give_way = echo_give_way;
         node.parks = true;
         int fd = connect_from(HOST_ONE);
-        send_frame(fd, 1, 1);
-        RUN_UNTIL(node.received == 1);
+        for (int count = 0; count < 3; count++) {
+            send_frame(fd, 1, 1);
+        }
+        RUN_UNTIL(node.received == 3);
         pass_ms(CHANNEL_PROGRESS_MS);
         CHECK(!list_is_empty(&node.parked));
 
-        node.lacks_fetch_memory = kind == 0;
-        processor_at(1)->lacked_request_memory = kind == 1;
-        (void)processor_charge(processor_at(1), kind == 2 ? NETWORK_BYTES_MIN / 4 : 0);
-        CHECK(working_memory_is_short(processor_charge(processor_at(0), 0)) == (kind == 2));
-        pass_ms(2 * CHANNEL_TICK_MS);
+        node.is_overloaded = is_overload;
+        leave_free(is_overload ? 32 * MIB : 0);
+        pass_ms(CHANNEL_TICK_MS);
 
-        CHECK(list_is_empty(&node.parked));
+        CHECK(list_is_empty(&node.parked) && counters().connections == 1);
         CHECK_INT(close(fd), 0);
         node_stop(0, NULL);
     }
+}
+
+/* Small requests from the reserve must not let one account use it up. */
+TEST(reclaim, drops_waiting_connections_of_an_account_that_hoards)
+{
+    enum { CLIENTS = 150 };
+
+    int fds[CLIENTS];
+    node_start(1, 1000);
+    node.parks = true;
+    int other = connect_from(HOST_TWO);
+    leave_free(0);
+    for (size_t index = 0; index < CLIENTS; index++) {
+        fds[index] = connect_from(HOST_ONE);
+        send_frame(fds[index], 16000, 16000);
+    }
+    int admin = connect_from(HOST_ONE);
+    CHECK_INT(node.received, CLIENTS);
+
+    pass_ms(CHANNEL_TICK_MS);
+
+    CHECK(counters().connections < CLIENTS / 2 && counters().connections > CLIENTS / 8);
+    respond_to_parked();
+    node.parks = false;
+    check_echo(other, 100);
+    check_echo(admin, 100);
+    for (size_t index = 0; index < CLIENTS; index++) {
+        CHECK_INT(close(fds[index]), 0);
+    }
+    CHECK_INT(close(other) + close(admin), 0);
+    node_stop(-1, "idle and waiting connections");
+}
+
+TEST(socket_server, reports_a_long_wait_for_memory_and_ends_a_hopeless_one)
+{
+    node_start(1, 10);
+    int large = connect_from(HOST_ONE);
+    leave_free(2 * MIB);
+    send_frame(large, 4 * MIB, 4000);
+    pass_ms(CHANNEL_STALL_MS / 2);
+    CHECK(node.refusal[0] == '\0');
+    pass_ms(CHANNEL_STALL_MS);
+    CHECK(strstr(node.refusal, "waiting for memory") && !counters().is_stalled);
+
+    leave_free(-MEMORY_BYTES / 16);
+    pass_ms(CHANNEL_TICK_MS);
+    CHECK(counters().is_stalled);
+    leave_free(2 * MIB);
+    pass_ms(CHANNEL_FRAME_MS);
+    check_error(large, "does not fit into the node's free memory");
+    node_stop(1, "raise limits.memory");
 }
 
 /* -- Connections -- */
@@ -789,37 +849,4 @@ TEST(socket_server, limits_the_open_connections_of_each_address)
     CHECK_INT(close(first) + close(other), 0);
     CHECK(node.refusal[0] == '\0');
     node_stop(1, "from this address");
-}
-
-TEST(client_memory, credit_saves_shared_writes_and_changes_no_limit)
-{
-    enum { BYTES = 100000, BUFFERS_MAX = 512 };
-    static struct request_buffer *buffers[BUFFERS_MAX];
-    node_start(2, 10);
-    struct client_memory *memory = &node.server->memory;
-    struct request_pool *first = &processor_at(0)->pool;
-    struct request_pool *second = &processor_at(1)->pool;
-    uint64_t bytes = 0;
-    for (int round = 0; round < 3; round++) {
-        struct request_buffer *buffer = request_acquire(first, BYTES, 0);
-        bytes = buffer->bytes;
-        CHECK(memory->requests.bytes == bytes && memory->provisional_bytes == bytes);
-        request_release(first, buffer);
-        CHECK(memory->requests.bytes == bytes && memory->provisional_bytes == bytes);
-    }
-
-    size_t count = 0;
-    while ((buffers[count] = request_acquire(second, BYTES, BYTES))) {
-        count++;
-        CHECK(count < BUFFERS_MAX);
-    }
-    CHECK_INT(count, memory->requests.bytes_max / bytes);
-    CHECK(!request_acquire(first, BYTES, BYTES));
-    while (count > 0) {
-        request_release(second, buffers[--count]);
-    }
-    CHECK(memory->requests.bytes <= memory->credit_bytes_max);
-    pass_ms(2 * CHANNEL_TICK_MS);
-    CHECK_INT(memory->requests.bytes, 0);
-    node_stop(0, "");
 }

@@ -529,7 +529,6 @@ TEST(fetch_session, an_idle_partition_costs_no_operation)
     kafka_client_disconnect(&consumer->client);
     cluster_sim_run(consumer->cluster, 100 * NS_PER_MS);
     CHECK_INT(service->pending_count, 0);
-    CHECK_INT(service->fetch_sessions.bytes, 0);
     CHECK_INT(service->fetch_sessions.session_count + service->fetch_sessions.partition_count, 0);
     close_all(both, 2);
 }

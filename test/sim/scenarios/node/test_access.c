@@ -278,16 +278,21 @@ TEST(access, revokes_an_idle_partition_of_a_fetch_session)
     kafka_client_deinit(&ann.client);
 }
 
-TEST(access, one_user_cannot_keep_the_fetch_session_cache)
+TEST(access, one_user_cannot_keep_the_memory_for_fetch_sessions)
 {
-    enum { PEERS = 16, PARTITIONS = 5000 };
+    enum { PEERS = 48, PARTITIONS = 1000, FREE_BYTES = 20 << 20, MEMORY_BYTES = 128 << 20 };
     static struct kafka_peer peers[PEERS];
     struct kafka_peer *admin = &peers[0];
     struct kafka_peer *waiting = &peers[1];
     struct kafka_peer *last = waiting;
     int32_t node = open_for_reading();
-    const struct fetch_session_cache *cache = service_fetch_sessions(
-        cluster_sim_broker(world.cluster, node, 1 % cluster_sim_shard_count(world.cluster, node)));
+    struct broker_shard *broker =
+        cluster_sim_broker(world.cluster, node, 1 % cluster_sim_shard_count(world.cluster, node));
+    const struct fetch_session_cache *cache = service_fetch_sessions(broker);
+    struct io *io = io_loop_io(broker_loop(broker));
+    budget_configure(io, (struct budget_options){MEMORY_BYTES, .is_exact = true});
+    budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD,
+                          (MEMORY_BYTES / 8 * 7) - FREE_BYTES - (int64_t)budget_read(io).bytes);
     kafka_connect_as(waiting, node, "ann");
     fetch_in_session(waiting, 1);
     fetch_in_session(waiting, 0);
@@ -301,20 +306,23 @@ TEST(access, one_user_cannot_keep_the_fetch_session_cache)
         kafka_connect_as(last, node, "ann");
         fetch_in_session(last, PARTITIONS);
     }
+    cluster_sim_run(world.cluster, NS_PER_S);
     CHECK(cache->refused_count == 1 && cache->evicted_count == 0);
     CHECK_INT(waiting->client.pending_count, 1);
 
     kafka_connect_as(admin, node, ACCESS_ADMIN);
     fetch_in_session(admin, PARTITIONS);
-
     cluster_sim_run(world.cluster, NS_PER_S);
-    CHECK(admin->session_id != 0 && cache->evicted_count > 0);
-    CHECK_INT(waiting->error, KAFKA_FETCH_SESSION_ID_NOT_FOUND);
-    fetch_in_session(last, PARTITIONS);
-    CHECK_INT(last->session_id, 0);
-    cluster_sim_run(world.cluster, 121 * NS_PER_S); /* Unused sessions give way to anyone. */
-    fetch_in_session(last, PARTITIONS);
-    CHECK(last->session_id != 0);
+    CHECK(admin->session_id != 0 && cache->evicted_count == 0);
+
+    /* When the node needs memory, only the larger holder gives way. */
+    budget_count_external(
+        io, MEMORY_EXTERNAL_OVERHEAD,
+        (int64_t)budget_available(io, budget_account_of(bytes_of_text("ann")), MEMORY_SESSIONS));
+    cluster_sim_run(world.cluster, NS_PER_S);
+    CHECK(cache->evicted_count > 0 && cache->session_count > 1);
+    fetch_in_session(admin, 0);
+    CHECK(admin->session_id != 0);
     cluster_sim_destroy(world.cluster);
     for (struct kafka_peer *peer = peers; peer <= last; peer++) {
         kafka_client_deinit(&peer->client);

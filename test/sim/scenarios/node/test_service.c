@@ -315,14 +315,13 @@ static struct cluster_sim_connection *fetch_many(struct world *world,
 /* The client that does not read holds slices of every part of the cache in turn. */
 TEST(service, limits_what_a_slow_client_holds)
 {
-    enum { CACHE = 2 << 20, MEMORY = 1 << 20, COUNT = 40 };
+    enum { CACHE = 2 << 20, MEMORY = 64 << 20, FREE = 6 << 20, COUNT = 40 };
     static struct reader readers[COUNT];
     static struct cluster_sim_connection *connections[COUNT];
     struct reader flooder = {0};
-    struct reader other = {0};
     struct world world;
-    world_begin(&world, (struct cluster_sim_options){.cache_bytes = CACHE,
-                                                     .fetch_bytes_max = (size_t)2 * MEMORY});
+    world_begin(&world,
+                (struct cluster_sim_options){.cache_bytes = CACHE, .memory_bytes = {MEMORY}});
     for (int index = 0; index < 10 * COUNT; index++) {
         append(&world, LARGE, index);
         if (index % 10 == 0) {
@@ -335,13 +334,14 @@ TEST(service, limits_what_a_slow_client_holds)
     const struct fetch_memory *memory = &world.owner->fetch_memory;
     CHECK(memory->cache_bytes > 0 && memory->cache_bytes <= CACHE / 4);
 
+    struct io *io = world.owner->io;
+    int64_t taken = (MEMORY / 8 * 7) - FREE - (int64_t)budget_read(io).bytes;
+    budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, taken);
     struct cluster_sim_connection *flood = fetch_many(&world, &flooder, 50); /* From a segment. */
     cluster_sim_stall(flood, true);
-    run_ms(&world, 1000);
-    CHECK(memory->bytes > MEMORY && memory->bytes < (size_t)2 * MEMORY);
-    (void)fetch_many(&world, &other, 1);
     run_ms(&world, 100);
-    CHECK_INT(other.with_records, 1);
+    CHECK(memory->bytes > FREE / 3 && budget_read(io).bytes < MEMORY / 8 * 7);
+    budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, -taken);
     cluster_sim_stall(flood, false);
     run_ms(&world, 1000);
     CHECK_INT(flooder.with_records, 50);

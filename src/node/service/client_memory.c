@@ -1,0 +1,183 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/service/client_memory.h"
+
+#include "base/assert.h"
+#include "node/service/op.h"
+
+/* What a request may take from the reserve, which is enough to list a few hundred items. */
+#define RESERVE_REQUEST_BYTES ((size_t)(128 * KIB))
+
+/* -- Sizes that follow from the limit -- */
+
+uint32_t client_frame_bytes_max(const struct io *io)
+{
+    /* That is twice the largest batch. */
+    return (uint32_t)MIN(budget_limit(io) / 8, FRAME_BYTES_MAX);
+}
+
+size_t client_request_bytes_max(const struct io *io)
+{
+    return (size_t)MIN(budget_limit(io) / 4, 64 * MIB);
+}
+
+size_t client_usual_bytes(const struct io *io)
+{
+    return client_request_bytes_max(io) / 16;
+}
+
+/* -- Requests -- */
+
+/* Return what an account may take if it holds nothing. */
+static uint64_t newcomer_bytes(struct io *io)
+{
+    return budget_available(io, ACCOUNT_NODE, MEMORY_REQUESTS);
+}
+
+bool client_memory_is_ample(struct io *io, uint64_t bytes)
+{
+    uint64_t available = newcomer_bytes(io);
+
+    /* An account may take an eighth of its holdings less than that, and cannot hold what is
+     * free. */
+    return available >= bytes + ((budget_limit(io) - available) / 8);
+}
+
+size_t session_memory_grant(struct io *io, const struct session *session, size_t bytes)
+{
+    if (client_memory_is_ample(io, bytes)) {
+        return bytes;
+    }
+    uint64_t available = budget_available(io, session_account(session), MEMORY_REQUESTS);
+    return (size_t)MIN(available, bytes);
+}
+
+/* Return whether a request of the usual size would leave as much for other users. */
+static bool has_spare_memory(struct io *io)
+{
+    return newcomer_bytes(io) >= 2 * (uint64_t)client_usual_bytes(io);
+}
+
+bool session_memory_is_ready(struct io *io, const struct session *session)
+{
+    return has_spare_memory(io) ||
+           budget_admits(io, session_account(session), MEMORY_REQUESTS, client_usual_bytes(io));
+}
+
+size_t session_request_limit(struct io *io,
+                             const struct session *session,
+                             size_t bytes,
+                             size_t bytes_max)
+{
+    size_t limit = bytes + session_memory_grant(io, session, bytes_max - MIN(bytes, bytes_max));
+    size_t usual = client_usual_bytes(io);
+
+    if (limit >= usual) {
+        return limit;
+    }
+    size_t least = has_spare_memory(io) ? usual : RESERVE_REQUEST_BYTES;
+    return MAX(limit, least);
+}
+
+/* -- Connections -- */
+
+static void charge_connection(const struct connection_memory *memory, int64_t sign)
+{
+    budget_charge(memory->io, memory->account, MEMORY_SESSIONS, sign * memory->idle_bytes);
+    budget_charge(memory->io, memory->account, MEMORY_REQUESTS,
+                  sign * (int64_t)memory->charged_bytes);
+}
+
+static void charge_owner(struct connection_memory *memory, struct bytes owner)
+{
+    memory->account = budget_account_of(owner);
+    charge_connection(memory, 1);
+    budget_name_account(memory->io, memory->account, owner);
+}
+
+void connection_memory_open(struct connection_memory *memory,
+                            struct io *io,
+                            struct bytes owner,
+                            uint32_t idle_bytes)
+{
+    *memory = (struct connection_memory){.io = io, .idle_bytes = idle_bytes};
+    charge_owner(memory, owner);
+}
+
+void connection_memory_close(struct connection_memory *memory)
+{
+    ASSERT(memory->bytes == 0);
+
+    charge_connection(memory, -1);
+}
+
+void connection_memory_follow(struct connection_memory *memory, const struct session *session)
+{
+    if (session_account(session) != memory->account) {
+        charge_connection(memory, -1);
+        charge_owner(memory, session->user ? bytes_of_text(session->user) : session_host(session));
+    }
+}
+
+static void publish_charge(struct connection_memory *memory)
+{
+    budget_charge(memory->io, memory->account, MEMORY_REQUESTS,
+                  (int64_t)memory->bytes - (int64_t)memory->charged_bytes);
+    memory->charged_bytes = memory->bytes;
+}
+
+void connection_memory_add(struct connection_memory *memory, int64_t bytes)
+{
+    ASSERT((int64_t)memory->bytes + bytes >= 0);
+
+    memory->bytes += (uint64_t)bytes;
+    if (memory->bytes > memory->charged_bytes) {
+        publish_charge(memory);
+    }
+}
+
+void connection_memory_settle(struct connection_memory *memory)
+{
+    publish_charge(memory);
+}
+
+bool connection_memory_admits(struct connection_memory *memory,
+                              size_t bytes,
+                              bool is_idle,
+                              size_t promised_bytes)
+{
+    struct io *io = memory->io;
+
+    if (is_idle && bytes <= CLIENT_SMALL_FRAME_BYTES && budget_admits_reserve(io, bytes)) {
+        return true;
+    }
+    if (budget_admits(io, memory->account, MEMORY_REQUESTS, bytes + promised_bytes)) {
+        return true;
+    }
+    publish_charge(memory); /* The next attempt must not fail because of an old peak. */
+    return false;
+}
+
+uint64_t connection_memory_shortage(const struct connection_memory *memory, size_t waiting_bytes)
+{
+    uint64_t needed = waiting_bytes + client_usual_bytes(memory->io);
+    uint64_t available = budget_available(memory->io, memory->account, MEMORY_REQUESTS);
+
+    if (available > 0) {
+        return needed - MIN(available, needed);
+    }
+    return needed + budget_excess(memory->io, memory->account, MEMORY_REQUESTS);
+}
+
+bool connection_memory_is_hoarding(const struct connection_memory *memory,
+                                   uint64_t quiet_bytes,
+                                   uint64_t leaving_bytes)
+{
+    const struct budget_totals totals = budget_read(memory->io);
+    uint64_t work =
+        totals.uses[MEMORY_REQUESTS] + totals.uses[MEMORY_CACHE_PINS] + totals.uses[MEMORY_WORKERS];
+    uint64_t ending = work - MIN(quiet_bytes, work) + leaving_bytes;
+
+    /* The margin spares small accounts, which are all over their share while nothing is free. */
+    return budget_excess(memory->io, memory->account, MEMORY_REQUESTS) >
+           ending + client_usual_bytes(memory->io);
+}

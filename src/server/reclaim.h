@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Takes memory back from the connections of accounts that are short of it.
+ *
+ * An account is short when it could not take one more ordinary request. It then gives up, in this
+ * order and only as far as needed:
+ *
+ *   1. long polls and fetch sessions, which its clients do not miss;
+ *   2. connections whose clients have stalled in sending a request or reading a response;
+ *   3. connections that are idle or only wait, if these alone keep it over its share.
+ *
+ * A connection that is transferring data or waiting for a write is never closed. The largest
+ * connections go first, because without logins an operator may share an attacker's address.
+ *
+ * Threads: the processor's shard.
+ */
+#pragma once
+
+struct processor;
+
+/** Apply these rules to the connections of @processor. Call this once per tick. */
+void reclaim_memory(struct processor *processor);
