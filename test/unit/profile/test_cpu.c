@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests profile/cpu.c and profile/sampler.c. Work is measured in CPU time, as the samples are, so a
- * busy machine does not change the results. test/cluster/test_profiler.py covers server/profiler.c
- * and cli/cluster/profile.c.
+ * busy machine does not change the results. test/cluster/test_profiler.py covers
+ * profile/budget_report.c, server/profiler.c and cli/cluster/profile.c.
  */
 #include <fcntl.h>
 #include <glob.h>
