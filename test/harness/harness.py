@@ -32,6 +32,7 @@ from pathlib import Path
 import certificates
 import proxy
 import wire
+from control_group import ControlGroup
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 HOST = "127.0.0.1"
@@ -198,6 +199,7 @@ class Node:
         self.kafka_address = str(self.kafka)
         self.environment = dict(os.environ)
         self.process, self.log_position = None, 0  # Log file position at the last launch.
+        self.control_group = None
         self.crashes_ns = []  # Times at which the node was killed.
 
     def configure(self, peers, settings):
@@ -227,6 +229,8 @@ class Node:
 
     def launch(self, other_program=None):
         words = [other_program or program(), "serve", "--config", self.config]
+        if self.control_group:
+            words = [*self.control_group.prefix(), *words]
         if shutil.which("setpriv"):
             words = ["setpriv", "--pdeathsig", "KILL", *words]
         with open(self.log, "ab") as log:
@@ -292,9 +296,12 @@ class Node:
 
 
 class Cluster:
-    """A cluster of @count nodes, not yet launched. @settings are configuration keys for all nodes."""
+    """A cluster of @count nodes, not yet launched. @settings are configuration keys for all nodes.
 
-    def __init__(self, count, settings=None, disks=None, with_proxy=True, keep=None, is_secure=False):
+    With @memory_bytes, each node runs in a control group of that size. If none can be created, it gets limits.memory instead.
+    """
+
+    def __init__(self, count, settings=None, disks=None, with_proxy=True, keep=None, is_secure=False, memory_bytes=None):
         self.closing = contextlib.ExitStack()
         if keep:
             self.directory = Path(keep)
@@ -305,12 +312,12 @@ class Cluster:
         self.checked = {}  # Cache of batch checksums, see segments.py.
         try:
             self.security = Security(self.directory) if is_secure else None
-            self.build(count, settings or {}, disks or {}, with_proxy)
+            self.build(count, settings or {}, disks or {}, with_proxy, memory_bytes)
         except BaseException:
             self.close()
             raise
 
-    def build(self, count, settings, disks, with_proxy):
+    def build(self, count, settings, disks, with_proxy, memory_bytes):
         for number in range(1, count + 1):
             directory = self.directory / f"node{number}"
             directory.mkdir()
@@ -318,6 +325,10 @@ class Cluster:
             if number in disks:
                 self.disks[number] = Disk(directory / "disk", disks[number])
                 self.nodes[number].data = directory / "disk" / "data"
+            try:
+                self.nodes[number].control_group = memory_bytes and ControlGroup(memory_bytes)
+            except OSError:
+                settings = settings | {"limits.memory": memory_bytes}
         if with_proxy and count > 1:
             self.network = proxy.Network({number: node.peer.number for number, node in self.nodes.items()})
         for number, node in self.nodes.items():
@@ -342,7 +353,7 @@ class Cluster:
         self.close()
 
     def close(self):
-        """Kill all processes and remove all temporary files. Raises ClusterError if a shard made a blocking call."""
+        """Kill all processes and remove all temporary files. Raises ClusterError after a blocking call or an OOM kill."""
         for node in self.nodes.values():
             if node.process:
                 end_process(node.process)
@@ -353,10 +364,15 @@ class Cluster:
             self.network.close()
         for disk in self.disks.values():
             disk.close()
-        blocking_calls = [line for node in self.nodes.values() for line in node.blocking_calls()]
+        problems = [line for node in self.nodes.values() for line in node.blocking_calls()]
+        for node in self.nodes.values():
+            if group := node.control_group:
+                problems += [f"the kernel killed a process of node {node.number} for lack of memory"] * group.oom_kills()
+                node.control_group = None
+                group.close()
         self.closing.close()
-        if blocking_calls:
-            raise ClusterError("\n".join(blocking_calls))
+        if problems:
+            raise ClusterError("\n".join(problems))
 
     def launch(self, *numbers):
         for number in numbers or self.nodes:

@@ -1,0 +1,59 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A control group (v1 or v2) that limits the memory of a node, as a container or systemd would.
+
+The group is created below that of this process. That takes root or a delegated group. Under v2, the kernel also demands that
+the parent has no processes of its own unless it is the root.
+
+Files in a tmpfs count as the memory of the group that wrote them, so the node's data must be on a real disk.
+"""
+import contextlib
+import os
+import re
+import tempfile
+import time
+from pathlib import Path
+
+MOUNT = Path("/sys/fs/cgroup")
+
+
+class ControlGroup:
+    """Raises OSError if this process cannot create a group with a memory limit."""
+
+    def __init__(self, limit_bytes):
+        groups = Path("/proc/self/cgroup").read_text()
+        v1, v2 = re.search(r"(?m)^\d+:memory:/(.*)", groups), re.search(r"(?m)^0::/(.*)", groups)
+        if not v1 and not v2:
+            raise OSError("this process is in no memory control group")
+        self.is_v1 = bool(v1)
+        parent = MOUNT / "memory" / v1[1] if v1 else MOUNT / v2[1]
+        if not v1 and "memory" not in (parent / "cgroup.subtree_control").read_text().split():
+            (parent / "cgroup.subtree_control").write_text("+memory")
+        self.path = Path(tempfile.mkdtemp(prefix="pyralog-test-", dir=parent))
+        try:
+            self.write("memory.limit_in_bytes" if v1 else "memory.max", limit_bytes)
+        except OSError:
+            self.close()
+            raise
+        with contextlib.suppress(OSError):  # Swap space would hide an excess. The kernel may lack it.
+            self.write("memory.swappiness" if v1 else "memory.swap.max", 0)
+
+    def write(self, name, value):
+        with os.fdopen(os.open(self.path / name, os.O_WRONLY), "w") as file:
+            file.write(str(value))
+
+    def prefix(self):
+        """Return the words that run a command in the group."""
+        return ["sh", "-c", 'echo $$ > "$0" && exec "$@"', self.path / "cgroup.procs"]
+
+    def oom_kills(self):
+        """Return how many processes of the group the kernel has killed for lack of memory."""
+        events = (self.path / ("memory.oom_control" if self.is_v1 else "memory.events")).read_text()
+        return int(re.search(r"(?m)^oom_kill (\d+)", events)[1])
+
+    def close(self):
+        """Remove the group. The children of a killed node take a moment to exit."""
+        for _ in range(500):
+            with contextlib.suppress(OSError):
+                return self.path.rmdir()
+            time.sleep(0.02)
+        return self.path.rmdir()
