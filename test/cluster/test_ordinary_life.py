@@ -4,8 +4,10 @@
 The only fault is an outage of the object store. No client may see an error or a duplicate, no leader may change, the cluster must stay
 healthy, and memory, file descriptors and disk use must stay flat. A rolling restart under the same load follows, and then the disks fill up.
 
-The first phase takes a minute, or 20 minutes with `tools/test.sh --long`. PYRALOG_SOAK_SECONDS overrides that. A new feature adds
-a workload to life_workloads.py.
+The first phase takes a minute, or 20 minutes with `tools/test.sh --long`. PYRALOG_SOAK_SECONDS overrides that. With `--long`,
+each node also runs in a control group of 256 MiB. PYRALOG_SOAK_MEMORY_MIB sets that size for any run, and 0 means no limit.
+
+A new feature adds a workload to life_workloads.py.
 """
 import collections
 import os
@@ -24,7 +26,9 @@ import life_workloads as workloads
 import rdkafka
 
 MIB = 1 << 20
-SECONDS = int(os.environ.get("PYRALOG_SOAK_SECONDS", 1200 if os.environ.get("PYRALOG_TEST_LENGTH") == "long" else 60))
+IS_LONG = os.environ.get("PYRALOG_TEST_LENGTH") == "long"
+SECONDS = int(os.environ.get("PYRALOG_SOAK_SECONDS", 1200 if IS_LONG else 60))
+MEMORY_BYTES = int(os.environ.get("PYRALOG_SOAK_MEMORY_MIB", 256 if IS_LONG else 0)) * MIB
 DISK_BYTES = 1024 * MIB
 # Only tiered storage is scaled down, so that objects are uploaded, evicted from the cache and deleted within a minute.
 SETTINGS = {"storage.remote.object_bytes": MIB // 4, "storage.remote.memory_bytes": 4 * MIB}
@@ -59,11 +63,14 @@ def resources(node):
 
 class OrdinaryLife(unittest.TestCase):
     def setUp(self):
+        if MEMORY_BYTES:  # Files in a tmpfs would count as the nodes' memory.
+            tempfile.tempdir = str(harness.program().parents[2])
         self.store = Path(self.enterContext(tempfile.TemporaryDirectory())) / "store"
         self.store.mkdir()
         settings = SETTINGS | {"storage.remote.url": str(self.store)}
         try:
-            self.cluster = self.enterContext(harness.Cluster(3, settings, disks=dict.fromkeys((1, 2, 3), DISK_BYTES), with_proxy=False))
+            self.cluster = self.enterContext(harness.Cluster(3, settings, disks=dict.fromkeys((1, 2, 3), DISK_BYTES), with_proxy=False,
+                                                             memory_bytes=MEMORY_BYTES))
         except (OSError, subprocess.CalledProcessError) as error:
             self.skipTest(f"cannot mount a small disk: {error}")
         # Every core must be busy. In the test suite, simulators and compilers already see to that.
