@@ -116,16 +116,47 @@ static void count_allocation(struct io *io, struct tag *tag, void *frame)
     }
 }
 
+/* Return whether to refuse an allocation of @count bytes, because of the budget or a test. */
+static bool must_fail(struct io *io, size_t count)
+{
+    bool is_injected = io->allocations_until_failure > 0 &&
+                       atomic_fetch_sub(&io->allocations_until_failure, 1) == 1;
+
+    if (is_injected || count > SIZE_MAX / 4 || !budget_fits(&io->budget, count)) {
+        usage_add(&io->failed_allocations, 1);
+        return true;
+    }
+    return false;
+}
+
+/* Tag the new block @memory as @counted bytes of the subsystem of @file, and count it. */
+static void tag_block(struct io *io, void *memory, size_t counted, const char *file, void *frame)
+{
+    struct tag *tag = tag_of(memory);
+
+    *tag = (struct tag){.bytes = counted, .subsystem = subsystem_of(&io->usage, file)};
+    count_allocation(io, tag, frame);
+    ASAN_POISON_MEMORY_REGION(tag, sizeof *tag);
+}
+
+void *io_alloc_scratch(struct io *io, size_t count)
+{
+    void *memory = NULL;
+
+    if (must_fail(io, 0) || posix_memalign(&memory, BLOCK_BYTES, count + sizeof(struct tag)) != 0) {
+        return NULL;
+    }
+    tag_block(io, memory, 0, __FILE__, __builtin_frame_address(0));
+    return memory;
+}
+
 void *io_alloc_for(struct io *io, size_t count, size_t alignment, bool is_zeroed, const char *file)
 {
     ASSERT(count > 0);
     ASSERT(alignment > 0);
     ASSERT((alignment & (alignment - 1)) == 0);
 
-    bool must_fail = io->allocations_until_failure > 0 &&
-                     atomic_fetch_sub(&io->allocations_until_failure, 1) == 1;
-    if (must_fail || count > SIZE_MAX / 4 || !budget_fits(&io->budget, count)) {
-        usage_add(&io->failed_allocations, 1);
+    if (must_fail(io, count)) {
         return NULL;
     }
     void *memory = NULL;
@@ -141,10 +172,7 @@ void *io_alloc_for(struct io *io, size_t count, size_t alignment, bool is_zeroed
         (void)madvise(memory, count - count % IO_LARGE_PAGE_BYTES, MADV_HUGEPAGE);
     }
     if (memory) {
-        struct tag *tag = tag_of(memory);
-        *tag = (struct tag){.bytes = count, .subsystem = subsystem_of(&io->usage, file)};
-        count_allocation(io, tag, __builtin_frame_address(0));
-        ASAN_POISON_MEMORY_REGION(tag, sizeof *tag);
+        tag_block(io, memory, count, file, __builtin_frame_address(0));
     }
     return memory;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Gives memory back to the kernel. io_free() alone often does not: the C library keeps freed memory
+ * Scratch buffers, and giving memory back to the kernel. io_free() alone often does not: the C library keeps freed memory
  * for reuse, and returns only what lies at the end of its heaps.
  *
  * Threads: any.
@@ -8,6 +8,12 @@
 #pragma once
 
 #include "io/io.h"
+
+/** Allocate @count bytes, not zeroed, for a buffer that is sized for the worst case and of which
+ * usually only the first pages are touched. The budget does not count them, because they would be a
+ * large part of a small one. Touched pages count as MEMORY_EXTERNAL_OVERHEAD. Free the buffer with
+ * io_free(). */
+void *io_alloc_scratch(struct io *io, size_t count);
 
 /** Give the whole pages in @span, which is part of an allocation, back to the kernel. The caller
  * may keep using @span, but its contents are undefined. */

@@ -9,6 +9,7 @@
 #include "node/broker_shard.h"
 
 #include "base/time_units.h"
+#include "io/memory.h"
 #include "metadata/view_publisher.h"
 #include "node/controller/metadata_manager.h"
 #include "node/data/validator.h"
@@ -285,8 +286,8 @@ enum pyr_err broker_open(struct io_loop *loop,
     broker->prng = prng_of(options->seed, 0);
     broker->tracing.options = options->tracing;
     broker->tracing.prng = prng_of(options->seed, 1);
-    broker->scratch = io_alloc_raw(io, BROKER_SCRATCH_BYTES, BLOCK_BYTES);
-    broker->rows = io_alloc_raw(io, BROKER_ROWS_BYTES, BLOCK_BYTES);
+    broker->scratch = io_alloc_scratch(io, BROKER_SCRATCH_BYTES);
+    broker->rows = io_alloc_scratch(io, BROKER_ROWS_BYTES);
     release_view(broker);
     leader_calls_open(broker);
     node_bind_handlers(broker);

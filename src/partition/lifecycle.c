@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "io/memory.h"
 #include "partition/cleanup/internal.h"
 #include "partition/cleanup/progress_file.h"
 #include "partition/cleanup/trash.h"
@@ -89,8 +90,7 @@ static enum pyr_err shard_start(struct shard *shard,
     const struct shard_options *options = &shard->options;
 
     /* The queue is not zeroed: it takes 2 MiB, and most of its pages are never used. */
-    shard->pending = io_alloc_raw(shard->io, SHARD_PENDING_MAX * sizeof *shard->pending,
-                                  _Alignof(struct partition_pending));
+    shard->pending = io_alloc_scratch(shard->io, SHARD_PENDING_MAX * sizeof *shard->pending);
     if (!shard->pending) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening shard %u", options->index);
     }

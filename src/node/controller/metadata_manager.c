@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "io/memory.h"
 #include "metadata/topics.h"
 #include "metadata/view_publisher.h"
 #include "node/replica/lifecycle.h"
@@ -660,7 +661,7 @@ enum pyr_err manager_open(struct broker_shard *broker, struct pyr_error *reterr)
     broker->manager = manager;
     manager->broker = broker;
     manager->bootstrap.broker = broker;
-    manager->memory = io_alloc_raw(io, CLUSTER_DECISION_BYTES_MAX, BLOCK_BYTES);
+    manager->memory = io_alloc_scratch(io, CLUSTER_DECISION_BYTES_MAX);
     if (!manager->memory) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the metadata manager");
     }

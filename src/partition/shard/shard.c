@@ -147,6 +147,9 @@ void pending_pop_durable(struct shard *shard)
         shard->pending_count--;
         shard->progress++;
     }
+    if (shard->pending_count == 0) {
+        shard->pending_first = 0; /* Most pages of the ring are then never touched. */
+    }
     if (shard->pending_count < count) {
         shard->pending_since_ns = io_now_mono_ns(shard->io);
     }
