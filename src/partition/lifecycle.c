@@ -4,12 +4,14 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "io/budget.h"
 #include "io/memory.h"
 #include "partition/cleanup/internal.h"
 #include "partition/cleanup/progress_file.h"
 #include "partition/cleanup/trash.h"
 #include "partition/recovery/load.h"
 #include "partition/recovery/recovery.h"
+#include "wal/wal_limits.h"
 
 /* -- Opening -- */
 
@@ -40,6 +42,15 @@ static void shard_free(struct shard *shard)
     io_free(shard->io, shard);
 }
 
+/* Return the size of a WAL's write buffers, of which all shards together get about a thirtieth of
+ * the memory budget, or 0 for the default. */
+static uint32_t wal_flush_bytes(struct io_loop *loop, const struct dir *dir)
+{
+    uint64_t bytes = budget_limit(io_loop_io(loop)) / 32 / MAX(dir->shards, 1) / WAL_GATHER_DEFAULT;
+
+    return bytes < WAL_FLUSH_BYTES_TARGET_DEFAULT ? (uint32_t)align_up(bytes, BLOCK_BYTES) : 0;
+}
+
 enum pyr_err shard_wal_open(struct io_loop *loop,
                             const struct shard_options *given,
                             uint32_t wal_generation,
@@ -57,6 +68,7 @@ enum pyr_err shard_wal_open(struct io_loop *loop,
                                   .files_max = given->wal_files_max,
                                   .depth = given->wal_depth,
                                   .flush_ns = given->flush_ns,
+                                  .flush_bytes_target = wal_flush_bytes(loop, given->dir),
                                   .without_direct = given->without_direct,
                                   .verify = recovery_verify};
     memcpy(options.storage_id, given->dir->storage_id, sizeof options.storage_id);

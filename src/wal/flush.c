@@ -36,6 +36,22 @@ static struct wal_flush *pool_take(struct wal *wal, bool is_large)
     return flush;
 }
 
+/* Make the unused buffer for large entries hold @bytes. */
+static enum pyr_err enlarge_large_buffer(struct wal *wal, uint64_t bytes, struct pyr_error *reterr)
+{
+    uint32_t capacity = (uint32_t)align_up(bytes, MIB);
+
+    io_free(wal->io, wal->large_memory);
+    wal->large_memory = wal->large->data = wal_alloc_io_buffer(wal, capacity);
+    wal->large->capacity = wal->large_memory ? capacity : 0;
+    if (!wal->large_memory) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory for an entry of %llu bytes in the WAL in '%s'; retry",
+                       (unsigned long long)bytes, wal->dir);
+    }
+    return PYR_OK;
+}
+
 static void pool_release(struct wal *wal, struct wal_flush *flush)
 {
     ASSERT(flush->wal == wal);
@@ -306,7 +322,9 @@ enum pyr_err wal_flush_begin(struct wal *wal,
     }
     uint64_t wanted = repeats_bytes(wal) + entry_bytes;
     bool is_large = wanted > wal->flushes[0].capacity;
-    ASSERT(wanted <= wal->flushes[wal->flush_count - 1].capacity);
+    if (is_large && wal->large && wal->large->capacity < wanted) {
+        TRY(enlarge_large_buffer(wal, wanted, reterr));
+    }
     struct wal_flush *flush = pool_take(wal, is_large);
     if (!flush) {
         wal->counters.waits_gather++;

@@ -155,7 +155,7 @@ struct wal {
     uint32_t flush_count;
     /* One allocation for all WAL write buffers except the one for oversized entries. */
     uint8_t *gather_memory;
-    uint8_t *large_memory;
+    uint8_t *large_memory; /* NULL until an entry needs it. */
     struct wal_flush *free_first;
     struct wal_flush *large; /* The WAL write buffer for oversized entries; NULL while in use. */
     struct wal_flush *order_first;
@@ -332,3 +332,6 @@ void wal_growth_start(struct wal *wal);
 
 /** Callback of growth.retry_timer and growth.slot_timer. */
 void wal_growth_retry(struct io_timer *timer);
+
+/** Allocate an I/O buffer, in huge pages if it is large enough. */
+uint8_t *wal_alloc_io_buffer(struct wal *wal, size_t bytes);

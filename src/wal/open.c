@@ -113,15 +113,14 @@ static uint8_t *alloc_aligned(struct wal *wal, size_t bytes)
     return io_alloc(wal->io, bytes, BLOCK_BYTES);
 }
 
-/* Allocate an I/O buffer, in huge pages if it is large enough. */
-static uint8_t *alloc_io_buffer(struct wal *wal, size_t bytes)
+uint8_t *wal_alloc_io_buffer(struct wal *wal, size_t bytes)
 {
     /* No zeroing needed: every byte is written before submission. */
     return io_alloc_raw(wal->io, bytes,
                         bytes >= IO_LARGE_PAGE_BYTES ? IO_LARGE_PAGE_BYTES : BLOCK_BYTES);
 }
 
-/* Allocate the WAL write buffers: one that fits the largest entry, and the others in one block. Use
+/* Allocate the WAL write buffers in one block. That for large entries is allocated on demand. Use
  * huge pages: each page is one scatter-gather segment, and a virtual disk's queue holds only a few
  * hundred. With 4 KiB pages, one 1 MiB write would fill the queue and block the next write. */
 static bool flushes_alloc(struct wal *wal)
@@ -132,9 +131,8 @@ static bool flushes_alloc(struct wal *wal)
                               BLOCK_BYTES);
     usual = MIN(usual, large);
     uint32_t gather_count = wal->flush_count - 1;
-    wal->gather_memory = alloc_io_buffer(wal, (size_t)usual * gather_count);
-    wal->large_memory = wal->gather_memory ? alloc_io_buffer(wal, (size_t)large) : NULL;
-    if (!wal->large_memory) {
+    wal->gather_memory = wal_alloc_io_buffer(wal, (size_t)usual * gather_count);
+    if (!wal->gather_memory) {
         return false;
     }
     for (uint32_t index = 0; index < gather_count; index++) {
@@ -145,8 +143,7 @@ static bool flushes_alloc(struct wal *wal)
         wal->free_first = &wal->flushes[index];
     }
     wal->large = &wal->flushes[gather_count];
-    *wal->large =
-        (struct wal_flush){.wal = wal, .data = wal->large_memory, .capacity = (uint32_t)large};
+    *wal->large = (struct wal_flush){.wal = wal};
     return true;
 }
 
@@ -157,7 +154,9 @@ bool wal_discard_buffers(struct wal *wal)
     }
     size_t gather_bytes = (size_t)wal->flushes[0].capacity * (wal->flush_count - 1);
     io_discard_pages((struct bytes_mut){wal->gather_memory, gather_bytes});
-    io_discard_pages((struct bytes_mut){wal->large_memory, wal->large->capacity});
+    io_free(wal->io, wal->large_memory);
+    wal->large_memory = wal->large->data = NULL;
+    wal->large->capacity = 0;
     return true;
 }
 

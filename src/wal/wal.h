@@ -325,7 +325,7 @@ MUST_CHECK enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr);
  *
  * After an error nothing was appended. PYR_ERR_BUSY means that no space or buffer is ready: run the
  * event loop and retry. Other errors: PYR_ERR_DISK_FULL, PYR_ERR_TOO_LARGE, PYR_ERR_FAILED,
- * PYR_ERR_CLOSED.
+ * PYR_ERR_CLOSED, and PYR_ERR_NO_MEMORY for an entry that is larger than a flush.
  */
 MUST_CHECK enum pyr_err wal_append(struct wal *wal,
                                    const struct wal_entry *entry,
