@@ -169,6 +169,7 @@ void shard_step(struct shard *shard)
         shard_fail(shard, &reason);
     }
     file_cache_shrink_if_needed(&shard->files);
+    cache_follow_budget(&shard->cache);
     shard_flush_step(shard);
     shard_retention_step(shard);
     shard_checkpoint_step(shard);

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "config/config_limits.h"
 #include "io/budget.h"
+#include "partition/partition_limits.h"
 
 /* By default, a node has a shard for each this much of its budget. It works with far less. */
 #define SHARD_BYTES_USUAL ((uint64_t)(128 * MIB))
@@ -42,7 +43,7 @@ struct memory_plan memory_plan(const struct config *config, const struct host *h
     plan.shards = (uint32_t)MIN(MAX(shards, 1), STORE_SHARDS_MAX);
     if (plan.cache_bytes == 0) {
         uint64_t useful = MAX(host->cores * CACHE_BYTES_PER_CORE, CACHE_BYTES_DEFAULT);
-        plan.cache_bytes = MIN(useful, align_down(plan.bytes_max / 8, MIB));
+        plan.cache_bytes = MIN(useful, align_down(plan.bytes_max / CACHE_BUDGET_SHARE, MIB));
     }
 
     plan.table_bytes =

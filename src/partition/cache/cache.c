@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "io/budget.h"
 #include "io/usage.h"
 #include "record/batch.h"
 #include "segment/aborted.h"
@@ -22,7 +23,7 @@
  *   2. Use a free arena block between the minimum and the preferred size.
  *   3. Add an arena, if total memory is still within the limit.
  *   4. Evict one more chunk, so that free blocks can merge, and start over.
- *   5. Add an arena if total memory stays within the limit plus CACHE_FREE_BYTES_MAX. Otherwise
+ *   5. Add an arena if total memory stays within the limit plus free_bytes_max. Otherwise
  *      allocate just the minimum size; only one batch at a time may exceed that bound (CCH-6).
  *
  * Unflushed chunks and those held by readers can fragment the arenas; steps 4 and 5 bound that
@@ -67,7 +68,7 @@ static size_t cache_make_space(struct cache *cache, size_t needed, size_t wanted
  * exceeding cache->bytes_max + @free_max. Frees unused memory regions (arenas) if that helps. */
 static bool cache_may_grow(struct cache *cache, size_t growth, uint64_t free_max)
 {
-    ASSERT(free_max <= CACHE_FREE_BYTES_MAX); /* CCH-6 */
+    ASSERT(free_max <= cache->free_bytes_max); /* CCH-6 */
 
     uint64_t limit = cache->bytes_max + free_max;
     uint64_t used = cache->bytes + growth;
@@ -82,7 +83,7 @@ static bool cache_may_grow_once(const struct cache *cache)
 {
     ASSERT(list_is_empty(&cache->evictable));
 
-    return cache_footprint(cache) <= cache->bytes_max + CACHE_FREE_BYTES_MAX;
+    return cache_footprint(cache) <= cache->bytes_max + cache->free_bytes_max;
 }
 
 /* -- Large chunks -- */
@@ -135,9 +136,9 @@ static enum pyr_err block_alloc(struct cache *cache,
         }
         is_unsplittable = is_unsplittable || halved > fits;
         growth = is_unsplittable ? needed : arenas->arena_bytes;
-        may_grow = cache_may_grow(cache, growth, is_unsplittable ? CACHE_FREE_BYTES_MAX : growth);
+        may_grow = cache_may_grow(cache, growth, is_unsplittable ? cache->free_bytes_max : growth);
     } while (!may_grow && cache_evict_one(cache));
-    if (!may_grow && !cache_may_grow(cache, growth, CACHE_FREE_BYTES_MAX)) {
+    if (!may_grow && !cache_may_grow(cache, growth, cache->free_bytes_max)) {
         if (!cache_may_grow_once(cache)) {
             return PYR_ERR_BUSY;
         }
@@ -194,7 +195,7 @@ static enum pyr_err chunk_create_small(struct cache *cache,
             return PYR_ERR_BUSY;
         }
         fits = fits < wanted ? needed : wanted;
-        may_grow = cache_may_grow(cache, fits, CACHE_FREE_BYTES_MAX);
+        may_grow = cache_may_grow(cache, fits, cache->free_bytes_max);
     } while (!may_grow && cache_evict_one(cache));
     if (!may_grow && !cache_may_grow_once(cache)) {
         return PYR_ERR_BUSY;
@@ -252,7 +253,7 @@ static void chunk_free(struct cache_chunk *chunk)
         return;
     }
     arena_free(&cache->arenas, chunk->block, MAX(chunk->bytes_touched, chunk->bytes_used));
-    arena_trim(&cache->arenas, CACHE_FREE_BYTES_MAX);
+    arena_trim(&cache->arenas, cache->free_bytes_max);
     chunk->block = NULL;
     chunk->next = cache->spare_first;
     cache->spare_first = chunk;
@@ -289,7 +290,7 @@ void cache_prefault_finish(struct cache *cache, struct arena_block *block)
     ASSERT(cache->arenas.arena_bytes > 0);
 
     arena_prefault_finish(&cache->arenas, block);
-    arena_trim(&cache->arenas, CACHE_FREE_BYTES_MAX);
+    arena_trim(&cache->arenas, cache->free_bytes_max);
 }
 
 /* -- Chunks -- */
@@ -331,8 +332,10 @@ static void evictable_update(struct cache_chunk *chunk)
     }
     if (should_be) {
         chunk->evictable_since = cache->age;
+        cache->bytes_evictable += chunk->bytes_max;
         list_push_back(&cache->evictable, &chunk->evict_link);
     } else {
+        cache->bytes_evictable -= chunk->bytes_max;
         list_remove(&chunk->evict_link);
     }
 }
@@ -424,6 +427,34 @@ void cache_age(struct cache *cache)
     /* A steady load reuses what was just dropped, and prefaulting keeps up to two arenas ready. */
     uint64_t ready = arenas->bytes_used > 0 ? 2 * (uint64_t)arenas->arena_bytes : 0;
     arena_trim(arenas, MAX(arenas->bytes_used, ready));
+}
+
+/* Tell the budget how much memory @cache could give up, and return that. */
+static uint64_t charge_spare_bytes(struct cache *cache)
+{
+    uint64_t bytes = cache->bytes_evictable + cache_free_bytes(cache);
+
+    budget_charge(cache->io, ACCOUNT_NODE, MEMORY_CACHES, (int64_t)(bytes - cache->charged_bytes));
+    cache->charged_bytes = bytes;
+    return bytes;
+}
+
+void cache_follow_budget(struct cache *cache)
+{
+    uint64_t spare = cache->bytes_evictable + cache_free_bytes(cache);
+    if (spare < cache->charged_bytes + CACHE_CHUNK_BYTES_MAX / 4 &&
+        cache->charged_bytes < spare + CACHE_CHUNK_BYTES_MAX / 4 &&
+        budget_cache_bytes(cache->io, spare) >= spare) {
+        return; /* The usual case writes nothing that the shards share. */
+    }
+    uint64_t allowed = budget_cache_bytes(cache->io, charge_spare_bytes(cache));
+    if (spare > allowed) {
+        while (cache->bytes_evictable > allowed && cache_evict_one(cache)) {
+        }
+        cache->next_bytes = 0; /* Otherwise prefaulting would allocate an arena again. */
+        arena_trim(&cache->arenas, allowed - MIN(allowed, cache->bytes_evictable));
+        (void)charge_spare_bytes(cache);
+    }
 }
 
 void cache_evict_below(struct cache_log *log, int64_t offset)
@@ -521,7 +552,9 @@ static enum pyr_err log_extend(struct cache *cache, struct cache_log *log, size_
 
 void cache_init(struct cache *cache, struct io *io, uint64_t bytes_max)
 {
-    *cache = (struct cache){.io = io, .bytes_max = bytes_max};
+    *cache = (struct cache){.io = io,
+                            .bytes_max = bytes_max,
+                            .free_bytes_max = MIN(budget_limit(io) / 32, CACHE_FREE_BYTES_MAX)};
     arena_init(&cache->arenas, io, arena_bytes_of(bytes_max));
 }
 
@@ -531,6 +564,7 @@ void cache_deinit(struct cache *cache)
     ASSERT(list_is_empty(&cache->evictable));
     ASSERT(cache->bytes_of_logs == 0);
 
+    budget_charge(cache->io, ACCOUNT_NODE, MEMORY_CACHES, -(int64_t)cache->charged_bytes);
     while (cache->spare_first) {
         struct cache_chunk *chunk = cache->spare_first;
         cache->spare_first = chunk->next;

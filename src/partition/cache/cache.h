@@ -36,7 +36,7 @@
  *   CCH-5  a saved read position (cursor) belongs to one chunk of the write cache. It is never used
  *          with another chunk, or after its chunk has been truncated
  *   CCH-6  the memory that the write cache holds, in use or free, is at most its size limit plus
- *          CACHE_FREE_BYTES_MAX. If nothing can be evicted, it may exceed that by one batch
+ *          free_bytes_max. If nothing can be evicted, it may exceed that by one batch
  *   CCH-7  the write cache holds a log's batches in chunks of memory. Only the last chunk of a log
  *          can be empty, so chunks are evicted in offset order
  *
@@ -129,6 +129,9 @@ struct cache {
     /* Total size of the chunks that still belong to a log, excluding those held only by readers. */
     uint64_t bytes_of_logs;
     uint64_t bytes_unwritten; /* Bytes not yet flushed to a segment. */
+    uint64_t bytes_evictable; /* Size of the chunks in `evictable`. */
+    uint64_t free_bytes_max;  /* How much unused memory the arenas may keep. */
+    uint64_t charged_bytes;   /* What the memory budget knows as evictable or unused. */
     uint64_t bytes_appended;  /* The total since the cache was created. */
     uint64_t evictions;
     uint64_t serial_last;
@@ -184,6 +187,9 @@ bool cache_evict_one(struct cache *cache);
 /** Drop the chunks that have been evictable for more than CACHE_AGE_MAX calls of this function, and
  * free the arenas that the current load does not need. Less than 1 MiB of old chunks may remain. */
 void cache_age(struct cache *cache);
+
+/** Give up flushed chunks and unused arenas if the memory budget is short (io/budget.h). */
+void cache_follow_budget(struct cache *cache);
 
 /** Evict the flushed chunks of @log that start below @offset. */
 void cache_evict_below(struct cache_log *log, int64_t offset);

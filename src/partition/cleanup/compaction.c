@@ -35,6 +35,7 @@
 #include "base/mutant.h"
 #include "base/time_units.h"
 #include "config/config_limits.h"
+#include "io/budget.h"
 #include "partition/cleanup/internal.h"
 #include "partition/log/internal.h"
 #include "partition/replica/replica.h"
@@ -196,12 +197,16 @@ static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
 
 /* Return the size of the hash map needed to compact the records up to @limit; a small log gets a
  * small map. The map holds the latest offset of each key and of each producer, so a record adds at
- * most two entries. */
+ * most two entries. With a small memory budget, a compaction takes more passes. */
 static uint64_t map_bytes(const struct partition *partition, int64_t limit)
 {
     uint64_t records =
         limit > partition->cleaned.end ? (uint64_t)(limit - partition->cleaned.end) : 0;
-    return records < COMPACT_MAP_BYTES / 128 ? 128 * records : COMPACT_MAP_BYTES;
+    const struct shard *shard = partition->shard;
+    uint64_t share = budget_limit(shard->io) / 32 / shard->options.dir->shards;
+    uint64_t bytes_max = MIN(share, COMPACT_MAP_BYTES);
+
+    return records < bytes_max / 128 ? 128 * records : bytes_max;
 }
 
 const char *shard_compaction_error(const struct shard *shard)

@@ -22,6 +22,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "io/budget.h"
 #include "partition/shard/internal.h"
 
 /* Give @partition the turn to catch up. Return false if a log with a lower id has it. */
@@ -51,6 +52,20 @@ void uncommitted_release_turn(struct partition *partition)
     }
 }
 
+/* Return how much of the cache of @shard may be uncommitted. After a failover, any replica may have
+ * to hold all that its leader left uncommitted, so a leader keeps to what the smallest node has in
+ * its default cache. */
+static uint64_t uncommitted_share(const struct shard *shard, bool is_leader)
+{
+    uint64_t bytes = shard->cache.bytes_max;
+    uint64_t smallest = budget_cluster_limit(shard->io);
+
+    if (is_leader && smallest < budget_limit(shard->io)) {
+        bytes = MIN(bytes, smallest / CACHE_BUDGET_SHARE / shard->options.dir->shards);
+    }
+    return bytes / UNCOMMITTED_SHARE;
+}
+
 enum pyr_err uncommitted_check(struct partition *partition,
                                size_t bytes,
                                uint64_t slack,
@@ -61,7 +76,7 @@ enum pyr_err uncommitted_check(struct partition *partition,
     ASSERT(partition->offset_written <= partition->offset_committed || !partition->is_replicated);
 
     struct shard *shard = partition->shard;
-    uint64_t share = shard->cache.bytes_max / UNCOMMITTED_SHARE;
+    uint64_t share = uncommitted_share(shard, slack == 1);
     uint64_t most = MIN(share, UNCOMMITTED_BYTES_MAX);
     uint64_t log_max = most / UNCOMMITTED_LOG_SHARE * slack;
     bool is_old = slack > 1 && partition->epoch_last != partition->epoch;
