@@ -13,6 +13,7 @@
 #include "io/memory.h"
 #include "metadata/topics.h"
 #include "metadata/view_publisher.h"
+#include "node/peer/peer_memory.h"
 #include "node/replica/lifecycle.h"
 #include "node/replica/replica_manager.h"
 #include "node/shard/feature_level.h"
@@ -626,6 +627,7 @@ bool manager_step(struct metadata_manager *manager)
         return false;
     }
     node_list_step(manager);
+    peer_memory_apply(manager->broker, manager->node_list.nodes);
     feature_level_step(manager);
     bootstrap_update_identity(&manager->bootstrap);
     /* Compaction removes intermediate records, so the in-memory metadata is inconsistent until the

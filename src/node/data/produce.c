@@ -7,6 +7,7 @@
 #include "io/grow.h"
 #include "node/data/validator.h"
 #include "node/internal.h"
+#include "node/peer/peer_memory.h"
 #include "node/service/tracing.h"
 #include "partition/replica/tier.h"
 #include "record/compress.h"
@@ -489,6 +490,9 @@ static enum status check_batch(const struct hosted_partition *hosted,
                       "the batch has %zu bytes, but the topic's max.message.bytes is %" PRIu32
                       "; send smaller batches or raise the limit",
                       produce->batch.count, limits->batch_bytes_max);
+    }
+    if (err == PYR_OK && !produce->is_dead_letter) {
+        err = peer_memory_check_batch(hosted->broker, produce->batch.count, reterr);
     }
     if (!limits->sets_append_time && !produce->is_restored &&
         (limits->before_ms_max < INT64_MAX || limits->after_ms_max < INT64_MAX)) {

@@ -9,6 +9,7 @@
 #include "node/internal.h"
 #include "node/peer/cluster_clock.h"
 #include "node/peer/heartbeat.h"
+#include "node/peer/peer_memory.h"
 
 /* These times are in election timeouts. */
 enum {
@@ -236,6 +237,7 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
     link->disk_state = broker->node->disk->states[broker->node->self.node.value];
     body.disk_state = link->disk_state;
     body.wall_ms = io_now_wall_ms(broker->io);
+    peer_memory_describe(broker, &body);
     body.is_stopping = announces_stop(broker);
     body.leaders = table->rows;
     body.leader_count = table->row_count;
@@ -387,6 +389,7 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
     }
     link->received = body->sequence;
     cluster_clock_on_peer(broker, &broker->peers[number], body->wall_ms);
+    peer_memory_on_report(broker, &broker->peers[number], body);
     broker->node->disk->states[from.value] = MIN(body->disk_state, DISK_EXHAUSTED + DISK_TIGHT);
     for (uint32_t index = 0; index < body->leader_count; index++) {
         on_row(broker, link, from, &body->leaders[index]);
