@@ -88,7 +88,10 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
         break;
     case METADATA_RECORD_TOPIC:
         meta->counts.topics += step;
-        meta->counts.topics_active += record->as.topic.state == CLUSTER_TOPIC_ACTIVE ? step : 0;
+        if (record->as.topic.state == CLUSTER_TOPIC_ACTIVE) {
+            meta->counts.topics_active += step;
+            meta->counts.partitions_active += step * (uint32_t)record->as.topic.partition_count;
+        }
         meta->counts.topics_purged +=
             topic_state(&record->as.topic) == CLUSTER_TOPIC_PURGED ? step : 0;
         break;
@@ -310,4 +313,14 @@ struct cluster_load metadata_image_node_load(const struct metadata_image *meta, 
     ASSERT(id.value >= 1);
     ASSERT(id.value < EPOCH_NODES);
     return meta->loads[id.value];
+}
+
+uint64_t metadata_image_memory_bytes(const struct metadata_image *meta, struct node_id id)
+{
+    const struct cluster_counts *counts = &meta->counts;
+    /* The load includes deleted topics, whose replicas are closed. */
+    uint32_t replicas = MIN(meta->loads[id.value].hosted, counts->partitions_active);
+
+    return (counts->topics * TOPIC_MEMORY_BYTES) + (counts->partitions * PARTITION_MEMORY_BYTES) +
+           (counts->access_entries * ACCESS_MEMORY_BYTES) + (replicas * REPLICA_MEMORY_BYTES);
 }

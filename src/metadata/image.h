@@ -248,7 +248,8 @@ struct cluster_counts {
     uint32_t topics;        /* Topics in any state, including deleted and purged ones. */
     uint32_t topics_active;
     uint32_t topics_purged;
-    uint32_t partitions; /* Partitions of all topics except purged ones. */
+    uint32_t partitions;        /* Partitions of all topics except purged ones. */
+    uint32_t partitions_active; /* Those of active topics. */
     uint32_t partitions_moving;
     uint32_t requests;
     uint32_t access_entries;
@@ -269,6 +270,9 @@ struct cluster_load {
 
 /** Return the partition counts of node @id. */
 struct cluster_load metadata_image_node_load(const struct metadata_image *meta, struct node_id id);
+
+/** Return how much memory the topics, users and ACLs take on node @id, with its replicas. */
+uint64_t metadata_image_memory_bytes(const struct metadata_image *meta, struct node_id id);
 
 /* A copyset: the nodes that hold all replicas of some partitions. If they all fail, those
  * partitions are lost. */

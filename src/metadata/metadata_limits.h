@@ -16,11 +16,18 @@
 /* Memory limit for cluster metadata, which needs about 300 bytes per partition. */
 #define CLUSTER_META_BYTES_MAX ((uint64_t)(256 * MIB))
 
+/* Measured memory: of a topic, a partition and a user or ACL in the metadata of every node, and of
+ * an open replica with its statistics. */
+#define TOPIC_MEMORY_BYTES     ((uint64_t)1024)
+#define PARTITION_MEMORY_BYTES ((uint64_t)512)
+#define ACCESS_MEMORY_BYTES    ((uint64_t)512)
+#define REPLICA_MEMORY_BYTES   ((uint64_t)(18 * KIB))
+
 /* Most recent controller request results that are kept to deduplicate retries. */
 #define CLUSTER_REQUESTS_MAX 4096
 
 /* How long a deleted topic's tombstone is kept after its grace period, so that a node that was down
- * learns to delete its replicas. */
+ * learns to delete its replicas. Nodes with little memory keep fewer. */
 #define CLUSTER_TOMBSTONE_MS   INT64_C(2592000000)
 #define CLUSTER_TOMBSTONES_MAX 50000
 

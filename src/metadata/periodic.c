@@ -51,6 +51,14 @@ static enum pyr_err add_purge_records(const struct controller_ctx *ctx,
     return PYR_OK;
 }
 
+/* Return how many purged topics to remember. They may take a sixty-fourth of a node's memory. */
+static uint64_t tombstones_max(const struct controller_ctx *ctx)
+{
+    uint64_t fitting = ctx->budget_bytes / 64 / TOPIC_MEMORY_BYTES;
+
+    return ctx->budget_bytes > 0 ? MIN(fitting, CLUSTER_TOMBSTONES_MAX) : CLUSTER_TOMBSTONES_MAX;
+}
+
 enum pyr_err cluster_purge_expired_topics(const struct controller_ctx *ctx,
                                           int64_t grace_ms,
                                           struct controller_result *ret_result,
@@ -65,7 +73,7 @@ enum pyr_err cluster_purge_expired_topics(const struct controller_ctx *ctx,
         TRY(add_purge_records(ctx, ret_result, reterr));
     } else if (metadata_image_oldest_topic(ctx->meta, CLUSTER_TOPIC_PURGED, topic) &&
                (topic->since_ms <= ctx->now_ms - CLUSTER_TOMBSTONE_MS ||
-                metadata_image_counts(ctx->meta).topics_purged > CLUSTER_TOMBSTONES_MAX)) {
+                metadata_image_counts(ctx->meta).topics_purged > tombstones_max(ctx))) {
         struct metadata_record record = {.kind = METADATA_RECORD_TOPIC,
                                          .is_tombstone = true,
                                          .as.topic = *topic};

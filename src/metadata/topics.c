@@ -185,6 +185,26 @@ static enum pyr_err check_replication_factor(const struct controller_ctx *ctx,
     return PYR_OK;
 }
 
+/* Check that every node has the memory for @count more partitions of @topic. Internal topics are
+ * exempt, so that a node that is full of topics still has its coordinators. */
+static enum pyr_err check_topic_memory(const struct controller_ctx *ctx,
+                                       const struct cluster_topic *topic,
+                                       int32_t count,
+                                       struct pyr_error *reterr)
+{
+    uint64_t fitting = ctx->topic_bytes_free / (PARTITION_MEMORY_BYTES + REPLICA_MEMORY_BYTES);
+
+    if (ctx->budget_bytes == 0 || (uint64_t)count <= fitting ||
+        cluster_topic_is_internal(bytes_of_text(topic->name))) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_TOO_LARGE,
+                   "the nodes have memory for %" PRIu64 " more partitions, not for %" PRId32
+                   "; delete topics, or raise limits.memory, which is %" PRIu64
+                   " MiB on the smallest node",
+                   fitting, count, ctx->budget_bytes / MIB);
+}
+
 /* Check the partition limits for @topic. @new_count is the number of partitions being added. */
 static enum pyr_err check_partitions(const struct controller_ctx *ctx,
                                      const struct cluster_topic *topic,
@@ -204,7 +224,7 @@ static enum pyr_err check_partitions(const struct controller_ctx *ctx,
                        " would exceed the cluster limit of %d",
                        new_count, count, CLUSTER_PARTITIONS_MAX);
     }
-    return PYR_OK;
+    return check_topic_memory(ctx, topic, new_count, reterr);
 }
 
 static enum pyr_err check_new_topic(const struct controller_ctx *ctx,
@@ -595,6 +615,7 @@ enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
             "with pyralog topic restore --id=%016" PRIx64 "%016" PRIx64,
             topic.name, get_be64(id), get_be64(id + sizeof(uint64_t)));
     }
+    TRY(check_topic_memory(ctx, &topic, topic.partition_count, reterr));
     topic.state = CLUSTER_TOPIC_ACTIVE;
     topic.since_ms = ret_result->time_ms;
     TRY(add_topic(ctx, ret_result, &topic, &selector->request, CLUSTER_ACTION_RESTORE, reterr));
