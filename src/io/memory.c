@@ -211,6 +211,11 @@ void io_trim_heap(void)
     (void)malloc_trim(0);
 }
 
+uint64_t io_failed_allocations(const struct io *io)
+{
+    return io->failed_allocations;
+}
+
 uint64_t io_freed_bytes(struct io *io)
 {
     uint64_t bytes = 0;

@@ -22,5 +22,8 @@ void io_discard_pages(struct bytes_mut span);
 /** Give the free pages of the process's heaps back to the kernel. Can take milliseconds. */
 void io_trim_heap(void);
 
+/** Return how many allocations from @io have failed, usually at the limit of its budget. */
+uint64_t io_failed_allocations(const struct io *io);
+
 /** Return the total size of all allocations from @io that have been freed so far. */
 uint64_t io_freed_bytes(struct io *io);

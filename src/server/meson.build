@@ -18,6 +18,7 @@ server_lib = static_library('server', files(
   'logger.c',
   'map_guard.c',
   'memory_plan.c',
+  'process_memory.c',
   'memory_release.c',
   'dispatch.c',
   'sd_notify.c',

@@ -12,6 +12,7 @@
 #include "config/validate.h"
 #include "embed/embed_limits.h"
 #include "features/features.h"
+#include "io/memory.h"
 #include "io/process.h"
 #include "io/system.h"
 #include "metadata/view_publisher.h"
@@ -39,6 +40,7 @@
 #include "server/memory_plan.h"
 #include "server/named_listeners.h"
 #include "server/pages.h"
+#include "server/process_memory.h"
 #include "server/profiler.h"
 #include "server/server_limits.h"
 #include "server/tracer.h"
@@ -57,6 +59,7 @@
 struct server {
     struct server_options options;
     struct memory_plan plan;
+    struct process_memory memory; /* Belongs to shard 0. */
     struct io *io;
     struct io_loop *loop; /* Used only during startup. */
     struct dir dir;
@@ -566,6 +569,9 @@ static void on_loop_iteration(void *ctx, uint32_t index)
         health_on_job(worker->broker, NULL, "loading the OAuth keys",
                       oauth_lacks_keys(server->access.oauth) ? error : NULL);
     }
+    if (index == 0 && !server->options.shares_process) {
+        process_memory_step(&server->memory, server->io);
+    }
     if (index == 0 && server->http_refusal) {
         health_on_refusal(server->workers[0].broker, "HTTP",
                           atomic_exchange(&server->http_refusal, NULL));
@@ -859,6 +865,9 @@ enum pyr_err server_start(const struct server_options *options,
     server->options = *options;
     server->plan = memory_plan(options->config, &options->host);
     budget_configure(io, (struct budget_options){.bytes_max = server->plan.bytes_max});
+    if (!options->shares_process) {
+        process_memory_configure(server->plan.bytes_max);
+    }
     server->client_port.held = -1;
     server->kafka_port.held = -1;
     server->http_port.held = -1;
@@ -868,6 +877,12 @@ enum pyr_err server_start(const struct server_options *options,
     server->profiler = (struct profiler){&options->config->node, options->logger, NULL};
     profiler_start(&server->profiler);
     enum pyr_err err = start_all(server, reterr);
+    if (err == PYR_ERR_NO_MEMORY && io_failed_allocations(io) > 0) {
+        err_wrap(reterr,
+                 "the memory budget of %" PRIu64 " MiB (%s) is too small for this node's "
+                 "data; raise it",
+                 server->plan.bytes_max / MIB, server->plan.source);
+    }
     if (err != PYR_OK) {
         /* Ignore a teardown failure: the process is about to exit. */
         (void)server_teardown(server);

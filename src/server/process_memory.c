@@ -1,0 +1,75 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/process_memory.h"
+
+#include <malloc.h>
+#include <sys/prctl.h>
+
+#include "base/assert.h"
+#include "base/time_units.h"
+#include "io/budget.h"
+#include "io/memory.h"
+#include "server/resources.h"
+
+/* Memory that one heap of the C library has freed is of no use to the others. So a small node gets
+ * only one heap for each this much of its budget, and a large one the library's default. */
+#define BYTES_PER_HEAP ((uint64_t)(256 * MIB))
+#define HEAPS_TUNED    8
+
+/* The overhead may be this part of the budget before the node trims its heaps. */
+enum { OVERHEAD_SHARE = 16 };
+
+#define MEASURE_INTERVAL_NS (250 * NS_PER_MS)
+
+/* A sanitizer's memory is no part of the node. */
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+#define HAS_SANITIZER true
+#elif defined(__has_feature)
+#define HAS_SANITIZER (__has_feature(address_sanitizer) || __has_feature(thread_sanitizer))
+#else
+#define HAS_SANITIZER false
+#endif
+
+void process_memory_configure(uint64_t bytes)
+{
+    if (bytes < HEAPS_TUNED * BYTES_PER_HEAP) {
+        (void)mallopt(M_ARENA_MAX, (int)MAX(bytes / BYTES_PER_HEAP, 1));
+        /* Larger blocks are unmapped when they are freed. By default, this rises to 32 MiB. */
+        (void)mallopt(M_MMAP_THRESHOLD, (int)MIN(bytes / 64, 16 * MIB));
+        (void)mallopt(M_TRIM_THRESHOLD, (int)(bytes / 32));
+    }
+    if (bytes < BYTES_PER_HEAP) {
+        /* Each thread's stack and each sparse buffer could take 2 MiB. */
+        (void)prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0);
+    }
+}
+
+/* Return by how much the resident memory exceeds what @totals accounts for in this process. */
+static uint64_t overhead_of(const struct budget_totals *totals)
+{
+    uint64_t others =
+        totals->external[MEMORY_EXTERNAL_OVERHEAD] + totals->external[MEMORY_EXTERNAL_PROCESSES];
+    uint64_t known = totals->bytes - MIN(others, totals->bytes);
+    uint64_t resident = host_anonymous_bytes();
+
+    return resident > known ? resident - known : 0;
+}
+
+void process_memory_step(struct process_memory *memory, struct io *io)
+{
+    uint64_t now_ns = io_now_mono_ns(io);
+    if (HAS_SANITIZER || now_ns < memory->due_ns) {
+        return;
+    }
+    memory->due_ns = now_ns + MEASURE_INTERVAL_NS;
+    struct budget_totals totals = budget_read(io);
+    uint64_t before = totals.external[MEMORY_EXTERNAL_OVERHEAD];
+    uint64_t overhead = overhead_of(&totals);
+    bool is_scarce = totals.bytes - before + overhead > totals.bytes_max / 2;
+
+    if (is_scarce && overhead > totals.bytes_max / OVERHEAD_SHARE) {
+        io_trim_heap();
+        totals = budget_read(io);
+        overhead = overhead_of(&totals);
+    }
+    budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, (int64_t)(overhead - before));
+}
