@@ -241,7 +241,7 @@ enum pyr_err broker_health(const struct broker_shard *broker, struct pyr_error *
     if (broker->manager && broker->manager->has_partial_change) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,
                        "out of memory while applying a change to the cluster metadata; "
-                       "free some memory and restart the node");
+                       "raise limits.memory and restart the node");
     }
     if (broker->manager) {
         TRY(bootstrap_check_alone(broker, reterr));

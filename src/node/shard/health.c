@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/shard/health.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/time_units.h"
+#include "io/memory.h"
 #include "node/internal.h"
 #include "stats/metrics.h"
 
@@ -153,6 +155,24 @@ static void check_open_files(struct broker_shard *broker)
     }
 }
 
+/* Allocations fail only if refusing new work was not enough, as after a restart with a smaller
+ * budget. The messages of the work that fails cannot know that. */
+static void check_memory(struct broker_shard *broker)
+{
+    uint64_t failures = io_failed_allocations(broker->io);
+    struct pyr_error error;
+
+    if (broker->manager && failures != broker->health.failed_allocations &&
+        budget_limit(broker->io) < BUDGET_UNLIMITED) {
+        broker->health.failed_allocations = failures;
+        (void)err_set(&error, PYR_ERR_NO_MEMORY,
+                      "the node has used up its memory budget of %" PRIu64 " MiB, and retries the "
+                      "work that has failed; raise limits.memory or the container's limit",
+                      budget_limit(broker->io) / MIB);
+        broker_log_failure(broker, "memory_exhausted", "%s", error.message);
+    }
+}
+
 bool health_begin_check(struct broker_shard *broker)
 {
     if (broker->now_ns < broker->health.check_ns) {
@@ -172,6 +192,7 @@ void health_end_check(struct broker_shard *broker)
         }
     }
     check_open_files(broker);
+    check_memory(broker);
     /* Without current metadata, the Kafka front end rejects requests before they are operations. */
     const struct metadata_view *view = service_metadata(broker);
     bool is_stale = broker->manager && view->controller.value != 0 && !view->is_current;

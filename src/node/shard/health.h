@@ -52,8 +52,9 @@ struct failure_series {
 
 struct health {
     uint32_t count;
-    uint64_t check_ns;       /* When to look for stalled operations next. */
-    uint64_t file_shortages; /* The last observed io_file_shortages(). */
+    uint64_t check_ns;           /* When to look for stalled operations next. */
+    uint64_t file_shortages;     /* The last observed io_file_shortages(). */
+    uint64_t failed_allocations; /* The last observed io_failed_allocations(). */
     struct failure_series series[HEALTH_SERIES_MAX];
 };
 
