@@ -224,6 +224,23 @@ TEST(queues, start_at_the_time_that_the_latest_settings_give)
     fixture_stop();
 }
 
+/* After the restart, the leader has to search its segments for the time. */
+TEST(queues, start_at_the_end_if_all_stored_records_are_too_old)
+{
+    fixture_start();
+    (void)produce(NULL, "abc");
+    fixture_run_ms(10000);
+    fixture_restart_all();
+    CHECK_INT(ASK(IncrementalAlterConfigs, .reset = "by_duration:PT5S")->error, KAFKA_NONE);
+    fixture_run_ms(1000);
+    share_heartbeat(0);
+    CHECK_TEXT(fetch(FIRST), "");
+
+    (void)produce(NULL, "de");
+    CHECK_TEXT(fetch(FIRST), "d1e1");
+    fixture_stop();
+}
+
 /* Checks SHR-4. No consumer comes back after the restart. */
 TEST(queues, keep_dead_letters_until_they_can_be_written)
 {
