@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "node/controller/metadata_manager.h"
+#include "segment/internal.h"
 #include "sim/cluster_fuzz/fuzz_internal.h"
 
 enum {
@@ -610,6 +611,25 @@ static void fuzz_tick(struct fuzz *fuzz)
     }
 }
 
+/* Restart node @number if an I/O error has made one of its logs read-only. The node would exit at
+ * that log's next append, which may come in the middle of the final checks. */
+static void restart_if_failed(struct fuzz *fuzz, int32_t number)
+{
+    bool has_failed = false;
+
+    for (uint32_t index = 0; cluster_sim_is_up(fuzz->cluster, number) &&
+                             index < cluster_sim_shard_count(fuzz->cluster, number);
+         index++) {
+        const struct broker_shard *broker = cluster_sim_broker(fuzz->cluster, number, index);
+        for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {
+            has_failed |= segment_log_check(one->partition->segments, NULL) != PYR_OK;
+        }
+    }
+    if (has_failed && fuzz->result->faults[FUZZ_FAULT_io_error] > 0) {
+        fuzz_crash(fuzz, number, cluster_sim_now_ns(fuzz->cluster));
+    }
+}
+
 /* Run until the cluster converges, including preferred leaders if @is_late, for at most @ns. */
 static void await_convergence(struct fuzz *fuzz, bool is_late, uint64_t ns)
 {
@@ -617,6 +637,9 @@ static void await_convergence(struct fuzz *fuzz, bool is_late, uint64_t ns)
     const char *reason = "";
     while (!fuzz->result->is_violated && reason) {
         fuzz_tick(fuzz);
+        for (int32_t number = 0; number < fuzz->options->nodes; number++) {
+            restart_if_failed(fuzz, number);
+        }
         bool is_done = admins_are_done(fuzz) && writers_are_done(fuzz) && mover_is_done(fuzz) &&
                        committer_is_done(fuzz) && kafka_writers_are_done(fuzz) &&
                        table_is_settled(fuzz);
