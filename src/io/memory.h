@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Scratch buffers, and giving memory back to the kernel. io_free() alone often does not: the C library keeps freed memory
- * for reuse, and returns only what lies at the end of its heaps.
+ * Scratch buffers, and giving memory back to the kernel. io_free() alone often does not: the C
+ * library keeps freed memory for reuse, and returns only what lies at the end of its heaps.
  *
  * Threads: any.
  */

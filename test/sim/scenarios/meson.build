@@ -9,7 +9,8 @@ scenarios = {
   'large_cluster': ['node/test_add_nodes.c', 'node/test_large_cluster.c'],
   'admin': ['node/test_admin.c', 'node/test_feature_level.c', 'node/test_leader_call.c', 'kafka/test_kafka_admin.c'],
   'access': ['node/access_fixture.c', 'node/test_access.c', 'node/test_access_rights.c'],
-  'service': ['node/test_service.c', 'node/test_isolation.c', 'node/test_background.c', 'node/test_features.c'],
+  'service': ['node/test_service.c', 'node/test_isolation.c', 'node/test_background.c', 'node/test_features.c',
+    'node/test_memory.c'],
 
   'kafka_metadata': ['kafka/test_kafka_metadata.c'],
   'kafka_cluster': ['kafka/test_kafka_cluster.c'],

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "base/prng.h"
+#include "io/budget.h"
 #include "io/testing.h"
 #include "lib/io_case.h"
 /* NOLINTNEXTLINE(bugprone-suspicious-include): the test needs the internals of the cache. */
@@ -593,5 +594,25 @@ TEST(cache_age, lets_unflushed_data_fill_the_cache)
     }
 
     CHECK(fixture.cache.bytes > 63 * MEBI);
+    fixture_close(&fixture);
+}
+
+TEST(cache_follow_budget, gives_up_only_what_is_flushed)
+{
+    struct fixture fixture;
+    fixture_open(&fixture, 16 * MIB, 1);
+    struct cache *cache = &fixture.cache;
+    budget_configure(fixture.io, (struct budget_options){128 * MIB, .is_exact = true});
+    for (int count = 0; count < 100; count++) {
+        CHECK_INT(append_batch(&fixture, 100 * KIB), PYR_OK);
+    }
+    cache_mark_written(cache, &fixture.log, 90 * (100 * KIB));
+    cache_follow_budget(cache);
+    CHECK(cache->bytes > 9 * MIB && budget_read(fixture.io).uses[MEMORY_CACHES] > 7 * MIB);
+
+    budget_count_external(fixture.io, MEMORY_EXTERNAL_LIBRARIES, 112 * MIB);
+    cache_follow_budget(cache);
+    CHECK(cache->bytes <= 2 * MIB && cache_footprint(cache) <= 4 * MIB);
+    CHECK_INT(cache->bytes_unwritten, 10 * (100 * KIB));
     fixture_close(&fixture);
 }

@@ -1,0 +1,79 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Runs a cluster in which one node has far less memory than the others.
+ * Covers node/peer/peer_memory.c.
+ */
+#include <stdlib.h>
+
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "node/internal.h"
+#include "node/peer/peer_memory.h"
+#include "sim/cluster/client.h"
+
+enum { NODES = 3, SMALL = 2 };
+
+#define SMALL_BYTES (48 * MIB)
+
+static struct cluster_sim *start_unequal_cluster(void)
+{
+    const struct cluster_sim_options options = {.nodes = NODES,
+                                                .seed = case_seed(1),
+                                                .link_ns = NS_PER_MS,
+                                                .memory_bytes = {GIB, GIB, SMALL_BYTES}};
+    struct cluster_sim *cluster = cluster_sim_create(&options);
+
+    cluster_sim_start_nodes(cluster, NODES);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    return cluster;
+}
+
+static enum pyr_err create_topic(struct cluster_sim *cluster, const char *name, uint32_t partitions)
+{
+    static uint8_t request;
+    struct wire_message message = {.kind = WIRE_TOPIC_CREATE,
+                                   .as.topic_create = {.request = {{++request}},
+                                                       .name = ask_text(name),
+                                                       .partition_count = partitions,
+                                                       .timeout_ms = 5000}};
+
+    return ask_topic_change(cluster, NODES, &message);
+}
+
+/* Checks BGT-3. The small node has 6 MiB for state, which is about 290 partitions. */
+TEST(memory, limits_the_partitions_to_what_the_smallest_node_holds)
+{
+    struct cluster_sim *cluster = start_unequal_cluster();
+
+    CHECK_INT(create_topic(cluster, "huge", 400), PYR_ERR_TOO_LARGE);
+    CHECK_INT(create_topic(cluster, "first", 200), PYR_OK);
+    CHECK_INT(create_topic(cluster, "second", 200), PYR_ERR_TOO_LARGE);
+
+    /* The node will have to catch up, so its limit stays while it is down. */
+    cluster_sim_run(cluster, 5 * NS_PER_S);
+    cluster_sim_crash(cluster, SMALL);
+    cluster_sim_run(cluster, 20 * NS_PER_S);
+    CHECK_INT(create_topic(cluster, "second", 200), PYR_ERR_TOO_LARGE);
+    cluster_sim_start(cluster, SMALL);
+
+    CHECK_INT(ask_delete_or_restore(cluster, NODES, WIRE_TOPIC_DELETE, "first", 101), PYR_OK);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    CHECK_INT(create_topic(cluster, "second", 200), PYR_OK);
+    CHECK_INT(ask_delete_or_restore(cluster, NODES, WIRE_TOPIC_RESTORE, "first", 102),
+              PYR_ERR_TOO_LARGE);
+    cluster_sim_destroy(cluster);
+}
+
+TEST(memory, limits_a_batch_to_a_sixteenth_of_the_smallest_budget)
+{
+    struct cluster_sim *cluster = start_unequal_cluster();
+    struct pyr_error error;
+
+    for (int32_t number = 0; number < NODES; number++) {
+        const struct broker_shard *broker = cluster_sim_broker(cluster, number, 0);
+        CHECK_INT(peer_memory_check_batch(broker, 3 * MIB, &error), PYR_OK);
+        CHECK_INT(peer_memory_check_batch(broker, (3 * MIB) + 1, &error), PYR_ERR_TOO_LARGE);
+        CHECK(strstr(error.message, "a node with 48 MiB"));
+    }
+    cluster_sim_destroy(cluster);
+}

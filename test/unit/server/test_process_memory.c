@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests server/process_memory.c.
+ */
+#include <sys/mman.h>
+
+#include "io/budget.h"
+#include "lib/case.h"
+#include "server/process_memory.h"
+
+static uint64_t measure_overhead(struct io *io)
+{
+    process_memory_step(&(struct process_memory){0}, io);
+    return budget_read(io).external[MEMORY_EXTERNAL_OVERHEAD];
+}
+
+TEST(process_memory, counts_only_what_the_allocator_does_not_know)
+{
+    enum { BYTES = 16 << 20 };
+
+    struct io *io = NULL;
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
+    uint64_t before = measure_overhead(io);
+
+    uint8_t *known = io_alloc_raw(io, BYTES, 1);
+    memset(known, 1, BYTES);
+    CHECK(measure_overhead(io) < before + (BYTES / 2));
+
+    void *unknown = mmap(NULL, BYTES, PROT_READ | PROT_WRITE,
+                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
+    CHECK(before == 0 /* With a sanitizer. */ || measure_overhead(io) > before + (BYTES / 2));
+
+    CHECK_INT(munmap(unknown, BYTES), 0);
+    io_free(io, known);
+    io_destroy(io);
+}
