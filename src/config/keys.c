@@ -138,6 +138,19 @@ static void update_closest(struct bytes key, struct bytes path, struct candidate
     }
 }
 
+const char *config_removal_advice(struct bytes path)
+{
+    static const char *const removed[] = {"limits.network_bytes", "limits.table_bytes",
+                                          "storage.remote.memory_bytes"};
+
+    for (size_t index = 0; index < COUNT_OF(removed); index++) {
+        if (bytes_equal(path, bytes_of_text(removed[index]))) {
+            return "remove it, because limits.memory now covers all of a node's memory";
+        }
+    }
+    return NULL;
+}
+
 bool config_suggest_key(const struct config_table *table, struct bytes path, struct bytes *ret_path)
 {
     struct candidate best = {.distance = SIZE_MAX};

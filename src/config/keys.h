@@ -242,5 +242,8 @@ bool config_suggest_key(const struct config_table *table,
                         struct bytes path,
                         struct bytes *ret_path);
 
+/** If @path was a key in an earlier version, return what to do about it. Otherwise return NULL. */
+const char *config_removal_advice(struct bytes path);
+
 /** Append the origin of key @index: "default", "node.json:3:7", "environment" or "--set". */
 void config_put_origin(const struct config_target *target, size_t index, struct strbuf *text);

@@ -153,6 +153,8 @@ void config_override(struct config_target *target,
     struct bytes nearest;
     if (config_is_section(target->table, path)) {
         strbuf_put(&where, ": is a section, not a key; set one of its keys with section.key=value");
+    } else if (config_removal_advice(path)) {
+        strbuf_format(&where, ": unknown key; %s", config_removal_advice(path));
     } else if (config_suggest_key(target->table, path, &nearest)) {
         config_mark_rejected(target, nearest);
         strbuf_put(&where, ": unknown key; did you mean '");
