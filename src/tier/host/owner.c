@@ -103,6 +103,7 @@ static bool is_self_registered(const struct owner_check *check)
 /* Note the claims and registrations in a page of keys. Return how many nodes have registered. */
 static uint32_t read_owner_keys(struct owner_check *check, const struct metadata_view *view)
 {
+    const struct replica_id *self = &check->task.broker->node->self;
     char key[OBJECT_KEY_BYTES];
     uint32_t count = 0;
 
@@ -111,7 +112,9 @@ static uint32_t read_owner_keys(struct owner_check *check, const struct metadata
     }
     for (uint32_t number = 0; number < view->node_count; number++) {
         const struct cluster_node *node = &view->nodes[number];
-        format_node_key(key, node->id, &node->storage);
+        /* On a new disk, this node may still find its old one in the metadata. */
+        bool is_self = node_id_equal(node->id, self->node);
+        format_node_key(key, node->id, is_self ? &self->storage : &node->storage);
         for (size_t index = 0; index < check->request.count; index++) {
             check->is_registered[node->id.value] |= strcmp(key, check->keys[index]) == 0;
         }

@@ -331,6 +331,25 @@ TEST(tier_upload, gives_a_new_replica_only_the_local_part)
     finish(fixture, 0);
 }
 
+/* The slow disks delay the record of the new disk, so the node first sees that of its old one. */
+TEST(tier_upload, resumes_after_a_follower_got_a_new_disk)
+{
+    struct tiered *fixture = start(TIERED_SETTINGS);
+    int32_t follower = (tiered_leader(fixture) + 1) % 3;
+    produce(fixture, 20, 5000);
+
+    cluster_sim_crash(fixture->cluster, follower);
+    cluster_sim_disk_replace(fixture->cluster, follower);
+    tiered_run(fixture, 5000);
+    for (int32_t step = 1; step < 3; step++) {
+        cluster_sim_slow(fixture->cluster, (follower + step) % 3, 200 * NS_PER_MS);
+    }
+    cluster_sim_start(fixture->cluster, follower);
+    tiered_run(fixture, 30000);
+    produce(fixture, 5, 0);
+    finish(fixture, 0);
+}
+
 TEST(tier_upload, frees_full_disks_when_the_store_returns)
 {
     const struct cluster_sim_options options = {
