@@ -12,12 +12,75 @@
 /* How long a request may wait for a group's or a transaction's coordinator to process it. */
 #define COORDINATOR_RESPONSE_NS UINT64_C(5000000000)
 
+/* -- Memory -- */
+
+struct reservation {
+    struct list_node link;
+    int64_t end; /* Of the record that needs the memory. */
+    uint32_t account;
+    enum memory_use use;
+    size_t bytes;
+};
+
+void coordinator_host_reserve(struct coordinator_host *host,
+                              uint32_t account,
+                              enum memory_use use,
+                              size_t bytes)
+{
+    struct io *io = host->hosted->broker->io;
+    struct reservation *reservation =
+        bytes > 0 ? io_alloc(io, sizeof *reservation, _Alignof(struct reservation)) : NULL;
+
+    if (!reservation) { /* If memory is that short, the budget admits nothing anyway. */
+        return;
+    }
+    *reservation = (struct reservation){.end = replica_status(host->hosted->replica).end,
+                                        .account = account,
+                                        .use = use,
+                                        .bytes = bytes};
+    list_push_back(&host->reservations, &reservation->link);
+    budget_charge(io, account, use, (int64_t)bytes);
+}
+
+/* Release the reservations for the records before @end. */
+static void release_reservations(struct coordinator_host *host, int64_t end)
+{
+    struct io *io = host->hosted->broker->io;
+
+    LIST_FOREACH (link, &host->reservations) {
+        struct reservation *reservation = container_of(link, struct reservation, link);
+        if (reservation->end > end) {
+            return;
+        }
+        budget_charge(io, reservation->account, reservation->use, -(int64_t)reservation->bytes);
+        list_remove(link);
+        io_free(io, reservation);
+    }
+}
+
+void coordinator_explain_refusal(struct op *op, const char *subject)
+{
+    const struct session *session = op->session;
+    const struct bytes name = session->user ? bytes_of_text(session->user) : session_host(session);
+    struct pyr_error error;
+
+    if (session->is_internal) { /* The node acts for an owner whose name it does not know. */
+        return;
+    }
+    (void)err_set(&error, PYR_ERR_BUSY,
+                  "no memory for more %s: '%.*s' has used up its share; delete what it no longer "
+                  "needs (see 'pyralog user state'), or raise limits.memory",
+                  subject, (int)MIN(name.count, ACCOUNT_NAME_BYTES_MAX), (const char *)name.data);
+    op_set_message(op, error.message);
+}
+
 static void stop_coordinating(struct coordinator_host *host,
                               enum status status,
                               const char *message)
 {
     host->state = COORDINATOR_FOLLOWING;
     host->epoch = 0;
+    release_reservations(host, INT64_MAX);
     host->kind->resign(host, status, message);
 }
 
@@ -47,6 +110,7 @@ static void apply_batches(void *ctx, struct bytes batches)
     }
     host->applied_turn = broker->turns;
     enum pyr_err err = host->kind->apply(host, batches, &error);
+    release_reservations(host, host->kind->end(host));
     if (err == PYR_ERR_NO_MEMORY) { /* The state is incomplete, so build it again after a pause. */
         reset_state(host, 0);
         host->applier.cursor = (struct cache_cursor){0};

@@ -19,6 +19,7 @@
  */
 #pragma once
 
+#include "io/budget.h"
 #include "node/shard/applier.h"
 
 struct coordinator_host;
@@ -78,6 +79,7 @@ struct coordinator_host {
     uint64_t since_ns; /* When this node first saw that it leads in that epoch. */
     struct op_queue queued;
     struct op_queue committing;
+    struct list reservations; /* Oldest first; see coordinator_host_reserve. */
 };
 
 /** Make the zeroed @host a coordinator of @kind for @hosted. Fails with PYR_ERR_NO_MEMORY. The
@@ -99,6 +101,17 @@ void coordinator_host_enqueue(struct hosted_partition *hosted,
                               struct coordinator_host *host,
                               const struct coordinator_kind *kind,
                               struct op *op);
+
+/** Charge @bytes to @account until @host has applied the record that it has just appended.
+ * Otherwise the budget would admit many writes in flight against the same free memory. */
+void coordinator_host_reserve(struct coordinator_host *host,
+                              uint32_t account,
+                              enum memory_use use,
+                              size_t bytes);
+
+/** Give @op, which the budget has refused, a message that names its account and says what to do.
+ * @subject is what the client wanted to store, such as "offsets". */
+void coordinator_explain_refusal(struct op *op, const char *subject);
 
 /** Return whether @host leads its partition and has loaded its state. */
 static inline bool coordinator_host_is_serving(const struct coordinator_host *host)

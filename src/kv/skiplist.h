@@ -33,6 +33,9 @@
 #include "io/io.h"
 #include "kv/kv_limits.h"
 
+/* What an average entry takes besides its key and value, including the allocator's share. */
+#define KV_MAP_ENTRY_BYTES ((size_t)72)
+
 struct kv_node;
 
 /* A view of an entry. It points into the map. */

@@ -3,6 +3,7 @@
 
 #include "base/endian.h"
 #include "base/macros.h"
+#include "io/budget.h"
 #include "kv/replay.h"
 #include "record/builder.h"
 
@@ -32,11 +33,7 @@ enum {
     VERSION = 1,
     FLAG_FORCED = 1,
     INDEX_HEAD_BYTES = 1 + 8,
-    ID_OVERHEAD_BYTES = 160, /* The nodes of an id in `rows` and `index`. */
 };
-
-/* Running out of space while applying the log is fatal, so this is far above the users' shares. */
-#define MAP_BYTES_MAX (4 * COORDINATOR_BYTES_MAX)
 
 ASSERT_STATIC(sizeof(struct wire_txn_partition) == LOG_ID_BYTES &&
                   _Alignof(struct wire_txn_partition) == 1,
@@ -175,26 +172,67 @@ static struct bytes make_task_key(struct index_key *key, const struct txn *txn, 
                : make_key(key, TXN_ORDER_EXPIRY, txn->updated_ms + TXN_IDLE_MS, txn->id);
 }
 
-/* Return how much @txn counts against its owner's share. An idle id is stored three times. */
-static size_t counted_bytes(const struct txn *txn)
+size_t txn_memory_bytes(const struct txn *txn)
 {
-    return txn->producer < 0 ? 0 : ID_OVERHEAD_BYTES + (3 * txn->id.count) + value_bytes(txn);
+    enum {
+        ENTRIES = 4, /* One in `rows`, and up to three in `index`. */
+        PARTITIONS_MIN = 4,
+        PARTITION_BYTES = LOG_ID_BYTES + 40, /* The leader also tracks the partition's marker. */
+        CLIENT_BYTES_MIN = 64,
+    };
+
+    if (txn->producer < 0) {
+        return 0;
+    }
+    return (ENTRIES * (KV_MAP_ENTRY_BYTES + txn->id.count)) + AT_PARTITIONS +
+           MAX(txn->client.count, (size_t)CLIENT_BYTES_MIN) +
+           (MAX((size_t)txn->partition_count, (size_t)PARTITIONS_MIN) * PARTITION_BYTES);
 }
 
-static void remove_id(struct txn_table *table, struct bytes id)
+/* Charge for @after instead of @before. */
+static void charge_change(struct txn_table *table,
+                          const struct txn *before,
+                          const struct txn *after)
+{
+    int64_t freed = (int64_t)txn_memory_bytes(before);
+    int64_t added = (int64_t)txn_memory_bytes(after);
+
+    if (before->owner != after->owner || freed != added) {
+        budget_charge(table->rows.io, after->owner, MEMORY_TRANSACTIONS, added);
+        budget_charge(table->rows.io, before->owner, MEMORY_TRANSACTIONS, -freed);
+    }
+}
+
+static void remove_from_index(struct txn_table *table, const struct txn *txn, int64_t offset)
 {
     struct index_key key;
-    struct kv_view view;
 
-    if (kv_map_get(&table->rows, id, &view)) {
-        const struct txn txn = decode_value(id, view.value);
-        group_shares_count(&table->shares, txn.owner, 0, counted_bytes(&txn));
-        table->open_count -=
-            kv_map_delete(&table->index, make_key(&key, TXN_ORDER_OPEN, txn.producer, id));
-        (void)kv_map_delete(&table->index, make_producer_key(&key, &txn));
-        (void)kv_map_delete(&table->index, make_task_key(&key, &txn, view.version));
-        (void)kv_map_delete(&table->rows, id);
+    table->open_count -=
+        kv_map_delete(&table->index, make_key(&key, TXN_ORDER_OPEN, txn->producer, txn->id));
+    (void)kv_map_delete(&table->index, make_producer_key(&key, txn));
+    (void)kv_map_delete(&table->index, make_task_key(&key, txn, offset));
+}
+
+/* Replace the row of the id of @txn by @record, and remove the old one from the index. */
+static enum pyr_err replace_row(struct txn_table *table,
+                                const struct txn *txn,
+                                const struct record_view *record,
+                                struct pyr_error *reterr)
+{
+    struct kv_view view = {0};
+    bool exists = kv_map_get(&table->rows, txn->id, &view);
+    const struct txn before = decode_value(txn->id, view.value);
+
+    if (exists) {
+        remove_from_index(table, &before, view.version);
     }
+    if (txn->producer < 0) {
+        (void)kv_map_delete(&table->rows, txn->id);
+    } else {
+        TRY(kv_map_put(&table->rows, txn->id, record->value, record->offset, reterr));
+    }
+    charge_change(table, &before, txn);
+    return PYR_OK;
 }
 
 static enum pyr_err apply_record(struct txn_table *table,
@@ -212,15 +250,13 @@ static enum pyr_err apply_record(struct txn_table *table,
     if (is_own && pending.version <= record->offset + 1) {
         (void)kv_map_delete(&table->pending, txn.id);
     }
-    remove_id(table, txn.id);
+    TRY(replace_row(table, &txn, record, reterr));
     if (txn.producer < 0) {
         return PYR_OK;
     }
     if (!is_own) { /* The leader's clock would otherwise lose the time that each commit takes. */
         table->clock_offset_ms = txn.updated_ms - (int64_t)(now_ns / NS_PER_MS);
     }
-    group_shares_count(&table->shares, txn.owner, counted_bytes(&txn), 0);
-    TRY(kv_map_put(&table->rows, txn.id, record->value, record->offset, reterr));
     if (txn_state_is_open(txn.state) && !txn_is_remainder(txn.id)) {
         table->open_count++;
         TRY(kv_map_put(&table->index, make_key(&key, TXN_ORDER_OPEN, txn.producer, txn.id), none, 0,
@@ -235,17 +271,23 @@ static enum pyr_err apply_record(struct txn_table *table,
 void txn_table_init(struct txn_table *table, struct io *io, uint64_t seed)
 {
     memset(table, 0, sizeof *table);
-    kv_map_init(&table->rows, io, seed, MAP_BYTES_MAX);
-    kv_map_init(&table->pending, io, seed, MAP_BYTES_MAX);
-    kv_map_init(&table->index, io, seed, MAP_BYTES_MAX);
+    kv_map_init(&table->rows, io, seed, UINT64_MAX);
+    kv_map_init(&table->pending, io, seed, UINT64_MAX);
+    kv_map_init(&table->index, io, seed, UINT64_MAX);
 }
 
 void txn_table_reset(struct txn_table *table, int64_t offset)
 {
+    struct kv_view row;
+
+    for (bool has_row = kv_map_seek(&table->rows, (struct bytes){0}, &row); has_row;
+         has_row = kv_map_next(&table->rows, &row)) {
+        const struct txn txn = decode_value(row.key, row.value);
+        charge_change(table, &txn, &(struct txn){.producer = -1});
+    }
     kv_map_clear(&table->rows);
     kv_map_clear(&table->index);
     txn_table_drop_pending(table, 0);
-    memset(&table->shares, 0, sizeof table->shares);
     table->offset_end = offset;
     table->open_count = 0;
 }
@@ -338,19 +380,6 @@ int64_t txn_table_pending_end(const struct txn_table *table, struct bytes id)
         return table->untracked_end;
     }
     return kv_map_get(&table->pending, id, &view) ? view.version : 0;
-}
-
-bool txn_table_has_space(const struct txn_table *table,
-                         const struct txn *txn,
-                         const struct txn *next)
-{
-    if (counted_bytes(next) <= counted_bytes(txn)) {
-        return true;
-    }
-    /* The shares count only applied records. No record counts more than three times its size. */
-    uint64_t added = counted_bytes(next) - counted_bytes(txn) + (3 * table->pending.bytes);
-    return group_shares_allow(&table->shares, next->owner,
-                              added + (txn->producer < 0 ? TXN_RESERVE_BYTES : 0));
 }
 
 enum pyr_err txn_table_write(struct txn_table *table,

@@ -14,12 +14,11 @@
  * A struct txn from the table is valid until the table changes.
  *
  * Threads: only the partition's thread. Reads no clock.
- * Memory: shared among users like that of consumer groups (coordinator/owner_shares.h).
+ * Memory: every replica charges each id to its owner, as MEMORY_TRANSACTIONS.
  * Reference: docs/reference/formats/transactions.md.
  */
 #pragma once
 
-#include "coordinator/owner_shares.h"
 #include "kv/skiplist.h"
 #include "txn/transaction.h"
 
@@ -28,7 +27,6 @@ struct txn_table {
     struct kv_map rows;    /* The committed record of each id. */
     struct kv_map pending; /* The latest unapplied record of an id; empty for a deletion. */
     struct kv_map index;   /* Keys only: an enum txn_order, a position in that order, and the id. */
-    struct group_shares shares;
     int64_t offset_end;    /* The next offset to apply. */
     int64_t untracked_end; /* Unapplied records before this offset may be missing from `pending`. */
     int64_t clock_offset_ms;
@@ -79,6 +77,10 @@ bool txn_table_owes_marker(const struct txn_table *table,
                            int64_t producer,
                            const struct log_id *log);
 
+/** Return what the owner of @txn is charged for it. That is the same for an idle id as during a
+ * small transaction, and never rises when a transaction ends, so neither is ever refused. */
+size_t txn_memory_bytes(const struct txn *txn);
+
 /* -- For the leader -- */
 
 /** Forget the unapplied records, because the leadership has changed. The log ends at @log_end. */
@@ -92,12 +94,6 @@ struct txn txn_table_latest(const struct txn_table *table, struct bytes id);
 
 /** Return the end offset of the latest record of @id if that is not applied yet, or else 0. */
 int64_t txn_table_pending_end(const struct txn_table *table, struct bytes id);
-
-/** Return whether the owner of @txn has the memory to change it to @next. Ending a transaction
- * needs none. */
-bool txn_table_has_space(const struct txn_table *table,
-                         const struct txn *txn,
-                         const struct txn *next);
 
 /* Appends @batch to the log, and sets *@ret_end to its end offset. */
 typedef enum pyr_err txn_append_fn(void *ctx, struct bytes_mut batch, int64_t *ret_end);

@@ -162,7 +162,6 @@ static enum txn_result init_producer(struct txn_decision *decision,
         }
         bool has_epoch = is_running && args->epoch >= 0 && args->epoch <= EPOCH_LAST;
         *txn = (struct txn){.id = args->id,
-                            .owner = request->owner,
                             .last_producer = args->producer,
                             .last_epoch = (int16_t)(has_epoch ? args->epoch : -1),
                             .next_producer = request->spare_producer};
@@ -179,6 +178,7 @@ static enum txn_result init_producer(struct txn_decision *decision,
     } else if (!raise_epoch(decision, request, is_running)) {
         return TXN_NEEDS_PRODUCER;
     }
+    txn->owner = request->owner;
     txn->client = args->client;
     txn->timeout_ms = args->txn_timeout_ms;
     txn->connection = request->connection;

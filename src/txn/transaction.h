@@ -36,7 +36,7 @@ struct txn_connection {
 struct txn {
     struct bytes id;
     struct bytes client;
-    uint32_t owner;   /* See coordinator/owner_shares.h. */
+    uint32_t owner;   /* The account (io/budget.h) of the latest producer. */
     uint8_t state;    /* An enum txn_state. */
     bool is_forced;   /* The latest transaction was aborted without a request from its producer. */
     int64_t producer; /* -1 if the id does not exist. */

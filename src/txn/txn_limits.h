@@ -18,9 +18,13 @@
 /* A transactional id expires when it has been unused for 7 days, as in Kafka. */
 #define TXN_IDLE_MS INT64_C(604800000)
 
-/* New ids are refused this far below a user's share of memory, so that its existing ids can still
- * add partitions. */
-#define TXN_RESERVE_BYTES ((uint64_t)(4 * MIB))
+/* While its owner is out of memory, an id expires after this time instead. By then, no producer can
+ * still be retrying the end of its last transaction. */
+#define TXN_IDLE_MS_MIN TXN_TIMEOUT_MS_MAX
+
+/* How often a coordinator looks for such ids, and at how many. */
+#define TXN_SWEEP_NS  (10 * NS_PER_S)
+#define TXN_SWEEP_MAX 1024
 
 /* How long a request waits for the markers of the previous transaction before the client is told
  * to retry, and how many requests may wait per coordinator. */

@@ -112,7 +112,11 @@ static enum status store_decision(struct txn_host *txns,
     }
     ASSERT(keeps_outcome(txn->state, decision->next.state)); /* TXC-1 */
     ASSERT(!decision->uses_spare || txns->spare_producer >= 0);
-    if (!txn_table_has_space(&txns->table, txn, &decision->next)) {
+    uint32_t owner = decision->next.owner;
+    size_t bytes = txn_memory_bytes(&decision->next);
+    size_t added_bytes = bytes - MIN(txn_memory_bytes(txn), bytes);
+    if (added_bytes > 0 &&
+        !budget_admits(txns->host.hosted->broker->io, owner, MEMORY_TRANSACTIONS, added_bytes)) {
         return STATUS_TXN_FULL;
     }
     enum pyr_err err = txn_table_write(&txns->table, &decision->next, wall_ms, append_txn_batch,
@@ -120,6 +124,7 @@ static enum status store_decision(struct txn_host *txns,
     if (err != PYR_OK) {
         return err == PYR_ERR_TOO_LARGE ? STATUS_TXN_TOO_LARGE : status_of(err);
     }
+    coordinator_host_reserve(&txns->host, owner, MEMORY_TRANSACTIONS, added_bytes);
     txns->spare_producer = decision->uses_spare ? -1 : txns->spare_producer;
     return statuses[decision->result];
 }
@@ -218,6 +223,42 @@ static void run_due(struct txn_host *txns, enum txn_order order, enum txn_action
     }
 }
 
+/* Expire the idle @txn if its owner has no memory for another such id. Return whether it has. */
+static bool expire_early(struct txn_host *txns, const struct txn *txn)
+{
+    struct io *io = txns->host.hosted->broker->io;
+
+    return budget_available(io, txn->owner, MEMORY_TRANSACTIONS) < txn_memory_bytes(txn) &&
+           txn_table_pending_end(&txns->table, txn->id) == 0 &&
+           txn_host_run(txns, TXN_ACTION_EXPIRE, txn->id);
+}
+
+/* Continue the search for such ids among those that have been idle for TXN_IDLE_MS_MIN. */
+static void sweep_idle_ids(struct txn_host *txns)
+{
+    struct hosted_partition *hosted = txns->host.hosted;
+    uint64_t now_ns = hosted->broker->now_ns;
+    int64_t idle_since_ms = txn_table_now_ms(&txns->table, now_ns) - TXN_IDLE_MS_MIN;
+    struct txn_cursor cursor = {.order = TXN_ORDER_EXPIRY, .position = txns->sweep_position};
+    int expired_count = 0;
+
+    if (txns->table.rows.count == 0) {
+        return;
+    }
+    if (txns->sweep_ns <= now_ns) {
+        bool has_more = true;
+        for (int count = 0; has_more && count < TXN_SWEEP_MAX && expired_count < TXN_DUE_MAX;
+             count++) {
+            has_more =
+                txn_table_next(&txns->table, &cursor) && cursor.txn.updated_ms <= idle_since_ms;
+            expired_count += has_more && expire_early(txns, &cursor.txn);
+        }
+        txns->sweep_position = has_more ? cursor.position + (expired_count == 0) : 0;
+        txns->sweep_ns = now_ns + (expired_count > 0 ? TXN_RETRY_NS : TXN_SWEEP_NS);
+    }
+    hosted_wake_at(hosted, txns->sweep_ns);
+}
+
 /* Rewrite the next transaction to time out if its record is older than TXN_CLOCK_SAVE_MS. */
 static void save_clock(struct txn_host *txns)
 {
@@ -294,6 +335,9 @@ static void respond_to_txn_op(struct coordinator_host *host, struct op *op)
 
     if (broker->counters && (op->status == STATUS_TXN_FULL || op->status == STATUS_TXN_TOO_LARGE)) {
         broker->counters->txn_refused++;
+    }
+    if (op->status == STATUS_TXN_FULL) {
+        coordinator_explain_refusal(op, "transactions");
     }
     op_complete(broker, op, op->status);
 }
@@ -515,6 +559,7 @@ static void begin_txn_step(struct coordinator_host *host)
     txn_completions_start(txns);
     run_due(txns, TXN_ORDER_TIMEOUT, TXN_ACTION_TIME_OUT);
     run_due(txns, TXN_ORDER_EXPIRY, TXN_ACTION_EXPIRE);
+    sweep_idle_ids(txns);
     save_clock(txns);
 }
 

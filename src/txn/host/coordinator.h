@@ -33,6 +33,9 @@ struct txn_host {
     uint32_t held_count;        /* Requests that the current poll has left waiting. */
     int64_t spare_producer;     /* An unused producer id, or -1. */
     struct task *spare_request; /* Asks for one; may be NULL. */
+    /* Where in TXN_ORDER_EXPIRY, and when, the search for ids that expire early continues. */
+    int64_t sweep_position;
+    uint64_t sweep_ns;
 };
 
 extern const struct coordinator_kind txn_coordinator;

@@ -262,30 +262,7 @@ TEST(txn, follower_has_the_same_deadlines)
     CHECK_INT(run(test, TXN_ACTION_ABORT, -1, -1), TXN_NOT_FOUND);
     commit_log(test);
     CHECK_INT(test->leader.rows.count + test->leader.index.count + test->leader.pending.count, 0);
-    CHECK_INT(test->leader.shares.bytes + test->leader.open_count, 0);
-    fixture_destroy(test);
-}
-
-TEST(txn, one_user_cannot_take_all_memory)
-{
-    struct fixture *test = fixture_create(false, 0);
-    const struct txn none = {.producer = -1};
-    char name[16] = {0};
-    struct txn large = {.id = {(const uint8_t *)name, sizeof name},
-                        .state = TXN_ONGOING,
-                        .partitions = test->wanted,
-                        .partition_count = WIRE_TXN_PARTITIONS_MAX};
-
-    for (uint16_t count = 0; txn_table_has_space(&test->leader, &none, &large); count++) {
-        CHECK(test->leader.rows.bytes < COORDINATOR_BYTES_MAX / 4 * 3);
-        (void)snprintf(name, sizeof name, "%d", count);
-        store(test, &large);
-        commit_log(test);
-    }
-    const struct txn existing = latest(test);
-    CHECK(txn_table_has_space(&test->leader, &existing, &large));
-    large.owner = 1;
-    CHECK(txn_table_has_space(&test->leader, &none, &large));
+    CHECK_INT(test->leader.open_count, 0);
     fixture_destroy(test);
 }
 
