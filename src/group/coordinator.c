@@ -26,7 +26,7 @@ enum pyr_err coordinator_create(struct io *io,
     coordinator->io = io;
     coordinator->record_bytes_max = SIZE_MAX;
     coordinator->due_ns = UINT64_MAX;
-    kv_map_init(&coordinator->names, io, seed, OFFSETS_BYTES_MAX);
+    kv_map_init(&coordinator->names, io, seed, UINT64_MAX);
     list_init(&coordinator->groups);
     list_init(&coordinator->unsaved);
     *ret_coordinator = coordinator;
@@ -73,7 +73,6 @@ struct group *group_create(struct coordinator *coordinator,
     list_init(&group->members);
     list_init(&group->reserved_ids);
     list_push_back(&coordinator->groups, &group->node);
-    group_shares_count(&coordinator->shares, group->owner, sizeof *group + name.count, 0);
     group_schedule(group, now_ns);
     return group;
 }
@@ -97,7 +96,7 @@ void group_destroy(struct group *group)
     }
     list_remove(&group->node);
     (void)kv_map_delete(&coordinator->names, group_name(group));
-    group_shares_count(&coordinator->shares, group->owner, 0, sizeof *group + group->name_bytes);
+    group_charge(group, group->owner, 0);
     io_free(coordinator->io, group);
 }
 
@@ -112,7 +111,6 @@ void coordinator_clear(struct coordinator *coordinator)
     LIST_FOREACH (node, &coordinator->groups) {
         group_destroy(container_of(node, struct group, node));
     }
-    ASSERT(coordinator->shares.bytes == 0);
     ASSERT(list_is_empty(&coordinator->unsaved));
     coordinator->due_ns = UINT64_MAX;
 }
@@ -125,11 +123,6 @@ bool coordinator_unload(struct coordinator *coordinator, struct bytes name)
         return true;
     }
     return !group;
-}
-
-struct group_shares *coordinator_shares(struct coordinator *coordinator)
-{
-    return &coordinator->shares;
 }
 
 void coordinator_destroy(struct coordinator *coordinator)
@@ -236,11 +229,11 @@ static enum group_result validate_join(const struct group_join_request *request)
     return is_valid ? GROUP_OK : GROUP_UNKNOWN_MEMBER;
 }
 
-/* Return GROUP_OK if @group can accept @request, or else the reason why not. @member is
- * the existing member, or NULL for a new one. */
-static enum group_result group_admits(const struct group *group,
-                                      const struct group_join_request *request,
-                                      const struct group_member *member)
+/* Make space in @group for @request, or return why the group cannot accept it. @member is the
+ * existing member, or NULL for a new one. */
+static enum group_result admit_join(struct group *group,
+                                    const struct group_join_request *request,
+                                    const struct group_member *member)
 {
     struct bytes type = {group->type, group->type_bytes};
     bool is_alone = group->member_count == (member != NULL);
@@ -251,11 +244,13 @@ static enum group_result group_admits(const struct group *group,
     if (!is_alone && !(bytes_equal(type, request->type) && is_common)) {
         return GROUP_NO_COMMON_PROTOCOL;
     }
+    if (!member && group->member_count == GROUP_MEMBERS_MAX) {
+        return GROUP_FULL;
+    }
     size_t freed = member ? group_member_join_bytes(member) : 0;
-    ASSERT(freed <= group->bytes);
-    bool is_full = (!member && group->member_count == GROUP_MEMBERS_MAX) ||
-                   !group_has_space(group, group_join_request_bytes(request), freed);
-    return is_full ? GROUP_FULL : GROUP_OK;
+    bool is_new = !member && !group_find_reserved_id(group, request->caller.member);
+    return group_reserve(group, request->caller.account, group_join_request_bytes(request), freed,
+                         is_new);
 }
 
 /* Hold the join request @wait until the group's state has been saved to `__offsets`. */
@@ -293,7 +288,7 @@ static void join_new_member(struct group *group,
     struct group_member *member = group_member_add(group, request);
     uint64_t now_ns = request->caller.now_ns;
     if (!member) {
-        wait->result = GROUP_FULL;
+        wait->result = GROUP_NO_SPACE;
         return;
     }
     if (group->state == GROUP_STATE_PREPARING_REBALANCE && group->join_delay_ns > now_ns) {
@@ -317,7 +312,7 @@ static void join_restarted_member(struct group_member *member,
     group_wait_complete(&member->joining, GROUP_FENCED);
     group_wait_complete(&member->syncing, GROUP_FENCED);
     if (!group_member_update(member, request)) {
-        wait->result = GROUP_FULL;
+        wait->result = GROUP_NO_SPACE;
     } else if (view.state == GROUP_STATE_STABLE && bytes_equal(view.type, request->type) &&
                bytes_equal(view.protocol, group_elect_protocol(group)) &&
                topics_hash == group_member_topics_hash(member)) {
@@ -339,7 +334,7 @@ static void join_known_member(struct group_member *member,
                      (group->state == GROUP_STATE_STABLE && group->leader != member));
 
     if (!group_member_update(member, request)) {
-        wait->result = GROUP_FULL;
+        wait->result = GROUP_NO_SPACE;
     } else if (is_retry) {
         group_member_touch(member, request->caller.now_ns);
         wait->result = GROUP_OK;
@@ -372,9 +367,9 @@ bool coordinator_join(struct coordinator *coordinator,
     bool is_restarted = wait->result == GROUP_FENCED;
     member = is_restarted ? instance_find(group, caller->instance) : member;
     if (!group) {
-        group = group_create(coordinator, caller->group, request->owner, caller->now_ns);
+        group = group_create(coordinator, caller->group, caller->account, caller->now_ns);
     }
-    wait->result = group ? group_admits(group, request, member) : GROUP_FULL;
+    wait->result = group ? admit_join(group, request, member) : GROUP_NO_SPACE;
     if (wait->result != GROUP_OK) {
         return true;
     }
@@ -387,7 +382,7 @@ bool coordinator_join(struct coordinator *coordinator,
     } else if (member) {
         join_known_member(member, request, wait);
     } else if (request->only_reserves_id) {
-        wait->result = group_reserve_id(group, request) ? GROUP_ID_RESERVED : GROUP_FULL;
+        wait->result = group_reserve_id(group, request) ? GROUP_ID_RESERVED : GROUP_NO_SPACE;
     } else {
         join_new_member(group, request, wait);
     }
@@ -398,6 +393,7 @@ bool coordinator_join(struct coordinator *coordinator,
 
 /* Store the leader's @count assignments. Members that are not listed get an empty one. */
 static enum group_result store_assignments(struct group *group,
+                                           uint32_t account,
                                            const struct wire_group_assignment *shares,
                                            uint32_t count)
 {
@@ -407,14 +403,16 @@ static enum group_result store_assignments(struct group *group,
         bytes += shares[index].assignment.count;
     }
     /* The limit on @count also bounds the time of the searches below. */
-    if (count > GROUP_MEMBERS_MAX || !group_has_space(group, bytes, 0)) {
-        return GROUP_FULL;
+    enum group_result result =
+        count > GROUP_MEMBERS_MAX ? GROUP_FULL : group_reserve(group, account, bytes, 0, false);
+    if (result != GROUP_OK) {
+        return result;
     }
     for (uint32_t index = 0; index < count; index++) {
         struct group_member *member = member_find(group, shares[index].member);
         if (member && !group_member_set_assignment(member, shares[index].assignment)) {
             /* Out of memory; the group leader will resend the assignments. */
-            return GROUP_FULL;
+            return GROUP_NO_SPACE;
         }
     }
     return GROUP_OK;
@@ -441,7 +439,7 @@ bool coordinator_sync(struct coordinator *coordinator,
         wait->result = GROUP_REBALANCING;
     } else if (group->state == GROUP_STATE_COMPLETING_REBALANCE) {
         if (group->leader == member) {
-            wait->result = store_assignments(group, assignments, count);
+            wait->result = store_assignments(group, caller->account, assignments, count);
         }
         if (wait->result == GROUP_OK) {
             wait->result = GROUP_PENDING;
@@ -614,6 +612,7 @@ void coordinator_saved(struct coordinator *coordinator, struct group *group, uin
         group_destroy(group);
         return;
     }
+    group_note_stored(group);
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
         group_wait_complete(&member->joining, GROUP_OK);
@@ -685,9 +684,4 @@ bool group_member_find(const struct group *group,
 uint32_t coordinator_group_count(const struct coordinator *coordinator)
 {
     return (uint32_t)coordinator->names.count;
-}
-
-uint32_t coordinator_owner_bytes(const struct coordinator *coordinator, uint32_t owner)
-{
-    return coordinator->shares.owner_bytes[owner % GROUP_OWNERS_MAX];
 }

@@ -26,6 +26,11 @@
  *     3. Append the record of each group returned by coordinator_next_unsaved. Once it is committed
  *        and applied, call coordinator_saved.
  *
+ * A group's members are charged to its owner (io/budget.h). The offsets table does that for the
+ * stored record, on every replica, and the coordinator only for what the group has reserved beyond
+ * it. A request that needs a larger reservation makes its own account the owner, if the budget
+ * admits the whole group there. So no request adds to the charges of another account.
+ *
  * Invariants:
  *   GRP-3  A group's generation only increases, even across coordinator failovers.
  *   GRP-4  Only a request from the consumer group's current generation can commit offsets or assign
@@ -34,7 +39,7 @@
  *          assignment only after it is committed to the log.
  *
  * Threads: only the thread that owns the `__offsets` partition. The caller passes in the monotonic
- * time.   Memory: from io_alloc, at most GROUP_BYTES_MAX per group and OFFSETS_BYTES_MAX in total.
+ * time.   Memory: from io_alloc, at most GROUP_BYTES_MAX per group.
  * Reference: docs/reference/formats/offsets.md.
  */
 #pragma once
@@ -79,6 +84,7 @@ enum group_result {
     GROUP_INVALID_REGEX,
     GROUP_WRONG_KIND,
     GROUP_UNSUPPORTED,
+    GROUP_NO_SPACE, /* The sender's account is out of memory. The client may retry. */
 };
 
 /* Identifies the sender of a request. */
@@ -92,6 +98,7 @@ struct group_caller {
     struct bytes type;
     struct bytes protocol;
     uint64_t now_ns;
+    uint32_t account;
     bool is_transactional; /* The sender is a producer that commits offsets in a transaction. */
 };
 
@@ -107,7 +114,6 @@ struct group_join_request {
     bool only_reserves_id;
     struct bytes client; /* The client's name and host, for display. */
     struct bytes host;
-    uint32_t owner; /* The group's owner, if this request creates it; see owner_shares.h. */
     uint32_t session_ms;
     uint32_t rebalance_ms;
     struct bytes type;
@@ -144,10 +150,6 @@ void coordinator_clear(struct coordinator *coordinator);
 /** Unload the group @name, and forget its reserved member ids. Returns false if it cannot be
  * unloaded, because its stored record is not yet that of an empty group. */
 bool coordinator_unload(struct coordinator *coordinator, struct bytes name);
-
-/** Return the counters of memory (owner_shares.h). The caller may count other groups there until
- * coordinator_clear. */
-struct group_shares *coordinator_shares(struct coordinator *coordinator);
 
 /* -- Member requests. Only @wait is retained. They return false if the call must be repeated later.
  * -- */
@@ -286,6 +288,3 @@ void group_find_subscribed(const struct group *group, struct group_topic *topics
 
 /** Return the number of loaded groups. */
 uint32_t coordinator_group_count(const struct coordinator *coordinator);
-
-/** Return the memory that the loaded groups of @owner use. */
-uint32_t coordinator_owner_bytes(const struct coordinator *coordinator, uint32_t owner);

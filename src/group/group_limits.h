@@ -5,10 +5,15 @@
 #pragma once
 
 #include "base/limits.h"
-#include "coordinator/owner_shares.h"
 
-/* Memory for committed offsets per `__offsets` partition, at about 200 bytes each. */
-#define OFFSETS_BYTES_MAX COORDINATOR_BYTES_MAX
+/* What a coordinator needs for a group with members, and for each member, besides their names and
+ * data. Every replica charges this with the group's records, so that it can take over. */
+#define GROUP_LOADED_BYTES  ((size_t)1024)
+#define MEMBER_LOADED_BYTES ((size_t)320)
+
+/* The stored state of a share partition is charged as if it had at least this size. So it can be
+ * updated on a full node, unless it has unusually many runs. */
+#define SHARE_ROW_BYTES_MIN ((size_t)192)
 
 /* A transaction that has more pending offsets than this in one `__offsets` partition can add no
  * more, because its marker applies them all in one step. */

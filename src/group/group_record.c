@@ -160,6 +160,19 @@ enum pyr_err group_record_head(struct bytes record,
     return PYR_OK;
 }
 
+size_t group_record_loaded_bytes(struct bytes name, struct bytes record)
+{
+    struct group_record_head head = {0};
+    enum pyr_err err = group_record_head(record, &head, NULL);
+    ASSERT(err == PYR_OK);
+
+    if (head.members == 0) { /* An empty group is not loaded. */
+        return 0;
+    }
+    size_t member_count = head.kind == GROUP_KIND_CLASSIC ? head.members : 0;
+    return GROUP_LOADED_BYTES + name.count + record.count + (member_count * MEMBER_LOADED_BYTES);
+}
+
 /* Decode a member's protocols from @text into @request, using @rows as storage. Returns false if
  * they are malformed or do not include @chosen. */
 static bool protocols_get(struct bytes text,
@@ -269,6 +282,7 @@ enum pyr_err coordinator_load(struct coordinator *coordinator,
         return err_set(reterr, err, "cannot load the record of group '%.*s'", (int)name.count,
                        (const char *)name.data);
     }
+    group_note_stored(group);
     group->rebalance_deadline_ns = now_ns + group_rebalance_timeout_ns(group);
     return PYR_OK;
 }

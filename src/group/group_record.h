@@ -39,3 +39,7 @@ size_t group_record_put_short(const struct group_record_head *head, uint8_t *dat
 
 /** Return Kafka's name for @kind. A NUL follows it. */
 struct bytes group_kind_name(enum group_kind kind);
+
+/** Return the memory that a coordinator needs to load the group @name from its valid @record, apart
+ * from members that have records of their own. */
+size_t group_record_loaded_bytes(struct bytes name, struct bytes record);

@@ -7,7 +7,6 @@
 #include "base/assert.h"
 #include "base/list.h"
 #include "base/time_units.h"
-#include "coordinator/owner_shares.h"
 #include "group/coordinator.h"
 #include "group/group_limits.h"
 #include "kv/skiplist.h"
@@ -53,7 +52,10 @@ struct group {
     bool is_saving;
     enum group_state state;
     int32_t generation;
-    uint32_t owner; /* See owner_shares.h. */
+    uint32_t owner;
+    size_t reserved_bytes; /* The memory that the group may use without asking the budget. */
+    size_t stored_bytes;   /* The part of it that is charged with the group's stored record. */
+    size_t charged_bytes;  /* The rest, which the coordinator has charged. */
     struct list members;
     uint32_t member_count;
     struct list reserved_ids;
@@ -76,7 +78,6 @@ struct coordinator {
     struct kv_map names; /* Maps a group name to its struct group. */
     struct list groups;
     struct list unsaved;
-    struct group_shares shares; /* Memory used by all groups, including their structs. */
     size_t record_bytes_max;
     uint64_t due_ns; /* No timeout expires before this time. */
     /* A pending request has completed since coordinator_has_completions was last called. */
@@ -103,9 +104,19 @@ size_t group_join_request_bytes(const struct group_join_request *request);
 /** Return the bytes used by the ids and protocols of @member. */
 size_t group_member_join_bytes(const struct group_member *member);
 
-/** Return whether the per-group and total memory limits allow adding @added bytes and freeing
- * @freed. */
-bool group_has_space(const struct group *group, size_t added, size_t freed);
+/** Make space in @group for @added bytes of members' data instead of @freed, and for a new member
+ * if @is_new. Returns GROUP_OK, GROUP_FULL, or GROUP_NO_SPACE if the budget refuses @account. */
+enum group_result group_reserve(struct group *group,
+                                uint32_t account,
+                                size_t added,
+                                size_t freed,
+                                bool is_new);
+
+/** Note that the offsets table charges for the present members of @group. */
+void group_note_stored(struct group *group);
+
+/** Make @owner the owner of @group, and charge it for a reservation of @bytes. */
+void group_charge(struct group *group, uint32_t owner, size_t bytes);
 
 /** Return whether @member has exactly the protocols and metadata of @request. */
 bool group_member_has_same_protocols(const struct group_member *member,
@@ -131,8 +142,8 @@ void group_wait_complete(struct group_wait **wait, enum group_result result);
 /** Restart the session timeout of @member at @now_ns. */
 void group_member_touch(struct group_member *member, uint64_t now_ns);
 
-/** Reserve the member id of @request until its session timeout. Returns false if there is no
- * space. */
+/** Reserve the member id of @request until its session timeout. Returns false if out of
+ * memory. */
 bool group_reserve_id(struct group *group, const struct group_join_request *request);
 
 /** Find @id among the member ids that @group has issued to clients that have not joined yet. Return

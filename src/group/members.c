@@ -11,6 +11,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "group/internal.h"
+#include "io/budget.h"
 #include "kv/entry.h"
 
 /* -- Pending requests -- */
@@ -217,26 +218,86 @@ void group_find_subscribed(const struct group *group, struct group_topic *topics
     }
 }
 
-/* -- Members -- */
+/* -- Memory -- */
 
-bool group_has_space(const struct group *group, size_t added, size_t freed)
+ASSERT_STATIC(sizeof(struct group) + KV_MAP_ENTRY_BYTES <= GROUP_LOADED_BYTES &&
+                  sizeof(struct group_member) <= MEMBER_LOADED_BYTES,
+              "the charges cover the structs");
+
+/* Return the memory of @group and of its record, if @count members have @bytes of data. */
+static size_t group_memory_bytes(const struct group *group, size_t count, size_t bytes)
 {
-    ASSERT(group->bytes >= freed);
-    ASSERT(group->coordinator->shares.bytes >= group->bytes);
-    size_t bytes = group->bytes - freed + added;
-    size_t record_bytes = bytes + group_record_overhead_bytes(group->member_count + 1);
-    return bytes <= GROUP_BYTES_MAX && record_bytes <= group->coordinator->record_bytes_max &&
-           (added <= freed ||
-            group_shares_allow(&group->coordinator->shares, group->owner, added - freed));
+    return GROUP_LOADED_BYTES + (count * MEMBER_LOADED_BYTES) + (2 * (group->name_bytes + bytes));
 }
 
-/* Update the memory accounting of the group and the coordinator. */
+/* A reservation is somewhat larger than needed, so that members can rejoin on a full node even if
+ * their metadata or their assignments grow a little. */
+static size_t add_margin(size_t bytes)
+{
+    return bytes + (bytes / 4);
+}
+
+void group_charge(struct group *group, uint32_t owner, size_t bytes)
+{
+    struct io *io = group->coordinator->io;
+    size_t charged_bytes = bytes - MIN(group->stored_bytes, bytes);
+
+    budget_charge(io, owner, MEMORY_GROUPS, (int64_t)charged_bytes);
+    budget_charge(io, group->owner, MEMORY_GROUPS, -(int64_t)group->charged_bytes);
+    group->owner = owner;
+    group->reserved_bytes = bytes;
+    group->charged_bytes = charged_bytes;
+}
+
+enum group_result group_reserve(struct group *group,
+                                uint32_t account,
+                                size_t added,
+                                size_t freed,
+                                bool is_new)
+{
+    ASSERT(group->bytes >= freed);
+    size_t bytes = group->bytes - freed + added;
+    size_t record_bytes = bytes + group_record_overhead_bytes(group->member_count + 1);
+    size_t needed =
+        group_memory_bytes(group, group->member_count + group->reserved_count + is_new, bytes);
+
+    if (bytes > GROUP_BYTES_MAX || record_bytes > group->coordinator->record_bytes_max) {
+        return GROUP_FULL;
+    }
+    if (needed <= group->reserved_bytes) {
+        return GROUP_OK;
+    }
+    size_t held = account == group->owner ? group->reserved_bytes : 0;
+    if (!budget_admits(group->coordinator->io, account, MEMORY_GROUPS, add_margin(needed) - held)) {
+        return GROUP_NO_SPACE;
+    }
+    group_charge(group, account, add_margin(needed));
+    return GROUP_OK;
+}
+
+void group_note_stored(struct group *group)
+{
+    size_t needed =
+        group_memory_bytes(group, group->member_count + group->reserved_count, group->bytes);
+    size_t reserved = MAX(group->reserved_bytes, needed);
+
+    if (group->reserved_bytes == 0) { /* The group has just been loaded. */
+        reserved = group->member_count > 0 ? add_margin(needed) : 0;
+    } else if (group->state == GROUP_STATE_STABLE) { /* Members that have left may come back. */
+        reserved = MIN(reserved, 2 * needed);
+    }
+    group->stored_bytes =
+        group->member_count > 0 ? group_memory_bytes(group, group->member_count, group->bytes) : 0;
+    group_charge(group, group->owner, reserved);
+}
+
+/* -- Members -- */
+
 static void count_bytes(struct group_member *member, size_t added, size_t removed)
 {
     struct group *group = member->group;
     ASSERT(group->bytes + added >= removed);
     group->bytes = group->bytes + added - removed;
-    group_shares_count(&group->coordinator->shares, group->owner, added, removed);
 }
 
 size_t group_member_join_bytes(const struct group_member *member)
@@ -307,7 +368,6 @@ struct group_member *group_member_add(struct group *group, const struct group_jo
     }
     list_push_back(&group->members, &member->node);
     group->member_count++;
-    group_shares_count(&group->coordinator->shares, group->owner, sizeof *member, 0);
     return member;
 }
 
@@ -321,7 +381,6 @@ void group_member_remove(struct group_member *member, enum group_result result)
     count_bytes(member, 0, group_member_join_bytes(member) + member->assignment.count);
     list_remove(&member->node);
     group->member_count--;
-    group_shares_count(&group->coordinator->shares, group->owner, 0, sizeof *member);
     if (group->leader == member) {
         group->leader = NULL;
     }
@@ -337,9 +396,7 @@ bool group_reserve_id(struct group *group, const struct group_join_request *requ
     const struct group_caller *caller = &request->caller;
     size_t bytes = sizeof(struct reserved_id) + caller->member.count;
     struct reserved_id *reserved =
-        group_has_space(group, bytes, 0)
-            ? io_alloc(group->coordinator->io, bytes, _Alignof(struct reserved_id))
-            : NULL;
+        io_alloc(group->coordinator->io, bytes, _Alignof(struct reserved_id));
     if (!reserved) {
         return false;
     }
@@ -355,7 +412,6 @@ bool group_reserve_id(struct group *group, const struct group_join_request *requ
     memcpy(reserved->id, caller->member.data, caller->member.count);
     list_push_back(&group->reserved_ids, &reserved->node);
     group->reserved_count++;
-    group_shares_count(&group->coordinator->shares, group->owner, bytes, 0);
     group_schedule(group, reserved->deadline_ns);
     return true;
 }
@@ -379,7 +435,5 @@ void group_release_id(struct group *group, struct reserved_id *reserved)
     ASSERT(group->reserved_count > 0);
     list_remove(&reserved->node);
     group->reserved_count--;
-    group_shares_count(&group->coordinator->shares, group->owner, 0,
-                       sizeof *reserved + reserved->id_bytes);
     io_free(group->coordinator->io, reserved);
 }

@@ -2,9 +2,9 @@
 #include "group/membership.h"
 
 #include "base/time_units.h"
-#include "coordinator/owner_shares.h"
 #include "group/group_limits.h"
 #include "group/group_record.h"
+#include "io/budget.h"
 #include "io/grow.h"
 
 /* The value stored in `names` for each group. */
@@ -32,10 +32,8 @@ size_t membership_member_bytes(const struct membership *group,
                                struct bytes id,
                                const struct member_record *record)
 {
-    /* This exceeds both the struct and the framing of the record, on every platform. */
-    enum { OVERHEAD_BYTES = 320 };
-
-    return OVERHEAD_BYTES + group->name.count + id.count + member_record_put(record, NULL);
+    /* The constant also exceeds the framing of the record. */
+    return MEMBER_LOADED_BYTES + group->name.count + id.count + member_record_put(record, NULL);
 }
 
 void membership_mark_dirty(struct membership *group)
@@ -174,20 +172,62 @@ struct membership *membership_find(const struct memberships *all, struct bytes n
     return entry.group;
 }
 
-void membership_charge(struct membership *group, size_t bytes)
+/* Return the memory of a group whose members take @bytes, once loaded and once stored. */
+static size_t membership_memory_bytes(size_t bytes)
 {
-    group_shares_count(group->all->shares, group->owner, bytes, group->reserved_bytes);
+    return bytes > 0 ? GROUP_LOADED_BYTES + (2 * bytes) : 0;
+}
+
+/* Make @owner the owner of @group, and bring its charge up to date. */
+static void charge_membership(struct membership *group, uint32_t owner)
+{
+    size_t reserved = membership_memory_bytes(group->reserved_bytes);
+    size_t stored = membership_memory_bytes(group->stored_bytes);
+    size_t bytes = reserved - MIN(stored, reserved) + group->scan.count;
+
+    if (owner != group->owner || bytes != group->charged_bytes) {
+        budget_charge(group->all->io, owner, MEMORY_GROUPS, (int64_t)bytes);
+        budget_charge(group->all->io, group->owner, MEMORY_GROUPS, -(int64_t)group->charged_bytes);
+        group->owner = owner;
+        group->charged_bytes = bytes;
+    }
+}
+
+bool membership_reserve(struct membership *group, uint32_t account, size_t bytes)
+{
+    size_t held = account == group->owner ? membership_memory_bytes(group->reserved_bytes) : 0;
+
+    if (bytes <= group->reserved_bytes) {
+        return true;
+    }
+    if (!budget_admits(group->all->io, account, MEMORY_GROUPS,
+                       membership_memory_bytes(bytes) - held)) {
+        return false;
+    }
     group->reserved_bytes = bytes;
+    charge_membership(group, account);
+    return true;
+}
+
+void membership_trim(struct membership *group, size_t bytes)
+{
+    group->reserved_bytes = MIN(group->reserved_bytes, bytes);
+    charge_membership(group, group->owner);
+}
+
+void membership_note_stored(struct membership *group)
+{
+    group->stored_bytes = group->member_count > 0 ? group->bytes : 0;
+    charge_membership(group, group->owner);
 }
 
 bool membership_grow_scan(struct membership *group, size_t bytes)
 {
-    size_t before = group->scan.count;
-    bool fits = bytes <= before ||
-                (group_shares_allow(group->all->shares, group->owner, bytes) &&
+    bool fits = bytes <= group->scan.count ||
+                (budget_admits(group->all->io, group->owner, MEMORY_GROUPS, bytes) &&
                  IO_RESERVE(group->all->io, &group->scan.data, &group->scan.count, bytes));
 
-    group_shares_count(group->all->shares, group->owner, group->scan.count, before);
+    charge_membership(group, group->owner);
     return fits;
 }
 
@@ -210,7 +250,8 @@ static bool load_members(struct membership *group,
     }
     size_t bytes = group->bytes;
     enum group_result result = target_measure(group, NULL, (struct bytes){0}, &bytes);
-    membership_charge(group, bytes);
+    group->reserved_bytes = group->member_count > 0 ? bytes : 0;
+    membership_note_stored(group);
     membership_appended(group, 0);
     return result != GROUP_PENDING;
 }
@@ -271,7 +312,7 @@ void membership_unload(struct membership *group)
     }
     list_remove(&group->node);
     (void)kv_map_delete(&all->names, group->name);
-    group_shares_count(all->shares, group->owner, 0, group->reserved_bytes + group->scan.count);
+    budget_charge(all->io, group->owner, MEMORY_GROUPS, -(int64_t)group->charged_bytes);
     io_free(all->io, group->scan.data);
     io_free(all->io, group);
 }

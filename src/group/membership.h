@@ -21,7 +21,7 @@
  *          has held ever since that epoch.
  *
  * Threads: only the thread that owns the `__offsets` partition. The caller passes in the time.
- * Memory: counted together with the classic groups (owner_shares.h).
+ * Memory: charged like that of the classic groups (coordinator.h).
  */
 #pragma once
 
@@ -66,6 +66,8 @@ struct membership {
     uint32_t member_count;
     size_t bytes;          /* An upper bound on the batch that rewrites all members. */
     size_t reserved_bytes; /* Assignments cannot raise `bytes` above this. */
+    size_t stored_bytes;   /* What `bytes` was for the records that are applied. */
+    size_t charged_bytes;  /* The memory that is not charged with those records. */
     uint64_t due_ns;       /* No member expires earlier. */
 
     bool needs_target;
@@ -85,10 +87,9 @@ struct membership {
     struct bytes_mut scan; /* The caller's state for matching a regular expression. */
 };
 
-/* The loaded groups of one `__offsets` partition. Set the first four fields, and zero the rest. */
+/* The loaded groups of one `__offsets` partition. Set the first three fields, and zero the rest. */
 struct memberships {
     struct io *io;
-    struct group_shares *shares;
     struct kv_map names;
     size_t batch_bytes_max;
     struct list groups;
@@ -103,6 +104,7 @@ struct member_request {
      * before". The caller adds `topics` and `metadata_end` if it has resolved the subscription. */
     struct member_record given;
     struct bytes owned; /* The partitions that the member has, in any order; or null. */
+    uint32_t account;
     uint32_t session_ms;
     uint32_t interval_ms;
     uint64_t now_ns;
@@ -179,8 +181,15 @@ void membership_raise_epoch(struct membership *group);
 /** Make memberships_expire() observe the current deadlines of @member. */
 void membership_schedule(struct membership *group, const struct membership_member *member);
 
-/** Count @bytes for @group against its owner's share, instead of the previous amount. */
-void membership_charge(struct membership *group, size_t bytes);
+/** Raise @group->reserved_bytes to at least @bytes. If that takes more memory, @account becomes
+ * the owner. Returns false if the budget refuses it. */
+bool membership_reserve(struct membership *group, uint32_t account, size_t bytes);
+
+/** Lower @group->reserved_bytes to at most @bytes. */
+void membership_trim(struct membership *group, size_t bytes);
+
+/** Note that the offsets table charges for the present members of @group. */
+void membership_note_stored(struct membership *group);
 
 /** Enlarge @group->scan to at least @bytes, adding zeros. Returns false if there is no space. */
 bool membership_grow_scan(struct membership *group, size_t bytes);

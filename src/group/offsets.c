@@ -20,12 +20,11 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/mutant.h"
-#include "coordinator/owner_shares.h"
 #include "group/group_limits.h"
 #include "group/group_record.h"
 #include "group/pending.h"
 #include "group/share_record.h"
-#include "kv/local_table.h"
+#include "io/budget.h"
 #include "kv/replay.h"
 #include "record/marker.h"
 #include "record/partitioner.h"
@@ -41,29 +40,20 @@ enum {
     ROW_KEY_BYTES_MAX = 1 + GROUP_NAME_BYTES_MAX + ROW_TAIL_BYTES,
     ROW_EPOCH_POSITION = 1 + 8,
     ROW_VALUE_BYTES_MIN = ROW_EPOCH_POSITION + 4,
-    ROW_OVERHEAD_BYTES = 40,
-    /* The record of an empty group is at most this large. The coordinator limits the rest. */
-    MEMBERS_COUNTED_BYTES_MAX = 544,
     IDLE_TIME_BYTES = 8,
 };
 
 ASSERT_STATIC((int)ROW_KEY_BYTES_MAX <= PENDING_KEY_BYTES_MAX, "any offset can be pending");
 
-/* Hard limit on the memory of the offsets table. It is far above OFFSETS_BYTES_MAX, where new
- * commits are rejected, because running out of space while applying the log is fatal. The margin
- * covers commits in flight and membership records. */
-#define MAP_BYTES_MAX (4 * OFFSETS_BYTES_MAX)
-
-/* The record header that names the owner of a group. */
+/* The record header that names the account which is charged for the record. */
 #define OWNER_HEADER "owner"
 
 struct offsets {
     struct io *io;
-    struct kv_local_table rows;
+    struct kv_map rows; /* The version of an entry is its owner. */
     struct kv_map groups;
     struct kv_map idle;
     struct pending_offsets pending;
-    struct group_shares shares;
     int64_t offset_end;
     bool has_failed;
 };
@@ -77,9 +67,8 @@ struct row_key {
 
 /* A group's entry in `groups`. */
 struct group_summary {
-    uint32_t rows; /* This and `bytes` include the pending offsets. */
+    uint32_t rows; /* Includes the pending offsets. */
     uint32_t owner;
-    uint64_t bytes;
     int64_t time_ms; /* The time of the group's last write. */
 };
 
@@ -193,11 +182,11 @@ enum pyr_err offsets_create(struct io *io,
                        "out of memory allocating the consumer offsets table");
     }
     offsets->io = io;
-    kv_local_table_init(&offsets->rows, io, seed, MAP_BYTES_MAX);
-    kv_map_init(&offsets->groups, io, seed, MAP_BYTES_MAX);
-    kv_map_init(&offsets->idle, io, seed, MAP_BYTES_MAX);
-    kv_map_init(&offsets->pending.by_key, io, seed, MAP_BYTES_MAX);
-    kv_map_init(&offsets->pending.by_producer, io, seed, MAP_BYTES_MAX);
+    kv_map_init(&offsets->rows, io, seed, UINT64_MAX);
+    kv_map_init(&offsets->groups, io, seed, UINT64_MAX);
+    kv_map_init(&offsets->idle, io, seed, UINT64_MAX);
+    kv_map_init(&offsets->pending.by_key, io, seed, UINT64_MAX);
+    kv_map_init(&offsets->pending.by_producer, io, seed, UINT64_MAX);
     *ret_offsets = offsets;
     return PYR_OK;
 }
@@ -221,14 +210,78 @@ static struct group_summary find_group(const struct offsets *offsets, struct byt
     return summary;
 }
 
-/* Return how much a record counts against its group's share. */
-static size_t counted_bytes(struct bytes key, size_t value_bytes)
+/* -- Charges -- */
+
+struct charge {
+    uint32_t account;
+    enum memory_use use;
+    size_t bytes;
+};
+
+static size_t offset_bytes(size_t key_bytes, size_t value_bytes, bool is_share)
 {
-    if (key.data[0] == MEMBERS_KIND && value_bytes > MEMBERS_COUNTED_BYTES_MAX) {
-        value_bytes = MEMBERS_COUNTED_BYTES_MAX;
-    }
-    return ROW_OVERHEAD_BYTES + key.count + value_bytes;
+    return KV_MAP_ENTRY_BYTES + key_bytes + MAX(value_bytes, is_share ? SHARE_ROW_BYTES_MIN : 0);
 }
+
+/* Return the charge for the valid @row. It includes the copy of the members that a leader loads. */
+static struct charge row_charge(const struct kv_view *row)
+{
+    uint32_t owner = (uint32_t)row->version;
+    size_t bytes = row->key.count + row->value.count;
+
+    if (row->key.data[0] == ROW_KIND) {
+        bool is_share = row->value.data[0] == SHARE_RECORD_VERSION;
+        return (struct charge){owner, is_share ? MEMORY_SHARE_STATE : MEMORY_OFFSETS,
+                               offset_bytes(row->key.count, row->value.count, is_share)};
+    }
+    size_t loaded_bytes = row->key.data[0] == MEMBERS_KIND
+                              ? group_record_loaded_bytes(group_of(row->key), row->value)
+                              : bytes + MEMBER_LOADED_BYTES;
+    return (struct charge){owner, MEMORY_GROUPS, KV_MAP_ENTRY_BYTES + bytes + loaded_bytes};
+}
+
+static struct charge pending_charge(const struct pending_offset *pending)
+{
+    return (struct charge){pending->owner, MEMORY_OFFSETS,
+                           pending_offset_bytes(pending->key.count, pending->value.count)};
+}
+
+/* A group has an entry in `groups` and one in `idle`. */
+static struct charge summary_charge(struct bytes group, struct group_summary summary)
+{
+    size_t bytes = (2 * (KV_MAP_ENTRY_BYTES + group.count)) + sizeof summary + IDLE_TIME_BYTES;
+
+    return (struct charge){summary.owner, MEMORY_GROUPS, summary.rows > 0 ? bytes : 0};
+}
+
+/* Most commits replace an offset by one of the same size and owner, and need no lock. */
+static void replace_charge(const struct offsets *offsets, struct charge before, struct charge after)
+{
+    if (before.account != after.account || before.use != after.use || before.bytes != after.bytes) {
+        budget_charge(offsets->io, after.account, after.use, (int64_t)after.bytes);
+        budget_charge(offsets->io, before.account, before.use, -(int64_t)before.bytes);
+    }
+}
+
+static void release_charges(const struct offsets *offsets)
+{
+    const struct bytes start = bytes_of_text("");
+    struct pending_offset pending = {.producer_id = -1, .key = start};
+    struct kv_view view = {.key = start};
+
+    while (kv_map_after(&offsets->rows, view.key, &view)) {
+        replace_charge(offsets, row_charge(&view), (struct charge){0});
+    }
+    for (struct bytes group = start; offsets_group_next(offsets, &group);) {
+        replace_charge(offsets, summary_charge(group, find_group(offsets, group)),
+                       (struct charge){0});
+    }
+    while (pending_offsets_next(&offsets->pending, start, &pending)) {
+        replace_charge(offsets, pending_charge(&pending), (struct charge){0});
+    }
+}
+
+/* -- Applying records -- */
 
 /* Update the `groups` and `idle` indexes for a change of @group from @before to @after. */
 static enum pyr_err set_group(struct offsets *offsets,
@@ -238,63 +291,88 @@ static enum pyr_err set_group(struct offsets *offsets,
                               struct pyr_error *reterr)
 {
     ASSERT(before.rows > 0 || after.rows > 0);
-    group_shares_count(&offsets->shares, before.owner, 0, before.bytes);
-    group_shares_count(&offsets->shares, after.owner, after.bytes, 0);
     if (before.rows > 0 && (after.rows == 0 || after.time_ms != before.time_ms)) {
         struct row_key idle = make_idle_key(group, before.time_ms);
         bool was_there = kv_map_delete(&offsets->idle, key_bytes(&idle));
         ASSERT(was_there);
     }
-    if (after.rows == 0) {
-        bool was_there = kv_map_delete(&offsets->groups, group);
-        ASSERT(was_there);
-        return PYR_OK;
-    }
-    if (before.rows == 0 || after.time_ms != before.time_ms) {
+    if (after.rows > 0 && (before.rows == 0 || after.time_ms != before.time_ms)) {
         struct row_key idle = make_idle_key(group, after.time_ms);
         TRY(kv_map_put(&offsets->idle, key_bytes(&idle), (struct bytes){0}, 0, reterr));
     }
-    return kv_map_put(&offsets->groups, group,
-                      (struct bytes){(const uint8_t *)&after, sizeof after}, 0, reterr);
+    if (after.rows == 0) {
+        bool was_there = kv_map_delete(&offsets->groups, group);
+        ASSERT(was_there);
+    } else {
+        TRY(kv_map_put(&offsets->groups, group,
+                       (struct bytes){(const uint8_t *)&after, sizeof after}, 0, reterr));
+    }
+    replace_charge(offsets, summary_charge(group, before), summary_charge(group, after));
+    return PYR_OK;
 }
 
-/* Return @summary after the write @record, which is not a deletion. */
-static struct group_summary count_write(struct group_summary summary,
-                                        const struct record_view *record)
+/* Return the account that wrote @record of @group. Version 0.2.0 names it only in some records. */
+static uint32_t owner_of(const struct offsets *offsets,
+                         struct bytes group,
+                         const struct record_view *record)
 {
-    struct record_header owner;
+    struct record_header header;
+
     if (record->header_count > 0 &&
-        record_header_find(record, bytes_of_text(OWNER_HEADER), &owner) &&
-        owner.value.count == sizeof summary.owner) {
-        summary.owner = get_le32(owner.value.data);
+        record_header_find(record, bytes_of_text(OWNER_HEADER), &header) &&
+        header.value.count == sizeof(uint32_t)) {
+        return get_le32(header.value.data);
     }
+    return offsets_owner(offsets, group);
+}
+
+/* Return @summary after @owner has written @record, which is not a deletion. */
+static struct group_summary count_write(struct group_summary summary,
+                                        const struct record_view *record,
+                                        uint32_t owner)
+{
     summary.rows++;
-    summary.bytes += counted_bytes(record->key, record->value.count);
+    summary.owner = owner;
     summary.time_ms = MAX(record->timestamp, summary.time_ms);
     return summary;
 }
 
-/* Make the valid @record take effect. */
+/* Put the valid @record into `rows`, or delete its key there. */
+static enum pyr_err set_row(struct offsets *offsets,
+                            const struct record_view *record,
+                            uint32_t owner,
+                            struct pyr_error *reterr)
+{
+    struct kv_view row;
+    struct charge after = {0};
+    struct charge before = kv_map_get(&offsets->rows, record->key, &row) ? row_charge(&row) : after;
+
+    if (record_is_null(record->value)) {
+        (void)kv_map_delete(&offsets->rows, record->key);
+    } else {
+        TRY(kv_map_put(&offsets->rows, record->key, record->value, owner, reterr));
+        after = row_charge(&(struct kv_view){record->key, record->value, .version = owner});
+    }
+    replace_charge(offsets, before, after);
+    return PYR_OK;
+}
+
+/* Make the valid @record, which @owner has written, take effect. */
 static enum pyr_err store(struct offsets *offsets,
                           const struct record_view *record,
+                          uint32_t owner,
                           struct pyr_error *reterr)
 {
     struct bytes group = group_of(record->key);
     struct group_summary before = find_group(offsets, group);
-    struct group_summary after = before;
-    const struct kv_change change = {.key = record->key,
-                                     .value = record->value,
-                                     .is_deletion = record_is_null(record->value)};
-    const struct kv_entry *older = kv_local_table_get(&offsets->rows, record->key);
-    if (older) {
-        after.rows--;
-        after.bytes -= counted_bytes(record->key, older->value_bytes);
-    } else if (change.is_deletion) {
-        return PYR_OK;
-    }
-    TRY(kv_local_table_apply(&offsets->rows, &change, record->offset, reterr));
-    after = change.is_deletion ? after : count_write(after, record);
-    return set_group(offsets, group, before, after, reterr);
+    struct group_summary after =
+        record_is_null(record->value) ? before : count_write(before, record, owner);
+    uint64_t row_count = offsets->rows.count;
+
+    TRY(set_row(offsets, record, owner, reterr));
+    after.rows = before.rows + (uint32_t)(offsets->rows.count - row_count);
+    return before.rows > 0 || after.rows > 0 ? set_group(offsets, group, before, after, reterr)
+                                             : PYR_OK;
 }
 
 static enum pyr_err drop_pending(struct offsets *offsets,
@@ -302,11 +380,10 @@ static enum pyr_err drop_pending(struct offsets *offsets,
                                  struct pyr_error *reterr)
 {
     struct group_summary before = find_group(offsets, group_of(pending->key));
-    struct group_summary after = before;
+    struct group_summary after = {before.rows - 1, before.owner, before.time_ms};
 
-    after.rows--;
-    after.bytes -= counted_bytes(pending->key, pending->value.count);
     TRY(set_group(offsets, group_of(pending->key), before, after, reterr));
+    replace_charge(offsets, pending_charge(pending), (struct charge){0});
     pending_offsets_remove(&offsets->pending, pending);
     return PYR_OK;
 }
@@ -333,7 +410,8 @@ static enum pyr_err add_pending(struct offsets *offsets,
                                 int64_t producer_id,
                                 struct pyr_error *reterr)
 {
-    const struct pending_offset pending = {producer_id, record->offset, record->key, record->value};
+    const struct pending_offset pending = {producer_id, record->offset, record->key, record->value,
+                                           owner_of(offsets, group_of(record->key), record)};
     struct pending_offset older = pending;
 
     if (producer_id < 0 || record_is_null(record->value)) {
@@ -344,8 +422,9 @@ static enum pyr_err add_pending(struct offsets *offsets,
         TRY(drop_pending(offsets, &older, reterr));
     }
     TRY(pending_offsets_put(&offsets->pending, &pending, reterr));
+    replace_charge(offsets, (struct charge){0}, pending_charge(&pending));
     struct group_summary before = find_group(offsets, group_of(record->key));
-    struct group_summary after = count_write(before, record);
+    struct group_summary after = count_write(before, record, pending.owner);
     return set_group(offsets, group_of(record->key), before, after, reterr);
 }
 
@@ -361,7 +440,7 @@ static enum pyr_err apply_marker(struct offsets *offsets,
                                            .key = pending.key,
                                            .value = pending.value};
         if (marker->is_commit || MUTANT(txn_aborted_offset_kept)) {
-            TRY(store(offsets, &record, reterr));
+            TRY(store(offsets, &record, pending.owner, reterr));
             TRY(drop_superseded(offsets, pending.key, pending.position, reterr));
         }
         TRY(drop_pending(offsets, &pending, reterr));
@@ -375,9 +454,6 @@ static enum pyr_err apply_member(struct offsets *offsets,
                                  const struct record_view *record,
                                  struct pyr_error *reterr)
 {
-    const struct kv_change change = {.key = record->key,
-                                     .value = record->value,
-                                     .is_deletion = record_is_null(record->value)};
     size_t id_at = strnlen((const char *)record->key.data, record->key.count) + 1;
     struct member_record member;
 
@@ -385,12 +461,11 @@ static enum pyr_err apply_member(struct offsets *offsets,
         return err_set(reterr, PYR_ERR_CORRUPT, "malformed group member key of %zu bytes",
                        record->key.count);
     }
-    if (!change.is_deletion) {
+    if (!record_is_null(record->value)) {
         TRY(member_record_get(record->value, &member, reterr));
-    } else if (!kv_local_table_get(&offsets->rows, record->key)) {
-        return PYR_OK;
     }
-    return kv_local_table_apply(&offsets->rows, &change, record->offset, reterr);
+    const struct bytes group = {record->key.data + 1, id_at - 2};
+    return set_row(offsets, record, owner_of(offsets, group, record), reterr);
 }
 
 /* Apply an offset record or a membership record from the batch with @header. */
@@ -403,7 +478,7 @@ static enum pyr_err apply(struct offsets *offsets,
 
     if (kind == MEMBERS_KIND) {
         TRY(check_members(record, reterr));
-        return store(offsets, record, reterr);
+        return store(offsets, record, owner_of(offsets, group_of(record->key), record), reterr);
     }
     if (kind == MEMBER_KIND) {
         return apply_member(offsets, record, reterr);
@@ -415,7 +490,7 @@ static enum pyr_err apply(struct offsets *offsets,
     if (header->attributes & BATCH_ATTRIBUTE_TRANSACTIONAL) {
         return add_pending(offsets, record, header->producer_id, reterr);
     }
-    TRY(store(offsets, record, reterr));
+    TRY(store(offsets, record, owner_of(offsets, group_of(record->key), record), reterr));
     return drop_superseded(offsets, record->key, record->offset, reterr);
 }
 
@@ -460,12 +535,12 @@ enum pyr_err offsets_apply(struct offsets *offsets, struct bytes batches, struct
 
 void offsets_reset(struct offsets *offsets, int64_t offset)
 {
-    kv_local_table_clear(&offsets->rows);
+    release_charges(offsets);
+    kv_map_clear(&offsets->rows);
     kv_map_clear(&offsets->groups);
     kv_map_clear(&offsets->idle);
     kv_map_clear(&offsets->pending.by_key);
     kv_map_clear(&offsets->pending.by_producer);
-    offsets->shares = (struct group_shares){0};
     offsets->offset_end = offset;
     offsets->has_failed = false;
 }
@@ -480,10 +555,10 @@ uint32_t offsets_group_count(const struct offsets *offsets)
     return (uint32_t)offsets->groups.count;
 }
 
-static void read_row(const struct kv_entry *entry, struct wire_group_offset *ret_row)
+static void read_row(const struct kv_view *entry, struct wire_group_offset *ret_row)
 {
-    const struct bytes key = kv_entry_key(entry);
-    const struct bytes value = kv_entry_value(entry);
+    const struct bytes key = entry->key;
+    const struct bytes value = entry->value;
     const uint8_t *tail = key.data + key.count - ROW_TAIL_BYTES + 1;
     ASSERT(value.count >= ROW_VALUE_BYTES_MIN);
     memcpy(ret_row->topic.value, tail, TOPIC_ID_BYTES);
@@ -502,11 +577,11 @@ bool offsets_find(const struct offsets *offsets, struct bytes group, struct wire
         return false;
     }
     struct row_key key = make_key(group, row);
-    const struct kv_entry *entry = kv_local_table_get(&offsets->rows, key_bytes(&key));
-    if (!entry) {
+    struct kv_view entry;
+    if (!kv_map_get(&offsets->rows, key_bytes(&key), &entry)) {
         return false;
     }
-    read_row(entry, row);
+    read_row(&entry, row);
     return true;
 }
 
@@ -517,11 +592,12 @@ bool offsets_next(const struct offsets *offsets, struct bytes group, struct wire
     }
     struct row_key prefix = make_key(group, NULL);
     struct row_key key = row->partition < 0 ? prefix : make_key(group, row);
-    const struct kv_entry *entry = kv_local_table_after(&offsets->rows, key_bytes(&key));
-    if (!entry || !kv_has_prefix(kv_entry_key(entry), key_bytes(&prefix))) {
+    struct kv_view entry;
+    if (!kv_map_after(&offsets->rows, key_bytes(&key), &entry) ||
+        !kv_has_prefix(entry.key, key_bytes(&prefix))) {
         return false;
     }
-    read_row(entry, row);
+    read_row(&entry, row);
     return true;
 }
 
@@ -537,29 +613,7 @@ bool offsets_is_pending(const struct offsets *offsets,
     return pending_offsets_next(&offsets->pending, key_bytes(&key), &pending);
 }
 
-enum pyr_err offsets_check_space(const struct offsets *offsets,
-                                 const struct group_commit *commit,
-                                 size_t added_bytes,
-                                 struct pyr_error *reterr)
-{
-    const struct group_shares *shares = &offsets->shares;
-    uint64_t group_bytes = find_group(offsets, commit->group).bytes + added_bytes;
-
-    if (shares->bytes + added_bytes + group_bytes <= OFFSETS_BYTES_MAX && /* GRP-7 */
-        group_shares_allow(shares, commit->owner, added_bytes + commit->pending_bytes)) {
-        return PYR_OK;
-    }
-    return err_set(reterr, PYR_ERR_BUSY,
-                   "the group or its user has used up its share of a partition of " OFFSETS_TOPIC
-                   " (the group needs %" PRIu64 " bytes, the user has %" PRIu32
-                   ", and all users have %" PRIu64 " of %" PRIu64
-                   "); delete unused groups, or commit less metadata",
-                   group_bytes, shares->owner_bytes[commit->owner % GROUP_OWNERS_MAX],
-                   shares->bytes, OFFSETS_BYTES_MAX);
-}
-
-/* Add @record with a header that names the group's @owner, unless that is 0. Compaction keeps the
- * group's latest record, so only the last record of a batch needs the header. */
+/* Add @record with a header that names its @owner, unless that is 0. */
 static enum pyr_err add_with_owner(struct builder *builder,
                                    struct record record,
                                    uint32_t owner,
@@ -574,34 +628,47 @@ static enum pyr_err add_with_owner(struct builder *builder,
     return builder_add(builder, &record, reterr);
 }
 
+/* Return the charge for @row of @commit; see offsets_check_commit() for @share_bytes. */
+static size_t committed_bytes(const struct group_commit *commit,
+                              const struct wire_group_offset *row,
+                              size_t share_bytes)
+{
+    size_t key_bytes = 1 + commit->group.count + ROW_TAIL_BYTES;
+    size_t value_bytes = share_bytes > 0 ? share_bytes : ROW_VALUE_BYTES_MIN + row->metadata.count;
+
+    return commit->is_transactional ? pending_offset_bytes(key_bytes, value_bytes)
+                                    : offset_bytes(key_bytes, value_bytes, share_bytes > 0);
+}
+
 enum pyr_err offsets_check_commit(const struct offsets *offsets,
                                   const struct group_commit *commit,
+                                  size_t share_bytes,
                                   size_t *ret_added_bytes,
                                   struct pyr_error *reterr)
 {
     TRY(group_name_check(commit->group, reterr));
+    const struct group_summary summary = find_group(offsets, commit->group);
     uint32_t new_rows = 0;
-    size_t added_bytes = 0;
+    size_t added_bytes =
+        summary.rows > 0 ? 0
+                         : summary_charge(commit->group, (struct group_summary){.rows = 1}).bytes;
+
     for (size_t index = 0; index < commit->row_count; index++) {
-        struct wire_group_offset row = commit->rows[index];
-        if (row.partition < 0 || row.offset < -1 ||
-            row.metadata.count > OFFSETS_METADATA_BYTES_MAX) {
+        const struct wire_group_offset *row = &commit->rows[index];
+        if (row->partition < 0 || row->offset < -1 ||
+            row->metadata.count > OFFSETS_METADATA_BYTES_MAX) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "invalid offset commit: partition %" PRId32 ", offset %" PRId64
                            ", %zu bytes of metadata",
-                           row.partition, row.offset, row.metadata.count);
+                           row->partition, row->offset, row->metadata.count);
         }
-        bool is_found = offsets_find(offsets, commit->group, &row);
-        size_t metadata_bytes = commit->rows[index].metadata.count;
-        new_rows += !is_found && !offsets_is_pending(offsets, commit->group, &row);
-        if (!is_found || commit->is_transactional) {
-            struct row_key key = make_key(commit->group, &row);
-            added_bytes += counted_bytes(key_bytes(&key), ROW_VALUE_BYTES_MIN + metadata_bytes);
-        } else if (metadata_bytes > row.metadata.count) {
-            added_bytes += metadata_bytes - row.metadata.count;
-        }
+        struct row_key key = make_key(commit->group, row);
+        struct kv_view stored;
+        bool is_found = kv_map_get(&offsets->rows, key_bytes(&key), &stored);
+        size_t freed_bytes = is_found && !commit->is_transactional ? row_charge(&stored).bytes : 0;
+        added_bytes += MAX(committed_bytes(commit, row, share_bytes), freed_bytes) - freed_bytes;
+        new_rows += !is_found && !offsets_is_pending(offsets, commit->group, row);
     }
-    const struct group_summary summary = find_group(offsets, commit->group);
     if (commit->row_count > OFFSETS_GROUP_ROWS_MAX ||
         (new_rows > 0 && summary.rows + new_rows > OFFSETS_GROUP_ROWS_MAX)) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
@@ -614,10 +681,12 @@ enum pyr_err offsets_check_commit(const struct offsets *offsets,
                        "a transaction can commit offsets for at most %d partitions",
                        OFFSETS_TXN_ROWS_MAX);
     }
-    *ret_added_bytes = added_bytes;
-    if (added_bytes > 0) {
-        return offsets_check_space(offsets, commit, added_bytes, reterr);
+    if (added_bytes > 0 && /* GRP-7 */
+        !budget_admits(offsets->io, commit->owner, MEMORY_OFFSETS, added_bytes)) {
+        return err_set(reterr, PYR_ERR_BUSY, "no memory for %zu more bytes of offsets",
+                       added_bytes);
     }
+    *ret_added_bytes = added_bytes;
     return PYR_OK;
 }
 
@@ -628,7 +697,7 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
                             struct pyr_error *reterr)
 {
     size_t added_bytes = 0;
-    TRY(offsets_check_commit(offsets, commit, &added_bytes, reterr));
+    TRY(offsets_check_commit(offsets, commit, 0, &added_bytes, reterr));
     struct builder builder;
     builder_init(&builder, memory);
     uint8_t value[ROW_VALUE_BYTES_MIN + OFFSETS_METADATA_BYTES_MAX];
@@ -644,8 +713,7 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
         struct record record = {.timestamp = commit->now_ms,
                                 .key = key_bytes(&key),
                                 .value = {value, ROW_VALUE_BYTES_MIN + row->metadata.count}};
-        bool is_last = index + 1 == commit->row_count;
-        TRY(add_with_owner(&builder, record, is_last ? commit->owner : 0, reterr));
+        TRY(add_with_owner(&builder, record, commit->owner, reterr));
     }
     *ret_batch = (struct offsets_batch){.expected_end = -1, .added_bytes = added_bytes};
     if (commit->row_count > 0) {
@@ -685,11 +753,11 @@ bool offsets_members(const struct offsets *offsets, struct bytes group, struct b
         return false;
     }
     struct row_key key = make_members_key(group);
-    const struct kv_entry *entry = kv_local_table_get(&offsets->rows, key_bytes(&key));
-    if (!entry) {
+    struct kv_view entry;
+    if (!kv_map_get(&offsets->rows, key_bytes(&key), &entry)) {
         return false;
     }
-    *ret_record = kv_entry_value(entry);
+    *ret_record = entry.value;
     return true;
 }
 
@@ -706,6 +774,11 @@ bool offsets_group_next(const struct offsets *offsets, struct bytes *group)
 bool offsets_has_group(const struct offsets *offsets, struct bytes group)
 {
     return find_group(offsets, group).rows > 0;
+}
+
+int64_t offsets_written_ms(const struct offsets *offsets, struct bytes group)
+{
+    return find_group(offsets, group).time_ms;
 }
 
 uint32_t offsets_owner(const struct offsets *offsets, struct bytes group)
@@ -730,6 +803,16 @@ enum pyr_err offsets_store_members(const struct group_commit *commit,
     *ret_batch = (struct offsets_batch){.batch = builder_seal(&builder, &BATCH_IDENTITY_NONE),
                                         .expected_end = -1};
     return PYR_OK;
+}
+
+size_t offsets_deletion_bytes(const struct offsets *offsets, struct bytes group)
+{
+    struct bytes members = {0};
+    size_t row_count = find_group(offsets, group).rows;
+
+    (void)offsets_members(offsets, group, &members);
+    return OFFSETS_BATCH_HEAD_BYTES + members.count +
+           (row_count * (OFFSETS_ROW_HEAD_BYTES + group.count));
 }
 
 enum pyr_err offsets_delete_group(const struct offsets *offsets,
@@ -763,6 +846,7 @@ enum pyr_err offsets_delete_group(const struct offsets *offsets,
         err = builder_add(&builder, &record, reterr);
     }
     /* If some tombstones did not fit in the batch, the next call deletes the rest. */
+    batch.is_partial = err != PYR_OK;
     if (builder.record_count > 0) {
         batch.batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     } else if (err != PYR_OK) {
@@ -777,37 +861,37 @@ bool offsets_has_members(const struct offsets *offsets, struct bytes group)
     return offsets_group_head(offsets, group).members > 0;
 }
 
-enum pyr_err offsets_expire(const struct offsets *offsets,
-                            int64_t now_ms,
-                            int64_t idle_ms,
-                            struct bytes_mut memory,
-                            struct offsets_batch *ret_batch,
-                            struct pyr_error *reterr)
+bool offsets_find_idle(const struct offsets *offsets,
+                       int64_t now_ms,
+                       int64_t idle_ms,
+                       struct bytes *ret_group)
 {
     ASSERT(idle_ms >= 0);
     struct kv_view oldest;
     if (!kv_map_seek(&offsets->idle, (struct bytes){0}, &oldest) ||
         (int64_t)get_be64(oldest.key.data) > now_ms - idle_ms) {
-        *ret_batch = (struct offsets_batch){.expected_end = offsets->offset_end};
-        return PYR_OK;
+        return false;
     }
-    struct bytes group = bytes_after(oldest.key, IDLE_TIME_BYTES);
+    *ret_group = bytes_after(oldest.key, IDLE_TIME_BYTES);
+    return true;
+}
+
+enum pyr_err offsets_expire(const struct offsets *offsets,
+                            struct bytes group,
+                            int64_t now_ms,
+                            struct bytes_mut memory,
+                            struct offsets_batch *ret_batch,
+                            struct pyr_error *reterr)
+{
     struct bytes members = {0};
-    if (!offsets_members(offsets, group, &members) ||
-        (!offsets_has_members(offsets, group) &&
-         offsets_group_kind(offsets, group) != GROUP_KIND_SHARE)) {
-        TRY(offsets_delete_group(offsets, group, now_ms, memory, ret_batch, reterr));
-        ret_batch->group = group;
-        return PYR_OK;
+    if (!offsets_has_members(offsets, group) || !offsets_members(offsets, group, &members)) {
+        return offsets_delete_group(offsets, group, now_ms, memory, ret_batch, reterr);
     }
-    /* The group has members, or is a share group, which never expires. Rewrite its membership
-     * record to postpone its expiry. */
     const struct group_commit rewrite = {.group = group,
                                          .now_ms = now_ms,
                                          .owner = offsets_owner(offsets, group)};
     TRY(offsets_store_members(&rewrite, members, memory, ret_batch, reterr));
     ret_batch->expected_end = offsets->offset_end;
-    ret_batch->group = group;
     return PYR_OK;
 }
 
@@ -849,12 +933,12 @@ bool offsets_member_next(const struct offsets *offsets,
     uint8_t space[MEMBER_KEY_BYTES_MAX];
     const struct bytes key = make_member_key(group, *id, space);
     const struct bytes prefix = {key.data, key.count - id->count};
-    const struct kv_entry *entry = kv_local_table_after(&offsets->rows, key);
-    if (!entry || !kv_has_prefix(kv_entry_key(entry), prefix)) {
+    struct kv_view entry;
+    if (!kv_map_after(&offsets->rows, key, &entry) || !kv_has_prefix(entry.key, prefix)) {
         return false;
     }
-    *id = bytes_after(kv_entry_key(entry), prefix.count);
-    return member_record_get(kv_entry_value(entry), ret_record, NULL) == PYR_OK;
+    *id = bytes_after(entry.key, prefix.count);
+    return member_record_get(entry.value, ret_record, NULL) == PYR_OK;
 }
 
 bool offsets_row_value(const struct offsets *offsets,
@@ -863,11 +947,12 @@ bool offsets_row_value(const struct offsets *offsets,
                        struct bytes *ret_value)
 {
     struct row_key key = make_key(group, row);
-    const struct kv_entry *entry = kv_local_table_get(&offsets->rows, key_bytes(&key));
-    if (entry) {
-        *ret_value = kv_entry_value(entry);
+    struct kv_view entry;
+    if (!kv_map_get(&offsets->rows, key_bytes(&key), &entry)) {
+        return false;
     }
-    return entry != NULL;
+    *ret_value = entry.value;
+    return true;
 }
 
 enum pyr_err offsets_add_row(struct builder *builder,
@@ -890,7 +975,7 @@ enum pyr_err offsets_add_member(struct builder *builder,
     uint8_t space[MEMBER_KEY_BYTES_MAX];
     const struct record record = {commit->now_ms, make_member_key(commit->group, id, space),
                                   .value = value};
-    return builder_add(builder, &record, reterr);
+    return add_with_owner(builder, record, commit->owner, reterr);
 }
 
 enum pyr_err offsets_add_head(struct builder *builder,

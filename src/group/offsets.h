@@ -15,18 +15,22 @@
  * that commits at that moment keeps its offsets.
  *
  * The offsets in a transactional batch are pending until the producer's marker commits or aborts
- * them. They count as activity of their group, and toward its share of the space.
+ * them. They count as activity of their group.
+ *
+ * Each record names the account (io/budget.h) that wrote it, and every replica charges the record
+ * to that account. The owner of a group is the account that wrote to it last.
  *
  * Invariants:
  *   GRP-1  Applying the same log records always produces the same committed group offsets, whether
  *          they are applied in one call or in several.
  *   GRP-2  A group is deleted as a whole, and only on request or when it has no members and has
  *          committed nothing within the retention time.
+ *   GRP-7  A commit is charged to the account that makes it, and is refused for memory only if it
+ *          adds to the stored offsets.
  *   GRP-8  Of the committed records for a partition's offset, the last one in the log takes effect,
  *          in whatever order their transactions commit. Compaction keeps that same record.
  *
- * Threads: only the partition's thread. Reads no clock.   Memory: groups share OFFSETS_BYTES_MAX
- * (owner_shares.h). Membership records and writes in flight may take it to four times that.
+ * Threads: only the partition's thread. Reads no clock.
  * Reference: docs/reference/formats/offsets.md.
  */
 #pragma once
@@ -50,9 +54,7 @@ struct offsets_batch {
     struct bytes_mut batch; /* Empty if there is nothing to append. */
     int64_t expected_end;   /* Append only if the log ends at this offset; -1 for no condition. */
     size_t added_bytes;     /* How much a commit grows the state. */
-    /* The consumer group that `batch` deletes, or whose idle timer it restarts. Set by
-     * offsets_expire, and valid until the next offsets_apply. */
-    struct bytes group;
+    bool is_partial;        /* The batch deletes only a part of the group. */
 };
 
 /** Return which of the @partition_count partitions of `__offsets` stores @group. */
@@ -114,9 +116,8 @@ struct group_commit {
     size_t row_count;
     /* The current time, by the clock that the `__offsets` log uses for retention. */
     int64_t now_ms;
-    uint32_t owner;         /* The group's owner from now on; see owner_shares.h. */
-    uint32_t pending_bytes; /* Space that the owner may need for groups that are not stored yet. */
-    bool is_transactional;  /* The caller will add the batch to the transaction of `producer_id`. */
+    uint32_t owner;        /* The account that is charged for the records. */
+    bool is_transactional; /* The caller will add the batch to the transaction of `producer_id`. */
     int64_t producer_id;
 };
 
@@ -124,8 +125,8 @@ struct group_commit {
  * Build, in @memory, the record batch that stores the consumer group offsets in @commit.
  *
  * PYR_ERR_INVALID: the group name or a partition's entry is invalid. PYR_ERR_TOO_LARGE: the group
- * would exceed OFFSETS_GROUP_ROWS_MAX partitions, or @memory is too small. PYR_ERR_BUSY: see
- * offsets_check_space.
+ * would exceed OFFSETS_GROUP_ROWS_MAX partitions, or @memory is too small. PYR_ERR_BUSY: the budget
+ * does not admit what the commit adds.
  */
 MUST_CHECK enum pyr_err offsets_commit(const struct offsets *offsets,
                                        const struct group_commit *commit,
@@ -133,9 +134,11 @@ MUST_CHECK enum pyr_err offsets_commit(const struct offsets *offsets,
                                        struct offsets_batch *ret_batch,
                                        struct pyr_error *reterr);
 
-/** Make the checks of offsets_commit(), and find how much @commit would grow the state. */
+/** Make the checks of offsets_commit(), and find how much @commit would grow the state. Its rows
+ * store the state of share partitions in @share_bytes each, or else offsets if that is 0. */
 MUST_CHECK enum pyr_err offsets_check_commit(const struct offsets *offsets,
                                              const struct group_commit *commit,
+                                             size_t share_bytes,
                                              size_t *ret_added_bytes,
                                              struct pyr_error *reterr);
 
@@ -147,20 +150,27 @@ MUST_CHECK enum pyr_err offsets_delete(const struct offsets *offsets,
                                        struct offsets_batch *ret_batch,
                                        struct pyr_error *reterr);
 
-/** Build the batch that deletes the longest-idle group, if it has been idle for @idle_ms at
- * @now_ms. If that group still has members or is a share group, the batch instead rewrites the
- * group's membership record, which restarts the idle time. @memory should hold
- * OFFSETS_BATCH_BYTES_MAX bytes. The leader calls this periodically. */
+/** Find the longest-idle group, and return whether it has been idle for @idle_ms at @now_ms. Its
+ * name is valid until the next offsets_apply. The leader calls this periodically. */
+bool offsets_find_idle(const struct offsets *offsets,
+                       int64_t now_ms,
+                       int64_t idle_ms,
+                       struct bytes *ret_group);
+
+/** Build the batch that deletes the idle @group. If the group still has members, the batch instead
+ * rewrites its membership record, which restarts the idle time. */
 MUST_CHECK enum pyr_err offsets_expire(const struct offsets *offsets,
+                                       struct bytes group,
                                        int64_t now_ms,
-                                       int64_t idle_ms,
                                        struct bytes_mut memory,
                                        struct offsets_batch *ret_batch,
                                        struct pyr_error *reterr);
 
-/** Build the batch that deletes @group and its offsets; it is empty if there is no such group.
- * @memory should hold OFFSETS_BATCH_BYTES_MAX bytes. If concurrent commits have pushed the group
- * past OFFSETS_GROUP_ROWS_MAX, the batch deletes only as much as fits. */
+/** Return how much memory offsets_expire() or offsets_delete_group() needs for all of @group. */
+size_t offsets_deletion_bytes(const struct offsets *offsets, struct bytes group);
+
+/** Build the batch that deletes @group and its offsets, or as much as fits into @memory. It is
+ * empty if there is no such group. */
 MUST_CHECK enum pyr_err offsets_delete_group(const struct offsets *offsets,
                                              struct bytes group,
                                              int64_t now_ms,
@@ -173,15 +183,11 @@ MUST_CHECK enum pyr_err offsets_delete_group(const struct offsets *offsets,
 /** Return whether @group has offsets or a membership record. */
 bool offsets_has_group(const struct offsets *offsets, struct bytes group);
 
-/** Check that the group of @commit may grow by @added_bytes. Fails with PYR_ERR_BUSY if it would
- * use more than half of the space that the other groups leave, or its owner more than its share. */
-MUST_CHECK enum pyr_err offsets_check_space(const struct offsets *offsets,
-                                            const struct group_commit *commit,
-                                            size_t added_bytes,
-                                            struct pyr_error *reterr);
-
 /** Return whether the membership record of @group lists any members. */
 bool offsets_has_members(const struct offsets *offsets, struct bytes group);
+
+/** Return the time of the last write to @group, or 0 if there is no such group. */
+int64_t offsets_written_ms(const struct offsets *offsets, struct bytes group);
 
 /** Return the owner of @group, or 0 if it has none. */
 uint32_t offsets_owner(const struct offsets *offsets, struct bytes group);

@@ -25,12 +25,24 @@ static void make_keys(struct map_keys *keys, int64_t producer_id, struct bytes k
     keys->producer = (struct bytes){keys->data, ID_BYTES};
 }
 
-static struct pending_offset record_of(const struct kv_view *view)
+static struct pending_offset record_of(const struct pending_offsets *pending,
+                                       const struct kv_view *view)
 {
     struct bytes key = {view->key.data, view->key.count - ID_BYTES};
+    int64_t producer_id = (int64_t)get_be64(key.data + key.count);
+    struct map_keys keys;
+    struct kv_view listed = {0};
 
-    return (struct pending_offset){(int64_t)get_be64(key.data + key.count), view->version, key,
-                                   view->value};
+    make_keys(&keys, producer_id, key);
+    (void)kv_map_get(&pending->by_producer, keys.by_producer, &listed);
+    return (struct pending_offset){producer_id, view->version, key, view->value,
+                                   (uint32_t)listed.version};
+}
+
+size_t pending_offset_bytes(size_t key_bytes, size_t value_bytes)
+{
+    /* The record is in two maps, and may be the only one of its producer. */
+    return (3 * (KV_MAP_ENTRY_BYTES + ID_BYTES)) + (2 * key_bytes) + value_bytes;
 }
 
 int64_t pending_offsets_count(const struct pending_offsets *pending, int64_t producer_id)
@@ -49,10 +61,11 @@ enum pyr_err pending_offsets_put(struct pending_offsets *pending,
     struct map_keys keys;
 
     make_keys(&keys, record->producer_id, record->key);
-    TRY(kv_map_put(&pending->by_key, keys.by_key, record->value, record->position, reterr));
-    TRY(kv_map_put(&pending->by_producer, keys.by_producer, (struct bytes){0}, 0, reterr));
-    return kv_map_put(&pending->by_producer, keys.producer, (struct bytes){0},
-                      pending_offsets_count(pending, record->producer_id) + 1, reterr);
+    TRY(kv_map_put(&pending->by_producer, keys.by_producer, (struct bytes){0}, record->owner,
+                   reterr));
+    TRY(kv_map_put(&pending->by_producer, keys.producer, (struct bytes){0},
+                   pending_offsets_count(pending, record->producer_id) + 1, reterr));
+    return kv_map_put(&pending->by_key, keys.by_key, record->value, record->position, reterr);
 }
 
 void pending_offsets_remove(struct pending_offsets *pending, const struct pending_offset *record)
@@ -87,7 +100,7 @@ bool pending_offsets_next(const struct pending_offsets *pending,
     if (!kv_map_after(&pending->by_key, after, &view)) {
         return false;
     }
-    *record = record_of(&view);
+    *record = record_of(pending, &view);
     return kv_has_prefix(record->key, prefix);
 }
 
@@ -100,7 +113,7 @@ bool pending_offsets_find(const struct pending_offsets *pending, struct pending_
     if (!kv_map_get(&pending->by_key, keys.by_key, &view)) {
         return false;
     }
-    *record = record_of(&view);
+    *record = record_of(pending, &view);
     return true;
 }
 

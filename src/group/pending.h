@@ -12,8 +12,8 @@ enum { PENDING_KEY_BYTES_MAX = 288 };
 
 struct pending_offsets {
     struct kv_map by_key; /* key, producer id -> value */
-    /* producer id, key -> nothing. The version of the entry that has only a producer id is the
-     * number of that producer's records. */
+    /* producer id, key -> nothing; the version is the record's owner. The version of the entry that
+     * has only a producer id is the number of that producer's records. */
     struct kv_map by_producer;
 };
 
@@ -23,9 +23,14 @@ struct pending_offset {
     int64_t position; /* The record's offset in `__offsets`. */
     struct bytes key;
     struct bytes value;
+    uint32_t owner;
 };
 
-/** Add @record, which must be new. After PYR_ERR_NO_MEMORY, the caller must clear both maps. */
+/** Return the memory that a record takes at most. */
+size_t pending_offset_bytes(size_t key_bytes, size_t value_bytes);
+
+/** Add @record, which must be new. After PYR_ERR_NO_MEMORY, it is missing from `by_key`, and the
+ * caller must clear both maps. */
 MUST_CHECK enum pyr_err pending_offsets_put(struct pending_offsets *pending,
                                             const struct pending_offset *record,
                                             struct pyr_error *reterr);

@@ -5,7 +5,6 @@
  */
 #include "base/mutant.h"
 #include "base/time_units.h"
-#include "coordinator/owner_shares.h"
 #include "group/group_limits.h"
 #include "group/membership.h"
 
@@ -111,12 +110,14 @@ struct member_record membership_merge(const struct membership_member *member,
     return record;
 }
 
-/* Reserve the space that @group needs once @member, which may be NULL, has @id and @record. */
+/* Reserve the space that @group needs once @member, which may be NULL, has the id of @request and
+ * @record. */
 static enum group_result reserve(struct membership *group,
                                  const struct membership_member *member,
-                                 struct bytes id,
+                                 const struct member_request *request,
                                  const struct member_record *record)
 {
+    const struct bytes id = request->id;
     size_t added = membership_member_bytes(group, id, record);
     size_t freed = 0;
     size_t bytes = 0;
@@ -133,13 +134,10 @@ static enum group_result reserve(struct membership *group,
     }
     bytes = bytes + added - freed;
     if ((!member && group->member_count >= GROUP_MEMBERS_MAX) ||
-        bytes > group->all->batch_bytes_max ||
-        (bytes > group->reserved_bytes &&
-         !group_shares_allow(group->all->shares, group->owner, bytes - group->reserved_bytes))) {
-        return GROUP_FULL; /* GRP-7 */
+        bytes > group->all->batch_bytes_max) {
+        return GROUP_FULL;
     }
-    membership_charge(group, MAX(bytes, group->reserved_bytes));
-    return GROUP_OK;
+    return membership_reserve(group, request->account, bytes) ? GROUP_OK : GROUP_NO_SPACE;
 }
 
 /* Give @member, which may be NULL, @id and @record. Return it, or NULL if memory runs out. */
@@ -173,7 +171,7 @@ static enum group_result subscribe(struct membership *group,
     if (!old) { /* No earlier member with this id has had the next group epoch. */
         record.epoch = group->epoch + (group->epoch < INT32_MAX);
     }
-    enum group_result result = reserve(group, *member, request->id, &record);
+    enum group_result result = reserve(group, *member, request, &record);
     if (result != GROUP_OK) {
         return result;
     }

@@ -64,7 +64,7 @@ enum pyr_err share_record_store(const struct offsets *offsets,
     struct offsets_batch batch = {.expected_end = -1};
     struct builder builder;
 
-    TRY(offsets_check_commit(offsets, commit, &batch.added_bytes, reterr));
+    TRY(offsets_check_commit(offsets, commit, value_bytes, &batch.added_bytes, reterr));
     builder_init(&builder, (struct bytes_mut){memory.data, memory.count - value_bytes});
     if (!offsets_has_group(offsets, commit->group)) {
         TRY(offsets_add_share_head(&builder, commit, reterr));
@@ -72,19 +72,13 @@ enum pyr_err share_record_store(const struct offsets *offsets,
     }
     for (size_t index = 0; index < commit->row_count; index++) {
         const struct wire_group_offset *row = &commit->rows[index];
-        struct bytes old = {0};
         if (row->offset < 0) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "the start offset of partition %" PRId32 " must not be negative",
                            row->partition);
         }
-        (void)offsets_row_value(offsets, commit->group, row, &old);
-        batch.added_bytes += value_bytes - MIN(old.count, value_bytes);
         put_record(record, row->offset, value);
         TRY(offsets_add_row(&builder, commit, row, (struct bytes){value, value_bytes}, reterr));
-    }
-    if (batch.added_bytes > 0) {
-        TRY(offsets_check_space(offsets, commit, batch.added_bytes, reterr));
     }
     if (builder.record_count > 0) {
         batch.batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);

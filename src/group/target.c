@@ -305,7 +305,7 @@ void target_update(struct membership *group, uint64_t now_ns)
         group->target_epoch = group->epoch;
         group->target_ns = now_ns + ((plan.assign.steps + plan.bytes) * TARGET_PAUSE_NS_PER_STEP);
         group->awaited_ns = 0;
-        membership_charge(group, MIN(group->reserved_bytes, plan.bytes));
+        membership_trim(group, 2 * plan.bytes); /* Members that have left may come back. */
         membership_mark_dirty(group);
     }
     group->needs_target = group->is_target_partial = group->is_target_late = !is_done;

@@ -36,8 +36,7 @@ static enum pyr_err open_groups(struct coordinator_host *host, struct pyr_error 
     uint64_t seed = prng_next(&broker->prng);
     TRY(coordinator_create(broker->io, seed, &groups->coordinator, reterr));
     groups->memberships.io = broker->io;
-    groups->memberships.shares = coordinator_shares(groups->coordinator);
-    kv_map_init(&groups->memberships.names, broker->io, seed, OFFSETS_BYTES_MAX);
+    kv_map_init(&groups->memberships.names, broker->io, seed, UINT64_MAX);
     return PYR_OK;
 }
 
@@ -206,7 +205,16 @@ static void on_expiry_result(struct groups *groups, enum pyr_err err)
     }
 }
 
-/* Check the consumer group that has gone longest without a commit. If that is longer than
+struct bytes_mut groups_alloc_deletion(const struct groups *groups, struct bytes name)
+{
+    const struct broker_shard *broker = groups->hosted->broker;
+    size_t bytes = MIN(offsets_deletion_bytes(groups->offsets, name), OFFSETS_BATCH_BYTES_MAX);
+
+    bytes = MIN(bytes, shard_batch_bytes_max(broker->shard));
+    return (struct bytes_mut){io_alloc_raw(broker->io, bytes, 1), bytes};
+}
+
+/* Check the group that has gone longest without a commit. If that is longer than
  * GROUP_IDLE_MS, delete the group, or restart its idle timer if it still has members. */
 static void expire_idle_group(struct groups *groups)
 {
@@ -217,24 +225,26 @@ static void expire_idle_group(struct groups *groups)
         return;
     }
     groups->expiry_ns = now_ns + GROUP_EXPIRY_CHECK_NS;
-    uint8_t *memory = io_alloc_raw(io, OFFSETS_BATCH_BYTES_MAX, 1);
-    if (!memory) {
-        return;
+
+    int64_t now_ms = partition_now_ms(hosted->partition);
+    struct bytes name;
+    struct bytes_mut memory = {0};
+    if (offsets_find_idle(groups->offsets, now_ms, GROUP_IDLE_MS, &name) &&
+        !group_is_joining(groups, name)) {
+        memory = groups_alloc_deletion(groups, name);
     }
     struct offsets_batch batch = {0};
     struct replica_response response;
-    enum pyr_err err =
-        offsets_expire(groups->offsets, partition_now_ms(hosted->partition), GROUP_IDLE_MS,
-                       (struct bytes_mut){memory, OFFSETS_BATCH_BYTES_MAX}, &batch, NULL);
-    bool is_idle = err == PYR_OK && batch.batch.count > 0 && !group_is_joining(groups, batch.group);
-    if (is_idle) {
-        err = hosted_append(groups->hosted, batch.batch, batch.expected_end, &response, NULL);
+    if (memory.data &&
+        offsets_expire(groups->offsets, name, now_ms, memory, &batch, NULL) == PYR_OK) {
+        enum pyr_err err =
+            hosted_append(groups->hosted, batch.batch, batch.expected_end, &response, NULL);
         groups->barrier_end = err == PYR_OK ? response.proposal.offset_end : groups->barrier_end;
         on_expiry_result(groups, err);
     } else {
         groups->is_pausing = false;
     }
-    io_free(io, memory);
+    io_free(io, memory.data);
 }
 
 /* -- Requests -- */

@@ -86,6 +86,10 @@ bool groups_report_lag(struct list *all, struct stats_rows *rows);
 
 /* -- coordinator.c -- */
 
+/** Return a buffer for the batch that deletes or expires the group @name, or as much of it as the
+ * log accepts at a time. The caller frees it. Its data is NULL if memory runs out. */
+struct bytes_mut groups_alloc_deletion(const struct groups *groups, struct bytes name);
+
 /** Park @op until the other members of its consumer group arrive or the request times out. */
 void groups_wait(struct groups *groups, struct group_op *op);
 

@@ -89,9 +89,12 @@ static void save_group(struct groups *groups, struct membership *group)
 static void respond_when_saved(struct groups *groups, struct group_op *op)
 {
     struct broker_shard *broker = groups->hosted->broker;
+    struct membership *group = membership_find(&groups->memberships, op->group);
 
+    if (group && !group->is_dirty && offsets_end(groups->offsets) >= group->saved_end) {
+        membership_note_stored(group);
+    }
     if (!op->is_appended) {
-        const struct membership *group = membership_find(&groups->memberships, op->group);
         op->is_appended = !group || !group->is_dirty;
         op->saved_end = group ? group->saved_end : 0;
     }
@@ -367,8 +370,10 @@ static bool serve_heartbeat(struct groups *groups,
         result = err == PYR_ERR_INVALID ? GROUP_INVALID_REGEX : GROUP_PENDING;
     }
     /* Clients stop after these errors, and a change of the cluster's topics must not cause that. */
-    if (is_routine && is_stale && (err != PYR_OK || result == GROUP_FULL)) {
-        warn_ignored(broker, group, err != PYR_OK ? error.message : status_text(STATUS_GROUP_FULL),
+    if (is_routine && is_stale &&
+        (err != PYR_OK || result == GROUP_FULL || result == GROUP_NO_SPACE)) {
+        enum status status = result == GROUP_FULL ? STATUS_GROUP_FULL : STATUS_GROUP_NO_SPACE;
+        warn_ignored(broker, group, err != PYR_OK ? error.message : status_text(status),
                      request->interval_ms);
         request->given.topics = (struct bytes){0};
         is_stale = false;
@@ -413,9 +418,6 @@ static bool serve_first(struct groups *groups, struct member_heartbeat_op *op)
         !coordinator_unload(groups->coordinator, base->group)) {
         return false;
     }
-    if (!presence.exists && offsets_check_space(groups->offsets, &commit, 0, NULL) != PYR_OK) {
-        return finish_group_op(groups, base, GROUP_FULL);
-    }
     struct membership *group = load_group(groups, &commit, op->kind);
     return group ? serve_heartbeat(groups, group, op)
                  : finish_group_op(groups, base, GROUP_PENDING);
@@ -450,6 +452,7 @@ bool members_heartbeat(struct groups *groups, struct group_op *op)
         group_generate_member_id(op, &broker->prng);
     }
     request->id = op->member;
+    request->account = op->op.account;
     if (op->op.results.has_failed) {
         return finish_group_op(groups, op, GROUP_PENDING);
     }

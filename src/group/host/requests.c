@@ -61,8 +61,7 @@ struct group_presence groups_presence(const struct groups *groups, struct bytes 
 
 static enum status status_of_result(enum group_result result)
 {
-    ASSERT_STATIC(STATUS_GROUP_ID_RESERVED - STATUS_GROUP_PENDING ==
-                      GROUP_ID_RESERVED - GROUP_PENDING,
+    ASSERT_STATIC(STATUS_GROUP_NO_SPACE - STATUS_GROUP_PENDING == GROUP_NO_SPACE - GROUP_PENDING,
                   "each result has a status");
     return result == GROUP_OK ? STATUS_OK
                               : (enum status)(STATUS_GROUP_PENDING + (result - GROUP_PENDING));
@@ -127,6 +126,9 @@ void group_respond(struct groups *groups, struct group_op *op)
         ASSERT(is_found);
         op->result.group_sync_response.assignment = region_copy(&op->op.results, member.assignment);
     }
+    if (op->wait.result == GROUP_NO_SPACE) {
+        coordinator_explain_refusal(&op->op, "groups or offsets");
+    }
     bool is_canceled =
         op->wait.result == GROUP_PENDING && op->op.is_canceled && op->op.is_long_poll;
     op_complete(groups->hosted->broker, &op->op,
@@ -149,19 +151,17 @@ static bool refuse(struct groups *groups,
 
 struct group_commit groups_commit_of(const struct groups *groups, const struct group_op *op)
 {
-    uint32_t owner = op->op.kind == OP_SHARE_STATE ? offsets_owner(groups->offsets, op->group)
-                                                   : session_account(op->op.session);
+    uint32_t owner =
+        op->op.kind == OP_SHARE_STATE ? offsets_owner(groups->offsets, op->group) : op->op.account;
 
     return (struct group_commit){.group = op->group,
                                  .now_ms = partition_now_ms(groups->hosted->partition),
                                  .owner = owner,
                                  .is_transactional = op->txn.id.count > 0,
-                                 .producer_id = op->txn.producer_id,
-                                 .pending_bytes =
-                                     coordinator_owner_bytes(groups->coordinator, owner)};
+                                 .producer_id = op->txn.producer_id};
 }
 
-/* Shares are checked against the applied log, so limit the growth that is in flight (GRP-7). */
+/* A group's offsets are counted in the applied log, so limit the growth that is in flight. */
 static bool may_grow_now(struct groups *groups, size_t bytes)
 {
     enum { GROWTH_BYTES_MAX = 256 << 10 };
@@ -196,11 +196,16 @@ static bool append_for(struct groups *groups,
                              : status_of(hosted_append(groups->hosted, batch->batch,
                                                        batch->expected_end, &op->response, &error));
     if (status == STATUS_OK && batch->added_bytes > 0) {
+        coordinator_host_reserve(&groups->host, groups_commit_of(groups, op).owner, MEMORY_OFFSETS,
+                                 batch->added_bytes);
         groups->growth_bytes += batch->added_bytes;
         groups->growth_end = op->response.proposal.offset_end;
     }
     if (status == STATUS_OK && op->op.kind == OP_GROUP_DELETE) {
         groups->barrier_end = op->response.proposal.offset_end;
+    }
+    if (status == STATUS_OK && batch->is_partial) {
+        return false; /* The next attempt deletes more. */
     }
     if (status == STATUS_OK) {
         queue_push(&groups->host.committing, &op->op);
@@ -292,11 +297,10 @@ bool groups_write_offsets(struct groups *groups,
     bool is_handled = true;
     if (err == PYR_OK) {
         is_handled = append_for(groups, op, &batch);
-    } else if ((err == PYR_ERR_TOO_LARGE || err == PYR_ERR_BUSY) &&
-               drop_deleted_topics(groups, op->group)) {
+    } else if (err == PYR_ERR_TOO_LARGE && drop_deleted_topics(groups, op->group)) {
         is_handled = false;
     } else if (err == PYR_ERR_BUSY) {
-        op_fail_as(broker, &op->op, STATUS_OFFSETS_FULL, error.message);
+        is_handled = refuse(groups, op, GROUP_NO_SPACE, NULL);
     } else {
         op_fail(broker, &op->op, &error, (struct node_id){0});
     }
@@ -535,14 +539,13 @@ bool groups_delete(struct groups *groups, struct group_op *op)
     }
     struct pyr_error error;
     struct offsets_batch batch = {0};
-    uint8_t *memory = io_alloc_raw(io, OFFSETS_BATCH_BYTES_MAX, 1);
-    if (!memory) {
+    struct bytes_mut memory = groups_alloc_deletion(groups, op->group);
+    if (!memory.data) {
         op_complete(hosted->broker, &op->op, STATUS_NO_MEMORY);
         return true;
     }
-    enum pyr_err err =
-        offsets_delete_group(groups->offsets, op->group, partition_now_ms(hosted->partition),
-                             (struct bytes_mut){memory, OFFSETS_BATCH_BYTES_MAX}, &batch, &error);
+    enum pyr_err err = offsets_delete_group(
+        groups->offsets, op->group, partition_now_ms(hosted->partition), memory, &batch, &error);
     bool is_handled = true;
     op->wait.result = batch.batch.count > 0 ? GROUP_OK : GROUP_NOT_FOUND;
     if (err != PYR_OK) {
@@ -552,7 +555,7 @@ bool groups_delete(struct groups *groups, struct group_op *op)
     } else {
         is_handled = append_for(groups, op, &batch);
     }
-    io_free(io, memory);
+    io_free(io, memory.data);
     return is_handled;
 }
 
@@ -578,6 +581,7 @@ static struct group_caller caller_of(const struct groups *groups, const struct g
                                  .generation = op->generation,
                                  .type = op->type,
                                  .protocol = op->protocol,
+                                 .account = op->op.account,
                                  .is_transactional = op->txn.id.count > 0,
                                  .now_ns = groups->hosted->broker->now_ns};
 }
@@ -633,9 +637,7 @@ static bool handle_join(struct groups *groups, struct group_op *op)
     if (args->is_new && op->member.count == 0) {
         group_generate_member_id(op, &groups->hosted->broker->prng);
     }
-    const struct group_commit commit = groups_commit_of(groups, op);
     const struct group_join_request joining = {
-        .owner = commit.owner,
         .caller = caller_of(groups, op),
         .is_new = args->is_new,
         .only_reserves_id = op->only_reserves_id,
@@ -647,12 +649,7 @@ static bool handle_join(struct groups *groups, struct group_op *op)
         .protocols = args->protocols,
         .protocol_count = args->protocol_count};
 
-    if (args->is_new && !offsets_has_group(groups->offsets, op->group) &&
-        offsets_check_space(groups->offsets, &commit, 0, NULL) != PYR_OK) {
-        op->wait.result = GROUP_FULL;
-        return true;
-    }
-    group_load(groups, op->group, commit.owner); /* GRP-3 */
+    group_load(groups, op->group, joining.caller.account); /* GRP-3 */
     return coordinator_join(groups->coordinator, &joining, &op->wait);
 }
 

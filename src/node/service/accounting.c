@@ -92,8 +92,8 @@ static bool is_remote_miss(const struct op *op)
 void health_on_op(struct broker_shard *broker, const struct op *op)
 {
     bool is_stall = false;
-    bool is_refusal = op->status == STATUS_TABLE_FULL || op->status == STATUS_OFFSETS_FULL ||
-                      op->status == STATUS_NOT_ENOUGH_REPLICAS;
+    bool is_refusal = op->status == STATUS_TABLE_FULL || op->status == STATUS_GROUP_NO_SPACE ||
+                      op->status == STATUS_TXN_FULL || op->status == STATUS_NOT_ENOUGH_REPLICAS;
 
     switch ((int)status_error(op->status)) {
     case PYR_OK:

@@ -98,7 +98,7 @@ int16_t kafka_group_error(const struct op *op)
     }
     bool is_final = op->status == STATUS_OK || op->status == STATUS_INVALID_REQUEST ||
                     op->status == STATUS_TOO_LARGE || status_error(op->status) == PYR_ERR_DENIED ||
-                    (op->status >= STATUS_GROUP_PENDING && op->status <= STATUS_OFFSETS_FULL);
+                    (op->status >= STATUS_GROUP_PENDING && op->status <= STATUS_GROUP_NO_SPACE);
 
     /* Any other failure may be transient, or may move the group to another node. NOT_COORDINATOR is
      * the only code that all clients retry in all group APIs. */

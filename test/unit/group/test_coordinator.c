@@ -26,6 +26,7 @@
 #include "group/coordinator.h"
 #include "group/group_limits.h"
 #include "group/group_record.h"
+#include "io/budget.h"
 #include "io/testing.h"
 #include "lib/io_case.h"
 
@@ -690,16 +691,17 @@ TEST(coordinator, limits_total_assignment_bytes)
     static struct fixture fixture;
     static const uint8_t text[GROUP_BYTES_MAX];
 
-    enum { FIT = OFFSETS_BYTES_MAX / 4 * 3 / (GROUP_BYTES_MAX / 2) };
+    enum { FIT = 4 }; /* A group is also charged for its record, and for a margin. */
 
     fixture_init(&fixture);
+    budget_configure(fixture.io, (struct budget_options){64 * MIB, .is_exact = true});
 
     for (uint32_t number = 1; number <= FIT; number++) {
         const uint8_t name = (uint8_t)number;
         enum group_result result =
             join_and_sync_alone(&fixture, (struct bytes){&name, 1}, (struct bytes){0},
                                 (struct bytes){text, GROUP_BYTES_MAX / 2});
-        CHECK_INT(result, number < FIT ? GROUP_OK : GROUP_FULL);
+        CHECK_INT(result, number < FIT ? GROUP_OK : GROUP_NO_SPACE);
     }
     fixture_destroy(&fixture);
 }
@@ -709,37 +711,41 @@ TEST(coordinator, limits_members_without_metadata)
 {
     enum { LEAST_BYTES = 256 };
     static struct fixture fixture;
-    static struct group_wait waits[OFFSETS_BYTES_MAX / LEAST_BYTES];
+    static struct group_wait waits[8 * MIB / LEAST_BYTES];
     const struct wire_group_protocol protocol = {bytes_of_text("r"), {0}};
     uint32_t count = 0;
     enum group_result result = GROUP_PENDING;
     fixture_init(&fixture);
+    budget_configure(fixture.io, (struct budget_options){BUDGET_BYTES_MIN, .is_exact = true});
 
     while (result == GROUP_PENDING && count < sizeof waits / sizeof *waits) {
         const struct bytes name = {(const uint8_t *)&count, sizeof count};
-        const struct group_join_request joining = {
-            .caller = {.group = name, .member = bytes_of_text("m"), .now_ns = fixture.now_ns},
-            .is_new = true,
-            .session_ms = SESSION_MS,
-            .type = bytes_of_text("t"),
-            .protocols = &protocol,
-            .protocol_count = 1};
+        const struct group_join_request joining = {.caller = {.group = name,
+                                                              .member = bytes_of_text("m"),
+                                                              .now_ns = fixture.now_ns,
+                                                              .account = 2},
+                                                   .is_new = true,
+                                                   .session_ms = SESSION_MS,
+                                                   .type = bytes_of_text("t"),
+                                                   .protocols = &protocol,
+                                                   .protocol_count = 1};
         CHECK(coordinator_join(fixture.coordinator, &joining, &waits[count]));
         result = waits[count++].result;
     }
 
-    CHECK_INT(result, GROUP_FULL);
+    CHECK_INT(result, GROUP_NO_SPACE);
 
-    const struct group_join_request other = {
-        .caller = {.group = GROUP, .member = bytes_of_text("m"), .now_ns = fixture.now_ns},
-        .owner = 1,
-        .is_new = true,
-        .session_ms = SESSION_MS,
-        .type = bytes_of_text("t"),
-        .protocols = &protocol,
-        .protocol_count = 1};
+    const struct group_join_request other = {.caller = {.group = GROUP,
+                                                        .member = bytes_of_text("m"),
+                                                        .now_ns = fixture.now_ns,
+                                                        .account = 1},
+                                             .is_new = true,
+                                             .session_ms = SESSION_MS,
+                                             .type = bytes_of_text("t"),
+                                             .protocols = &protocol,
+                                             .protocol_count = 1};
     CHECK(coordinator_join(fixture.coordinator, &other, &waits[count]));
-    CHECK_INT(waits[count].result, GROUP_PENDING); /* GRP-7 */
+    CHECK_INT(waits[count].result, GROUP_PENDING);
     fixture_destroy(&fixture);
 }
 

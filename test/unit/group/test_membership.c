@@ -31,7 +31,6 @@ struct client {
 
 static struct {
     struct offsets *offsets;
-    struct group_shares shares;
     struct memberships all;
     struct membership *group;
     uint64_t now_ns;
@@ -45,7 +44,6 @@ static struct {
 static void fail_over(enum group_kind kind)
 {
     memberships_clear(&world.all);
-    CHECK_INT(world.shares.bytes, 0);
     world.group = membership_load(&world.all, world.offsets, &(struct group_commit){.group = GROUP},
                                   kind, SESSION_MS, world.now_ns);
     ASSERT(world.group);
@@ -54,8 +52,8 @@ static void fail_over(enum group_kind kind)
 static struct client *start(enum group_kind kind, uint32_t topic_count, uint32_t partition_count)
 {
     memset(&world, 0, sizeof world);
-    world.all = (struct memberships){case_io(), &world.shares, .batch_bytes_max = GROUP_BYTES_MAX};
-    kv_map_init(&world.all.names, world.all.io, 1, OFFSETS_BYTES_MAX);
+    world.all = (struct memberships){case_io(), .batch_bytes_max = GROUP_BYTES_MAX};
+    kv_map_init(&world.all.names, world.all.io, 1, UINT64_MAX);
     CHECK_INT(offsets_create(world.all.io, 1, &world.offsets, NULL), PYR_OK);
     world.topic_count = topic_count;
     world.partition_count = partition_count;
@@ -69,7 +67,6 @@ static struct client *start(enum group_kind kind, uint32_t topic_count, uint32_t
 static void stop(void)
 {
     memberships_clear(&world.all);
-    CHECK_INT(world.shares.bytes, 0);
     offsets_destroy(world.offsets);
     io_destroy(world.all.io);
 }
@@ -86,7 +83,7 @@ static void pass(int64_t duration_ms)
 {
     world.now_ns += (uint64_t)(duration_ms * NS_PER_MS);
     (void)memberships_expire(&world.all, world.now_ns);
-    CHECK(world.group->bytes <= world.group->reserved_bytes);
+    CHECK(world.group->member_count == 0 || world.group->bytes <= world.group->reserved_bytes);
     if (world.group->is_dirty) {
         apply(membership_build_batch(world.group, 0,
                                      (struct bytes_mut){batch_space, world.group->bytes}));
@@ -299,17 +296,17 @@ TEST(membership, shares_partitions_evenly)
     stop();
 }
 
-TEST(membership, expires_an_empty_group_unless_it_is_a_share_group)
+TEST(membership, expires_an_empty_group_of_either_kind)
 {
     for (enum group_kind kind = GROUP_KIND_CONSUMER; kind <= GROUP_KIND_SHARE; kind++) {
         struct offsets_batch batch;
         CHECK_INT(beat(start(kind, 1, 1)), GROUP_OK);
         leave(world.clients, MEMBER_EPOCH_LEAVE);
-        CHECK_INT(offsets_expire(world.offsets, 9, 1,
+        CHECK_INT(offsets_expire(world.offsets, GROUP, 9,
                                  (struct bytes_mut){batch_space, sizeof batch_space}, &batch, NULL),
                   PYR_OK);
         apply(batch.batch);
-        CHECK_INT(offsets_has_group(world.offsets, GROUP), kind == GROUP_KIND_SHARE);
+        CHECK(!offsets_has_group(world.offsets, GROUP));
         stop();
     }
 }

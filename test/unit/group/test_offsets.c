@@ -8,6 +8,7 @@
 #include "group/group_limits.h"
 #include "group/group_record.h"
 #include "group/offsets.h"
+#include "io/budget.h"
 #include "lib/io_case.h"
 #include "record/batch.h"
 #include "record/builder.h"
@@ -91,11 +92,13 @@ static void commit(struct fixture *fixture, const char *group, int32_t partition
 /* Build the batch that expires a group idle for @idle_ms. */
 static struct offsets_batch expire(struct fixture *fixture, int64_t idle_ms)
 {
-    struct offsets_batch batch;
-    CHECK_INT(offsets_expire(fixture->offsets, fixture->now_ms, idle_ms,
-                             (struct bytes_mut){fixture->memory, OFFSETS_BATCH_BYTES_MAX}, &batch,
-                             NULL),
-              PYR_OK);
+    const struct bytes_mut memory = {fixture->memory, OFFSETS_BATCH_BYTES_MAX};
+    struct offsets_batch batch = {0};
+    struct bytes group;
+    if (offsets_find_idle(fixture->offsets, fixture->now_ms, idle_ms, &group)) {
+        CHECK_INT(offsets_expire(fixture->offsets, group, fixture->now_ms, memory, &batch, NULL),
+                  PYR_OK);
+    }
     return batch;
 }
 
@@ -292,6 +295,7 @@ static enum pyr_err commit_many(struct fixture *fixture,
     const struct group_commit wanted = {.group = bytes_of_text("large"),
                                         .rows = rows,
                                         .row_count = (size_t)count,
+                                        .owner = 1,
                                         .now_ms = 1};
     struct offsets_batch batch;
     enum pyr_err err =
@@ -304,8 +308,7 @@ static enum pyr_err commit_many(struct fixture *fixture,
     return err;
 }
 
-/* A full group accepts updates, but neither new partitions nor larger metadata. Running out of
- * space would break all groups. */
+/* A full group accepts updates, but neither new partitions nor larger metadata. */
 TEST(offsets_commit, rejects_growth_when_full)
 {
     static const uint8_t text[OFFSETS_METADATA_BYTES_MAX];
@@ -313,17 +316,17 @@ TEST(offsets_commit, rejects_growth_when_full)
     const struct bytes less = {text, 9};
     struct fixture fixture;
     fixture_init(&fixture);
+    budget_configure(fixture.io, (struct budget_options){64 * MIB, .is_exact = true});
     CHECK_INT(commit_many(&fixture, 0, 100, less), PYR_OK);
     int32_t first = 100;
     while (commit_many(&fixture, first, 100, metadata) == PYR_OK) {
         first += 100;
     }
-    CHECK(first > 7000 && first < 8200);
+    CHECK(first > 3000 && first < 4000);
     while (commit_many(&fixture, first, 1, less) == PYR_OK) {
         first++;
     }
-    const struct group_commit other = {.group = bytes_of_text("other")};
-    CHECK_INT(offsets_check_space(fixture.offsets, &other, 8 * MIB, NULL), PYR_OK); /* GRP-7 */
+    commit(&fixture, "other", 0, 1); /* GRP-7 */
 
     CHECK_INT(commit_many(&fixture, first, 1, less), PYR_ERR_BUSY);
     CHECK_INT(commit_many(&fixture, 0, 100, metadata), PYR_ERR_BUSY);
