@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "base/varint.h"
+#include "io/budget.h"
 #include "io/grow.h"
 
 /* A stored run ends with one byte that holds its state and its delivery count. */
@@ -30,7 +31,7 @@ static struct share_change change_begin(struct share_partition *share)
 {
     return (struct share_change){.old = share,
                                  .next = {.io = share->io,
-                                          .memory_bytes = share->memory_bytes,
+                                          .account = share->account,
                                           .rules = share->rules,
                                           .events = share->events,
                                           .sequence = share->sequence,
@@ -126,6 +127,12 @@ static void change_skip(struct share_change *change, int64_t end)
     }
 }
 
+static int64_t charged_bytes(const struct share_partition *share)
+{
+    return (int64_t)((MAX(share->run_capacity, SHARE_RUNS_FREE) - SHARE_RUNS_FREE) *
+                     sizeof *share->runs);
+}
+
 /* Return whether the change took effect. */
 static bool change_end(struct share_change *change, bool commits)
 {
@@ -133,20 +140,21 @@ static bool change_end(struct share_change *change, bool commits)
     struct share_partition *next = &change->next;
 
     change_keep(change, old->end);
-    bool grows = next->run_capacity > MAX(old->run_capacity, (size_t)SHARE_RUNS_FREE);
-    if (!commits || change->has_failed || (grows && *old->memory_bytes > SHARE_MEMORY_BYTES_MAX)) {
+    int64_t added = charged_bytes(next) - charged_bytes(old);
+    if (!commits || change->has_failed ||
+        (added > 0 && !budget_admits(old->io, old->account, MEMORY_SHARE_STATE, (uint64_t)added))) {
         io_free(next->io, next->runs);
         return false;
     }
-    share_partition_clear(old);
-    *next->memory_bytes += next->run_capacity * sizeof *next->runs;
+    budget_charge(old->io, old->account, MEMORY_SHARE_STATE, added);
+    io_free(old->io, old->runs);
     *old = *next;
     return true;
 }
 
 void share_partition_clear(struct share_partition *share)
 {
-    *share->memory_bytes -= share->run_capacity * sizeof *share->runs;
+    budget_charge(share->io, share->account, MEMORY_SHARE_STATE, -charged_bytes(share));
     io_free(share->io, share->runs);
     *share = change_begin(share).next;
 }

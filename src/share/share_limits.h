@@ -12,24 +12,14 @@
 #define SHARE_WINDOW_MAX     32768
 #define SHARE_RUNS_BYTES_MAX (2 * SHARE_WINDOW_MAX + 32)
 
-/* While a shard's share partitions use more memory than this, no new one is loaded, and none grows
- * beyond SHARE_RUNS_FREE runs. */
-#define SHARE_MEMORY_BYTES_MAX ((size_t)(64 * MIB))
-#define SHARE_RUNS_FREE        64
-
-/* A shard's memory for share sessions, at about 32 bytes per partition. A user who is not a
- * superuser may take a quarter, which is tracked in SHARE_SESSION_ACCOUNTS counters. */
-#define SHARE_SESSION_BYTES_MAX ((uint64_t)(8 * MIB))
-#define SHARE_SESSION_ACCOUNTS  509
+/* A share partition is charged for this many runs when it is loaded. Only more can be refused. */
+#define SHARE_RUNS_FREE ((size_t)64)
 
 /* A ShareFetch can have two operations per partition pending, and must stay below REQUESTS_MAX. */
 #define SHARE_SESSION_PARTITIONS_MAX 10000
 
 /* A consumer opens one share session on its connection. */
 #define SHARE_SESSIONS_PER_CONNECTION 8
-
-/* The share groups that can read one partition at a time. Each commit polls them all. */
-#define SHARE_GROUPS_MAX 1024
 
 /* How often a share partition in use checks its state epoch, and how often a coordinator reminds
  * leaders of pending dead letters. */

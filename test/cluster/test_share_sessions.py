@@ -8,7 +8,7 @@ from test_auth import GROUP, READ, TOPIC, WRITE, allow
 
 ALTER_CONFIGS, GROUP_RESOURCE = 11, 32
 UNKNOWN_PARTITION, TOPIC_DENIED, GROUP_DENIED, INVALID_CONFIG, INVALID, UNKNOWN_ID = 3, 29, 30, 40, 42, 100
-NOT_HELD, NO_SESSION, WRONG_EPOCH, SESSIONS_FULL = 121, 122, 123, 133
+NOT_HELD, NO_SESSION, WRONG_EPOCH = 121, 122, 123
 PARTITIONS = range(4)
 LONG_MS = 1800000  # Longer than the test may take.
 
@@ -135,12 +135,9 @@ class Sessions(test_auth.Case):
         self.assertEqual({one["error_code"] for one in partitions(response)}, {UNKNOWN_PARTITION, UNKNOWN_ID})
 
     def test_limits(self):
-        """share sessions: one user cannot take all of their memory"""
-        self.add(*test_auth.credentials("hog"), allow("hog", READ, GROUP, self.name))
+        """share sessions: a session has a limited number of partitions"""
         most = [kafka_raw.Codec("share_fetch", 2).put("share_request_topic", {
             "topic_id": self.topic_id, "partitions": [{"partition_index": number} for number in range(10000)]})]
-        hogs = (Member(self, str(number), "hog") for number in range(20))
-        self.assertIn(SESSIONS_FULL, (hog.error(topics=most) for hog in hogs))
         member = Member(self, "a")
         self.assertEqual([member.error(topics=most), member.error(add=[10000])], [0, NO_SESSION])
 

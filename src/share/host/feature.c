@@ -104,16 +104,16 @@ static void open_share_shard(struct broker_shard *broker, void *state)
 {
     struct share_shard *shard = state;
 
-    kv_map_init(&shard->sessions.map, broker->io, 0, SHARE_SESSION_BYTES_MAX);
+    kv_map_init(&shard->sessions.map, broker->io, 0, UINT64_MAX);
 }
 
 static void close_share_shard(struct broker_shard *broker, void *state)
 {
     struct share_shard *shard = state;
     (void)broker;
-    ASSERT(shard->bytes == 0 && shard->copying.holder_count == 0);
+    ASSERT(shard->copying.holder_count == 0);
 
-    kv_map_clear(&shard->sessions.map);
+    share_sessions_clear(&shard->sessions);
 }
 
 /* A partition that stores groups needs the state at once. Any other gets it with its first

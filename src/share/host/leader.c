@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/time_units.h"
+#include "coordinator/host.h"
 #include "node/internal.h"
 #include "node/service/settings.h"
 #include "node/shard/metadata_view.h"
@@ -14,6 +15,8 @@
 #define ACK_NS           (10 * NS_PER_S) /* Long enough for a failover of the coordinator. */
 #define IDLE_NS          (60 * NS_PER_S)
 #define UNLOADED_IDLE_NS (2 * NS_PER_S)
+
+#define LOADED_BYTES (sizeof(struct hosted_share) + (SHARE_RUNS_FREE * sizeof(struct share_run)))
 
 ASSERT_STATIC(SHARE_RUNS_BYTES_MAX <= WIRE_SHARE_RUNS_BYTES_MAX, "any state fits into a message");
 
@@ -265,15 +268,13 @@ static enum task_result apply_response(struct task *task)
 static void stop_share(struct task *task)
 {
     struct hosted_share *share = (struct hosted_share *)task;
-    struct partition_shares *shares = feature_state(task->hosted, &share_feature);
-    ASSERT(shares->count > 0);
 
     unload(share, STATUS_NOT_LEADER);
     queue_fail_all(task->broker, &share->fetches, STATUS_NOT_LEADER, status_text(STATUS_NOT_LEADER),
                    hosted_leader(task->hosted));
     list_remove(&share->link);
-    shares->count--;
-    share_shard_of(task->broker)->bytes -= sizeof *share;
+    budget_charge(task->broker->io, share->state.account, MEMORY_SHARE_STATE,
+                  -(int64_t)LOADED_BYTES);
 }
 
 static const struct task_kind share_task = {
@@ -323,18 +324,13 @@ static enum pyr_err check_leader(const struct hosted_partition *hosted, struct p
     return PYR_OK;
 }
 
-static bool is_full(const struct share_shard *shard, const struct partition_shares *shares)
-{
-    return shares->count >= SHARE_GROUPS_MAX || shard->bytes > SHARE_MEMORY_BYTES_MAX;
-}
-
 static enum pyr_err create_share(struct hosted_partition *hosted,
                                  struct bytes group,
+                                 uint32_t account,
                                  struct hosted_share **ret_share,
                                  struct pyr_error *reterr)
 {
     struct broker_shard *broker = hosted->broker;
-    struct share_shard *shard = share_shard_of(broker);
 
     TRY(check_leader(hosted, reterr));
     TRY(group_name_check(group, reterr));
@@ -342,32 +338,17 @@ static enum pyr_err create_share(struct hosted_partition *hosted,
     if (!shares) {
         return PYR_ERR_NO_MEMORY;
     }
-    LIST_FOREACH (link, &shares->all) { /* Groups that do not exist must not keep others out. */
-        struct hosted_share *other = container_of(link, struct hosted_share, link);
-        bool cannot_load =
-            !other->is_loaded && (other->reopen_ns > 0 || other->task.failure_count > 0);
-        if (cannot_load && is_full(shard, shares)) {
-            task_cancel(&other->task);
-        }
-    }
-    if (is_full(shard, shares)) {
-        return err_set(reterr, PYR_ERR_BUSY,
-                       "too many share groups are reading log '%s' or others on its shard; stop "
-                       "some, and retry",
-                       hosted->name);
-    }
     struct hosted_share *share = task_start(&share_task, hosted);
     if (!share) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory loading a share partition; retry");
     }
     share->hosted = hosted;
-    share->state = (struct share_partition){.io = broker->io, .memory_bytes = &shard->bytes};
+    share->state = (struct share_partition){.io = broker->io, .account = account};
     share->used_ns = broker->now_ns;
     share->opener = prng_next(&broker->prng) | 1;
     string_copy(group, share->group, sizeof share->group);
     list_push_back(&shares->all, &share->link);
-    shares->count++;
-    shard->bytes += sizeof *share;
+    budget_charge(broker->io, account, MEMORY_SHARE_STATE, (int64_t)LOADED_BYTES);
     share_host_wake(share);
     *ret_share = share;
     return PYR_OK;
@@ -380,7 +361,14 @@ struct hosted_share *share_host_get(struct hosted_partition *hosted,
     struct hosted_share *share = find_share(hosted, group);
     struct pyr_error error;
 
-    if (!share && create_share(hosted, group, &share, &error) != PYR_OK) {
+    if (share) {
+        return share;
+    }
+    uint32_t account = op->session->is_internal ? ACCOUNT_NODE : op->account;
+    if (!budget_admits(hosted->broker->io, account, MEMORY_SHARE_STATE, LOADED_BYTES)) {
+        coordinator_explain_refusal(op, "share partitions");
+        op_complete(hosted->broker, op, STATUS_NO_MEMORY);
+    } else if (create_share(hosted, group, account, &share, &error) != PYR_OK) {
         op_fail(hosted->broker, op, &error, hosted_leader(hosted));
     }
     return share;

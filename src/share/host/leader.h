@@ -10,6 +10,9 @@
  * A reset or a deletion also ends the state epoch, but the leader is not told. Both need a group
  * without members, so it is enough that the leader checks its epoch for each new share session.
  *
+ * The leader's copy is charged to the account whose request loads it, if the budget admits that. A
+ * new leader therefore starts with none, and never loads more than it has memory for.
+ *
  *     leader.c         loading, saving and acknowledgements
  *     fetch.c          fetches
  *     dead_letters.c   writing to the dead-letter topic
@@ -75,15 +78,13 @@ struct hosted_share {
 
 /* The feature's state for a partition. */
 struct partition_shares {
-    struct list all; /* The struct hosted_share of each group that reads the partition. */
-    uint32_t count;
+    struct list all;           /* The struct hosted_share of each group that reads the partition. */
     struct share_store *store; /* NULL unless the replica coordinates groups; see stored_state.c. */
 };
 
 /* The feature's state for a shard. */
 struct share_shard {
     struct share_sessions sessions;
-    size_t bytes;             /* The memory of all share partitions. */
     struct task_gate copying; /* The writes of dead letters that hold copies of records. */
 };
 

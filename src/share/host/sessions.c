@@ -4,12 +4,14 @@
 #include <stdlib.h>
 
 #include "base/checksum.h"
+#include "io/budget.h"
 #include "node/internal.h"
 #include "share/host/leader.h"
 
 /* A value in the map. The entry's version is the epoch that the next request must have. */
 struct stored_session {
     uint64_t connection;
+    uint64_t account;
     struct share_slot slots[];
 };
 
@@ -34,7 +36,7 @@ void share_session_op_init(struct share_session_op *request,
     request->group = group;
     request->owner = checksum_hash64(user, member) | 1;
     request->key = checksum_hash64(request->owner, group);
-    request->account = (uint32_t)(user % SHARE_SESSION_ACCOUNTS);
+    request->account = session_account(session);
     request->connection = session->id;
     request->op.kind = OP_SHARE_SESSION;
     request->op.shard_key = (uint32_t)request->key;
@@ -72,22 +74,55 @@ static void edit_slots(struct share_session_op *request)
     }
 }
 
+static int64_t session_bytes(struct bytes value)
+{
+    return (int64_t)(KV_MAP_ENTRY_BYTES + sizeof(uint64_t) + value.count);
+}
+
+/* Return the start of the session @value, which may be unaligned. */
+static struct stored_session session_head(struct bytes value)
+{
+    struct stored_session head;
+
+    memcpy(&head, value.data, sizeof head);
+    return head;
+}
+
+static void end_session(struct share_sessions *sessions, struct bytes key)
+{
+    struct kv_view view;
+
+    if (kv_map_get(&sessions->map, key, &view)) {
+        budget_charge(sessions->map.io, (uint32_t)session_head(view.value).account, MEMORY_SESSIONS,
+                      -session_bytes(view.value));
+        (void)kv_map_delete(&sessions->map, key);
+    }
+}
+
+void share_sessions_clear(struct share_sessions *sessions)
+{
+    struct kv_view first;
+
+    while (kv_map_seek(&sessions->map, (struct bytes){0}, &first)) {
+        end_session(sessions, first.key);
+    }
+}
+
 static enum status update_session(struct share_sessions *sessions, struct share_session_op *request)
 {
     const struct bytes key = {(const uint8_t *)&request->key, sizeof request->key};
     const struct session *caller = request->op.session;
-    struct kv_view old = {
-        .value = {(const uint8_t *)&request->connection, sizeof(struct stored_session)}};
+    const struct stored_session opened = {request->connection, request->account};
+    struct kv_view old = {.value = {(const uint8_t *)&opened, sizeof opened}};
 
     if (request->epoch == SHARE_EPOCH_OPEN) {
-        kv_map_delete(&sessions->map, key);
+        end_session(sessions, key);
     } else if (!kv_map_get(&sessions->map, key, &old)) {
         return STATUS_SHARE_NO_SESSION;
     } else if (request->epoch != SHARE_EPOCH_CLOSE && request->epoch != old.version) { /* SSN-1 */
         return STATUS_SHARE_SESSION_EPOCH;
     }
-    if (caller->is_internal &&
-        memcmp(old.value.data, &request->connection, sizeof request->connection) != 0) {
+    if (caller->is_internal && session_head(old.value).connection != request->connection) {
         return STATUS_SHARE_NO_SESSION; /* SSN-2 */
     }
     struct stored_session *next = region_alloc(
@@ -98,20 +133,23 @@ static enum status update_session(struct share_sessions *sessions, struct share_
         request->slots.count = (uint32_t)((old.value.count - sizeof *next) / sizeof *next->slots);
     }
     if (!next || request->epoch == SHARE_EPOCH_CLOSE) {
-        kv_map_delete(&sessions->map, key);
+        end_session(sessions, key);
         return next ? STATUS_OK : STATUS_NO_MEMORY;
     }
     edit_slots(request);
 
     const struct bytes value = {(const uint8_t *)next,
                                 sizeof *next + request->slots.count * sizeof *next->slots};
-    bool grows = request->epoch == SHARE_EPOCH_OPEN || value.count > old.value.count;
-    bool is_over_limit =
-        !caller->is_trusted && sessions->user_bytes[request->account] > SHARE_SESSION_BYTES_MAX / 4;
-    if (request->slots.count > SHARE_SESSION_PARTITIONS_MAX || (grows && is_over_limit) ||
+    struct io *io = sessions->map.io;
+    uint32_t account = (uint32_t)next->account;
+    int64_t added =
+        session_bytes(value) - (request->epoch == SHARE_EPOCH_OPEN ? 0 : session_bytes(old.value));
+    if (request->slots.count > SHARE_SESSION_PARTITIONS_MAX ||
+        (added > 0 && !budget_admits(io, account, MEMORY_SESSIONS, (uint64_t)added)) ||
         kv_map_put(&sessions->map, key, value, request->epoch % INT32_MAX + 1, NULL) != PYR_OK) {
         return STATUS_SHARE_SESSIONS_FULL;
     }
+    budget_charge(io, account, MEMORY_SESSIONS, added);
     return STATUS_OK;
 }
 
@@ -119,10 +157,8 @@ void share_session_start(struct broker_shard *broker, struct op *op)
 {
     struct share_session_op *request = (struct share_session_op *)op;
     struct share_sessions *sessions = &share_shard_of(broker)->sessions;
-    uint64_t bytes_before = sessions->map.bytes;
 
     enum status status = update_session(sessions, request);
-    sessions->user_bytes[request->account] += sessions->map.bytes - bytes_before;
     request->first = (uint32_t)prng_below(&broker->prng, MAX(request->slots.count, 1));
     op_complete(broker, op, status);
 }
@@ -197,7 +233,6 @@ bool share_closers_add(struct share_closers *closers,
         closer->group = keep_name(&closer->op, request->group);
         closer->owner = request->owner;
         closer->key = request->key;
-        closer->account = request->account;
         closer->connection = request->connection;
         closer->epoch = SHARE_EPOCH_CLOSE;
         run_closer(closers->ops[at]);

@@ -6,7 +6,7 @@
  * A client may fetch and acknowledge over different connections, which different shards can own.
  * A session therefore lives on the shard that a hash of its user, group and member selects, and
  * each request starts with an OP_SHARE_SESSION there. Sessions are not stored. A session ends at
- * the latest with the connection that opened it.
+ * the latest with the connection that opened it, whose account is charged for it.
  *
  * Invariants:
  *   SSN-1  a share session accepts each epoch once, in order
@@ -23,7 +23,6 @@ enum { SHARE_EPOCH_OPEN = 0, SHARE_EPOCH_CLOSE = -1 };
 /* The sessions of one shard. */
 struct share_sessions {
     struct kv_map map;
-    uint64_t user_bytes[SHARE_SESSION_ACCOUNTS]; /* Memory per user, indexed by name hash. */
 };
 
 /* A partition of a session. It need not exist. */
@@ -69,6 +68,9 @@ void share_session_op_init(struct share_session_op *request,
                            const struct session *session,
                            struct bytes group,
                            struct bytes member);
+
+/** End all @sessions, because their shard closes. */
+void share_sessions_clear(struct share_sessions *sessions);
 
 /** Run OP_SHARE_SESSION. */
 void share_session_start(struct broker_shard *broker, struct op *op);

@@ -6,6 +6,7 @@
 
 #include "base/prng.h"
 #include "base/strbuf.h"
+#include "io/budget.h"
 #include "lib/io_case.h"
 #include "share/partition.h"
 
@@ -14,7 +15,6 @@ enum { LOCK_NS = 100, ALICE = 1, BOB = 2 };
 /* A share partition over a log whose batches all have `batch_records` records. */
 struct fixture {
     struct share_partition share;
-    size_t memory_bytes;
     uint64_t now_ns;
     int64_t batch_records;
     bool is_exact;
@@ -32,7 +32,7 @@ static struct fixture *fixture_create(void)
     fixture->batch_records = 10;
     fixture->share = (struct share_partition){
         .io = case_io(),
-        .memory_bytes = &fixture->memory_bytes,
+        .account = ALICE,
         .rules = {.lock_ns = LOCK_NS, .delivery_limit = 5, .locks_max = 25}};
     CHECK(share_partition_load(&fixture->share, 0, (struct bytes){0}, INT64_MAX));
     return fixture;
@@ -41,7 +41,6 @@ static struct fixture *fixture_create(void)
 static void fixture_destroy(struct fixture *fixture)
 {
     share_partition_clear(&fixture->share);
-    CHECK_INT(fixture->memory_bytes, 0);
     io_destroy(fixture->share.io);
     free(fixture);
 }
@@ -207,9 +206,10 @@ TEST(share_partition, gaps_and_huge_batches_take_bounded_space)
     for (int index = 0; index < SHARE_WINDOW_MAX; index++) {
         types[index] = (int8_t)(index % 2 ? SHARE_ACCEPT : SHARE_RELEASE);
     }
-    fixture->memory_bytes += SHARE_MEMORY_BYTES_MAX;
+    budget_configure(fixture->share.io, (struct budget_options){64 * MIB, .is_exact = true});
+    budget_charge(fixture->share.io, ALICE, MEMORY_GROUPS, 14 * MIB);
     CHECK_INT(ack_each(fixture, ALICE, all), PYR_ERR_NO_MEMORY);
-    fixture->memory_bytes -= SHARE_MEMORY_BYTES_MAX;
+    budget_charge(fixture->share.io, ALICE, MEMORY_GROUPS, -14 * (int64_t)MIB);
     CHECK_INT(ack_each(fixture, ALICE, all), PYR_OK);
     reload(fixture, INT64_MAX);
     CHECK_INT(fixture->share.run_count, SHARE_WINDOW_MAX);
