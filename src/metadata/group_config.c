@@ -2,10 +2,12 @@
 #include "metadata/group_config.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/assert.h"
+#include "io/budget.h"
 
 /* The maximum length of a value, except the name of a topic. */
 enum { VALUE_BYTES_MAX = 48 };
@@ -13,6 +15,9 @@ enum { VALUE_BYTES_MAX = 48 };
 /* The key under which the overrides hold the author of the dead-letter settings. It is no setting,
  * and version 0.2.0 skips it. */
 enum { AUTHOR_KEY = 255 };
+
+/* Likewise for the account that owns the overrides, in hexadecimal digits. */
+enum { OWNER_KEY = 254, OWNER_DIGITS = 8 };
 
 struct group_setting_row {
     const char *name;
@@ -183,6 +188,22 @@ struct bytes group_config_dead_letter_author(struct bytes overrides)
     return author ? bytes_of_text(author) : (struct bytes){0};
 }
 
+uint32_t group_config_owner(struct bytes overrides)
+{
+    const char *owner = find_group_override(overrides, OWNER_KEY);
+
+    return owner ? (uint32_t)strtoul(owner, NULL, 16) : ACCOUNT_NODE;
+}
+
+size_t group_config_memory_bytes(struct bytes group, struct bytes overrides)
+{
+    /* The image has one copy, and the view has two while it is replaced. The group's coordinator
+     * also keeps the name. */
+    enum { OVERHEAD_BYTES = 256 };
+
+    return overrides.count > 0 ? OVERHEAD_BYTES + (4 * group.count) + (3 * overrides.count) : 0;
+}
+
 /* -- Changes -- */
 
 /* The values that a group overrides. The others are null. */
@@ -254,9 +275,40 @@ static size_t put_group_override(struct bytes_mut data,
     return count + value.count + 2;
 }
 
-/* Add the record that gives @group the overrides @values to @result. */
+/* Choose who pays for the new overrides of the group of @alteration, including the space
+ * for their owner. Only a change that makes them larger is charged to its own account, or can be
+ * refused. */
+static enum pyr_err choose_owner(const struct metadata_image *meta,
+                                 const struct group_alteration *alteration,
+                                 struct bytes overrides,
+                                 uint32_t *ret_owner,
+                                 struct pyr_error *reterr)
+{
+    const struct bytes group = alteration->group;
+    const struct bytes old = metadata_image_group_overrides(meta, group);
+    size_t old_bytes = old.count + (find_group_override(old, OWNER_KEY) ? 0 : OWNER_DIGITS + 2);
+
+    if (overrides.count <= old_bytes) {
+        *ret_owner = group_config_owner(old);
+        return PYR_OK;
+    }
+    size_t held =
+        group_config_owner(old) == alteration->account ? group_config_memory_bytes(group, old) : 0;
+    if (!budget_admits(metadata_image_io(meta), alteration->account, MEMORY_SETTINGS,
+                       group_config_memory_bytes(group, overrides) - held)) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "no memory for more group settings: the user (account 0x%08" PRIx32
+                       ") has used up its share; delete what it no longer needs (see 'pyralog "
+                       "user state'), or raise limits.memory",
+                       alteration->account);
+    }
+    *ret_owner = alteration->account;
+    return PYR_OK;
+}
+
+/* Add the record that gives the group of @alteration the overrides @values to @result. */
 static enum pyr_err add_record(const struct metadata_image *meta,
-                               struct bytes group,
+                               const struct group_alteration *alteration,
                                const struct group_values *values,
                                struct controller_result *result,
                                struct pyr_error *reterr)
@@ -264,7 +316,8 @@ static enum pyr_err add_record(const struct metadata_image *meta,
     uint8_t data[CLUSTER_VALUE_BYTES_MAX - 1];
     const struct bytes_mut space = {data, sizeof data};
     size_t count = 0;
-    ASSERT_STATIC(GROUP_CONFIG_COUNT * (VALUE_BYTES_MAX + 2) + TOPIC_NAME_BYTES_MAX <= sizeof data,
+    ASSERT_STATIC((GROUP_CONFIG_COUNT + 1) * (VALUE_BYTES_MAX + 2) + TOPIC_NAME_BYTES_MAX <=
+                      sizeof data,
                   "all settings fit into one record");
 
     for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
@@ -273,7 +326,7 @@ static enum pyr_err add_record(const struct metadata_image *meta,
         }
     }
     if (count > 0 && values->author.count > 0) {
-        if (count + values->author.count + 2 > sizeof data ||
+        if (count + values->author.count + 2 + OWNER_DIGITS + 2 > sizeof data ||
             memchr(values->author.data, '\0', values->author.count)) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "cannot store the user's name with the group's settings: together they "
@@ -282,16 +335,17 @@ static enum pyr_err add_record(const struct metadata_image *meta,
         }
         count = put_group_override(space, count, AUTHOR_KEY, values->author);
     }
-    if (count > 0 && metadata_image_counts(meta).group_configs >= WIRE_GROUP_CONFIGS_MAX &&
-        metadata_image_group_overrides(meta, group).count == 0) {
-        return err_set(
-            reterr, PYR_ERR_TOO_LARGE,
-            "%d groups have settings, which is the maximum; unset those of unused groups",
-            WIRE_GROUP_CONFIGS_MAX);
+    if (count > 0) {
+        uint32_t owner = ACCOUNT_NODE;
+        char digits[OWNER_DIGITS + 1];
+        TRY(choose_owner(meta, alteration, (struct bytes){data, count + OWNER_DIGITS + 2}, &owner,
+                         reterr));
+        (void)snprintf(digits, sizeof digits, "%08" PRIx32, owner);
+        count = put_group_override(space, count, OWNER_KEY, bytes_of_text(digits));
     }
     const struct metadata_record record = {.kind = METADATA_RECORD_GROUP_CONFIG,
                                            .is_tombstone = count == 0,
-                                           .as.group_config = {group, {data, count}}};
+                                           .as.group_config = {alteration->group, {data, count}}};
     return controller_result_add(result, &record, reterr);
 }
 
@@ -326,7 +380,7 @@ enum pyr_err group_config_alter(const struct controller_ctx *ctx,
             values.author = alteration->author;
         }
     }
-    TRY(add_record(ctx->meta, alteration->group, &values, ret_result, reterr));
+    TRY(add_record(ctx->meta, alteration, &values, ret_result, reterr));
     TRY(cluster_expire_requests(ctx, ret_result, reterr));
     controller_result_finish(ret_result);
     return PYR_OK;

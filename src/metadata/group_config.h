@@ -4,7 +4,8 @@
  *
  * The metadata log stores the settings that a group overrides, because any node must answer for
  * them and every partition leader reads them. They can be set before the group exists, and they
- * remain when it is deleted.
+ * remain for a while when it is deleted (group/host/config_expiry.c). They are charged to the
+ * account (io/budget.h) that last added to them.
  *
  * Threads: pure functions.
  */
@@ -45,6 +46,7 @@ struct group_alteration {
     struct bytes group;
     struct topic_config_changes changes;
     struct bytes author; /* As "user@host:port" or "superuser"; empty if unknown. */
+    uint32_t account;
 };
 
 /* One setting of one group, as the administrative APIs show it. */
@@ -71,9 +73,15 @@ struct group_setting group_config_describe(const struct group_config *config,
  * stored it. */
 struct bytes group_config_dead_letter_author(struct bytes overrides);
 
+/** Return the account that is charged for @overrides, or ACCOUNT_NODE if they name none. */
+uint32_t group_config_owner(struct bytes overrides);
+
+/** Return what the @overrides of @group take on each node; 0 if they are empty. */
+size_t group_config_memory_bytes(struct bytes group, struct bytes overrides);
+
 /** Make all of the untrusted changes of @alteration to its valid group, or none. A retry of the
- * request @id changes nothing. Fails with PYR_ERR_INVALID, or with PYR_ERR_TOO_LARGE if too many
- * groups have settings. */
+ * request @id changes nothing. Fails with PYR_ERR_INVALID, or with PYR_ERR_TOO_LARGE if the budget
+ * does not admit them. */
 MUST_CHECK enum pyr_err group_config_alter(const struct controller_ctx *ctx,
                                            const struct request_id *id,
                                            const struct group_alteration *alteration,

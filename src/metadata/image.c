@@ -6,7 +6,9 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "io/budget.h"
 #include "kv/replay.h"
+#include "metadata/group_config.h"
 #include "metadata/image_internal.h"
 #include "metadata/index.h"
 #include "metadata/topic_settings.h"
@@ -34,11 +36,27 @@ enum pyr_err metadata_image_create(struct io *io,
     return PYR_OK;
 }
 
+static void charge_group_config(const struct metadata_image *meta,
+                                const struct cluster_group_config *config,
+                                int64_t change)
+{
+    budget_charge(meta->io, group_config_owner(config->overrides), MEMORY_SETTINGS,
+                  change * (int64_t)group_config_memory_bytes(config->group, config->overrides));
+}
+
+static void release_group_configs(const struct metadata_image *meta)
+{
+    for (struct cluster_group_config one = {0}; metadata_image_next_group_config(meta, &one);) {
+        charge_group_config(meta, &one, -1);
+    }
+}
+
 void metadata_image_destroy(struct metadata_image *meta)
 {
     if (!meta) {
         return;
     }
+    release_group_configs(meta);
     kv_local_table_clear(&meta->records);
     kv_map_clear(&meta->index);
     io_free(meta->io, meta->changes);
@@ -103,6 +121,7 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
         break;
     case METADATA_RECORD_GROUP_CONFIG:
         meta->counts.group_configs += step;
+        charge_group_config(meta, &record->as.group_config, change);
         break;
     case METADATA_RECORD_ACCESS:
         meta->counts.access_entries += step;
@@ -259,6 +278,7 @@ enum pyr_err metadata_image_apply_batches(struct metadata_image *meta,
 void metadata_image_reset(struct metadata_image *meta, int64_t offset)
 {
     if (!MUTANT(image_kept_at_reset)) {
+        release_group_configs(meta);
         kv_local_table_clear(&meta->records);
         kv_map_clear(&meta->index);
         memset(meta->loads, 0, sizeof meta->loads);

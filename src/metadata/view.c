@@ -126,20 +126,27 @@ struct view_leader view_leader(const struct view_partition *partition)
                                 .in_sync = (uint32_t)(word >> IN_SYNC_SHIFT)};
 }
 
-static int group_compare(const void *name, const void *config)
+uint32_t view_group_config_after(const struct metadata_view *view, struct bytes group)
 {
-    return kv_compare(*(const struct bytes *)name,
-                      ((const struct cluster_group_config *)config)->group);
+    uint32_t low = 0;
+
+    for (uint32_t high = view->group_config_count; low < high;) {
+        uint32_t middle = low + ((high - low) / 2);
+        if (kv_compare(view->group_configs[middle].group, group) <= 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
 }
 
 struct bytes view_group_overrides(const struct metadata_view *view, struct bytes group)
 {
-    const struct cluster_group_config *found = NULL;
-    if (view->group_config_count > 0) {
-        found = bsearch(&group, view->group_configs, view->group_config_count, sizeof *found,
-                        group_compare);
-    }
-    return found ? found->overrides : (struct bytes){0};
+    uint32_t after = view_group_config_after(view, group);
+    bool is_found = after > 0 && bytes_equal(view->group_configs[after - 1].group, group);
+
+    return is_found ? view->group_configs[after - 1].overrides : (struct bytes){0};
 }
 
 const struct cluster_node *view_node(const struct metadata_view *view, struct node_id id)

@@ -148,6 +148,9 @@ struct view_leader view_leader(const struct view_partition *partition);
 /** Return the settings that the untrusted @group overrides, which may be empty. */
 struct bytes view_group_overrides(const struct metadata_view *view, struct bytes group);
 
+/** Return the index of the first element of `group_configs` whose group sorts after @group. */
+uint32_t view_group_config_after(const struct metadata_view *view, struct bytes group);
+
 /** Return node @id, or NULL. */
 const struct cluster_node *view_node(const struct metadata_view *view, struct node_id id);
 

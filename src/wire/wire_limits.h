@@ -48,6 +48,3 @@
 
 ASSERT_STATIC(GROUP_BYTES_MAX <= WIRE_GROUP_BYTES_MAX && GROUP_ID_BYTES_MAX <= WIRE_NAME_BYTES_MAX,
               "the native protocol can describe every member that a Kafka client has added");
-
-/* The most groups that have settings of their own. One response lists them all. */
-#define WIRE_GROUP_CONFIGS_MAX 4096

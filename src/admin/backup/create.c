@@ -20,6 +20,7 @@
 #include "admin/backup/internal.h"
 #include "admin/describe.h"
 #include "admin/format.h"
+#include "client/admin/groups.h"
 #include "io/system.h"
 #include "metadata/topics.h"
 
@@ -598,16 +599,14 @@ static void rewind_group_offsets(const struct creation *creation)
     }
 }
 
-static enum pyr_err copy_group_configs(struct backup *backup, struct pyr_error *reterr)
+static enum pyr_err copy_config_page(void *groups,
+                                     const struct wire_group_config_response *list,
+                                     struct pyr_error *reterr)
 {
-    struct wire_message message = {.kind = WIRE_GROUP_CONFIG_LIST};
-    struct client_call call = {0};
-    const struct wire_group_config_response *list = &call.response.as.group_config_response;
-    enum pyr_err err = client_run(backup->client, NULL, &message, &call, reterr);
-    cJSON *groups = manifest_set(backup->manifest, "group_configs", cJSON_CreateObject());
     cJSON *group = NULL;
+    (void)reterr;
 
-    for (uint32_t index = 0; err == PYR_OK && index < list->row_count; index++) {
+    for (uint32_t index = 0; index < list->row_count; index++) {
         const struct wire_group_setting *row = &list->rows[index];
         char name[UINT8_MAX + 1];
         char value[UINT8_MAX + 1];
@@ -622,8 +621,14 @@ static enum pyr_err copy_group_configs(struct backup *backup, struct pyr_error *
                        (const char *)row->value.data);
         manifest_set(group, name, cJSON_CreateString(value));
     }
-    client_call_release(backup->client, &call);
-    return err;
+    return PYR_OK;
+}
+
+static enum pyr_err copy_group_configs(struct backup *backup, struct pyr_error *reterr)
+{
+    cJSON *groups = manifest_set(backup->manifest, "group_configs", cJSON_CreateObject());
+
+    return client_group_configs_visit(backup->client, copy_config_page, groups, reterr);
 }
 
 /* Start the manifest of a new backup, in a directory that has no other files. */

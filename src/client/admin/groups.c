@@ -133,6 +133,33 @@ void pyr_groups_free(struct pyr_groups *groups)
     free(groups);
 }
 
+enum pyr_err client_group_configs_visit(struct client *client,
+                                        group_configs_fn *visit,
+                                        void *ctx,
+                                        struct pyr_error *reterr)
+{
+    struct wire_message message = {.kind = WIRE_GROUP_CONFIG_LIST};
+    uint8_t after[GROUP_NAME_BYTES_MAX];
+
+    for (bool has_more = true; has_more;) {
+        struct client_call call = {0};
+        const struct wire_group_config_response *page = &call.response.as.group_config_response;
+        enum pyr_err err = client_run(client, NULL, &message, &call, reterr);
+        if (err == PYR_OK) {
+            err = visit(ctx, page, reterr);
+        }
+        has_more = err == PYR_OK && page->has_more && page->row_count > 0;
+        if (has_more) {
+            const struct bytes last = page->rows[page->row_count - 1].group;
+            message.as.group_config_list.after =
+                (struct bytes){memcpy(after, last.data, last.count), last.count};
+        }
+        client_call_release(client, &call);
+        TRY(err);
+    }
+    return PYR_OK;
+}
+
 /* -- Reset -- */
 
 static bool is_share_group(struct client *client, struct bytes name)

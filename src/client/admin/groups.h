@@ -28,6 +28,17 @@ MUST_CHECK enum pyr_err client_group_reset(struct client *client,
                                            const struct client_group_offsets *targets,
                                            struct pyr_error *reterr);
 
+/* Receives the settings of some groups, which are valid only during the call. */
+typedef enum pyr_err group_configs_fn(void *ctx,
+                                      const struct wire_group_config_response *page,
+                                      struct pyr_error *reterr);
+
+/** Pass the settings of all groups to @visit, in pages. Stops at the first error. */
+MUST_CHECK enum pyr_err client_group_configs_visit(struct client *client,
+                                                   group_configs_fn *visit,
+                                                   void *ctx,
+                                                   struct pyr_error *reterr);
+
 /** Fail with PYR_ERR_OUT_OF_RANGE if one of @targets is past the end of its partition. Blocks. */
 MUST_CHECK enum pyr_err client_group_check(struct client *client,
                                            const struct client_group_offsets *targets,

@@ -18,8 +18,8 @@ struct topic_op {
     struct op op;
 
     /* The arguments, as the message that forwards them. The forwarder sets `action`, `request`,
-     * `author`, `log` and `timeout_ms`. On the controller, `topic` becomes the id of the changed
-     * topic. */
+     * `author`, `account`, `log` and `timeout_ms`. On the controller, `topic` becomes the id of the
+     * changed topic. */
     struct wire_admin args;
 
     /* True if the client finds the controller and retries by itself, so the operation is never

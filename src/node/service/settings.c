@@ -89,6 +89,9 @@ void settings_list_start(struct broker_shard *broker, struct op *op)
     op_complete(broker, op, STATUS_OK);
 }
 
+/* Clients of version 0.2.0 read only one page, and expect that it lists up to this many groups. */
+#define PAGE_GROUPS_MAX 4096U
+
 /* Store the overrides of @stored in @rows, and return their number. */
 static uint32_t list_overrides(struct op *op,
                                const struct cluster_group_config *stored,
@@ -115,23 +118,27 @@ void group_settings_list_start(struct broker_shard *broker, struct op *op)
     struct wire_group_config_response *result = &list->result.group_config_response;
     struct bytes wanted = list->args.group_config_list.group;
     const struct cluster_group_config named = {wanted, view_group_overrides(view, wanted)};
-    const struct cluster_group_config *groups = wanted.count > 0 ? &named : view->group_configs;
-    size_t count = wanted.count > 0 ? 1 : view->group_config_count;
+    uint32_t first = view_group_config_after(view, list->args.group_config_list.after);
+    uint32_t count = wanted.count > 0 ? 1 : view->group_config_count - first;
+    uint32_t listed_count = 0;
     enum status status = STATUS_OK;
 
     if (!check_controller(broker, op)) {
         return;
     }
-    struct wire_group_setting *rows =
-        region_alloc(&op->results, count * GROUP_CONFIG_COUNT, sizeof *rows);
+    struct wire_group_setting *rows = region_alloc(
+        &op->results, (size_t)MIN(count, PAGE_GROUPS_MAX) * GROUP_CONFIG_COUNT, sizeof *rows);
     result->rows = rows;
-    for (size_t index = 0; rows && index < count; index++) {
-        const struct acl_action action = op_permission(op->kind, groups[index].group);
-        if (session_may(op->session, broker, action)) {
-            result->row_count += list_overrides(op, &groups[index], rows + result->row_count);
+    for (uint32_t index = 0; rows && index < count && listed_count < PAGE_GROUPS_MAX; index++) {
+        const struct cluster_group_config *config =
+            wanted.count > 0 ? &named : &view->group_configs[first + index];
+        if (session_may(op->session, broker, op_permission(op->kind, config->group))) {
+            result->row_count += list_overrides(op, config, rows + result->row_count);
+            listed_count++;
         } else if (wanted.count > 0) {
             status = STATUS_GROUP_DENIED;
         }
     }
+    result->has_more = listed_count == PAGE_GROUPS_MAX;
     op_complete(broker, op, status);
 }

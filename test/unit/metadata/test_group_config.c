@@ -4,12 +4,15 @@
  */
 #include <stdio.h>
 
+#include "io/budget.h"
 #include "lib/case.h"
 #include "metadata/group_config.h"
 #include "metadata_case.h"
 
 #define RESET "share.auto.offset.reset"
 #define LOCK  "share.record.lock.duration.ms"
+
+enum { ACCOUNT = 0xabc };
 
 static const struct cluster_config unset;
 
@@ -22,7 +25,8 @@ static enum pyr_err set(struct fixture *cluster,
     const struct controller_ctx ctx = fixture_controller_ctx(cluster);
     const struct wire_config_change change = topic_config_pair(name ? name : "", value);
     const struct group_alteration alteration = {.group = bytes_of_text(group),
-                                                .changes = {&change, name != NULL, !name}};
+                                                .changes = {&change, name != NULL, !name},
+                                                .account = ACCOUNT};
     const struct request_id id = {0};
     struct controller_result result;
 
@@ -104,18 +108,24 @@ TEST(group_config, durations_follow_iso_8601)
     fixture_destroy(cluster);
 }
 
-TEST(group_config, the_number_of_groups_is_limited)
+TEST(group_config, a_full_account_can_only_change_and_unset)
 {
     struct fixture *cluster = fixture_create(1, 1, 0);
-    char name[16];
+    struct io *io = metadata_image_io(cluster->meta);
 
-    for (int index = 0; index < WIRE_GROUP_CONFIGS_MAX; index++) {
-        (void)snprintf(name, sizeof name, "%d", index);
-        CHECK_INT(set(cluster, name, LOCK, "1000"), PYR_OK);
-    }
-    CHECK_INT(set(cluster, "g", LOCK, "1000"), PYR_ERR_TOO_LARGE);
-    CHECK_INT(set(cluster, "7", LOCK, "2000"), PYR_OK);
-    CHECK_INT(set(cluster, "7", LOCK, NULL), PYR_OK);
-    CHECK_INT(set(cluster, "g", LOCK, "1000"), PYR_OK);
+    budget_configure(io, (struct budget_options){64 * MIB, .is_exact = true});
+    CHECK_INT(set(cluster, "old", LOCK, "1000"), PYR_OK);
+    CHECK_INT(
+        group_config_owner(metadata_image_group_overrides(cluster->meta, bytes_of_text("old"))),
+        ACCOUNT);
+    budget_charge(io, ACCOUNT, MEMORY_GROUPS, 15 * MIB);
+    CHECK_INT(set(cluster, "new", LOCK, "1000"), PYR_ERR_TOO_LARGE);
+    CHECK_INT(set(cluster, "old", RESET, "earliest"), PYR_ERR_TOO_LARGE);
+    CHECK_INT(set(cluster, "old", LOCK, "2000"), PYR_OK);
+    CHECK(budget_read(io).uses[MEMORY_SETTINGS] > 0);
+    CHECK_INT(set(cluster, "old", LOCK, NULL), PYR_OK);
+    budget_charge(io, ACCOUNT, MEMORY_GROUPS, -15 * (int64_t)MIB);
+    CHECK_INT(budget_read_accounts(io, &(struct budget_account){0}, 1), 0);
+    CHECK_INT(set(cluster, "new", LOCK, "1000"), PYR_OK);
     fixture_destroy(cluster);
 }
