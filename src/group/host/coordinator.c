@@ -346,6 +346,7 @@ static bool end_step(struct coordinator_host *host)
     }
     bool has_work = members_step(groups);
     expire_idle_group(groups);
+    config_expiry_start(groups);
     hosted_wake_at(host->hosted, groups->waiting_ns);
     /* Set a timer for the next check for expired groups. While offset commits are paused, this
      * function is called on every event loop iteration anyway, so no timer is needed. */

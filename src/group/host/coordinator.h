@@ -37,7 +37,8 @@ struct groups {
     /* The records before this offset may delete a group or change its kind. Until they are applied,
      * no group is created and no offset is written. */
     int64_t barrier_end;
-    uint64_t expiry_ns; /* Next check for expired groups. */
+    uint64_t expiry_ns;                  /* Next check for expired groups. */
+    struct config_expiry *config_expiry; /* A task, or NULL. */
     /* Offset commits are paused, at most until `pause_ns`, so that an expired group can be deleted.
      * The deletion fails if any other group commits first, so steady commits would block it
      * forever. */
@@ -77,6 +78,14 @@ struct bytes group_op_name(const struct op *op);
 MUST_CHECK enum status group_authorize_offsets(const struct op *op,
                                                struct acl_action action,
                                                struct pyr_error *reterr);
+
+/* -- config_expiry.c -- */
+
+/** Start the task that expires the settings of @groups, unless it runs or no group has any. */
+void config_expiry_start(struct groups *groups);
+
+/** Keep the settings of the group @name for another GROUP_IDLE_MS. */
+void config_expiry_restart(struct groups *groups, struct bytes name);
 
 /* -- lag.c -- */
 

@@ -553,6 +553,7 @@ bool groups_delete(struct groups *groups, struct group_op *op)
     } else if (batch.batch.count == 0) {
         group_respond(groups, op);
     } else {
+        config_expiry_restart(groups, op->group); /* The group may be created again. */
         is_handled = append_for(groups, op, &batch);
     }
     io_free(io, memory.data);
