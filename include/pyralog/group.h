@@ -55,6 +55,9 @@ struct pyr_group_entry {
     enum pyr_group_state state;
     uint32_t member_count;
     enum pyr_group_type type;
+    /* The user or address that wrote to the group last. It is "0x" and a hash of that name if the
+     * node cannot tell the name, or the caller may not see it. Empty if unknown. */
+    const char *owner;
 };
 
 /* The groups of a cluster, sorted by name. */

@@ -293,9 +293,13 @@ static const char *group_state_name(enum pyr_group_type type, enum pyr_group_sta
 struct listing groups_begin(FILE *out, struct json *json)
 {
     static const struct listing_column columns[] = {
-        {"group", "GROUP", -40, CELL_TEXT}, {"state", "STATE", -12, CELL_TEXT},
-        {"lag", NULL, 0, CELL_OPTIONAL},    {"members", "MEMBERS", 8, CELL_NUMBER},
-        {"type", " TYPE", 0, CELL_TEXT},    {0},
+        {"group", "GROUP", -40, CELL_TEXT},
+        {"state", "STATE", -12, CELL_TEXT},
+        {"lag", NULL, 0, CELL_OPTIONAL},
+        {"members", "MEMBERS", 8, CELL_NUMBER},
+        {"type", " TYPE", -10, CELL_TEXT},
+        {"owner", "OWNER", 0, CELL_TEXT},
+        {0},
     };
     return listing_begin(out, json, "groups", columns);
 }
@@ -304,7 +308,8 @@ void group_put_entry(struct listing listing, const struct pyr_group_entry *group
 {
     LISTING_ROW(&listing, {.text = group->name},
                 {.text = group_state_name(group->type, group->state)}, {.number = lag},
-                {.number = group->member_count}, {.text = group_type_name(group->type)});
+                {.number = group->member_count}, {.text = group_type_name(group->type)},
+                {.text = group->owner});
 }
 
 static void list_members(FILE *out, struct json *json, const struct pyr_group *group)

@@ -35,13 +35,16 @@ static bool add_row(struct transaction_list *list, const struct wire_txn_row *ro
         list->rows = rows;
         list->capacity = capacity;
     }
-    struct wire_txn_row *copy = malloc(sizeof *copy + row->id.count + row->client.count + 2);
+    struct wire_txn_row *copy =
+        malloc(sizeof *copy + row->id.count + row->client.count + row->owner.count + 3);
     if (!copy) {
         return false;
     }
     *copy = *row;
     copy->id = copy_text(row->id, (uint8_t *)(copy + 1));
     copy->client = copy_text(row->client, (uint8_t *)(copy + 1) + row->id.count + 1);
+    copy->owner =
+        copy_text(row->owner, (uint8_t *)(copy + 1) + row->id.count + row->client.count + 2);
     copy->partition_count = 0;
     list->rows[list->count++] = copy;
     return true;
@@ -155,7 +158,8 @@ static const struct listing_column txn_columns[] = {
     {"age_ms", "OPEN FOR", 9, CELL_NUMBER},
     {"timeout_ms", "TIMEOUT", 9, CELL_NUMBER},
     {"partition_count", "PARTITIONS", 11, CELL_COUNT},
-    {"client", " CLIENT", 0, CELL_TEXT},
+    {"owner", " OWNER", -16, CELL_TEXT},
+    {"client", "CLIENT", 0, CELL_TEXT},
     {"producer_id", NULL, 0, CELL_NUMBER},
     {"producer_epoch", NULL, 0, CELL_NUMBER},
     {0},
@@ -170,7 +174,8 @@ static void put_row(const struct listing *listing, const struct wire_txn_row *ro
     LISTING_ROW(listing, {.bytes = row->id}, {.text = txn_state_name(row->state)},
                 {.number = is_open ? row->age_ms : -1, .text = is_open ? age.text : NULL},
                 {.number = row->timeout_ms, .text = timeout.text}, {.number = row->partition_total},
-                {.bytes = row->client}, {.number = row->producer}, {.number = row->epoch});
+                {.bytes = row->owner}, {.bytes = row->client}, {.number = row->producer},
+                {.number = row->epoch});
 }
 
 void transactions_print(FILE *out, bool is_json, const struct transaction_list *list)
@@ -328,6 +333,7 @@ static void put_description(FILE *out,
         json_put_text(&json, "state", txn_state_name(row->state));
         json_put_known(&json, "age_ms", txn_state_is_open(row->state), (uint64_t)row->age_ms);
         json_put_int(&json, "timeout_ms", row->timeout_ms);
+        json_put_string(&json, "owner", row->owner);
         json_put_string(&json, "client", row->client);
         json_put_int(&json, "producer_id", row->producer);
         json_put_int(&json, "producer_epoch", row->epoch);

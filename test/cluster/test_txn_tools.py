@@ -109,7 +109,7 @@ class Transactions(unittest.TestCase):
             page = self.api("GET", f"/topics/orders/partitions/0/records?offset={offset}")
             self.assertEqual((page["records"], page["is_end"]), ([], True))
 
-        self.assertRegex(command(self.cluster, "txn list"), r"CLIENT\nstuck +Ongoing .* 10 min +2  shop@127.0.0.1\S*\n$")
+        self.assertRegex(command(self.cluster, "txn list"), r"CLIENT\nstuck +Ongoing .* 10 min +2  127.0.0.1 +shop@127.0.0.1\S*\n$")
         self.assertEqual([row["transactional_id"] for row in self.api("GET", "/transactions?all=1")["transactions"]], ["stuck", "other"])
         self.assertRegex(command(self.cluster, "txn describe stuck"), r"PARTITION\norders +0\norders +2\n$")
         self.assertEqual(self.api("GET", "/transactions/stuck")["partitions"], [{"topic": "orders", "partition": n} for n in (0, 2)])

@@ -63,7 +63,8 @@ static enum pyr_err copy_groups(const struct group_page *pages,
         const struct wire_group_list_response *response =
             &page->call.response.as.group_list_response;
         for (uint32_t index = 0; index < response->group_count; index++, count++) {
-            bytes += sizeof(struct pyr_group_entry) + response->groups[index].group.count + 1;
+            bytes += sizeof(struct pyr_group_entry) + response->groups[index].group.count + 1 +
+                     client_owner_at(response->owners, response->owner_count, index).count + 1;
         }
     }
     uint8_t *memory = malloc(bytes);
@@ -79,10 +80,13 @@ static enum pyr_err copy_groups(const struct group_page *pages,
             &page->call.response.as.group_list_response;
         for (uint32_t index = 0; index < response->group_count; index++) {
             const struct wire_group_row *row = &response->groups[index];
+            const struct bytes owner =
+                client_owner_at(response->owners, response->owner_count, index);
             *entries++ = (struct pyr_group_entry){.name = result_arena_string(&arena, row->group),
                                                   .state = (enum pyr_group_state)row->state,
                                                   .member_count = row->members,
-                                                  .type = (enum pyr_group_type)row->kind};
+                                                  .type = (enum pyr_group_type)row->kind,
+                                                  .owner = result_arena_string(&arena, owner)};
         }
     }
     ASSERT(arena.at == arena.end);

@@ -28,6 +28,14 @@ MUST_CHECK enum pyr_err client_group_reset(struct client *client,
                                            const struct client_group_offsets *targets,
                                            struct pyr_error *reterr);
 
+/** Return element @index of the @count @owners in a response. Version 0.2.0 sends none. */
+static inline struct bytes client_owner_at(const struct wire_owner *owners,
+                                           uint32_t count,
+                                           uint32_t index)
+{
+    return index < count ? owners[index].name : bytes_of_text("");
+}
+
 /* Receives the settings of some groups, which are valid only during the call. */
 typedef enum pyr_err group_configs_fn(void *ctx,
                                       const struct wire_group_config_response *page,

@@ -481,20 +481,26 @@ bool groups_list(struct groups *groups, struct group_op *op)
     struct wire_group_list_response *page = &op->result.group_list_response;
     struct region *results = &op->op.results;
     struct bytes name = op->args.group_list.after;
+    struct owner_names names = {.op = &op->op, .broker = groups->hosted->broker};
     uint32_t count = 0;
 
     while (count < WIRE_GROUPS_MAX && next_visible_group(groups, &op->op, &name)) {
         count++;
     }
     struct wire_group_row *rows = region_alloc(results, count, sizeof *rows);
+    struct wire_owner *owners = region_alloc(results, count, sizeof *owners);
     name = op->args.group_list.after;
-    while (rows && page->group_count < count && next_visible_group(groups, &op->op, &name)) {
+    while (rows && owners && page->group_count < count &&
+           next_visible_group(groups, &op->op, &name)) {
         struct wire_group_row *row = &rows[page->group_count++];
         const struct group_view view = summarize(groups, name);
         *row = (struct wire_group_row){region_copy(results, name), region_copy(results, view.type),
                                        (uint8_t)view.state, view.member_count, (uint8_t)view.kind};
+        owners[page->owner_count++].name =
+            owner_names_find(&names, offsets_owner(groups->offsets, name));
     }
     page->groups = rows;
+    page->owners = owners;
     page->has_more = page->group_count == WIRE_GROUPS_MAX;
     op_complete(groups->hosted->broker, &op->op, STATUS_OK);
     return true;

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/service/login.h"
 
+#include <inttypes.h>
 #include <stdalign.h>
+#include <stdio.h>
 
 #include "base/checksum.h"
 #include "base/endian.h"
@@ -51,6 +53,43 @@ struct bytes session_host(const struct session *session)
 uint32_t session_account(const struct session *session)
 {
     return budget_account_of(session->user ? bytes_of_text(session->user) : session_host(session));
+}
+
+/* Return the name of @account that the client of @op may see, or an empty one. */
+static struct bytes find_owner(const struct op *op, struct broker_shard *broker, uint32_t account)
+{
+    const struct session *session = op->session;
+    const struct access_table table = service_metadata(broker)->access;
+
+    if (op->account == account) {
+        return session->user ? bytes_of_text(session->user) : session_host(session);
+    }
+    if (!session_may(op->session, broker, op_permission(OP_ACCESS_LIST, (struct bytes){0}))) {
+        return (struct bytes){0};
+    }
+    for (uint32_t index = 0; index < table.count; index++) {
+        if (budget_account_of(table.entries[index].user) == account) {
+            return table.entries[index].user;
+        }
+    }
+    return (struct bytes){0};
+}
+
+struct bytes owner_names_find(struct owner_names *names, uint32_t account)
+{
+    const struct session *session = names->op->session;
+    char hash[sizeof "0x12345678"];
+
+    if (account == ACCOUNT_NODE || session->is_kafka || session->is_internal) {
+        return (struct bytes){0};
+    }
+    if (account != names->account) {
+        const struct bytes name = find_owner(names->op, names->broker, account);
+        (void)snprintf(hash, sizeof hash, "0x%08" PRIx32, account);
+        names->account = account;
+        names->name = region_copy(&names->op->results, name.count > 0 ? name : bytes_of_text(hash));
+    }
+    return names->name;
 }
 
 /* -- The user of a session -- */

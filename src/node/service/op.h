@@ -193,6 +193,19 @@ MUST_CHECK enum status op_check_txn_id(const struct op *op,
  * apply to its client. Leave it unchanged if a node sent @op. Return false if out of memory. */
 bool op_name_author(struct op *op, struct bytes *ret_author);
 
+/* Names the owners in the results of `op`, which runs on `broker`. Zero the other fields. */
+struct owner_names {
+    struct op *op;
+    struct broker_shard *broker;
+    uint32_t account; /* The latest lookup, because most rows repeat it. */
+    struct bytes name;
+};
+
+/** Return the name of @account (io/budget.h), stored with the results. Logs hold only its hash, so
+ * this is "0x" and that hash, unless the account is the caller's or, if the caller may list users,
+ * that of a user. It is empty for ACCOUNT_NODE, and for Kafka's clients, which cannot show it. */
+struct bytes owner_names_find(struct owner_names *names, uint32_t account);
+
 /** Return whether the ACLs allow @action now to @author, which op_name_author has made earlier. The
  * node uses this for work that it does on a user's behalf. An empty @author is unknown and may do
  * nothing, except during an upgrade, while the controller cannot store an author yet. */

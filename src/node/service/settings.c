@@ -121,15 +121,19 @@ void group_settings_list_start(struct broker_shard *broker, struct op *op)
     uint32_t first = view_group_config_after(view, list->args.group_config_list.after);
     uint32_t count = wanted.count > 0 ? 1 : view->group_config_count - first;
     uint32_t listed_count = 0;
+    struct owner_names names = {.op = op, .broker = broker};
     enum status status = STATUS_OK;
 
     if (!check_controller(broker, op)) {
         return;
     }
-    struct wire_group_setting *rows = region_alloc(
-        &op->results, (size_t)MIN(count, PAGE_GROUPS_MAX) * GROUP_CONFIG_COUNT, sizeof *rows);
+    size_t row_count_max = (size_t)MIN(count, PAGE_GROUPS_MAX) * GROUP_CONFIG_COUNT;
+    struct wire_group_setting *rows = region_alloc(&op->results, row_count_max, sizeof *rows);
+    struct wire_owner *owners = region_alloc(&op->results, row_count_max, sizeof *owners);
     result->rows = rows;
-    for (uint32_t index = 0; rows && index < count && listed_count < PAGE_GROUPS_MAX; index++) {
+    result->owners = owners;
+    for (uint32_t index = 0; rows && owners && index < count && listed_count < PAGE_GROUPS_MAX;
+         index++) {
         const struct cluster_group_config *config =
             wanted.count > 0 ? &named : &view->group_configs[first + index];
         if (session_may(op->session, broker, op_permission(op->kind, config->group))) {
@@ -137,6 +141,10 @@ void group_settings_list_start(struct broker_shard *broker, struct op *op)
             listed_count++;
         } else if (wanted.count > 0) {
             status = STATUS_GROUP_DENIED;
+        }
+        while (result->owner_count < result->row_count) {
+            owners[result->owner_count++].name =
+                owner_names_find(&names, group_config_owner(config->overrides));
         }
     }
     result->has_more = listed_count == PAGE_GROUPS_MAX;

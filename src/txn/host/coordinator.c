@@ -370,8 +370,9 @@ static bool serve_change(struct txn_host *txns, struct message_op *op)
 
 static struct wire_txn_row make_row(const struct txn_host *txns,
                                     const struct txn *txn,
-                                    struct op *op)
+                                    struct owner_names *owners)
 {
+    struct op *op = owners->op;
     int64_t now_ms = txn_table_now_ms(&txns->table, txns->host.hosted->broker->now_ns);
 
     return (struct wire_txn_row){.id = region_copy(&op->results, txn->id),
@@ -384,7 +385,8 @@ static struct wire_txn_row make_row(const struct txn_host *txns,
                                  .start_ms = txn->state == TXN_EMPTY ? -1 : txn->start_wall_ms,
                                  .age_ms =
                                      txn_state_is_open(txn->state) ? now_ms - txn->start_ms : 0,
-                                 .partition_total = txn->partition_count};
+                                 .partition_total = txn->partition_count,
+                                 .owner = owner_names_find(owners, txn->owner)};
 }
 
 /* Return a row with the partitions that lack their marker, and that the client may see. */
@@ -393,7 +395,8 @@ static struct wire_txn_row make_full_row(const struct txn_host *txns,
                                          struct op *op)
 {
     struct broker_shard *broker = txns->host.hosted->broker;
-    struct wire_txn_row row = make_row(txns, txn, op);
+    struct wire_txn_row row =
+        make_row(txns, txn, &(struct owner_names){.op = op, .broker = broker});
     struct wire_txn_partition *all = region_alloc(&op->results, txn->partition_count, sizeof *all);
     uint32_t count = all ? txn_unmarked_partitions(txns, txn, all) : 0;
 
@@ -433,6 +436,7 @@ static enum status list_ids(const struct txn_host *txns, struct message_op *op)
         args->has_producer ? 1 : MIN(txns->table.rows.count, (uint64_t)WIRE_TXN_ROWS_MAX);
     struct wire_txn_row *rows = region_alloc(&op->op.results, limit, sizeof *rows);
     const struct txn *txn = &cursor.txn;
+    struct owner_names owners = {.op = &op->op, .broker = txns->host.hosted->broker};
     uint8_t resume[sizeof txn->producer];
 
     if (args->has_producer) {
@@ -446,7 +450,7 @@ static enum status list_ids(const struct txn_host *txns, struct message_op *op)
         const struct acl_action action = op_permission(OP_TXN_LIST, txn->id);
         bool is_visible = session_may(op->op.session, txns->host.hosted->broker, action);
         if (is_visible && !args->has_producer) {
-            rows[page->row_count++] = make_row(txns, txn, &op->op);
+            rows[page->row_count++] = make_row(txns, txn, &owners);
         } else if (is_visible && txn->producer == args->producer) {
             rows[page->row_count++] = make_full_row(txns, txn, &op->op);
         }
