@@ -272,14 +272,14 @@ void transactions_note(struct client *client, const char *name, const char *effe
 
 static enum pyr_err call_coordinator(struct client *client,
                                      enum wire_kind kind,
-                                     const char *id,
+                                     struct bytes id,
                                      struct client_call *ret_call,
                                      struct pyr_error *reterr)
 {
-    struct wire_message message = {.kind = kind, .as.txn.id = bytes_of_text(id)};
+    struct wire_message message = {.kind = kind, .as.txn.id = id};
     struct client_topic *topic = NULL;
 
-    if (id[0] == '\0' || strlen(id) > WIRE_TXN_ID_BYTES_MAX) {
+    if (id.count == 0 || id.count > WIRE_TXN_ID_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "a transactional id must have 1 to %d bytes",
                        (int)WIRE_TXN_ID_BYTES_MAX);
     }
@@ -292,7 +292,8 @@ static enum pyr_err call_coordinator(struct client *client,
         client_topic_close(client, topic);
     }
     if (err == PYR_ERR_NOT_FOUND) {
-        return err_set(reterr, err, "there is no transactional id '%.128s'", id);
+        return err_set(reterr, err, "there is no transactional id '%.*s'", (int)MIN(id.count, 128),
+                       (const char *)id.data);
     }
     return err;
 }
@@ -364,7 +365,8 @@ enum pyr_err transaction_describe(struct client *client,
     struct client_call metadata = {0};
     const struct wire_txn_rows *found = &call.response.as.txn_rows;
 
-    enum pyr_err err = call_coordinator(client, WIRE_TXN_DESCRIBE, id, &call, reterr);
+    enum pyr_err err =
+        call_coordinator(client, WIRE_TXN_DESCRIBE, bytes_of_text(id), &call, reterr);
     if (err == PYR_OK) {
         err = api_fetch_metadata(client, NULL, &metadata, reterr);
     }
@@ -378,11 +380,32 @@ enum pyr_err transaction_describe(struct client *client,
 
 enum pyr_err transaction_abort(struct client *client, const char *id, struct pyr_error *reterr)
 {
-    enum pyr_err err = call_coordinator(client, WIRE_TXN_ABORT, id, NULL, reterr);
+    enum pyr_err err = call_coordinator(client, WIRE_TXN_ABORT, bytes_of_text(id), NULL, reterr);
     if (err == PYR_ERR_CONDITION) {
         return err_set(
             reterr, err,
             "cannot abort: '%.128s' has no ongoing transaction; see pyralog txn describe", id);
+    }
+    return err;
+}
+
+enum pyr_err transaction_delete(struct client *client,
+                                struct bytes id,
+                                bool may_abort,
+                                struct pyr_error *reterr)
+{
+    enum pyr_err err = call_coordinator(client, WIRE_TXN_DELETE, id, NULL, reterr);
+    if (err == PYR_ERR_CONDITION && may_abort) {
+        err = call_coordinator(client, WIRE_TXN_ABORT, id, NULL, reterr);
+        if (err == PYR_OK || err == PYR_ERR_CONDITION) { /* It may just have committed. */
+            err = call_coordinator(client, WIRE_TXN_DELETE, id, NULL, reterr);
+        }
+    }
+    if (err == PYR_ERR_CONDITION) {
+        return err_set(reterr, err,
+                       "cannot delete '%.*s', which has an ongoing transaction; wait for its end, "
+                       "or run pyralog txn abort",
+                       (int)MIN(id.count, 128), (const char *)id.data);
     }
     return err;
 }

@@ -61,3 +61,10 @@ void transactions_note(struct client *client, const char *name, const char *effe
 MUST_CHECK enum pyr_err transaction_abort(struct client *client,
                                           const char *id,
                                           struct pyr_error *reterr);
+
+/** Delete the transactional id @id, as if it had expired. PYR_ERR_NOT_FOUND: there is no such id.
+ * PYR_ERR_CONDITION: it has an ongoing transaction, which @may_abort ends instead. */
+MUST_CHECK enum pyr_err transaction_delete(struct client *client,
+                                           struct bytes id,
+                                           bool may_abort,
+                                           struct pyr_error *reterr);

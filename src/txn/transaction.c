@@ -323,6 +323,21 @@ static enum txn_result end_v2(struct txn_decision *decision, const struct txn_re
     return TXN_OK;
 }
 
+static enum txn_result delete_id(struct txn_decision *decision)
+{
+    struct txn *txn = &decision->next;
+
+    if (txn->producer < 0) {
+        return TXN_NOT_FOUND;
+    }
+    if (txn_state_is_open(txn->state)) { /* TXC-1 */
+        return txn->state == TXN_ONGOING ? TXN_INVALID_STATE : TXN_CONCURRENT;
+    }
+    txn->producer = -1;
+    decision->is_changed = true;
+    return TXN_OK;
+}
+
 static enum txn_result run_action(struct txn_decision *decision, const struct txn_request *request)
 {
     struct txn *txn = &decision->next;
@@ -352,11 +367,8 @@ static enum txn_result run_action(struct txn_decision *decision, const struct tx
     case TXN_ACTION_SAVE_CLOCK:
         decision->is_changed = true;
         break;
-    case TXN_ACTION_EXPIRE:
-        ASSERT(!txn_state_is_open(txn->state));
-        txn->producer = -1;
-        decision->is_changed = true;
-        break;
+    case TXN_ACTION_DELETE:
+        return delete_id(decision);
     }
     return TXN_OK;
 }

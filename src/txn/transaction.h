@@ -65,11 +65,11 @@ enum txn_action {
     TXN_ACTION_VERIFY,
     TXN_ACTION_END,
     TXN_ACTION_ABORT,    /* An operator's request. */
+    TXN_ACTION_DELETE,   /* An operator's request, or the expiry of an idle id. */
     TXN_ACTION_TIME_OUT, /* The rest are the coordinator's own, and use only args.id. */
     TXN_ACTION_COMPLETE,
     TXN_ACTION_COMPLETE_DROPPED, /* Complete, although a deleted topic has missed its marker. */
-    TXN_ACTION_EXPIRE,
-    TXN_ACTION_SAVE_CLOCK, /* Store the unchanged state with the current time. */
+    TXN_ACTION_SAVE_CLOCK,       /* Store the unchanged state with the current time. */
 };
 
 struct txn_request {

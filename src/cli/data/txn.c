@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog txn list`, `describe` and `abort`, built on admin/transactions.h.
+ * `pyralog txn list`, `describe`, `abort` and `delete`, built on admin/transactions.h.
  */
 #include "wire/txn.h"
 
@@ -58,6 +58,20 @@ static enum pyr_err abort_run(struct cli_session *session, struct pyr_error *ret
     return PYR_OK;
 }
 
+static enum pyr_err run_txn_delete(struct cli_session *session, struct pyr_error *reterr)
+{
+    const char *id = session->args.operands[0];
+
+    TRY(cli_connect(session, reterr));
+    TRY(transaction_delete(session->client, bytes_of_text(id), false, reterr));
+    if (session->is_json) {
+        json_print_one(stdout, "deleted", id);
+    } else {
+        (void)printf("deleted the transactional id '%s'\n", id);
+    }
+    return PYR_OK;
+}
+
 static const struct args_option txn_list_table[] = {
     {"all", NULL, NULL, "also list the transactional ids that have no open transaction", ARGS_FLAG,
      .field = offsetof(struct txn_options, lists_all)},
@@ -100,4 +114,16 @@ const struct args_command txn_abort_command = {
     .operand = "ID",
     .examples = LINES("pyralog txn abort billing-1"),
     .run = abort_run,
+};
+
+const struct args_command txn_delete_command = {
+    .words = "pyralog txn delete",
+    .summary = "delete a transactional id that is no longer used",
+    .usage = LINES("pyralog txn delete ID"),
+    .about = LINES("Deletes the transactional id ID now, instead of after seven idle days. It must",
+                   "have no ongoing transaction. A producer that still uses it must restart."),
+    COMMON_OPTIONS(txn_table),
+    .operand = "ID",
+    .examples = LINES("pyralog txn delete billing-1"),
+    .run = run_txn_delete,
 };

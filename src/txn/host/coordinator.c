@@ -230,7 +230,7 @@ static bool expire_early(struct txn_host *txns, const struct txn *txn)
 
     return budget_available(io, txn->owner, MEMORY_TRANSACTIONS) < txn_memory_bytes(txn) &&
            txn_table_pending_end(&txns->table, txn->id) == 0 &&
-           txn_host_run(txns, TXN_ACTION_EXPIRE, txn->id);
+           txn_host_run(txns, TXN_ACTION_DELETE, txn->id);
 }
 
 /* Continue the search for such ids among those that have been idle for TXN_IDLE_MS_MIN. */
@@ -291,6 +291,8 @@ static enum txn_action action_of(const struct message_op *op)
         return TXN_ACTION_END;
     case OP_TXN_ABORT:
         return TXN_ACTION_ABORT;
+    case OP_TXN_DELETE:
+        return TXN_ACTION_DELETE;
     default:
         return op->args.txn.is_v2 ? TXN_ACTION_ADD : TXN_ACTION_VERIFY;
     }
@@ -562,7 +564,7 @@ static void begin_txn_step(struct coordinator_host *host)
     txns->held_count = 0;
     txn_completions_start(txns);
     run_due(txns, TXN_ORDER_TIMEOUT, TXN_ACTION_TIME_OUT);
-    run_due(txns, TXN_ORDER_EXPIRY, TXN_ACTION_EXPIRE);
+    run_due(txns, TXN_ORDER_EXPIRY, TXN_ACTION_DELETE);
     sweep_idle_ids(txns);
     save_clock(txns);
 }

@@ -42,6 +42,7 @@ static const struct op_handler txn_handlers[] = {
     {OP_TXN_VERIFY, ON_COORDINATOR},
     {OP_TXN_DESCRIBE, ON_COORDINATOR},
     {OP_TXN_ABORT, ON_COORDINATOR},
+    {OP_TXN_DELETE, ON_COORDINATOR},
     {OP_TXN_LIST, .start_on = txn_enqueue},
     {OP_TXN_MARKER, .start_on = txn_marker_start},
     {OP_PRODUCER_LIST, .start_on = producer_list_start},

@@ -258,7 +258,7 @@ TEST(txn, follower_has_the_same_deadlines)
     commit_log(test);
     cursor = (struct txn_cursor){.order = TXN_ORDER_EXPIRY};
     CHECK(txn_table_next(&test->follower, &cursor) && cursor.position == 1000 + TXN_IDLE_MS);
-    CHECK_INT(run(test, TXN_ACTION_EXPIRE, -1, -1), TXN_OK);
+    CHECK_INT(run(test, TXN_ACTION_DELETE, -1, -1), TXN_OK);
     CHECK_INT(run(test, TXN_ACTION_ABORT, -1, -1), TXN_NOT_FOUND);
     commit_log(test);
     CHECK_INT(test->leader.rows.count + test->leader.index.count + test->leader.pending.count, 0);
