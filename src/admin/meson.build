@@ -15,6 +15,7 @@ admin_lib = static_library('admin',
   'snapshot.c',
   'topic_json.c',
   'transactions.c',
+  'user_state.c',
   'users.c',
   include_directories: includes, implicit_include_directories: false,
   dependencies: admin_deps, kwargs: cold_module)

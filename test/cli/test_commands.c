@@ -25,7 +25,8 @@
  * admin/health/consumers.c. cluster/test_whole_transactions.py covers admin/txn_cut.c,
  * admin/backup/commits.c, admin/backup/cut.c, admin/attach/scan.c and admin/attach/hide.c.
  *
- * cluster/test_users_cli.py covers admin/users.c, cli/access/acl.c, cli/access/user.c,
+ * cluster/test_users_cli.py covers admin/user_state.c, admin/users.c,
+ * cli/access/acl.c, cli/access/user.c,
  * client/admin/access.c, client/login.c and client/profile.c.
  *
  * Covers cli/common/connect.c, admin/snapshot.c, cli/cluster/status.c, cli/data/topic.c,

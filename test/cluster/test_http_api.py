@@ -360,7 +360,8 @@ class HttpApi(unittest.TestCase):
         for position, offsets in (({"to": "end"}, [0, 5]), ({"time": 1}, [0, 0]), ({"partition": 1, "offset": 2}, [0, 2])):
             group = self.api("POST", path + "/offsets", {"topic": "backlog", **position})
             self.assertEqual([row["offset"] for row in group["partitions"]], offsets)
-        self.assertEqual(self.api("GET", "/groups"), {"groups": [{"group": "a/b c", "state": "empty", "members": 0, "lag": 3, "type": "classic"}]})
+        self.assertEqual(self.api("GET", "/groups"), {"groups": [{"group": "a/b c", "state": "empty", "members": 0, "lag": 3, "type": "classic",
+                                                                  "owner": "127.0.0.1"}]})
         self.assertEqual(self.api("GET", path), json.loads(self.cluster.type("group", "describe", "--json", "a/b c").stdout))
         self.api("POST", path + "/offsets", {"topic": "backlog", "partition": 1, "offset": 6}, 400)
         self.api("POST", path + "/offsets", {"topic": "backlog", "to": "end", "offset": 1}, 400)

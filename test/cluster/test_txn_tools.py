@@ -133,6 +133,12 @@ class Transactions(unittest.TestCase):
             self.assertRegex(self.cluster.type("sql", "--json", "SELECT count(*) AS n FROM orders").stdout, r'"n": ?1\b')
         harness.wait_for("the metrics count both", lambda: all(self.metric(f"transactions_{end}_total") for end in ("committed", "aborted")))
 
+        self.write(other, "purged", [0])
+        self.assertIn("has an ongoing transaction", self.cluster.type("txn", "delete", "other").stderr)
+        command(self.cluster, "txn delete stuck")
+        self.assertRegex(command(self.cluster, "user purge 127.0.0.1"), r"STATE\ntransactional id +other +deleted\ngroup +audit +deleted\n$")
+        self.assertEqual(command(self.cluster, "txn list --all"), "no transactional ids\n")
+
     def test_open_during_maintenance(self):
         """transactions: backup and deletion warn of an open transaction, and a backup resumes inside its trimmed batch"""
         producer = self.producer("billing", {"linger.ms": 200})

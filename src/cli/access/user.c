@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog user create`, `passwd`, `delete`, `list`, `quota` and `token`, built on admin/users.h.
+ * `pyralog user create`, `passwd`, `delete`, `list`, `quota`, `token`, `state` and `purge`, built
+ * on admin/users.h and admin/user_state.h.
  */
 #include <string.h>
 
 #include "admin/format.h"
+#include "admin/user_state.h"
 #include "admin/users.h"
 #include "base/json.h"
 #include "cli/commands.h"
@@ -143,11 +145,55 @@ static enum pyr_err quota_run(struct cli_session *session, struct pyr_error *ret
     return PYR_OK;
 }
 
+static enum pyr_err run_user_state(struct cli_session *session, struct pyr_error *reterr)
+{
+    const char *user = session->args.operands[0];
+    struct user_state state = {0};
+
+    TRY(cli_connect(session, reterr));
+    enum pyr_err err = user_state_read(session->api, user, &state, reterr);
+    if (err == PYR_OK && session->command == &user_purge_command) {
+        err = user_state_purge(session->api, &state, reterr);
+    }
+    if (err == PYR_OK && !state.first && !session->is_json) {
+        (void)printf("'%s' owns no groups, group settings or transactional ids\n", user);
+    } else if (err == PYR_OK) {
+        user_state_print(stdout, cli_json(session), &state);
+    }
+    if (err == PYR_OK && state.kept_count > 0) {
+        (void)fflush(stdout);
+        (void)fputs("pyralog: warning: what is still in use was kept; stop its clients, wait for "
+                    "their sessions to expire, and run this command again\n",
+                    stderr);
+    }
+    user_state_release(&state);
+    return err;
+}
+
+/* The deletion has succeeded, so this says nothing if it fails. */
+static void note_remaining_state(struct cli_session *session, const char *user)
+{
+    struct user_state state = {0};
+    struct pyr_error error;
+
+    if (user_state_read(session->api, user, &state, &error) == PYR_OK && state.first) {
+        (void)fflush(stdout);
+        (void)fprintf(stderr,
+                      "note: the user still owns groups (%zu), group settings (%zu) and "
+                      "transactional ids (%zu); list them with 'pyralog user state %s', or delete "
+                      "them with 'pyralog user purge %s'\n",
+                      state.counts[OWNED_GROUP], state.counts[OWNED_GROUP_CONFIG],
+                      state.counts[OWNED_TXN_ID], user, user);
+    }
+    user_state_release(&state);
+}
+
 static enum pyr_err run_user_delete(struct cli_session *session, struct pyr_error *reterr)
 {
     TRY(cli_connect(session, reterr));
     TRY(users_delete(session->client, session->args.operands[0], NULL, reterr));
     print_done(session, "deleted", "deleted", session->args.operands[0]);
+    note_remaining_state(session, session->args.operands[0]);
     return PYR_OK;
 }
 
@@ -281,7 +327,8 @@ const struct args_command user_delete_command = {
     .usage = LINES("pyralog user delete USER"),
     .about =
         LINES("Deletes a user's password, tokens, quotas and ACLs. This does not revoke a client",
-              "certificate, which keeps what the ACLs of the user * allow."),
+              "certificate, which keeps what the ACLs of the user * allow. The user's groups and",
+              "transactional ids remain until they expire, or until pyralog user purge."),
     .examples = LINES("pyralog user delete alice"),
     USER_COMMAND(user_table, "USER", run_user_delete),
 };
@@ -319,6 +366,29 @@ const struct args_command user_token_command = {
     .examples = LINES("(umask 077; pyralog user token create alice ci > ci.token)",
                       "pyralog user token delete alice ci"),
     USER_COMMAND(user_table, "ACTION USER NAME", token_run),
+};
+
+const struct args_command user_state_command = {
+    .words = "pyralog user state",
+    .summary = "list the groups and transactional ids that a user owns",
+    .usage = LINES("pyralog user state USER"),
+    .about = LINES("Lists the groups, group settings and transactional ids that count toward the",
+                   "memory of USER, who may have been deleted. Without logins, USER is a client's",
+                   "IP address. It can also be an owner such as 0x1c291ca3 from another listing."),
+    .examples = LINES("pyralog user state alice", "pyralog user state 10.0.0.7"),
+    USER_COMMAND(user_table, "USER", run_user_state),
+};
+
+const struct args_command user_purge_command = {
+    .words = "pyralog user purge",
+    .summary = "delete the groups and transactional ids that a user owns",
+    .usage = LINES("pyralog user purge USER"),
+    .about =
+        LINES("Deletes what pyralog user state lists, including the groups' offsets, and aborts",
+              "the user's open transactions. This cannot be undone. Groups that have members",
+              "are kept, and so are the settings of groups that remain."),
+    .examples = LINES("pyralog user purge alice"),
+    USER_COMMAND(user_table, "USER", run_user_state),
 };
 
 #undef FIELD

@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "admin/user_state.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "admin/listing.h"
+#include "admin/transactions.h"
+#include "client/admin/groups.h"
+#include "client/api.h"
+#include "io/budget.h"
+#include "metadata/group_config.h"
+#include "wire/topic_fields.h"
+#include "wire/txn.h"
+
+/* -- Listing -- */
+
+struct owner_search {
+    uint32_t account;
+    struct user_state *state;
+};
+
+static uint32_t parse_owner(struct bytes owner)
+{
+    char text[sizeof "0x12345678"];
+    char *end = NULL;
+
+    (void)snprintf(text, sizeof text, "%.*s", (int)owner.count, (const char *)owner.data);
+    unsigned long hash = strncmp(text, "0x", 2) == 0 ? strtoul(text, &end, 16) : 0;
+    bool is_hash = owner.count == sizeof text - 1 && end == text + owner.count;
+    return is_hash ? (uint32_t)hash : budget_account_of(owner);
+}
+
+/* Add an item to the result of @search, if it has the right @owner. */
+static enum pyr_err add_owned(const struct owner_search *search,
+                              struct bytes owner,
+                              enum owned_kind kind,
+                              struct bytes name,
+                              const char *activity,
+                              struct pyr_error *reterr)
+{
+    struct user_state *state = search->state;
+    if (owner.count == 0 || parse_owner(owner) != search->account) {
+        return PYR_OK;
+    }
+    struct owned_item *item = calloc(1, sizeof *item + name.count + 1);
+    if (!item) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing the state of a user");
+    }
+    item->kind = kind;
+    item->state = activity;
+    item->name_bytes = name.count;
+    memcpy(item->name, name.data, name.count);
+    *(state->last ? &state->last->next : &state->first) = item;
+    state->last = item;
+    state->counts[kind]++;
+    return PYR_OK;
+}
+
+static enum pyr_err find_owned_ids(struct client *client,
+                                   const struct owner_search *search,
+                                   struct pyr_error *reterr)
+{
+    const struct transaction_query query = {.count_max = SIZE_MAX};
+    struct transaction_list list = {0};
+    enum pyr_err err = transactions_read(client, &query, &list, reterr);
+
+    for (size_t index = 0; err == PYR_OK && index < list.count; index++) {
+        const struct wire_txn_row *row = list.rows[index];
+        err = add_owned(search, row->owner, OWNED_TXN_ID, row->id,
+                        txn_state_is_open(row->state) ? "has an open transaction" : "idle", reterr);
+    }
+    transactions_release(&list);
+    return err;
+}
+
+static enum pyr_err find_owned_groups(struct pyr_client *client,
+                                      const struct owner_search *search,
+                                      struct pyr_error *reterr)
+{
+    struct pyr_groups *groups = NULL;
+    enum pyr_err err = PYR_OK;
+
+    TRY(pyr_groups_read(client, &groups, reterr));
+    for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
+        const struct pyr_group_entry *group = &groups->groups[index];
+        err =
+            add_owned(search, bytes_of_text(group->owner), OWNED_GROUP, bytes_of_text(group->name),
+                      group->member_count > 0 ? "has members" : "idle", reterr);
+    }
+    pyr_groups_free(groups);
+    return err;
+}
+
+static enum pyr_err find_owned_configs(void *search,
+                                       const struct wire_group_config_response *page,
+                                       struct pyr_error *reterr)
+{
+    for (uint32_t index = 0; index < page->row_count; index++) {
+        const struct wire_group_setting *row = &page->rows[index];
+        if (index == 0 || !bytes_equal(row->group, row[-1].group)) {
+            TRY(add_owned(search, client_owner_at(page->owners, page->owner_count, index),
+                          OWNED_GROUP_CONFIG, row->group, "set", reterr));
+        }
+    }
+    return PYR_OK;
+}
+
+enum pyr_err user_state_read(struct pyr_client *client,
+                             const char *owner,
+                             struct user_state *state,
+                             struct pyr_error *reterr)
+{
+    struct owner_search search = {parse_owner(bytes_of_text(owner)), state};
+
+    TRY(find_owned_ids(client->client, &search, reterr));
+    TRY(find_owned_groups(client, &search, reterr));
+    return client_group_configs_visit(client->client, find_owned_configs, &search, reterr);
+}
+
+void user_state_print(FILE *out, struct json *json, const struct user_state *state)
+{
+    static const char *const kinds[OWNED_KIND_COUNT] = {"transactional id", "group",
+                                                        "group settings"};
+    static const struct listing_column columns[] = {
+        {"kind", "KIND", -17, CELL_TEXT},
+        {"name", "NAME", -40, CELL_TEXT},
+        {"state", "STATE", 0, CELL_TEXT},
+        {0},
+    };
+    const struct listing listing = listing_begin(out, json, "items", columns);
+
+    for (const struct owned_item *item = state->first; item; item = item->next) {
+        LISTING_ROW(&listing, {.text = kinds[item->kind]},
+                    {.bytes = {(const uint8_t *)item->name, item->name_bytes}},
+                    {.text = item->state});
+    }
+    listing_end(&listing);
+}
+
+void user_state_release(struct user_state *state)
+{
+    while (state->first) {
+        struct owned_item *item = state->first;
+        state->first = item->next;
+        free(item);
+    }
+}
+
+/* -- Deleting -- */
+
+/* Unset all settings of @group. PYR_ERR_CONDITION: the group exists, and may depend on them. */
+static enum pyr_err delete_owned_config(struct client *client,
+                                        struct bytes group,
+                                        struct pyr_error *reterr)
+{
+    struct wire_message message = {.kind = WIRE_GROUP_DESCRIBE, .as.group_request.group = group};
+    struct wire_config_change changes[GROUP_CONFIG_COUNT];
+
+    enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
+    if (err != PYR_ERR_NOT_FOUND) {
+        return err == PYR_OK ? err_set(reterr, PYR_ERR_CONDITION, "the group exists") : err;
+    }
+    for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
+        const struct group_setting setting =
+            group_config_describe(&(struct group_config){0}, (struct bytes){0}, key);
+        changes[key] = topic_config_pair(setting.name, NULL);
+    }
+    message = (struct wire_message){.kind = WIRE_GROUP_CONFIG_ALTER,
+                                    .as.group_config_alter = {.group = group,
+                                                              .configs = changes,
+                                                              .config_count = GROUP_CONFIG_COUNT}};
+    return client_run(client, NULL, &message, NULL, reterr);
+}
+
+static enum pyr_err delete_owned(struct pyr_client *client,
+                                 const struct owned_item *item,
+                                 struct pyr_error *reterr)
+{
+    const struct bytes name = {(const uint8_t *)item->name, item->name_bytes};
+
+    if (item->kind == OWNED_TXN_ID) {
+        return transaction_delete(client->client, name, true, reterr);
+    }
+    return item->kind == OWNED_GROUP ? pyr_group_delete(client, item->name, reterr)
+                                     : delete_owned_config(client->client, name, reterr);
+}
+
+enum pyr_err user_state_purge(struct pyr_client *client,
+                              struct user_state *state,
+                              struct pyr_error *reterr)
+{
+    static const char *const reasons[OWNED_KIND_COUNT] = {
+        "kept: has an open transaction", "kept: has members", "kept: the group exists"};
+
+    for (struct owned_item *item = state->first; item; item = item->next) {
+        enum pyr_err err = delete_owned(client, item, reterr);
+        if (err != PYR_OK && err != PYR_ERR_NOT_FOUND && err != PYR_ERR_CONDITION) {
+            err_wrap(reterr, "cannot delete '%.64s'", item->name);
+            return err;
+        }
+        item->state = err == PYR_ERR_CONDITION ? reasons[item->kind] : "deleted";
+        state->kept_count += err == PYR_ERR_CONDITION;
+    }
+    return PYR_OK;
+}

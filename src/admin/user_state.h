@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Lists and deletes the groups, group settings and transactional ids that one user or client
+ * address owns, for `pyralog user state` and `pyralog user purge`. They outlive the user.
+ *
+ * An owner is given by its name, or as listings show it if they lack the name: "0x" and its hash.
+ * Only what the caller may describe is found.
+ *
+ * Threads: blocks the calling thread. Memory: heap.
+ */
+#pragma once
+
+#include "pyralog.h"
+
+#include "base/err.h"
+#include "base/json.h"
+#include "base/macros.h"
+
+/* In the order of their deletion. An open transaction may hold offsets of a group. */
+enum owned_kind { OWNED_TXN_ID, OWNED_GROUP, OWNED_GROUP_CONFIG, OWNED_KIND_COUNT };
+
+struct owned_item {
+    struct owned_item *next;
+    enum owned_kind kind;
+    const char *state; /* A constant: what the item is doing, or what user_state_purge has done. */
+    size_t name_bytes;
+    char name[]; /* Ends with a NUL. A transactional id may contain more. */
+};
+
+struct user_state {
+    struct owned_item *first; /* Ordered by kind. */
+    struct owned_item *last;
+    size_t counts[OWNED_KIND_COUNT];
+    size_t kept_count; /* The items that user_state_purge has left, because they are in use. */
+};
+
+/** Fill the zeroed @state with what @owner owns. The caller must call user_state_release, even on
+ * failure. */
+MUST_CHECK enum pyr_err user_state_read(struct pyr_client *client,
+                                        const char *owner,
+                                        struct user_state *state,
+                                        struct pyr_error *reterr);
+
+/** Delete the items of @state, and abort their transactions. Groups that have members are kept, and
+ * so are the settings of groups that remain. Stops at the first error. */
+MUST_CHECK enum pyr_err user_state_purge(struct pyr_client *client,
+                                         struct user_state *state,
+                                         struct pyr_error *reterr);
+
+/** List @state as the array "items" of @json or, if that is NULL, as text in @out. */
+void user_state_print(FILE *out, struct json *json, const struct user_state *state);
+
+/** Free the items of @state. */
+void user_state_release(struct user_state *state);
