@@ -19,6 +19,7 @@ scenarios = {
 
   'groups': ['group/test_groups.c', 'group/test_group_fuzz.c', 'node/test_long_poll.c'],
   'kafka_group_apis': ['group/test_kafka_groups.c'],
+  'coordinator_memory': ['group/test_coordinator_memory.c'],
   'group_invariants': ['group/test_group_invariants.c'],
 
   'share_invariants': ['share/test_share_invariants.c'],
