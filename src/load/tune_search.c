@@ -22,8 +22,6 @@ static const struct change {
     {"topics.defaults.sync_interval_ms", "50", IF_RELAXED},
     {"topics.defaults.sync", "\"always\"", IF_ANY},
     {"storage.cache_config.enabled", "true", IF_ANY},
-    {"limits.table_bytes", "\"1GiB\"", IF_TABLE},
-    {"limits.table_bytes", "\"4GiB\"", IF_TABLE},
     {"storage.segment_config.use_mmap", "true", IF_TABLE},
     {"network.backend", "\"socket\"", IF_REPLICATED},
     {"storage.cache_config.max_buffer_time_ms", "1000", IF_ANY},

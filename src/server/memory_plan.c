@@ -46,9 +46,6 @@ struct memory_plan memory_plan(const struct config *config, const struct host *h
         plan.cache_bytes = MIN(useful, align_down(plan.bytes_max / CACHE_BUDGET_SHARE, MIB));
     }
 
-    plan.table_bytes =
-        node->table_bytes_max > 0 ? (uint64_t)node->table_bytes_max : plan.bytes_max / 2;
-
     plan.remote_bytes = node->remote_memory_bytes > 0 ? (uint64_t)node->remote_memory_bytes
                                                       : MIN(256 * MIB, plan.bytes_max / 8);
     return plan;

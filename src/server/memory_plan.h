@@ -15,8 +15,6 @@ struct memory_plan {
     uint32_t shards;      /* The default number of shards for a new data directory. */
     uint64_t cache_bytes; /* storage.cache_config.max_size, or its default for this budget. */
 
-    uint64_t table_bytes; /* limits.table_bytes, or its default for this budget. */
-
     uint64_t remote_bytes; /* storage.remote.memory_bytes, or its default for this budget. */
 };
 

@@ -44,7 +44,6 @@
 #include "server/profiler.h"
 #include "server/server_limits.h"
 #include "server/tracer.h"
-#include "table/host/feature.h"
 
 /* Time allowed for an opened shard to start running. */
 #define START_NS (60 * NS_PER_S)
@@ -67,7 +66,6 @@ struct server {
     struct tls_context *tls; /* NULL without TLS. */
     struct view_publisher views;
     struct heartbeat_outbox heartbeats;
-    struct table_pool tables;
     struct disk_space disk;
     struct remote_options remote;
     struct server_access access;
@@ -311,9 +309,6 @@ static enum pyr_err start_budget(struct server *server, struct pyr_error *reterr
         LOGGER_NUMBER("mib", plan->bytes_max / MIB), LOGGER_STRING("source", plan->source),
         LOGGER_NUMBER("write_cache_mib", plan->cache_bytes / MIB));
 
-    server->tables.bytes_max = plan->table_bytes;
-    server->tables.machine_bytes_max = plan->bytes_max;
-
     server->remote.shard_memory_bytes = plan->remote_bytes / shards;
     return PYR_OK;
 }
@@ -370,7 +365,6 @@ static void node_fill(struct server *server)
         .remote = server->remote,
         .topic_defaults = settings_topic_defaults(server->options.config),
     };
-    feature_set_node_state(&server->node, &table_feature, &server->tables);
     memcpy(server->node.self.storage.value, server->dir.storage_id, STORAGE_ID_BYTES);
     /* The shards expect the nodes sorted by id. */
     for (int64_t id = 1; id < EPOCH_NODES; id++) {

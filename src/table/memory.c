@@ -1,47 +1,81 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "table/memory.h"
 
-/* Change a replica's part *@own of *@total to @bytes, and return the part of the other replicas. */
-static uint64_t update_total(_Atomic uint64_t *total, uint64_t *own, uint64_t bytes)
+#include "io/budget.h"
+
+/* Even the smallest table has this much space for the changes that are not committed yet. */
+#define CHANGE_BYTES_MIN ((uint64_t)(256 * KIB))
+
+/* Return the size up to which the budget admits new keys. */
+static uint64_t budget_bytes_max(const struct table_memory *memory)
 {
-    if (bytes != *own) {
-        atomic_fetch_add_explicit(total, bytes - *own, memory_order_relaxed);
-        *own = bytes;
-    }
-    return atomic_load_explicit(total, memory_order_relaxed) - bytes;
+    uint64_t available = budget_available(memory->io, memory->account, MEMORY_TABLES);
+    uint64_t excess = available > 0 ? 0 : budget_excess(memory->io, memory->account, MEMORY_TABLES);
+
+    /* A table that is beyond its share must not raise its limit by growing further. Deletions free
+     * memory only for the same engine, which can always use half of what it has. */
+    uint64_t share = memory->key_bytes + available - MIN(excess, memory->key_bytes / 2);
+
+    return share / 9 * 8; /* Overwrites may take an eighth more. */
 }
 
-static uint64_t share(uint64_t pool_bytes, uint64_t other_bytes)
+/* Return how much more a replica may take for its log: up to an eighth of the budget beyond the
+ * ceiling for state. A leader never admits that much, but a new index or a lower budget can need
+ * it. With more, the node could not serve the request that deletes the table. */
+static uint64_t spare_bytes(struct io *io)
 {
-    uint64_t left = pool_bytes - MIN(pool_bytes, other_bytes);
+    const struct budget_totals totals = budget_read(io);
+    uint64_t bytes_max = (totals.bytes_max / 4 * 3) - (BUDGET_BYTES_MIN / 2);
 
-    return MAX(left - (left / 8), TABLE_MEMORY_BYTES_MIN);
+    return bytes_max - MIN(bytes_max, totals.state_bytes);
 }
 
-void table_memory_update(struct table_memory *memory, struct kv_table *keys)
+static struct kv_table_stat stat_of(const struct kv_table *keys)
 {
-    struct table_pool *pool = memory->pool;
     struct kv_table_stat stat = {0};
 
     if (keys) {
         kv_table_stat(keys, &stat);
     }
-    uint64_t key_bytes = stat.bytes - stat.cache_bytes;
-    uint64_t uncounted = MIN(key_bytes, memory->empty_bytes);
-    uint64_t others = update_total(&pool->bytes, &memory->bytes, stat.bytes - uncounted);
-    uint64_t other_keys = update_total(&pool->key_bytes, &memory->key_bytes, key_bytes - uncounted);
+    return stat;
+}
 
-    memory->bytes_max = share(pool->bytes_max, other_keys);
+void table_memory_refresh(struct table_memory *memory, struct kv_table *keys)
+{
+    const struct kv_table_stat stat = stat_of(keys);
+    uint64_t key_bytes = stat.bytes - stat.cache_bytes;
+
+    budget_charge(memory->io, memory->account, MEMORY_TABLES,
+                  (int64_t)key_bytes - (int64_t)memory->key_bytes);
+    budget_charge(memory->io, ACCOUNT_NODE, MEMORY_CACHES,
+                  (int64_t)stat.cache_bytes - (int64_t)memory->value_bytes);
+    memory->key_bytes = key_bytes;
+    memory->value_bytes = stat.cache_bytes;
+
+    memory->bytes_max = budget_bytes_max(memory);
     if (memory->topic_bytes_max > 0) {
         memory->bytes_max =
             MIN(memory->bytes_max, MAX(memory->topic_bytes_max, TABLE_MEMORY_BYTES_MIN));
     }
-    memory->cache_bytes_max = MIN(memory->bytes_max, share(pool->bytes_max, others));
-    memory->accepted_bytes = MAX(memory->bytes_max, MIN(memory->accepted_bytes, key_bytes));
-    memory->machine_bytes_max = MAX(share(pool->machine_bytes_max, other_keys),
-                                    memory->bytes_max + (memory->bytes_max / 4));
+    /* The eighth that a table leaves lets the node's other caches grow at its expense. */
+    uint64_t value_bytes_max = budget_cache_bytes(memory->io, memory->value_bytes) / 8 * 7;
+    memory->cache_bytes_max = MIN(memory->bytes_max, key_bytes + value_bytes_max);
+    uint64_t accepted = memory->accepts_all ? key_bytes : MIN(memory->accepted_bytes, key_bytes);
+    memory->accepted_bytes = MAX(memory->bytes_max, accepted);
+    memory->accepts_all = false;
+    memory->apply_bytes_max = stat.bytes + spare_bytes(memory->io);
     if (keys) {
         table_memory_lift_limit(memory, keys);
+    }
+}
+
+void table_memory_update(struct table_memory *memory, struct kv_table *keys)
+{
+    const struct kv_table_stat stat = stat_of(keys);
+
+    if (stat.cache_bytes != memory->value_bytes ||
+        stat.bytes != memory->key_bytes + memory->value_bytes) {
+        table_memory_refresh(memory, keys);
     }
 }
 
@@ -51,7 +85,8 @@ enum pyr_err table_memory_limit_change(const struct table_memory *memory,
                                        bool has_value)
 {
     if (!has_value || kv_table_newest(keys, key)) { /* This needs memory until it commits. */
-        kv_table_set_limit(keys, memory->accepted_bytes + (memory->accepted_bytes / 8),
+        uint64_t accepted = memory->accepted_bytes;
+        kv_table_set_limit(keys, accepted + MAX(accepted / 8, CHANGE_BYTES_MIN),
                            memory->cache_bytes_max);
         return PYR_OK;
     }
@@ -60,7 +95,12 @@ enum pyr_err table_memory_limit_change(const struct table_memory *memory,
     return kv_table_key_bytes(keys) >= memory->bytes_max ? PYR_ERR_NO_MEMORY : PYR_OK;
 }
 
+uint64_t table_memory_pending_max(const struct table_memory *memory)
+{
+    return MAX(memory->bytes_max / 4, MIN(MIB, budget_limit(memory->io) / 256));
+}
+
 void table_memory_lift_limit(const struct table_memory *memory, struct kv_table *keys)
 {
-    kv_table_set_limit(keys, memory->machine_bytes_max, memory->cache_bytes_max);
+    kv_table_set_limit(keys, memory->apply_bytes_max, memory->cache_bytes_max);
 }

@@ -15,7 +15,7 @@ class TableRequests(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.cluster = cls.enterClassContext(harness.Cluster(1, {
-            "storage.shards": 2, "tracing.slow_request_ms": 50, "limits.table_bytes": 48 << 20}, with_proxy=False))
+            "storage.shards": 2, "tracing.slow_request_ms": 50}, with_proxy=False))
         cls.cluster.start()
         cls.cluster.type("topic", "create", "--table", "--partitions=1", "users").check_returncode()
         cls.client = cls.enterClassContext(cls.cluster.connect(1, timeout_s=120))
@@ -44,7 +44,6 @@ class TableRequests(unittest.TestCase):
     def test_metrics(self):
         """table requests: metrics show keys, memory and reads"""
         harness.wait_for("4 keys", lambda: self.metric("pyralog_table_keys") == 4)
-        self.assertEqual(self.metric("pyralog_table_memory_max_bytes"), 48 << 20)
         self.assertGreater(self.metric("pyralog_table_memory_bytes"), 4 * VALUE_BYTES)
         self.assertEqual(self.metric("pyralog_table_backlog_records") + self.metric("pyralog_table_stalled_replicas"), 0)
         harness.wait_for("a counted read", lambda: self.metric("pyralog_table_reads_total") > 0)

@@ -18,7 +18,6 @@ enum {
     RETRIES_MAX = 8,
     /* The cached values are saved again once this many times a snapshot's size has been read. */
     READS_PER_SNAPSHOT = 16,
-    EXTRACTION_BYTES_MAX = 8 << 20,
 };
 
 struct bytes table_value_defer(struct table_read_op *read, const struct kv_entry *entry)
@@ -50,6 +49,7 @@ struct bytes table_value_defer(struct table_read_op *read, const struct kv_entry
 struct value_loader {
     struct task task;
     struct table_read_op *read; /* NULL once it is complete. */
+    uint32_t account;           /* That of the reader, which pays for `copy`. */
     bool has_stopped;
     uint32_t retry_count;
     struct pyr_error error;
@@ -74,14 +74,14 @@ static void extract_values(struct value_loader *loader, struct bytes batches)
 static void take_batches(struct value_loader *loader, struct bytes batches, int64_t internal_count)
 {
     struct broker_shard *broker = loader->task.broker;
-    struct table_shard *shard = feature_shard_state(broker, &table_feature);
     ASSERT(!loader->copy.data);
 
     loader->internal_count = internal_count;
     if (kv_replay_is_slow(batches)) {
-        if (shard->extraction_bytes >= EXTRACTION_BYTES_MAX) {
-            (void)err_set(&loader->error, PYR_ERR_BUSY,
-                          "too many reads are waiting for large compressed batches; retry");
+        if (!budget_admits(broker->io, loader->account, MEMORY_REQUESTS, batches.count)) {
+            (void)err_set(
+                &loader->error, PYR_ERR_BUSY,
+                "not enough memory to decompress a large batch; retry, or raise limits.memory");
             return;
         }
         loader->copy.data = io_alloc_raw(broker->io, batches.count, 1);
@@ -92,7 +92,7 @@ static void take_batches(struct value_loader *loader, struct bytes batches, int6
     }
     memcpy(loader->copy.data, batches.data, batches.count);
     loader->copy.count = batches.count;
-    shard->extraction_bytes += batches.count;
+    budget_charge(broker->io, loader->account, MEMORY_REQUESTS, (int64_t)batches.count);
 }
 
 static void on_value_read(struct task *task, const struct log_read *log)
@@ -206,10 +206,8 @@ static void clear_value_loader(struct task *task)
 {
     struct value_loader *loader = (struct value_loader *)task;
     struct broker_shard *broker = task->broker;
-    struct table_shard *shard = feature_shard_state(broker, &table_feature);
-    ASSERT(shard->extraction_bytes >= loader->copy.count);
 
-    shard->extraction_bytes -= loader->copy.count;
+    budget_charge(broker->io, loader->account, MEMORY_REQUESTS, -(int64_t)loader->copy.count);
     io_free(broker->io, loader->copy.data);
     loader->copy = (struct bytes_mut){0};
     if (loader->has_stopped && loader->read) {
@@ -244,4 +242,5 @@ void table_values_load(struct hosted_partition *hosted, struct table_read_op *re
     }
     qsort(read->loads->items, read->loads->count, sizeof *read->loads->items, compare_versions);
     loader->read = read;
+    loader->account = read->op.account;
 }

@@ -62,8 +62,11 @@ static enum pyr_err configure_table(struct hosted_partition *hosted,
         .is_enabled =
             topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0 && !topic_is_migrating(topic),
         .bytes_max = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_TABLE_MEMORY)};
+    struct strbuf account = strbuf_of(settings.account, sizeof settings.account);
     (void)number;
 
+    strbuf_put(&account, "table ");
+    strbuf_put(&account, topic->name);
     string_copy(bytes_of_text(topic_config_value(topic, TOPIC_CONFIG_TABLE_INDEXES).text),
                 settings.indexes, sizeof settings.indexes);
     return table_configure(hosted, &settings, reterr);
@@ -111,23 +114,9 @@ static void report_table(const struct hosted_partition *hosted,
     summary->tables_stalled += table->failure.code != PYR_OK;
 }
 
-/* All shards share the pool, so only one of them reports its size. */
-static bool report_table_pool(struct broker_shard *broker, void *state, struct stats_rows *rows)
-{
-    const struct table_pool *pool = feature_node_state(broker, &table_feature);
-    (void)state;
-
-    if (broker->index == 0) {
-        rows->summary.table_bytes_max = pool->bytes_max;
-    }
-    return true;
-}
-
 const struct feature table_feature = {
     .handlers = table_handlers,
     .handler_count = COUNT_OF(table_handlers),
-    .shard_bytes = sizeof(struct table_shard),
-    .report_shard = report_table_pool,
     .partition_bytes = sizeof(struct table_host),
     .configure = configure_table,
     .poll = poll_table,

@@ -232,7 +232,7 @@ static void run_load(struct task *task)
     }
     snapshot->position = reader.header.position;
     snapshot->bytes = (uint64_t)reader.header.bytes;
-    table_memory_update(&load->memory, load->engine.table);
+    table_memory_refresh(&load->memory, load->engine.table);
     if (kv_snapshot_reader_load(&reader, load->engine.table, error) == PYR_OK) {
         (void)!kv_engine_build_indexes(&load->engine, error);
     }
@@ -299,10 +299,12 @@ static enum task_result adopt_engine(struct task *task)
     table->applier.cleaned_to = 0;
     table->snapshot_bytes = load->snapshot.bytes;
     table->snapshot_version = position->offset;
-    /* Move the engine's share of the pool to the table. */
+    /* Move the engine's charge to the table. */
     table_memory_update(&load->memory, NULL);
     table_memory_accept_all(&table->memory);
-    table_memory_update(&table->memory, table->engine.table);
+    table_memory_refresh(&table->memory, table->engine.table);
+    budget_name_account(task->broker->io, table->memory.account,
+                        bytes_of_text(table->settings.account));
     hosted_wake(task->hosted);
     return TASK_DONE;
 }
@@ -330,8 +332,9 @@ void table_snapshot_load(struct table_host *table)
     ASSERT(table->applied.raw == 0);
 
     if (load) {
-        load->memory = (struct table_memory){.pool = table->memory.pool,
-                                             .topic_bytes_max = table->memory.topic_bytes_max};
+        load->memory = table->memory;
+        table->memory.key_bytes = 0; /* The charge moves with the engine. */
+        table->memory.value_bytes = 0;
         load->engine = table->engine;
         table->engine = (struct kv_engine){0};
         table->state = TABLE_LOADING;

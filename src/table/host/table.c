@@ -21,6 +21,8 @@ enum {
     PENDING_WORK = 2,     /* The extra rows that a transactional write changes (kv/pending.c). */
     /* An idle table checks this often whether others need the memory of its cached values. */
     MEMORY_CHECK_MS = 250,
+    IDLE_VALUE_BYTES = 256 << 10, /* Less is not worth a check: it may be a single page. */
+    ENGINE_BYTES = 256 << 10,     /* About the size of an empty engine. */
 };
 
 /* Where the batches of a run come from. */
@@ -59,7 +61,7 @@ enum pyr_err table_fail_full(const struct table_host *table,
     const struct table_memory *memory = &table->memory;
     bool is_own = memory->topic_bytes_max > 0 && memory->topic_bytes_max <= memory->bytes_max;
     const char *limit = is_own ? "the limit with 'pyralog topic alter --table-memory'"
-                               : "limits.table_bytes, which the node's tables share";
+                               : "limits.memory on the node that has the least";
 
     if (kv_pending_bytes(&table->engine) > table_memory_pending_max(memory)) {
         return err_set(reterr, code,
@@ -130,35 +132,50 @@ static void engine_destroy(struct table_host *table)
     }
 }
 
+/* Even an empty engine takes memory, and a topic can have many partitions. A replica whose log has
+ * no records is therefore new state, which the budget may refuse. */
+static enum pyr_err admit_engine(const struct table_host *table, struct pyr_error *reterr)
+{
+    const struct table_memory *memory = &table->memory;
+    bool is_empty = partition_record_bounds(table->hosted->partition).end.value == 0;
+    bool fits = is_empty ? budget_admits(memory->io, memory->account, MEMORY_TABLES, ENGINE_BYTES)
+                         : memory->apply_bytes_max >= ENGINE_BYTES;
+
+    return fits ? PYR_OK
+                : err_set(reterr, PYR_ERR_NO_MEMORY, "the memory budget has no space left for '%s'",
+                          table->settings.account);
+}
+
 /* Replace the engine with an empty one that starts at @start. Sets table->failure. */
 static void engine_create(struct table_host *table, struct table_position start)
 {
     struct broker_shard *broker = table->hosted->broker;
     struct table_indexes indexes;
-    struct kv_table_stat stat;
-    const struct kv_table_options options = {.io = broker->io,
-                                             .seed = prng_next(&broker->prng),
-                                             .bytes_max = table->memory.bytes_max,
-                                             .is_ordered = true,
-                                             .can_discard = true,
-                                             .is_larger_than_memory = true,
-                                             .name = table->hosted->name};
+    const struct kv_table_options options = {
+        .io = broker->io,
+        .seed = prng_next(&broker->prng),
+        .bytes_max = MAX(table->memory.bytes_max, TABLE_MEMORY_BYTES_MIN),
+        .is_ordered = true,
+        .can_discard = true,
+        .is_larger_than_memory = true,
+        .name = table->hosted->name};
 
     engine_destroy(table);
     table->applied = start;
     table->published = start;
     table->needs_discard = false;
     table->failure.code = PYR_OK;
-    if (table_indexes_parse(bytes_of_text(table->settings.indexes), &indexes, &table->failure) !=
+    if (admit_engine(table, &table->failure) != PYR_OK ||
+        table_indexes_parse(bytes_of_text(table->settings.indexes), &indexes, &table->failure) !=
             PYR_OK ||
         kv_engine_init(&table->engine, &options, indexes.items, indexes.count, &table->failure) !=
             PYR_OK) {
         engine_destroy(table);
         return;
     }
-    kv_table_stat(table->engine.table, &stat);
-    table->memory.empty_bytes = stat.bytes;
-    table_memory_update(&table->memory, table->engine.table);
+    table_memory_accept_all(&table->memory);
+    table_memory_refresh(&table->memory, table->engine.table);
+    budget_name_account(broker->io, table->memory.account, bytes_of_text(table->settings.account));
     table->slot = kv_table_add_reader(table->engine.table);
     kv_engine_publish(&table->engine, start.version);
     table->state = TABLE_RUNNING;
@@ -436,7 +453,7 @@ static void apply_failed(struct table_host *table)
     bool is_full = table->failure.code == PYR_ERR_NO_MEMORY;
 
     err_wrap(&table->failure, "table '%s' cannot apply its log%s", table->hosted->name,
-             is_full ? " (add memory to this machine, or move tables to other nodes)" : "");
+             is_full ? " (raise limits.memory, or delete or move tables)" : "");
     rewind_to(table, table->published);
     applier_fail(&table->applier, &table->failure);
 }
@@ -583,6 +600,7 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
     if (table->turn != broker->turns) {
         table->turn = broker->turns;
         table->is_shrinking = false;
+        table_memory_refresh(&table->memory, table->engine.table); /* Others may have grown. */
         table->work_left = backlog_slice_is_over(broker) ? LATE_TURN_WORK : TURN_WORK;
     }
     if (table->applier.retry_ns > broker->now_ns) {
@@ -781,7 +799,8 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
             return PYR_ERR_NO_MEMORY;
         }
         table->hosted = hosted;
-        table->memory.pool = feature_node_state(hosted->broker, &table_feature);
+        table->memory.io = hosted->broker->io;
+        table->memory.account = budget_account_of(bytes_of_text(settings->account));
         table->readable_from = TABLE_NOT_READABLE;
         table->applier = (struct applier){.hosted = hosted,
                                           .error_event = "table_stalled",
@@ -797,6 +816,7 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
     }
     table->settings = *settings;
     table->memory.topic_bytes_max = settings->bytes_max;
+    table_memory_refresh(&table->memory, table->engine.table);
     produce_set_appender(hosted, settings->is_enabled ? table_produce : NULL);
     hosted_wake(hosted);
     return PYR_OK;
@@ -823,8 +843,7 @@ bool table_poll(struct table_host *table)
     if (is_running && (table->work_left <= 0 || table->is_shrinking)) {
         hosted_wake(hosted);
         hosted->broker->service.needs_step = true; /* Continue without sleeping. */
-    } else if (is_running && table->memory.bytes > table->memory.key_bytes &&
-               table->memory.bytes > TABLE_MEMORY_BYTES_MIN) {
+    } else if (is_running && table->memory.value_bytes > IDLE_VALUE_BYTES) {
         hosted_wake_at(hosted, hosted->broker->now_ns + (MEMORY_CHECK_MS * NS_PER_MS));
     }
     if (!table->settings.is_enabled && !has_reads && !table->applier.is_reading) {

@@ -30,25 +30,23 @@
  */
 #pragma once
 
+#include "io/budget.h"
 #include "kv/pending.h"
 #include "kv/values.h"
 #include "node/shard/applier.h"
 #include "record/table_indexes.h"
 #include "table/host/feature.h"
 #include "table/host/ops.h"
+#include "table/memory.h"
 
 enum { TABLE_DELETIONS_MAX = 256, TABLE_DELETION_KEY_BYTES = 55 };
 
 /* The topic configurations of a served table. */
 struct table_settings {
     bool is_enabled;
-    uint64_t bytes_max; /* 0 for a share of the node's memory for tables. */
+    uint64_t bytes_max; /* 0 if only the node's memory budget limits the table. */
+    char account[ACCOUNT_NAME_BYTES_MAX];
     char indexes[TABLE_INDEXES_BYTES_MAX + 1];
-};
-
-/* The feature's state for a shard. */
-struct table_shard {
-    size_t extraction_bytes; /* Batches that are held for jobs; see evicted_values.c. */
 };
 
 struct table_deletion {

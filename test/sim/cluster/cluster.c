@@ -189,7 +189,6 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
     const struct dir_options options = {.path = DIR, .shards = node->broker_count};
     node->dir = (struct dir){0};
     node->heartbeats = (struct heartbeat_outbox){0};
-    node->tables = (struct table_pool){.bytes_max = 256 * MIB, .machine_bytes_max = 1024 * MIB};
     uint64_t disk_bytes = cluster->options.disk_bytes;
     node->space = (struct disk_space){
         .reserve_bytes = disk_bytes > 0 ? disk_space_default_reserve(disk_bytes) : 256 * KIB,
@@ -223,7 +222,6 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
         .remote = cluster->options.tier,
         .metadata_segment_bytes = cluster->options.metadata_segment_bytes,
         .requests_max = cluster->options.requests_max};
-    feature_set_node_state(&node->node, &table_feature, &node->tables);
     int64_t *settings = node->node.config.numbers;
     settings[CLUSTER_CONFIG_DELETE_GRACE_MS] = (int64_t)(cluster->options.grace_ns / NS_PER_MS);
     settings[CLUSTER_CONFIG_REPLACE_AFTER_MS] =

@@ -13,7 +13,6 @@
 #include "node/service/client_memory.h"
 #include "node/shard/shard_msg.h"
 #include "sim/cluster/cluster.h"
-#include "table/host/feature.h"
 
 enum { CLUSTER_SIM_CLIENT = -1, CLUSTER_SIM_FRAMES_MAX = 1 << 19 };
 
@@ -81,7 +80,6 @@ struct cluster_sim_node {
     struct identity identity;
     struct view_publisher views;
     struct heartbeat_outbox heartbeats;
-    struct table_pool tables;
     struct disk_space space;
     struct broker_node node;
     struct cluster_sim_broker brokers[CLUSTER_SIM_SHARDS_MAX];

@@ -80,8 +80,6 @@ static const struct expected_key expected_keys[] = {
      "1800001"},
     {"limits.memory", AT(node.memory_bytes_max), "\"0B\"", "48MiB", "1024TiB", INT64_C(1) << 50,
      "50331647", "1125899906842625"},
-    {"limits.table_bytes", AT(node.table_bytes_max), "\"0B\"", "8MiB", "1024TiB", INT64_C(1) << 50,
-     "8388607", "1125899906842625"},
     {"limits.connections", AT(node.connections_max), "16384", "1", "1000000", 1000000, "0",
      "1000001"},
     {"limits.connections_per_address", AT(node.host_connections_max), "0", "0", "1000000", 1000000,

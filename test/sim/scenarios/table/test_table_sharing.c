@@ -31,9 +31,23 @@ struct shape {
     int value_bytes;
 };
 
-static struct table_pool *pool_of(struct cluster_sim *cluster, int32_t number)
+static struct budget_totals budget_of(struct cluster_sim *cluster, int32_t number)
 {
-    return feature_node_state(cluster_sim_broker(cluster, number, 0), &table_feature);
+    return budget_read(cluster_sim_broker(cluster, number, 0)->io);
+}
+
+/* Have other state fill the node @number until @free_bytes remain. Return what was charged. */
+static int64_t leave_free(struct cluster_sim *cluster, int32_t number, int64_t free_bytes)
+{
+    int64_t bytes = (int64_t)budget_of(cluster, number).state_bytes_free - free_bytes;
+
+    budget_charge(cluster_sim_broker(cluster, number, 0)->io, ACCOUNT_NODE, MEMORY_OFFSETS, bytes);
+    return bytes;
+}
+
+static void release(struct cluster_sim *cluster, int32_t number, int64_t bytes)
+{
+    budget_charge(cluster_sim_broker(cluster, number, 0)->io, ACCOUNT_NODE, MEMORY_OFFSETS, -bytes);
 }
 
 static void ignore_response(void *ctx, const struct wire_message *response)
@@ -42,17 +56,18 @@ static void ignore_response(void *ctx, const struct wire_message *response)
     (void)response;
 }
 
-static struct cluster_sim *cluster_with(uint64_t table_bytes)
+static struct cluster_sim *cluster_with(uint64_t memory_bytes)
 {
-    const struct cluster_sim_options options = {.nodes = NODES,
-                                                .seed = 42,
-                                                .link_ns = NS_PER_MS / 5,
-                                                .shards = {1, 2, 3},
-                                                .on_response = ignore_response};
+    const struct cluster_sim_options options = {
+        .nodes = NODES,
+        .seed = 42,
+        .link_ns = NS_PER_MS / 5,
+        .shards = {1, 2, 3},
+        .memory_bytes = {memory_bytes, memory_bytes, memory_bytes},
+        .on_response = ignore_response};
     struct cluster_sim *cluster = cluster_sim_create(&options);
     for (int32_t number = 0; number < NODES; number++) {
         cluster_sim_start(cluster, number);
-        pool_of(cluster, number)->bytes_max = table_bytes;
     }
     cluster_sim_run(cluster, 10 * NS_PER_S);
     return cluster;
@@ -148,28 +163,51 @@ static int fill(const struct served *table, int count)
     return count;
 }
 
-TEST(table_sharing, an_empty_table_takes_no_memory_from_another)
+TEST(table_sharing, the_largest_table_is_full_first_and_still_takes_overwrites)
 {
-    struct cluster_sim *cluster = cluster_with(16 * MIB);
-    const struct served used = create(cluster, "used", 1, "");
-    CHECK_INT(produce(&used, (struct shape){0, 3000, KEY_BYTES_MAX, 1}), PYR_OK);
+    struct cluster_sim *cluster = cluster_with(64 * MIB);
+    const struct served large = create(cluster, "large", 1, "");
+    int count = fill(&large, 0);
+    struct budget_account account;
+    CHECK(count >= 8000);
+    for (int32_t number = 0; number < NODES; number++) {
+        CHECK(budget_read_accounts(cluster_sim_broker(cluster, number, 0)->io, &account, 1) == 1);
+        CHECK(strcmp(account.name, "table large") == 0);
+        CHECK_INT(account.uses[MEMORY_TABLES], stat_on(&large, number).bytes);
+    }
+    for (int first = 0; first < 3000; first += 1000) { /* TBL-5 */
+        CHECK_INT(produce(&large, (struct shape){first, 1000, KEY_BYTES_MAX, 2}), PYR_OK);
+        CHECK(fill(&large, count) <= count + 500); /* The overwrites have not raised the limit. */
+    }
+    const struct served small = create(cluster, "small", 1, "");
+    CHECK_INT(produce(&small, (struct shape){0, 100, KEY_BYTES_MAX, 1}), PYR_OK);
+    cluster_sim_destroy(cluster);
+}
+
+TEST(table_sharing, empty_partitions_stay_within_the_budget)
+{
+    struct cluster_sim *cluster = cluster_with(64 * MIB);
+    int64_t charged = leave_free(cluster, 0, 2 * MIB);
     (void)create(cluster, "empty", 12, "");
-    CHECK_INT(produce(&used, (struct shape){3000, 3000, KEY_BYTES_MAX, 1}), PYR_OK);
-    CHECK_INT(host_on(&used, 0)->memory.bytes_max, 14 * MIB);
+    uint64_t bytes = budget_of(cluster, 0).uses[MEMORY_TABLES];
+    CHECK(bytes > 0 && bytes < 2 * MIB);
+    release(cluster, 0, charged);
+    cluster_sim_run(cluster, 3 * NS_PER_S);
+    CHECK(budget_of(cluster, 0).uses[MEMORY_TABLES] > bytes);
     cluster_sim_destroy(cluster);
 }
 
 TEST(table_sharing, keys_displace_the_cached_values_of_an_idle_table)
 {
-    struct cluster_sim *cluster = cluster_with(16 * MIB);
+    struct cluster_sim *cluster = cluster_with(64 * MIB);
     const struct served values = create(cluster, "values", 1, "");
     const struct served keys = create(cluster, "keys", 1, "");
     for (int first = 0; first < 9000; first += 1500) {
         CHECK_INT(produce(&values, (struct shape){first, 1500, 4, 1000}), PYR_OK);
     }
     CHECK_INT(stat_on(&values, 0).values_on_disk, 0);
-    CHECK(fill(&keys, 0) >= 10000);
-    CHECK(pool_of(cluster, keys.leader)->bytes <= 16 * MIB);
+    CHECK(fill(&keys, 0) >= 8000);
+    CHECK(budget_of(cluster, keys.leader).state_bytes_free > 0);
     CHECK(stat_on(&values, values.leader).values_on_disk > 4500);
 
     /* The smaller table still takes new keys, and reads its values from compressed batches. */
@@ -189,20 +227,41 @@ TEST(table_sharing, keys_displace_the_cached_values_of_an_idle_table)
     cluster_sim_destroy(cluster);
 }
 
-/* TBL-5 */
-TEST(table_sharing, a_follower_stalls_only_when_its_machine_is_full)
+TEST(table_sharing, an_idle_table_evicts_its_values_when_requests_need_the_memory)
 {
-    struct cluster_sim *cluster = cluster_with(2 * MIB);
+    struct cluster_sim *cluster = cluster_with(64 * MIB);
     const struct served table = create(cluster, "table", 1, "");
-    int32_t small = (table.leader + 1) % NODES;
-    pool_of(cluster, table.leader)->bytes_max = 8 * MIB;
-    pool_of(cluster, small)->machine_bytes_max = 4 * MIB;
-    int count = fill(&table, 0);
-    CHECK_INT(host_on(&table, (table.leader + 2) % NODES)->published.version, count);
-    CHECK_INT(host_on(&table, small)->failure.code, PYR_ERR_NO_MEMORY);
-    pool_of(cluster, small)->machine_bytes_max = 16 * MIB;
+    struct io *io = cluster_sim_broker(cluster, 0, 0)->io;
+    for (int first = 0; first < 3000; first += 1000) {
+        CHECK_INT(produce(&table, (struct shape){first, 1000, 4, 1000}), PYR_OK);
+    }
+    CHECK_INT(stat_on(&table, 0).values_on_disk, 0);
+    int64_t bytes = (int64_t)((56 * MIB) - budget_of(cluster, 0).bytes);
+    budget_charge(io, ACCOUNT_NODE, MEMORY_REQUESTS, bytes);
+    budget_count_external(io, MEMORY_EXTERNAL_PROCESSES, bytes);
+    cluster_sim_run(cluster, NS_PER_S);
+    CHECK(stat_on(&table, 0).values_on_disk > 1000);
+    budget_charge(io, ACCOUNT_NODE, MEMORY_REQUESTS, -bytes);
+    cluster_sim_destroy(cluster);
+}
+
+/* TBL-5 */
+TEST(table_sharing, a_follower_stalls_only_far_beyond_the_ceiling_for_state)
+{
+    struct cluster_sim *cluster = cluster_with(64 * MIB);
+    const struct served table = create(cluster, "table", 1, "");
+    int32_t full = (table.leader + 1) % NODES;
+    int32_t overfull = (table.leader + 2) % NODES;
+    /* The leader admits the batch before it learns how full the followers are. */
+    int64_t full_bytes = leave_free(cluster, full, 0);
+    int64_t overfull_bytes = leave_free(cluster, overfull, -7 * (int64_t)MIB);
+    CHECK_INT(produce(&table, (struct shape){0, 3000, KEY_BYTES_MAX, 1}), PYR_OK);
+    CHECK_INT(host_on(&table, full)->published.version, 3000);
+    CHECK_INT(host_on(&table, overfull)->failure.code, PYR_ERR_NO_MEMORY);
+    release(cluster, full, full_bytes);
+    release(cluster, overfull, overfull_bytes);
     cluster_sim_run(cluster, 3 * NS_PER_S);
-    CHECK_INT(stat_on(&table, small).keys, count);
+    CHECK_INT(stat_on(&table, overfull).keys, 3000);
     cluster_sim_destroy(cluster);
 }
 
@@ -222,7 +281,7 @@ static void start_large_batch(const struct served *table)
 /* TBL-1 */
 TEST(table_sharing, a_large_batch_is_applied_in_slices_and_published_at_once)
 {
-    struct cluster_sim *cluster = cluster_with(64 * MIB);
+    struct cluster_sim *cluster = cluster_with(256 * MIB);
     const struct served table = create(cluster, "table", 1, "v:bytes:52:8");
     int32_t follower = (table.leader + 1) % NODES;
     start_large_batch(&table);
@@ -240,7 +299,7 @@ TEST(table_sharing, a_large_batch_is_applied_in_slices_and_published_at_once)
 /* TBL-2 */
 TEST(table_sharing, a_partly_applied_batch_is_discarded_if_it_times_out_or_the_leader_changes)
 {
-    struct cluster_sim *cluster = cluster_with(64 * MIB);
+    struct cluster_sim *cluster = cluster_with(256 * MIB);
     struct served table = create(cluster, "table", 1, "v:bytes:52:8");
     int32_t deposed = table.leader;
     start_large_batch(&table);
