@@ -33,6 +33,7 @@ struct object_request {
     struct bytes_mut data;
     uint64_t position;
     bool is_exclusive; /* A PUT fails with PYR_ERR_EXISTS if the key exists. */
+    bool is_urgent;    /* Overtake the waiting requests that are not urgent. */
     /* Called exactly once, on the loop, and never inside object_store_start(). */
     void (*done)(struct object_request *request);
     void *ctx;

@@ -84,6 +84,22 @@ static void on_done(struct io_job *job)
     request->done(request);
 }
 
+static void queue_request(struct store_lane *lane, struct object_request *request)
+{
+    struct object_request **link =
+        lane->first && !request->is_urgent ? &lane->last->next : &lane->first;
+
+    while (*link && (*link)->is_urgent) {
+        link = &(*link)->next;
+    }
+    request->next = *link;
+    *link = request;
+    if (!request->next) {
+        lane->last = request;
+    }
+    lane->request_count++;
+}
+
 static void start(struct object_store *store, struct io_loop *loop, struct object_request *request)
 {
     struct store_client *client = client_of(store);
@@ -101,9 +117,7 @@ static void start(struct object_store *store, struct io_loop *loop, struct objec
         lane->thread_count++;
     }
     if (lane->thread_count > 0) {
-        *(lane->first ? &lane->last->next : &lane->first) = request;
-        lane->last = request;
-        lane->request_count++;
+        queue_request(lane, request);
     } else {
         (void)err_set(&request->error, PYR_ERR_IO, "cannot start a thread for %s", request->key);
         loop_job_finished(loop, &request->job);

@@ -229,7 +229,6 @@ static enum pyr_err node_prepare(struct dev_cluster *dev_cluster,
     /* Use small limits, because the nodes share one machine. */
     const char *const small[] = {"storage.shards=1",
                                  "storage.wal.files_max=8",
-                                 "storage.remote.memory_bytes=64MiB",
                                  "storage.remote.upload_interval_ms=5s",
                                  store,
                                  NULL};

@@ -45,9 +45,6 @@ struct memory_plan memory_plan(const struct config *config, const struct host *h
         uint64_t useful = MAX(host->cores * CACHE_BYTES_PER_CORE, CACHE_BYTES_DEFAULT);
         plan.cache_bytes = MIN(useful, align_down(plan.bytes_max / CACHE_BUDGET_SHARE, MIB));
     }
-
-    plan.remote_bytes = node->remote_memory_bytes > 0 ? (uint64_t)node->remote_memory_bytes
-                                                      : MIN(256 * MIB, plan.bytes_max / 8);
     return plan;
 }
 

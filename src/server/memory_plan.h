@@ -14,8 +14,6 @@ struct memory_plan {
     const char *source;   /* Where that comes from, for messages. */
     uint32_t shards;      /* The default number of shards for a new data directory. */
     uint64_t cache_bytes; /* storage.cache_config.max_size, or its default for this budget. */
-
-    uint64_t remote_bytes; /* storage.remote.memory_bytes, or its default for this budget. */
 };
 
 /** Return the plan of a node with @config on @host. */

@@ -308,8 +308,6 @@ static enum pyr_err start_budget(struct server *server, struct pyr_error *reterr
     LOG(server->options.logger, LOGGER_INFO, "memory_budget",
         LOGGER_NUMBER("mib", plan->bytes_max / MIB), LOGGER_STRING("source", plan->source),
         LOGGER_NUMBER("write_cache_mib", plan->cache_bytes / MIB));
-
-    server->remote.shard_memory_bytes = plan->remote_bytes / shards;
     return PYR_OK;
 }
 

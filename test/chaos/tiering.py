@@ -36,7 +36,7 @@ class Store:
         self.server = seaweed.Server(directory) if kind == "s3" else None
         os.environ.update(self.server.env if self.server else {})
         self.settings = {"storage.remote.url": self.server.url("chaos") if self.server else str(directory.resolve()),
-                         "storage.remote.object_bytes": 512 << 10, "storage.remote.memory_bytes": 8 << 20,
+                         "storage.remote.object_bytes": 512 << 10,
                          "storage.remote.upload_interval_ms": 500}
         self.restart = None
         if self.server:

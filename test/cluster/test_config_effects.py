@@ -144,7 +144,6 @@ def uploads(cluster):
 key("storage.remote.url", "ftp://host")(says("s3://BUCKET"))
 key("storage.remote.endpoint", "host", beside={"storage.remote.url": "s3://bucket"})(says("expected an endpoint"))
 key("storage.remote.region", "a/b", beside={"storage.remote.url": "s3://bucket"})(says("expected a region"))
-key("storage.remote.memory_bytes", "1000000GiB", beside={"storage.remote.url": "bucket"})(says("pyralog: serve: .*memory"))
 key("storage.remote.object_bytes", 4 * KIB, beside={"storage.remote.url": "bucket"})(uploads)
 key("storage.remote.upload_interval_ms", 10, beside={"storage.remote.url": "bucket"})(uploads)
 

@@ -31,7 +31,7 @@ SECONDS = int(os.environ.get("PYRALOG_SOAK_SECONDS", 1200 if IS_LONG else 60))
 MEMORY_BYTES = int(os.environ.get("PYRALOG_SOAK_MEMORY_MIB", 256 if IS_LONG else 0)) * MIB
 DISK_BYTES = 1024 * MIB
 # Only tiered storage is scaled down, so that objects are uploaded, evicted from the cache and deleted within a minute.
-SETTINGS = {"storage.remote.object_bytes": MIB // 4, "storage.remote.memory_bytes": 4 * MIB}
+SETTINGS = {"storage.remote.object_bytes": MIB // 4}
 STREAMS = (
     ("clicks", "--partitions=12 --segment-size=1MiB --retention-size=4MiB", 4 * MIB, {}),
     ("orders", "--partitions=6 --segment-size=1MiB --retention=20s", MIB, {"enable.idempotence": True, "compression.type": "lz4"}),

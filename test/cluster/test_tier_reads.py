@@ -26,7 +26,7 @@ class TierReads(unittest.TestCase):
     def setUpClass(cls):
         cls.store = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
         settings = {"storage.shards": 1, "storage.remote.url": str(cls.store), "storage.remote.upload_interval_ms": 100,
-                    "storage.remote.object_bytes": 256 << 10, "storage.remote.memory_bytes": 1 << 20}
+                    "storage.remote.object_bytes": 256 << 10}
         cls.cluster = cls.enterClassContext(harness.Cluster(1, settings, with_proxy=False))
         cls.cluster.start()
         run(cls.cluster, "topic", "create", "--config=remote.storage.enable=true", "--config=local.retention.bytes=1",

@@ -100,7 +100,7 @@ struct seed_node {
 /* The node's object store, and the settings below storage.remote. */
 struct remote_options {
     struct object_store *store;    /* NULL if none is configured. */
-    uint64_t shard_memory_bytes;   /* Half is for the read cache, and half for uploads. */
+    uint64_t shard_memory_bytes;   /* For tests; 0 derives it from the memory budget. */
     uint64_t object_bytes;         /* Upload when this much is waiting. */
     uint64_t interval_ns;          /* Upload when a record has waited this long. */
     uint32_t fanout;               /* Entries per index page; 0 selects the default. */

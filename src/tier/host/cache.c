@@ -5,7 +5,7 @@
 #include "tier/host/cache_internal.h"
 
 enum {
-    QUEUED_MAX = 4096, /* Beyond this, a queued item is dropped with its last pin. */
+    QUEUED_MAX = 4096, /* Beyond this many of one account, a queued item ends with its last pin. */
     AHEAD_BLOCKS = 8,
 };
 
@@ -59,13 +59,11 @@ static struct tier_pin *pin_item(struct tier_reader *reader,
                     reader->pin_count + 1)) {
         return NULL;
     }
-    item = item ? item : tier_item_create(reader->hosted, kind, entry);
+    item = item ? item : tier_item_create(reader->hosted, reader->account, kind, entry);
     if (!item) {
         return NULL;
     }
-    if (item->pin_count++ == 0) {
-        item->pinned_turn = item->pool->turn;
-    }
+    tier_item_pin(item, reader->account);
     reader->pins[reader->pin_count] = (struct tier_pin){.item = item};
     return &reader->pins[reader->pin_count++];
 }
@@ -79,15 +77,15 @@ static void release_pins(struct tier_reader *reader)
 
     for (size_t index = 0; index < reader->pin_count; index++) {
         struct tier_item *item = reader->pins[index].item;
-        ASSERT(item->pin_count > 0);
         if (item == reader->awaited) {
             reader->pins[kept_count++] = reader->pins[index];
             continue;
         }
-        if (--item->pin_count > 0) {
+        tier_item_unpin(item);
+        if (item->pin_count > 0) {
             continue;
         }
-        if (item->state == ITEM_QUEUED && item->pool->counts[ITEM_QUEUED] > QUEUED_MAX) {
+        if (item->state == ITEM_QUEUED && item->holder->counts[ITEM_QUEUED] > QUEUED_MAX) {
             tier_item_free(item);
         } else if (item->state == ITEM_LOADED && item->kind == ITEM_BLOCK) {
             freed = item->pool;
@@ -338,7 +336,7 @@ static bool load_ahead(const struct tier_reader *reader, const struct tier_entry
         item->used_turn = item->pool->turn;
         return item->state != ITEM_QUEUED;
     }
-    item = tier_item_create(reader->hosted, ITEM_BLOCK, block);
+    item = tier_item_create(reader->hosted, reader->account, ITEM_BLOCK, block);
     if (item && tier_item_make_space(item, true)) {
         tier_item_load(item);
         return true;
@@ -387,7 +385,7 @@ void tier_cache_add_manifest(struct hosted_partition *hosted,
     const struct tier_entry entry = manifest_entry(stamp);
     struct tier_item *item = tier_item_find(hosted, ITEM_MANIFEST, &entry)
                                  ? NULL
-                                 : tier_item_create(hosted, ITEM_MANIFEST, &entry);
+                                 : tier_item_create(hosted, ACCOUNT_NODE, ITEM_MANIFEST, &entry);
     if (!item) {
         return;
     }
@@ -406,6 +404,10 @@ void tier_cache_close(struct broker_shard *broker)
         LIST_FOREACH (link, &shard->cache->buckets[index]) {
             tier_item_free(container_of(link, struct tier_item, bucket_link));
         }
+    }
+    if (shard->cache) {
+        tier_pool_free_idle_holders(&shard->cache->blocks);
+        tier_pool_free_idle_holders(&shard->cache->indexes);
     }
     io_free(broker->io, shard->cache);
     shard->cache = NULL;

@@ -8,9 +8,13 @@
  * for, and a result stays valid until tier_reader_release. After TIER_WAITING, the cache wakes the
  * reader, which repeats its call.
  *
- * Indexes and blocks have separate memory limits, which include the requests in flight. Blocks wait
- * for space, in the order in which they were asked for. Indexes never do, so a reader that has
+ * Indexes and blocks have separate memory limits, which include the requests in flight and fall
+ * when the node needs the memory. Blocks wait for space. Indexes never do, so a reader that has
  * pinned a part of its path always gets the rest.
+ *
+ * Each item belongs to the account (io/budget.h) that has last asked for it, which pays for it
+ * while it is pinned or loading. Accounts take turns to start loads, and a larger one yields its
+ * blocks to a smaller one, so no user can keep the cache from another.
  *
  * A block usually takes several fetches, so it is reserved for their session until it is finished.
  * The session's other partitions wait meanwhile, or else each fetch would download a whole block. A
@@ -42,6 +46,7 @@ struct tier_reader {
     struct hosted_partition *hosted;
     struct task *task; /* The task to wake, or NULL to wake the partition. */
     uint64_t session;  /* The id of the session for which blocks are reserved, or 0. */
+    uint32_t account;  /* ACCOUNT_NODE unless the reader serves a client. */
     /* Names the key. PYR_ERR_NOT_FOUND is a missing object, and PYR_ERR_CORRUPT a damaged one. */
     struct pyr_error error;
 

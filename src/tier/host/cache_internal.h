@@ -19,16 +19,26 @@ enum item_kind { ITEM_MANIFEST, ITEM_INDEX, ITEM_BLOCK };
  */
 enum item_state { ITEM_QUEUED, ITEM_LOADING, ITEM_LOADED, ITEM_FAILED, ITEM_STATES };
 
+/* The items of one account in a pool. */
+struct tier_holder {
+    struct list_node link;
+    uint32_t account;
+    struct list queued; /* The item to load next is first. */
+    uint32_t counts[ITEM_STATES];
+    uint64_t bytes; /* Queued items do not count. */
+};
+
 /* All blocks, or all manifests and indexes. */
 struct tier_pool {
     struct broker_shard *broker;
     bool has_blocks;
-    struct list queued; /* The item to load next is first. */
+    struct list holders; /* The one to start a load next is first. Some may have no items. */
+    uint32_t holder_count;
     struct list loading;
     struct list done; /* Loaded or failed. The item to evict next is first. */
     uint32_t counts[ITEM_STATES];
-    uint64_t bytes; /* Queued items do not count. */
-    uint64_t bytes_max;
+    uint64_t bytes;        /* Queued items do not count. */
+    uint64_t cached_bytes; /* The part of `bytes` that is neither pinned nor loading. */
 
     /* For blocks; see "Sharing the space" in cache_pool.c. */
     uint64_t turn;
@@ -38,6 +48,7 @@ struct tier_pool {
 
 struct tier_item {
     struct tier_pool *pool;
+    struct tier_holder *holder;
     struct list_node link;
     struct list_node bucket_link;
     enum item_kind kind;
@@ -46,6 +57,7 @@ struct tier_item {
 
     enum item_state state;
     size_t charged_bytes;
+    bool is_charged_to_holder; /* As MEMORY_CACHE_PINS. Otherwise it counts as MEMORY_CACHES. */
     uint32_t pin_count;
     struct list waiters;
     /* Set while the item is loading, and after a failure until no reader asks any more. */
@@ -78,6 +90,7 @@ struct item_load {
 struct tier_cache {
     struct tier_pool blocks;
     struct tier_pool indexes;
+    struct task *shrinker; /* Evicts items when the node needs their memory, or NULL. */
     struct list buckets[CACHE_BUCKETS];
 };
 
@@ -85,6 +98,12 @@ struct tier_cache {
 
 /** Put @item at the front or the back of the list for @state. */
 void tier_item_move(struct tier_item *item, enum item_state state, bool is_front);
+
+/** Add a pin of a reader of @account to @item, which may pass to that account. */
+void tier_item_pin(struct tier_item *item, uint32_t account);
+
+/** Remove a pin from @item. */
+void tier_item_unpin(struct tier_item *item);
 
 /** Free @item, which has no pins, and cancel its retries. */
 void tier_item_free(struct tier_item *item);
@@ -94,10 +113,14 @@ struct tier_item *tier_item_find(const struct hosted_partition *hosted,
                                  enum item_kind kind,
                                  const struct tier_entry *entry);
 
-/** Queue a new item for @entry. Return NULL if out of memory. */
+/** Queue a new item of @account for @entry. Return NULL if out of memory. */
 struct tier_item *tier_item_create(const struct hosted_partition *hosted,
+                                   uint32_t account,
                                    enum item_kind kind,
                                    const struct tier_entry *entry);
+
+/** Free the holders of @pool that have no items. */
+void tier_pool_free_idle_holders(struct tier_pool *pool);
 
 /** Note that a reader cannot get the space that it wants. */
 void tier_pool_note_refusal(struct tier_pool *pool);
@@ -107,7 +130,7 @@ bool tier_item_is_reserved(const struct tier_item *item);
 
 /** Return whether the session of the queued item @wanted must first finish a block. The last
  * quarter of the pool is for sessions that have no block, so that they do not wait for a slow
- * one. */
+ * one, and for accounts that have less than their part. */
 bool tier_item_is_over_quota(const struct tier_item *wanted);
 
 /** Reserve the missing block @wanted for @session. The session gives up its other blocks of the
@@ -126,6 +149,9 @@ void tier_pool_start_arbiter(struct tier_pool *pool);
 
 /** Start to load the queued items of @pool for which there is space. */
 void tier_pool_start_loads(struct tier_pool *pool);
+
+/** Have the cache of @broker follow the memory budget for as long as it has anything to evict. */
+void tier_cache_start_shrinker(struct broker_shard *broker);
 
 /* -- cache_load.c -- */
 

@@ -61,6 +61,7 @@ static void item_finish(struct tier_item *item, enum item_state state)
     }
     item->used_turn = item->arrival_turn = item->pool->turn;
     tier_item_move(item, state, false);
+    tier_cache_start_shrinker(item->pool->broker);
     LIST_FOREACH (link, &item->waiters) {
         const struct tier_reader *reader = container_of(link, struct tier_reader, wait_link);
         if (reader->task) {
@@ -123,7 +124,9 @@ static enum task_result download_item(struct task *task)
     *request = (struct object_request){
         .verb = OBJECT_GET,
         .data = {io_alloc_raw(task->broker->io, entry->bytes, sizeof(uint64_t)), entry->bytes},
-        .position = entry->position};
+        .position = entry->position,
+        /* All shards share the store's threads, which another account may be keeping busy. */
+        .is_urgent = load->item->holder->counts[ITEM_LOADING] == 1};
     format_item_key(request->key, load->item);
     if (!request->data.data) {
         (void)err_set(&request->error, PYR_ERR_NO_MEMORY, "out of memory reading object '%s'",

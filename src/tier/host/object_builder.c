@@ -39,8 +39,7 @@ static enum pyr_err reserve_object_bytes(struct object_builder *builder, size_t 
     }
     size_t total =
         replica_suffix(builder->task.hosted->replica, builder->order->previous.end).bytes;
-    total =
-        MAX(builder->bytes + bytes, MIN(total + builder->bytes, broker->node->remote.object_bytes));
+    total = MAX(builder->bytes + bytes, MIN(total + builder->bytes, tier_object_bytes(broker)));
     total += total / 4;
     uint8_t *data =
         io_alloc_raw(broker->io, total, total > IO_LARGE_PAGE_BYTES ? IO_LARGE_PAGE_BYTES : 1);
@@ -62,7 +61,7 @@ static void add_batch(struct object_builder *builder,
                       int64_t internal_count)
 {
     const struct batch_header *header = &iter->header;
-    uint64_t object_bytes = builder->task.broker->node->remote.object_bytes;
+    uint64_t object_bytes = tier_object_bytes(builder->task.broker);
     struct tier_entry *block =
         builder->count > 0 ? &builder->blocks[builder->count - 1] : &builder->order->previous;
     int64_t end = batch_offset_end(header) - internal_count;

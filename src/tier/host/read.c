@@ -422,6 +422,7 @@ static enum fetch_progress try_remote_fetch(struct hosted_partition *hosted,
         }
         *reader = tier_reader_of(hosted);
         reader->session = fetch->op.session->id;
+        reader->account = fetch->op.account;
         fetch->remote_state = reader;
     }
     return read_remote_block(reader, fetch, space);
@@ -442,6 +443,7 @@ static struct remote_lookup *lookup_create(struct hosted_partition *hosted,
         return NULL;
     }
     *lookup = (struct remote_lookup){.find = find, .reader = tier_reader_of(hosted)};
+    lookup->reader.account = find->op.account;
     return lookup;
 }
 

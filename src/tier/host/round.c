@@ -81,18 +81,21 @@ static void release_upload_bytes(struct broker_shard *broker, uint64_t bytes)
 /* Return TASK_NEXT once the memory for an object is reserved for @task. */
 static enum task_result reserve_object(struct task *task)
 {
-    const struct remote_options *options = &task->broker->node->remote;
-    struct tier_uploads *uploads = &tier_shard_of(task->broker)->uploads;
+    struct broker_shard *broker = task->broker;
+    struct tier_uploads *uploads = &tier_shard_of(broker)->uploads;
+    uint64_t object_bytes = tier_object_bytes(broker);
     /* A round that holds nothing may exceed the limit by one object, so that even a tiny limit
-     * allows progress. */
-    uint64_t needed = list_is_empty(&attempt_of(task)->uploads) ? 0 : options->object_bytes;
+     * allows progress. For the same reason, the budget never refuses the shard's only object. */
+    uint64_t needed = list_is_empty(&attempt_of(task)->uploads) ? 0 : object_bytes;
+    bool fits = uploads->bytes == 0 ||
+                (uploads->bytes + needed <= tier_memory_bytes(broker) &&
+                 object_bytes <= budget_available(broker->io, ACCOUNT_NODE, MEMORY_REQUESTS));
 
-    if (!task_is_first(task, &uploads->memory) ||
-        uploads->bytes + needed > options->shard_memory_bytes / 2) {
+    if (!task_is_first(task, &uploads->memory) || !fits) {
         return task_wait_in(task, &uploads->memory);
     }
     task_leave_queue(task);
-    uploads->bytes += options->object_bytes;
+    uploads->bytes += object_bytes;
     return TASK_NEXT;
 }
 
@@ -103,7 +106,7 @@ static void drop_order(struct task *task)
     if (attempt->has_order) {
         object_order_clear(&attempt->order, task->broker->io);
         attempt->has_order = false;
-        release_upload_bytes(task->broker, task->broker->node->remote.object_bytes);
+        release_upload_bytes(task->broker, tier_object_bytes(task->broker));
     }
 }
 
@@ -443,7 +446,7 @@ bool tier_object_is_due(const struct tier_leader *leader, int64_t from, int64_t 
            (from < leader->due_end ||
             replica_suffix(hosted->replica, from).bytes >=
                 replica_suffix(hosted->replica, stable.record.value).bytes +
-                    hosted->broker->node->remote.object_bytes);
+                    tier_object_bytes(hosted->broker));
 }
 
 /* Return how many objects the round may upload. Unused objects are deleted from the store only

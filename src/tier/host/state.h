@@ -5,6 +5,7 @@
  */
 #pragma once
 
+#include "io/budget.h"
 #include "node/internal.h"
 #include "tier/host/binding.h"
 #include "tier/host/owner.h"
@@ -48,6 +49,26 @@ static inline struct tier_partition *tier_partition_of(const struct hosted_parti
 static inline struct tier_shard *tier_shard_of(const struct broker_shard *broker)
 {
     return feature_shard_state(broker, &tier_feature);
+}
+
+/** Return the most memory that @broker uses for uploads, and again for its cache. The budget may
+ * allow less. */
+static inline uint64_t tier_memory_bytes(const struct broker_shard *broker)
+{
+    const struct broker_node *node = broker->node;
+    const uint64_t useful_bytes = 256 * MIB; /* The cache searches its items linearly. */
+
+    return node->remote.shard_memory_bytes > 0
+               ? node->remote.shard_memory_bytes / 2
+               : MIN(budget_limit(broker->io) / 8 / node->dir->shards, useful_bytes);
+}
+
+/** Return the size of the objects that @broker uploads. One is filled while another is sent. */
+static inline uint64_t tier_object_bytes(const struct broker_shard *broker)
+{
+    const struct broker_node *node = broker->node;
+
+    return MIN(node->remote.object_bytes, budget_limit(broker->io) / 16 / node->dir->shards);
 }
 
 /** Return the settings of the topic of @hosted, which are zero if it was never tiered. */

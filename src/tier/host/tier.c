@@ -182,7 +182,7 @@ void tier_age_backlog(struct tier_leader *leader)
     /* A new leader does not wait, so that frequent elections cannot postpone the upload. */
     uint64_t interval_ns = leader->published.phase == mark->phase ? options->interval_ns : 0;
     if (is_space_low(hosted) && replica_suffix(hosted->replica, bounds.start.value).bytes >
-                                    options->object_bytes / SMALL_LOG_SHARE) {
+                                    tier_object_bytes(hosted->broker) / SMALL_LOG_SHARE) {
         interval_ns = MIN(interval_ns, NS_PER_S);
     }
     /* The backlog's age is an estimate, so it alone must not cause a stream of small objects. */

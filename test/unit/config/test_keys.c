@@ -134,8 +134,6 @@ static const struct expected_key expected_keys[] = {
     {"storage.remote.url", AT(node.remote_url), "\"\"", "", "s3://a", 6, NULL, NULL},
     {"storage.remote.endpoint", AT(node.remote_endpoint), "\"\"", "", "http://a", 8, NULL, NULL},
     {"storage.remote.region", AT(node.remote_region), "\"\"", "", "auto", 4, NULL, NULL},
-    {"storage.remote.memory_bytes", AT(node.remote_memory_bytes), "\"0B\"", "0", "1024TiB",
-     INT64_C(1) << 50, "1023KiB", "1025TiB"},
     {"storage.remote.object_bytes", AT(node.remote_object_bytes), "\"16MiB\"", "4KiB", "128MiB",
      128 * MIB, "4095", "134217729"},
     {"storage.remote.upload_interval_ms", AT(node.remote_upload_interval_ms), "\"5m\"", "1ms",

@@ -553,6 +553,94 @@ TEST(tier_read, does_not_wait_for_blocks_of_abandoned_fetches)
     tiered_stop(fixture);
 }
 
+/* -- Accounts -- */
+
+/* Start the fetch @op in the partition @number, for a new session from @address. */
+static void submit_from(struct tiered *fixture,
+                        const char *address,
+                        struct session *session,
+                        struct fetch_op *op,
+                        uint32_t number,
+                        int *done)
+{
+    put_be32(fixture->log.value + LOG_ID_TOPIC_BYTES, number + 1);
+    const struct hosted_partition *hosted = tiered_replica(fixture, 0);
+
+    cluster_sim_wake(fixture->cluster, 0);
+    session_init(session, hosted->broker, address);
+    op->op = (struct op){.kind = OP_FETCH,
+                         .done = on_done,
+                         .ctx = done,
+                         .log = hosted->id,
+                         .shard_key = hosted->key};
+    service_submit(session, &op->op);
+    cluster_sim_wake(fixture->cluster, 0);
+}
+
+static uint64_t pinned_bytes(struct io *io, const char *name)
+{
+    struct budget_account accounts[8];
+
+    for (uint32_t index = budget_read_accounts(io, accounts, COUNT_OF(accounts)); index-- > 0;) {
+        if (accounts[index].id == budget_account_of(bytes_of_text(name))) {
+            return accounts[index].uses[MEMORY_CACHE_PINS];
+        }
+    }
+    return 0;
+}
+
+TEST(tier_read, serves_a_user_while_another_asks_for_every_block)
+{
+    enum { GREEDY = 3 * WIDE_PARTITIONS };
+    static struct fetch_op ops[GREEDY + 1];
+    static struct session sessions[GREEDY + 1];
+    static int greedy_done;
+    static int done;
+    struct tiered *fixture = start_wide();
+    struct io *io = tiered_replica(fixture, 0)->broker->io;
+
+    for (uint32_t index = 0; index < GREEDY; index++) { /* No session finishes its block. */
+        ops[index].offset.value = index / WIDE_PARTITIONS * 9;
+        submit_from(fixture, "greedy:1", &sessions[index], &ops[index], index % WIDE_PARTITIONS,
+                    &greedy_done);
+    }
+    bool was_charged = false;
+    for (int ms = 0; ms < 200; ms++) {
+        cluster_sim_run(fixture->cluster, NS_PER_MS);
+        was_charged |= pinned_bytes(io, "greedy") > 8 * WIDE_VALUE_BYTES;
+    }
+    CHECK(was_charged && greedy_done < GREEDY / 2);
+
+    ops[GREEDY].offset.value = 18; /* The last block that the other user has asked for. */
+    submit_from(fixture, "modest:1", &sessions[GREEDY], &ops[GREEDY], WIDE_PARTITIONS - 1, &done);
+    cluster_sim_run(fixture->cluster, 100 * NS_PER_MS);
+    CHECK(done == 1 && ops[GREEDY].offset_next.value > 18);
+
+    cluster_sim_run(fixture->cluster, 4 * NS_PER_S);
+    CHECK_INT(greedy_done, GREEDY);
+    for (size_t index = 0; index < COUNT_OF(ops); index++) {
+        service_release(&ops[index].op);
+    }
+    tiered_stop(fixture);
+}
+
+TEST(tier_read, empties_its_cache_when_the_node_needs_the_memory)
+{
+    struct tiered *fixture =
+        start((struct cluster_sim_options){.nodes = 1, .memory_bytes = {64 * MIB}}, 1);
+    const struct broker_shard *broker = tiered_replica(fixture, 0)->broker;
+
+    tiered_check_records(fixture, 0, 0);
+    uint64_t before = tier_cache_bytes(broker);
+    int64_t bytes = (int64_t)((58 * MIB) - budget_read(broker->io).bytes);
+    budget_count_external(broker->io, MEMORY_EXTERNAL_PROCESSES, bytes);
+    tiered_run(fixture, 2000);
+    CHECK(tier_cache_bytes(broker) + (RECORDS / 2 * 200) < before);
+    budget_count_external(broker->io, MEMORY_EXTERNAL_PROCESSES, -bytes);
+    tiered_check_records(fixture, 0, 0);
+    tiered_stop(fixture);
+}
+
 /* -- Kafka's Fetch -- */
 
 struct fetched {
