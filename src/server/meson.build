@@ -21,6 +21,7 @@ server_lib = static_library('server', files(
   'process_memory.c',
   'memory_release.c',
   'dispatch.c',
+  'sandbox.c',
   'sd_notify.c',
   'free_port.c',
   'server.c',
