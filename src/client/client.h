@@ -54,6 +54,7 @@ struct client_login {
     const char *mechanism; /* "SCRAM-SHA-256", which NULL selects, or "SCRAM-SHA-512". */
     const char *token;     /* Needs TLS. */
     const char *caller;    /* Only for a node: the "host:port" of the HTTP client that it serves. */
+    int relay; /* If not 0, the socket of a relay (relay.h) that connects and logs in instead. */
 };
 
 /* Zero selects the default from client_limits.h. */

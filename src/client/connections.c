@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "client/internal.h"
+#include "client/relay.h"
 #include "transport/address.h"
 
 #define HANDSHAKE_BYTES 2048
@@ -228,8 +229,9 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     uint32_t timeout_ms =
         link->failures < 2 ? CLIENT_CONNECT_MS_MIN * (link->failures + 1) : CLIENT_CONNECT_MS_MAX;
     client_unlock(client);
-    enum pyr_err err =
-        transport_connect(client->transport, address, timeout_ms, &connection, &error);
+    enum pyr_err err = client->relay != 0 ? relay_connect(client, address, &connection, &error)
+                                          : transport_connect(client->transport, address,
+                                                              timeout_ms, &connection, &error);
     client_lock(client);
     if (err == PYR_ERR_NOT_FOUND) {
         link->refusal = CLIENT_REFUSED_BY_HOST;

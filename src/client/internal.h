@@ -134,6 +134,7 @@ struct client {
     struct tls_context *tls;      /* NULL: plaintext. The transport holds the reference. */
     struct pyr_error setup_error; /* A failure that no retry corrects, such as one of TLS. */
 
+    int relay;                       /* See struct client_login. */
     enum credential_type login_type; /* 0: the client does not log in. */
     char user[WIRE_USER_BYTES_MAX + 1];
     char secret[SECRET_BYTES_MAX]; /* The password or the token. */
@@ -246,6 +247,19 @@ void links_on_frame(struct client *client,
 MUST_CHECK enum pyr_err login_configure(struct client *client,
                                         const struct client_login *login,
                                         struct pyr_error *reterr);
+
+/** Return the login request of @client that carries @text. */
+struct wire_message login_message(const struct client *client, const char *text);
+
+/** Begin an exchange in the zeroed @scram. Return its first text, or NULL if out of memory. */
+const char *login_first_text(const struct client *client, struct scram *scram);
+
+/** Continue the exchange in @scram. Unless it is complete, the caller must send scram->reply. */
+MUST_CHECK enum pyr_err login_check_response(const struct client *client,
+                                             struct scram *scram,
+                                             const struct wire_login_response *response,
+                                             bool *ret_is_complete,
+                                             struct pyr_error *reterr);
 
 /** If @client logs in, start doing so on the new @connection of @link. */
 MUST_CHECK enum pyr_err login_begin(struct client *client,

@@ -16,6 +16,7 @@ enum pyr_err login_configure(struct client *client,
 {
     const char *secret = login->token ? login->token : login->password;
     const char *mechanism = login->mechanism ? login->mechanism : credential_names[1];
+    client->relay = login->relay;
     if (!login->user && !secret) {
         return PYR_OK;
     }
@@ -61,16 +62,51 @@ struct client_login client_login_of(const struct client *client)
                                  .caller = caller};
 }
 
+struct wire_message login_message(const struct client *client, const char *text)
+{
+    return (struct wire_message){.kind = WIRE_LOGIN,
+                                 .version = WIRE_VERSION_MIN,
+                                 .as.login = {bytes_of_text(credential_names[client->login_type]),
+                                              bytes_of_text(text), bytes_of_text(client->caller)}};
+}
+
+const char *login_first_text(const struct client *client, struct scram *scram)
+{
+    bool is_token = client->login_type == CREDENTIAL_TOKEN;
+    if (!is_token && !scram_client_begin(scram, client->user)) {
+        return NULL;
+    }
+    scram->credential.type = client->login_type;
+    return is_token ? client->secret : scram->reply;
+}
+
+enum pyr_err login_check_response(const struct client *client,
+                                  struct scram *scram,
+                                  const struct wire_login_response *response,
+                                  bool *ret_is_complete,
+                                  struct pyr_error *reterr)
+{
+    if (response->error != PYR_OK) {
+        return err_set(reterr, response->error, "%.*s", (int)response->message.count,
+                       (const char *)response->message.data);
+    }
+    bool is_complete = client->relay != 0 || client->login_type == CREDENTIAL_TOKEN ||
+                       scram_client_finish(scram, response->reply);
+    if (!is_complete && (scram->credential.iterations != 0 ||
+                         !scram_client_prove(scram, client->secret, response->reply))) {
+        return err_set(reterr, PYR_ERR_UNAUTHENTICATED,
+                       "authentication failed: the node did not prove that it knows the password");
+    }
+    *ret_is_complete = is_complete;
+    return PYR_OK;
+}
+
 static enum pyr_err send_message(struct client *client,
                                  struct connection_id connection,
                                  const char *text,
                                  struct pyr_error *reterr)
 {
-    const struct wire_message message = {
-        .kind = WIRE_LOGIN,
-        .version = WIRE_VERSION_MIN,
-        .as.login = {bytes_of_text(credential_names[client->login_type]), bytes_of_text(text),
-                     bytes_of_text(client->caller)}};
+    const struct wire_message message = login_message(client, text);
     return link_send_urgent(client, connection, &message, reterr);
 }
 
@@ -79,17 +115,19 @@ enum pyr_err login_begin(struct client *client,
                          struct connection_id connection,
                          struct pyr_error *reterr)
 {
-    bool is_token = client->login_type == CREDENTIAL_TOKEN;
-    if (client->login_type == 0) {
+    if (client->login_type == 0 && client->relay == 0) {
         return PYR_OK;
     }
     link->login = io_alloc(client->io, sizeof *link->login, _Alignof(struct scram));
     link->login_ns = io_now_mono_ns(client->io) + LOGIN_NS_MAX;
-    if (!link->login || !(is_token || scram_client_begin(link->login, client->user))) {
+    if (link->login && client->relay != 0) {
+        return PYR_OK; /* The relay sends the outcome of its own login. */
+    }
+    const char *text = link->login ? login_first_text(client, link->login) : NULL;
+    if (!text) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory logging in");
     }
-    link->login->credential.type = client->login_type;
-    return send_message(client, connection, is_token ? client->secret : link->login->reply, reterr);
+    return send_message(client, connection, text, reterr);
 }
 
 void login_end(struct client *client, struct client_link *link)
@@ -106,22 +144,16 @@ enum pyr_err login_continue(struct client *client,
                             const struct wire_login_response *response,
                             struct pyr_error *reterr)
 {
-    struct scram *scram = link->login;
-    if (response->error != PYR_OK) {
-        return err_set(reterr, response->error, "%.*s", (int)response->message.count,
-                       (const char *)response->message.data);
+    bool is_complete = false;
+
+    TRY(login_check_response(client, link->login, response, &is_complete, reterr));
+    if (!is_complete) {
+        return send_message(client, (struct connection_id){link->connection}, link->login->reply,
+                            reterr);
     }
-    if (client->login_type == CREDENTIAL_TOKEN || scram_client_finish(scram, response->reply)) {
-        uint64_t start_ns = MAX(link->login_ns - LOGIN_NS_MAX, client->logged_in_ns);
-        client->logged_in_ns = io_now_mono_ns(client->io);
-        client->logins_ns += client->logged_in_ns - start_ns;
-        login_end(client, link);
-        return PYR_OK;
-    }
-    if (scram->credential.iterations == 0 &&
-        scram_client_prove(scram, client->secret, response->reply)) {
-        return send_message(client, (struct connection_id){link->connection}, scram->reply, reterr);
-    }
-    return err_set(reterr, PYR_ERR_UNAUTHENTICATED,
-                   "authentication failed: the node did not prove that it knows the password");
+    uint64_t start_ns = MAX(link->login_ns - LOGIN_NS_MAX, client->logged_in_ns);
+    client->logged_in_ns = io_now_mono_ns(client->io);
+    client->logins_ns += client->logged_in_ns - start_ns;
+    login_end(client, link);
+    return PYR_OK;
 }

@@ -579,3 +579,20 @@ enum pyr_err transport_connect(struct transport *transport,
     io_mutex_unlock(&transport->lock);
     return err;
 }
+
+enum pyr_err transport_adopt(struct transport *transport,
+                             int fd,
+                             struct connection_id *ret_connection,
+                             struct pyr_error *reterr)
+{
+    struct connection_options options = {.kind = TRANSPORT_SERVER,
+                                         .socket = {.ops = &socket_stream_ops, .fd = fd}};
+    ASSERT(transport->backend == &socket_stream_ops && !transport->tls);
+
+    uint64_t id = transport_open(transport, &options);
+    if (id == 0) {
+        return err_set(reterr, PYR_ERR_BUSY, "too many connections");
+    }
+    *ret_connection = (struct connection_id){id};
+    return PYR_OK;
+}

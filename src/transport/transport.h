@@ -300,6 +300,13 @@ MUST_CHECK enum pyr_err transport_send(struct transport *transport,
 
 /* -- Individual connections -- */
 
+/** Like transport_connect, but take over @fd, a nonblocking socket that is connected already. The
+ * transport must have the socket backend and no TLS. */
+MUST_CHECK enum pyr_err transport_adopt(struct transport *transport,
+                                        int fd,
+                                        struct connection_id *ret_connection,
+                                        struct pyr_error *reterr);
+
 /**
  * Connect to the client listener at @address, waiting up to @timeout_ms. If the connection is lost,
  * on_closed is called and it is not reopened.
