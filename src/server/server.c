@@ -42,6 +42,7 @@
 #include "server/pages.h"
 #include "server/process_memory.h"
 #include "server/profiler.h"
+#include "server/sandbox.h"
 #include "server/server_limits.h"
 #include "server/tracer.h"
 
@@ -628,6 +629,7 @@ static enum pyr_err start_api(struct server *server, struct pyr_error *reterr)
 {
     const struct access_control *access = &server->access.control;
     const struct http_logins_options options = {&server->api, access->audit, access->ctx};
+    server->api.io = server->io;
     server->api.node = server->node.self.node;
     choose_api_addresses(server);
     server->api.client_address = server->api_addresses;
@@ -635,6 +637,15 @@ static enum pyr_err start_api(struct server *server, struct pyr_error *reterr)
     server->api.tls = server->tls;
     server->api.needs_login = access->is_enabled;
     return access->is_enabled ? http_logins_open(&options, &server->logins, reterr) : PYR_OK;
+}
+
+static void log_sandbox(const struct server *server)
+{
+    const struct sandbox_support support = sandbox_probe();
+
+    LOG(server->options.logger, LOGGER_INFO, "worker_sandbox",
+        LOGGER_STRING("landlock", support.has_landlock ? "on" : "unavailable"),
+        LOGGER_STRING("seccomp", support.has_seccomp ? "on" : "unavailable"));
 }
 
 static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
@@ -684,8 +695,7 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
                    {http_table_routes, &server->api, http_table_prepare, .is_for_any_user = true},
                    {http_user_routes, &server->api, http_api_prepare, true, .has_changes = true},
                    {http_session_routes, server->logins, NULL, .is_for_any_user = true}}};
-    server->api.tls_files =
-        (struct tls_files){config->tls_ca_file, config->tls_cert_file, config->tls_key_file};
+    log_sandbox(server);
     TRY(pages_start_history(&server->pages, reterr));
     enum pyr_err err = http_open(&options, &server->http, reterr);
     port_release(&server->http_port);

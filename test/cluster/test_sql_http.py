@@ -1,9 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests SQL over HTTP and its limits, the slow-query log, and the index advice. test_http_auth.py tests the permissions."""
+"""Tests SQL over HTTP and its limits, the slow-query log, and the index advice. test_http_auth.py tests the permissions.
+
+Covers client/relay.c.
+"""
 import contextlib
 import http.client
 import json
 import os
+import select
 import signal
 import subprocess
 import unittest
@@ -21,23 +25,15 @@ def cpu_ticks(pid):
     return int(Path(f"/proc/{pid}/stat").read_text().split()[13])
 
 
-class SqlOverHttp(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        cls.cluster = cls.enterClassContext(harness.Cluster(2, with_proxy=False))
-        cls.cluster.start()
-        cls.node = cls.cluster.nodes[1]
-        cls.ok("kv", "create", "--indexes=id:number", "users")
-        cls.ok("produce", "-K=", "users", lines="".join(f'u{n}={{"id":{n},"city":"secret{n % 50}"}}\n' for n in range(500)))
-
+class Statements(unittest.TestCase):
     @classmethod
     def ok(cls, *words, lines=""):
         done = cls.cluster.type(*words, lines=lines)
         assert done.returncode == 0, done.stderr
         return done.stdout
 
-    def start(self, statement, node=1, **fields):
-        connection = http.client.HTTPConnection(str(self.cluster.nodes[node].http), timeout=60)
+    def start(self, statement, node=1, source="127.0.0.1", **fields):
+        connection = http.client.HTTPConnection(str(self.cluster.nodes[node].http), timeout=60, source_address=(source, 0))
         self.addCleanup(connection.close)
         connection.request("POST", "/api/v1/sql", json.dumps({"statement": statement, "timeout_ms": 300000, **fields}),
                            {"Content-Type": "application/json"})
@@ -57,6 +53,30 @@ class SqlOverHttp(unittest.TestCase):
                 if path.read_text().split()[1:4:2] == ["(pyr-sql)", str(self.node.process.pid)]:
                     found.append(int(path.parent.name))
         return found
+
+    def start_frozen(self, count, **options):
+        """Start @count statements, one after another, and stop their workers so that they take no CPU time."""
+        connections = []
+        for _ in range(count):
+            before = set(self.workers())
+            connections.append(self.start(STUCK, **options))
+            os.kill(harness.wait_for("a worker", lambda before=before: set(self.workers()) - before).pop(), signal.SIGSTOP)
+        return connections
+
+    def check_displaced(self, connections):
+        response = harness.wait_for("a response", lambda: [one for one in connections if select.select([one.sock], [], [], 0)[0]])[0].getresponse()
+        self.assertEqual(response.status, 429)
+        self.assertIn("'127.0.0.1' holds more than its share", response.read().decode())
+
+
+class SqlOverHttp(Statements):
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(harness.Cluster(2, {"limits.memory": "1GiB"}, with_proxy=False))
+        cls.cluster.start()
+        cls.node = cls.cluster.nodes[1]
+        cls.ok("kv", "create", "--indexes=id:number", "users")
+        cls.ok("produce", "-K=", "users", lines="".join(f'u{n}={{"id":{n},"city":"secret{n % 50}"}}\n' for n in range(500)))
 
     def logged(self, part, runs=1):
         """Wait until the slow-query log has @runs of the statement that contains @part."""
@@ -96,6 +116,23 @@ class SqlOverHttp(unittest.TestCase):
                 command.terminate()
         self.assertEqual(self.logged("avg(i)")["failures"], 1)
 
+    def test_confinement(self):
+        """sql: a worker has no secret in its environment, no file, no network socket and no privilege"""
+        connection = self.start(NUMBERS + " SELECT sum(i % 2) FROM n, users")
+        pid = harness.wait_for("the statement runs", lambda: [pid for pid in self.workers() if cpu_ticks(pid) > 10])[0]
+        proc = Path(f"/proc/{pid}")
+        self.assertTrue(b"PATH=" in Path(f"/proc/{self.node.process.pid}/environ").read_bytes())
+        self.assertLessEqual({entry.split(b"=")[0] for entry in (proc / "environ").read_bytes().split(b"\0")}, {b"", b"TZ", b"LD_LIBRARY_PATH"})
+        local = {f"socket:[{line.split()[6]}]" for line in Path("/proc/net/unix").read_text().splitlines()}
+        files = {os.readlink(file) for file in (proc / "fd").iterdir()}
+        self.assertEqual({file for file in files - local if not file.startswith("anon_inode:")}, {"/dev/null"})
+        self.assertEqual((proc / "oom_score_adj").read_text(), "1000\n")
+        for task in (proc / "task").iterdir():
+            self.assertRegex((task / "status").read_text(), r"(?s)CapPrm:\s0+\n.*NoNewPrivs:\s1\nSeccomp:\s2")
+            self.assertGreaterEqual(os.getpriority(os.PRIO_PROCESS, int(task.name)), 10)
+        connection.close()
+        harness.wait_for("the worker exits", lambda: not self.workers())
+
     def test_files(self):
         """sql: a statement can reach no file"""
         file = self.cluster.directory / "stolen.db"
@@ -123,20 +160,45 @@ class SqlOverHttp(unittest.TestCase):
         self.sql("SELECT 1" + " " * 70000, 413)
 
     def test_stop(self):
-        """sql: four statements run at once, outside the node's process, and do not delay its shutdown"""
-        def freeze():
-            return len([os.kill(pid, signal.SIGSTOP) for pid in self.workers()]) == 4
+        """sql: eight statements run at once, outside the node's process, yield to other users, and do not delay its shutdown"""
         crashing = self.start(STUCK)
         harness.wait_for("a worker", self.workers)
         os.kill(self.workers()[0], signal.SIGKILL)
         self.assertEqual(crashing.getresponse().status, 500)
-        for _ in range(4):
-            self.start(STUCK)
-        harness.wait_for("four workers", freeze)
-        self.assertIn("at most 4", self.sql("SELECT 1", 429))
+        connections = self.start_frozen(5) + self.start_frozen(3, source="127.0.0.2")
+        self.assertIn("at most 8", self.sql("SELECT 1", 429))
         self.ok("kv", "get", "users", "u1")
+        self.sql("SELECT 1", source="127.0.0.3")
+        self.check_displaced(connections)
         workers = self.workers()
-        for file in Path(f"/proc/{workers[0]}/fd").iterdir():
-            self.assertNotIn(str(self.node.data), os.path.realpath(file))
+        self.assertEqual(len(workers), 7)
         self.cluster.stop(1)
         self.assertEqual([pid for pid in workers if Path(f"/proc/{pid}").exists()], [])
+
+
+class SmallNode(Statements):
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(harness.Cluster(1, {"limits.memory": "128MiB", "storage.shards": 1}, with_proxy=False))
+        cls.cluster.start()
+        cls.node = cls.cluster.nodes[1]
+
+    def test_memory(self):
+        """sql: a node with 128 MiB scans more than a worker can hold, and takes memory from the user who has the most"""
+        self.ok("topic", "create", "--partitions=12", "events")
+        self.ok("produce", "-K=", "events", lines="".join(f"{n}={os.urandom(5000).hex()}\n" for n in range(3000)))
+        self.assertEqual(self.sql("SELECT sum(length(value)) FROM events")["rows"], [[30000000]])
+        self.assertRegex(self.sql("SELECT length(hex(zeroblob(9000000)))", 413), r"use 1?\d MiB of memory")
+        connections = []
+        while True:
+            before = set(self.workers())
+            connection = self.start(NUMBERS + " SELECT max(i) FROM n")
+            started = harness.wait_for("a worker or a refusal", lambda before=before, connection=connection: (
+                set(self.workers()) - before or select.select([connection.sock], [], [], 0)[0]))
+            if connection.sock in started:
+                break
+            os.kill(started.pop(), signal.SIGSTOP)
+            connections.append(connection)
+        self.assertIn("no memory for another SQL statement", connection.getresponse().read().decode())
+        self.sql("SELECT 1", source="127.0.0.2")
+        self.check_displaced(connections)

@@ -84,9 +84,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     /* All slots for SQL statements are taken, so that no request starts a process. */
     struct http_api api = {.client_address = "a:1",
                            .lock = PTHREAD_MUTEX_INITIALIZER,
-                           .client = fake_cluster_reset(),
-                           .sql_users = {"", "", "", ""}};
-    ASSERT(api.sql_users[HTTP_SQL_WORKERS_MAX - 1]);
+                           .client = fake_cluster_reset()};
+    for (uint32_t index = 0; index < HTTP_SQL_WORKERS_MAX; index++) {
+        api.sql_slots[index] = (struct sql_slot){.worker = &api, .account = index + 1};
+    }
 
     request = (struct http_request){.method = method, .body = rest, .ctx = &api, .socket = -1};
     struct strbuf text = strbuf_of(request.target, sizeof request.target);

@@ -459,7 +459,6 @@ static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reter
     const char *operand = session->args.operands[0];
     if (((struct sql_options *)session->options)->is_worker) {
         sql_worker_run();
-        return PYR_OK;
     }
     TRY(cli_connect(session, reterr));
     struct shell shell = {.options = *(struct sql_options *)session->options,

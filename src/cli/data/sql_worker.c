@@ -7,7 +7,6 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include "base/time_units.h"
@@ -16,13 +15,14 @@
 #include "io/system.h"
 #include "protocol/http/body.h"
 #include "protocol/http/sql.h"
-#include "security/tls_context.h"
+#include "server/sandbox.h"
 
-enum { RESULT_MIB = 8, SQLITE_MIB = 64, PROCESS_MIB = 384 };
+enum { RESULT_MIB_MAX = 8, SQLITE_MIB_MAX = 64 };
 
 struct worker {
     struct sql_job *job;
-    const char *texts[SQL_JOB_TEXTS];
+    uint64_t sqlite_mib;
+    uint64_t result_mib;
     cJSON *body;
     uint64_t deadline_ns;
     struct pyr_client *client;
@@ -40,63 +40,54 @@ static bool on_worker_progress(void *ctx, uint64_t rows, uint64_t rows_estimated
            poll(&(struct pollfd){.fd = STDIN_FILENO, .events = POLLIN}, 1, 0) <= 0;
 }
 
-/* Limit the growth of the process, since SQLite does not count the buffers of its scans. */
-static void limit_process(void)
-{
-    FILE *status = fopen("/proc/self/status", "re");
-    char line[128];
-
-    while (status && fgets(line, sizeof line, status)) {
-        rlim_t bytes = strncmp(line, "VmData:", 7) == 0 ? strtoull(line + 7, NULL, 10) << 10 : 0;
-        if (bytes > 0 && bytes >> 36 == 0) { /* A sanitizer maps terabytes, and needs more. */
-            bytes += (rlim_t)PROCESS_MIB << 20;
-            (void)setrlimit(RLIMIT_DATA, &(struct rlimit){bytes, bytes});
-        }
-    }
-    if (status) {
-        (void)fclose(status);
-    }
-}
-
 static enum pyr_err read_job(struct worker *worker, struct pyr_error *reterr)
 {
-    /* The spare zeros terminate the texts of any input. */
-    worker->job = calloc(1, sizeof *worker->job + SQL_JOB_TEXTS);
+    worker->job = calloc(1, sizeof *worker->job);
     if (!worker->job || fread(worker->job, sizeof *worker->job, 1, stdin) != 1) {
         (void)err_set(reterr, PYR_ERR_IO, "the SQL worker cannot read its job from the node");
         return PYR_ERR_IO;
     }
-    const char *text = worker->job->texts;
-    for (size_t index = 0; index < SQL_JOB_BODY; index++) {
-        worker->texts[index] = text[0] ? text : NULL;
-        text += strlen(text) + 1;
-    }
-    return body_parse_text("the request body", bytes_of_text(text), &worker->body, reterr);
+    /* The other half is for the buffers of scans, which SQLite does not count. */
+    worker->sqlite_mib = MIN(worker->job->memory_bytes / MIB / 2, SQLITE_MIB_MAX);
+    worker->result_mib = MIN(worker->sqlite_mib / 4, RESULT_MIB_MAX);
+    return PYR_OK;
 }
 
+/* Have SQLite read /dev/urandom and the time zone while it still can. */
+static void load_system_files(void)
+{
+    struct pyr_sql *sql = NULL;
+    struct pyr_sql_statement *statement = NULL;
+    struct pyr_sql_result result;
+
+    if (pyr_sql_open(NULL, NULL, &sql, NULL) == PYR_OK &&
+        pyr_sql_prepare(sql, "SELECT random(), time('now', 'localtime')", &statement, NULL) ==
+            PYR_OK) {
+        (void)!pyr_sql_execute(statement, NULL, 0, &result, NULL);
+    }
+    pyr_sql_finalize(statement);
+    pyr_sql_close(sql);
+}
+
+/* Open the session, and confine the process. It has not looked at the request yet. */
 static enum pyr_err open_session(struct worker *worker, struct pyr_error *reterr)
 {
-    const char *const *texts = worker->texts;
-    const struct client_login login = {texts[SQL_JOB_USER], texts[SQL_JOB_PASSWORD],
-                                       texts[SQL_JOB_MECHANISM], texts[SQL_JOB_TOKEN],
-                                       texts[SQL_JOB_CALLER]};
-    const struct tls_files files = {texts[SQL_JOB_CA], texts[SQL_JOB_CERT], texts[SQL_JOB_KEY]};
-    const struct pyr_sql_options limits = {.result_bytes_max = RESULT_MIB << 20,
+    const struct sql_job *job = worker->job;
+    const struct client_login login = {.relay = SQL_RELAY_FD};
+    const struct pyr_sql_options limits = {.result_bytes_max = worker->result_mib * MIB,
                                            .on_progress = on_worker_progress,
                                            .ctx = worker};
     struct pyr_client_options options;
-    struct tls_context *tls = NULL;
+    struct sandbox sandbox;
 
     pyr_client_options_init(&options);
     options.name = "http-sql";
-    TRY(tls_context_open(&(struct tls_options){.files = files}, &tls, reterr));
-    enum pyr_err err =
-        api_client_open(texts[SQL_JOB_ADDRESS], &options, &login, tls, &worker->client, reterr);
-    tls_context_release(tls);
-    TRY(err);
+    load_system_files();
+    TRY(sandbox_enter(SQL_RELAY_FD + 1, &sandbox, reterr));
+    TRY(api_client_open(job->addresses, &options, &login, NULL, &worker->client, reterr));
     TRY(pyr_sql_open(worker->client, &limits, &worker->sql, reterr));
-    limit_process();
-    return pyr_sql_limit_memory(worker->sql, SQLITE_MIB << 20, reterr);
+    TRY(pyr_sql_limit_memory(worker->sql, (int64_t)(worker->sqlite_mib * MIB), reterr));
+    return sandbox_seal(&sandbox, job->memory_bytes, reterr);
 }
 
 static struct pyr_sql_value parameter_of(const cJSON *item)
@@ -122,6 +113,9 @@ static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
     size_t count = 0;
 
     TRY(read_job(worker, reterr));
+    TRY(open_session(worker, reterr));
+    TRY(body_parse_text("the request body", bytes_of_text(worker->job->body), &worker->body,
+                        reterr));
     const char *text = body_take_text(worker->body, "statement", reterr);
     const cJSON *list = body_take(worker->body, "parameters", cJSON_Array, reterr);
     TRY(reterr->code);
@@ -133,7 +127,6 @@ static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
         }
         parameters[count++] = parameter_of(item);
     }
-    TRY(open_session(worker, reterr));
     worker->deadline_ns = kernel_now_mono_ns(NULL) + worker->job->timeout_ms * NS_PER_MS;
     enum pyr_err err = pyr_sql_prepare(worker->sql, text, &statement, reterr);
     if (err == PYR_OK) {
@@ -144,15 +137,16 @@ static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
         return err_set(reterr, PYR_ERR_TIMEOUT, SQL_TIMEOUT_TEXT, (int)worker->job->timeout_ms);
     }
     if (err == PYR_ERR_NO_MEMORY || err == PYR_ERR_TOO_LARGE) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "over HTTP, a statement may use %d MiB of memory and return %d MiB; select "
-                       "or sort fewer rows, or use pyralog sql",
-                       SQLITE_MIB, RESULT_MIB);
+        return err_set(
+            reterr, PYR_ERR_TOO_LARGE,
+            "this statement could use %d MiB of memory on the node, and return %d MiB; select "
+            "or sort fewer rows, or use pyralog sql",
+            (int)worker->sqlite_mib, (int)worker->result_mib);
     }
     return err;
 }
 
-void sql_worker_run(void)
+_Noreturn void sql_worker_run(void)
 {
     struct worker worker = {.deadline_ns = UINT64_MAX};
     const struct pyr_sql_result *result = &worker.result;
@@ -180,6 +174,5 @@ void sql_worker_run(void)
     (void)fflush(stdout);
     pyr_sql_close(worker.sql);
     pyr_client_close(worker.client);
-    cJSON_Delete(worker.body);
-    free(worker.job);
+    _exit(EXIT_SUCCESS);
 }

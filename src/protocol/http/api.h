@@ -16,24 +16,31 @@
 #include "security/tls_context.h"
 
 struct client_login;
+struct io;
 
 /* The only entry is the OpenAPI description. */
 extern const struct embedded_file http_api_files[];
 
-enum { HTTP_SQL_WORKERS_MAX = 4 };
+/* Workers compete for the CPU, and each occupies one of the server's long requests. */
+enum { HTTP_SQL_WORKERS_MAX = 8 };
+
+struct sql_slot {
+    const void *worker; /* NULL if the slot is free. */
+    uint32_t account;
+};
 
 /* The context of the routes below. The caller sets all fields but the last three. */
 struct http_api {
+    struct io *io;
     struct node_id node;        /* This node. */
     const char *client_address; /* One or two addresses at which this node reaches itself. */
     const char *http_address;   /* Where this node serves HTTP. */
     struct tls_context *tls;    /* The node's own; NULL without TLS. */
-    struct tls_files tls_files; /* The files of `tls`. */
     bool needs_login;
     pthread_mutex_t lock; /* Guards the fields below. */
     struct pyr_client *client;
     bool is_stopping;
-    const char *sql_users[HTTP_SQL_WORKERS_MAX]; /* The user of each running statement, or NULL. */
+    struct sql_slot sql_slots[HTTP_SQL_WORKERS_MAX];
 };
 
 extern const struct http_route http_api_routes[];
