@@ -18,20 +18,6 @@ static uint32_t feature_index(const struct broker_shard *broker, const struct fe
     return index;
 }
 
-void feature_set_node_state(struct broker_node *node, const struct feature *feature, void *state)
-{
-    for (uint32_t index = 0; index < node->features.count; index++) {
-        if (node->features.rows[index] == feature) {
-            node->feature_states[index] = state;
-        }
-    }
-}
-
-void *feature_node_state(const struct broker_shard *broker, const struct feature *feature)
-{
-    return broker->node->feature_states[feature_index(broker, feature)];
-}
-
 void *feature_shard_state(const struct broker_shard *broker, const struct feature *feature)
 {
     return broker->features[feature_index(broker, feature)];

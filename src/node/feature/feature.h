@@ -7,8 +7,7 @@
  * with no feature at all. CONTRIBUTING.md has a recipe for adding one.
  *
  * The node keeps a feature's private state, one block for each shard and one for each partition for
- * which the feature asks. State that all shards share belongs to the server or the simulator, which
- * passes it in with feature_set_node_state.
+ * which the feature asks.
  *
  * The hooks of a partition run only if it has a block of the feature, so a partition does not pay
  * for features that it does not use. Hooks run in the order of the rows, except that closing goes
@@ -103,17 +102,7 @@ struct feature {
     void (*between_writes)(struct hosted_partition *hosted, void *state);
 };
 
-/* -- For the server and the simulator -- */
-
-/** Give @feature the @state that all shards of @node share, such as its settings or a memory pool.
- * It must outlive the shards. This does nothing if @feature is not among node->features. */
-void feature_set_node_state(struct broker_node *node, const struct feature *feature, void *state);
-
 /* -- For features -- */
-
-/** Return the state of @feature, which must be among the node's features, for the whole node. The
- * threads of all shards use it at the same time. */
-void *feature_node_state(const struct broker_shard *broker, const struct feature *feature);
 
 /** Return the state of @feature, which must be among the node's features, for @broker. */
 void *feature_shard_state(const struct broker_shard *broker, const struct feature *feature);

@@ -110,7 +110,6 @@ struct remote_options {
 /* Settings shared by all shards of a node. Must outlive them. */
 struct broker_node {
     struct feature_list features;
-    void *feature_states[FEATURES_MAX]; /* See feature_set_node_state. */
     struct dir *dir; /* The data directory, which determines the number of shards. */
     struct replica_id self;
     struct identity *identity;    /* The node's persistent identity. Only shard 0 modifies it. */
