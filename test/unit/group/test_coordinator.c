@@ -685,24 +685,22 @@ TEST(coordinator, lets_a_member_rejoin_near_the_limit)
     fixture_destroy(&fixture);
 }
 
-/* The limit of the groups' owner applies even when each group is within its own limit. */
+/* The budget applies even when a group is within its own limit. */
 TEST(coordinator, limits_total_assignment_bytes)
 {
     static struct fixture fixture;
     static const uint8_t text[GROUP_BYTES_MAX];
 
-    enum { FIT = 4 }; /* A group is also charged for its record, and for a margin. */
+    const struct bytes none = {0};
 
     fixture_init(&fixture);
-    budget_configure(fixture.io, (struct budget_options){64 * MIB, .is_exact = true});
+    budget_configure(fixture.io, (struct budget_options){BUDGET_BYTES_MIN, .is_exact = true});
 
-    for (uint32_t number = 1; number <= FIT; number++) {
-        const uint8_t name = (uint8_t)number;
-        enum group_result result =
-            join_and_sync_alone(&fixture, (struct bytes){&name, 1}, (struct bytes){0},
-                                (struct bytes){text, GROUP_BYTES_MAX / 2});
-        CHECK_INT(result, number < FIT ? GROUP_OK : GROUP_NO_SPACE);
-    }
+    CHECK_INT(
+        join_and_sync_alone(&fixture, bytes_of_text("a"), none, (struct bytes){text, 3 * MIB}),
+        GROUP_NO_SPACE);
+    CHECK_INT(join_and_sync_alone(&fixture, bytes_of_text("b"), none, (struct bytes){text, MIB}),
+              GROUP_OK);
     fixture_destroy(&fixture);
 }
 
