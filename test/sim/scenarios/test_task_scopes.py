@@ -22,6 +22,7 @@ from tidy.source import Source  # noqa: E402
 # Each test program, and the cases to run. A case must not keep an operation of its own, which would look like a leak.
 SCENARIOS = [
     ("share_invariants", ""),
+    ("coordinator_memory", "settings_expire"),
     ("txn_host", "no_coordinator_knows"),
     ("transactions_sim", "delet"),
     ("table_host", "repeated_increment"),

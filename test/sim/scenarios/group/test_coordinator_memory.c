@@ -469,6 +469,9 @@ TEST(coordinator_memory, followers_and_restarted_nodes_count_what_a_leader_needs
     pass_ms(500);
     CHECK(ask_partition(world.cluster, 0, OFFSETS_TOPIC, &log, &leader));
     uint64_t held = held_bytes((leader + 1) % 3, HOG);
+    /* Ten groups have a member, and five of those have 1,000 bytes of metadata. */
+    CHECK(budget_read(io_of((leader + 1) % 3)).uses[MEMORY_GROUPS] >
+          (10 * (GROUP_LOADED_BYTES + MEMBER_LOADED_BYTES)) + (size_t)(5 * 2 * 1000));
     CHECK(held <= held_bytes(leader, HOG) && held > held_bytes(leader, HOG) * 3 / 4);
 
     cluster_sim_crash(world.cluster, leader);
@@ -479,6 +482,30 @@ TEST(coordinator_memory, followers_and_restarted_nodes_count_what_a_leader_needs
     for (int32_t node = 0; node < 3; node++) {
         CHECK(held_bytes(node, HOG) >= held && held_bytes(node, HOG) < held * 4 / 3);
     }
+    world_close();
+}
+
+TEST(coordinator_memory, a_listing_of_settings_resumes_and_names_the_owners)
+{
+    struct message_op op = {.op = {.kind = OP_GROUP_CONFIG_LIST, .done = on_done}};
+    const struct wire_group_config_response *page = &op.result.group_config_response;
+    struct session session;
+    world_open(1);
+    CHECK_INT(configure(HOG, 1), STATUS_OK);
+    CHECK_INT(configure(HOG, 2), STATUS_OK);
+    CHECK_INT(configure(VICTIM, 3), STATUS_OK);
+
+    session_init(&session, cluster_sim_broker(world.cluster, 0, 0), HOG);
+    op.args.group_config_list.after = name_of(1);
+    cluster_sim_wake(world.cluster, 0);
+    service_submit(&session, &op.op);
+    pass_ms(100);
+    CHECK(!op.op.done && page->row_count == 2 && page->owner_count == 2 && !page->has_more);
+    CHECK(bytes_equal(page->rows[0].group, name_of(2)));
+    CHECK(bytes_equal(page->owners[0].name, ask_text(HOG)));
+    CHECK(kv_has_prefix(page->owners[1].name, ask_text("0x")));
+    service_release(&op.op);
+    session_deinit(&session);
     world_close();
 }
 
