@@ -3,13 +3,12 @@
  * A single-threaded wrapper around kv_table, for state that a replica derives from a replicated
  * log.
  *
- * The cluster metadata and the consumer offsets are applied and read by the same shard. Only
- * committed records are applied, so a write takes a single call and is never rolled back. There are
- * no concurrent readers, so a lookup needs no synchronization and returns the key's newest entry.
- * An entry is valid until its key is next written.
+ * The cluster metadata is applied and read by the same shard. Only committed records are applied,
+ * so a write takes a single call and is never rolled back. There are no concurrent readers, so a
+ * lookup needs no synchronization and returns the key's newest entry. An entry is valid until its
+ * key is next written.
  *
- * The underlying table is created on the first write, because most partitions of the offsets topic
- * stay empty.
+ * The underlying table is created on the first write.
  */
 #pragma once
 
