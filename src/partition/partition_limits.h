@@ -14,13 +14,28 @@
  * the times that the leader records in the log. */
 #define PRODUCER_EXPIRY_MS INT64_C(86400000)
 
-/* Initial and maximum number of producers tracked per log, at 720 bytes each. When the table is
- * full, the longest-idle producer is evicted. */
-#define STATE_PRODUCERS_FIRST 4
-#define STATE_PRODUCERS_MAX   4096
+/* How long a producer may still retry a batch. If memory is short, a producer expires after this
+ * much idle time. delivery.timeout.ms is 2 minutes by default in Java, and 5 in librdkafka. */
+#define PRODUCER_RETRY_MS INT64_C(900000)
 
-/* Open transactions per log. Their producers cannot be evicted, so this leaves space for others. */
-#define STATE_TRANSACTIONS_MAX (STATE_PRODUCERS_MAX / 2)
+/* How often the leader asks the budget about producers that have been idle for that long, and how
+ * many of them one expiry record removes, which takes about 20 ms. */
+#define PRODUCER_CHECK_MS    INT64_C(10000)
+#define PRODUCER_EXPIRY_STEP 65536U
+
+/* The part of the memory limit that separates the three responses to a shortage: early expiry,
+ * refusing new producers, and refusing the growth of existing ones. */
+#define PRODUCER_MARGIN_SHARE 128
+
+/* More than any producer takes. */
+#define PRODUCER_BYTES_MAX 1024
+
+/* How long a batch may be in flight after the leader has refused the previous one. */
+#define PRODUCER_PIPELINE_NS UINT64_C(10000000000)
+
+/* The producers and open transactions that version 0.2.0 can hold for one log. */
+#define LEGACY_PRODUCERS_MAX    4096U
+#define LEGACY_TRANSACTIONS_MAX 2048
 
 /* A truncation rolls back producer state with an undo log, which has one entry per uncommitted
  * batch. The undo log starts with space for STATE_UNDOS_FIRST entries. If it needs more than
@@ -32,13 +47,15 @@
 
 /* A log's derived state (such as producer sequences) is snapshotted every STATE_SAVE_BYTES of
  * appends, which bounds replay at startup. At shutdown, the threshold is divided by
- * STATE_SAVE_STOP_SHARE. A rebuild of the state reads STATE_READ_BYTES at a time, and backs off
- * exponentially if it fails. */
-#define STATE_SAVE_BYTES      ((uint64_t)(16 * MIB))
-#define STATE_SAVE_STOP_SHARE 16
-#define STATE_READ_BYTES      ((size_t)(256 * KIB))
-#define STATE_RETRY_NS        UINT64_C(1000000000)
-#define STATE_RETRY_DOUBLINGS 10
+ * STATE_SAVE_STOP_SHARE. A log with many producers waits for STATE_SAVE_PRODUCER_BYTES per
+ * producer, so that snapshots stay small compared with the appends. A rebuild of the state reads
+ * STATE_READ_BYTES at a time, and backs off exponentially if it fails. */
+#define STATE_SAVE_BYTES          ((uint64_t)(16 * MIB))
+#define STATE_SAVE_STOP_SHARE     16
+#define STATE_SAVE_PRODUCER_BYTES 256U
+#define STATE_READ_BYTES          ((size_t)(256 * KIB))
+#define STATE_RETRY_NS            UINT64_C(1000000000)
+#define STATE_RETRY_DOUBLINGS     10
 
 /* A checkpoint is due once this many bytes went through the WAL only for lack of one (PAR-12). */
 #define BYPASS_CHECKPOINT_BYTES (16 * MIB)

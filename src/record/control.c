@@ -25,6 +25,10 @@ static size_t value_bytes(uint16_t type)
         return 2 + 8 + 8 + 4;
     case CONTROL_TIER:
         return 2 + CONTROL_TIER_BYTES;
+    case CONTROL_ACCOUNT:
+        return 2 + 4;
+    case CONTROL_EXPIRY:
+        return 2 + 4 + 8;
     default:
         return 0;
     }
@@ -86,6 +90,13 @@ static void encode_value(const struct control *control, uint8_t *to)
         return;
     case CONTROL_TIER:
         control_put_tier(to, &control->as.tier);
+        return;
+    case CONTROL_ACCOUNT:
+        put_be32(to, control->as.account);
+        return;
+    case CONTROL_EXPIRY:
+        put_be32(to, control->as.expiry.account);
+        put_be64(to + 4, (uint64_t)control->as.expiry.limit_ms);
         return;
     case CONTROL_CONFIG:
         memcpy(to, control->as.config.data, control->as.config.count);
@@ -161,6 +172,12 @@ static bool decode_value(const uint8_t *from,
         return gap->offset_first >= 0 && gap->offset_first < gap->offset_end && gap->epoch >= 0;
     case CONTROL_TIER:
         return control_get_tier(from, &control->as.tier);
+    case CONTROL_ACCOUNT:
+        control->as.account = get_be32(from);
+        return true;
+    case CONTROL_EXPIRY:
+        control->as.expiry = (struct control_expiry){get_be32(from), (int64_t)get_be64(from + 4)};
+        return true;
     case CONTROL_CONFIG: /* Validated later, when the membership configuration is decoded. */
         return true;
     }

@@ -20,6 +20,9 @@
  *   105   configuration      voters, learners and quorum rules; see
  *                            partition/state/config_history.h
  *   106   tier mark          the fields of struct tier_mark, in order (48)
+ *   107   account            account (4) that pays for the memory of new producers
+ *   108   producer expiry    account (4), milliseconds since 1970 (8); the account's producers
+ *                            that last wrote before that time are forgotten
  *
  * For forward compatibility, a control batch with an unknown type, version or length is ignored.
  * All functions are pure. See docs/reference/formats/control.md.
@@ -42,6 +45,8 @@ enum control_type {
     CONTROL_START = 104,
     CONTROL_CONFIG = 105,
     CONTROL_TIER = 106,
+    CONTROL_ACCOUNT = 107,
+    CONTROL_EXPIRY = 108,
 };
 
 /* Maximum size of a control batch, and the larger maximum for a configuration batch. */
@@ -75,6 +80,12 @@ struct control_gap {
     int32_t epoch; /* Leader epoch of the last lost batch. */
 };
 
+/* Forgets the producers of `account` that last wrote before `limit_ms`. */
+struct control_expiry {
+    uint32_t account;
+    int64_t limit_ms;
+};
+
 struct control {
     enum control_type type;
     /* For CONTROL_START: the log start offset as users see it, not counting control entries. */
@@ -87,6 +98,8 @@ struct control {
         struct control_rejection rejection;
         struct control_gap gap;
         struct tier_mark tier;
+        uint32_t account;
+        struct control_expiry expiry;
         /* The encoded membership configuration; points into the batch or the caller's memory. */
         struct bytes config;
     } as;

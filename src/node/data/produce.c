@@ -61,7 +61,7 @@ enum status produce_status(const struct replica_response *response)
         return STATUS_UNKNOWN_PRODUCER;
     case REPLICA_FULL:
         return STATUS_TOO_MANY_PRODUCERS;
-    case REPLICA_UNVERIFIED: /* A marker overtook the batch. Its retry goes to the coordinator. */
+    case REPLICA_UNVERIFIED: /* A marker was early or is late. The retry asks the coordinator. */
         return STATUS_NOT_ENOUGH_REPLICAS;
     case REPLICA_WRONG_TXN:
         return STATUS_TXN_INVALID_STATE;
@@ -286,6 +286,8 @@ enum pyr_err produce_append(struct hosted_partition *hosted,
                             struct pyr_error *reterr)
 {
     struct bytes_mut buffer = {0};
+    TRY(replica_set_producer_account(hosted->replica, produce->validation.header.producer_id,
+                                     produce->op.account, reterr));
     TRY(replica_reserve(hosted->replica, produce->batch.count, &buffer, reterr));
     ASSERT(buffer.count >= produce->batch.count);
     size_t bytes = batch_copy(hosted, produce, buffer);

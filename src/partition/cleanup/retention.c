@@ -195,6 +195,7 @@ static void retention_apply(struct partition *partition)
         partition->shard->needs_check = true;
     }
     retention_advance_clock(partition);
+    replica_expire_producers(partition->replica);
     flush_roll_idle(partition);
     if (options->retention_ms == 0 && options->retention_bytes == 0 && !options->is_tiered) {
         return;
@@ -215,6 +216,9 @@ static uint64_t check_due_ns(struct partition *partition, uint64_t now_ns)
     int64_t wanted_ms = partition->is_deleting ? INT64_MAX : next_expiry_ms(partition);
     if (wanted_ms == INT64_MAX && partition->is_inline) {
         wanted_ms = inline_end_ms(partition);
+    }
+    if (!partition->is_deleting) {
+        wanted_ms = MIN(wanted_ms, replica_producers_due_ms(partition->replica));
     }
     if (wanted_ms == INT64_MAX) {
         return IO_TIME_NEVER;

@@ -44,8 +44,7 @@ void install_snapshot_send(struct replica *replica,
                                     : position == base.offset;
     struct bytes_mut snapshot = {0};
     if (replica->state.is_known && is_boundary && !is_copying) {
-        snapshot.data = partition_state_encode(&replica->state, &partition->id,
-                                               &replica->consensus.epochs, &snapshot.count);
+        snapshot.data = replica_snapshot_encode(replica, true, &snapshot.count);
     }
     struct bytes_mut payload = snapshot;
     if (snapshot.data && has_segments) {

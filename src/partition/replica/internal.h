@@ -145,6 +145,10 @@ struct replica {
     enum pyr_err state_failure; /* Why `state` could not be rebuilt from the log. */
     uint32_t state_failures;    /* Consecutive failures. */
     uint64_t state_retry_ns;
+    /* When the leader next looks for expired producers, by the log's clock. */
+    int64_t producers_due_ms;
+    uint32_t refused_account; /* The last account whose new producer the budget has refused. */
+    uint64_t refused_until_ns;
     struct replica_install *install; /* Copying of segments from peers, or NULL if not running. */
     /* Corruption has made the configuration unreadable. The replica takes no part in consensus
      * until the corrupt data is repaired. */
@@ -425,6 +429,24 @@ MUST_CHECK enum pyr_err propose_new_control(struct replica *replica,
                                             struct replica_proposal *ret_proposal,
                                             struct pyr_error *reterr);
 
+/* -- producer_memory.c -- */
+
+/** Return whether version 0.2.0 may still have to load the producer state of @replica. */
+bool replica_needs_legacy_state(const struct replica *replica);
+
+/** Return whether the leader has memory for the producer state of the valid @batch. */
+bool replica_admit_batch(struct replica *replica, const struct batch_sequence *batch);
+
+/** Like replica_admit_batch(), for a marker of producer @id. A marker that ends an open transaction
+ * is always admitted. */
+bool replica_admit_marker(struct replica *replica, int64_t id);
+
+/** If @replica leads, append the expiry records that are due. @replica may be NULL. */
+void replica_expire_producers(struct replica *replica);
+
+/** Return the time on the log's clock at which replica_expire_producers() is due, or INT64_MAX. */
+int64_t replica_producers_due_ms(const struct replica *replica);
+
 /* -- log_start.c -- */
 
 /** Return whether @replica, which may be NULL, is the leader and can append a batch of its own
@@ -564,6 +586,11 @@ bool replica_state_build(struct replica *replica);
 
 /** Abandon the build of the state, if there is one. Waits for a read that is in progress. */
 void replica_state_cancel_build(struct replica *replica);
+
+/** Encode the known state of @replica with partition_state_encode(). */
+uint8_t *replica_snapshot_encode(const struct replica *replica,
+                                 bool is_for_peer,
+                                 size_t *ret_count);
 
 /** Replace the snapshot file with a peer's @snapshot. Works like file_write_poll(). */
 MUST_CHECK enum pyr_err replica_snapshot_write(struct replica *replica,

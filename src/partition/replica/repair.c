@@ -122,8 +122,7 @@ static bool send_snapshot_for_config(struct replica *replica, const struct peer_
         return false;
     }
     size_t count = 0;
-    uint8_t *data =
-        partition_state_encode(&replica->state, &partition->id, &replica->consensus.epochs, &count);
+    uint8_t *data = replica_snapshot_encode(replica, true, &count);
     if (data) {
         struct consensus_message message = msg->message;
         message.kind = CONSENSUS_REPAIR_RESPONSE;

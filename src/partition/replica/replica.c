@@ -235,6 +235,7 @@ enum pyr_err replica_open_start(struct partition *partition,
     config_history_init(&replica->membership, io);
     partition_state_init(&replica->state, io);
     replica->state.membership = &replica->membership;
+    replica->state.seed = options->seed;
     *ret_replica = replica;
     return PYR_OK;
 }

@@ -114,6 +114,8 @@ struct replica_options {
     /** Optional. Return another node that probably has a replica of this log, or node 0. Successive
      * values of @turn go through all such nodes. Used to repair an unreadable configuration. */
     struct node_id (*other_node)(void *ctx, uint64_t turn);
+    /** Optional. Return whether version 0.2.0 may still have to load the log's producer state. */
+    bool (*needs_legacy_state)(void *ctx);
 };
 
 /* Counters since the replica was opened. */
@@ -377,6 +379,14 @@ struct replica_response {
     uint64_t validated_ns;
 };
 
+/** Make @account (io/budget.h) pay for the producer @id if its next batch finds it without an
+ * account. Call this right before replica_reserve(), whose errors it shares. @id may be
+ * PRODUCER_NO_ID. */
+MUST_CHECK enum pyr_err replica_set_producer_account(struct replica *replica,
+                                                     int64_t id,
+                                                     uint32_t account,
+                                                     struct pyr_error *reterr);
+
 /**
  * Append a batch if it meets the conditions in @request and passes the idempotent producer checks.
  * The caller has built the batch @data at the start of the space from replica_reserve(), and
@@ -395,7 +405,7 @@ MUST_CHECK enum pyr_err replica_append_if(struct replica *replica,
                                           struct pyr_error *reterr);
 
 /** Check the producer of @batch before the batch is built. If the result in *@ret_response is
- * REPLICA_APPENDED, the batch may be appended, and the other fields are not set. Errors are those
+ * REPLICA_APPENDED, the batch is valid, and the other fields are not set. Errors are those
  * of replica_append_if(). */
 MUST_CHECK enum pyr_err replica_check_producer(struct replica *replica,
                                                const struct batch_sequence *batch,

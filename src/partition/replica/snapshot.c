@@ -67,8 +67,8 @@ static enum pyr_err snapshot_read(struct io_task *task, struct pyr_error *reterr
 
     dir_path(partition->shard->dir, partition->name, dir);
     segment_path_join(path, dir, SNAPSHOT_FILE_NAME);
-    int errnum = io_path_load(partition->shard->io, path,
-                              (int64_t)partition_state_encoded_bytes_max(), &build->snapshot);
+    int errnum =
+        io_path_load(partition->shard->io, path, (int64_t)SNAPSHOT_BYTES_MAX, &build->snapshot);
     /* An unreadable snapshot counts as a missing one, which can mark the log as corrupt. A lack of
      * memory or descriptors says nothing about the file, so the build fails and is repeated. */
     if (err_is_shortage(err_from_errno(errnum))) {
@@ -206,8 +206,9 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
                                         .offset_end = partition->offset_written,
                                         .bytes_max = STATE_READ_BYTES};
     build->state = replica->state;
-    replica->state =
-        (struct partition_state){.io = build->state.io, .membership = &replica->membership};
+    replica->state = (struct partition_state){.io = build->state.io,
+                                              .membership = &replica->membership,
+                                              .seed = build->state.seed};
     read_start(replica, segment_read);
     return PYR_OK;
 }
@@ -310,7 +311,7 @@ bool replica_state_build(struct replica *replica)
     }
     replica->state_failures = 0;
     ASSERT(replica->state.conditions.offset_end == partition->offset_end); /* FOL-1 */
-    int64_t stamp_ms = replica->state.producers.clock.stamp_ms;
+    int64_t stamp_ms = replica->state.producers.header.clock.stamp_ms;
     clock_rewind(partition, MAX(stamp_ms, 0));
     return true;
 }
@@ -337,6 +338,15 @@ static bool has_reached_snapshot(const struct replica *replica)
 }
 
 /* -- Saving -- */
+
+uint8_t *replica_snapshot_encode(const struct replica *replica, bool is_for_peer, size_t *ret_count)
+{
+    const struct snapshot_options options = {.is_legacy = replica_needs_legacy_state(replica),
+                                             .is_for_peer = is_for_peer};
+
+    return partition_state_encode(&replica->state, &replica->partition->id,
+                                  &replica->consensus.epochs, options, ret_count);
+}
 
 static void on_snapshot_written(struct io_task *task)
 {
@@ -399,8 +409,7 @@ static void save_start(struct replica *replica)
     struct snapshot_write *save = io_alloc(io, sizeof *save, _Alignof(struct snapshot_write));
     uint8_t *data = NULL;
     if (save) {
-        data = partition_state_encode(&replica->state, &partition->id, &replica->consensus.epochs,
-                                      &save->count);
+        data = replica_snapshot_encode(replica, false, &save->count);
     }
     /* Reset the counter even on failure, so that the next attempt waits a full interval. */
     replica->state.bytes_since_snapshot = 0;
@@ -439,8 +448,9 @@ static bool save_is_due(const struct replica *replica, uint64_t bytes)
 static uint64_t save_bytes(const struct replica *replica)
 {
     uint64_t bytes = replica->options.snapshot_interval_bytes;
+    uint64_t producer_count = replica->state.producers.table.producer_count;
 
-    return bytes > 0 ? bytes : STATE_SAVE_BYTES;
+    return bytes > 0 ? bytes : MAX(STATE_SAVE_BYTES, producer_count * STATE_SAVE_PRODUCER_BYTES);
 }
 
 uint64_t replica_state_due_ns(const struct replica *replica)

@@ -24,20 +24,20 @@ bool replica_stable_offset(const struct replica *replica, struct offset_pair *re
 
 bool replica_may_have_transactions(const struct replica *replica)
 {
-    return !replica->state.is_known || replica->state.producers.txns.is_used;
+    return !replica->state.is_known || replica->state.producers.header.txns.is_used;
 }
 
 struct open_transactions replica_open_transactions(const struct replica *replica)
 {
     const struct producers *producers = &replica->state.producers;
-    if (producers->txns.open_count == 0) {
+    if (producers->header.txns.open_count == 0) {
         return (struct open_transactions){0};
     }
-    const struct producer_row *row = &producers->rows[producers->txns.oldest_row];
-    int64_t age_ms = partition_now_ms(replica->partition) - row->txn.start_ms;
-    return (struct open_transactions){.count = producers->txns.open_count,
-                                      .producer_id = row->id,
-                                      .producer_epoch = row->epoch,
-                                      .first = row->txn.first,
+    const struct producer_row row = producers_oldest_open(producers);
+    int64_t age_ms = partition_now_ms(replica->partition) - row.txn.start_ms;
+    return (struct open_transactions){.count = producers->header.txns.open_count,
+                                      .producer_id = row.id,
+                                      .producer_epoch = row.epoch,
+                                      .first = row.txn.first,
                                       .age_ms = MAX(age_ms, 0)};
 }

@@ -162,9 +162,9 @@ static enum pyr_err check_header(struct bytes batch,
     return PYR_OK;
 }
 
-static enum pyr_err reserve_producer(struct replica *replica, int64_t id, struct pyr_error *reterr)
+static enum pyr_err reserve_undos(struct replica *replica, struct pyr_error *reterr)
 {
-    if (partition_state_reserve(&replica->state, id) != PYR_OK) {
+    if (partition_state_reserve(&replica->state) != PYR_OK) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s': out of memory for producer state",
                        replica->partition->name);
     }
@@ -186,7 +186,7 @@ static enum pyr_err validate_batch(struct replica *replica,
                        "log '%s': the fencing token and expected end offset must be at least -1",
                        replica->partition->name);
     }
-    TRY(reserve_producer(replica, batch->id, reterr));
+    TRY(reserve_undos(replica, reterr));
     const struct condition_request asked = {.token = request->token,
                                             .expected_end = request->expected_end};
     ASSERT(state->conditions.committed == replica->partition->offset_committed);
@@ -221,6 +221,11 @@ enum pyr_err replica_append_if(struct replica *replica,
     batch.txn_number = request->txn_number;
     batch.txn_dropped_number = request->txn_dropped_number;
     TRY(validate_batch(replica, &batch, request, &result, reterr));
+    if (result.action != CONDITION_RESPONSE && batch.id != PRODUCER_NO_ID &&
+        !replica_admit_batch(replica, &batch)) {
+        result = (struct condition_response){.action = CONDITION_RESPONSE,
+                                             .producer.result = PRODUCER_FULL};
+    }
     switch (result.action) {
     case CONDITION_RESPONSE:
         replica_unreserve(replica);
@@ -252,9 +257,12 @@ static enum pyr_err append_marker(struct replica *replica,
     struct replica_proposal proposal;
 
     TRY(check_can_validate(replica, reterr));
-    TRY(reserve_producer(replica, marker.producer_id, reterr));
-    const struct condition_response result = {
-        .producer = producers_check_marker(&state->producers, &marker)};
+    TRY(reserve_undos(replica, reterr));
+    struct condition_response result = {.producer =
+                                            producers_check_marker(&state->producers, &marker)};
+    if (!replica_admit_marker(replica, marker.producer_id)) {
+        result.producer.result = PRODUCER_FULL;
+    }
     if (result.producer.result == PRODUCER_ACCEPTED) {
         int64_t end = partition->offset_end + 1;
         producers_fill_marker(

@@ -59,7 +59,7 @@ struct condition_response conditions_validate(const struct conditions *condition
                                               const struct condition_request *request)
 {
     ASSERT(batch->id >= PRODUCER_NO_ID);
-    ASSERT(producers->offset_end <= conditions->offset_end);
+    ASSERT(producers->header.offset_end <= conditions->offset_end);
 
     struct condition_response response = {.action = CONDITION_APPEND};
     if (batch->id != PRODUCER_NO_ID) {

@@ -11,14 +11,13 @@
  * ring, which truncation applies in reverse. If the ring does not reach back far enough, the state
  * is rebuilt from the log.
  *
- * Producers are kept in a table. A new producer evicts the least recently used one if that one has
- * expired (by the time recorded in the log). Otherwise it takes an empty entry, and evicts only if
- * there is none. The caller may grow the table on demand: because expired producers are evicted
- * first, replicas keep the same producers even if they have different numbers of empty entries.
+ * There is no limit on the number of producers. A producer is forgotten only when the leader
+ * appends an expiry record for its account (replica/producer_memory.c). That record cannot be
+ * undone, so truncating it also rebuilds the state.
  *
  * As in Kafka, a producer that the log does not know may start at any sequence number. That rule
  * has two hazards. If the first of two pipelined batches is rejected and the second is accepted,
- * the retry of the first looks like an old duplicate. And if a producer is evicted before it
+ * the retry of the first looks like an old duplicate. And if a producer is forgotten before it
  * retries a batch, the batch is appended twice. To avoid both hazards, the client library sets a
  * "strict" flag on its batches. If either hazard may apply to a strict batch, the log refuses it
  * with PRODUCER_UNKNOWN and reports its commit offset. The producer may resend the batch with that
@@ -37,16 +36,18 @@
  *   PRD-3  after a truncation, the producer state equals the result of applying the remaining log
  *   PRD-4  if the response to a producer depends on batches in the log, the response is held back
  *          until those batches are committed. It carries the offset that it must wait for
- *   PRD-5  a strict batch is not appended twice, even if its producer is evicted from the producer
- *          table between two attempts
+ *   PRD-5  a strict batch is not appended twice, even if its producer is forgotten early between
+ *          two attempts
  *   PRD-6  a strict batch of a producer that the log does not know is appended only if it has
  *          sequence number 0, or if the producer has confirmed that no earlier batch is pending
  *   PRD-7  a batch opens a transaction only if the coordinator has confirmed that transaction, and
  *          the log does not have its marker yet
  *   PRD-8  a repeated marker is not appended, so it cannot end the producer's next transaction
- *   PRD-9  a producer with an open transaction neither expires nor is evicted
+ *   PRD-9  a producer with an open transaction does not expire
+ *   PRD-10  a leader lets no producer expire that has written within PRODUCER_RETRY_MS. If memory
+ *          is short, it refuses new producers instead
  *
- * Not thread-safe. The caller provides all memory. See docs/internals/replication.md.
+ * Not thread-safe. See docs/internals/replication.md.
  */
 #pragma once
 
@@ -56,10 +57,9 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/err.h"
-#include "partition/partition_limits.h"
-#include "record/marker.h"
+#include "partition/state/producer_table.h"
 
-enum { PRODUCER_NO_ROW = -1, PRODUCER_NO_ID = -1, PRODUCER_ANY_COUNT = 0 };
+enum { PRODUCER_ANY_COUNT = 0 };
 
 /* The producer fields of a batch. */
 struct batch_sequence {
@@ -93,56 +93,17 @@ struct batch_sequence {
     int64_t txn_dropped_number;
 };
 
-/* A remembered batch. */
-struct producer_entry {
-    int64_t offset_first;
-    int64_t offset_end;
-    struct record_offset record_offset;
-    int32_t sequence_first;
-    int32_t sequence_count;
-    uint8_t refusal;
-};
-
-/* The transactions of one producer. All fields are 0 if it has had none. */
-struct producer_txn {
-    struct offset_pair first;  /* Where the latest transaction starts. */
-    int64_t start_ms;          /* The log's clock at that offset. */
-    int64_t number;            /* The highest transaction number in the producer's markers. */
-    int32_t coordinator_epoch; /* That of its last marker, or -1. */
-    bool is_used;
-    bool is_open;
-};
-
 /* The transactions of all producers. All fields are 0 if the log has had none. */
 struct producer_txns {
     struct offset_pair oldest; /* Where the oldest open transaction starts, if there is one. */
-    int64_t forgotten_id;      /* Highest transactional producer that lost its row, or -1. */
-    int32_t oldest_row;
-    int16_t open_count;
+    int64_t forgotten_id;      /* Highest transactional producer that was forgotten, or -1. */
+    int32_t open_count;
     bool is_used;
 };
 
-/* The state of one producer. */
-struct producer_row {
-    int64_t id; /* PRODUCER_NO_ID: the row is empty. */
-    /* When the producer last appended, for expiry. Leaders write their clock to the log in control
-     * batches, and this is the latest such time before the producer's last batch. If there was
-     * none, this is -1 and the producer never expires. */
-    int64_t stamp_ms;
-    int64_t offset_end; /* End offset of its last batch or marker. */
-    struct producer_txn txn;
-    int32_t chain; /* Index of the next producer in the same hash bucket. */
-    int16_t epoch; /* Producer epoch of its last batch or marker. */
-    /* Number of recent batches in `entries`, all from the producer's latest epoch. It is 0 if
-     * a marker started that epoch. */
-    uint8_t count;
-    uint8_t next_slot; /* Index in the `entries` ring for the producer's next batch. */
-    struct producer_entry entries[PRODUCER_BATCHES_REMEMBERED];
-};
-
-/* Summarizes the producers that were evicted from the producer table before they expired. Producer
- * ids are assigned in increasing order, so comparing an unknown id with the highest evicted one
- * usually tells a new producer from an evicted one. */
+/* Summarizes the producers that were evicted, which means forgotten before PRODUCER_EXPIRY_MS.
+ * Producer ids are assigned in increasing order, so comparing an unknown id with the highest
+ * evicted one usually tells a new producer from an evicted one. */
 struct producer_evicted {
     int64_t id;         /* Highest evicted producer id; PRODUCER_NO_ID if none has been evicted. */
     int64_t offset_end; /* End offset of the newest batch of any evicted producer. */
@@ -155,85 +116,65 @@ struct producer_clock {
     int64_t offset_end;
 };
 
+/* The part of the state that belongs to no single producer. */
+struct producers_header {
+    int64_t offset_end; /* End offset of the last batch applied. */
+    struct producer_txns txns;
+    struct producer_evicted evicted;
+    struct producer_clock clock;
+    uint32_t account; /* The account that pays for new producers. */
+};
+
 /* The producer state before one batch, kept to undo that batch if the log is truncated. */
 struct producer_undo {
     int64_t offset_end; /* End offset of the batch. */
-    int64_t before;     /* End offset of the previously applied batch. */
-    /* Index in the producer table; PRODUCER_NO_ROW for a clock record. */
-    int32_t row;
-    int64_t id;
-    int64_t stamp_ms;
-    int16_t epoch;
-    uint8_t count;
-    uint8_t next_slot;
-    int64_t row_end;
-    struct producer_txn txn;
-    struct producer_txns txns;
+    struct producers_header header;
+    int64_t id;              /* The producer that the batch changed, or PRODUCER_NO_ID. */
+    struct producer_row row; /* Has no id if the batch added the producer. */
+    int64_t older_id;        /* See producer_table_older_id(). */
+    bool has_entry;          /* The batch overwrote `entry`, which was in `row.next_slot`. */
     struct producer_entry entry;
-    struct producer_evicted evicted;
-    struct producer_clock clock;
 };
 
+/* A zeroed struct has no producers. */
 struct producers {
-    /* One row per producer. The caller owns this array, `heads` and `undos`. */
-    struct producer_row *rows;
-    int32_t row_count;
-    int32_t *heads; /* Hash buckets, one per row. */
-    struct producer_undo *undos;
+    struct producer_table table;
+    struct producers_header header;
+    struct producer_undo *undos; /* The caller owns this array. */
     uint32_t undo_count_max;
     uint32_t undo_first;
     uint32_t undo_count;
-    int64_t undo_start; /* Producer state cannot be rolled back to an offset below this. */
-    int64_t expiry_ms;  /* 0 disables expiry. */
-    int64_t offset_end; /* End offset of the last batch applied. */
+    int64_t undo_start; /* The undo records do not reach below this offset. */
+    int64_t expiry_end; /* End offset of the last expiry record, which cannot be undone. */
     int64_t committed;
-    struct producer_txns txns;
-    struct producer_evicted evicted;
-    struct producer_clock clock;
 };
 
-struct producers_options {
-    /* The caller owns this array, `heads` and `undos`; they must outlive struct producers. */
-    struct producer_row *rows;
-    /* Capacity of the `rows` array, which needs one element per producer. If it is 0, call
-     * producers_move_rows() with a larger array before applying a producer's batch. */
-    int32_t row_count;
-    int32_t *heads; /* Hash buckets, one per row. */
-    struct producer_undo *undos;
-    /* Capacity of the `undos` array, which needs one undo record per uncommitted batch. It may
-     * start at 0; the caller must then supply a larger array with producers_move_undos() before it
-     * applies a batch. */
-    uint32_t undo_count;
-    int64_t expiry_ms;
-};
+/** Convert the log's clock to the time in a producer's row. */
+static inline uint32_t producer_stamp_of(int64_t clock_ms)
+{
+    return clock_ms > 0 ? (uint32_t)MIN(clock_ms / 1000, (int64_t)UINT32_MAX) : 0;
+}
 
-/** Move the producer table to the arrays @rows and @heads (hash buckets), of @row_count entries
- * each, no fewer than before. The caller may then free the old arrays. */
-void producers_move_rows(struct producers *producers,
-                         struct producer_row *rows,
-                         int32_t *heads,
-                         int32_t row_count);
+/** Return when the producer of @row last wrote. This is up to two seconds too early. */
+static inline int64_t producer_stamp_ms(const struct producer_row *row)
+{
+    return (int64_t)row->stamp_s * 1000;
+}
+
+/** Return whether the next batch of the producer of @row assigns it to the log's account. */
+static inline bool producer_lacks_account(const struct producer_row *row)
+{
+    return row->id == PRODUCER_NO_ID || row->account == PRODUCER_ACCOUNT_UNKNOWN;
+}
 
 /** Move the undo records, which roll back producer state when the log is truncated, to the array
- * @undos. It must be large enough for them. */
+ * @undos. It needs one element for each uncommitted batch, and must not be empty when such a batch
+ * is applied. */
 void producers_move_undos(struct producers *producers,
                           struct producer_undo *undos,
                           uint32_t undo_count);
 
-/** Copy @producers into @ret_copy, using the caller's arrays @rows (per-producer state) and @heads
- * (hash buckets), each as large as in @producers. The copy may be rolled back with
- * producers_truncate(). Do not append to it: that would write to the undo log, which it shares with
- * the original. */
-void producers_copy(const struct producers *producers,
-                    struct producer_row *rows,
-                    int32_t *heads,
-                    struct producers *ret_copy);
-
-/** Return whether @producers must grow to take a batch from producer @id without evicting another
- * producer that has not expired. */
-bool producers_wants_row(const struct producers *producers, int64_t id);
-
-/** Return whether @left and @right hold the same producers with the same state, in any order. */
+/** Return whether @left and @right hold the same producers with the same state and order. */
 bool producers_equal(const struct producers *left, const struct producers *right);
 
 enum producer_result {
@@ -243,10 +184,10 @@ enum producer_result {
     PRODUCER_GAP,       /* Earlier sequence numbers are missing. */
     PRODUCER_FENCED,    /* The producer has a higher epoch. */
     PRODUCER_UNKNOWN,   /* Cannot rule out a duplicate or reordered batch (PRD-5, PRD-6). */
-    /* The producer table is full, and every producer in it has uncommitted batches, so none can be
-     * evicted. Or the batch cannot open a transaction until another one has ended. */
-    PRODUCER_FULL,
-    PRODUCER_UNVERIFIED, /* The batch would open a transaction, but has no txn_number. */
+    PRODUCER_FULL, /* The leader has no memory for the batch. The checks here never return this. */
+    /* The batch would open a transaction, but has no txn_number, or the marker of the producer's
+     * previous transaction is still missing. */
+    PRODUCER_UNVERIFIED,
     /* The batch's transaction has ended, or a plain batch was sent during a transaction. */
     PRODUCER_WRONG_TXN,
 };
@@ -259,9 +200,11 @@ struct producer_response {
     int64_t offset_end;
 };
 
-/** Initialize an empty @producers to apply a log from @offset_start. */
+/** Initialize an empty @producers to apply a log from @offset_start. @seed is for its hash table.
+ * Free it with producers_reset(). */
 void producers_init(struct producers *producers,
-                    const struct producers_options *options,
+                    struct io *io,
+                    uint64_t seed,
                     int64_t offset_start);
 
 /** Clear the producer state, to reapply the log from @offset_start. Keeps the commit offset. */
@@ -271,14 +214,18 @@ void producers_reset(struct producers *producers, int64_t offset_start);
 struct producer_response producers_check(const struct producers *producers,
                                          const struct batch_sequence *batch);
 
-/** Apply @batch, which is now in the log, without validating it. */
-void producers_append(struct producers *producers, const struct batch_sequence *batch);
+/** Apply @batch, which is now in the log, without validating it. Returns false if out of memory.
+ * The caller must then rebuild the state. */
+MUST_CHECK bool producers_append(struct producers *producers, const struct batch_sequence *batch);
 
-/** Return the state of producer @id, or NULL. */
-const struct producer_row *producers_find(const struct producers *producers, int64_t id);
+/** Return the state of producer @id, which has PRODUCER_NO_ID if the log does not know it. */
+struct producer_row producers_find(const struct producers *producers, int64_t id);
 
-/** Return the last sequence number of @row in its current epoch, or -1. */
-int32_t producers_last_sequence(const struct producer_row *row);
+/** Return the producer with the oldest open transaction, like producers_find(). */
+struct producer_row producers_oldest_open(const struct producers *producers);
+
+/** Return the last sequence number of producer @id in its current epoch, or -1. */
+int32_t producers_last_sequence(const struct producers *producers, int64_t id);
 
 /** Decide whether @marker may be appended now. PRODUCER_OLD refers to its coordinator epoch. */
 struct producer_response producers_check_marker(const struct producers *producers,
@@ -289,10 +236,10 @@ void producers_fill_marker(const struct producers *producers,
                            struct marker *marker,
                            struct offset_pair end);
 
-/** Apply @marker, which is now in the log and ends at @offset_end, without validating it. */
-void producers_apply_marker(struct producers *producers,
-                            const struct marker *marker,
-                            int64_t offset_end);
+/** Apply @marker, which is now in the log and ends at @offset_end, like producers_append(). */
+MUST_CHECK bool producers_apply_marker(struct producers *producers,
+                                       const struct marker *marker,
+                                       int64_t offset_end);
 
 /** Return the transactions as of the commit offset, or NULL if the undo records do not reach it. */
 const struct producer_txns *producers_committed_txns(const struct producers *producers);
@@ -301,55 +248,60 @@ const struct producer_txns *producers_committed_txns(const struct producers *pro
  * @stamp_ms. */
 void producers_apply_clock(struct producers *producers, int64_t stamp_ms, int64_t offset_end);
 
+/** Apply a control batch that ends at @offset_end and makes @account pay for new producers. */
+void producers_apply_account(struct producers *producers, uint32_t account, int64_t offset_end);
+
+/** Apply an expiry record that ends at @offset_end: forget the producers of @account that last
+ * wrote before @limit_ms. Replicas may differ in whether they know a producer's account, so this
+ * also covers PRODUCER_ACCOUNT_UNKNOWN. */
+void producers_apply_expiry(struct producers *producers,
+                            uint32_t account,
+                            int64_t limit_ms,
+                            int64_t offset_end);
+
 /** Advance the commit offset to @offset_end and drop the undo records below it. */
 void producers_commit(struct producers *producers, int64_t offset_end);
 
 /**
  * Undo the batches that end above @offset_end.
  *
- * Returns false, changing nothing, if the undo records do not reach that far. The caller must then
- * rebuild the state.
+ * Returns false if they cannot be undone, or if memory runs out. The caller must then rebuild the
+ * state.
  */
 MUST_CHECK bool producers_truncate(struct producers *producers, int64_t offset_end);
 
-/*
- * -- Encoding for snapshots --
- *
- *   position  bytes  contents, little-endian
- *   0         4      version: 1, or 2 if the log has had transactions
- *   4         4      number of producers
- *   8         8      end offset of the last batch applied
- *   16        8      newest time recorded in the log
- *   24        8      end offset of the batch that recorded that time
- *   32        8      highest id of any evicted producer, or -1
- *   40        8      end offset of the newest batch of any evicted producer
- *   48        8      version 1: zero; version 2: producer_txns.forgotten_id
- *   56        ...    each producer: id (8 bytes), time (8), epoch (2), batch count (2), zero (4);
- *                    then each of its recent batches, oldest first: first offset (8), end offset
- *                    (8), first sequence (4), sequence count (4), reason if a conditional append
- *                    was rejected (1), zero (7), first offset not counting internal entries (8).
- *                    Version 2 adds after the batches: end offset (8), first offset of the latest
- *                    transaction as a raw (8) and a record offset (8), its start time (8), marker
- *                    number (8), coordinator epoch (4), 0 for plain, 1 for ended or 2 for open (4)
- *
- * The enclosing snapshot provides the checksum.
- */
+/* -- Encoding for snapshots; see docs/reference/formats/snapshot.md -- */
 
-/** Return the size of the output of producers_encode(). */
-size_t producers_encoded_bytes(const struct producers *producers);
+enum { PRODUCERS_HEADER_BYTES = 56 }; /* The part that all versions have. */
 
-/** Encode the state into @data, which must have exactly producers_encoded_bytes() bytes. */
-void producers_encode(const struct producers *producers, struct bytes_mut data);
+/* What to encode. Producers that do not fit are evicted from the encoding, oldest first. */
+struct producers_plan {
+    int64_t offset; /* Encode the state as it was at this offset. */
+    /* Use the format of version 0.2.0, which has no accounts and LEGACY_PRODUCERS_MAX producers. */
+    bool is_legacy;
+    size_t bytes_max;
 
-/** Return how many entries a producer table needs to hold the encoded state in @data, or -1 if
- * @data is invalid. @data is treated as untrusted. */
-int32_t producers_encoded_rows(struct bytes data);
+    /* Set by producers_plan_encoding(). */
+    size_t bytes;
+    int64_t omitted_end; /* Leave out the producers that have not written above this offset. */
+};
+
+/** Complete @plan. Returns false if the undo records do not reach its offset, or if the open
+ * transactions alone do not fit. If that offset is below `expiry_end`, the encoding lacks the
+ * producers that have expired since. */
+MUST_CHECK bool producers_plan_encoding(const struct producers *producers,
+                                        struct producers_plan *plan);
+
+/** Encode the state into the @plan->bytes at @data. */
+void producers_encode(const struct producers *producers,
+                      const struct producers_plan *plan,
+                      uint8_t *data);
 
 /**
- * Replace the state of the initialized @producers with the one in @data. The new state has no
- * history, so a log truncation cannot roll it back.
+ * Replace the state of the initialized @producers with the one in the untrusted @data. The new
+ * state has no history, so a log truncation cannot roll it back.
  *
  * On failure the state is empty. Errors: PYR_ERR_CORRUPT, PYR_ERR_VERSION (newer format),
- * PYR_ERR_TOO_LARGE (@data has more producers than @producers can hold).
+ * PYR_ERR_NO_MEMORY.
  */
 MUST_CHECK enum pyr_err producers_decode(struct producers *producers, struct bytes data);

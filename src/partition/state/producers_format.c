@@ -1,248 +1,500 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Encodes and decodes the producer state for snapshots. producers.h describes the format.
+ * Encodes and decodes the producer state for snapshots; see docs/reference/formats/snapshot.md.
+ *
+ * Neither direction copies the table. The encoder rolls back one producer at a time, and the
+ * decoder sorts the queues in place.
  */
 #include "base/endian.h"
+#include "base/varint.h"
 #include "partition/state/producers_internal.h"
 
 enum {
-    PRODUCERS_VERSION = 1,
-    STATE_VERSION_TXNS = 2,
-    STATE_TXN_BYTES = 48,
-    PRODUCERS_HEADER_BYTES = 56,
-    STATE_ROW_BYTES = 24,
-    STATE_ENTRY_BYTES = 40,
+    PRODUCERS_VERSION_PLAIN = 1,
+    PRODUCERS_VERSION_TXNS = 2,
+    PRODUCERS_VERSION_COMPACT = 3,
+
+    LEGACY_ROW_BYTES = 24,
+    LEGACY_ENTRY_BYTES = 40,
+    LEGACY_TXN_BYTES = 48,
+    GROUP_FIELDS = 6,
     REFUSAL_MAX = 2,
 };
 
-int32_t producers_encoded_rows(struct bytes data)
+enum stored_txn { STORED_TXN_NONE, STORED_TXN_ENDED, STORED_TXN_OPEN };
+
+/* All that is stored about one producer. */
+struct producer_history {
+    struct producer_row row;
+    struct producer_entry entries[PRODUCER_BATCHES_REMEMBERED];
+};
+
+/* The compact version stores a producer as groups of numbers. Each number is a varint that holds
+ * the difference from the same field in the previous group of its kind. */
+struct field_group {
+    uint64_t fields[GROUP_FIELDS];
+};
+
+struct previous_groups {
+    struct field_group row, entry, txn;
+};
+
+static enum stored_txn stored_txn_of(const struct producer_txn *txn)
 {
-    if (data.count < PRODUCERS_HEADER_BYTES) {
-        return -1;
+    if (txn->is_open) {
+        return STORED_TXN_OPEN;
     }
-    uint64_t count = get_le32(data.data + 4);
-    bool is_there = count * (STATE_ROW_BYTES + STATE_ENTRY_BYTES) <= data.count;
-    return is_there ? (int32_t)count : -1;
+    return txn->is_used ? STORED_TXN_ENDED : STORED_TXN_NONE;
 }
 
-static size_t row_bytes(const struct producers *producers, size_t entry_count)
+static struct field_group group_of_row(const struct producer_row *row)
 {
-    return STATE_ROW_BYTES + entry_count * STATE_ENTRY_BYTES +
-           (producers->txns.is_used ? STATE_TXN_BYTES : 0);
+    return (struct field_group){{(uint64_t)row->id, row->stamp_s, row->account,
+                                 (uint64_t)row->epoch, row->count, stored_txn_of(&row->txn)}};
 }
 
-size_t producers_encoded_bytes(const struct producers *producers)
+static struct field_group group_of_entry(const struct producer_entry *entry)
 {
-    size_t bytes = PRODUCERS_HEADER_BYTES;
-    for (int32_t row = 0; row < producers->row_count; row++) {
-        const struct producer_row *counted = &producers->rows[row];
-        if (counted->id != PRODUCER_NO_ID) {
-            bytes += row_bytes(producers, counted->count);
-        }
+    uint64_t first = (uint64_t)entry->offset_first;
+
+    return (struct field_group){
+        {first, (uint64_t)entry->offset_end - first, first - (uint64_t)entry->record_offset.value,
+         (uint64_t)entry->sequence_first, (uint64_t)entry->sequence_count, entry->refusal}};
+}
+
+static struct field_group group_of_txn(const struct producer_row *row)
+{
+    const struct producer_txn *txn = &row->txn;
+
+    return (struct field_group){{(uint64_t)row->offset_end, (uint64_t)txn->first.raw,
+                                 (uint64_t)txn->first.record.value, (uint64_t)txn->start_ms,
+                                 (uint64_t)txn->number, (uint64_t)txn->coordinator_epoch}};
+}
+
+/* -- Encoding -- */
+
+struct row_writer {
+    uint8_t *data; /* NULL to count only. */
+    size_t bytes;
+    uint32_t row_count;
+    struct producers_header header;
+    struct previous_groups previous;
+};
+
+static void write_group(struct row_writer *writer,
+                        struct field_group *previous,
+                        struct field_group group)
+{
+    for (size_t index = 0; index < GROUP_FIELDS; index++) {
+        int64_t delta = (int64_t)(group.fields[index] - previous->fields[index]);
+        writer->bytes +=
+            writer->data ? varint_put(writer->data + writer->bytes, delta) : varint_bytes(delta);
     }
-    return bytes;
+    *previous = group;
 }
 
-static uint8_t *row_encode(const struct producer_row *row, uint8_t *to)
+static void write_compact_row(struct row_writer *writer, const struct producer_history *history)
 {
-    ASSERT(row->id > PRODUCER_NO_ID);
-    ASSERT(row->count > 0 || row->txn.is_used);
+    const struct producer_row *row = &history->row;
 
-    memset(to, 0, STATE_ROW_BYTES);
+    write_group(writer, &writer->previous.row, group_of_row(row));
+    for (int position = 0; position < row->count; position++) {
+        write_group(writer, &writer->previous.entry,
+                    group_of_entry(&history->entries[producer_slot(row, position)]));
+    }
+    if (row->txn.is_used) {
+        write_group(writer, &writer->previous.txn, group_of_txn(row));
+    }
+}
+
+static size_t legacy_row_bytes(const struct producers_header *header, size_t entry_count)
+{
+    return LEGACY_ROW_BYTES + (entry_count * LEGACY_ENTRY_BYTES) +
+           (header->txns.is_used ? LEGACY_TXN_BYTES : 0);
+}
+
+static void write_legacy_row(struct row_writer *writer, const struct producer_history *history)
+{
+    const struct producer_row *row = &history->row;
+    size_t position_bytes = writer->bytes;
+
+    writer->bytes += legacy_row_bytes(&writer->header, row->count);
+    if (!writer->data) {
+        return;
+    }
+    uint8_t *to = writer->data + position_bytes;
+    memset(to, 0, LEGACY_ROW_BYTES);
     put_le64(to, (uint64_t)row->id);
-    put_le64(to + 8, (uint64_t)row->stamp_ms);
+    put_le64(to + 8, (uint64_t)MIN(producer_stamp_ms(row), writer->header.clock.stamp_ms));
     put_le16(to + 16, (uint16_t)row->epoch);
     put_le16(to + 18, row->count);
-    to += STATE_ROW_BYTES;
-    for (int index = 0; index < row->count; index++) {
-        const struct producer_entry *entry = entry_at(row, index);
+    to += LEGACY_ROW_BYTES;
+    for (int position = 0; position < row->count; position++) {
+        const struct producer_entry *entry = &history->entries[producer_slot(row, position)];
         put_le64(to, (uint64_t)entry->offset_first);
         put_le64(to + 8, (uint64_t)entry->offset_end);
         put_le32(to + 16, (uint32_t)entry->sequence_first);
         put_le32(to + 20, (uint32_t)entry->sequence_count);
         put_le64(to + 24, entry->refusal);
         put_le64(to + 32, (uint64_t)entry->record_offset.value);
-        to += STATE_ENTRY_BYTES;
+        to += LEGACY_ENTRY_BYTES;
     }
-    return to;
+    if (writer->header.txns.is_used) {
+        put_le64(to, (uint64_t)row->offset_end);
+        put_le64(to + 8, (uint64_t)row->txn.first.raw);
+        put_le64(to + 16, (uint64_t)row->txn.first.record.value);
+        put_le64(to + 24, (uint64_t)row->txn.start_ms);
+        put_le64(to + 32, (uint64_t)row->txn.number);
+        put_le32(to + 40, (uint32_t)row->txn.coordinator_epoch);
+        put_le32(to + 44, stored_txn_of(&row->txn));
+    }
 }
 
-static uint8_t *txn_encode(const struct producer_row *row, uint8_t *to)
+/* Read the producer at @index as it was at @offset. Return false if there was none. */
+static bool read_history(const struct producers *producers,
+                         uint32_t index,
+                         int64_t offset,
+                         struct producer_history *ret_history)
 {
-    put_le64(to, (uint64_t)row->offset_end);
-    put_le64(to + 8, (uint64_t)row->txn.first.raw);
-    put_le64(to + 16, (uint64_t)row->txn.first.record.value);
-    put_le64(to + 24, (uint64_t)row->txn.start_ms);
-    put_le64(to + 32, (uint64_t)row->txn.number);
-    put_le32(to + 40, (uint32_t)row->txn.coordinator_epoch);
-    put_le32(to + 44, row->txn.is_open ? 2U : row->txn.is_used);
-    return to + STATE_TXN_BYTES;
-}
+    const struct producer_table *table = &producers->table;
+    struct producer_row *row = &ret_history->row;
 
-void producers_encode(const struct producers *producers, struct bytes_mut data)
-{
-    ASSERT(data.count == producers_encoded_bytes(producers));
-
-    uint32_t count = 0;
-    uint8_t *to = data.data + PRODUCERS_HEADER_BYTES;
-    for (int32_t row = 0; row < producers->row_count; row++) {
-        if (producers->rows[row].id != PRODUCER_NO_ID) {
-            to = row_encode(&producers->rows[row], to);
-            to = producers->txns.is_used ? txn_encode(&producers->rows[row], to) : to;
-            count++;
+    *row = producer_table_row(table, index);
+    for (int position = 0; position < PRODUCER_BATCHES_REMEMBERED; position++) {
+        if (row->id == PRODUCER_NO_ID || position == producer_table_slot_count(table, index)) {
+            break;
+        }
+        ret_history->entries[position] = producer_table_entry(table, index, (uint8_t)position);
+    }
+    while (row->offset_end > offset) {
+        const struct producer_undo *undo = producers_undo_after(producers, row->offset_end - 1);
+        ASSERT(undo && undo->id == row->id);
+        *row = undo->row;
+        if (undo->has_entry) {
+            ret_history->entries[row->next_slot] = undo->entry;
         }
     }
-    ASSERT(to == data.data + data.count);
-    memset(data.data, 0, PRODUCERS_HEADER_BYTES);
-    put_le32(data.data, producers->txns.is_used ? STATE_VERSION_TXNS : PRODUCERS_VERSION);
-    put_le32(data.data + 4, count);
-    put_le64(data.data + 8, (uint64_t)producers->offset_end);
-    put_le64(data.data + 16, (uint64_t)producers->clock.stamp_ms);
-    put_le64(data.data + 24, (uint64_t)producers->clock.offset_end);
-    put_le64(data.data + 32, (uint64_t)producers->evicted.id);
-    put_le64(data.data + 40, (uint64_t)producers->evicted.offset_end);
-    put_le64(data.data + 48, (uint64_t)producers->txns.forgotten_id);
+    return row->id != PRODUCER_NO_ID;
 }
 
-static enum pyr_err header_decode(struct producers *producers, const uint8_t *from)
+/* Return the header as it was at @offset. Producers that were forgotten since then cannot be
+ * brought back, so they count as forgotten earlier. */
+static struct producers_header header_at(const struct producers *producers, int64_t offset)
 {
-    const struct producer_txns txns = {.is_used = get_le32(from) == STATE_VERSION_TXNS,
-                                       .forgotten_id = (int64_t)get_le64(from + 48)};
-    if (get_le32(from) != PRODUCERS_VERSION && !txns.is_used) {
-        return get_le32(from) > PRODUCERS_VERSION ? PYR_ERR_VERSION : PYR_ERR_CORRUPT;
+    const struct producer_undo *undo = producers_undo_after(producers, offset);
+    struct producers_header header = undo ? undo->header : producers->header;
+    const struct producer_evicted *evicted = &producers->header.evicted;
+
+    if (header.offset_end > 0) {
+        header.evicted.id = evicted->id;
+        header.evicted.offset_end = MIN(evicted->offset_end, header.offset_end);
     }
-    if (get_le32(from + 4) > (uint32_t)producers->row_count) {
-        return PYR_ERR_TOO_LARGE;
+    if (header.txns.is_used) {
+        header.txns.forgotten_id = producers->header.txns.forgotten_id;
     }
-    producers->offset_end = (int64_t)get_le64(from + 8);
-    struct producer_clock clock = {(int64_t)get_le64(from + 16), (int64_t)get_le64(from + 24)};
-    struct producer_evicted evicted = {(int64_t)get_le64(from + 32), (int64_t)get_le64(from + 40)};
-    bool is_clock = clock.offset_end >= 0 && clock.offset_end <= producers->offset_end &&
-                    clock.stamp_ms >= -1 && (clock.stamp_ms >= 0) == (clock.offset_end > 0);
-    bool is_evicted = evicted.offset_end >= 0 && evicted.offset_end <= producers->offset_end &&
-                      evicted.id >= PRODUCER_NO_ID && (evicted.id >= 0) == (evicted.offset_end > 0);
-    if (!is_clock || !is_evicted || (!txns.is_used && txns.forgotten_id != 0)) {
+    return header;
+}
+
+/* Write the producers that @plan selects to @data, or only count them if that is NULL. */
+static struct row_writer write_rows(const struct producers *producers,
+                                    const struct producers_plan *plan,
+                                    uint8_t *data)
+{
+    struct producer_history history;
+    struct row_writer writer = {.bytes = PRODUCERS_HEADER_BYTES + (plan->is_legacy ? 0 : 8),
+                                .header = header_at(producers, plan->offset)};
+
+    writer.data = data;
+    for (uint32_t index = 1; index < producers->table.cell_count; index++) {
+        if (!read_history(producers, index, plan->offset, &history)) {
+            continue;
+        }
+        if (history.row.offset_end <= plan->omitted_end && !history.row.txn.is_open) {
+            producers_note_forgotten(&writer.header, &history.row);
+            continue;
+        }
+        if (plan->is_legacy) {
+            write_legacy_row(&writer, &history);
+        } else {
+            write_compact_row(&writer, &history);
+        }
+        writer.row_count++;
+    }
+    return writer;
+}
+
+bool producers_plan_encoding(const struct producers *producers, struct producers_plan *plan)
+{
+    uint32_t count_max = plan->is_legacy ? LEGACY_PRODUCERS_MAX : UINT32_MAX;
+    int64_t too_low = -1;
+    int64_t enough = plan->offset + 1;
+
+    if (plan->offset < producers->undo_start) {
+        return false;
+    }
+    /* Nearly always the first try omits nothing and fits. Otherwise bisect, and stop as soon as
+     * most of the space is used, because each try visits every producer. */
+    plan->omitted_end = 0;
+    do {
+        const struct row_writer counted = write_rows(producers, plan, NULL);
+        if (counted.bytes > plan->bytes_max || counted.row_count > count_max) {
+            too_low = plan->omitted_end;
+        } else {
+            enough = plan->omitted_end;
+            plan->bytes = counted.bytes;
+            if (counted.bytes > plan->bytes_max / 8 * 7 || counted.row_count > count_max / 8 * 7) {
+                break;
+            }
+        }
+        plan->omitted_end = too_low + ((enough - too_low) / 2);
+    } while (enough - too_low > 1);
+    plan->omitted_end = enough;
+    return enough <= plan->offset;
+}
+
+void producers_encode(const struct producers *producers,
+                      const struct producers_plan *plan,
+                      uint8_t *data)
+{
+    const struct row_writer writer = write_rows(producers, plan, data);
+    const struct producers_header *header = &writer.header;
+    ASSERT(writer.bytes == plan->bytes);
+
+    put_le32(data, header->txns.is_used ? PRODUCERS_VERSION_TXNS : PRODUCERS_VERSION_PLAIN);
+    put_le32(data + 4, writer.row_count);
+    put_le64(data + 8, (uint64_t)header->offset_end);
+    put_le64(data + 16, (uint64_t)header->clock.stamp_ms);
+    put_le64(data + 24, (uint64_t)header->clock.offset_end);
+    put_le64(data + 32, (uint64_t)header->evicted.id);
+    put_le64(data + 40, (uint64_t)header->evicted.offset_end);
+    put_le64(data + 48, (uint64_t)header->txns.forgotten_id);
+    if (!plan->is_legacy) {
+        put_le32(data, PRODUCERS_VERSION_COMPACT);
+        put_le32(data + 56, header->account);
+        put_le32(data + 60, header->txns.is_used);
+    }
+}
+
+/* -- Decoding -- */
+
+struct row_reader {
+    struct bytes rest;
+    bool is_corrupt;
+    struct previous_groups previous;
+};
+
+/* Read the next group into *@previous, and return its fields. */
+static const uint64_t *read_group(struct row_reader *reader, struct field_group *previous)
+{
+    for (size_t index = 0; index < GROUP_FIELDS; index++) {
+        int64_t delta = 0;
+        size_t bytes = varint_get64(reader->rest, &delta);
+        reader->is_corrupt |= bytes == 0;
+        reader->rest = bytes_after(reader->rest, bytes);
+        previous->fields[index] += (uint64_t)delta;
+    }
+    return previous->fields;
+}
+
+/* Check that no number in @fields was out of range for the struct that gives @decoded. */
+static void check_group(struct row_reader *reader,
+                        const uint64_t *fields,
+                        struct field_group decoded)
+{
+    reader->is_corrupt |= memcmp(fields, decoded.fields, sizeof decoded.fields) != 0;
+}
+
+static void read_compact_row(struct row_reader *reader, struct producer_history *ret_history)
+{
+    struct producer_row *row = &ret_history->row;
+    const uint64_t *fields = read_group(reader, &reader->previous.row);
+
+    *row = (struct producer_row){.id = (int64_t)fields[0],
+                                 .stamp_s = (uint32_t)fields[1],
+                                 .account = (uint32_t)fields[2],
+                                 .epoch = (int16_t)fields[3],
+                                 .count = (uint8_t)MIN(fields[4], PRODUCER_BATCHES_REMEMBERED),
+                                 .txn.is_used = fields[5] != STORED_TXN_NONE,
+                                 .txn.is_open = fields[5] == STORED_TXN_OPEN};
+    check_group(reader, fields, group_of_row(row));
+    for (uint8_t slot = 0; slot < row->count; slot++) {
+        struct producer_entry *entry = &ret_history->entries[slot];
+        fields = read_group(reader, &reader->previous.entry);
+        *entry = (struct producer_entry){.offset_first = (int64_t)fields[0],
+                                         .offset_end = (int64_t)(fields[0] + fields[1]),
+                                         .record_offset = {(int64_t)(fields[0] - fields[2])},
+                                         .sequence_first = (int32_t)fields[3],
+                                         .sequence_count = (int32_t)fields[4],
+                                         .refusal = (uint8_t)fields[5]};
+        check_group(reader, fields, group_of_entry(entry));
+        row->offset_end = entry->offset_end;
+    }
+    if (row->txn.is_used) {
+        fields = read_group(reader, &reader->previous.txn);
+        row->offset_end = (int64_t)fields[0];
+        row->txn.first = (struct offset_pair){(int64_t)fields[1], {(int64_t)fields[2]}};
+        row->txn.start_ms = (int64_t)fields[3];
+        row->txn.number = (int64_t)fields[4];
+        row->txn.coordinator_epoch = (int32_t)fields[5];
+        check_group(reader, fields, group_of_txn(row));
+    }
+}
+
+static void read_legacy_row(struct row_reader *reader,
+                            const struct producers_header *header,
+                            struct producer_history *ret_history)
+{
+    struct producer_row *row = &ret_history->row;
+    const uint8_t *from = reader->rest.data;
+    size_t count = reader->rest.count >= LEGACY_ROW_BYTES ? get_le32(from + 18) : SIZE_MAX;
+
+    if (count > PRODUCER_BATCHES_REMEMBERED ||
+        legacy_row_bytes(header, count) > reader->rest.count) {
+        reader->is_corrupt = true;
+        return;
+    }
+    reader->rest = bytes_after(reader->rest, legacy_row_bytes(header, count));
+    *row = (struct producer_row){.id = (int64_t)get_le64(from),
+                                 .stamp_s = producer_stamp_of((int64_t)get_le64(from + 8)),
+                                 .account = PRODUCER_ACCOUNT_UNKNOWN,
+                                 .epoch = (int16_t)get_le16(from + 16),
+                                 .count = (uint8_t)count};
+    from += LEGACY_ROW_BYTES;
+    for (size_t slot = 0; slot < count; slot++, from += LEGACY_ENTRY_BYTES) {
+        ret_history->entries[slot] =
+            (struct producer_entry){.offset_first = (int64_t)get_le64(from),
+                                    .offset_end = (int64_t)get_le64(from + 8),
+                                    .sequence_first = (int32_t)get_le32(from + 16),
+                                    .sequence_count = (int32_t)get_le32(from + 20),
+                                    .refusal = from[24],
+                                    .record_offset = {(int64_t)get_le64(from + 32)}};
+        row->offset_end = ret_history->entries[slot].offset_end;
+    }
+    uint32_t txn = header->txns.is_used ? get_le32(from + 44) : STORED_TXN_NONE;
+    reader->is_corrupt |= txn > STORED_TXN_OPEN;
+    if (txn != STORED_TXN_NONE) {
+        row->offset_end = (int64_t)get_le64(from);
+        row->txn = (struct producer_txn){
+            .first = {(int64_t)get_le64(from + 8), {(int64_t)get_le64(from + 16)}},
+            .start_ms = (int64_t)get_le64(from + 24),
+            .number = (int64_t)get_le64(from + 32),
+            .coordinator_epoch = (int32_t)get_le32(from + 40),
+            .is_used = true,
+            .is_open = txn == STORED_TXN_OPEN};
+    }
+}
+
+static bool are_entries_valid(const struct producer_history *history)
+{
+    const struct producer_entry *before = NULL;
+
+    for (uint8_t slot = 0; slot < history->row.count; slot++) {
+        const struct producer_entry *entry = &history->entries[slot];
+        if (entry->record_offset.value < 0 || entry->record_offset.value > entry->offset_first ||
+            entry->offset_end <= entry->offset_first ||
+            entry->offset_end > history->row.offset_end || entry->sequence_first < 0 ||
+            entry->sequence_count < 1 || entry->refusal > REFUSAL_MAX) {
+            return false;
+        }
+        if (before && (entry->offset_first < before->offset_end || /* PRD-2 */
+                       entry->sequence_first !=
+                           sequence_after(before->sequence_first, before->sequence_count))) {
+            return false;
+        }
+        before = entry;
+    }
+    return true;
+}
+
+static bool is_row_valid(const struct producers *producers, const struct producer_row *row)
+{
+    const struct producers_header *header = &producers->header;
+    const struct producer_txn *txn = &row->txn;
+    bool is_txn_valid = header->txns.is_used && txn->first.record.value >= 0 &&
+                        txn->first.record.value <= txn->first.raw &&
+                        txn->first.raw < row->offset_end && txn->start_ms >= 0 && txn->number >= 0;
+
+    return row->id >= 0 && producer_table_find(&producers->table, row->id) == 0 &&
+           row->stamp_s <= producer_stamp_of(header->clock.stamp_ms) && row->epoch >= 0 &&
+           row->offset_end <= header->offset_end && (txn->is_used ? is_txn_valid : row->count > 0);
+}
+
+static enum pyr_err add_history(struct producers *producers, struct producer_history *history)
+{
+    struct producer_row *row = &history->row;
+
+    if (!is_row_valid(producers, row) || !are_entries_valid(history)) {
         return PYR_ERR_CORRUPT;
     }
-    producers->txns = txns;
-    producers->clock = clock;
-    producers->evicted = evicted;
-    producers->undo_start = producers->offset_end;
+    row->next_slot = row->count % PRODUCER_BATCHES_REMEMBERED;
+    for (uint8_t slot = 0; slot < MAX(row->count, 1); slot++) {
+        const struct producer_entry *entry = row->count > 0 ? &history->entries[slot] : NULL;
+        if (!producer_table_put(&producers->table, row, entry, slot, PRODUCER_AFTER_ALL)) {
+            return PYR_ERR_NO_MEMORY;
+        }
+    }
+    producers->header.txns.open_count += row->txn.is_open;
     return PYR_OK;
 }
 
-/* Decode one entry and add it to @row. */
-static bool entry_decode(struct producer_row *row, int64_t offset_end, const uint8_t *from)
+static enum pyr_err read_header(struct row_reader *reader, struct producers_header *header)
 {
-    ASSERT(row->count < PRODUCER_BATCHES_REMEMBERED);
+    const uint8_t *from = reader->rest.data;
+    uint32_t version = get_le32(from);
+    bool is_compact = version == PRODUCERS_VERSION_COMPACT;
+    size_t bytes = PRODUCERS_HEADER_BYTES + (is_compact ? 8 : 0);
 
-    struct producer_entry entry = {.offset_first = (int64_t)get_le64(from),
-                                   .offset_end = (int64_t)get_le64(from + 8),
-                                   .sequence_first = (int32_t)get_le32(from + 16),
-                                   .sequence_count = (int32_t)get_le32(from + 20),
-                                   .refusal = from[24],
-                                   .record_offset = {(int64_t)get_le64(from + 32)}};
-    if (entry.offset_first < 0 || entry.offset_end <= entry.offset_first ||
-        entry.offset_end > offset_end || entry.sequence_first < 0 || entry.sequence_count < 1 ||
-        entry.record_offset.value < 0 || entry.record_offset.value > entry.offset_first ||
-        get_le64(from + 24) > REFUSAL_MAX) {
-        return false;
+    if (version == 0 || version > PRODUCERS_VERSION_COMPACT || reader->rest.count < bytes) {
+        return version > PRODUCERS_VERSION_COMPACT ? PYR_ERR_VERSION : PYR_ERR_CORRUPT;
     }
-    if (row->count > 0) {
-        const struct producer_entry *before = &row->entries[row->count - 1];
-        int32_t next = sequence_after(before->sequence_first, before->sequence_count);
-        if (entry.offset_first < before->offset_end || entry.sequence_first != next) { /* PRD-2 */
-            return false;
-        }
-    }
-    row->entries[row->count++] = entry;
-    row->offset_end = entry.offset_end;
-    return true;
+    reader->rest = bytes_after(reader->rest, bytes);
+    *header = (struct producers_header){
+        .offset_end = (int64_t)get_le64(from + 8),
+        .clock = {(int64_t)get_le64(from + 16), (int64_t)get_le64(from + 24)},
+        .evicted = {(int64_t)get_le64(from + 32), (int64_t)get_le64(from + 40)},
+        .txns.forgotten_id = (int64_t)get_le64(from + 48),
+        .txns.is_used = is_compact ? get_le32(from + 60) != 0 : version == PRODUCERS_VERSION_TXNS,
+        .account = is_compact ? get_le32(from + 56) : PRODUCER_ACCOUNT_UNKNOWN};
+
+    const struct producer_clock *clock = &header->clock;
+    const struct producer_evicted *evicted = &header->evicted;
+    bool is_clock = clock->offset_end >= 0 && clock->offset_end <= header->offset_end &&
+                    clock->stamp_ms >= -1 && (clock->stamp_ms >= 0) == (clock->offset_end > 0);
+    bool is_evicted = evicted->offset_end >= 0 && evicted->offset_end <= header->offset_end &&
+                      evicted->id >= PRODUCER_NO_ID &&
+                      (evicted->id >= 0) == (evicted->offset_end > 0);
+    return is_clock && is_evicted && (header->txns.is_used || header->txns.forgotten_id == 0)
+               ? PYR_OK
+               : PYR_ERR_CORRUPT;
 }
 
-/* Decode the transaction of @row, whose entries have been decoded. */
-static bool txn_decode(struct producers *producers, struct producer_row *row, const uint8_t *from)
+static enum pyr_err read_producers(struct producers *producers, struct bytes data)
 {
-    int64_t offset_end = (int64_t)get_le64(from);
-    uint32_t state = get_le32(from + 44);
-    const struct producer_txn txn = {
-        .first = {(int64_t)get_le64(from + 8), {(int64_t)get_le64(from + 16)}},
-        .start_ms = (int64_t)get_le64(from + 24),
-        .number = (int64_t)get_le64(from + 32),
-        .coordinator_epoch = (int32_t)get_le32(from + 40),
-        .is_used = state > 0};
-    if (offset_end < row->offset_end || offset_end > producers->offset_end ||
-        txn.first.record.value < 0 || txn.first.record.value > txn.first.raw ||
-        txn.first.raw >= offset_end || txn.start_ms < 0 || txn.number < 0 || state > 2) {
-        return false;
-    }
-    row->offset_end = offset_end;
-    row->txn = txn;
-    if (state == 2) {
-        producers_open_txn(producers, row);
-    }
-    return true;
-}
+    struct row_reader reader = {.rest = data};
+    struct producer_history history;
 
-/* Decode one producer's state from the front of @data into element @index of the producer table.
- * Returns the bytes consumed, or 0 if the data is invalid. */
-static size_t row_decode(struct producers *producers, int32_t index, struct bytes data)
-{
-    ASSERT(index < producers->row_count);
-    if (data.count < STATE_ROW_BYTES) {
-        return 0;
-    }
-    int64_t id = (int64_t)get_le64(data.data);
-    int64_t stamp_ms = (int64_t)get_le64(data.data + 8);
-    int16_t epoch = (int16_t)get_le16(data.data + 16);
-    size_t count = get_le16(data.data + 18);
-    size_t bytes = row_bytes(producers, count);
-    if (id < 0 || producers_find(producers, id) || stamp_ms < -1 ||
-        stamp_ms > producers->clock.stamp_ms || epoch < 0 || count > PRODUCER_BATCHES_REMEMBERED ||
-        bytes > data.count || get_le32(data.data + 20) != 0) {
-        return 0;
-    }
-    struct producer_row *row = &producers->rows[index];
-    producers_assign_row(producers, index, id);
-    row->stamp_ms = stamp_ms;
-    row->epoch = epoch;
-    for (size_t entry = 0; entry < count; entry++) {
-        const uint8_t *from = data.data + STATE_ROW_BYTES + entry * STATE_ENTRY_BYTES;
-        if (!entry_decode(row, producers->offset_end, from)) {
-            return 0;
-        }
-    }
-    row->next_slot = (uint8_t)(row->count % PRODUCER_BATCHES_REMEMBERED);
-    ASSERT(row->count == count);
-    if (producers->txns.is_used &&
-        !txn_decode(producers, row, data.data + bytes - STATE_TXN_BYTES)) {
-        return 0;
-    }
-    return count > 0 || row->txn.is_used ? bytes : 0;
-}
-
-static enum pyr_err table_decode(struct producers *producers, struct bytes data)
-{
     if (data.count < PRODUCERS_HEADER_BYTES) {
         return PYR_ERR_CORRUPT;
     }
-    TRY(header_decode(producers, data.data));
-    int32_t count = (int32_t)get_le32(data.data + 4);
-    data = bytes_after(data, PRODUCERS_HEADER_BYTES);
-    for (int32_t row = 0; row < count; row++) {
-        size_t bytes = row_decode(producers, row, data);
-        if (bytes == 0) {
-            return PYR_ERR_CORRUPT;
+    TRY(read_header(&reader, &producers->header));
+    for (uint32_t count = get_le32(data.data + 4); count > 0; count--) {
+        if (get_le32(data.data) == PRODUCERS_VERSION_COMPACT) {
+            read_compact_row(&reader, &history);
+        } else {
+            read_legacy_row(&reader, &producers->header, &history);
         }
-        data = bytes_after(data, bytes);
+        TRY(reader.is_corrupt ? PYR_ERR_CORRUPT : add_history(producers, &history));
     }
-    return data.count == 0 ? PYR_OK : PYR_ERR_CORRUPT;
+    producer_table_sort(&producers->table);
+    producers_update_oldest(producers);
+    producers->undo_start = producers->header.offset_end;
+    return reader.rest.count == 0 ? PYR_OK : PYR_ERR_CORRUPT;
 }
 
 enum pyr_err producers_decode(struct producers *producers, struct bytes data)
 {
     producers_reset(producers, 0);
-    enum pyr_err err = table_decode(producers, data);
+    enum pyr_err err = read_producers(producers, data);
     if (err != PYR_OK) {
         producers_reset(producers, 0);
     }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The parts of the producer table that producers.c shares with producers_format.c.
+ * The parts of the producer state that producers.c shares with producers_format.c.
  */
 #pragma once
 
@@ -17,18 +17,11 @@ static inline int32_t sequence_after(int32_t sequence, int32_t count)
     return (int32_t)(((uint32_t)sequence + (uint32_t)count) & SEQUENCE_MASK);
 }
 
-/** Return the @index-th oldest batch of @row. */
-static inline const struct producer_entry *entry_at(const struct producer_row *row, int index)
-{
-    ASSERT(index < row->count);
-    ASSERT(row->count <= PRODUCER_BATCHES_REMEMBERED);
-    return &row->entries[(row->next_slot + PRODUCER_BATCHES_REMEMBERED - row->count + index) %
-                         PRODUCER_BATCHES_REMEMBERED];
-}
+/** Return the undo record of the first batch that ends above @offset, or NULL. */
+const struct producer_undo *producers_undo_after(const struct producers *producers, int64_t offset);
 
-/** Give entry @row of the producer table to the producer @id, and update the hash chains. The old
- * or the new id may be PRODUCER_NO_ID. */
-void producers_assign_row(struct producers *producers, int32_t row, int64_t id);
+/** Add @row to the summary in @header of the producers that the log has forgotten. */
+void producers_note_forgotten(struct producers_header *header, const struct producer_row *row);
 
-/** Open the transaction of @row, whose first offset is set. */
-void producers_open_txn(struct producers *producers, struct producer_row *row);
+/** Copy the oldest open transaction from the table to the header. */
+void producers_update_oldest(struct producers *producers);

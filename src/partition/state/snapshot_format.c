@@ -2,11 +2,12 @@
 /*
  * Encodes and decodes snapshots of the state that is derived from a log, such as producer state.
  *
- * The live state includes uncommitted batches, so a snapshot is made from a copy in which those
- * batches are undone.
+ * The live state includes uncommitted batches, which are undone while the snapshot is
+ * encoded.
  */
 #include "base/checksum.h"
 #include "base/endian.h"
+#include "base/limits.h"
 #include "base/mutant.h"
 #include "partition/state/state.h"
 
@@ -18,20 +19,9 @@ enum {
     SNAPSHOT_VERSION_TIERED = 5,
     HEAD_BYTES = 80,
     CRC_BYTES = 4,
-    PRODUCERS_BYTES_MIN = 56,  /* Size of the producer state's header. */
-    PRODUCERS_BYTES_ROW = 712, /* Maximum size of one producer row. */
     MEMBERS_BYTES_MAX = 8 + CONTROL_CONFIG_BYTES_MAX,
     PRODUCERS_CLOCK_POSITION = 16,
 };
-
-size_t partition_state_encoded_bytes_max(void)
-{
-    ASSERT_STATIC(PRODUCERS_BYTES_ROW == 24 + PRODUCER_BATCHES_REMEMBERED * 40 + 48, "producers.h");
-
-    return HEAD_BYTES + CRC_BYTES + PRODUCERS_BYTES_MIN +
-           (size_t)STATE_PRODUCERS_MAX * PRODUCERS_BYTES_ROW + CONTROL_TIER_BYTES +
-           MEMBERS_BYTES_MAX;
-}
 
 /* Encode the configuration in effect at @offset to @to, and return its size. @membership may be
  * NULL. */
@@ -46,18 +36,18 @@ static size_t members_put(const struct config_history *membership, int64_t offse
     return 8 + config_history_write(row, (struct bytes_mut){to + 8, CONTROL_CONFIG_BYTES_MAX});
 }
 
-/* Allocate a snapshot and encode @producers, @conditions and the rest of @state into it. The
+/* Allocate a snapshot and encode @state into it, with @conditions in place of its own. The
  * caller adds the log id, epoch and checksum. */
 static uint8_t *encode_state(const struct partition_state *state,
-                             const struct producers *producers,
+                             const struct producers_plan *plan,
                              const struct conditions *conditions,
                              size_t *ret_count)
 {
-    ASSERT(producers->offset_end <= conditions->offset_end);
+    ASSERT(plan->offset == conditions->offset_end);
 
     uint8_t members[MEMBERS_BYTES_MAX];
     size_t members_bytes = members_put(state->membership, conditions->offset_end, members);
-    size_t bytes = producers_encoded_bytes(producers);
+    size_t bytes = plan->bytes;
     bool is_tiered = state->tier.committed.phase > 0;
     size_t members_at = HEAD_BYTES + bytes + (is_tiered ? CONTROL_TIER_BYTES : 0);
     uint8_t *data = io_alloc(state->io, members_at + members_bytes + CRC_BYTES, 1);
@@ -65,7 +55,8 @@ static uint8_t *encode_state(const struct partition_state *state,
         return NULL;
     }
     memcpy(data, magic, sizeof magic);
-    put_le16(data + 4, producers->txns.is_used ? SNAPSHOT_VERSION_TXNS : SNAPSHOT_VERSION);
+    put_le16(data + 4,
+             state->producers.header.txns.is_used ? SNAPSHOT_VERSION_TXNS : SNAPSHOT_VERSION);
     put_le16(data + 6, (uint16_t)members_bytes);
     put_le64(data + 24, (uint64_t)conditions->offset_end);
     put_le32(data + 36, (uint32_t)bytes);
@@ -74,7 +65,7 @@ static uint8_t *encode_state(const struct partition_state *state,
     put_le64(data + 56, (uint64_t)conditions->start);
     put_le64(data + 64, (uint64_t)conditions->record_start.value);
     put_le64(data + 72, (uint64_t)conditions->internal_count);
-    producers_encode(producers, (struct bytes_mut){data + HEAD_BYTES, bytes});
+    producers_encode(&state->producers, plan, data + HEAD_BYTES);
     if (is_tiered) {
         put_le16(data + 4, SNAPSHOT_VERSION_TIERED);
         control_put_tier(data + HEAD_BYTES + bytes, &state->tier.committed);
@@ -89,33 +80,29 @@ static uint8_t *encode_state(const struct partition_state *state,
 uint8_t *partition_state_encode(const struct partition_state *state,
                                 const struct log_id *log,
                                 const struct epoch_table *epochs,
+                                struct snapshot_options options,
                                 size_t *ret_count)
 {
     ASSERT(state->is_known);
     ASSERT(epochs->offset_end >= state->conditions.committed);
 
-    size_t rows = (size_t)state->producers.row_count;
-    struct producer_row *row_copy =
-        io_alloc(state->io, (rows + 1) * sizeof *row_copy, _Alignof(struct producer_row));
-    int32_t *heads = io_alloc(state->io, (rows + 1) * sizeof *heads, _Alignof(int32_t));
-    uint8_t *data = NULL;
-    if (row_copy && heads) {
-        struct producers producers;
-        struct conditions conditions = state->conditions;
-        producers_copy(&state->producers, row_copy, heads, &producers);
-        bool is_rolled_back = MUTANT(snapshot_ahead_of_log) ||
-                              (producers_truncate(&producers, conditions.committed) &&
-                               conditions_truncate(&conditions, conditions.committed)); /* FOL-3 */
-        if (is_rolled_back && state->tier.committed_end <= conditions.committed) {
-            data = encode_state(state, &producers, &conditions, ret_count);
-        }
+    struct conditions conditions = state->conditions;
+    bool is_rolled_back = MUTANT(snapshot_ahead_of_log) ||
+                          conditions_truncate(&conditions, conditions.committed); /* FOL-3 */
+    if (!is_rolled_back || state->tier.committed_end > conditions.committed ||
+        (state->producers.expiry_end > conditions.offset_end && !options.is_for_peer)) {
+        return NULL;
     }
-    io_free(state->io, row_copy);
-    io_free(state->io, heads);
+    struct producers_plan plan = {.offset = conditions.offset_end,
+                                  .is_legacy = options.is_legacy,
+                                  .bytes_max = options.is_for_peer ? BATCH_BYTES_MAX
+                                                                   : SNAPSHOT_BYTES_MAX - MIB};
+    uint8_t *data = producers_plan_encoding(&state->producers, &plan)
+                        ? encode_state(state, &plan, &conditions, ret_count)
+                        : NULL;
     if (data) {
         size_t checked = *ret_count - CRC_BYTES;
         int64_t offset = (int64_t)get_le64(data + 24);
-        ASSERT(*ret_count <= partition_state_encoded_bytes_max());
         ASSERT(offset <= epochs->offset_end);
         memcpy(data + 8, log->value, LOG_ID_BYTES);
         put_le32(data + 32, (uint32_t)epochs_before(epochs, offset));
@@ -132,7 +119,7 @@ static size_t tier_bytes(struct bytes data)
 /* Check the framing, checksum and log id of @data. */
 static enum pyr_err header_check(struct bytes data, const struct log_id *log)
 {
-    if (data.count < HEAD_BYTES + PRODUCERS_BYTES_MIN + CRC_BYTES ||
+    if (data.count < HEAD_BYTES + PRODUCERS_HEADER_BYTES + CRC_BYTES ||
         memcmp(data.data, magic, sizeof magic) != 0) {
         return PYR_ERR_CORRUPT;
     }
@@ -178,21 +165,11 @@ enum pyr_err partition_state_inspect(struct bytes data,
                : PYR_ERR_CORRUPT;
 }
 
-/* Decode the producer state in @data into a new array with one element per producer. */
 static enum pyr_err load_producers(struct partition_state *state, struct bytes data)
 {
-    ASSERT(state->is_known);
-    ASSERT(state->producers.row_count == 0);
-
-    int32_t count = producers_encoded_rows(data);
-    if (count < 0 || count > STATE_PRODUCERS_MAX) {
-        return PYR_ERR_CORRUPT;
-    }
-    if (count > 0 && !partition_state_grow(state, count)) {
-        return PYR_ERR_NO_MEMORY;
-    }
     TRY(producers_decode(&state->producers, data));
-    return state->producers.offset_end <= state->conditions.offset_end ? PYR_OK : PYR_ERR_CORRUPT;
+    return state->producers.header.offset_end <= state->conditions.offset_end ? PYR_OK
+                                                                              : PYR_ERR_CORRUPT;
 }
 
 /* Load the snapshot's membership configuration if @state tracks membership and does not know it

@@ -19,12 +19,13 @@ void partition_state_clear(struct partition_state *state)
     ASSERT(state->io || !state->is_known);
 
     if (state->io) {
-        io_free(state->io, state->producers.rows);
-        io_free(state->io, state->producers.heads);
+        producers_reset(&state->producers, 0);
         io_free(state->io, state->producers.undos);
         io_free(state->io, state->conditions.undos);
     }
-    *state = (struct partition_state){.io = state->io, .membership = state->membership};
+    *state = (struct partition_state){.io = state->io,
+                                      .membership = state->membership,
+                                      .seed = state->seed};
 }
 
 void partition_state_start(struct partition_state *state, int64_t offset_start, int64_t committed)
@@ -32,8 +33,7 @@ void partition_state_start(struct partition_state *state, int64_t offset_start, 
     ASSERT(committed >= 0);
 
     partition_state_clear(state);
-    const struct producers_options options = {.expiry_ms = PRODUCER_EXPIRY_MS};
-    producers_init(&state->producers, &options, offset_start);
+    producers_init(&state->producers, state->io, state->seed, offset_start);
     conditions_init(&state->conditions, NULL, 0, offset_start);
     state->producers.committed = committed;
     state->conditions.committed = committed;
@@ -96,43 +96,12 @@ static bool conditions_undo_reserve(struct partition_state *state)
     return true;
 }
 
-bool partition_state_grow(struct partition_state *state, int32_t count)
-{
-    struct producers *producers = &state->producers;
-    ASSERT(count > producers->row_count);
-    ASSERT(count <= STATE_PRODUCERS_MAX);
-
-    size_t rows_bytes = (size_t)count * sizeof(struct producer_row);
-    struct producer_row *rows = io_alloc(state->io, rows_bytes, _Alignof(struct producer_row));
-    int32_t *heads = io_alloc(state->io, (size_t)count * sizeof *heads, _Alignof(int32_t));
-    if (!rows || !heads) {
-        io_free(state->io, rows);
-        io_free(state->io, heads);
-        return false;
-    }
-    struct producer_row *rows_before = producers->rows;
-    int32_t *heads_before = producers->heads;
-    producers_move_rows(producers, rows, heads, count);
-    io_free(state->io, rows_before);
-    io_free(state->io, heads_before);
-    return true;
-}
-
-enum pyr_err partition_state_reserve(struct partition_state *state, int64_t id)
+enum pyr_err partition_state_reserve(struct partition_state *state)
 {
     ASSERT(state->is_known);
-    ASSERT(id >= PRODUCER_NO_ID);
 
-    struct producers *producers = &state->producers;
-    bool is_reserved = producers_undo_reserve(state) && conditions_undo_reserve(state);
-    bool wants_row = id != PRODUCER_NO_ID && producers->row_count < STATE_PRODUCERS_MAX &&
-                     producers_wants_row(producers, id);
-    if (is_reserved && wants_row) {
-        uint32_t count = (uint32_t)producers->row_count;
-        is_reserved = partition_state_grow(
-            state, (int32_t)grown(count, STATE_PRODUCERS_FIRST, STATE_PRODUCERS_MAX));
-    }
-    return is_reserved ? PYR_OK : PYR_ERR_NO_MEMORY;
+    return producers_undo_reserve(state) && conditions_undo_reserve(state) ? PYR_OK
+                                                                           : PYR_ERR_NO_MEMORY;
 }
 
 /* -- Applying batches -- */
@@ -161,9 +130,8 @@ bool partition_state_parse_producer(const struct batch_header *header,
 struct step {
     bool has_producer;
     struct batch_sequence producer;
-    int64_t stamp_ms; /* -1: none. */
-    int64_t token;    /* CONDITION_NONE: none. */
-    int64_t start;    /* Likewise. */
+    int64_t token; /* CONDITION_NONE: none. */
+    int64_t start; /* Likewise. */
     struct record_offset record_start;
 };
 
@@ -174,12 +142,12 @@ static void tier_commit(struct tier_marks *tier, int64_t offset)
     }
 }
 
-/* Decode @batch. A tier mark needs no memory, so it is applied to @state at once. */
+/* Decode @batch, and apply at once the control batches that cannot fail. */
 static struct step step_read(struct partition_state *state,
                              struct bytes batch,
                              const struct batch_header *header)
 {
-    struct step step = {.stamp_ms = -1, .token = CONDITION_NONE, .start = CONDITION_NONE};
+    struct step step = {.token = CONDITION_NONE, .start = CONDITION_NONE};
     struct control control;
     step.has_producer = partition_state_parse_producer(header, &step.producer);
     if (!control_read(batch, header, &control)) {
@@ -188,7 +156,14 @@ static struct step step_read(struct partition_state *state,
     const struct control_rejection *refusal = &control.as.rejection;
     switch (control.type) {
     case CONTROL_CLOCK:
-        step.stamp_ms = control.as.clock_ms;
+        producers_apply_clock(&state->producers, control.as.clock_ms, batch_offset_end(header));
+        break;
+    case CONTROL_ACCOUNT:
+        producers_apply_account(&state->producers, control.as.account, batch_offset_end(header));
+        break;
+    case CONTROL_EXPIRY:
+        producers_apply_expiry(&state->producers, control.as.expiry.account,
+                               control.as.expiry.limit_ms, batch_offset_end(header));
         break;
     case CONTROL_TOKEN:
         step.token = control.as.token;
@@ -236,27 +211,26 @@ void partition_state_append(struct partition_state *state,
         return;
     }
     ASSERT(header->base_offset == state->conditions.offset_end); /* FOL-1: no batch is skipped. */
-    struct step step = step_read(state, batch, header);
-    int64_t id = step.has_producer ? step.producer.id : PRODUCER_NO_ID;
-    int64_t offset_end = batch_offset_end(header);
-    struct marker marker;
-    bool is_marker = batch_kind(header) == BATCH_MARKER && marker_read(batch, header, &marker);
-    if (partition_state_reserve(state, is_marker ? marker.producer_id : id) != PYR_OK) {
+    if (partition_state_reserve(state) != PYR_OK) {
         partition_state_clear(state);
         return;
     }
+    struct step step = step_read(state, batch, header);
+    int64_t offset_end = batch_offset_end(header);
+    struct marker marker;
+    bool is_applied = true;
     if (step.has_producer) {
         step.producer.record_offset =
             record_offset_of(header->base_offset, state->conditions.internal_count);
-        producers_append(&state->producers, &step.producer);
+        is_applied = producers_append(&state->producers, &step.producer);
+    } else if (batch_kind(header) == BATCH_MARKER && marker_read(batch, header, &marker)) {
+        is_applied = producers_apply_marker(&state->producers, &marker, offset_end);
     }
-    if (is_marker) {
-        producers_apply_marker(&state->producers, &marker, offset_end);
+    if (!is_applied) {
+        partition_state_clear(state);
+        return;
     }
-    if (step.stamp_ms >= 0) {
-        producers_apply_clock(&state->producers, step.stamp_ms, offset_end);
-    }
-    ASSERT(state->producers.offset_end <= offset_end);
+    ASSERT(state->producers.header.offset_end <= offset_end);
     conditions_append(&state->conditions,
                       &(struct condition_batch){.is_internal = batch_kind(header) == BATCH_INTERNAL,
                                                 .token = step.token,
@@ -269,7 +243,7 @@ void partition_state_append(struct partition_state *state,
 void partition_state_truncate(struct partition_state *state, int64_t offset)
 {
     ASSERT(offset >= 0);
-    ASSERT(state->producers.offset_end <= state->conditions.offset_end);
+    ASSERT(state->producers.header.offset_end <= state->conditions.offset_end);
 
     if (state->membership) {
         config_history_truncate(state->membership, offset);

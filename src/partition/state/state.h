@@ -39,7 +39,7 @@
  *   FOL-2  a snapshot of a replica's derived state is loaded only if it matches the log: the epoch
  *          that the log has at the snapshot's offset must equal the epoch stored in the snapshot
  *   FOL-3  a snapshot of a replica's state reflects only batches that were already committed when
- *          the snapshot was taken
+ *          the snapshot was taken. One for a peer may also reflect an expiry record that was not
  *
  * Threads: only the thread that owns the shard. See docs/internals/replication.md and
  * docs/reference/formats/snapshot.md.
@@ -70,6 +70,7 @@ struct partition_state {
     /* History of the partition's membership changes, or NULL. It is updated and saved with the rest
      * of this struct, but stays valid when the other fields have to be rebuilt from the log. */
     struct config_history *membership;
+    uint64_t seed;                 /* For the hash table of producers. */
     bool is_known;                 /* If false, the fields below are invalid and must be rebuilt. */
     uint64_t bytes_since_snapshot; /* Bytes applied since the last snapshot. */
     struct producers producers;
@@ -91,13 +92,9 @@ void partition_state_start(struct partition_state *state, int64_t offset_start, 
 bool partition_state_parse_producer(const struct batch_header *header,
                                     struct batch_sequence *ret_batch);
 
-/** Grow the producer table to @count rows. Returns false if out of memory. */
-bool partition_state_grow(struct partition_state *state, int32_t count);
-
-/** Grow the tables in @state to fit one more batch of producer @id (or PRODUCER_NO_ID). Call this
- * before validating the batch, so that the result does not depend on the tables' current capacity.
- * On PYR_ERR_NO_MEMORY the state is unchanged. */
-MUST_CHECK enum pyr_err partition_state_reserve(struct partition_state *state, int64_t id);
+/** Make space for the undo records of one more batch. On PYR_ERR_NO_MEMORY the state is
+ * unchanged. */
+MUST_CHECK enum pyr_err partition_state_reserve(struct partition_state *state);
 
 /** Update @state with @batch, whose @header has its final offsets. If memory runs out, @state is
  * marked invalid (is_known = false) until it is rebuilt from the log. */
@@ -120,8 +117,14 @@ bool partition_state_equal(const struct partition_state *left, const struct part
 
 /* -- Snapshots -- */
 
-/** Return the maximum size of a snapshot. */
-size_t partition_state_encoded_bytes_max(void);
+#define SNAPSHOT_BYTES_MAX ((size_t)INT32_MAX)
+
+struct snapshot_options {
+    bool is_legacy; /* Version 0.2.0 must be able to read the snapshot. */
+    /* The snapshot must fit into a message. It also cannot wait for an expiry record to commit,
+     * because that commit may need the peer. */
+    bool is_for_peer;
+};
 
 /** Encode a snapshot of @state as of its commit offset, and store its size in *@ret_count. The
  * caller must free it with io_free(). Returns NULL if out of memory, or if @state has too little
@@ -129,6 +132,7 @@ size_t partition_state_encoded_bytes_max(void);
 uint8_t *partition_state_encode(const struct partition_state *state,
                                 const struct log_id *log,
                                 const struct epoch_table *epochs,
+                                struct snapshot_options options,
                                 size_t *ret_count);
 
 /* What a snapshot records about its log: the end position, the newest wall-clock time stored in the

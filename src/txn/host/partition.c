@@ -18,6 +18,8 @@ enum {
     SUSPECT_MS = 60000, /* How long a transaction stays the oldest before the leader asks. */
 };
 
+#define LEASE_WAYS 8U
+
 /* A write that waits for verification. Like struct marker_wait, it lives in `op->results`. */
 struct write_wait {
     struct list_node link;
@@ -94,12 +96,16 @@ static bool may_append_marker(const struct hosted_partition *hosted)
 
 /* -- Stale transactions, which ended while the topic was deleted -- */
 
-/* Return the lease of @producer_id, or else the one that ends first, or NULL if there are none. */
+/* Return the lease of @producer_id, or else the one that it would replace, or NULL if there are
+ * none. A producer can be in any of the LEASE_WAYS places that follow its hash. */
 static struct txn_lease *find_lease(const struct txn_partition *txns, int64_t producer_id)
 {
+    uint64_t hash = checksum_hash64(
+        txns->hash_seed, (struct bytes){(const uint8_t *)&producer_id, sizeof producer_id});
     struct txn_lease *oldest = NULL;
-    for (uint32_t index = 0; index < txns->lease_count; index++) {
-        struct txn_lease *lease = &txns->leases[index];
+
+    for (uint32_t way = 0; way < LEASE_WAYS && txns->lease_count > 0; way++) {
+        struct txn_lease *lease = &txns->leases[(hash + way) % txns->lease_count];
         if (lease->producer_id == producer_id) {
             return lease;
         }
@@ -108,37 +114,44 @@ static struct txn_lease *find_lease(const struct txn_partition *txns, int64_t pr
     return oldest;
 }
 
-static void grow_leases(struct txn_partition *txns, struct io *io)
+/* Keep 2 to 8 leases for each open transaction and for one more. This may lose leases, which only
+ * costs another verification. */
+static void resize_leases(const struct hosted_partition *hosted)
 {
-    uint32_t count = MIN(2 * txns->lease_count + 2, (uint32_t)STATE_TRANSACTIONS_MAX);
+    struct txn_partition *txns = txns_of(hosted);
+    const struct txn_partition before = *txns;
+    uint32_t needed = (uint32_t)producers_of(hosted)->header.txns.open_count + 1;
+
+    if (txns->lease_count >= 2 * needed && txns->lease_count <= MAX(8 * needed, LEASE_WAYS)) {
+        return;
+    }
+    uint32_t count = MAX(4 * needed, LEASE_WAYS);
     struct txn_lease *leases =
-        count > txns->lease_count ? io_alloc(io, count * sizeof *leases, _Alignof(struct txn_lease))
-                                  : NULL;
+        io_alloc(hosted->broker->io, count * sizeof *leases, _Alignof(struct txn_lease));
     if (!leases) {
         return;
     }
-    for (uint32_t index = 0; index < txns->lease_count; index++) {
-        leases[index] = txns->leases[index];
-    }
-    io_free(io, txns->leases);
     txns->leases = leases;
     txns->lease_count = count;
+    for (uint32_t index = 0; index < before.lease_count; index++) {
+        if (before.leases[index].end_ns > hosted->broker->now_ns) {
+            *find_lease(txns, before.leases[index].producer_id) = before.leases[index];
+        }
+    }
+    io_free(hosted->broker->io, before.leases);
 }
 
-/* Record the successful @verification. A lease that is lost only costs another verification. */
+/* Record the successful @verification. */
 static void renew_lease(const struct verification *verification, struct bytes id)
 {
     const struct hosted_partition *hosted = verification->task.hosted;
-    int64_t producer_id = verification->producer_id;
-    struct txn_lease *lease = find_lease(txns_of(hosted), producer_id);
 
-    if (!lease || (lease->producer_id != producer_id && lease->end_ns > hosted->broker->now_ns)) {
-        grow_leases(txns_of(hosted), hosted->broker->io);
-        lease = find_lease(txns_of(hosted), producer_id);
-    }
+    resize_leases(hosted);
+    struct txn_lease *lease = find_lease(txns_of(hosted), verification->producer_id);
     if (lease) {
-        *lease = (struct txn_lease){producer_id, verification->asked_ns + TXN_LEASE_NS,
-                                    checksum_hash64(txns_of(hosted)->hash_seed, id)};
+        *lease =
+            (struct txn_lease){verification->producer_id, verification->asked_ns + TXN_LEASE_NS,
+                               checksum_hash64(txns_of(hosted)->hash_seed, id)};
     }
 }
 
@@ -149,7 +162,7 @@ static bool may_be_stale(const struct hosted_partition *hosted,
                          const struct producer_row *row,
                          struct bytes id)
 {
-    if (!row || !row->txn.is_open || MUTANT(txn_stale_joined)) {
+    if (!row->txn.is_open || MUTANT(txn_stale_joined)) {
         return false;
     }
     const struct txn_lease *lease = find_lease(txns_of(hosted), row->id);
@@ -167,15 +180,16 @@ static bool may_be_stale(const struct hosted_partition *hosted,
  * would look stale. */
 static enum status abort_dropped(struct hosted_partition *hosted, const struct txn_write *write)
 {
-    const struct producer_row *row = producers_find(producers_of(hosted), write->producer_id);
-    if (write->dropped_number <= (row ? row->txn.number : 0)) {
+    const struct producer_row row = producers_find(producers_of(hosted), write->producer_id);
+    bool is_known = row.id != PRODUCER_NO_ID;
+    if (write->dropped_number <= row.txn.number) {
         return STATUS_OK;
     }
     /* The log's producer epoch stays, and with it the sequence numbers. */
     const struct marker marker = {.producer_id = write->producer_id,
                                   .producer_epoch =
-                                      (int16_t)(row ? row->epoch : write->producer_epoch),
-                                  .coordinator_epoch = row ? row->txn.coordinator_epoch : -1,
+                                      (int16_t)(is_known ? row.epoch : write->producer_epoch),
+                                  .coordinator_epoch = is_known ? row.txn.coordinator_epoch : -1,
                                   .number = write->dropped_number};
     struct replica_response response;
 
@@ -192,11 +206,10 @@ static struct marker marker_to_append(const struct hosted_partition *hosted,
                                       const struct marker_wait *wait)
 {
     const struct wire_txn_marker *args = &((const struct message_op *)wait->op)->args.txn_marker;
-    const struct producer_row *row = producers_find(producers_of(hosted), args->producer);
+    const struct producer_row row = producers_find(producers_of(hosted), args->producer);
     struct marker marker = wait->marker;
 
-    if (row && row->txn.is_open && row->txn.number < args->dropped_number &&
-        !MUTANT(txn_stale_committed)) {
+    if (row.txn.is_open && row.txn.number < args->dropped_number && !MUTANT(txn_stale_committed)) {
         marker.is_commit = false;
     }
     return marker;
@@ -206,8 +219,10 @@ static struct marker marker_to_append(const struct hosted_partition *hosted,
 
 static int32_t next_sequence(const struct hosted_partition *hosted, const struct txn_write *write)
 {
-    const struct producer_row *row = producers_find(producers_of(hosted), write->producer_id);
-    int32_t last = row && row->epoch == write->producer_epoch ? producers_last_sequence(row) : -1;
+    const struct producers *producers = producers_of(hosted);
+    bool is_same_epoch =
+        producers_find(producers, write->producer_id).epoch == write->producer_epoch;
+    int32_t last = is_same_epoch ? producers_last_sequence(producers, write->producer_id) : -1;
     return last == INT32_MAX ? 0 : last + 1;
 }
 
@@ -226,8 +241,8 @@ static bool needs_coordinator(struct hosted_partition *hosted,
         header.base_offset = 0;
         (void)partition_state_parse_producer(&header, &batch);
     }
-    bool is_in_doubt =
-        may_be_stale(hosted, producers_find(producers_of(hosted), batch.id), write->id);
+    const struct producer_row row = producers_find(producers_of(hosted), batch.id);
+    bool is_in_doubt = may_be_stale(hosted, &row, write->id);
     enum producer_result result = producers_check(producers_of(hosted), &batch).result;
     return result == PRODUCER_UNVERIFIED ||
            (is_in_doubt && result != PRODUCER_DUPLICATE && result != PRODUCER_FENCED);
@@ -385,6 +400,7 @@ void txn_verify(struct hosted_partition *hosted,
         complete(hosted, op, is_valid ? STATUS_NOT_LEADER : STATUS_TXN_WRONG_PRODUCER);
         return;
     }
+    write->account = op->account;
     struct verification *verification = find_verification(txns_of(hosted), write->producer_id);
     if (!verification && !needs_coordinator(hosted, op, write)) {
         resume(hosted, op);
@@ -426,7 +442,11 @@ enum status txn_append(struct hosted_partition *hosted,
                                             .expected_end = CONDITION_NONE,
                                             .txn_number = write->number,
                                             .txn_dropped_number = write->dropped_number};
-    enum pyr_err err = hosted_append_if(hosted, batch, &request, ret_response, reterr);
+    enum pyr_err err =
+        replica_set_producer_account(hosted->replica, write->producer_id, write->account, reterr);
+    if (err == PYR_OK) {
+        err = hosted_append_if(hosted, batch, &request, ret_response, reterr);
+    }
     enum status status = err == PYR_OK ? produce_status(ret_response) : status_of(err);
     if (err == PYR_OK && status != STATUS_OK) {
         (void)err_set(reterr, status_error(status), "%s", status_text(status));
@@ -548,9 +568,9 @@ static bool lists_log(const struct wire_txn_rows *page, const struct log_id *log
 
 static bool is_oldest(const struct suspect *suspect)
 {
-    const struct producers *producers = producers_of(suspect->task.hosted);
+    const struct producer_txns *txns = &producers_of(suspect->task.hosted)->header.txns;
 
-    return producers->txns.open_count > 0 && producers->txns.oldest.raw == suspect->first;
+    return txns->open_count > 0 && txns->oldest.raw == suspect->first;
 }
 
 /* The suspect is not known to hang, so look at it again later. */
@@ -624,12 +644,12 @@ static enum task_result abort_hanging(struct task *task)
     if (!may_append_marker(hosted)) {
         return task_fail(task, "cannot abort a hanging transaction yet: the log accepts no writes");
     }
-    const struct producer_row *row = &producers->rows[producers->txns.oldest_row];
-    ASSERT(row->txn.is_open && row->id == suspect->producer_id);
-    const struct marker marker = {.producer_id = row->id,
-                                  .producer_epoch = row->epoch,
-                                  .coordinator_epoch = row->txn.coordinator_epoch};
-    struct record_offset first = row->txn.first.record;
+    const struct producer_row row = producers_oldest_open(producers);
+    ASSERT(row.txn.is_open && row.id == suspect->producer_id);
+    const struct marker marker = {.producer_id = row.id,
+                                  .producer_epoch = row.epoch,
+                                  .coordinator_epoch = row.txn.coordinator_epoch};
+    struct record_offset first = row.txn.first.record;
     if (replica_append_marker(hosted->replica, &marker, &response, &error) != PYR_OK) {
         return task_fail(task, "cannot abort the hanging transaction of producer %" PRId64 ": %s",
                          marker.producer_id, error.message);
@@ -662,7 +682,7 @@ static bool watch_oldest(struct hosted_partition *hosted, struct txn_partition *
     if (txns->suspect && !is_oldest(txns->suspect)) {
         task_cancel(&txns->suspect->task);
     }
-    if (txns->suspect || producers->txns.open_count == 0 || !is_leader(hosted) ||
+    if (txns->suspect || producers->header.txns.open_count == 0 || !is_leader(hosted) ||
         hosted_is_unconfirmed(hosted)) {
         return true;
     }
@@ -670,8 +690,8 @@ static bool watch_oldest(struct hosted_partition *hosted, struct txn_partition *
     if (!suspect) {
         return false;
     }
-    suspect->first = producers->txns.oldest.raw;
-    suspect->producer_id = producers->rows[producers->txns.oldest_row].id;
+    suspect->first = producers->header.txns.oldest.raw;
+    suspect->producer_id = producers_oldest_open(producers).id;
     suspect->ask_ns = hosted->broker->now_ns + SUSPECT_MS * NS_PER_MS;
     txns->suspect = suspect;
     return true;
@@ -679,10 +699,21 @@ static bool watch_oldest(struct hosted_partition *hosted, struct txn_partition *
 
 /* -- The partition -- */
 
+static struct wire_producer_row describe_producer(const struct producers *producers,
+                                                  const struct producer_row *row)
+{
+    return (struct wire_producer_row){
+        .producer = row->id,
+        .epoch = row->epoch,
+        .last_sequence = producers_last_sequence(producers, row->id),
+        .last_timestamp_ms = producer_stamp_ms(row),
+        .coordinator_epoch = row->txn.is_used ? row->txn.coordinator_epoch : -1,
+        .open_offset = row->txn.is_open ? row->txn.first.record.value : -1};
+}
+
+/* A response may not have space for all producers, so open transactions come first. */
 void producer_list_start(struct hosted_partition *hosted, struct op *op)
 {
-    ASSERT_STATIC(STATE_PRODUCERS_MAX <= WIRE_PRODUCERS_MAX, "one response lists all producers");
-
     struct wire_producer_list_response *result =
         &((struct message_op *)op)->result.producer_list_response;
     const struct producers *producers = producers_of(hosted);
@@ -690,20 +721,20 @@ void producer_list_start(struct hosted_partition *hosted, struct op *op)
         complete(hosted, op, is_leader(hosted) ? STATUS_BUSY : STATUS_NOT_LEADER);
         return;
     }
-    struct wire_producer_row *rows =
-        region_alloc(&op->results, (size_t)producers->row_count + 1, sizeof *rows);
-    for (int32_t index = 0; rows && index < producers->row_count; index++) {
-        const struct producer_row *row = &producers->rows[index];
-        if (row->id == PRODUCER_NO_ID) {
-            continue;
+    const struct producer_table *table = &producers->table;
+    uint32_t count = MIN(table->producer_count, (uint32_t)WIRE_PRODUCERS_MAX);
+    struct wire_producer_row *rows = region_alloc(&op->results, (size_t)count + 1, sizeof *rows);
+    for (uint32_t index = producer_table_oldest_open(table);
+         rows && index != 0 && result->row_count < count;
+         index = producer_table_newer(table, index)) {
+        const struct producer_row row = producer_table_row(table, index);
+        rows[result->row_count++] = describe_producer(producers, &row);
+    }
+    for (uint32_t index = 1; rows && result->row_count < count; index++) {
+        const struct producer_row row = producer_table_row(table, index);
+        if (row.id != PRODUCER_NO_ID && !row.txn.is_open) {
+            rows[result->row_count++] = describe_producer(producers, &row);
         }
-        rows[result->row_count++] = (struct wire_producer_row){
-            .producer = row->id,
-            .epoch = row->epoch,
-            .last_sequence = producers_last_sequence(row),
-            .last_timestamp_ms = row->stamp_ms,
-            .coordinator_epoch = row->txn.is_used ? row->txn.coordinator_epoch : -1,
-            .open_offset = row->txn.is_open ? row->txn.first.record.value : -1};
     }
     result->rows = rows;
     complete(hosted, op, STATUS_OK);
@@ -713,6 +744,9 @@ bool txn_partition_poll(struct hosted_partition *hosted, struct txn_partition *t
 {
     bool is_watching = watch_oldest(hosted, txns);
 
+    if (txns->lease_count > LEASE_WAYS) {
+        resize_leases(hosted);
+    }
     respond_to_markers(hosted, txns);
     return !is_watching || !list_is_empty(&txns->markers_to_append) ||
            !list_is_empty(&txns->markers_to_commit);

@@ -26,8 +26,8 @@ struct txn_partition {
     struct suspect *suspect;  /* NULL unless the replica leads, and has an open transaction. */
     int32_t next_coordinator; /* The coordinator to ask next about a suspect. */
     uint64_t hash_seed;
-    struct txn_lease *leases;
-    uint32_t lease_count; /* At most STATE_TRANSACTIONS_MAX, including those that have ended. */
+    struct txn_lease *leases; /* A hash table that may lose entries. */
+    uint32_t lease_count;     /* Including those that are unused or have ended. */
 };
 
 extern const struct feature txn_feature;

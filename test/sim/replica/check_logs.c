@@ -334,7 +334,7 @@ static void check_health(struct world *world, const struct world_replica *replic
 static void check_clock(struct world *world, const struct world_replica *replica)
 {
     const struct partition_state *state = replica_partition_state(replica->replica);
-    int64_t stamp_ms = state->producers.clock.stamp_ms;
+    int64_t stamp_ms = state->producers.header.clock.stamp_ms;
     if (state->is_known && replica->partition->clock.newest_ms != (stamp_ms < 0 ? 0 : stamp_ms)) {
         world_violate(
             world,

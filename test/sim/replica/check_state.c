@@ -187,15 +187,19 @@ static bool is_entry(const struct producer_entry *entry, const struct world_entr
            entry->refusal == plain->refusal;
 }
 
-static bool is_row(const struct producer_row *row, const struct world_producer_state *known)
+static bool is_row(const struct producer_table *table,
+                   uint32_t index,
+                   const struct world_producer_state *known)
 {
+    const struct producer_row row = producer_table_row(table, index);
     uint32_t count =
         known->count < PRODUCER_BATCHES_REMEMBERED ? known->count : PRODUCER_BATCHES_REMEMBERED;
-    bool is_alike = row->epoch == known->epoch && row->count == count;
+    bool is_alike = row.epoch == known->epoch && row.count == count;
     for (uint32_t back = 1; is_alike && back <= count; back++) {
-        uint32_t place = row->next_slot + PRODUCER_BATCHES_REMEMBERED - back;
-        is_alike = is_entry(&row->entries[place % PRODUCER_BATCHES_REMEMBERED],
-                            &known->entries[(known->count - back) % PRODUCER_BATCHES_REMEMBERED]);
+        const struct producer_entry entry =
+            producer_table_entry(table, index, producer_slot(&row, (int)(count - back)));
+        is_alike =
+            is_entry(&entry, &known->entries[(known->count - back) % PRODUCER_BATCHES_REMEMBERED]);
     }
     return is_alike;
 }
@@ -204,12 +208,12 @@ static bool is_row(const struct producer_row *row, const struct world_producer_s
 static int32_t rows_alike(const struct producers *producers, const struct world_state *state)
 {
     int32_t alike = 0;
-    for (int32_t index = 0; index < producers->row_count; index++) {
-        const struct producer_row *row = &producers->rows[index];
-        if (row->id == PRODUCER_NO_ID) {
+    for (uint32_t index = 0; index < producers->table.cell_count; index++) {
+        int64_t id = producer_table_row(&producers->table, index).id;
+        if (id == PRODUCER_NO_ID) {
             continue;
         }
-        if (row->id >= WORLD_PRODUCERS_MAX || !is_row(row, &state->producers[row->id])) {
+        if (id >= WORLD_PRODUCERS_MAX || !is_row(&producers->table, index, &state->producers[id])) {
             return -1;
         }
         alike++;
@@ -235,7 +239,7 @@ void state_model_compare(struct world *world, struct world_replica *replica)
         {"the last data offset", conditions->last_data_offset, log->state.ends.last_data_offset},
         {"the token", conditions->token, log->state.ends.token},
         {"the start offset", conditions->start, log->state.start},
-        {"the producers' clock", state->producers.clock.stamp_ms, log->state.clock_ms},
+        {"the producers' clock", state->producers.header.clock.stamp_ms, log->state.clock_ms},
         {"the log's clock", replica->partition->clock.newest_ms, log->state.clock_ms},
         {"the number of matching producers", rows_alike(&state->producers, &log->state), count},
     };

@@ -3,18 +3,16 @@
  * Tests partition/state/conditions.c against a model log, an array of batches.
  */
 #include "base/prng.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 #include "partition/state/conditions.h"
 
-enum { BATCHES_MAX = 60, UNDOS = 8, ROWS = 2 };
+enum { BATCHES_MAX = 60, UNDOS = 8 };
 
 struct fixture {
     struct condition_batch batches[BATCHES_MAX];
     int count;
     struct condition_undo undos[UNDOS];
     struct conditions conditions;
-    struct producer_row rows[ROWS];
-    int32_t heads[ROWS];
     struct producer_undo producer_undos[1];
     struct producers producers;
 };
@@ -23,12 +21,8 @@ static void fixture_init(struct fixture *fixture)
 {
     fixture->count = 0;
     conditions_init(&fixture->conditions, fixture->undos, UNDOS, 0);
-    struct producers_options options = {.rows = fixture->rows,
-                                        .row_count = ROWS,
-                                        .heads = fixture->heads,
-                                        .undos = fixture->producer_undos,
-                                        .undo_count = 1};
-    producers_init(&fixture->producers, &options, 0);
+    producers_init(&fixture->producers, NULL, 0, 0);
+    producers_move_undos(&fixture->producers, fixture->producer_undos, 1);
 }
 
 static struct condition_response validate(const struct fixture *fixture,
@@ -155,7 +149,8 @@ TEST(conditions, are_checked_in_order)
                                      .offset_first = 2,
                                      .offset_end = 3,
                                      .refusal = CONDITION_END};
-    producers_append(&fixture.producers, &refusal);
+    fixture.producers.table.io = case_io();
+    CHECK(producers_append(&fixture.producers, &refusal));
     conditions_append(&fixture.conditions,
                       &(struct condition_batch){true, CONDITION_NONE, CONDITION_NONE, 3, {0}});
     struct condition_request good = {.token = 5, .expected_end = 1};
@@ -169,4 +164,6 @@ TEST(conditions, are_checked_in_order)
     struct condition_response held = validate(&fixture, PRODUCER_NO_ID, 0, both);
     CHECK_INT(held.action, CONDITION_RESPONSE);
     CHECK_INT(held.producer.offset_end, 3);
+    producers_reset(&fixture.producers, 0);
+    io_destroy(fixture.producers.table.io);
 }

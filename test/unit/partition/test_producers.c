@@ -2,19 +2,27 @@
 /*
  * Tests partition/state/producers.c against a model that keeps the whole log in an array and
  * replays it from the start for every query. The model has no hash table and no undo records.
+ *
+ * Also covers partition/state/producer_table.c and partition/state/producers_format.c.
  */
 #include <stdlib.h>
 
 #include "base/prng.h"
-#include "lib/case.h"
+#include "io/budget.h"
+#include "io/testing.h"
+#include "lib/io_case.h"
 #include "partition/state/producers.h"
 
-enum { ROWS = 4, IDS = 7, UNDOS = 12, HISTORY_MAX = 160, EXPIRY_MS = 40, STATE_BYTES_MAX = 2304 };
+enum { IDS = 7, ACCOUNTS = 3, UNDOS = 12, HISTORY_MAX = 160, STATE_BYTES_MAX = 8192 };
 
-/* One batch of the log: a producer's batch or a clock record. */
+enum { ANN = 100, BOB = 200, HOUR_MS = 3600000 };
+
+/* One batch of the log. */
 struct step {
-    struct batch_sequence batch;
-    int64_t stamp_ms; /* -1 for a producer's batch. */
+    enum { STEP_BATCH, STEP_CLOCK, STEP_ACCOUNT, STEP_EXPIRY } kind;
+    struct batch_sequence batch; /* A control batch has only offsets. */
+    int64_t time_ms;
+    uint32_t account;
 };
 
 struct history {
@@ -25,21 +33,37 @@ struct history {
 };
 
 struct fixture {
-    struct producer_row rows[ROWS];
-    int32_t heads[ROWS];
     struct producer_undo undos[UNDOS];
     struct producers producers;
 };
 
-static void fixture_init(struct fixture *fixture, uint32_t undos, int64_t expiry_ms)
+static struct io *io;
+
+/* The state under test, and one to compare it with. */
+static struct fixture fixtures[2];
+
+static struct producers *fixture_init(size_t index, uint32_t undos)
 {
-    struct producers_options options = {.rows = fixture->rows,
-                                        .row_count = ROWS,
-                                        .heads = fixture->heads,
-                                        .undos = fixture->undos,
-                                        .undo_count = undos,
-                                        .expiry_ms = expiry_ms};
-    producers_init(&fixture->producers, &options, 0);
+    struct producers *producers = &fixtures[index].producers;
+    producers_reset(producers, 0);
+    producers_init(producers, io, case_seed(index), 0);
+    producers_move_undos(producers, fixtures[index].undos, undos);
+    return producers;
+}
+
+static struct producers *begin(void)
+{
+    io = case_io();
+    memset(fixtures, 0, sizeof fixtures);
+    return fixture_init(0, UNDOS);
+}
+
+/* This also asserts that all charges are released (BGT-2). */
+static void end(void)
+{
+    producers_reset(&fixtures[0].producers, 0);
+    producers_reset(&fixtures[1].producers, 0);
+    io_destroy(io);
 }
 
 /* -- The model -- */
@@ -47,7 +71,7 @@ static void fixture_init(struct fixture *fixture, uint32_t undos, int64_t expiry
 /* The model's state of one producer. */
 struct known {
     bool has_row;
-    bool is_expired;
+    uint32_t account;
     int16_t epoch;
     int64_t stamp_ms;
     int newest;                             /* Index of its last step. */
@@ -60,7 +84,7 @@ struct model {
     int64_t lost_id;
     int64_t lost_end;
     int64_t stamp_ms;
-    int64_t stamp_end;
+    uint32_t account;
 };
 
 static int32_t model_next(const struct batch_sequence *batch)
@@ -69,47 +93,33 @@ static int32_t model_next(const struct batch_sequence *batch)
     return (int32_t)(next > INT32_MAX ? next - INT32_MAX - 1 : next);
 }
 
-/* Return the producer to evict, or -1 if there is an empty row and no producer has expired. */
-static int model_idle(const struct model *model)
+static void model_expire(struct model *model,
+                         const struct history *history,
+                         const struct step *step)
 {
-    int count = 0;
-    int idle = -1;
     for (int id = 0; id < IDS; id++) {
-        if (model->known[id].has_row) {
-            count++;
-            idle = idle < 0 || model->known[id].newest < model->known[idle].newest ? id : idle;
+        struct known *known = &model->known[id];
+        if (!known->has_row || known->stamp_ms >= step->time_ms ||
+            (known->account != step->account && known->account != PRODUCER_ACCOUNT_UNKNOWN)) {
+            continue;
         }
+        if (model->stamp_ms - known->stamp_ms < PRODUCER_EXPIRY_MS) {
+            model->lost_id = MAX(id, model->lost_id);
+            model->lost_end = MAX(history->steps[known->newest].batch.offset_end, model->lost_end);
+        }
+        *known = (struct known){0};
     }
-    bool is_over = idle >= 0 && model->known[idle].is_expired;
-    return count < ROWS && !is_over ? -1 : idle;
-}
-
-/* Evict the producer @idle, unless it is -1. */
-static void model_evict(struct model *model, const struct history *history, int idle)
-{
-    if (idle < 0) {
-        return;
-    }
-    struct known *known = &model->known[idle];
-    known->has_row = false;
-    if (known->is_expired) {
-        return;
-    }
-    model->lost_id = idle > model->lost_id ? idle : model->lost_id;
-    int64_t offset_end = history->steps[known->newest].batch.offset_end;
-    model->lost_end = offset_end > model->lost_end ? offset_end : model->lost_end;
 }
 
 static void model_batch(struct model *model, const struct history *history, int index)
 {
     const struct batch_sequence *batch = &history->steps[index].batch;
     struct known *known = &model->known[batch->id];
-    if (!known->has_row) {
-        int idle = model_idle(model);
-        model_evict(model, history, idle);
-        known->count = 0;
-    } else if (known->is_expired || known->epoch != batch->epoch ||
-               model_next(&history->steps[known->newest].batch) != batch->sequence_first) {
+    if (!known->has_row || known->account == PRODUCER_ACCOUNT_UNKNOWN) {
+        known->account = model->account;
+    }
+    if (!known->has_row || known->epoch != batch->epoch ||
+        model_next(&history->steps[known->newest].batch) != batch->sequence_first) {
         known->count = 0;
     }
     if (known->count == PRODUCER_BATCHES_REMEMBERED) {
@@ -119,57 +129,36 @@ static void model_batch(struct model *model, const struct history *history, int 
     known->steps[known->count++] = index;
     known->newest = index;
     known->has_row = true;
-    known->is_expired = false;
     known->epoch = batch->epoch;
-    known->stamp_ms = model->stamp_ms;
+    known->stamp_ms = model->stamp_ms / 1000 * 1000;
 }
 
-static void model_stamp(struct model *model, const struct step *step, int64_t expiry_ms)
+static void model_replay(struct model *model, const struct history *history)
 {
-    if (step->stamp_ms <= model->stamp_ms) {
-        return;
-    }
-    model->stamp_ms = step->stamp_ms;
-    model->stamp_end = step->batch.offset_end;
-    for (int id = 0; id < IDS && expiry_ms > 0; id++) {
-        struct known *known = &model->known[id];
-        known->is_expired = known->stamp_ms >= 0 && model->stamp_ms - known->stamp_ms > expiry_ms;
-    }
-}
-
-static void model_replay(struct model *model, const struct history *history, int64_t expiry_ms)
-{
-    *model = (struct model){.lost_id = -1, .stamp_ms = -1};
+    *model = (struct model){.lost_id = -1, .stamp_ms = -1, .account = PRODUCER_ACCOUNT_UNKNOWN};
     for (int index = 0; index < history->count; index++) {
-        if (history->steps[index].stamp_ms < 0) {
+        const struct step *step = &history->steps[index];
+        if (step->kind == STEP_BATCH) {
             model_batch(model, history, index);
+        } else if (step->kind == STEP_CLOCK) {
+            model->stamp_ms = MAX(step->time_ms, model->stamp_ms);
+        } else if (step->kind == STEP_ACCOUNT) {
+            model->account = step->account;
         } else {
-            model_stamp(model, &history->steps[index], expiry_ms);
+            model_expire(model, history, step);
         }
     }
 }
 
-/* Return the expected result for an unknown or expired producer. */
+/* Return the expected result for an unknown producer. */
 static struct producer_response model_unknown(const struct model *model,
-                                              const struct history *history,
                                               const struct batch_sequence *batch)
 {
-    struct producer_response response = {.result = PRODUCER_ACCEPTED};
     bool is_resumed = batch->resume_position > 0;
-    if (batch->is_strict &&
-        ((batch->id <= model->lost_id && batch->resume_position < model->lost_end) ||
-         (batch->sequence_first != 0 && !is_resumed))) {
-        response.result = PRODUCER_UNKNOWN;
-        return response;
-    }
-    int idle = model_idle(model);
-    if (model->known[batch->id].has_row || idle < 0 || model->known[idle].is_expired) {
-        return response;
-    }
-    int newest = model->known[idle].newest;
-    bool is_full = history->steps[newest].batch.offset_end > history->committed;
-    response.result = is_full ? PRODUCER_FULL : PRODUCER_ACCEPTED;
-    return response;
+    bool is_in_doubt = (batch->id <= model->lost_id && batch->resume_position < model->lost_end) ||
+                       (batch->sequence_first != 0 && !is_resumed);
+    return (struct producer_response){
+        .result = batch->is_strict && is_in_doubt ? PRODUCER_UNKNOWN : PRODUCER_ACCEPTED};
 }
 
 /* Return the expected result for a producer in its current epoch. */
@@ -203,8 +192,8 @@ static struct producer_response model_check(const struct model *model,
                                             const struct batch_sequence *batch)
 {
     const struct known *known = &model->known[batch->id];
-    if (!known->has_row || (known->is_expired && !batch->is_strict)) {
-        return model_unknown(model, history, batch);
+    if (!known->has_row) {
+        return model_unknown(model, batch);
     }
     if (batch->epoch == known->epoch) {
         return model_known(known, history, batch);
@@ -262,12 +251,13 @@ static void check_around(const struct producers *producers,
 static void check_equal(const struct producers *producers, const struct history *history)
 {
     struct model model;
-    model_replay(&model, history, producers->expiry_ms);
+    model_replay(&model, history);
     for (int id = 0; id < IDS; id++) {
+        CHECK_INT(producers_find(producers, id).account, model.known[id].account);
         check_around(producers, &model, history, id);
     }
     for (int index = 0; index < history->count; index++) {
-        if (history->steps[index].stamp_ms < 0) {
+        if (history->steps[index].kind == STEP_BATCH) {
             check_both(producers, &model, history, &history->steps[index].batch);
         }
     }
@@ -275,10 +265,14 @@ static void check_equal(const struct producers *producers, const struct history 
 
 static void apply_step(struct producers *producers, const struct step *step)
 {
-    if (step->stamp_ms < 0) {
-        producers_append(producers, &step->batch);
+    if (step->kind == STEP_BATCH) {
+        CHECK(producers_append(producers, &step->batch));
+    } else if (step->kind == STEP_CLOCK) {
+        producers_apply_clock(producers, step->time_ms, step->batch.offset_end);
+    } else if (step->kind == STEP_ACCOUNT) {
+        producers_apply_account(producers, step->account, step->batch.offset_end);
     } else {
-        producers_apply_clock(producers, step->stamp_ms, step->batch.offset_end);
+        producers_apply_expiry(producers, step->account, step->time_ms, step->batch.offset_end);
     }
 }
 
@@ -306,7 +300,7 @@ static struct batch_sequence draw_batch(struct prng *prng, const struct history 
                                    .refusal = (uint8_t)prng_below(prng, 3)};
     for (int index = history->count; index > 0; index--) {
         const struct step *step = &history->steps[index - 1];
-        if (step->stamp_ms >= 0 || step->batch.id != batch.id) {
+        if (step->kind != STEP_BATCH || step->batch.id != batch.id) {
             continue;
         }
         if (prng_chance(prng, 1, 8)) {
@@ -326,12 +320,14 @@ static struct batch_sequence draw_batch(struct prng *prng, const struct history 
 
 static void walk_append(struct prng *prng, struct producers *producers, struct history *history)
 {
-    struct step step = {.batch = draw_batch(prng, history), .stamp_ms = -1};
+    struct step step = {.batch = draw_batch(prng, history),
+                        .account = PRODUCER_ACCOUNT_UNKNOWN + (uint32_t)prng_below(prng, ACCOUNTS)};
     struct model model;
-    model_replay(&model, history, producers->expiry_ms);
-    if (prng_chance(prng, 1, 10)) {
-        step.stamp_ms = (model.stamp_ms < 0 ? 0 : model.stamp_ms) + prng_between(prng, -3, 20);
-        step.stamp_ms = step.stamp_ms < 0 ? 0 : step.stamp_ms;
+    model_replay(&model, history);
+    if (prng_chance(prng, 1, 4)) {
+        step.kind = STEP_CLOCK + (uint32_t)prng_below(prng, 3);
+        int64_t change_ms = prng_between(prng, -HOUR_MS, PRODUCER_EXPIRY_MS);
+        step.time_ms = MAX(model.stamp_ms + (step.kind == STEP_CLOCK ? change_ms : -change_ms), 0);
     } else {
         struct producer_response response = producers_check(producers, &step.batch);
         check_response(response, model_check(&model, history, &step.batch));
@@ -348,63 +344,40 @@ static void walk_append(struct prng *prng, struct producers *producers, struct h
     apply_step(producers, &step);
 }
 
-/* Two sets of arrays, used alternately. */
-static struct {
-    struct producer_row rows[2][ROWS];
-    int32_t heads[2][ROWS];
-    struct producer_undo undos[2][UNDOS];
-} pool;
-
-/* Move to arrays with space for one more producer, up to ROWS, and one more undo record. */
-static void walk_grow(struct producers *producers)
+/* Encode @producers into @data, which has STATE_BYTES_MAX bytes. */
+static struct bytes encode(const struct producers *producers,
+                           int64_t offset,
+                           bool is_legacy,
+                           uint8_t *data)
 {
-    int turn = producers->rows == pool.rows[0];
-    if (producers->row_count < ROWS && producers_wants_row(producers, IDS)) {
-        producers_move_rows(producers, pool.rows[turn], pool.heads[turn], producers->row_count + 1);
-    }
-    turn = producers->undos == pool.undos[0];
-    uint32_t wanted = producers->undo_count + 1 < UNDOS ? producers->undo_count + 1 : UNDOS;
-    producers_move_undos(producers, pool.undos[turn], wanted);
+    struct producers_plan plan = {offset, is_legacy, STATE_BYTES_MAX, 0, 0};
+    CHECK(producers_plan_encoding(producers, &plan));
+    producers_encode(producers, &plan, data);
+    return (struct bytes){data, plan.bytes};
 }
 
-static void check_round_trip(struct producers *producers, const struct history *history)
+/* Check that an encoding as of @offset equals a replay up to there. */
+static void check_round_trip(struct producers *producers,
+                             const struct history *history,
+                             int64_t offset)
 {
-    uint8_t data[STATE_BYTES_MAX];
-    size_t count = producers_encoded_bytes(producers);
-    CHECK(count <= sizeof data);
-    producers_encode(producers, (struct bytes_mut){data, count});
-
-    struct fixture *other = calloc(1, sizeof *other);
-    CHECK(other);
-    fixture_init(other, UNDOS, producers->expiry_ms);
-    producers_commit(&other->producers, history->committed);
-    CHECK_INT(producers_encoded_rows((struct bytes){data, count}), data[4]);
-    CHECK_INT(producers_decode(&other->producers, (struct bytes){data, count}), PYR_OK);
-    CHECK(producers_equal(&other->producers, producers));
-    check_equal(&other->producers, history);
-    CHECK_INT(producers_encoded_bytes(&other->producers), count);
-    free(other);
-}
-
-/* Check that a copy can be truncated to the commit offset without affecting the original. */
-static void check_copy_truncation(struct producers *producers, const struct history *history)
-{
-    struct producer_row rows[ROWS];
-    int32_t heads[ROWS];
-    struct producers copy;
-    struct fixture *other = calloc(1, sizeof *other);
-    struct history *committed = calloc(1, sizeof *committed);
-    CHECK(other && committed);
-    producers_copy(producers, rows, heads, &copy);
-    if (producers_truncate(&copy, history->committed)) {
-        *committed = *history;
-        history_truncate(committed, history->committed);
-        fixture_init(other, UNDOS, producers->expiry_ms);
-        replay_history(&other->producers, committed);
-        CHECK(producers_equal(&copy, &other->producers));
+    static uint8_t data[STATE_BYTES_MAX];
+    static struct history before;
+    static struct fixture replayed;
+    if (offset < producers->undo_start || offset < producers->expiry_end) {
+        return;
     }
-    free(committed);
-    free(other);
+    before = *history;
+    history_truncate(&before, offset);
+    struct producers *decoded = fixture_init(1, UNDOS);
+    CHECK_INT(producers_decode(decoded, encode(producers, offset, false, data)), PYR_OK);
+    check_equal(decoded, &before);
+
+    producers_init(&replayed.producers, io, 0, 0);
+    producers_move_undos(&replayed.producers, replayed.undos, UNDOS);
+    replay_history(&replayed.producers, &before);
+    CHECK(producers_equal(decoded, &replayed.producers));
+    producers_reset(&replayed.producers, 0);
 }
 
 static void walk_truncate(struct prng *prng, struct producers *producers, struct history *history)
@@ -413,37 +386,27 @@ static void walk_truncate(struct prng *prng, struct producers *producers, struct
     if (producers_truncate(producers, history->offset_end)) {
         return;
     }
-    /* Only a too-short undo ring or a decoded state requires a rebuild. */
-    CHECK(history->offset_end < producers->undo_start);
+    /* Only a too-short undo ring or an expiry record requires a rebuild. */
+    CHECK(history->offset_end < MAX(producers->undo_start, producers->expiry_end));
     replay_history(producers, history);
 }
 
 /* Check that the state equals that of a full replay. */
 static void check_plain(const struct producers *producers, const struct history *history)
 {
-    struct fixture *plain = calloc(1, sizeof *plain);
-    CHECK(plain);
-    fixture_init(plain, UNDOS, producers->expiry_ms);
-    replay_history(&plain->producers, history);
-    CHECK(producers_equal(producers, &plain->producers));
-    CHECK(producers_equal(&plain->producers, producers));
-    free(plain);
+    struct producers *plain = fixture_init(1, UNDOS);
+    replay_history(plain, history);
+    CHECK(producers_equal(producers, plain));
+    CHECK(producers_equal(plain, producers));
 }
 
-/* If @undos is 0, the arrays start empty and grow on demand. */
-static void walk(uint64_t seed, uint32_t undos, int64_t expiry_ms)
+static void walk(uint64_t seed, uint32_t undos)
 {
     struct prng prng = prng_of(case_seed(seed), 1);
-    struct fixture *fixture = calloc(1, sizeof *fixture);
     struct history *history = calloc(1, sizeof *history);
-    CHECK(fixture && history);
-    struct producers *producers = &fixture->producers;
-    fixture_init(fixture, undos, expiry_ms);
-    producers->row_count = undos > 0 ? ROWS : 0;
+    CHECK(history);
+    struct producers *producers = fixture_init(0, undos);
     while (history->count < HISTORY_MAX - 1) {
-        if (undos == 0) {
-            walk_grow(producers);
-        }
         uint64_t draw = prng_below(&prng, 100);
         if (draw < 80) {
             walk_append(&prng, producers, history);
@@ -452,31 +415,28 @@ static void walk(uint64_t seed, uint32_t undos, int64_t expiry_ms)
             producers_commit(producers, history->committed);
         } else if (draw < 96) {
             walk_truncate(&prng, producers, history);
-        } else if (draw < 98) {
+        } else if (draw < 97) {
             replay_history(producers, history);
         } else {
-            check_round_trip(producers, history);
-            check_copy_truncation(producers, history);
-        }
-        if (undos == 0) {
-            walk_grow(producers);
+            check_round_trip(producers, history, history->offset_end);
+            check_round_trip(producers, history, history->committed);
         }
         check_equal(producers, history);
         check_plain(producers, history);
     }
     free(history);
-    free(fixture);
 }
 
 /* PRD-1, PRD-2, PRD-3, PRD-5: the state agrees with the model after every append, truncation and
  * rebuild. */
 TEST(producers, match_the_model)
 {
+    (void)begin();
     for (uint64_t seed = 1; seed <= case_scale(60); seed++) {
-        walk(seed, UNDOS, seed % 2 == 0 ? EXPIRY_MS : 0);
-        walk(seed, 1 + (uint32_t)(seed % 5), EXPIRY_MS);
-        walk(seed, 0, EXPIRY_MS);
+        walk(seed, UNDOS);
+        walk(seed, 1 + (uint32_t)(seed % 5));
     }
+    end();
 }
 
 /* -- Specific cases -- */
@@ -491,36 +451,31 @@ static struct batch_sequence batch_of(int64_t id, int16_t epoch, int32_t sequenc
 
 static void append(struct producers *producers, struct batch_sequence batch)
 {
-    batch.offset_first = producers->offset_end;
+    batch.offset_first = producers->header.offset_end;
+    batch.record_offset.value = batch.offset_first;
     batch.offset_end = batch.offset_first + batch.sequence_count;
-    producers_append(producers, &batch);
+    CHECK(producers_append(producers, &batch));
+}
+
+static void set_clock(struct producers *producers, int64_t time_ms)
+{
+    producers_apply_clock(producers, time_ms, producers->header.offset_end + 1);
+}
+
+static void set_account(struct producers *producers, uint32_t account)
+{
+    producers_apply_account(producers, account, producers->header.offset_end + 1);
+}
+
+static void expire(struct producers *producers, uint32_t account, int64_t limit_ms)
+{
+    producers_apply_expiry(producers, account, limit_ms, producers->header.offset_end + 1);
 }
 
 static enum producer_result verdict_of(const struct producers *producers,
                                        struct batch_sequence batch)
 {
     return producers_check(producers, &batch).result;
-}
-
-/* A new producer takes an expired row before an empty one, so the state does not depend on the
- * table size. */
-TEST(producers, do_not_depend_on_table_capacity)
-{
-    static struct fixture small;
-    static struct fixture large;
-    fixture_init(&small, UNDOS, EXPIRY_MS);
-    fixture_init(&large, UNDOS, EXPIRY_MS);
-    small.producers.row_count = 2;
-    struct producers *both[] = {&small.producers, &large.producers};
-    for (size_t index = 0; index < 2; index++) {
-        producers_apply_clock(both[index], 1, 1);
-        append(both[index], batch_of(1, 0, 0, 1));
-        append(both[index], batch_of(2, 0, 0, 1));
-        producers_apply_clock(both[index], 2 + EXPIRY_MS, both[index]->offset_end + 1);
-        CHECK(!producers_wants_row(both[index], 3));
-        append(both[index], batch_of(3, 0, 0, 1));
-    }
-    CHECK(producers_equal(both[0], both[1]));
 }
 
 struct row {
@@ -543,56 +498,53 @@ TEST(producers, validate_sequences_and_epochs)
         {4, 0, 1, PRODUCER_ACCEPTED},   {4, 1, 1, PRODUCER_GAP},
         {4, 17, 1, PRODUCER_GAP},       {9, 0, 1, PRODUCER_ACCEPTED},
     };
-    struct fixture fixture;
-    fixture_init(&fixture, UNDOS, 0);
-    append(&fixture.producers, batch_of(7, 3, 10, 5));
-    append(&fixture.producers, batch_of(7, 3, 15, 2));
+    struct producers *producers = begin();
+    append(producers, batch_of(7, 3, 10, 5));
+    append(producers, batch_of(7, 3, 15, 2));
     for (size_t index = 0; index < sizeof rows_wanted / sizeof rows_wanted[0]; index++) {
         const struct row *row = &rows_wanted[index];
-        CHECK_INT(
-            verdict_of(&fixture.producers, batch_of(7, row->epoch, row->sequence, row->count)),
-            row->verdict);
+        CHECK_INT(verdict_of(producers, batch_of(7, row->epoch, row->sequence, row->count)),
+                  row->verdict);
     }
-    CHECK_INT(verdict_of(&fixture.producers, batch_of(8, 0, 12345, 1)), PRODUCER_ACCEPTED);
+    CHECK_INT(verdict_of(producers, batch_of(8, 0, 12345, 1)), PRODUCER_ACCEPTED);
+    end();
 }
 
 /* INT32_MAX is followed by 0, even within a batch. */
 TEST(producers, wrap_where_kafka_wraps)
 {
-    struct fixture fixture;
-    fixture_init(&fixture, UNDOS, 0);
-    append(&fixture.producers, batch_of(1, 0, INT32_MAX - 1, 2));
-    CHECK_INT(verdict_of(&fixture.producers, batch_of(1, 0, 0, 1)), PRODUCER_ACCEPTED);
-    CHECK_INT(verdict_of(&fixture.producers, batch_of(1, 0, 1, 1)), PRODUCER_GAP);
-    append(&fixture.producers, batch_of(2, 0, INT32_MAX, 3));
-    CHECK_INT(verdict_of(&fixture.producers, batch_of(2, 0, 2, 1)), PRODUCER_ACCEPTED);
-    CHECK_INT(verdict_of(&fixture.producers, batch_of(2, 0, INT32_MAX, 3)), PRODUCER_DUPLICATE);
+    struct producers *producers = begin();
+    append(producers, batch_of(1, 0, INT32_MAX - 1, 2));
+    CHECK_INT(verdict_of(producers, batch_of(1, 0, 0, 1)), PRODUCER_ACCEPTED);
+    CHECK_INT(verdict_of(producers, batch_of(1, 0, 1, 1)), PRODUCER_GAP);
+    append(producers, batch_of(2, 0, INT32_MAX, 3));
+    CHECK_INT(verdict_of(producers, batch_of(2, 0, 2, 1)), PRODUCER_ACCEPTED);
+    CHECK_INT(verdict_of(producers, batch_of(2, 0, INT32_MAX, 3)), PRODUCER_DUPLICATE);
+    end();
 }
 
 /* A client may have 16 batches in flight and retry all of them (PRD-1). */
 TEST(producers, remember_sixteen_batches)
 {
-    struct fixture fixture;
-    fixture_init(&fixture, UNDOS, 0);
+    struct producers *producers = begin();
     for (int32_t sequence = 0; sequence <= PRODUCER_BATCHES_REMEMBERED; sequence++) {
-        append(&fixture.producers, batch_of(1, 0, sequence, 1));
+        append(producers, batch_of(1, 0, sequence, 1));
     }
-    CHECK_INT(verdict_of(&fixture.producers, batch_of(1, 0, 0, 1)), PRODUCER_OLD);
+    CHECK_INT(verdict_of(producers, batch_of(1, 0, 0, 1)), PRODUCER_OLD);
     for (int32_t sequence = 1; sequence <= PRODUCER_BATCHES_REMEMBERED; sequence++) {
         struct batch_sequence batch = batch_of(1, 0, sequence, 1);
-        struct producer_response response = producers_check(&fixture.producers, &batch);
+        struct producer_response response = producers_check(producers, &batch);
         CHECK_INT(response.result, PRODUCER_DUPLICATE);
         CHECK_INT(response.entry.offset_first, sequence);
     }
+    end();
 }
 
 /* PRD-4: a duplicate or a refusal is answered only once the batch that it depends on is
  * committed. */
 TEST(producers, delay_responses_until_commit)
 {
-    struct fixture fixture;
-    fixture_init(&fixture, UNDOS, 0);
-    struct producers *producers = &fixture.producers;
+    struct producers *producers = begin();
     append(producers, batch_of(1, 0, 0, 5));
     append(producers, batch_of(1, 0, 5, 5));
     struct batch_sequence first = batch_of(1, 0, 0, 5);
@@ -601,6 +553,7 @@ TEST(producers, delay_responses_until_commit)
     struct producer_response refused = producers_check(producers, &gap);
     CHECK_INT(repeat.offset_end, 5);
     CHECK_INT(refused.offset_end, 10);
+    end();
 }
 
 static struct batch_sequence strict(struct batch_sequence batch, int64_t resume_position)
@@ -610,20 +563,13 @@ static struct batch_sequence strict(struct batch_sequence batch, int64_t resume_
     return batch;
 }
 
-/* PRD-5: the least recently used producer is evicted once its batches are committed. */
+/* PRD-5 */
 TEST(producers, do_not_repeat_a_strict_batch_after_eviction)
 {
-    struct fixture fixture;
-    fixture_init(&fixture, UNDOS, 0);
-    struct producers *producers = &fixture.producers;
-    for (int64_t id = 1; id <= ROWS; id++) {
-        append(producers, batch_of(id, 2, 0, 1));
-    }
-    CHECK_INT(verdict_of(producers, batch_of(9, 0, 0, 1)), PRODUCER_FULL);
-    producers_commit(producers, 1);
-    CHECK_INT(verdict_of(producers, batch_of(9, 0, 0, 1)), PRODUCER_ACCEPTED);
-    append(producers, batch_of(9, 0, 0, 1));
-    producers_commit(producers, producers->offset_end);
+    struct producers *producers = begin();
+    append(producers, batch_of(1, 2, 0, 1));
+    expire(producers, ANN, 1);
+    producers_commit(producers, producers->header.offset_end);
     CHECK_INT(verdict_of(producers, batch_of(1, 2, 1, 1)), PRODUCER_ACCEPTED);
     CHECK_INT(verdict_of(producers, strict(batch_of(1, 2, 0, 1), 0)), PRODUCER_UNKNOWN);
     CHECK_INT(verdict_of(producers, strict(batch_of(10, 0, 0, 1), 0)), PRODUCER_ACCEPTED);
@@ -632,80 +578,147 @@ TEST(producers, do_not_repeat_a_strict_batch_after_eviction)
     const struct batch_sequence resumed = strict(batch_of(1, 2, 1, 1), producers->committed);
     CHECK_INT(verdict_of(producers, resumed), PRODUCER_ACCEPTED);
     append(producers, resumed);
-    for (int64_t id = 20; id < 20 + ROWS; id++) {
-        CHECK_INT(verdict_of(producers, resumed), PRODUCER_DUPLICATE);
-        append(producers, batch_of(id, 0, 0, 1));
-    }
+    CHECK_INT(verdict_of(producers, resumed), PRODUCER_DUPLICATE);
+    expire(producers, ANN, 1);
     CHECK_INT(verdict_of(producers, resumed), PRODUCER_UNKNOWN);
+    end();
 }
 
 /* PRD-6: if a producer's second batch were accepted as its first, the retried first batch would be
  * reported as old and be lost. */
 TEST(producers, start_at_sequence_zero_only_if_strict)
 {
-    struct fixture fixture;
-    fixture_init(&fixture, UNDOS, 0);
-    CHECK_INT(verdict_of(&fixture.producers, batch_of(1, 0, 2, 1)), PRODUCER_ACCEPTED);
-    CHECK_INT(verdict_of(&fixture.producers, strict(batch_of(1, 0, 2, 1), 0)), PRODUCER_UNKNOWN);
-    CHECK_INT(verdict_of(&fixture.producers, strict(batch_of(1, 0, 0, 2), 0)), PRODUCER_ACCEPTED);
-    append(&fixture.producers, batch_of(1, 0, 0, 2));
-    CHECK_INT(verdict_of(&fixture.producers, batch_of(1, 0, 2, 1)), PRODUCER_ACCEPTED);
+    struct producers *producers = begin();
+    CHECK_INT(verdict_of(producers, batch_of(1, 0, 2, 1)), PRODUCER_ACCEPTED);
+    CHECK_INT(verdict_of(producers, strict(batch_of(1, 0, 2, 1), 0)), PRODUCER_UNKNOWN);
+    CHECK_INT(verdict_of(producers, strict(batch_of(1, 0, 0, 2), 0)), PRODUCER_ACCEPTED);
+    append(producers, batch_of(1, 0, 0, 2));
+    CHECK_INT(verdict_of(producers, batch_of(1, 0, 2, 1)), PRODUCER_ACCEPTED);
+    end();
 }
 
-/* Truncating the clock record also undoes the expiry. */
-TEST(producers, expire_by_the_clock_of_the_log)
+/* -- Memory -- */
+
+enum { MANY = 20000 };
+
+/* Let MANY producers write one batch each, one per second, in turn for ANN and BOB. */
+static void append_many(struct producers *producers)
 {
-    struct fixture fixture;
-    fixture_init(&fixture, UNDOS, EXPIRY_MS);
-    struct producers *producers = &fixture.producers;
-    producers_apply_clock(producers, 1000, 1);
-    append(producers, batch_of(1, 5, 0, 1));
-    producers_apply_clock(producers, 1000 + EXPIRY_MS, 3);
-    CHECK_INT(verdict_of(producers, batch_of(1, 5, 7, 1)), PRODUCER_GAP);
-    producers_apply_clock(producers, 1001 + EXPIRY_MS, 4);
-    CHECK_INT(verdict_of(producers, batch_of(1, 0, 7, 1)), PRODUCER_ACCEPTED);
-    CHECK(producers_truncate(producers, 3));
-    CHECK_INT(verdict_of(producers, batch_of(1, 0, 7, 1)), PRODUCER_FENCED);
+    for (int64_t id = 0; id < MANY; id++) {
+        set_clock(producers, id * 1000);
+        set_account(producers, id % 2 == 0 ? ANN : BOB);
+        append(producers, batch_of(id, 0, 0, 3));
+    }
+    producers_commit(producers, producers->header.offset_end);
 }
 
-/* A damaged encoding is either rejected or re-encodes to the same bytes. */
+/* PRD-1. The charges must follow the real allocations up and down. */
+TEST(producers, take_fifty_bytes_for_one_batch_and_give_them_back)
+{
+    struct producers *producers = begin();
+    struct budget_account accounts[2];
+    budget_configure(io, (struct budget_options){BUDGET_UNLIMITED, true});
+    uint64_t before = budget_read(io).bytes;
+    append_many(producers);
+
+    uint64_t used = budget_read(io).bytes - before;
+    uint64_t charged = budget_read(io).uses[MEMORY_PRODUCERS];
+    CHECK(used < 50 * (uint64_t)MANY);
+    CHECK(charged > used - (used / 50) && charged < used + (used / 50));
+    CHECK_INT(budget_read_accounts(io, accounts, 2), 2);
+    CHECK_INT(accounts[1].bytes, charged / 2);
+
+    expire(producers, ANN, INT64_MAX);
+    expire(producers, BOB, (MANY - 100) * INT64_C(1000));
+    for (int64_t id = 0; id < MANY; id++) {
+        CHECK_INT(verdict_of(producers, batch_of(id, 0, 0, 3)),
+                  id % 2 == 1 && id >= MANY - 100 ? PRODUCER_DUPLICATE : PRODUCER_ACCEPTED);
+    }
+    CHECK(budget_read(io).bytes - before < 4096);
+    expire(producers, BOB, INT64_MAX);
+    CHECK_INT(io_testing_allocations_live(io), 0);
+    end();
+}
+
+/* -- Encodings -- */
+
+/* Encode @producers as @plan says, and return the result of decoding that. */
+static struct producers *copy_by(const struct producers *producers, struct producers_plan *plan)
+{
+    struct producers *copy = fixture_init(1, UNDOS);
+    plan->offset = producers->header.offset_end;
+    CHECK(producers_plan_encoding(producers, plan));
+    uint8_t *data = malloc(plan->bytes);
+    CHECK(data && plan->bytes <= plan->bytes_max);
+    producers_encode(producers, plan, data);
+    CHECK_INT(producers_decode(copy, (struct bytes){data, plan->bytes}), PYR_OK);
+    free(data);
+    return copy;
+}
+
+/* PRD-5: an encoding that must be small keeps the newest producers, and evicts the others. */
+TEST(producers, fit_an_encoding_to_its_reader)
+{
+    struct producers *producers = begin();
+    struct producers_plan plans[] = {{.bytes_max = SIZE_MAX},
+                                     {.bytes_max = SIZE_MAX, .is_legacy = true},
+                                     {.bytes_max = 15 * (size_t)LEGACY_PRODUCERS_MAX}};
+    append_many(producers);
+    append(producers, batch_of(1, 0, 3, 1));
+    CHECK(producers_equal(copy_by(producers, &plans[0]), producers));
+    CHECK(plans[0].bytes < 16 * (size_t)MANY);
+
+    for (size_t index = 1; index < COUNT_OF(plans); index++) {
+        const struct producers *copy = copy_by(producers, &plans[index]);
+        CHECK(copy->table.producer_count > LEGACY_PRODUCERS_MAX / 4 * 3);
+        CHECK(copy->table.producer_count <= LEGACY_PRODUCERS_MAX || !plans[index].is_legacy);
+        CHECK_INT(verdict_of(copy, batch_of(1, 0, 0, 3)), PRODUCER_DUPLICATE);
+        CHECK_INT(verdict_of(copy, batch_of(MANY - 1, 0, 0, 3)), PRODUCER_DUPLICATE);
+        CHECK_INT(verdict_of(copy, strict(batch_of(2, 0, 0, 3), 0)), PRODUCER_UNKNOWN);
+    }
+    end();
+}
+
+/* Return whether @data is accepted. If so, the state must survive another round trip. */
+static bool is_decodable(struct bytes data)
+{
+    struct producers *producers = fixture_init(0, UNDOS);
+    if (producers_decode(producers, data) != PYR_OK) {
+        CHECK_INT(producers->table.cell_count, 0);
+        return false;
+    }
+    struct producers_plan plan = {.bytes_max = SIZE_MAX};
+    CHECK_INT(copy_by(producers, &plan)->table.producer_count, producers->table.producer_count);
+    return true;
+}
+
 TEST(producers, reject_damaged_encodings)
 {
-    struct fixture fixture;
-    fixture_init(&fixture, UNDOS, EXPIRY_MS);
-    producers_apply_clock(&fixture.producers, 1000, 1);
-    for (int64_t id = 1; id <= ROWS + 1; id++) {
-        append(&fixture.producers, batch_of(id, 1, 0, 2));
-        append(&fixture.producers, batch_of(id, 1, 2, 1));
-    }
-    uint8_t data[STATE_BYTES_MAX];
-    uint8_t *again = malloc(STATE_BYTES_MAX);
-    CHECK(again);
-    size_t count = producers_encoded_bytes(&fixture.producers);
-    producers_encode(&fixture.producers, (struct bytes_mut){data, count});
-    struct fixture *other = calloc(1, sizeof *other);
-    CHECK(other);
-    fixture_init(other, UNDOS, EXPIRY_MS);
-    for (size_t bytes = 0; bytes < count; bytes++) {
-        CHECK_INT(producers_decode(&other->producers, (struct bytes){data, bytes}),
-                  PYR_ERR_CORRUPT);
-    }
-    for (size_t bit = 0; bit < count * 8; bit++) {
-        data[bit / 8] ^= (uint8_t)(1U << (bit % 8));
-        if (producers_decode(&other->producers, (struct bytes){data, count}) == PYR_OK) {
-            CHECK_INT(producers_encoded_bytes(&other->producers), count);
-            producers_encode(&other->producers, (struct bytes_mut){again, count});
-            CHECK_BYTES(again, data, count);
+    static uint8_t data[STATE_BYTES_MAX];
+    (void)begin();
+    for (int format = 0; format < 2; format++) {
+        struct producers *producers = fixture_init(0, UNDOS);
+        struct batch_sequence opening = batch_of(2, 1, 0, 2);
+        opening.is_transactional = true;
+        set_clock(producers, 1000);
+        append(producers, batch_of(1, 1, 0, 2));
+        append(producers, batch_of(1, 1, 2, 1));
+        append(producers, opening);
+        CHECK(producers_apply_marker(producers, &(struct marker){.producer_id = 3}, 7));
+        size_t count = encode(producers, 7, format == 1, data).count;
+        for (size_t bytes = 0; bytes <= count; bytes++) {
+            CHECK(is_decodable((struct bytes){data, bytes}) == (bytes == count));
         }
-        data[bit / 8] ^= (uint8_t)(1U << (bit % 8));
+        CHECK_INT(producers->header.txns.oldest.raw, 4);
+        for (size_t bit = 0; bit < count * 8; bit++) {
+            data[bit / 8] ^= (uint8_t)(1U << (bit % 8));
+            (void)is_decodable((struct bytes){data, count});
+            data[bit / 8] ^= (uint8_t)(1U << (bit % 8));
+        }
+        data[0] = 4;
+        CHECK_INT(producers_decode(producers, (struct bytes){data, count}), PYR_ERR_VERSION);
     }
-    data[0] = 3;
-    CHECK_INT(producers_decode(&other->producers, (struct bytes){data, count}), PYR_ERR_VERSION);
-    data[0] = 1;
-    data[4] = ROWS + 1;
-    CHECK_INT(producers_decode(&other->producers, (struct bytes){data, count}), PYR_ERR_TOO_LARGE);
-    free(again);
-    free(other);
+    end();
 }
 
 /* Covers duplicate producers, overlapping batches and sequence gaps. */
@@ -717,24 +730,19 @@ TEST(producers, reject_inconsistent_encodings)
         size_t position;
         uint8_t byte;
     } changes[] = {{ROW, 1}, {ENTRY, 1}, {ENTRY + 16, 3}};
-    struct fixture fixture;
-    fixture_init(&fixture, UNDOS, 0);
+
+    static uint8_t data[STATE_BYTES_MAX];
+    struct producers *producers = begin();
     for (int64_t id = 1; id <= 2; id++) {
-        append(&fixture.producers, batch_of(id, 1, 0, 2));
-        append(&fixture.producers, batch_of(id, 1, 2, 1));
+        append(producers, batch_of(id, 1, 0, 2));
+        append(producers, batch_of(id, 1, 2, 1));
     }
-    for (size_t index = 0; index < sizeof changes / sizeof changes[0]; index++) {
-        uint8_t data[512];
-        size_t count = producers_encoded_bytes(&fixture.producers);
-        CHECK_INT(count, ROW + ROW - 56);
-        producers_encode(&fixture.producers, (struct bytes_mut){data, count});
+    for (size_t index = 0; index < COUNT_OF(changes); index++) {
+        const struct bytes encoded = encode(producers, 6, true, data);
+        CHECK_INT(encoded.count, ROW + ROW - 56);
         CHECK(data[changes[index].position] != changes[index].byte);
         data[changes[index].position] = changes[index].byte;
-        struct fixture *other = calloc(1, sizeof *other);
-        CHECK(other);
-        fixture_init(other, UNDOS, 0);
-        CHECK_INT(producers_decode(&other->producers, (struct bytes){data, count}),
-                  PYR_ERR_CORRUPT);
-        free(other);
+        CHECK_INT(producers_decode(fixture_init(1, UNDOS), encoded), PYR_ERR_CORRUPT);
     }
+    end();
 }

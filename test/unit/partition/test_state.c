@@ -137,8 +137,8 @@ static void put_random(struct partition_state *state, struct prng *prng, int32_t
         model.sequences[id] += 2;
         put_control(state, &control, epoch);
     } else {
-        control.type = CONTROL_GAP;
-        control.as.gap = (struct control_gap){1, 2, 1025};
+        control.type = CONTROL_ACCOUNT;
+        control.as.account = (uint32_t)prng_below(prng, 4);
         put_control(state, &control, epoch);
     }
 }
@@ -187,15 +187,20 @@ static void check_plain(const struct partition_state *state, int count)
     partition_state_clear(&plain);
 }
 
+static uint8_t *encode(const struct partition_state *state, size_t *ret_count)
+{
+    return partition_state_encode(state, &log_id, &model.epochs, (struct snapshot_options){0},
+                                  ret_count);
+}
+
 /* Check that a snapshot equals a replay of the committed batches (FOL-3), and that applying the
  * rest gives the full state. */
 static void check_snapshot(const struct partition_state *state)
 {
     struct partition_state other;
     size_t count = 0;
-    uint8_t *data = partition_state_encode(state, &log_id, &model.epochs, &count);
+    uint8_t *data = encode(state, &count);
     assert_non_null(data);
-    CHECK(count <= partition_state_encoded_bytes_max());
     partition_state_init(&other, io);
     enum pyr_err err = partition_state_decode(&other, (struct bytes){data, count}, &log_id,
                                               &model.epochs, model.committed);
@@ -282,11 +287,10 @@ TEST(state, allocates_no_rows_without_producers)
     put_records(&state, PRODUCER_NO_ID, 3, 1025);
     model_commit(&state, 3);
 
-    CHECK_INT(state.producers.row_count, 0);
+    CHECK_INT(state.producers.table.cell_count, 0);
     CHECK_INT(state.conditions.undo_count_max, STATE_UNDOS_FIRST);
     CHECK(io_testing_allocations_live(io) <= 2);
     put_records(&state, 1, 3, 1025);
-    CHECK_INT(state.producers.row_count, STATE_PRODUCERS_FIRST);
     while (state.conditions.undo_count_max <= STATE_UNDOS_KEPT && model.count < BATCHES_MAX) {
         put_records(&state, 1, 1, 1025);
     }
@@ -298,20 +302,14 @@ TEST(state, allocates_no_rows_without_producers)
     model_end();
 }
 
-/* Applying a batch after a successful reservation allocates nothing. */
 TEST(state, becomes_unknown_when_out_of_memory)
 {
     struct partition_state state;
-    for (uint64_t nth = 1; nth <= 4; nth++) { /* Two undo arrays, the rows and the hash buckets. */
+    for (uint64_t nth = 1; nth <= 4; nth++) { /* Two undo arrays, the list of pages and a page. */
         model_begin();
         partition_state_init(&state, io);
         partition_state_start(&state, 0, 0);
-        io_testing_fail_allocation(io, nth);
-        CHECK_INT(partition_state_reserve(&state, 1), PYR_ERR_NO_MEMORY);
-        CHECK_INT(partition_state_reserve(&state, 1), PYR_OK);
-        uint64_t allocations = io_testing_allocations(io);
         put_records(&state, 1, 1, 1025);
-        CHECK_INT(io_testing_allocations(io), allocations);
         check_plain(&state, 1);
 
         partition_state_start(&state, 0, 0);
@@ -341,7 +339,7 @@ TEST(state, becomes_unknown_after_a_deep_truncation)
     put_records(&state, 1, 1, 1025);
     model_commit(&state, 2);
     size_t count = 0;
-    uint8_t *data = partition_state_encode(&state, &log_id, &model.epochs, &count);
+    uint8_t *data = encode(&state, &count);
     struct bytes snapshot = {data, count};
 
     /* The snapshot's offset is committed, but this replica does not know that yet. */
@@ -368,7 +366,7 @@ TEST(state, rejects_a_snapshot_that_does_not_match_the_log)
     }
     model_commit(&state, 4);
     size_t count = 0;
-    uint8_t *data = partition_state_encode(&state, &log_id, &model.epochs, &count);
+    uint8_t *data = encode(&state, &count);
     struct bytes snapshot = {data, count};
     CHECK_INT(partition_state_decode(&other, snapshot, &foreign, &model.epochs, 0),
               PYR_ERR_FOREIGN);
@@ -398,7 +396,7 @@ TEST(state, rejects_a_damaged_snapshot)
     put_records(&state, 2, 2, 1025);
     model_commit(&state, 4);
     size_t count = 0;
-    uint8_t *data = partition_state_encode(&state, &log_id, &model.epochs, &count);
+    uint8_t *data = encode(&state, &count);
     for (size_t at = 0; at < count; at++) {
         data[at] ^= 0x10;
         CHECK(partition_state_decode(&other, (struct bytes){data, count}, &log_id, &model.epochs,
@@ -423,7 +421,34 @@ TEST(state, rejects_a_damaged_snapshot)
     model_end();
 }
 
-/* The format must never change; see docs/reference/formats/snapshot.md. */
+/* FOL-3: only a peer gets a snapshot that reflects an uncommitted expiry record. */
+TEST(state, cannot_undo_an_expiry_record)
+{
+    const struct control expiry = {.type = CONTROL_EXPIRY, .as.expiry = {7, 1}};
+    struct partition_state state;
+    size_t count = 0;
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_start(&state, 0, 0);
+    put_records(&state, 1, 1, 1025);
+    model_commit(&state, 1);
+    put_control(&state, &expiry, 1025);
+
+    CHECK(!encode(&state, &count));
+    uint8_t *data = partition_state_encode(&state, &log_id, &model.epochs,
+                                           (struct snapshot_options){.is_for_peer = true}, &count);
+    partition_state_truncate(&state, 1);
+    CHECK(!state.is_known);
+    CHECK_INT(
+        partition_state_decode(&state, (struct bytes){data, count}, &log_id, &model.epochs, 1),
+        PYR_OK);
+    CHECK_INT(state.producers.header.evicted.id, 1); /* PRD-5 */
+    io_free(io, data);
+    partition_state_clear(&state);
+    model_end();
+}
+
+/* The formats must never change; see docs/reference/formats/snapshot.md. */
 TEST(state, encodes_the_golden_bytes)
 {
     static const uint64_t golden[] = {
@@ -464,12 +489,21 @@ TEST(state, encodes_the_golden_bytes)
     put_control(&state, &start, 1025);
     model_commit(&state, 4);
     size_t count = 0;
-    uint8_t *data = partition_state_encode(&state, &log_id, &model.epochs, &count);
+    uint8_t *data = partition_state_encode(&state, &log_id, &model.epochs,
+                                           (struct snapshot_options){.is_legacy = true}, &count);
 
     CHECK_INT(count, sizeof golden + 4);
     for (size_t index = 0; index < sizeof golden / 8; index++) {
         CHECK(get_le64(data + 8 * index) == golden[index]);
     }
+    io_free(io, data);
+
+    /* The log's account, no transactions, and then the producer and its batch as varints. */
+    static const uint8_t compact[] = {1, 0, 0, 0, 0, 0, 0, 0, 18, 0, 2, 2, 2, 0, 0, 4, 0, 0, 4, 0};
+    data = encode(&state, &count);
+    CHECK_INT(count, 136 + sizeof compact + 4);
+    CHECK_INT(data[80], 3);
+    CHECK_BYTES(data + 136, compact, sizeof compact);
     io_free(io, data);
     partition_state_clear(&state);
     model_end();
@@ -498,7 +532,7 @@ TEST(state, saves_only_the_committed_tier_mark)
     model_commit(&state, 1);
     put_mark(&state, 20);
 
-    uint8_t *data = partition_state_encode(&state, &log_id, &model.epochs, &count);
+    uint8_t *data = encode(&state, &count);
     CHECK_INT(get_le16(data + 4), 5);
     CHECK_BYTES(data + count - 4 - sizeof golden, golden, sizeof golden);
     CHECK_INT(
@@ -524,7 +558,7 @@ TEST(state, takes_a_second_tier_mark_as_proof_that_the_first_is_committed)
     put_mark(&state, 20);
 
     CHECK_INT(state.tier.committed.end, 10);
-    CHECK(!partition_state_encode(&state, &log_id, &model.epochs, &count)); /* FOL-3 */
+    CHECK(!encode(&state, &count)); /* FOL-3 */
     partition_state_truncate(&state, 0);
     CHECK(!state.is_known);
     model_end();

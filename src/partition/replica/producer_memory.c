@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Keeps a log's producers within the memory budget (io/budget.h).
+ *
+ * Only the leader decides, and it writes its decisions to the log, so that all replicas hold the
+ * same producers and charge the same accounts. An account record names the account that pays for
+ * new producers from then on. An expiry record removes the idle producers of one account.
+ *
+ * A producer normally expires after PRODUCER_EXPIRY_MS. If its account is close to its share of the
+ * budget, it expires after PRODUCER_RETRY_MS. The largest account reaches its share first. If that
+ * does not free enough, the leader refuses the account's new producers (PRD-10).
+ */
+#include "base/time_units.h"
+#include "io/budget.h"
+#include "partition/log/internal.h"
+#include "partition/replica/internal.h"
+#include "record/control.h"
+
+/* An account is close to its share if it has less than this left, and its existing producers may
+ * exceed the share by this much. */
+static uint64_t share_margin_bytes(const struct io *io)
+{
+    return budget_cluster_limit(io) / PRODUCER_MARGIN_SHARE;
+}
+
+/* -- Admission -- */
+
+bool replica_needs_legacy_state(const struct replica *replica)
+{
+    return replica->options.needs_legacy_state &&
+           replica->options.needs_legacy_state(replica->options.ctx);
+}
+
+enum pyr_err replica_set_producer_account(struct replica *replica,
+                                          int64_t id,
+                                          uint32_t account,
+                                          struct pyr_error *reterr)
+{
+    const struct producers *producers = &replica->state.producers;
+    struct replica_proposal proposal;
+
+    if (id < 0 || !replica->state.is_known || producers->header.account == account) {
+        return PYR_OK;
+    }
+    const struct producer_row row = producers_find(producers, id);
+    if (!producer_lacks_account(&row)) {
+        return PYR_OK;
+    }
+    const struct control control = {.type = CONTROL_ACCOUNT, .as.account = account};
+    return propose_new_control(replica, &control, &proposal, reterr);
+}
+
+/* After a refusal, the producer's second batch may still be in flight. If that one were admitted,
+ * the retry of the first would look like an old duplicate, and its records would be lost. */
+static bool admit_new_producer(struct replica *replica, uint32_t account, int32_t sequence)
+{
+    uint64_t now_ns = replica_now_ns(replica);
+
+    if (!budget_admits(replica->state.io, account, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX)) {
+        replica->refused_account = account;
+        replica->refused_until_ns = now_ns + PRODUCER_PIPELINE_NS;
+        return false;
+    }
+    return sequence == 0 || account != replica->refused_account ||
+           now_ns >= replica->refused_until_ns;
+}
+
+bool replica_admit_batch(struct replica *replica, const struct batch_sequence *batch)
+{
+    const struct producers *producers = &replica->state.producers;
+    struct io *io = replica->state.io;
+    uint32_t index = producer_table_find(&producers->table, batch->id);
+    const struct producer_row row = producer_table_row(&producers->table, index);
+    uint32_t account = producer_lacks_account(&row) ? producers->header.account : row.account;
+
+    if (batch->is_transactional && !row.txn.is_open &&
+        producers->header.txns.open_count >= LEGACY_TRANSACTIONS_MAX &&
+        replica_needs_legacy_state(replica)) {
+        return false;
+    }
+    if (index == 0) {
+        return admit_new_producer(replica, account, batch->sequence_first);
+    }
+    if (row.next_slot < producer_table_slot_count(&producers->table, index)) {
+        return true;
+    }
+    /* Growth needs a bound too, because a producer can reach 16 times its first size. */
+    return budget_excess(io, account, MEMORY_PRODUCERS) <= share_margin_bytes(io) &&
+           budget_admits(io, ACCOUNT_NODE, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX);
+}
+
+bool replica_admit_marker(struct replica *replica, int64_t id)
+{
+    return producer_table_find(&replica->state.producers.table, id) != 0 ||
+           budget_admits(replica->state.io, PRODUCER_ACCOUNT_UNKNOWN, MEMORY_PRODUCERS,
+                         PRODUCER_BYTES_MAX);
+}
+
+/* -- Expiry -- */
+
+/* Return the time below which the producers of the account of @oldest expire at @now_ms, or 0 if
+ * none does. Waiting until the oldest is overdue lets one record remove many. */
+static int64_t expiry_limit_ms(struct io *io, const struct producer_row *oldest, int64_t now_ms)
+{
+    int64_t idle_ms = now_ms - producer_stamp_ms(oldest);
+
+    if (idle_ms > PRODUCER_RETRY_MS &&
+        budget_available(io, oldest->account, MEMORY_PRODUCERS) < share_margin_bytes(io)) {
+        return now_ms - PRODUCER_RETRY_MS; /* PRD-10 */
+    }
+    return idle_ms > PRODUCER_EXPIRY_MS + PRODUCER_RETRY_MS ? now_ms - PRODUCER_EXPIRY_MS : 0;
+}
+
+/* Lower @limit_ms so that it covers not much more than PRODUCER_EXPIRY_STEP producers, starting
+ * with the one at @index. */
+static int64_t cap_expiry_ms(const struct producer_table *table, uint32_t index, int64_t limit_ms)
+{
+    for (uint32_t count = 1; index != 0; count++, index = producer_table_newer(table, index)) {
+        const struct producer_row row = producer_table_row(table, index);
+        if (count == PRODUCER_EXPIRY_STEP || producer_stamp_ms(&row) >= limit_ms) {
+            return MIN(producer_stamp_ms(&row) + 1, limit_ms);
+        }
+    }
+    return limit_ms;
+}
+
+/* Append an expiry record for each account that needs one, and return when to check again. */
+static int64_t expire_accounts(struct replica *replica, int64_t now_ms)
+{
+    const struct producer_table *table = &replica->state.producers.table;
+    /* The logs of a shard check at the same time, so that an idle shard seldom wakes. */
+    int64_t soon_ms = now_ms - (now_ms % PRODUCER_CHECK_MS) + PRODUCER_CHECK_MS;
+    int64_t due_ms = now_ms + PRODUCER_RETRY_MS;
+    uint32_t next = producer_table_next_account(table, 0);
+
+    while (next != 0) {
+        uint32_t index = next;
+        const struct producer_row oldest = producer_table_row(table, index);
+        int64_t limit_ms = expiry_limit_ms(table->io, &oldest, now_ms);
+        next = producer_table_next_account(table, index);
+        due_ms = MIN(due_ms, MAX(producer_stamp_ms(&oldest) + PRODUCER_RETRY_MS, soon_ms));
+        if (limit_ms == 0) {
+            continue;
+        }
+        const struct producer_row following = producer_table_row(table, next);
+        const struct control control = {
+            .type = CONTROL_EXPIRY,
+            .as.expiry = {oldest.account, cap_expiry_ms(table, index, limit_ms)}};
+        struct replica_proposal proposal;
+        if (propose_new_control(replica, &control, &proposal, NULL) != PYR_OK) {
+            return now_ms;
+        }
+        clock_note_idle(replica->partition, proposal.offset);
+        shard_kick(replica->partition->shard);
+        next = next != 0 ? producer_table_oldest(table, following.account) : 0;
+        due_ms = control.as.expiry.limit_ms < limit_ms ? now_ms : MIN(due_ms, soon_ms);
+    }
+    return due_ms;
+}
+
+int64_t replica_producers_due_ms(const struct replica *replica)
+{
+    bool has_producers = replica && replica->state.producers.table.producer_count > 0;
+
+    return has_producers && replica_can_propose(replica) ? replica->producers_due_ms : INT64_MAX;
+}
+
+void replica_expire_producers(struct replica *replica)
+{
+    if (replica_producers_due_ms(replica) == INT64_MAX) {
+        return;
+    }
+    int64_t now_ms = partition_now_ms(replica->partition);
+    if (now_ms >= replica->producers_due_ms) {
+        replica->producers_due_ms = expire_accounts(replica, now_ms);
+    }
+}

@@ -1,0 +1,146 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The hash table that stores the producers of one log. producers.h has the rules.
+ *
+ * A producer that has written one batch takes one cell of 48 bytes. Further batches and the fields
+ * for transactions are in a second allocation, which grows on demand. The cells form a dense array
+ * that is allocated in pages. Each cell also holds one hash bucket (linear hashing), so the table
+ * grows and shrinks by one cell at a time, and never rehashes more than one bucket.
+ *
+ * Each producer is in one queue. A producer with an open transaction is in the queue of open
+ * transactions, in the order of their first offsets. Any other producer is in the queue of its
+ * account, in the order of the last writes.
+ *
+ * The table charges its memory to the accounts of the producers (io/budget.h), but never asks the
+ * budget. Operations take constant time unless they say otherwise.
+ *
+ * A producer is addressed by its index. Index 0 means none, and any change of the table invalidates
+ * all indexes. Not thread-safe.
+ */
+#pragma once
+
+#include "io/io.h"
+#include "partition/partition_limits.h"
+#include "record/marker.h"
+
+enum { PRODUCER_NO_ID = -1 };
+
+/* The account that pays for producers whose user the log does not know. Unlike ACCOUNT_NODE, it has
+ * only a share of the budget. */
+#define PRODUCER_ACCOUNT_UNKNOWN 1U
+
+/* A remembered batch. */
+struct producer_entry {
+    int64_t offset_first;
+    int64_t offset_end;
+    struct record_offset record_offset;
+    int32_t sequence_first;
+    int32_t sequence_count;
+    uint8_t refusal;
+};
+
+/* The transactions of one producer. All fields are 0 if it has had none. */
+struct producer_txn {
+    struct offset_pair first;  /* Where the latest transaction starts. */
+    int64_t start_ms;          /* The log's clock at that offset. */
+    int64_t number;            /* The highest transaction number in the producer's markers. */
+    int32_t coordinator_epoch; /* That of its last marker, or -1. */
+    bool is_used;
+    bool is_open;
+};
+
+/* The state of one producer, except for its batches. */
+struct producer_row {
+    int64_t id; /* PRODUCER_NO_ID if there is no such producer. The other fields are then 0. */
+    int64_t offset_end; /* End offset of its last batch or marker. */
+    struct producer_txn txn;
+    uint32_t stamp_s; /* The log's clock at that offset, in seconds since 1970. */
+    uint32_t account;
+    int16_t epoch; /* Producer epoch of its last batch or marker. */
+    /* Number of remembered batches, all from the producer's latest epoch. It is 0 if a marker
+     * started that epoch. */
+    uint8_t count;
+    /* The batches are in a ring of PRODUCER_BATCHES_REMEMBERED slots. This is the slot for the next
+     * one. */
+    uint8_t next_slot;
+};
+
+/* A table is empty if all fields after `seed` are 0. It may be moved. */
+struct producer_table {
+    struct io *io;
+    uint64_t seed; /* For the hash function, because clients can choose their ids. */
+    struct producer_cell **pages;
+    uint32_t page_count_max;
+    uint32_t cell_count; /* Above the index of every producer. */
+    uint32_t producer_count;
+};
+
+/** Remove all producers and free all memory. Takes linear time. */
+void producer_table_clear(struct producer_table *table);
+
+/* -- Reading -- */
+
+/** Return the index of producer @id, or 0. */
+uint32_t producer_table_find(const struct producer_table *table, int64_t id);
+
+/** Return the producer at @index, which is 0 or below `cell_count`. Not every index has one. */
+struct producer_row producer_table_row(const struct producer_table *table, uint32_t index);
+
+/** Return the number of slots that the producer at @index can use without more memory. */
+uint8_t producer_table_slot_count(const struct producer_table *table, uint32_t index);
+
+/** Return the batch in @slot of the producer at @index. An unused slot is zeroed. */
+struct producer_entry producer_table_entry(const struct producer_table *table,
+                                           uint32_t index,
+                                           uint8_t slot);
+
+/** Return the slot of the @position-th oldest batch of @row. */
+static inline uint8_t producer_slot(const struct producer_row *row, int position)
+{
+    ASSERT(position >= 0 && position < row->count);
+    return (uint8_t)((row->next_slot + PRODUCER_BATCHES_REMEMBERED - row->count + position) %
+                     PRODUCER_BATCHES_REMEMBERED);
+}
+
+/* -- Queues -- */
+
+/** Return the producer with the oldest open transaction, or 0. */
+uint32_t producer_table_oldest_open(const struct producer_table *table);
+
+/** Return the first producer in the queue of @account, or 0. */
+uint32_t producer_table_oldest(const struct producer_table *table, uint32_t account);
+
+/** Return the producer that follows the one at @index in its queue, or 0. */
+uint32_t producer_table_newer(const struct producer_table *table, uint32_t index);
+
+/** Return the id of the producer that precedes the one at @index in its queue, or
+ * PRODUCER_NO_ID. */
+int64_t producer_table_older_id(const struct producer_table *table, uint32_t index);
+
+/** Return the first producer of the next account. @index is the previous result, or 0 to begin.
+ * Returns 0 after the last account. */
+uint32_t producer_table_next_account(const struct producer_table *table, uint32_t index);
+
+/** Restore the order of all queues after producers were added out of order. Takes O(n log n) time
+ * and no memory. */
+void producer_table_sort(struct producer_table *table);
+
+/* -- Changing -- */
+
+/* For producer_table_put(): the end of the queue. */
+#define PRODUCER_AFTER_ALL INT64_C(-2)
+
+/**
+ * Add or replace the producer @row. Unless @entry is NULL, also store it in @slot. The producer is
+ * placed behind @older_id in its queue, or at the front if that is PRODUCER_NO_ID.
+ *
+ * Returns false if out of memory. The caller must then clear the table.
+ */
+MUST_CHECK bool producer_table_put(struct producer_table *table,
+                                   const struct producer_row *row,
+                                   const struct producer_entry *entry,
+                                   uint8_t slot,
+                                   int64_t older_id);
+
+/** Remove the producer at @index. */
+void producer_table_remove(struct producer_table *table, uint32_t index);
