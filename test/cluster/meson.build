@@ -35,6 +35,7 @@ modules = {
     'Tables.test_watch'],
   'listeners': ['Logins.test_valid_tokens'],
   'load': ['Results.test_files'],
+  'many_producers': [],
   'membership': ['Membership.test_leaders'],
   'metrics': ['Metrics.test_1_produce', 'Metrics.test_2_group_lag'],
   'network': [],
