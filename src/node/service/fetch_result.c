@@ -41,7 +41,7 @@ size_t fetch_memory_available(const struct broker_shard *broker, const struct op
 void fetch_memory_promise(struct broker_shard *broker, const struct fetch_op *fetch, int64_t bytes)
 {
     broker->fetch_memory.promised_bytes += (uint64_t)bytes;
-    budget_charge(broker->io, session_account(fetch->op.session), MEMORY_REQUESTS, bytes);
+    budget_charge(broker->io, fetch->op.account, MEMORY_REQUESTS, bytes);
 }
 
 /* Add @bytes to what @result holds for the session of @op, and @pinned_bytes of the write cache. */
@@ -54,7 +54,7 @@ static void result_hold(struct broker_shard *broker,
     broker->fetch_memory.bytes += bytes;
     result->bytes += bytes;
     if (bytes + pinned_bytes >= CHARGED_BYTES_MIN) {
-        result->account = session_account(op->session);
+        result->account = op->account;
         result->charged_bytes += bytes;
         result->pinned_bytes += pinned_bytes;
         budget_charge(broker->io, result->account, MEMORY_REQUESTS, (int64_t)bytes);
