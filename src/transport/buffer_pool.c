@@ -87,7 +87,8 @@ void pool_deinit(struct pool *pool)
     }
 }
 
-bool pool_add_within(_Atomic uint64_t *bytes, uint64_t count, uint64_t bytes_max)
+/* Add @count to *@bytes and return true, unless that would exceed @bytes_max. */
+static bool pool_add_within(_Atomic uint64_t *bytes, uint64_t count, uint64_t bytes_max)
 {
     uint64_t before = atomic_load_explicit(bytes, memory_order_relaxed);
 
@@ -113,7 +114,8 @@ static struct pool_buffer *class_pop(struct pool *pool, struct pool_class *class
     return buffer;
 }
 
-bool pool_budget_reserve(struct pool_budget *budget, uint64_t bytes)
+/* Count @bytes against @budget, freeing cached buffers if needed. Return false at the limit. */
+static bool pool_budget_reserve(struct pool_budget *budget, uint64_t bytes)
 {
     if (pool_add_within(&budget->bytes, bytes, budget->bytes_max)) { /* POOL-1 */
         return true;

@@ -65,7 +65,7 @@ struct pool_budget {
     alignas(POOL_CACHE_LINE_BYTES) uint64_t bytes_max;
     uint64_t borrowed_bytes_max;
     struct pool *pools;
-    _Atomic uint64_t bytes; /* All buffers, in use or cached, and all reservations. */
+    _Atomic uint64_t bytes; /* All buffers, in use or cached. */
     _Atomic uint64_t bytes_peak;
     _Atomic uint64_t borrowed_bytes;
     _Atomic uint64_t refused;
@@ -92,9 +92,6 @@ struct pool_fit {
 /** Return the smallest size class that holds @count bytes. */
 struct pool_fit pool_fit_of(size_t count);
 
-/** Add @count to *@bytes and return true, unless that would exceed @bytes_max. */
-bool pool_add_within(_Atomic uint64_t *bytes, uint64_t count, uint64_t bytes_max);
-
 /** Initialize @pool as one of the @pool_count pools of @budget, in which only bytes_max is set at
  * first. @io and @budget must stay valid until pool_deinit. */
 void pool_init(struct pool *pool, struct io *io, struct pool_budget *budget, uint32_t pool_count);
@@ -108,10 +105,6 @@ void pool_budget_trim(struct pool_budget *budget);
 /** Return an uninitialized buffer of @count bytes, or NULL at the limit. The caller must release it
  * with pool_release. */
 struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool_share_kind share);
-
-/** Count @bytes against @budget, freeing cached buffers if needed. Return false
- * if that would exceed the limit. */
-MUST_CHECK bool pool_budget_reserve(struct pool_budget *budget, uint64_t bytes);
 
 /** Return the pool_buffer that contains @buffer. */
 static inline struct pool_buffer *pool_buffer_of(struct transport_buffer *buffer)

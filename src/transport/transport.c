@@ -37,16 +37,6 @@ struct transport_buffer *transport_lane_acquire(struct transport *transport,
     return pool_acquire(&transport->lanes[lane].pool, count, POOL_SENT);
 }
 
-bool transport_reserve(struct transport *transport, uint64_t bytes)
-{
-    return pool_budget_reserve(&transport->budget, bytes);
-}
-
-void transport_unreserve(struct transport *transport, uint64_t bytes)
-{
-    (void)atomic_fetch_sub(&transport->budget.bytes, bytes);
-}
-
 void transport_trim(struct transport *transport)
 {
     pool_budget_trim(&transport->budget);

@@ -113,13 +113,6 @@ struct transport_buffer *transport_lane_acquire(struct transport *transport,
                                                 uint32_t lane,
                                                 size_t count);
 
-/** Count @bytes that the caller allocates elsewhere against the memory limit. Return false if they
- * do not fit. */
-MUST_CHECK bool transport_reserve(struct transport *transport, uint64_t bytes);
-
-/** Undo transport_reserve. */
-void transport_unreserve(struct transport *transport, uint64_t bytes);
-
 /** Free the buffers that are kept for reuse. */
 void transport_trim(struct transport *transport);
 

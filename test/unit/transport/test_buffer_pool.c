@@ -89,16 +89,3 @@ TEST(pool, handles_allocation_failure)
     CHECK_INT(transport->budget.bytes, 0);
     bare_destroy(transport);
 }
-
-TEST(pool, counts_reservations_against_its_limit)
-{
-    struct transport *transport = bare_create(1 << 20);
-
-    transport_buffer_release(transport_buffer_acquire(transport, 500000));
-    CHECK(transport_reserve(transport, 900000)); /* This frees the cached buffer. */
-    CHECK(!transport_reserve(transport, 200000));
-    CHECK(!transport_buffer_acquire(transport, 200000));
-    transport_unreserve(transport, 900000);
-    CHECK_INT(transport->budget.bytes, 0);
-    bare_destroy(transport);
-}

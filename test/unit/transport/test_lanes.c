@@ -216,12 +216,12 @@ TEST(lanes, divide_the_send_queue_limit_when_memory_is_short)
     pair.receiver->is_holding = true;
     open_route(pair, 1);
 
-    CHECK(transport_reserve(pair.sender->transport, TRANSPORT_BUFFER_BYTES_DEFAULT / 2));
+    pair.sender->transport->budget.bytes += TRANSPORT_BUFFER_BYTES_DEFAULT / 2;
     while (send_on_lane(pair, 1, FRAME_BYTES) == PYR_OK) {
     }
     CHECK(transport_read_peer_counters(pair.sender->transport, node_two, &counters));
     CHECK(counters.bytes_queued <= limits.pending_bytes_max / SHARDS);
-    transport_unreserve(pair.sender->transport, TRANSPORT_BUFFER_BYTES_DEFAULT / 2);
+    pair.sender->transport->budget.bytes -= TRANSPORT_BUFFER_BYTES_DEFAULT / 2;
     CHECK_INT(send_on_lane(pair, 1, FRAME_BYTES), PYR_OK);
     pair_destroy(pair);
 }
@@ -247,9 +247,10 @@ TEST(lanes, one_lane_cannot_take_all_memory_for_received_frames)
     transport_buffer_release(frame);
     CHECK(endpoint->transport->budget.bytes <= limits.buffer_bytes_max / 2);
 
-    /* A reservation frees the cached buffers of every lane. */
+    /* A large buffer frees the cached buffers of every lane. */
     (void)endpoint_release_held(endpoint);
-    CHECK(transport_reserve(endpoint->transport, limits.buffer_bytes_max - 4096)); /* POOL-1 */
-    transport_unreserve(endpoint->transport, limits.buffer_bytes_max - 4096);
+    frame = transport_buffer_acquire(endpoint->transport, limits.buffer_bytes_max - 4096);
+    CHECK(frame); /* POOL-1 */
+    transport_buffer_release(frame);
     endpoint_destroy(endpoint);
 }
