@@ -3,7 +3,7 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
-#include "io/io.h"
+#include "io/budget.h"
 
 /* Pooled buffers come in size classes whose payload size doubles from one to the next. These are
  * the smallest payload size, and the extra space that every buffer has for a header. */
@@ -32,15 +32,16 @@ void pool_init(struct pool *pool, struct io *io, struct pool_budget *budget, uin
         (struct pool){.io = io,
                       .budget = budget,
                       .next = budget->pools,
-                      .cached_bytes_max = TRANSPORT_KEPT_BYTES_MAX,
+                      .kept_bytes_max = MIN(TRANSPORT_KEPT_BYTES_MAX, budget_limit(io) / 32),
                       .received_bytes_max = budget->bytes_max / 4 * TRANSPORT_RECEIVED_QUARTERS};
     budget->pools = pool;
     if (pool_count > 1) {
         /* Several lanes have more receive windows to fill, so they get only half of the limit. */
         budget->borrowed_bytes_max = budget->bytes_max / 8 * 3;
         pool->received_bytes_max = budget->bytes_max / 8 / pool_count;
-        pool->cached_bytes_max = MIN(pool->cached_bytes_max, pool->received_bytes_max);
+        pool->kept_bytes_max = MIN(pool->kept_bytes_max, pool->received_bytes_max);
     }
+    pool->cached_bytes_max = pool->kept_bytes_max;
     for (uint32_t i = 0; i < POOL_CLASSES; i++) {
         io_mutex_init(&pool->classes[i].lock, io, USAGE_SITE_BUFFER_POOL);
     }
@@ -70,6 +71,27 @@ static void pool_trim(struct pool *pool)
     }
 }
 
+static void pool_charge(struct pool *pool)
+{
+    uint64_t bytes = pool->cached_bytes;
+
+    budget_charge(pool->io, ACCOUNT_NODE, MEMORY_CACHES,
+                  (int64_t)bytes - (int64_t)pool->charged_bytes);
+    pool->charged_bytes = bytes;
+}
+
+void pool_resize(struct pool *pool)
+{
+    pool_charge(pool);
+    uint64_t allowed = budget_cache_bytes(pool->io, pool->charged_bytes);
+
+    pool->cached_bytes_max = MIN(allowed, pool->kept_bytes_max);
+    if (pool->charged_bytes > allowed) {
+        pool_trim(pool);
+        pool_charge(pool);
+    }
+}
+
 void pool_budget_trim(struct pool_budget *budget)
 {
     for (struct pool *pool = budget->pools; pool; pool = pool->next) {
@@ -82,6 +104,7 @@ void pool_deinit(struct pool *pool)
     ASSERT(atomic_load(&pool->in_use_count) == 0); /* POOL-2 */
 
     pool_trim(pool);
+    pool_charge(pool);
     for (uint32_t i = 0; i < POOL_CLASSES; i++) {
         io_mutex_deinit(&pool->classes[i].lock);
     }

@@ -9,6 +9,7 @@
  *   class 0: 512   1: 768   2: 1280   3: 2304   4: 4352  ...  12: 1 MiB + 256
  *
  * Cached buffers still count against the limit, so reusing one writes nothing that other pools use.
+ * They are also a cache on the memory budget (io/budget.h), and shrink when memory is short.
  *
  * Received frames may use only a share of the limit, so that there is always memory for sending.
  * Each pool owns a part of that share, and borrows from the common rest when its part is full. One
@@ -74,8 +75,10 @@ struct pool_budget {
 struct pool {
     alignas(POOL_CACHE_LINE_BYTES) struct io *io;
     struct pool_budget *budget;
-    struct pool *next; /* The next pool of the budget. */
-    uint64_t cached_bytes_max;
+    struct pool *next;                 /* The next pool of the budget. */
+    uint64_t kept_bytes_max;           /* The limit on cached buffers while memory is ample. */
+    _Atomic uint64_t cached_bytes_max; /* The limit now. */
+    uint64_t charged_bytes;
     uint64_t received_bytes_max;
     _Atomic uint64_t cached_bytes;
     _Atomic uint64_t received_bytes; /* Total size of the POOL_RECEIVED buffers in use. */
@@ -98,6 +101,10 @@ void pool_init(struct pool *pool, struct io *io, struct pool_budget *budget, uin
 
 /** Free the cached buffers. No buffer may be in use. */
 void pool_deinit(struct pool *pool);
+
+/** Charge the cached buffers of @pool, and adapt their limit to the free memory. Only one thread
+ * may call this. */
+void pool_resize(struct pool *pool);
 
 /** Free the cached buffers of all pools of @budget. */
 void pool_budget_trim(struct pool_budget *budget);

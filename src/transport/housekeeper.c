@@ -113,6 +113,7 @@ void *transport_housekeeper_run(void *arg)
         listener_resume(transport);
         uint64_t wait_ns = round_ns;
         for (uint32_t i = 0; i < transport->lane_count; i++) {
+            pool_resize(&transport->lanes[i].pool);
             /* Memory that another lane frees does not wake this thread. */
             wait_ns = transport->lanes[i].is_starved && wait_ns > RETRY_NS ? RETRY_NS : wait_ns;
         }

@@ -2,6 +2,7 @@
 /*
  * Tests transport/buffer_pool.c: reuse, reference counts and limits.
  */
+#include "io/budget.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "raw_socket.h"
@@ -88,4 +89,26 @@ TEST(pool, handles_allocation_failure)
     CHECK(!transport_buffer_acquire(transport, 100));
     CHECK_INT(transport->budget.bytes, 0);
     bare_destroy(transport);
+}
+
+TEST(pool, gives_up_cached_buffers_when_memory_is_short)
+{
+    struct io *io = NULL;
+    struct pool_budget budget = {.bytes_max = 8 * MIB};
+    struct pool pool;
+    uint32_t bytes = 0;
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
+    budget_configure(io, (struct budget_options){64 * MIB, .is_exact = true});
+    pool_init(&pool, io, &budget, 1);
+
+    (void)pool_release(pool_acquire(&pool, 500000, POOL_SENT), &bytes);
+    pool_resize(&pool);
+    CHECK_INT(budget_read(io).uses[MEMORY_CACHES], bytes);
+
+    budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, 56 * MIB);
+    pool_resize(&pool);
+    (void)pool_release(pool_acquire(&pool, 500000, POOL_SENT), &bytes);
+    CHECK_INT(budget_read(io).uses[MEMORY_CACHES] + budget.bytes, 0);
+    pool_deinit(&pool);
+    io_destroy(io);
 }
