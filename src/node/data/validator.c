@@ -2,10 +2,14 @@
 #include "node/data/validator.h"
 
 #include "node/internal.h"
+#include "node/service/client_memory.h"
 #include "record/compress.h"
 
 /* The work of compressing a byte, relative to that of decompressing one. */
 enum { GZIP_COST = 16, OTHER_CODEC_COST = 2 };
+
+/* A batch may decompress to this fraction of the memory budget: twice the largest batch. */
+enum { DECOMPRESSED_DIVISOR = 8 };
 
 /* Return the codec with which the topic compresses the batch of @produce. */
 static enum batch_codec codec_for(const struct hosted_partition *hosted,
@@ -53,14 +57,30 @@ static enum pyr_err validate(struct io *io,
     if (batch_codec(&validation->header) == BATCH_CODEC_NONE) {
         return batch_validate_records(validation, NULL, reterr);
     }
-    uint8_t *scratch = io_alloc_raw(io, validation->scratch_bytes, COMPRESS_WORKSPACE_ALIGNMENT);
+    /* The size may be only an upper bound, so a batch is refused when its records really exceed the
+     * limit. Other replicas must be able to decompress the batch too. */
+    size_t workspace_bytes = compress_decode_workspace_bytes(batch_codec(&validation->header));
+    uint64_t bytes_max = align_up(workspace_bytes, COMPRESS_WORKSPACE_ALIGNMENT) +
+                         (budget_cluster_limit(io) / DECOMPRESSED_DIVISOR);
+    bool is_capped = validation->scratch_bytes > bytes_max;
+    validation->scratch_bytes = (size_t)MIN(validation->scratch_bytes, bytes_max);
+
+    /* The memory is needed only for a moment, but it must not push the node into its headroom. */
+    bool fits = validation->scratch_bytes <= client_usual_bytes(io) ||
+                budget_admits(io, ACCOUNT_NODE, MEMORY_REQUESTS, validation->scratch_bytes);
+    uint8_t *scratch =
+        fits ? io_alloc_raw(io, validation->scratch_bytes, COMPRESS_WORKSPACE_ALIGNMENT) : NULL;
     if (!scratch) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY,
-                       "cannot allocate %zu bytes to decompress the batch; retry",
-                       validation->scratch_bytes);
+        return err_set(
+            reterr, PYR_ERR_NO_MEMORY,
+            "cannot allocate %zu bytes to decompress the batch; retry, or raise limits.memory",
+            validation->scratch_bytes);
     }
     enum pyr_err err = batch_validate_records(validation, scratch, reterr);
     io_free(io, scratch);
+    if (err == PYR_ERR_TOO_LARGE && is_capped) {
+        err_wrap(reterr, "send smaller batches, or raise limits.memory");
+    }
     return err;
 }
 
