@@ -8,6 +8,7 @@
 
 #include "base/endian.h"
 #include "node/service/access_ops.h"
+#include "server/reclaim.h"
 #include "transport/socket_address.h"
 
 /* PARTS_MAX limits the I/O vectors in one write. WRITES_MAX limits the writes to one connection in
@@ -48,6 +49,11 @@ static void release_frame(struct channel *channel, struct request_buffer *buffer
 {
     connection_memory_add(&channel->memory, buffer ? -(int64_t)buffer->bytes : 0);
     request_release(&channel->processor->pool, buffer);
+}
+
+static uint32_t tls_bytes(const struct channel *channel)
+{
+    return channel->stream.tls ? CHANNEL_TLS_BYTES : 0;
 }
 
 static void follow_account(struct channel *channel)
@@ -313,6 +319,7 @@ static void close_now(struct channel *channel)
     (void)atomic_fetch_sub(&processor->socket_count, 1);
     processor->ending_count--;
     channel->state = CHANNEL_CLOSED;
+    reclaim_measure(channel);
     dequeue(channel, channel->unsent_bytes);
     if (channel->session) {
         channel->protocol->close(channel->session);
@@ -401,6 +408,8 @@ void channel_flush(struct channel *channel)
     if (channel->state == CHANNEL_RELEASED) {
         list_remove(&channel->link);
         connection_memory_close(&channel->memory);
+        budget_count_external(io_of(channel), MEMORY_EXTERNAL_LIBRARIES,
+                              -(int64_t)tls_bytes(channel));
         tls_close(channel->stream.tls);
         io_free(io_of(channel), channel);
         return;
@@ -432,8 +441,13 @@ void channel_flush(struct channel *channel)
 void channel_drop(struct channel *channel, const struct pyr_error *error)
 {
     /* A client that is still sending gets time to read the error; its frame is freed either way. */
-    bool may_linger = channel->frame && !channel->first;
+    bool may_linger = channel->frame && !channel->first && channel->kernel_bytes == 0;
 
+    if (channel->first || channel->kernel_bytes > 0) {
+        /* Otherwise the kernel would keep the unsent bytes after the close. */
+        const struct linger reset = {.l_onoff = 1};
+        (void)setsockopt(channel->stream.fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
+    }
     channel_reject(channel, error);
     channel->ending_ms = may_linger ? channel->ending_ms : 0;
     channel_flush(channel);
@@ -838,7 +852,8 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
     list_push_back(&processor->channels, &channel->link);
     connection_memory_open(&channel->memory, io_of(channel),
                            (struct bytes){(const uint8_t *)channel->address, channel->host_bytes},
-                           CHANNEL_IDLE_BYTES + (channel->stream.tls ? CHANNEL_TLS_BYTES : 0));
+                           CHANNEL_IDLE_BYTES + tls_bytes(channel));
+    budget_count_external(io_of(channel), MEMORY_EXTERNAL_LIBRARIES, tls_bytes(channel));
     (void)atomic_fetch_add(&processor->server->host_counts[channel->host], 1);
     if (refusal) {
         channel_reject(channel, refusal);
@@ -936,6 +951,7 @@ void channel_tick(struct channel *channel)
     if (channel->state == CHANNEL_OPEN) {
         follow_account(channel);
     }
+    reclaim_measure(channel);
     connection_memory_settle(&channel->memory);
     if (channel->state != CHANNEL_OPEN) {
         channel->ending_ms -= channel->ending_ms > 0 ? CHANNEL_TICK_MS : 0;

@@ -68,7 +68,9 @@ struct channel {
     struct list_node flush_link; /* In `unflushed`, or in no list. */
 
     struct connection_memory memory;
-    uint8_t magnitude; /* Owner: reclaim.c. */
+    uint32_t hidden_bytes; /* Owner: reclaim.c. The part of `memory` in OpenSSL and the kernel. */
+    uint32_t kernel_bytes; /* Owner: reclaim.c. Written, but not yet sent by the kernel. */
+    uint8_t magnitude;     /* Owner: reclaim.c. */
 
     /* Input. */
     uint8_t prefix[CHANNEL_PREFIX_BYTES_MAX];

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/reclaim.h"
 
+#include <linux/sockios.h>
+#include <sys/ioctl.h>
+
 #include "server/channel.h"
 
 /* Connections are ordered by the bit length of their size. */
@@ -13,6 +16,35 @@ struct reclaim {
     uint64_t leaving_request_bytes;
     uint64_t leaving_idle_bytes;
 };
+
+/* Input that the kernel holds is not counted, because the node would need memory to free it. */
+static void measure_kernel(struct channel *channel)
+{
+    int bytes = 0;
+    bool may_have_output = channel->kernel_bytes > 0 || channel->unwritten_ms <= CHANNEL_TICK_MS;
+    bool is_measured = channel->state < CHANNEL_CLOSED && may_have_output &&
+                       budget_limit(channel->memory.io) <= CHANNEL_SMALL_NODE_BYTES &&
+                       ioctl(channel->stream.fd, SIOCOUTQNSD, &bytes) == 0;
+
+    channel->kernel_bytes = is_measured ? (uint32_t)bytes : 0;
+}
+
+void reclaim_measure(struct channel *channel)
+{
+    measure_kernel(channel);
+    uint32_t bytes = channel->kernel_bytes;
+    if (channel->stream.tls && channel->state < CHANNEL_CLOSED) {
+        bytes += channel->stream.is_readable ? CHANNEL_TLS_BUFFER_BYTES : 0;
+        bytes += channel->first ? CHANNEL_TLS_BUFFER_BYTES : 0;
+    }
+    int64_t change = (int64_t)bytes - channel->hidden_bytes;
+
+    if (change != 0) {
+        budget_count_external(channel->memory.io, MEMORY_EXTERNAL_LIBRARIES, change);
+        connection_memory_add(&channel->memory, change);
+        channel->hidden_bytes = bytes;
+    }
+}
 
 static uint64_t channel_bytes(const struct channel *channel)
 {

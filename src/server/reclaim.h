@@ -16,7 +16,12 @@
  */
 #pragma once
 
+struct channel;
 struct processor;
+
+/** Charge @channel for what OpenSSL and the kernel hold for it. Call this once per tick, and when
+ * the channel has closed. */
+void reclaim_measure(struct channel *channel);
 
 /** Apply these rules to the connections of @processor. Call this once per tick. */
 void reclaim_memory(struct processor *processor);

@@ -3,6 +3,8 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -482,6 +484,16 @@ enum pyr_err socket_server_create(const struct socket_server_options *options,
     return PYR_OK;
 }
 
+/* Accepted sockets inherit these options from the listener @fd. A Unix socket ignores them. */
+static void limit_socket_buffers(const struct io *io, int fd)
+{
+    if (budget_limit(io) <= CHANNEL_SMALL_NODE_BYTES) {
+        int bytes = (int)(budget_limit(io) / CHANNEL_SOCKET_DIVISOR);
+        (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &bytes, sizeof bytes);
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof bytes);
+    }
+}
+
 enum pyr_err socket_server_listen(struct socket_server *server,
                                   const struct listen_options *options,
                                   const char *address,
@@ -499,6 +511,7 @@ enum pyr_err socket_server_listen(struct socket_server *server,
         return err_set(reterr, error == EADDRINUSE ? PYR_ERR_EXISTS : PYR_ERR_IO,
                        "listen at '%s': %s", address, socket_error_text(error));
     }
+    limit_socket_buffers(server->options.io, fd);
     const char *path = socket_path(parsed.urls[0]);
     struct client_listener *listener = &server->listeners[server->listener_count];
     struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = &listener->stream};

@@ -405,6 +405,8 @@ TEST(socket_server, echoes_frames_from_any_split)
     static uint8_t back[STREAM_BYTES];
     struct prng prng = prng_of(case_seed(11), 0);
     node_start(1, 10);
+    /* The client reads only after it has sent everything. */
+    node.server->pending_bytes_max = node.server->unsent_bytes_max = 2 * (uint64_t)STREAM_BYTES;
     int fd = connect_from(HOST_ONE);
     for (uint64_t round = 0; round < case_scale(24); round++) {
         /* In some rounds, nothing can be read ahead. */
@@ -686,6 +688,23 @@ TEST(reclaim, bounds_unread_responses_and_serves_other_accounts)
     }
     CHECK_INT(close(other), 0);
     node_stop(-1, "too slow to read its response");
+}
+
+TEST(reclaim, limits_and_counts_what_the_kernel_holds)
+{
+    node_start(1, 10);
+    node.response_bytes = 8 << 20;
+    int fd = connect_from(HOST_ONE);
+    send_frame(fd, 1, 1);
+    pass_ms(2 * CHANNEL_TICK_MS);
+
+    uint64_t bytes = budget_read(node.options.io).external[MEMORY_EXTERNAL_LIBRARIES];
+    CHECK(bytes > 0 && bytes < 256 * KIB);
+    CHECK_INT(request_bytes(), node.response_bytes + bytes);
+    CHECK_INT(close(fd), 0);
+    RUN_UNTIL(node.sessions == 0);
+    CHECK_INT(budget_read(node.options.io).external[MEMORY_EXTERNAL_LIBRARIES], 0);
+    node_stop(0, NULL);
 }
 
 TEST(reclaim, keeps_a_slow_reader_until_its_account_is_short)
