@@ -20,28 +20,30 @@ void pyr_client_options_init(struct pyr_client_options *options)
 static void api_client_free(struct pyr_client *client)
 {
     client_close(client->client);
-    io_destroy(client->io);
+    io_destroy(client->owns_io ? client->io : NULL);
     fork_guard_free(client->fork_mark);
     (void)pthread_mutex_destroy(&client->lock);
     free(client);
 }
 
 static enum pyr_err api_client_init(struct pyr_client *client,
-                                    const char *addresses,
+                                    const struct api_client_setup *setup,
                                     const struct pyr_client_options *options,
-                                    const struct client_login *login,
-                                    struct tls_context *tls,
                                     struct pyr_error *reterr)
 {
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
 
     TRY(fork_guard_create(&client->fork_mark, reterr));
-    TRY(io_create(&io_options, &client->io, reterr));
+    client->io = setup->io;
+    client->owns_io = !setup->io;
+    if (client->owns_io) {
+        TRY(io_create(&io_options, &client->io, reterr));
+    }
     const struct client_options inner = {.io = client->io,
-                                         .addresses = addresses,
+                                         .addresses = setup->addresses,
                                          .name = options->name,
-                                         .tls = tls,
-                                         .login = *login,
+                                         .tls = setup->tls,
+                                         .login = *setup->login,
                                          .connections = options->connections,
                                          .timeout_ms = options->timeout_ms,
                                          .memory_bytes_max = options->memory_bytes_max,
@@ -51,12 +53,10 @@ static enum pyr_err api_client_init(struct pyr_client *client,
     return client_open(&inner, &client->client, reterr);
 }
 
-enum pyr_err api_client_open(const char *addresses,
-                             const struct pyr_client_options *options,
-                             const struct client_login *login,
-                             struct tls_context *tls,
-                             struct pyr_client **ret_client,
-                             struct pyr_error *reterr)
+enum pyr_err api_client_create(const struct api_client_setup *setup,
+                               const struct pyr_client_options *options,
+                               struct pyr_client **ret_client,
+                               struct pyr_error *reterr)
 {
     struct pyr_client_options defaults;
     pyr_client_options_init(&defaults);
@@ -71,13 +71,25 @@ enum pyr_err api_client_open(const char *addresses,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a client");
     }
     (void)pthread_mutex_init(&client->lock, NULL);
-    enum pyr_err err = api_client_init(client, addresses, given, login, tls, reterr);
+    enum pyr_err err = api_client_init(client, setup, given, reterr);
     if (err != PYR_OK) {
         api_client_free(client);
         return err;
     }
     *ret_client = client;
     return PYR_OK;
+}
+
+enum pyr_err api_client_open(const char *addresses,
+                             const struct pyr_client_options *options,
+                             const struct client_login *login,
+                             struct tls_context *tls,
+                             struct pyr_client **ret_client,
+                             struct pyr_error *reterr)
+{
+    const struct api_client_setup setup = {.addresses = addresses, .login = login, .tls = tls};
+
+    return api_client_create(&setup, options, ret_client, reterr);
 }
 
 static enum pyr_err open_with_profile(struct client_profile *profile,

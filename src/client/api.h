@@ -28,6 +28,7 @@ enum { TABLE_SESSIONS_MAX = 1024 };
 
 struct pyr_client {
     struct io *io;
+    bool owns_io;
     struct client *client;
     const uint8_t *fork_mark;
 
@@ -36,6 +37,19 @@ struct pyr_client {
     size_t session_count;
     struct table_session sessions[TABLE_SESSIONS_MAX]; /* Idle; least recently used first. */
 };
+
+struct api_client_setup {
+    struct io *io; /* Must outlive the client. NULL: the client creates its own. */
+    const char *addresses;
+    const struct client_login *login;
+    struct tls_context *tls;
+};
+
+/** Like api_client_open, but the client can take its memory from the budget of a node. */
+MUST_CHECK enum pyr_err api_client_create(const struct api_client_setup *setup,
+                                          const struct pyr_client_options *options,
+                                          struct pyr_client **ret_client,
+                                          struct pyr_error *reterr);
 
 /** Like pyr_client_open, but use @login and @tls, which may be NULL, instead of the credentials,
  * the TLS files and the profile in @options. */

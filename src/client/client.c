@@ -13,6 +13,7 @@
 
 #include "base/time_units.h"
 #include "client/internal.h"
+#include "io/budget.h"
 #include "io/system.h"
 
 /* -- Housekeeper -- */
@@ -193,12 +194,14 @@ static enum pyr_err client_init(struct client *client,
                    options->name ? options->name : "client");
     uint64_t memory_bytes =
         options->memory_bytes_max > 0 ? options->memory_bytes_max : CLIENT_MEMORY_BYTES_DEFAULT;
+    /* A client inside a node must fit the node's memory budget. */
+    uint64_t window_bytes = MIN(memory_bytes / CLIENT_WINDOW_PARTS, budget_limit(io) / 16);
     const struct transport_options transport = {
         .io = io,
         .backend = options->backend,
         .tls = options->tls,
         .limits = {.buffer_bytes_max = memory_bytes,
-                   .window_bytes = memory_bytes / CLIENT_WINDOW_PARTS,
+                   .window_bytes = window_bytes,
                    .connections_max = 1},
         .callbacks = {.ctx = client, .on_frame = on_frame, .on_closed = on_closed}};
     TRY(transport_create(&transport, &client->transport, reterr));

@@ -33,7 +33,7 @@
 #define HTTP_CONNECTIONS_MAX      128
 #define HTTP_CONNECTION_BYTES_MAX (32 * KIB)
 
-/* The size up to which an HTTP body is always allowed, and the total for larger ones. Metrics for
+/* The size up to which an HTTP body is always allowed, and the size of the largest. Metrics for
  * 10,000 partitions take 8 MiB. */
-#define HTTP_PAGE_BYTES_MIN  ((size_t)(32 * KIB))
-#define HTTP_PAGES_BYTES_MAX ((size_t)(32 * MIB))
+#define HTTP_PAGE_BYTES_MIN ((size_t)(32 * KIB))
+#define HTTP_PAGE_BYTES_MAX ((size_t)(32 * MIB))

@@ -13,9 +13,11 @@
 #include "base/list.h"
 #include "client/consumer/fetcher.h"
 #include "config/config_limits.h"
+#include "io/budget.h"
 #include "io/memory.h"
 #include "io/process.h"
 #include "node/service/access_ops.h"
+#include "node/service/client_memory.h"
 #include "protocol/http/authorization.h"
 #include "protocol/http/login.h"
 #include "protocol/protocol_limits.h"
@@ -24,11 +26,6 @@ enum { TIMEOUT_S = 10, BODY_BYTES_MAX = 4 * MIB };
 
 /* A client that has held memory for SLOW_MS may be disconnected when others need it. */
 enum { SLOW_MS = 2000, MEMORY_WAIT_MS = 5000, MEMORY_POLL_MS = 20 };
-
-/* Decompressed batches of up to SMALL_BATCH_BYTES may exceed their limit by a reserve. */
-enum { SMALL_BATCH_BYTES = 2 * MIB, BATCH_RESERVE_BYTES = 16 * MIB };
-
-enum http_pool { POOL_BODIES, POOL_BATCHES, POOL_COUNT };
 
 enum grant { GRANT_OK, GRANT_LATER, GRANT_REFUSED };
 
@@ -51,7 +48,6 @@ struct http {
     size_t connection_count;
     uint32_t requests[HTTP_ROUTE_PROBE];
     struct list exchanges;
-    size_t used_bytes[POOL_COUNT];
 };
 
 /* A request or response body. */
@@ -79,8 +75,9 @@ struct exchange {
 
     /* The server's lock guards the rest. */
     struct list_node link;
-    size_t held_bytes[POOL_COUNT];
-    uint64_t held_since_ns[POOL_COUNT];
+    size_t held_bytes; /* Of bodies and decompressed batches. */
+    uint64_t held_since_ns;
+    uint32_t account; /* Valid while `held_bytes` is not 0. */
     bool is_admitted; /* The request counts against requests_max. */
 };
 
@@ -154,16 +151,14 @@ static void on_connection(void *ctx,
     (void)pthread_mutex_unlock(&http->lock);
 }
 
-/* Return whether the user of @exchange would have more than three quarters of the handlers, or of
- * the memory for bodies, that other users leave. The caller must hold the lock. */
+/* Return whether the user of @exchange would have more than three quarters of the handlers that
+ * other users leave. The caller must hold the lock. */
 static bool exceeds_share(const struct exchange *exchange)
 {
     struct http *http = exchange->http;
     enum http_route_kind kind = exchange->route->kind;
     size_t own_count = 1;
-    size_t own_bytes = exchange->held_bytes[POOL_BODIES];
     size_t left_count = requests_max[kind];
-    size_t left_bytes = HTTP_PAGES_BYTES_MAX;
     LIST_FOREACH (link, &http->exchanges) {
         const struct exchange *other = container_of(link, struct exchange, link);
         if (!other->is_admitted || other->route->kind != kind) {
@@ -171,13 +166,11 @@ static bool exceeds_share(const struct exchange *exchange)
         }
         if (strcmp(other->request.user, exchange->request.user) == 0) {
             own_count++;
-            own_bytes += other->held_bytes[POOL_BODIES];
         } else {
             left_count--;
-            left_bytes -= other->held_bytes[POOL_BODIES];
         }
     }
-    return own_count > 1 && (own_count > left_count * 3 / 4 || own_bytes > left_bytes * 3 / 4);
+    return own_count > 1 && own_count > left_count * 3 / 4;
 }
 
 /* Return PYR_OK if the handler of @exchange may run now. */
@@ -226,90 +219,114 @@ static void exchange_dismiss(struct exchange *exchange, struct MHD_Connection *c
 
 /* -- Memory -- */
 
-/* Try to bring the use of @pool down to @bytes_max for @exchange, by disconnecting the slow client
- * that holds the most. Return whether waiting may help. The caller must hold the lock. */
-static bool memory_reclaim(const struct exchange *exchange, enum http_pool pool, size_t bytes_max)
+/* Return the user of @request or, without a login, the host of its client. */
+static struct bytes owner_of(const struct http_request *request)
 {
-    uint64_t now_ns = io_now_mono_ns(exchange->http->options.io);
+    const char *colon = strrchr(request->address, ':');
+    size_t host_bytes = colon ? (size_t)(colon - request->address) : 0;
+
+    return request->user ? bytes_of_text(request->user)
+                         : (struct bytes){(const uint8_t *)request->address, host_bytes};
+}
+
+/* Try to free memory for @exchange, by disconnecting the slow client that holds the most in the
+ * same account or in one that is over its share. Return whether waiting may help. The caller must
+ * hold the lock. */
+static bool memory_reclaim(const struct exchange *exchange)
+{
+    struct io *io = exchange->http->options.io;
+    uint64_t now_ns = io_now_mono_ns(io);
     const struct exchange *victim = NULL;
     size_t running_bytes = 0;
+    size_t waiting_bytes = 0;
     bool is_largest = true;
     LIST_FOREACH (link, &exchange->http->exchanges) {
         const struct exchange *other = container_of(link, struct exchange, link);
-        size_t bytes = other->held_bytes[pool];
-        is_largest = is_largest && bytes <= exchange->held_bytes[pool];
-        if (other->is_running) {
-            running_bytes += bytes;
-        } else if (bytes > (victim ? victim->held_bytes[pool] : 0) &&
-                   now_ns > other->held_since_ns[pool] + SLOW_MS * NS_PER_MS) {
+        size_t bytes = other->held_bytes;
+        if (other == exchange || bytes == 0 ||
+            (other->account != exchange->account &&
+             budget_excess(io, other->account, MEMORY_REQUESTS) == 0)) {
+            continue;
+        }
+        is_largest = is_largest && bytes <= exchange->held_bytes;
+        *(other->is_running ? &running_bytes : &waiting_bytes) += bytes;
+        if (!other->is_running && bytes > (victim ? victim->held_bytes : 0) &&
+            now_ns > other->held_since_ns + SLOW_MS * NS_PER_MS) {
             victim = other;
         }
-    }
-    if (running_bytes > bytes_max) {
-        return !is_largest; /* One must give up, or they would all wait for each other. */
     }
     if (victim) {
         (void)shutdown(victim->request.socket, SHUT_RDWR);
     }
-    return true;
+    /* One running handler must give up, or they would all wait for each other. */
+    return waiting_bytes > 0 || running_bytes == 0 || !is_largest;
 }
 
-/* Count @bytes of @pool for @exchange, unless the pool would then exceed @bytes_max. */
-static enum grant memory_take(struct exchange *exchange,
-                              enum http_pool pool,
-                              size_t bytes,
-                              size_t bytes_max)
+/* Charge @bytes to the account of @exchange, if it may take them. */
+static enum grant memory_take(struct exchange *exchange, size_t bytes)
 {
     struct http *http = exchange->http;
-    enum grant grant = GRANT_REFUSED;
+    struct io *io = http->options.io;
+    const struct bytes owner = owner_of(&exchange->request);
+    enum grant grant = GRANT_OK;
     (void)pthread_mutex_lock(&http->lock);
-    if (http->used_bytes[pool] + bytes <= bytes_max) {
-        if (exchange->held_bytes[pool] == 0) {
-            exchange->held_since_ns[pool] = io_now_mono_ns(http->options.io);
-        }
-        exchange->held_bytes[pool] += bytes;
-        http->used_bytes[pool] += bytes;
-        grant = GRANT_OK;
-    } else if (bytes <= bytes_max && memory_reclaim(exchange, pool, bytes_max - bytes)) {
-        grant = GRANT_LATER;
+    if (exchange->held_bytes == 0) {
+        exchange->account = budget_account_of(owner);
+        exchange->held_since_ns = io_now_mono_ns(io);
+    }
+    /* Handlers also need memory for their calls to the cluster, without which none could finish. */
+    if (budget_admits(io, exchange->account, MEMORY_REQUESTS,
+                      bytes + (client_usual_bytes(io) / 2))) {
+        exchange->held_bytes += bytes;
+        budget_charge(io, exchange->account, MEMORY_REQUESTS, (int64_t)bytes);
+        budget_name_account(io, exchange->account, owner);
+    } else {
+        grant = memory_reclaim(exchange) ? GRANT_LATER : GRANT_REFUSED;
     }
     (void)pthread_mutex_unlock(&http->lock);
     return grant;
 }
 
-static void memory_release(struct exchange *exchange, enum http_pool pool, size_t bytes)
+static void memory_release(struct exchange *exchange, size_t bytes)
 {
     (void)pthread_mutex_lock(&exchange->http->lock);
-    exchange->held_bytes[pool] -= bytes;
-    exchange->http->used_bytes[pool] -= bytes;
+    exchange->held_bytes -= bytes;
+    budget_charge(exchange->http->options.io, exchange->account, MEMORY_REQUESTS, -(int64_t)bytes);
     (void)pthread_mutex_unlock(&exchange->http->lock);
 }
 
 static bool charge_batch(void *ctx, int64_t bytes)
 {
     if (bytes < 0) {
-        memory_release(ctx, POOL_BATCHES, (size_t)-bytes);
+        memory_release(ctx, (size_t)-bytes);
         return true;
     }
-    size_t bytes_max = BATCH_DECOMPRESSED_BYTES_MAX + BATCH_RESERVE_BYTES;
-    bytes_max += bytes <= SMALL_BATCH_BYTES ? BATCH_RESERVE_BYTES : 0;
-    return memory_take(ctx, POOL_BATCHES, (size_t)bytes, bytes_max) == GRANT_OK;
+    return memory_take(ctx, (size_t)bytes) == GRANT_OK;
 }
 
 /* -- Bodies -- */
 
-/* Return how much of a body of @bytes counts against HTTP_PAGES_BYTES_MAX. A small body is exempt,
+/* Return how much of a body of @bytes is charged. A small body is exempt,
  * so that probes and errors can always be sent. */
 static size_t charged_bytes(size_t bytes)
 {
     return bytes > HTTP_PAGE_BYTES_MIN ? bytes : 0;
 }
 
+static size_t body_bytes_max(const struct http *http)
+{
+    return MIN(HTTP_PAGE_BYTES_MAX, client_request_bytes_max(http->options.io));
+}
+
 /* Count @bytes of a body for @exchange, and wait for them if that may help. */
 static bool body_charge(struct exchange *exchange, size_t bytes)
 {
     for (int waited_ms = 0; waited_ms < MEMORY_WAIT_MS; waited_ms += MEMORY_POLL_MS) {
-        enum grant grant = memory_take(exchange, POOL_BODIES, bytes, HTTP_PAGES_BYTES_MAX);
+        enum grant grant = memory_take(exchange, bytes);
+        if (grant == GRANT_OK) { /* Bodies do not come from io_alloc(). */
+            budget_count_external(exchange->http->options.io, MEMORY_EXTERNAL_LIBRARIES,
+                                  (int64_t)bytes);
+        }
         if (grant != GRANT_LATER || !http_sleep(&exchange->request, MEMORY_POLL_MS)) {
             return grant == GRANT_OK;
         }
@@ -323,7 +340,10 @@ static void body_clear(struct body *body)
         io_discard_pages((struct bytes_mut){(uint8_t *)body->data, body->count});
     }
     free(body->data);
-    memory_release(body->exchange, POOL_BODIES, charged_bytes(body->count));
+    size_t bytes = charged_bytes(body->count);
+    budget_count_external(body->exchange->http->options.io, MEMORY_EXTERNAL_LIBRARIES,
+                          -(int64_t)bytes);
+    memory_release(body->exchange, bytes);
     *body = (struct body){.exchange = body->exchange};
 }
 
@@ -333,6 +353,7 @@ static ssize_t body_write(void *ctx, const char *data, size_t bytes)
     struct body *body = ctx;
     size_t count = body->count + bytes;
     size_t charge = charged_bytes(count) - charged_bytes(body->count);
+    body->is_truncated |= count > body_bytes_max(body->exchange->http);
     if (!body->is_truncated && count >= body->capacity) {
         char *larger = realloc(body->data, 2 * count + 1);
         body->is_truncated = !larger;
@@ -342,11 +363,10 @@ static ssize_t body_write(void *ctx, const char *data, size_t bytes)
         }
     }
     if (body->is_truncated || (charge > 0 && !body_charge(body->exchange, charge))) {
-        /* A larger body is the client's mistake. */
-        if (!body->is_truncated && count <= HTTP_PAGES_BYTES_MAX / 2) {
-            report_refusal(
-                body->exchange->http,
-                "the memory for HTTP bodies is full; spread the requests over more nodes");
+        if (!body->is_truncated) {
+            report_refusal(body->exchange->http,
+                           "there is no memory for HTTP bodies; spread the requests over more "
+                           "nodes, or raise limits.memory");
         }
         body_clear(body);
         body->is_truncated = true;
@@ -532,7 +552,9 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
 {
     struct http_request *request = &exchange->request;
     if (exchange->upload.is_truncated) {
-        return err_set(reterr, PYR_ERR_BUSY, "too many large HTTP requests at once; retry");
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "the request does not fit into the memory that is free for this user; "
+                       "retry, or raise limits.memory");
     }
     TRY(exchange_admit(exchange, connection, reterr));
     request->body = (struct bytes){(const uint8_t *)exchange->upload.data, exchange->upload.count};
@@ -548,9 +570,9 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
     }
     if (err == PYR_OK && exchange->page.is_truncated) {
         return err_set(reterr, PYR_ERR_BUSY,
-                       "the response does not fit into the free part of the %zu MiB that all HTTP "
-                       "requests share; retry, or ask for less data",
-                       HTTP_PAGES_BYTES_MAX / MIB);
+                       "the response exceeds %zu MiB, or the memory that is free for this user; "
+                       "retry, ask for less data, or raise limits.memory",
+                       body_bytes_max(exchange->http) / MIB);
     }
     return err;
 }
@@ -777,7 +799,6 @@ void http_close(struct http *http)
     (void)pthread_mutex_unlock(&http->lock);
     tls_relay_close(relay);
     MHD_stop_daemon(http->daemon); /* Shuts down every socket, and joins the threads. */
-    ASSERT(http->used_bytes[POOL_BODIES] == 0 && http->used_bytes[POOL_BATCHES] == 0);
     (void)pthread_mutex_destroy(&http->lock);
     io_free(http->options.io, http);
 }

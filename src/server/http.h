@@ -6,9 +6,9 @@
  * in number, memory and time. At the limit, a new connection replaces the least recently active one
  * that has no running handler. Running handlers have lower limits, beyond which the server responds
  * with 503, so neither slow clients nor slow handlers can lock out a health check. A body stays in
- * memory until the client has read it, so the total size of all bodies is limited too, and so is
- * that of decompressed batches. When either runs out, the server disconnects slow clients that hold
- * it. One user gets only a share of the handlers, because a quota can make them wait long.
+ * memory until the client has read it, so bodies and decompressed batches are charged to the
+ * client's account (io/budget.h). When that is full, the server disconnects slow clients that hold
+ * memory. One user gets only a share of the handlers, because a quota can make them wait long.
  *
  * Threads: open and close from one thread.
  */

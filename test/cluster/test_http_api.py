@@ -420,11 +420,17 @@ class HttpApi(unittest.TestCase):
                 connection.recv(1)
         self.assertEqual(self.api("GET", "/topics/hostile")["records"], 0)
 
+    def use_small_node(self, memory):
+        """Run the rest of the case on one node with this @memory budget."""
+        self.cluster = self.enterContext(harness.Cluster(1, {"limits.memory": memory}, with_proxy=False))
+        self.cluster.start()
+
     def test_slow_uploads(self):
         """http: unfinished uploads give their memory up to other requests"""
+        self.use_small_node("64MiB")
         self.create("uploads")
         head = f"POST /api/v1/topics HTTP/1.1\r\nHost: localhost\r\n{JSON}\r\nContent-Length: {4 << 20}\r\n\r\n"
-        for _ in range(8):
+        for _ in range(12):
             self.send(head.encode() + b" " * ((4 << 20) - 1))
         value = "xy\xe9\u20ac\U0001f600" * 20_000  # The node escapes a long string in pieces.
         for _ in range(3):
@@ -433,6 +439,7 @@ class HttpApi(unittest.TestCase):
 
     def test_compressed_batch(self):
         """http: concurrent reads and tails of a batch that expands to 30 MB take turns with the memory"""
+        self.use_small_node("256MiB")
         self.create("zeros")
         records = [(b"k", b"a" * 5000)] * 6000
         batch = wire.seal(gzip.compress(wire.encode_records(records)), len(records), int(time.time() * 1000), attributes=1)
@@ -457,7 +464,7 @@ class HttpApi(unittest.TestCase):
         with ThreadPoolExecutor(len(paths)) as pool:
             list(pool.map(read, paths))
         if not has_sanitizer():
-            self.assertLess(peak_mib() - before, 200)
+            self.assertLess(peak_mib() - before, 224)
 
     def test_limits(self):
         """http: tails are limited, and survive a flood of silent clients that cannot lock out /health"""

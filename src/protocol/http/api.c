@@ -39,7 +39,8 @@ enum pyr_err http_api_open_client(const struct http_api *api,
     options.timeout_ms = TIMEOUT_MS;
     /* Without a login, the client would have the permissions of the node's certificate. */
     ASSERT(!api->needs_login || login->password || login->token);
-    TRY(api_client_open(api->client_address, &options, login, api->tls, ret_client, reterr));
+    const struct api_client_setup setup = {api->io, api->client_address, login, api->tls};
+    TRY(api_client_create(&setup, &options, ret_client, reterr));
     /* Waiting writes would take the request slots that reads need. */
     client_fail_on_full_disk((*ret_client)->client);
     return PYR_OK;
@@ -201,7 +202,7 @@ static enum pyr_err get_node_page(struct http_request *request, struct pyr_error
                              .url = url,
                              .timeout_ms = (uint32_t)(TIMEOUT_MS + seconds * 1000),
                              .out = request->out,
-                             .out_bytes_max = HTTP_PAGES_BYTES_MAX,
+                             .out_bytes_max = HTTP_PAGE_BYTES_MAX,
                              .is_canceled = is_abandoned,
                              .ctx = request};
     enum pyr_err err = http_call(&call, reterr);
