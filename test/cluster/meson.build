@@ -38,7 +38,7 @@ modules = {
   'many_producers': [],
   'membership': ['Membership.test_leaders'],
   'metrics': ['Metrics.test_1_produce', 'Metrics.test_2_group_lag'],
-  'network': [],
+  'network': ['SmallNode.test_requests_behind_unread_responses'],
   'object_store': ['ObjectStore.test_profile', 'ObjectStore.test_requests'],
   'offsets': [],
   'profiler': ['Profile.test_memory_locks_and_io_of_a_node'],

@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests slow and invalid clients, memory after a load, a duplicate node id, and a machine that has only loopback."""
 import contextlib
+import gzip
 import os
 import re
 import resource
+import select
 import shutil
 import socket
 import struct
@@ -138,6 +140,53 @@ class SlowClients(Case):
         for _ in range(300):
             slow.append(self.open_socket(node.http, b"GET /health HTTP/1.1\r\nX-Slow: "))
         self.assertEqual(health(node), "ok")
+
+
+class SmallNode(Case):
+    def flood(self, port, count, data):
+        """Send as much of @data on each of @count connections as the node takes, and read nothing."""
+        rests = {self.open_socket(port, b""): memoryview(data) for _ in range(count)}
+        while ready := select.select([], [one for one in rests if rests[one]], [], 0.3)[1]:
+            for one in ready:
+                try:
+                    rests[one] = rests[one][one.send(rests[one], socket.MSG_DONTWAIT):]
+                except ConnectionError:
+                    rests[one] = None
+
+    def test_requests_behind_unread_responses(self):
+        """memory: requests that are pipelined behind an unread response do not stop a node"""
+        cluster = self.start(1, {"limits.memory": "128MiB", "storage.shards": 1})
+        names = b"".join(struct.pack(">h240s", 240, b"%240d" % number) for number in range(2000))
+        metadata = struct.pack(">hhihi", 3, 4, 1, -1, 2000) + names + b"\0"
+        padded = struct.pack(">i16000s", 16000, API_VERSIONS[4:])
+        self.flood(cluster.nodes[1].kafka, 6, (struct.pack(">i", len(metadata)) + metadata) * 24 + padded * 2000)
+        self.check_round_trip(cluster, "orders", "x" * 900000 + "\n")
+
+    def test_waiting_table_reads(self):
+        """memory: table reads that wait for a future version do not stop a node"""
+        cluster = self.start(1, {"limits.memory": "96MiB", "storage.shards": 1})
+        cluster.type("topic", "create", "--table", "--partitions=1", "users").check_returncode()
+        with cluster.connect(1) as client:
+            query = {"log": client.partition("users", 0)["log"], "version_min": 1 << 40, "timeout_ms": 60000}
+        self.flood(cluster.nodes[1].client, 6, wire.encode("TABLE_READ", {"query": query, "keys": [{"key": "k" * 16000}]}) * 1500)
+        self.check_round_trip(cluster, "orders", "x" * 900000 + "\n")
+
+    def test_heavy_load(self):
+        """memory: a producer and a consumer that want more memory than there is are only slowed down"""
+        cluster = self.start(1, {"limits.memory": "64MiB", "storage.wal.file_bytes": "8MiB"})
+        node = cluster.nodes[1]
+        subprocess.run([harness.program().with_name("pyralog-load"), f"--cluster={node.client}", "--mode=mixed", "--size=64KiB", "--batch=14",
+                        "--threads=16", "--readers=4", "--async=4", "--partitions=4", "--count=2240", "--verify"],
+                       capture_output=True, check=True, timeout=SECONDS_MAX)
+        self.assertNotIn("client_dropped", node.log.read_text())
+
+    def test_batch_that_expands(self):
+        """memory: a batch that expands to more than the node can hold is refused for good"""
+        cluster = self.start(1, {"limits.memory": "64MiB"})
+        self.check_round_trip(cluster, "orders", "a\n")
+        batch = wire.seal(gzip.compress(wire.encode_records([bytes(9 * MIB)])), 1, 0, attributes=1)
+        with cluster.connect(1) as client, self.assertRaisesRegex(wire.WireError, "send smaller batches, or raise limits.memory"):
+            client.call("PRODUCE", batch, log=client.partition("orders", 0)["log"], **COMMITTED)
 
 
 class KafkaPort(Case):
