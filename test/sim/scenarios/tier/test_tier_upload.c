@@ -342,7 +342,7 @@ TEST(tier_upload, resumes_after_a_follower_got_a_new_disk)
     cluster_sim_disk_replace(fixture->cluster, follower);
     tiered_run(fixture, 5000);
     for (int32_t step = 1; step < 3; step++) {
-        cluster_sim_slow(fixture->cluster, (follower + step) % 3, 200 * NS_PER_MS);
+        cluster_sim_slow_disk(fixture->cluster, (follower + step) % 3, 200 * NS_PER_MS);
     }
     cluster_sim_start(fixture->cluster, follower);
     tiered_run(fixture, 30000);
