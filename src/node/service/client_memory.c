@@ -140,6 +140,26 @@ void connection_memory_settle(struct connection_memory *memory)
     publish_charge(memory);
 }
 
+/* Return how much a large frame of @bytes must leave free. The node copies produced records into
+ * its write cache, its WAL and messages to followers, and cannot refuse to. So an account's frames
+ * leave about as much as its requests hold, up to an eighth of the budget. */
+static uint64_t margin_for_frame(const struct connection_memory *memory, uint64_t bytes)
+{
+    struct io *io = memory->io;
+    uint64_t margin_max = budget_limit(io) / 8;
+
+    if (bytes <= CLIENT_SMALL_FRAME_BYTES || client_memory_is_ample(io, bytes + margin_max)) {
+        return 0;
+    }
+    uint64_t most = newcomer_bytes(io);
+    uint64_t available = budget_available(io, memory->account, MEMORY_REQUESTS);
+    uint64_t held = 8 * (most - MIN(available, most));
+    uint64_t requests = budget_read(io).uses[MEMORY_REQUESTS];
+
+    held = MIN(held, requests); /* Otherwise idle connections could keep a frame out forever. */
+    return MIN(held / 4 * 3, margin_max);
+}
+
 bool connection_memory_admits(struct connection_memory *memory,
                               size_t bytes,
                               bool is_idle,
@@ -150,7 +170,8 @@ bool connection_memory_admits(struct connection_memory *memory,
     if (is_idle && bytes <= CLIENT_SMALL_FRAME_BYTES && budget_admits_reserve(io, bytes)) {
         return true;
     }
-    if (budget_admits(io, memory->account, MEMORY_REQUESTS, bytes + promised_bytes)) {
+    uint64_t needed = bytes + promised_bytes + margin_for_frame(memory, bytes);
+    if (budget_admits(io, memory->account, MEMORY_REQUESTS, needed)) {
         return true;
     }
     publish_charge(memory); /* The next attempt must not fail because of an old peak. */
@@ -159,7 +180,8 @@ bool connection_memory_admits(struct connection_memory *memory,
 
 uint64_t connection_memory_shortage(const struct connection_memory *memory, size_t waiting_bytes)
 {
-    uint64_t needed = waiting_bytes + client_usual_bytes(memory->io);
+    uint64_t needed =
+        waiting_bytes + margin_for_frame(memory, waiting_bytes) + client_usual_bytes(memory->io);
     uint64_t available = budget_available(memory->io, memory->account, MEMORY_REQUESTS);
 
     if (available > 0) {

@@ -778,6 +778,22 @@ TEST(reclaim, drops_waiting_connections_of_an_account_that_hoards)
     node_stop(-1, "idle and waiting connections");
 }
 
+TEST(socket_server, large_frames_leave_memory_for_the_copies_of_their_records)
+{
+    int fds[32];
+    node_start(1, 100);
+    leave_free(32 * MIB);
+    for (size_t index = 0; index < COUNT_OF(fds); index++) {
+        fds[index] = connect_from(HOST_ONE);
+        send_frame(fds[index], MIB, 4000);
+    }
+    CHECK(is_starved() && request_bytes() > 16 * MIB && request_bytes() < 22 * MIB);
+    for (size_t index = 0; index < COUNT_OF(fds); index++) {
+        CHECK_INT(close(fds[index]), 0);
+    }
+    node_stop(0, NULL);
+}
+
 TEST(socket_server, reports_a_long_wait_for_memory_and_ends_a_hopeless_one)
 {
     node_start(1, 10);
