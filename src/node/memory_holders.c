@@ -56,7 +56,7 @@ void memory_holders_describe(struct broker_shard *broker, struct reported_shard 
 
     struct strbuf name = strbuf_of(shard->holder, sizeof shard->holder);
     if (holder.name[0] == '\0') {
-        strbuf_format(&name, "#%" PRIu32, holder.id);
+        strbuf_format(&name, "0x%08" PRIx32, holder.id);
     } else {
         strbuf_put_printable(&name, bytes_of_text(holder.name));
     }

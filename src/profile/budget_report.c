@@ -76,7 +76,7 @@ static void print_account(FILE *out, const struct budget_account *account)
     struct strbuf name = strbuf_of(data, sizeof data);
 
     if (account->name[0] == '\0') {
-        strbuf_format(&name, "#%" PRIu32, account->id);
+        strbuf_format(&name, "0x%08" PRIx32, account->id);
     } else {
         strbuf_put_printable(&name, bytes_of_text(account->name));
     }
