@@ -1,0 +1,479 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The weak user on simulated nodes, where every byte can be counted. Set PYRALOG_KINDS to the names
+ * of some kinds of requests to try only those.
+ *
+ * Covers node/memory_holders.c.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/time_units.h"
+#include "io/budget.h"
+#include "io/usage.h"
+#include "lib/case.h"
+#include "node/service/access_ops.h"
+#include "sim/cluster/cluster.h"
+#include "weak_user/users.h"
+
+enum {
+    NODES_MAX = 3,
+    ACCOUNTS_MAX = 5,
+    REQUESTS = 600,
+    VALUE_BYTES = 16,
+    /* What the weak user may still take after the ballast has been added. */
+    SPARE_STATE_BYTES = 16 << 10,
+    SPARE_WORK_BYTES = 16 << 20,
+};
+
+#define SMALL_BUDGET (64 * MIB)
+
+/* The kinds that leave state behind. If the account stops growing for one of them, either its
+ * charge is missing or the requests of this test are no longer valid. */
+static const char creates_state[] =
+    " Produce OffsetCommit JoinGroup SyncGroup CreateTopics InitProducerId AddPartitionsToTxn "
+    "AddOffsetsToTxn TxnOffsetCommit AlterConfigs IncrementalAlterConfigs ConsumerGroupHeartbeat "
+    "ShareGroupHeartbeat AlterShareGroupOffsets produce table_write offsets_commit "
+    "group_join group_sync share_reset topic_create group_config_alter ";
+
+/* The kinds that never succeed, although the weak user has the permission. Most of them refer
+ * to something that must exist, and a new name does not. A new kind must succeed, or be listed. */
+static const char never_succeeds[] =
+    " LeaveGroup DeleteGroups OffsetDelete EndTxn DescribeTransactions ConsumerGroupDescribe "
+    "ShareGroupDescribe ShareAcknowledge DeleteShareGroupOffsets txn_describe txn_force_abort "
+    "txn_delete group_delete raise_token SaslHandshake SaslAuthenticate login ";
+
+struct site site = {.patience_ns = NS_PER_S};
+
+static struct {
+    struct cluster_sim *cluster;
+    struct access_control access;
+    uint32_t ballast_account;
+    int64_t state_ballast[NODES_MAX];
+    int64_t work_ballast[NODES_MAX];
+} world;
+
+/* -- The site -- */
+
+bool site_connect(struct link *link)
+{
+    static uint32_t shard;
+    const struct cluster_sim_client client = {link->is_kafka ? &protocol_kafka : &protocol_native,
+                                              shard++, link_on_frame, link_on_close, link};
+
+    link->handle = cluster_sim_connect(world.cluster, link->node, &client);
+    return link->handle != NULL;
+}
+
+void site_send(struct link *link, struct bytes frame)
+{
+    cluster_sim_send(link->handle, frame);
+}
+
+void site_stall(struct link *link)
+{
+    cluster_sim_stall(link->handle, true);
+}
+
+void site_disconnect(struct link *link)
+{
+    cluster_sim_disconnect(link->handle);
+}
+
+void site_run(void)
+{
+    cluster_sim_run(world.cluster, NS_PER_MS);
+}
+
+uint64_t site_now_ns(void)
+{
+    return cluster_sim_now_ns(world.cluster);
+}
+
+/* -- The ledger -- */
+
+struct ledger {
+    int64_t held;      /* By all accounts, without the ballast. */
+    int64_t state;     /* The part of that which is state. */
+    int64_t uncharged; /* By no account, and not by the write cache. */
+    struct budget_account accounts[ACCOUNTS_MAX];
+};
+
+static struct io *io_of(int32_t node)
+{
+    return io_loop_io(broker_loop(cluster_sim_broker(world.cluster, node, 0)));
+}
+
+static uint32_t weak_account(void)
+{
+    return budget_account_of(bytes_of_text(WEAK_USER));
+}
+
+static struct ledger read_ledger(int32_t node)
+{
+    static struct usage usage;
+    const struct budget_totals totals = budget_read(io_of(node));
+    struct ledger ledger = {.held = -world.state_ballast[node],
+                            .state = (int64_t)totals.state_bytes - world.state_ballast[node],
+                            .uncharged = (int64_t)totals.bytes - world.work_ballast[node]};
+
+    /* Beyond this, allocations fail for every user. */
+    CHECK(totals.bytes < totals.bytes_max / 20 * 19);
+    for (enum memory_use use = 0; use < MEMORY_USE_COUNT; use++) {
+        ledger.held += use == MEMORY_CACHES ? 0 : (int64_t)totals.uses[use];
+    }
+    /* The write cache is charged in large steps, which would hide other growth. */
+    usage_read(io_of(node), &usage);
+    const struct usage_memory *cache = &usage.memory[USAGE_SUBSYSTEM_WRITE_CACHE];
+    ledger.uncharged -= ledger.held + world.state_ballast[node] +
+                        (int64_t)(cache->allocated_bytes - cache->freed_bytes);
+    (void)budget_read_accounts(io_of(node), ledger.accounts, ACCOUNTS_MAX);
+    return ledger;
+}
+
+static int64_t bytes_of_account(const struct ledger *ledger, uint32_t account)
+{
+    for (size_t index = 0; index < ACCOUNTS_MAX; index++) {
+        if (ledger->accounts[index].id == account) {
+            return (int64_t)ledger->accounts[index].bytes;
+        }
+    }
+    return 0;
+}
+
+/* Return the account that has grown the most. Topics and tables have accounts of their own. */
+static uint32_t find_grown_account(const struct ledger *before, const struct ledger *after)
+{
+    uint32_t account = weak_account();
+    int64_t most = 0;
+
+    for (size_t index = 0; index < ACCOUNTS_MAX; index++) {
+        const struct budget_account *now = &after->accounts[index];
+        int64_t growth = (int64_t)now->bytes - bytes_of_account(before, now->id);
+        account = growth > most ? now->id : account;
+        most = MAX(most, growth);
+    }
+    return account;
+}
+
+/* Read the ledger once the records have left the write cache. */
+static struct ledger settle_and_read(int32_t node)
+{
+    cluster_sim_run(world.cluster, 3 * NS_PER_S);
+    return read_ledger(node);
+}
+
+/* Return whether the node has grown by much more than it has charged to anyone. */
+static bool has_uncharged_growth(const struct ledger *before,
+                                 const struct ledger *after,
+                                 int64_t noise_bytes)
+{
+    int64_t held = after->held - before->held;
+
+    return after->uncharged - before->uncharged > noise_bytes + (MAX(held, 0) / 4);
+}
+
+/* Pretend that @account has nearly all the state that it may have on @node. */
+static void add_state_ballast(int32_t node, uint32_t account)
+{
+    uint64_t available = budget_available(io_of(node), account, MEMORY_TABLES);
+    int64_t bytes = MAX((int64_t)available - SPARE_STATE_BYTES, 0);
+
+    budget_charge(io_of(node), account, MEMORY_TABLES, bytes);
+    budget_count_external(io_of(node), MEMORY_EXTERNAL_PROCESSES, bytes);
+    world.ballast_account = account;
+    world.state_ballast[node] = bytes;
+}
+
+/* Pretend that child processes take most of the free memory of @node. */
+static void add_work_ballast(int32_t node)
+{
+    const struct budget_totals totals = budget_read(io_of(node));
+    uint64_t firm_bytes = totals.bytes - totals.uses[MEMORY_CACHES];
+    int64_t bytes = (int64_t)((totals.bytes_max / 8 * 7) - firm_bytes) - SPARE_WORK_BYTES;
+
+    /* Caches need a moment to give way. */
+    for (int step = 0; step < 8; step++) {
+        budget_count_external(io_of(node), MEMORY_EXTERNAL_PROCESSES, bytes / 8);
+        world.work_ballast[node] += bytes / 8;
+        cluster_sim_run(world.cluster, NS_PER_S);
+    }
+}
+
+static void drop_ballast(int32_t node)
+{
+    budget_charge(io_of(node), world.ballast_account, MEMORY_TABLES, -world.state_ballast[node]);
+    budget_count_external(io_of(node), MEMORY_EXTERNAL_PROCESSES,
+                          -world.state_ballast[node] - world.work_ballast[node]);
+    world.state_ballast[node] = 0;
+    world.work_ballast[node] = 0;
+}
+
+/* -- Clusters -- */
+
+static void open_cluster(struct cluster_sim_options options, bool has_acls)
+{
+    static struct credential admin;
+
+    CHECK(admin.iterations > 0 ||
+          credential_from_password(CREDENTIAL_SHA_256, bytes_of_text(PASSWORD), &admin));
+    memset(&world, 0, sizeof world);
+    world.access.is_enabled = world.access.has_tls = world.access.has_admin = true;
+    world.access.super_users = ACCESS_ADMIN;
+    world.access.admin[0] = world.access.admin[1] = admin;
+    options.seed = 1;
+    options.link_ns = NS_PER_MS / 10;
+    options.access = &world.access;
+    options.is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL;
+    site.nodes = options.nodes;
+    world.cluster = cluster_sim_create(&options);
+    cluster_sim_start_nodes(world.cluster, site.nodes);
+    cluster_sim_run(world.cluster, 5 * NS_PER_S);
+    admin_set_up(has_acls);
+    cluster_sim_run(world.cluster, 5 * NS_PER_S);
+    (void)good_user_work();
+}
+
+static void open_small_node(bool has_acls)
+{
+    open_cluster((struct cluster_sim_options){.nodes = 1, .memory_bytes = {SMALL_BUDGET}},
+                 has_acls);
+}
+
+static void close_cluster(void)
+{
+    weak_user_disconnect();
+    for (int32_t node = 0; node < site.nodes; node++) {
+        drop_ballast(node);
+    }
+    cluster_sim_destroy(world.cluster);
+}
+
+static void crash(int32_t node)
+{
+    drop_ballast(node);
+    cluster_sim_crash(world.cluster, node);
+}
+
+static bool next_kind(uint32_t *index, struct kind *ret_kind)
+{
+    const char *wanted = getenv("PYRALOG_KINDS");
+    char words[256];
+
+    (void)snprintf(words, sizeof words, " %s ", wanted ? wanted : "");
+    while (kind_at((*index)++, ret_kind)) {
+        if (!wanted || is_among(ret_kind->name, words)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* -- State -- */
+
+/* Bring @account close to its share, and check that @kind cannot take it much further. */
+static void fill_share(struct kind kind, uint32_t account)
+{
+    add_state_ballast(0, account);
+    (void)weak_user_flood(kind, REQUESTS, VALUE_BYTES);
+    const struct ledger full = settle_and_read(0);
+    (void)weak_user_flood(kind, REQUESTS, VALUE_BYTES);
+    const struct ledger later = settle_and_read(0);
+
+    int64_t growth = bytes_of_account(&later, account) - bytes_of_account(&full, account);
+    if (growth > SPARE_STATE_BYTES) {
+        fail_msg("%s has taken %" PRId64 " bytes more than its share", kind.name, growth);
+    }
+}
+
+static bool is_as_expected(struct kind kind, const struct flood *flood, bool has_grown)
+{
+    bool is_valid = flood->outcomes[OUTCOME_SUCCESS] > 0 || flood->outcomes[OUTCOME_DENIED] > 0 ||
+                    is_among(kind.name, never_succeeds);
+
+    if (!is_valid) {
+        print_message("# FAILED: no request of %s is valid: %s\n", kind.name, flood->error);
+    }
+    if (!has_grown && is_among(kind.name, creates_state)) {
+        print_message("# FAILED: %s has not made the account grow\n", kind.name);
+        return false;
+    }
+    return is_valid;
+}
+
+/* Flood the node with @kind. Return whether all is well. Set @ret_account to the account that has
+ * grown, or to ACCOUNT_NODE. */
+static bool measure_kind(struct kind kind, bool has_acls, uint32_t *ret_account)
+{
+    bool is_charged = false;
+    struct flood flood;
+
+    (void)weak_user_flood(kind, 1, VALUE_BYTES); /* This opens the connections. */
+    const struct ledger first = settle_and_read(0);
+    struct ledger after = first;
+
+    /* A pool, a buffer or a hash table may grow once. A missing charge shows every time. */
+    for (int attempt = 0; attempt < 3 && !is_charged; attempt++) {
+        const struct ledger before = after;
+        flood = weak_user_flood(kind, REQUESTS, VALUE_BYTES);
+        after = settle_and_read(0);
+        print_message("# %-30s %3u succeeded, %3u denied; %7" PRId64 " bytes charged, %7" PRId64
+                      " not; %s\n",
+                      kind.name, flood.outcomes[OUTCOME_SUCCESS], flood.outcomes[OUTCOME_DENIED],
+                      after.held - before.held, after.uncharged - before.uncharged, flood.error);
+        bool has_grown = after.state - first.state > 16 * (int64_t)REQUESTS;
+        *ret_account = has_grown ? find_grown_account(&first, &after) : ACCOUNT_NODE;
+        is_charged = !has_uncharged_growth(&before, &after, 32 * (int64_t)REQUESTS);
+    }
+    if (!is_charged) {
+        print_message("# FAILED: %s takes memory that is not charged\n", kind.name);
+    }
+    return (!has_acls || is_as_expected(kind, &flood, *ret_account != ACCOUNT_NODE)) && is_charged;
+}
+
+/* Check the others while the weak user has all that it can get by @kind, and after a restart. */
+static void check_full_node(struct kind kind, uint32_t account)
+{
+    fill_share(kind, account);
+    (void)good_user_work();
+    CHECK(admin_look() || account != weak_account());
+    admin_delete();
+
+    weak_user_disconnect();
+    crash(0);
+    cluster_sim_start(world.cluster, 0);
+    cluster_sim_run(world.cluster, 5 * NS_PER_S);
+    (void)good_user_work();
+    (void)read_ledger(0);
+}
+
+TEST(weak_user, cannot_take_all_memory_with_offsets)
+{
+    const struct kind kind = kind_named("OffsetCommit");
+    uint32_t account = ACCOUNT_NODE;
+
+    open_small_node(true);
+    CHECK(measure_kind(kind, true, &account));
+    CHECK_INT(account, weak_account());
+    check_full_node(kind, account);
+    close_cluster();
+}
+
+SLOW_TEST(weak_user, is_charged_for_all_state_and_cannot_take_it_all)
+{
+    struct kind kind;
+    bool is_well = true;
+
+    open_small_node(true);
+    for (uint32_t index = 0; next_kind(&index, &kind);) {
+        uint32_t account = ACCOUNT_NODE;
+        is_well &= measure_kind(kind, true, &account);
+        if (account != ACCOUNT_NODE) {
+            check_full_node(kind, account);
+            close_cluster();
+            open_small_node(true);
+        }
+    }
+    (void)good_user_work();
+    close_cluster();
+    CHECK(is_well);
+}
+
+SLOW_TEST(weak_user, leaves_no_state_without_acls)
+{
+    struct kind kind;
+    bool is_well = true;
+
+    open_small_node(false);
+    for (uint32_t index = 0; next_kind(&index, &kind);) {
+        uint32_t account = ACCOUNT_NODE;
+        is_well &= measure_kind(kind, false, &account);
+        CHECK_INT(account, ACCOUNT_NODE);
+    }
+    (void)good_user_work();
+    close_cluster();
+    CHECK(is_well);
+}
+
+/* -- Work -- */
+
+static void check_unread_responses(bool has_acls)
+{
+    struct kind kind;
+    bool is_well = true;
+
+    open_small_node(has_acls);
+    add_state_ballast(0, weak_account());
+    add_work_ballast(0);
+    for (uint32_t index = 0; next_kind(&index, &kind);) {
+        print_message("# %s\n", kind.name);
+        weak_user_stall(kind, 6, 40);
+        cluster_sim_run(world.cluster, NS_PER_S / 10);
+        (void)good_user_work();
+        (void)admin_look();
+
+        /* The node's pools and buffers have grown by now. */
+        struct ledger before = settle_and_read(0);
+        weak_user_stall(kind, 6, 40);
+        struct ledger after = settle_and_read(0);
+        if (has_uncharged_growth(&before, &after, MIB)) {
+            print_message("# FAILED: %" PRId64 " bytes are not charged\n",
+                          after.uncharged - before.uncharged);
+            is_well = false;
+        }
+        weak_user_disconnect();
+        cluster_sim_run(world.cluster, NS_PER_S);
+    }
+    admin_delete();
+    close_cluster();
+    CHECK(is_well);
+}
+
+SLOW_TEST(weak_user, cannot_block_others_by_not_reading)
+{
+    check_unread_responses(true);
+}
+
+SLOW_TEST(weak_user, cannot_block_others_by_not_reading_without_acls)
+{
+    check_unread_responses(false);
+}
+
+/* -- Several nodes -- */
+
+/* BGT-3. The other nodes must refuse state for the sake of the small one, which must also lead. */
+SLOW_TEST(weak_user, cannot_overfill_the_smallest_node)
+{
+    enum { SMALL = 2 };
+    struct kind kind;
+
+    open_cluster((struct cluster_sim_options){.nodes = NODES_MAX,
+                                              .shards = {2, 1, 1},
+                                              .memory_bytes = {GIB, 256 * MIB, SMALL_BUDGET}},
+                 true);
+    for (int pass = 0; pass < 4; pass++) {
+        for (uint32_t index = 0; next_kind(&index, &kind);) {
+            if (is_among(kind.name, creates_state)) {
+                (void)weak_user_flood(kind, REQUESTS / 4, OFFSETS_METADATA_BYTES_MAX);
+            }
+        }
+        (void)good_user_work();
+        print_message("# all accounts hold %" PRId64 " bytes of the small node\n",
+                      read_ledger(SMALL).held);
+    }
+    CHECK(budget_read(io_of(0)).refusals > 0);
+    CHECK(budget_read(io_of(SMALL)).state_bytes_free > 0);
+
+    for (int32_t node = 0; node < NODES_MAX; node++) {
+        crash(node);
+        cluster_sim_run(world.cluster, 10 * NS_PER_S);
+        (void)good_user_work();
+        CHECK(admin_look());
+        cluster_sim_start(world.cluster, node);
+        cluster_sim_run(world.cluster, 10 * NS_PER_S);
+        (void)read_ledger(SMALL);
+        CHECK(budget_read(io_of(SMALL)).state_bytes_free > 0);
+    }
+    admin_delete();
+    close_cluster();
+}

@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The three users of the test. The weak user takes all the memory that it can get. The good user
+ * and the admin must not notice; their functions fail the test if a request does not succeed within
+ * site.patience_ns.
+ */
+#pragma once
+
+#include "weak_user/requests.h"
+
+#define WEAK_USER "weak"
+#define GOOD_USER "good"
+
+/* How the requests of the weak user have ended. */
+struct flood {
+    uint32_t outcomes[OUTCOME_FAILURE + 1];
+    char error[200]; /* The last failure. */
+};
+
+/** Create the users and the topics. With @has_acls, the weak user may use the shared topics, and
+ * do anything with the names that start with its own. Otherwise it may only log in. */
+void admin_set_up(bool has_acls);
+
+/** Learn the ids of the topics that admin_set_up has created. */
+void admin_find_topics(void);
+
+/** Log in to each node that is up, and read its status. Return whether any of them reports the weak
+ * user as its largest holder. */
+bool admin_look(void);
+
+/** Log in, and delete a topic and the weak user's password. This works once. */
+void admin_delete(void);
+
+/** Log in, produce as a new idempotent producer, fetch, join a group, commit an offset, and run a
+ * transaction. Return the duration of the slowest request. */
+uint64_t good_user_work(void);
+
+/** Send about @count requests of @kind, each with a new name and with values of @value_bytes. The
+ * user first gets the producer id or joins the group that a request needs, and never cleans up. */
+struct flood weak_user_flood(struct kind kind, uint32_t count, uint32_t value_bytes);
+
+/** Open @link_count more connections, and send @count large or waiting requests of @kind on each
+ * without ever reading a response. */
+void weak_user_stall(struct kind kind, uint32_t link_count, uint32_t count);
+
+/** Close all connections of the weak user. */
+void weak_user_disconnect(void);
