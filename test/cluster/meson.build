@@ -88,6 +88,12 @@ endforeach
 test('ordinary_life', python, args: [python_runner, 'ordinary_life'], depends: programs, env: in_memory,
   protocol: 'tap', suite: ['cluster', 'slow'], is_parallel: false, priority: 2)
 
+# A sanitizer would multiply the memory of the nodes.
+if not has_sanitizer
+  test('memory', python, args: [python_runner, 'memory'], depends: programs + [weak_user_program], suite: ['cluster', 'slow'],
+    kwargs: cluster_test)
+endif
+
 # These need Chromium and Prometheus.
 test('console', python, args: [python_runner, 'console'], depends: programs, suite: 'web', kwargs: cluster_test)
 test('monitoring', python, args: [python_runner, 'monitoring'], depends: programs, env: in_memory, suite: 'web', kwargs: cluster_test)

@@ -1,0 +1,156 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests nodes with default settings in small control groups: they serve, they are never killed, and their ledger is true.
+
+Where no control group can be created, limits.memory stands in for it, and only test_control_groups is skipped.
+"""
+import json
+import os
+import statistics
+import subprocess
+import time
+import unittest
+
+import harness
+import life_workloads as workloads
+import rdkafka
+
+MIB = 1 << 20
+
+
+def get(node, path):
+    with node.get(f"/{path}", harness.READY_SECONDS_MAX) as response:
+        return response.read()
+
+
+class Ledger(workloads.Workload):
+    """Keeps reading the node's own account of its memory."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster, "ledger", 0.5)
+        self.reports = []
+
+    def step(self):
+        self.reports.append(json.loads(get(self.cluster.nodes[1], "debug/memory")))
+
+
+class Console(workloads.Workload):
+    """Requests what the pages of the console do."""
+    PATHS = ("", "console/main.js", *(f"api/v1/{route}" for route in (
+        "cluster", "why", "topics", "groups", "transactions", "nodes/1/history", "nodes/1/status", "nodes/1/debug/memory")))
+
+    def __init__(self, cluster):
+        super().__init__(cluster, "console", 2)
+
+    def step(self):
+        for path in self.PATHS:
+            get(self.cluster.nodes[1], path)
+
+
+class Memory(unittest.TestCase):
+    def start(self, limit_bytes, is_secure=False):
+        self.limit_bytes = limit_bytes
+        self.cluster = self.enterContext(harness.Cluster(1, is_secure=is_secure, memory_bytes=limit_bytes))
+        self.node = self.cluster.nodes[1]
+        self.cluster.start()
+        self.ledger = self.run_workload(Ledger(self.cluster))
+
+    def run_workload(self, workload):
+        self.addCleanup(workload.stop)
+        workload.start()
+        return workload
+
+    def finish(self, *running):
+        for workload in running:
+            workload.stop()
+            if workload.failure:
+                self.fail(f"{workload.name}: {workload.failure}{self.cluster.log_tail()}")
+
+    def check_ledger(self):
+        """Stop watching the node, and check what it has reported."""
+        self.finish(self.ledger)
+        self.ledger.step()
+        reports = self.ledger.reports
+        peaks = {"resident": max(one["resident_bytes"] for one in reports), "used": max(one["used_bytes"] for one in reports),
+                 "overhead": max(one["external"]["overhead"] for one in reports),
+                 "untouched": max(one["used_bytes"] - one["external"]["processes"] - one["resident_bytes"] for one in reports)}
+        print("# the most MiB:", ", ".join(f"{name} {value / MIB:.1f}" for name, value in peaks.items()))
+        self.assertEqual({one["budget_bytes"] for one in reports}, {self.limit_bytes})
+        self.assertLess(max(peaks["resident"], peaks["used"]), self.limit_bytes)
+        # The two may drift apart for a moment: the allocator keeps freed memory, and new buffers are not resident yet.
+        self.assertLess(max(peaks["overhead"], peaks["untouched"]), self.limit_bytes / 4)
+        self.assertLess(statistics.median(one["external"]["overhead"] for one in reports), self.limit_bytes / 8)
+
+    def crash_and_restart(self):
+        self.check_ledger()
+        self.cluster.kill(1)
+        self.cluster.start()
+        self.ledger = self.run_workload(Ledger(self.cluster))
+
+    def test_control_groups(self):
+        """memory: a node takes its budget from its control group"""
+        self.start(80 * MIB)
+        if not self.node.control_group:
+            self.skipTest("cannot create a control group")
+        self.assertEqual(json.loads(get(self.node, "debug/config"))["limits.memory"], 0)
+        self.check_ledger()
+
+    def test_serves(self):
+        """memory: a node starts, serves and restarts in 64 MiB"""
+        self.start(64 * MIB)
+        workloads.command(self.cluster, "topic create orders --partitions=3")
+        lines = "".join(f"{number:01000}\n" for number in range(20000))
+        rdkafka.kcat(self.cluster.kafka_bootstrap, "-P", "-t", "orders", "-X", "enable.idempotence=true", lines=lines)
+        self.crash_and_restart()
+        self.assertEqual(len(workloads.command(self.cluster, "consume --group=readers orders")), len(lines))
+        self.check_ledger()
+
+    def test_load(self):
+        """memory: a node takes 10 MB/s with groups, transactions and the console in 128 MiB"""
+        self.start(128 * MIB)
+        stream = workloads.Stream(self.cluster, "clicks", "--partitions=6", 10_000_000, {"enable.idempotence": True})
+        transactions, console = workloads.Transactions(self.cluster), Console(self.cluster)
+        running = [self.run_workload(one) for one in (stream, transactions, console)]
+        started = time.monotonic()
+
+        def sent_bytes():
+            return sum(stream.sent.values()) * stream.RECORD_BYTES
+        # More than fits into the group, so that the kernel must also evict the node's files from its page cache.
+        harness.wait_for("200 MB are sent", lambda: sent_bytes() > 200e6 or any(one.failure for one in running), 600)
+        print(f"# {sent_bytes() / 1e6 / (time.monotonic() - started):.1f} MB/s, and {transactions.steps} transactions")
+        self.finish(*running)
+        transactions.verify()
+        self.check_ledger()
+
+    def run_weak_user(self, case):
+        program = harness.program().parents[2] / "test" / "weak_user" / "weak_user"
+        done = subprocess.run([program, case], env=os.environ | {"PYRALOG_PORTS": f"{self.node.client.number} {self.node.kafka.number}"},
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+        self.assertEqual(done.returncode, 0, done.stdout + self.cluster.log_tail())
+        print("\n".join([line for line in done.stdout.splitlines() if "slowest" in line][-1:]))
+
+    def attack(self, case):
+        """Let the weak user of test/weak_user loose, and return what the node has reported meanwhile."""
+        self.start(64 * MIB, is_secure=True)
+        self.run_weak_user(case)
+        return self.ledger.reports
+
+    def test_weak_user(self):
+        """memory: a user that repeats every request with new names, and never reads, takes nothing from the others"""
+        reports = self.attack("attack_with_acls")
+        fullest = max(reports, key=lambda one: one["state_bytes"])
+        self.assertEqual(fullest["accounts"][0]["name"], "weak")
+        self.assertGreater(fullest["state_bytes"], 4 * fullest["state_free_bytes"])
+        self.assertIn("The largest holder is 'weak'", " ".join(self.cluster.type("why").stdout.split()))
+
+        self.crash_and_restart()
+        self.run_weak_user("restarted")
+        harness.wait_for("the account has its name again",
+                         lambda: [one["name"] for one in self.ledger.reports[-1]["accounts"][:1]] == ["weak"])
+        self.check_ledger()
+
+    def test_weak_user_without_acls(self):
+        """memory: the same for a user that may do nothing"""
+        self.attack("attack_without_acls")
+        self.crash_and_restart()
+        self.run_weak_user("restarted")
+        self.check_ledger()
