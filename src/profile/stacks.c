@@ -8,7 +8,7 @@
 #include "base/checksum.h"
 
 /* A frame pointer that is further than this from the previous one is taken for garbage. */
-#define FRAME_BYTES_MAX ((uintptr_t)1 << 20)
+#define STACK_FRAME_BYTES_MAX ((uintptr_t)1 << 20)
 
 /* A copy of an aligned part of the stack. It never spans two pages. */
 struct window {
@@ -44,7 +44,7 @@ void profile_stack_walk(struct profile_stack *stack, uintptr_t frame)
            address != 0) {
         /* The return address may already belong to the next function. */
         stack->addresses[stack->depth++] = address - 1;
-        if (next <= frame || next - frame > FRAME_BYTES_MAX) {
+        if (next <= frame || next - frame > STACK_FRAME_BYTES_MAX) {
             break;
         }
         frame = next;

@@ -59,7 +59,7 @@ static const char *profile(struct fixture *fixture,
     free(fixture->text);
     FILE *out = open_memstream(&fixture->text, &bytes);
     const struct profile_request request = {
-        fixture->store->io, kind, format, false, 200, step, fixture, out};
+        fixture->store->io, kind, format, false, 200, step, fixture, .out = out};
     CHECK_OK(step ? profile_resources(&request, &fixture->error)
                   : pyr_store_profile(fixture->store, kind, format, 0, out, &fixture->error),
              fixture->error);
