@@ -82,9 +82,8 @@ spec:
             # For clients outside Kubernetes; see kubernetes-outside.yaml. Use your own domain.
             - name: PYRALOG_NETWORK_KAFKA_LISTENERS
               value: '[{"name": "outside", "address": "0.0.0.0:9094", "advertised_address": "pyralog-$(NODE).shop.example:9094"}]'
-            # The defaults follow the cores of the host, and not the resources of the pod.
+            # Without a CPU limit, the default follows the cores of the host.
             - {name: PYRALOG_STORAGE_SHARDS, value: "1"}
-            - {name: PYRALOG_STORAGE_CACHE_CONFIG_MAX_SIZE, value: 256MiB}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: outside, containerPort: 9094}
