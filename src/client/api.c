@@ -119,7 +119,7 @@ enum pyr_err pyr_client_open(const char *addresses,
         .path = given.profile,
         .addresses = addresses,
         .tls = {given.tls_ca_file, given.tls_cert_file, given.tls_key_file},
-        .login = {given.user, given.password, given.mechanism, given.token, NULL}};
+        .login = {given.user, given.password, given.mechanism, .token = given.token}};
     struct profile_storage storage;
     enum pyr_err err = open_with_profile(&profile, &storage, &given, ret_client, reterr);
     secret_erase(storage.secret, sizeof storage.secret);

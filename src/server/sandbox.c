@@ -43,11 +43,11 @@ static long landlock_version(void)
 static enum pyr_err restrict_files(struct pyr_error *reterr)
 {
     static const struct landlock_denials by_version[] = {
-        [1] = {0x1fff},           /* Execute, read, write, create and remove. */
-        [2] = {0x3fff},           /* Also move. */
-        [3] = {0x7fff},           /* Also truncate. */
-        [4] = {0x7fff, 0x3},      /* Also bind and connect with TCP. */
-        [5] = {0xffff, 0x3},      /* Also control devices. */
+        [1] = {0x1fff, 0, 0},     /* Execute, read, write, create and remove. */
+        [2] = {0x3fff, 0, 0},     /* Also move. */
+        [3] = {0x7fff, 0, 0},     /* Also truncate. */
+        [4] = {0x7fff, 0x3, 0},   /* Also bind and connect with TCP. */
+        [5] = {0xffff, 0x3, 0},   /* Also control devices. */
         [6] = {0xffff, 0x3, 0x3}, /* Also abstract sockets and signals. */
     };
     long version = landlock_version();
