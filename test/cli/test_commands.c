@@ -196,7 +196,7 @@ static void check_restores_by_id(const char *server)
     char id[sizeof "--id=" + 32];
 
     check_prints(PROGRAM("pyralog", "topic", "delete", "orders", server), "deleted");
-    check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "created");
+    check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "topic orders");
     struct program *refused = PROGRAM("pyralog", "topic", "restore", "orders", server);
     CHECK(strstr(refused->err, "--id="));
     (void)snprintf(id, sizeof id, "%s", strstr(refused->err, "--id="));

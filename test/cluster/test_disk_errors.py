@@ -113,8 +113,12 @@ class DiskErrors(unittest.TestCase):
                 if (position := file.read().find(b"x" * 100)) >= 0:
                     file.seek(position + 50)
                     file.write(b"?")
-        cluster.type("consume", "--timeout=1s", "sole")
-        harness.wait_for("the log line", lambda: "log_damaged" in node.log.read_text())
+
+        def finds_damage():  # On a busy machine, the command may time out before it has read anything.
+            cluster.type("consume", "--timeout=1s", "sole")
+            return "log_damaged" in node.log.read_text()
+
+        harness.wait_for("the log line", finds_damage)
         self.assertRegex(node.log.read_text(), r"error.*log_damaged.*topic trim")
         self.assertEqual(cluster.type("topic", "trim", "--before=2", "sole").stderr, "")
         self.assertEqual(cluster.type("consume", "sole").stdout, "z" * 40000 + "\n")
