@@ -489,14 +489,14 @@ static void check_compaction(struct fixture *fixture)
     int64_t before = put(fixture, "gone", "1").offset_end;
     put(fixture, "gone", NULL);
     CHECK_INT(pyr_kv_delete(fixture->kv, "gone", 4, NULL), PYR_ERR_NOT_FOUND);
-    OK(pyr_kv_write(fixture->kv, &event, 1, NULL, &fixture->error));
+    OK(pyr_kv_write(fixture->kv, &event, 1, &done, &fixture->error));
+    OK(watch_until(fixture, 0, done.offset, &events));
     /* A node may keep one released record for each control record in the segment of the version. */
     for (int count = 0; count < 6; count++) {
         churn_log(fixture, 0);
     }
     OK(pyr_kv_write(fixture->kv, &event, 1, &done, &fixture->error));
     int64_t last = put(fixture, "kept", "1").offset;
-    OK(watch_until(fixture, 0, last, &events));
     int step = 0;
     while (watch_until(fixture, 0, last, &events) == PYR_OK) {
         churn_log(fixture, step++);
