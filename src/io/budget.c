@@ -16,6 +16,9 @@
 /* State may take five eighths of the limit, less this much for the node itself and for work. */
 #define STATE_MARGIN_BYTES (24 * MIB)
 
+/* The margin is this part of the smallest limit in the cluster. */
+#define MARGIN_DIVISOR 128
+
 /* A core's allocations reach the total in steps of at most this size. */
 #define STEP_BYTES_MAX (256 * KIB)
 
@@ -232,6 +235,15 @@ static int64_t free_state_bytes(const struct budget *budget)
     return MIN(below_ceiling, attainable);
 }
 
+/* Return the memory that is free for state on every node (BGT-3). */
+static int64_t free_cluster_state_bytes(const struct budget *budget)
+{
+    int64_t own = free_state_bytes(budget);
+    int64_t peers = budget->peers_state_bytes_max - budget->classes[MEMORY_CLASS_STATE];
+
+    return MIN(own, peers);
+}
+
 /* Return the memory that must become free for a request that was refused just now. */
 static int64_t wanted_bytes(struct io *io)
 {
@@ -264,9 +276,7 @@ static int64_t share_slack(struct io *io, enum memory_class class, int64_t held)
     ASSERT(class != MEMORY_CLASS_CACHE);
 
     if (class == MEMORY_CLASS_STATE) {
-        int64_t own = free_state_bytes(budget);
-        int64_t peers = budget->peers_state_bytes_max - budget->classes[MEMORY_CLASS_STATE];
-        free = MIN(own, peers); /* BGT-3 */
+        free = free_cluster_state_bytes(budget);
     } else {
         int64_t wanted = wanted_bytes(io);
         free = free_bytes(budget) - (held > wanted ? wanted : 0);
@@ -307,6 +317,26 @@ bool budget_admits(struct io *io, uint32_t account, enum memory_use use, uint64_
 bool budget_admits_reserve(struct io *io, uint64_t bytes)
 {
     return free_bytes(&io->budget) + (io->budget.bytes_max / 16) >= (int64_t)bytes;
+}
+
+uint64_t budget_margin_bytes(const struct io *io)
+{
+    return budget_cluster_limit(io) / MARGIN_DIVISOR;
+}
+
+bool budget_admits_margin(struct io *io, uint32_t account, enum memory_use use, uint64_t bytes)
+{
+    struct budget *budget = &io->budget;
+    int64_t margin = (int64_t)budget_margin_bytes(io);
+    ASSERT(memory_uses[use].class == MEMORY_CLASS_STATE);
+
+    (void)pthread_mutex_lock(&budget->lock);
+    const struct account *found = *find_account(budget, account);
+    int64_t held = found ? (int64_t)found->held.uses[use] : 0;
+    (void)pthread_mutex_unlock(&budget->lock);
+
+    int64_t available = MIN(margin - held, margin + free_cluster_state_bytes(budget));
+    return available >= (int64_t)MIN(bytes, BUDGET_UNLIMITED);
 }
 
 uint64_t budget_excess(struct io *io, uint32_t account, enum memory_use use)

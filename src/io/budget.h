@@ -110,6 +110,17 @@ MUST_CHECK bool budget_admits(struct io *io, uint32_t account, enum memory_use u
  * a client that holds nothing, so that an operator can always log in, look and delete. */
 MUST_CHECK bool budget_admits_reserve(struct io *io, uint64_t bytes);
 
+/** Return the margin: a small part of the limit, by which state may exceed a share or the ceiling
+ * so that existing clients keep working. */
+uint64_t budget_margin_bytes(const struct io *io);
+
+/** Return whether @account may take @bytes more for @use within the margin, however much else it
+ * holds. This is only for state that ends by itself, such as that of an open transaction. */
+MUST_CHECK bool budget_admits_margin(struct io *io,
+                                     uint32_t account,
+                                     enum memory_use use,
+                                     uint64_t bytes);
+
 /** Return how many bytes @account holds beyond its share of the class of @use, or 0. The holder
  * must then give up what it can, such as waiting requests, stalled connections and idle state. */
 uint64_t budget_excess(struct io *io, uint32_t account, enum memory_use use);

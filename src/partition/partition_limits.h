@@ -23,10 +23,6 @@
 #define PRODUCER_CHECK_MS    INT64_C(10000)
 #define PRODUCER_EXPIRY_STEP 65536U
 
-/* The part of the memory limit that separates the three responses to a shortage: early expiry,
- * refusing new producers, and refusing the growth of existing ones. */
-#define PRODUCER_MARGIN_SHARE 128
-
 /* More than any producer takes. */
 #define PRODUCER_BYTES_MAX 1024
 

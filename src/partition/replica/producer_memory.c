@@ -16,13 +16,6 @@
 #include "partition/replica/internal.h"
 #include "record/control.h"
 
-/* An account is close to its share if it has less than this left, and its existing producers may
- * exceed the share by this much. */
-static uint64_t share_margin_bytes(const struct io *io)
-{
-    return budget_cluster_limit(io) / PRODUCER_MARGIN_SHARE;
-}
-
 /* -- Admission -- */
 
 bool replica_needs_legacy_state(const struct replica *replica)
@@ -85,7 +78,7 @@ bool replica_admit_batch(struct replica *replica, const struct batch_sequence *b
         return true;
     }
     /* Growth needs a bound too, because a producer can reach 16 times its first size. */
-    return budget_excess(io, account, MEMORY_PRODUCERS) <= share_margin_bytes(io) &&
+    return budget_excess(io, account, MEMORY_PRODUCERS) <= budget_margin_bytes(io) &&
            budget_admits(io, ACCOUNT_NODE, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX);
 }
 
@@ -105,7 +98,7 @@ static int64_t expiry_limit_ms(struct io *io, const struct producer_row *oldest,
     int64_t idle_ms = now_ms - producer_stamp_ms(oldest);
 
     if (idle_ms > PRODUCER_RETRY_MS &&
-        budget_available(io, oldest->account, MEMORY_PRODUCERS) < share_margin_bytes(io)) {
+        budget_available(io, oldest->account, MEMORY_PRODUCERS) < budget_margin_bytes(io)) {
         return now_ms - PRODUCER_RETRY_MS; /* PRD-10 */
     }
     return idle_ms > PRODUCER_EXPIRY_MS + PRODUCER_RETRY_MS ? now_ms - PRODUCER_EXPIRY_MS : 0;

@@ -92,6 +92,21 @@ TEST(budget, a_node_that_is_full_of_state_still_takes_requests)
     stop();
 }
 
+TEST(budget, the_margin_is_bounded_for_each_account_and_for_the_node)
+{
+    start();
+    uint64_t margin = budget_margin_bytes(io);
+    (void)fill(ALICE, MEMORY_OFFSETS);
+    CHECK(budget_admits_margin(io, ALICE, MEMORY_OPEN_TRANSACTIONS, margin));
+    hold(ALICE, MEMORY_OPEN_TRANSACTIONS, (int64_t)margin);
+    CHECK(!budget_admits_margin(io, ALICE, MEMORY_OPEN_TRANSACTIONS, 1));
+
+    hold(BOB, MEMORY_OFFSETS, (int64_t)(budget_read(io).state_bytes_free + (margin / 2)));
+    CHECK(budget_admits_margin(io, BOB, MEMORY_OPEN_TRANSACTIONS, margin / 2));
+    CHECK(!budget_admits_margin(io, BOB, MEMORY_OPEN_TRANSACTIONS, margin));
+    stop();
+}
+
 TEST(budget, work_gives_way_to_state)
 {
     start();
