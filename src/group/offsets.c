@@ -242,7 +242,7 @@ static struct charge row_charge(const struct kv_view *row)
 
 static struct charge pending_charge(const struct pending_offset *pending)
 {
-    return (struct charge){pending->owner, MEMORY_OFFSETS,
+    return (struct charge){pending->owner, MEMORY_OPEN_TRANSACTIONS,
                            pending_offset_bytes(pending->key.count, pending->value.count)};
 }
 
@@ -628,16 +628,48 @@ static enum pyr_err add_with_owner(struct builder *builder,
     return builder_add(builder, &record, reterr);
 }
 
-/* Return the charge for @row of @commit; see offsets_check_commit() for @share_bytes. */
-static size_t committed_bytes(const struct group_commit *commit,
-                              const struct wire_group_offset *row,
-                              size_t share_bytes)
-{
-    size_t key_bytes = 1 + commit->group.count + ROW_TAIL_BYTES;
-    size_t value_bytes = share_bytes > 0 ? share_bytes : ROW_VALUE_BYTES_MIN + row->metadata.count;
+/* What a commit needs. */
+struct commit_cost {
+    size_t stored_bytes;  /* How much it adds to the stored offsets, once it takes effect. */
+    size_t pending_bytes; /* What it holds until its transaction ends. */
+    uint32_t new_rows;
+};
 
-    return commit->is_transactional ? pending_offset_bytes(key_bytes, value_bytes)
-                                    : offset_bytes(key_bytes, value_bytes, share_bytes > 0);
+/* Add @row of @commit to @cost; see offsets_check_commit() for @share_bytes. */
+static void add_row_cost(const struct offsets *offsets,
+                         const struct group_commit *commit,
+                         const struct wire_group_offset *row,
+                         size_t share_bytes,
+                         struct commit_cost *cost)
+{
+    struct row_key key = make_key(commit->group, row);
+    size_t key_count = key_bytes(&key).count;
+    size_t value_count = share_bytes > 0 ? share_bytes : ROW_VALUE_BYTES_MIN + row->metadata.count;
+    struct kv_view stored;
+    bool is_found = kv_map_get(&offsets->rows, key_bytes(&key), &stored);
+    size_t bytes = offset_bytes(key_count, value_count, share_bytes > 0);
+    size_t freed_bytes = is_found ? row_charge(&stored).bytes : 0;
+
+    cost->stored_bytes += bytes - MIN(freed_bytes, bytes);
+    cost->pending_bytes +=
+        commit->is_transactional ? pending_offset_bytes(key_count, value_count) : 0;
+    cost->new_rows += !is_found && !offsets_is_pending(offsets, commit->group, row);
+}
+
+/* Return what @cost adds to the state at once. */
+static size_t cost_bytes(const struct commit_cost *cost)
+{
+    return MAX(cost->stored_bytes, cost->pending_bytes);
+}
+
+static bool admit_commit(struct io *io, uint32_t owner, const struct commit_cost *cost)
+{
+    if (cost->stored_bytes == 0 && /* GRP-7 */
+        (cost->pending_bytes == 0 ||
+         budget_admits_margin(io, owner, MEMORY_OPEN_TRANSACTIONS, cost->pending_bytes))) {
+        return true;
+    }
+    return budget_admits(io, owner, MEMORY_OFFSETS, cost_bytes(cost));
 }
 
 enum pyr_err offsets_check_commit(const struct offsets *offsets,
@@ -648,11 +680,11 @@ enum pyr_err offsets_check_commit(const struct offsets *offsets,
 {
     TRY(group_name_check(commit->group, reterr));
     const struct group_summary summary = find_group(offsets, commit->group);
-    uint32_t new_rows = 0;
-    size_t added_bytes =
-        summary.rows > 0 ? 0
-                         : summary_charge(commit->group, (struct group_summary){.rows = 1}).bytes;
+    struct commit_cost cost = {0};
 
+    if (summary.rows == 0) {
+        cost.stored_bytes = summary_charge(commit->group, (struct group_summary){.rows = 1}).bytes;
+    }
     for (size_t index = 0; index < commit->row_count; index++) {
         const struct wire_group_offset *row = &commit->rows[index];
         if (row->partition < 0 || row->offset < -1 ||
@@ -662,15 +694,10 @@ enum pyr_err offsets_check_commit(const struct offsets *offsets,
                            ", %zu bytes of metadata",
                            row->partition, row->offset, row->metadata.count);
         }
-        struct row_key key = make_key(commit->group, row);
-        struct kv_view stored;
-        bool is_found = kv_map_get(&offsets->rows, key_bytes(&key), &stored);
-        size_t freed_bytes = is_found && !commit->is_transactional ? row_charge(&stored).bytes : 0;
-        added_bytes += MAX(committed_bytes(commit, row, share_bytes), freed_bytes) - freed_bytes;
-        new_rows += !is_found && !offsets_is_pending(offsets, commit->group, row);
+        add_row_cost(offsets, commit, row, share_bytes, &cost);
     }
     if (commit->row_count > OFFSETS_GROUP_ROWS_MAX ||
-        (new_rows > 0 && summary.rows + new_rows > OFFSETS_GROUP_ROWS_MAX)) {
+        (cost.new_rows > 0 && summary.rows + cost.new_rows > OFFSETS_GROUP_ROWS_MAX)) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "a group can commit offsets for at most %d partitions",
                        OFFSETS_GROUP_ROWS_MAX);
@@ -681,12 +708,11 @@ enum pyr_err offsets_check_commit(const struct offsets *offsets,
                        "a transaction can commit offsets for at most %d partitions",
                        OFFSETS_TXN_ROWS_MAX);
     }
-    if (added_bytes > 0 && /* GRP-7 */
-        !budget_admits(offsets->io, commit->owner, MEMORY_OFFSETS, added_bytes)) {
+    if (!admit_commit(offsets->io, commit->owner, &cost)) {
         return err_set(reterr, PYR_ERR_BUSY, "no memory for %zu more bytes of offsets",
-                       added_bytes);
+                       cost_bytes(&cost));
     }
-    *ret_added_bytes = added_bytes;
+    *ret_added_bytes = cost_bytes(&cost);
     return PYR_OK;
 }
 

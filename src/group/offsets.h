@@ -26,7 +26,8 @@
  *   GRP-2  A group is deleted as a whole, and only on request or when it has no members and has
  *          committed nothing within the retention time.
  *   GRP-7  A commit is charged to the account that makes it, and is refused for memory only if it
- *          adds to the stored offsets.
+ *          adds to the stored offsets, or if the open transactions of a full account exceed the
+ *          margin of the budget.
  *   GRP-8  Of the committed records for a partition's offset, the last one in the log takes effect,
  *          in whatever order their transactions commit. Compaction keeps that same record.
  *

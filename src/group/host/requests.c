@@ -196,7 +196,8 @@ static bool append_for(struct groups *groups,
                              : status_of(hosted_append(groups->hosted, batch->batch,
                                                        batch->expected_end, &op->response, &error));
     if (status == STATUS_OK && batch->added_bytes > 0) {
-        coordinator_host_reserve(&groups->host, groups_commit_of(groups, op).owner, MEMORY_OFFSETS,
+        coordinator_host_reserve(&groups->host, groups_commit_of(groups, op).owner,
+                                 op->txn.id.count > 0 ? MEMORY_OPEN_TRANSACTIONS : MEMORY_OFFSETS,
                                  batch->added_bytes);
         groups->growth_bytes += batch->added_bytes;
         groups->growth_end = op->response.proposal.offset_end;
