@@ -172,7 +172,7 @@ static struct bytes make_task_key(struct index_key *key, const struct txn *txn, 
                : make_key(key, TXN_ORDER_EXPIRY, txn->updated_ms + TXN_IDLE_MS, txn->id);
 }
 
-size_t txn_memory_bytes(const struct txn *txn)
+struct txn_charge txn_charge_of(const struct txn *txn)
 {
     enum {
         ENTRIES = 4, /* One in `rows`, and up to three in `index`. */
@@ -182,11 +182,24 @@ size_t txn_memory_bytes(const struct txn *txn)
     };
 
     if (txn->producer < 0) {
-        return 0;
+        return (struct txn_charge){0};
     }
-    return (ENTRIES * (KV_MAP_ENTRY_BYTES + txn->id.count)) + AT_PARTITIONS +
-           MAX(txn->client.count, (size_t)CLIENT_BYTES_MIN) +
-           (MAX((size_t)txn->partition_count, (size_t)PARTITIONS_MIN) * PARTITION_BYTES);
+    size_t extra_partitions =
+        MAX((size_t)txn->partition_count, (size_t)PARTITIONS_MIN) - PARTITIONS_MIN;
+    return (struct txn_charge){.id_bytes = (ENTRIES * (KV_MAP_ENTRY_BYTES + txn->id.count)) +
+                                           AT_PARTITIONS +
+                                           MAX(txn->client.count, (size_t)CLIENT_BYTES_MIN) +
+                                           ((size_t)PARTITIONS_MIN * PARTITION_BYTES),
+                               .open_bytes = extra_partitions * PARTITION_BYTES};
+}
+
+/* Charge the owner of @txn for it if @sign is 1, or release that charge if @sign is -1. */
+static void charge_owner(struct io *io, const struct txn *txn, int64_t sign)
+{
+    const struct txn_charge charge = txn_charge_of(txn);
+
+    budget_charge(io, txn->owner, MEMORY_TRANSACTIONS, sign * (int64_t)charge.id_bytes);
+    budget_charge(io, txn->owner, MEMORY_OPEN_TRANSACTIONS, sign * (int64_t)charge.open_bytes);
 }
 
 /* Charge for @after instead of @before. */
@@ -194,12 +207,13 @@ static void charge_change(struct txn_table *table,
                           const struct txn *before,
                           const struct txn *after)
 {
-    int64_t freed = (int64_t)txn_memory_bytes(before);
-    int64_t added = (int64_t)txn_memory_bytes(after);
+    const struct txn_charge freed = txn_charge_of(before);
+    const struct txn_charge added = txn_charge_of(after);
 
-    if (before->owner != after->owner || freed != added) {
-        budget_charge(table->rows.io, after->owner, MEMORY_TRANSACTIONS, added);
-        budget_charge(table->rows.io, before->owner, MEMORY_TRANSACTIONS, -freed);
+    if (before->owner != after->owner || freed.id_bytes != added.id_bytes ||
+        freed.open_bytes != added.open_bytes) {
+        charge_owner(table->rows.io, after, 1);
+        charge_owner(table->rows.io, before, -1);
     }
 }
 

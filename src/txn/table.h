@@ -14,7 +14,7 @@
  * A struct txn from the table is valid until the table changes.
  *
  * Threads: only the partition's thread. Reads no clock.
- * Memory: every replica charges each id to its owner, as MEMORY_TRANSACTIONS.
+ * Memory: every replica charges each id to its owner; see struct txn_charge.
  * Reference: docs/reference/formats/transactions.md.
  */
 #pragma once
@@ -77,9 +77,14 @@ bool txn_table_owes_marker(const struct txn_table *table,
                            int64_t producer,
                            const struct log_id *log);
 
-/** Return what the owner of @txn is charged for it. That is the same for an idle id as during a
- * small transaction, and never rises when a transaction ends, so neither is ever refused. */
-size_t txn_memory_bytes(const struct txn *txn);
+/* What the owner of a transactional id is charged. */
+struct txn_charge {
+    size_t id_bytes;   /* As MEMORY_TRANSACTIONS. This includes a small transaction. */
+    size_t open_bytes; /* As MEMORY_OPEN_TRANSACTIONS: the other partitions of a larger one. */
+};
+
+/** Return the charge for @txn. It never rises when a transaction ends, so that is never refused. */
+struct txn_charge txn_charge_of(const struct txn *txn);
 
 /* -- For the leader -- */
 

@@ -86,6 +86,26 @@ static bool keeps_outcome(enum txn_state from, enum txn_state to)
     return from != TXN_PREPARE_ABORT || to == TXN_PREPARE_ABORT || to == TXN_COMPLETE_ABORT;
 }
 
+static struct txn_charge growth_of(const struct txn *txn, const struct txn *next)
+{
+    const struct txn_charge before = txn_charge_of(txn);
+    const struct txn_charge after = txn_charge_of(next);
+
+    return (struct txn_charge){after.id_bytes - MIN(before.id_bytes, after.id_bytes),
+                               after.open_bytes - MIN(before.open_bytes, after.open_bytes)};
+}
+
+/* A full account gets no new ids, but those that it has can still run transactions. */
+static bool admit_growth(struct io *io, uint32_t owner, struct txn_charge growth)
+{
+    if (growth.id_bytes == 0 &&
+        (growth.open_bytes == 0 ||
+         budget_admits_margin(io, owner, MEMORY_OPEN_TRANSACTIONS, growth.open_bytes))) {
+        return true;
+    }
+    return budget_admits(io, owner, MEMORY_TRANSACTIONS, growth.id_bytes + growth.open_bytes);
+}
+
 /* Append the next state of @txn if @decision changes it, and return the status of the request. */
 static enum status store_decision(struct txn_host *txns,
                                   const struct txn *txn,
@@ -113,10 +133,8 @@ static enum status store_decision(struct txn_host *txns,
     ASSERT(keeps_outcome(txn->state, decision->next.state)); /* TXC-1 */
     ASSERT(!decision->uses_spare || txns->spare_producer >= 0);
     uint32_t owner = decision->next.owner;
-    size_t bytes = txn_memory_bytes(&decision->next);
-    size_t added_bytes = bytes - MIN(txn_memory_bytes(txn), bytes);
-    if (added_bytes > 0 &&
-        !budget_admits(txns->host.hosted->broker->io, owner, MEMORY_TRANSACTIONS, added_bytes)) {
+    const struct txn_charge growth = growth_of(txn, &decision->next);
+    if (!admit_growth(txns->host.hosted->broker->io, owner, growth)) {
         return STATUS_TXN_FULL;
     }
     enum pyr_err err = txn_table_write(&txns->table, &decision->next, wall_ms, append_txn_batch,
@@ -124,7 +142,8 @@ static enum status store_decision(struct txn_host *txns,
     if (err != PYR_OK) {
         return err == PYR_ERR_TOO_LARGE ? STATUS_TXN_TOO_LARGE : status_of(err);
     }
-    coordinator_host_reserve(&txns->host, owner, MEMORY_TRANSACTIONS, added_bytes);
+    coordinator_host_reserve(&txns->host, owner, MEMORY_TRANSACTIONS, growth.id_bytes);
+    coordinator_host_reserve(&txns->host, owner, MEMORY_OPEN_TRANSACTIONS, growth.open_bytes);
     txns->spare_producer = decision->uses_spare ? -1 : txns->spare_producer;
     return statuses[decision->result];
 }
@@ -228,7 +247,7 @@ static bool expire_early(struct txn_host *txns, const struct txn *txn)
 {
     struct io *io = txns->host.hosted->broker->io;
 
-    return budget_available(io, txn->owner, MEMORY_TRANSACTIONS) < txn_memory_bytes(txn) &&
+    return budget_available(io, txn->owner, MEMORY_TRANSACTIONS) < txn_charge_of(txn).id_bytes &&
            txn_table_pending_end(&txns->table, txn->id) == 0 &&
            txn_host_run(txns, TXN_ACTION_DELETE, txn->id);
 }
