@@ -438,8 +438,9 @@ bool replica_needs_legacy_state(const struct replica *replica);
 bool replica_admit_batch(struct replica *replica, const struct batch_sequence *batch);
 
 /** Like replica_admit_batch(), for a marker of producer @id. A marker that ends an open transaction
- * is always admitted. */
-bool replica_admit_marker(struct replica *replica, int64_t id);
+ * is always admitted. @account names the owner of the transaction, and is changed if another
+ * account has to pay. */
+bool replica_admit_marker(struct replica *replica, int64_t id, uint32_t *account);
 
 /** If @replica leads, append the expiry records that are due. @replica may be NULL. */
 void replica_expire_producers(struct replica *replica);

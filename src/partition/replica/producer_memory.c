@@ -79,17 +79,39 @@ bool replica_admit_batch(struct replica *replica, const struct batch_sequence *b
     }
     /* Growth needs a bound too, because a producer can reach 16 times its first size. */
     return budget_excess(io, account, MEMORY_PRODUCERS) <= budget_margin_bytes(io) &&
-           budget_admits(io, ACCOUNT_NODE, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX);
+           budget_admits_margin(io, ACCOUNT_NODE, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX);
 }
 
-bool replica_admit_marker(struct replica *replica, int64_t id)
+/* Return whether the shared account can take another producer that its owner cannot pay for. */
+static bool admit_to_shared_account(struct io *io)
 {
-    return producer_table_find(&replica->state.producers.table, id) != 0 ||
-           budget_admits(replica->state.io, PRODUCER_ACCOUNT_UNKNOWN, MEMORY_PRODUCERS,
-                         PRODUCER_BYTES_MAX);
+    return budget_admits_margin(io, PRODUCER_ACCOUNT_UNKNOWN, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX);
+}
+
+/* The log must remember even a producer that wrote nothing here, to reject its late batches (PRD-7)
+ * and repeated markers (PRD-8). A full account must still be able to end such a transaction. */
+bool replica_admit_marker(struct replica *replica, int64_t id, uint32_t *account)
+{
+    struct io *io = replica->state.io;
+
+    if (*account == ACCOUNT_NODE) {
+        *account = PRODUCER_ACCOUNT_UNKNOWN;
+    }
+    if (producer_table_find(&replica->state.producers.table, id) != 0 ||
+        budget_admits(io, *account, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX)) {
+        return true;
+    }
+    *account = PRODUCER_ACCOUNT_UNKNOWN;
+    return admit_to_shared_account(io);
 }
 
 /* -- Expiry -- */
+
+static bool is_short_of_memory(struct io *io, uint32_t account)
+{
+    return budget_available(io, account, MEMORY_PRODUCERS) < budget_margin_bytes(io) ||
+           (account == PRODUCER_ACCOUNT_UNKNOWN && !admit_to_shared_account(io));
+}
 
 /* Return the time below which the producers of the account of @oldest expire at @now_ms, or 0 if
  * none does. Waiting until the oldest is overdue lets one record remove many. */
@@ -97,8 +119,7 @@ static int64_t expiry_limit_ms(struct io *io, const struct producer_row *oldest,
 {
     int64_t idle_ms = now_ms - producer_stamp_ms(oldest);
 
-    if (idle_ms > PRODUCER_RETRY_MS &&
-        budget_available(io, oldest->account, MEMORY_PRODUCERS) < budget_margin_bytes(io)) {
+    if (idle_ms > PRODUCER_RETRY_MS && is_short_of_memory(io, oldest->account)) {
         return now_ms - PRODUCER_RETRY_MS; /* PRD-10 */
     }
     return idle_ms > PRODUCER_EXPIRY_MS + PRODUCER_RETRY_MS ? now_ms - PRODUCER_EXPIRY_MS : 0;

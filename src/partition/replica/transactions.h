@@ -35,7 +35,8 @@ struct open_transactions {
 struct open_transactions replica_open_transactions(const struct replica *replica);
 
 /**
- * Append @marker, unless the log already has it. The log fills in `first` and `stable`.
+ * Append @marker, unless the log already has it. The log fills in `first` and `stable`. If the
+ * log does not know the producer yet, @account pays for it. That may be 0 if it is unknown.
  *
  * The result is REPLICA_APPENDED, REPLICA_REPEATED or REPLICA_FULL. A marker without a number may
  * also get REPLICA_FENCED or REPLICA_OLD, if its producer or coordinator epoch is out of date.
@@ -43,5 +44,6 @@ struct open_transactions replica_open_transactions(const struct replica *replica
  */
 MUST_CHECK enum pyr_err replica_append_marker(struct replica *replica,
                                               const struct marker *marker,
+                                              uint32_t account,
                                               struct replica_response *ret_response,
                                               struct pyr_error *reterr);

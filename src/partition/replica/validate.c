@@ -260,9 +260,6 @@ static enum pyr_err append_marker(struct replica *replica,
     TRY(reserve_undos(replica, reterr));
     struct condition_response result = {.producer =
                                             producers_check_marker(&state->producers, &marker)};
-    if (!replica_admit_marker(replica, marker.producer_id)) {
-        result.producer.result = PRODUCER_FULL;
-    }
     if (result.producer.result == PRODUCER_ACCEPTED) {
         int64_t end = partition->offset_end + 1;
         producers_fill_marker(
@@ -281,10 +278,20 @@ static enum pyr_err append_marker(struct replica *replica,
 
 enum pyr_err replica_append_marker(struct replica *replica,
                                    const struct marker *marker,
+                                   uint32_t account,
                                    struct replica_response *ret_response,
                                    struct pyr_error *reterr)
 {
     struct bytes_mut space;
+    uint32_t payer = account;
+
+    TRY(check_can_validate(replica, reterr));
+    if (!replica_admit_marker(replica, marker->producer_id, &payer)) {
+        const struct condition_response full = {.producer.result = PRODUCER_FULL};
+        *ret_response = response_of(replica, &full);
+        return PYR_OK;
+    }
+    TRY(replica_set_producer_account(replica, marker->producer_id, payer, reterr));
     TRY(replica_reserve(replica, MARKER_BYTES_MAX, &space, reterr));
     enum pyr_err err = append_marker(replica, *marker, space, ret_response, reterr);
     replica_unreserve(replica);

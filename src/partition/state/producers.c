@@ -325,7 +325,7 @@ static struct producer_row begin_write(struct producers *producers,
         undo->has_entry = has_entry;
         undo->entry = producer_table_entry(table, index, row.next_slot);
     }
-    row.account = index != 0 ? row.account : PRODUCER_ACCOUNT_UNKNOWN;
+    row.account = index != 0 ? row.account : producers->header.account;
     row.id = id;
     row.count = row.epoch == epoch ? row.count : 0;
     row.epoch = epoch;

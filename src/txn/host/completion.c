@@ -400,6 +400,7 @@ static bool completion_start(struct txn_host *txns, const struct txn *txn)
                                                   .coordinator_epoch = txns->host.epoch,
                                                   .number = txn->number,
                                                   .dropped_number = txn->dropped_number,
+                                                  .account = txn->owner,
                                                   .is_commit = txn->state == TXN_PREPARE_COMMIT};
     completion->prepared_ns = broker->now_ns;
     completion->seen_ns = broker->now_ns;

@@ -48,6 +48,7 @@ struct marker_wait {
     struct list_node link;
     struct op *op;
     struct marker marker;
+    uint32_t account;
     struct replica_response response;
 };
 
@@ -194,7 +195,8 @@ static enum status abort_dropped(struct hosted_partition *hosted, const struct t
     struct replica_response response;
 
     if (!is_leader(hosted) || !may_append_marker(hosted) ||
-        replica_append_marker(hosted->replica, &marker, &response, NULL) != PYR_OK) {
+        replica_append_marker(hosted->replica, &marker, write->account, &response, NULL) !=
+            PYR_OK) {
         return STATUS_BUSY;
     }
     hosted_wake(hosted);
@@ -488,6 +490,7 @@ void txn_marker_start(struct hosted_partition *hosted, struct op *op)
     }
     const struct log_id none = {0};
     *wait = (struct marker_wait){.op = op,
+                                 .account = op->session->is_internal ? args->account : op->account,
                                  .marker = {.producer_id = args->producer,
                                             .producer_epoch = (int16_t)args->epoch,
                                             .is_commit = args->is_commit,
@@ -510,7 +513,8 @@ void txn_append_markers(struct hosted_partition *hosted, struct txn_partition *t
         struct marker_wait *wait = container_of(link, struct marker_wait, link);
         const struct marker marker = marker_to_append(hosted, wait);
         struct pyr_error error;
-        enum pyr_err err = replica_append_marker(hosted->replica, &marker, &wait->response, &error);
+        enum pyr_err err =
+            replica_append_marker(hosted->replica, &marker, wait->account, &wait->response, &error);
         if (err == PYR_ERR_BUSY && wait->op->deadline_ns > hosted->broker->now_ns) {
             return;
         }
@@ -650,7 +654,7 @@ static enum task_result abort_hanging(struct task *task)
                                   .producer_epoch = row.epoch,
                                   .coordinator_epoch = row.txn.coordinator_epoch};
     struct record_offset first = row.txn.first.record;
-    if (replica_append_marker(hosted->replica, &marker, &response, &error) != PYR_OK) {
+    if (replica_append_marker(hosted->replica, &marker, row.account, &response, &error) != PYR_OK) {
         return task_fail(task, "cannot abort the hanging transaction of producer %" PRId64 ": %s",
                          marker.producer_id, error.message);
     }

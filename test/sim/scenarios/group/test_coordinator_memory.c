@@ -431,6 +431,81 @@ TEST(coordinator_memory, a_full_node_serves_and_deletes_what_exists)
     world_close();
 }
 
+/* Commit an offset of the group @serial in the transaction of the id @txn_serial. */
+static enum status commit_in_txn(const char *client, int serial, int txn_serial)
+{
+    char id[32];
+    struct wire_group_offset row = {.metadata = {filler, 200}};
+
+    string_copy(name_of(txn_serial), id, sizeof id);
+    struct group_op op = {.op.kind = OP_OFFSETS_COMMIT,
+                          .group = name_of(serial),
+                          .generation = -1,
+                          .txn = {.id = ask_text(id),
+                                  .producer_id = world.txn.producer,
+                                  .producer_epoch = (int16_t)world.txn.epoch,
+                                  .adds_partition = true},
+                          .args.offsets = {.offsets = &row, .offset_count = 1}};
+    row.topic = cluster_log_topic(&world.orders, &row.partition);
+    return run(client, OFFSETS_TOPIC, &op.op);
+}
+
+enum { WIDE_PARTITIONS = 8 };
+
+static void create_wide_topic(void)
+{
+    struct wire_message message = {.kind = WIRE_TOPIC_CREATE,
+                                   .as.topic_create = {.request = {{4}},
+                                                       .name = ask_text("wide"),
+                                                       .partition_count = WIDE_PARTITIONS,
+                                                       .timeout_ms = 5000}};
+
+    CHECK_INT(ask_topic_change(world.cluster, world.nodes, &message), PYR_OK);
+    pass_ms(3000);
+}
+
+/* Add all partitions of the wide topic to the transaction of the id @serial. */
+static enum status add_many_partitions(const char *client, int serial)
+{
+    struct wire_txn_partition partitions[WIDE_PARTITIONS];
+    const struct view_topic *topic = view_topic_by_name(
+        service_metadata(cluster_sim_broker(world.cluster, 0, 0)), ask_text("wide"));
+
+    for (int32_t number = 0; number < WIDE_PARTITIONS; number++) {
+        partitions[number].log = view_partition(topic, number)->log;
+    }
+    struct message_op op = {.op.kind = OP_TXN_ADD,
+                            .args.txn = {.id = name_of(serial),
+                                         .producer = world.txn.producer,
+                                         .epoch = world.txn.epoch,
+                                         .partitions = partitions,
+                                         .partition_count = WIDE_PARTITIONS}};
+    return run(client, TXN_TOPIC, &op.op);
+}
+
+/* GRP-7 */
+TEST(coordinator_memory, a_full_account_keeps_running_its_transactions)
+{
+    world_open(1);
+    create_wide_topic();
+    CHECK_INT(commit(HOG, 1), STATUS_OK);
+    CHECK_INT(init_txn(HOG, 2), STATUS_OK);
+    CHECK_INT(commit_in_txn(HOG, 1, 2), STATUS_OK);
+    CHECK_INT(ask_txn(HOG, OP_TXN_END, 2), STATUS_OK);
+    limit_state(-FREE_BYTES);
+
+    for (int round = 0; round < 3; round++) {
+        CHECK_INT(add_many_partitions(HOG, 2), STATUS_OK);
+        CHECK_INT(commit_in_txn(HOG, 1, 2), STATUS_OK);
+        CHECK_INT(commit_in_txn(HOG, 3, 2), STATUS_GROUP_NO_SPACE);
+        CHECK(budget_read(io_of(0)).uses[MEMORY_OPEN_TRANSACTIONS] > 0);
+        CHECK_INT(ask_txn(HOG, OP_TXN_END, 2), STATUS_OK);
+    }
+    pass_ms(100);
+    CHECK_INT(budget_read(io_of(0)).uses[MEMORY_OPEN_TRANSACTIONS], 0);
+    world_close();
+}
+
 /* GRP-7 */
 TEST(coordinator_memory, a_client_pays_for_what_it_adds_to_the_group_of_another)
 {

@@ -131,7 +131,7 @@ static void end_transaction(struct world *world, int64_t producer, enum outcome 
                                   .number = ++world->ended[producer]};
     struct replica_response response;
     struct replica *replica = hosted_on(world, world->leader)->replica;
-    CHECK_INT(replica_append_marker(replica, &marker, &response, NULL), PYR_OK);
+    CHECK_INT(replica_append_marker(replica, &marker, 0, &response, NULL), PYR_OK);
     CHECK_INT(response.result, REPLICA_APPENDED);
     for (int64_t offset = 0; offset < world->end; offset++) {
         if (world->producers[offset] == producer && world->outcomes[offset] == OPEN) {

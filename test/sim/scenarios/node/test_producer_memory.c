@@ -7,6 +7,7 @@
 #include "lib/case.h"
 #include "node/internal.h"
 #include "partition/replica/internal.h"
+#include "partition/replica/transactions.h"
 #include "sim/cluster/client.h"
 
 #define ANN "10.0.0.1"
@@ -182,6 +183,44 @@ TEST(producer_memory, does_not_let_a_batch_overtake_a_refused_one)
     CHECK_INT(produce(ANN, refused_id, 1), STATUS_TOO_MANY_PRODUCERS);
     CHECK_INT(produce(ANN, refused_id, 0), STATUS_OK);
     CHECK_INT(produce(ANN, refused_id, 1), STATUS_OK);
+    cluster_sim_destroy(world.cluster);
+}
+
+/* End a transaction of @host's producer @id, which has written nothing. */
+static enum replica_append_result append_marker(const char *host, int64_t id)
+{
+    const struct marker marker = {.producer_id = id, .number = 1};
+    struct hosted_partition *hosted = hosted_on(world.leader);
+    struct replica_response response;
+
+    CHECK_INT(replica_append_marker(hosted->replica, &marker, account_of(host), &response, NULL),
+              PYR_OK);
+    hosted_wake(hosted);
+    cluster_sim_run(world.cluster, 10 * NS_PER_MS);
+    return response.result;
+}
+
+TEST(producer_memory, the_markers_of_a_full_account_delay_no_other)
+{
+    int64_t id = 0;
+    begin(WIRE_VERSION);
+    struct io *io = hosted_on(world.leader)->broker->io;
+    int64_t bytes = fill_share_of_ann(&id);
+    int64_t taken = (int64_t)budget_margin_bytes(io) - 2048;
+
+    budget_charge(io, PRODUCER_ACCOUNT_UNKNOWN, MEMORY_PRODUCERS, taken);
+    int64_t first_id = id;
+    while (append_marker(ANN, id) == REPLICA_APPENDED) {
+        CHECK(++id < first_id + 100);
+    }
+    CHECK(id > first_id);
+    CHECK_INT(append_marker(BOB, 1), REPLICA_APPENDED);
+    CHECK(agreed_bytes(BOB) > 0);
+
+    skip_time(1);
+    CHECK_INT(append_marker(ANN, id), REPLICA_APPENDED);
+    budget_charge(io, PRODUCER_ACCOUNT_UNKNOWN, MEMORY_PRODUCERS, -taken);
+    release_charge(bytes);
     cluster_sim_destroy(world.cluster);
 }
 
