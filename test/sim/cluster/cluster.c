@@ -181,6 +181,13 @@ struct cluster_sim *cluster_sim_create(const struct cluster_sim_options *options
 
 /* -- Starting and stopping nodes -- */
 
+/* Count @bytes, which may be negative, as state that @node has allocated. */
+static void charge_ballast(struct cluster_sim_node *node, int64_t bytes)
+{
+    budget_charge(sim_io(node->sim), ACCOUNT_NODE, MEMORY_TABLES, bytes);
+    budget_count_external(sim_io(node->sim), MEMORY_EXTERNAL_OVERHEAD, bytes);
+}
+
 /* Open the data directory of @node and load its identity. */
 static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *reterr)
 {
@@ -321,6 +328,7 @@ static void node_close(struct cluster_sim_node *node)
     for (uint32_t index = 0; index < node->broker_count; index++) {
         io_loop_destroy(node->brokers[index].loop);
     }
+    charge_ballast(node, -node->ballast_bytes);
     sim_destroy(node->sim);
     node->is_up = false;
     node->is_paused = false;
@@ -343,6 +351,7 @@ enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
     budget_configure(sim_io(node->sim),
                      (struct budget_options){memory_bytes > 0 ? memory_bytes : BUDGET_UNLIMITED,
                                              .is_exact = true});
+    charge_ballast(node, node->ballast_bytes);
     for (uint32_t index = 0; index < node->broker_count; index++) {
         struct cluster_sim_broker *broker = &node->brokers[index];
         *broker = (struct cluster_sim_broker){.node = node, .index = index};
@@ -543,6 +552,32 @@ void cluster_sim_fill_disk(struct cluster_sim *cluster, int32_t number, uint64_t
 {
     sim_disk_set_space(cluster->nodes[number].disk, blocks);
     cluster->nodes[number].is_stale = true;
+}
+
+void cluster_sim_fill_state(struct cluster_sim *cluster, int32_t number, int64_t free_bytes)
+{
+    struct cluster_sim_node *node = &cluster->nodes[number];
+    ASSERT(node->is_up);
+    int64_t bytes = MAX((int64_t)budget_read(sim_io(node->sim)).state_bytes_free - free_bytes, 0);
+
+    charge_ballast(node, bytes);
+    node->ballast_bytes += bytes;
+}
+
+void cluster_sim_free_state(struct cluster_sim *cluster, int32_t number)
+{
+    struct cluster_sim_node *node = &cluster->nodes[number];
+
+    if (node->is_up) {
+        charge_ballast(node, -node->ballast_bytes);
+    }
+    node->ballast_bytes = 0;
+}
+
+void cluster_sim_set_memory(struct cluster_sim *cluster, int32_t number, uint64_t bytes)
+{
+    ASSERT(!cluster->nodes[number].is_up);
+    cluster->options.memory_bytes[number] = bytes;
 }
 
 void cluster_sim_step_clock(struct cluster_sim *cluster, int32_t number, int64_t ms)

@@ -144,6 +144,16 @@ void cluster_sim_slow_disk(struct cluster_sim *cluster, int32_t number, uint64_t
  * the limit. */
 void cluster_sim_fill_disk(struct cluster_sim *cluster, int32_t number, uint64_t blocks);
 
+/** Leave only @free_bytes for state on the running node @number, as if the rest were in use. They
+ * may be negative. That memory stays in use after a restart, until cluster_sim_free_state(). */
+void cluster_sim_fill_state(struct cluster_sim *cluster, int32_t number, int64_t free_bytes);
+
+/** Free what cluster_sim_fill_state() has taken on node @number. */
+void cluster_sim_free_state(struct cluster_sim *cluster, int32_t number);
+
+/** Give node @number, which is down, a budget of @bytes. */
+void cluster_sim_set_memory(struct cluster_sim *cluster, int32_t number, uint64_t bytes);
+
 /** Step the wall clock of node @number permanently by @ms, which may be negative. */
 void cluster_sim_step_clock(struct cluster_sim *cluster, int32_t number, int64_t ms);
 

@@ -76,6 +76,7 @@ struct cluster_sim_node {
     struct sim *sim;
     uint8_t versions_behind; /* Peer protocol versions behind the newest. */
     int64_t wall_ms;         /* Wall clock offset. */
+    int64_t ballast_bytes;   /* See cluster_sim_fill_state(). */
     struct dir dir;
     struct identity identity;
     struct view_publisher views;

@@ -17,7 +17,7 @@ enum { ADMIN_TIMEOUT_MS = 1000, RESOURCE_GROUP = 32, TEXT_BYTES = 24, FETCH_BYTE
 
 static const char *topic_text(uint32_t partition)
 {
-    return partition < SIM_DLQ ? txn_client_topic(partition) : "topic_dlq";
+    return partition < SIM_DLQ ? txn_client_topic(partition) : SIM_DLQ_TOPIC;
 }
 
 static struct bytes topic_name(uint32_t partition)

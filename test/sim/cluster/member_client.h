@@ -14,6 +14,7 @@
 
 #define SIM_CONSUMER_GROUP "readers"
 #define SIM_SHARE_GROUP    "workers"
+#define SIM_DLQ_TOPIC      "topic_dlq"
 
 enum {
     SIM_DLQ = SIM_TXN_COMPACTED + 1, /* The dead-letter topic, and its first partition. */

@@ -177,6 +177,14 @@ static void tiering_draw(struct fuzz_options *options)
     }
 }
 
+static void memory_draw(struct fuzz_options *options)
+{
+    if (options->seed >= FUZZ_MEMORY_SEEDS &&
+        (options->seed < FUZZ_MEMORY_SEEDS + FUZZ_TIERED_SEEDS || options->seed % 5 == 1)) {
+        fuzz_options_limit_memory(options);
+    }
+}
+
 void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
 {
     static const int32_t sizes[] = {1, 2, 3, 3, 3, 3, 3, 4, 5, 5};
@@ -225,6 +233,7 @@ void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
         options.is_relaxed ? 0 : (uint32_t)prng_below(&kafka, KAFKA_WRITERS_MAX + 1);
     tiering_draw(&options);
     workloads_draw(&options);
+    memory_draw(&options);
     *ret_options = options;
 }
 
@@ -588,6 +597,7 @@ static void fuzz_tick(struct fuzz *fuzz)
         faults_step(fuzz);
     }
     disks_step(fuzz);
+    memory_faults_step(fuzz);
     for (int32_t number = 0; number < fuzz->options->nodes; number++) {
         node_end_faults(fuzz, number, fuzz->is_calm ? UINT64_MAX : now_ns);
     }
@@ -672,6 +682,7 @@ static void fuzz_begin(struct fuzz *fuzz)
     /* In half of the runs, every log but a shard's first starts without a directory. */
     cluster.inline_from = cluster.seed % 2 == 0 ? 2 : 0;
     memcpy(cluster.shards, options->shards, sizeof options->shards);
+    memcpy(cluster.memory_bytes, options->memory_bytes, sizeof options->memory_bytes);
     cluster.tier = tier_workload_init(fuzz);
     cluster.on_tick = fuzz->tier ? tier_workload_check : NULL;
     fuzz->cluster = cluster_sim_create(&cluster);
@@ -685,6 +696,7 @@ static void fuzz_begin(struct fuzz *fuzz)
                                 fuzz->is_old[number] ? options->versions[number] : WIRE_VERSION);
     }
     fuzz->fault_ns = options->is_early ? 0 : 10 * NS_PER_S;
+    memory_faults_init(fuzz);
     admins_init(fuzz);
     writers_init(fuzz);
     kafka_writers_init(fuzz);

@@ -31,6 +31,8 @@ enum {
     FUZZ_TXN_PRODUCERS_MAX = 4,
     /* This many seeds from this one on use tiered storage, as do a quarter of the later ones. */
     FUZZ_TIERED_SEEDS = 100000,
+    /* As many from this one on have small memory budgets, as do a fifth of the later ones. */
+    FUZZ_MEMORY_SEEDS = 2 * FUZZ_TIERED_SEEDS,
     FUZZ_VIOLATION_BYTES = 512
 };
 
@@ -134,6 +136,8 @@ enum fuzz_fault {
     X(tier_kib_read)                                                                            \
     X(tier_lookups)                                                                             \
     X(tier_trims)                                                                               \
+    X(memory_episodes) /* Times that a node's memory for state was filled. */                   \
+    X(memory_refusals)                                                                          \
     X(leader_transfers)                                                                         \
     X(reassignments)                                                                            \
     X(decommissions) /* Requested or canceled. */                                               \
@@ -155,7 +159,8 @@ struct fuzz_options {
     uint64_t seed;
     int32_t nodes;
     uint32_t shards[FUZZ_NODES_MAX];
-    uint32_t mailbox_max; /* This and the next three: see struct cluster_sim_options. */
+    uint32_t mailbox_max; /* This and the next four: see struct cluster_sim_options. */
+    uint64_t memory_bytes[FUZZ_NODES_MAX];
     uint64_t link_ns;
     uint64_t timeout_ns;
     uint64_t grace_ns;
@@ -224,6 +229,9 @@ void fuzz_options_add_table(struct fuzz_options *options);
 
 /** Add transactional producers and their readers, as determined by the seed, to @options. */
 void fuzz_options_add_transactions(struct fuzz_options *options);
+
+/** Give the nodes of @options small budgets, as determined by the seed, that are full at times. */
+void fuzz_options_limit_memory(struct fuzz_options *options);
 
 /** Return the name of @fault. */
 const char *fuzz_fault_name(enum fuzz_fault fault);

@@ -311,6 +311,14 @@ struct fuzz_disks {
     struct sim_disk *backups[FUZZ_NODES_MAX]; /* Earlier images, or NULL. */
 };
 
+/* The episodes in which a node has no memory for more state. */
+struct fuzz_memory {
+    struct prng prng;
+    int32_t node;                      /* The node that is full, or NO_NODE. */
+    uint64_t next_ns;                  /* When this episode ends, or the next one begins. */
+    uint64_t refusals[FUZZ_NODES_MAX]; /* Counted since each node started. */
+};
+
 struct fuzz {
     const struct fuzz_options *options;
     struct fuzz_result *result;
@@ -350,6 +358,7 @@ struct fuzz {
     uint64_t order_ns; /* When the operator next checks for stuck replicas. */
     int32_t controller;
     struct fuzz_disks disks;
+    struct fuzz_memory memory;
 };
 
 /** Report a violation. Only the first one is kept. */
@@ -617,6 +626,14 @@ void disks_on_log(struct fuzz *fuzz, int32_t number, const char *event);
 
 /** Replace the victim's disk if that is due. */
 void disks_step(struct fuzz *fuzz);
+
+/* -- fault_memory.c -- */
+
+void memory_faults_init(struct fuzz *fuzz);
+void memory_faults_step(struct fuzz *fuzz);
+
+/** Return whether a node may refuse new state, because a node is or was full. */
+bool memory_was_full(const struct fuzz *fuzz);
 
 /* -- check_final.c -- */
 

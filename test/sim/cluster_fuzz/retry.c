@@ -85,6 +85,9 @@ bool call_is_retriable(const struct fuzz *fuzz, enum pyr_err error)
     if (error == PYR_ERR_CORRUPT) {
         return fuzz->disks.damage != FUZZ_FAULT_END;
     }
+    if (error == PYR_ERR_TOO_LARGE || error == PYR_ERR_NO_MEMORY) {
+        return memory_was_full(fuzz);
+    }
     return error == PYR_ERR_NOT_LEADER || error == PYR_ERR_BUSY || error == PYR_ERR_TIMEOUT ||
            error == PYR_ERR_DISK_FULL;
 }

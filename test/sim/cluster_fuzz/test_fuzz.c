@@ -111,6 +111,27 @@ TEST(fuzz, table_history_is_linearizable)
     CHECK_REACHED(covers_tables(counts));
 }
 
+/* BGT-3: new state that is refused during failovers and restarts is neither lost nor duplicated,
+ * and all clients finish once there is memory again. */
+SLOW_TEST(fuzz, resumes_after_memory_was_full)
+{
+    uint64_t refusals = 0;
+    for (uint64_t seed = 1; seed <= case_scale(SEEDS_TWICE) || (refusals == 0 && seed <= SEEDS);
+         seed++) {
+        struct fuzz_options options;
+        struct fuzz_result result;
+        fuzz_options_draw(case_seed(seed), &options);
+        fuzz_options_limit_memory(&options);
+        options.is_long = false;
+
+        fuzz_run(&options, &result);
+
+        CHECK_TEXT(result.violation, "");
+        refusals += result.counts[FUZZ_COUNT_memory_refusals];
+    }
+    CHECK_REACHED(refusals > 0);
+}
+
 /* With this seed, a follower of an idle log had promised a higher epoch than its leader's, and the
  * leader never found out. */
 SLOW_TEST(fuzz, replaces_an_idle_leader_that_a_follower_rejects)

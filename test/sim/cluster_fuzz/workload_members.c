@@ -310,13 +310,31 @@ static bool is_configured(const struct fuzz *fuzz)
     return is_known;
 }
 
+/* Return whether the operator's error means that an earlier attempt has added the partition. A
+ * cluster that has no memory for the partition returns the same error. */
+static bool has_grown_before(const struct fuzz_groups *groups)
+{
+    const struct member_client *admin = &groups->admin;
+    bool is_invalid = admin->response.error == KAFKA_INVALID_PARTITIONS;
+    if (!is_invalid || !memory_was_full(groups->fuzz)) {
+        return is_invalid;
+    }
+    if (!cluster_sim_is_up(admin->cluster, admin->node)) {
+        return false;
+    }
+    const struct view_topic *topic =
+        view_topic_by_name(service_metadata(cluster_sim_broker(admin->cluster, admin->node, 0)),
+                           bytes_of_text(SIM_DLQ_TOPIC));
+    return topic && topic->topic.partition_count > SIM_DLQ_PARTITIONS;
+}
+
 static void on_admin_done(void *ctx)
 {
     struct fuzz_groups *groups = ctx;
     const struct sim_member_response *response = &groups->admin.response;
     const int64_t *lags = response->lags;
     bool is_done = response->error == KAFKA_NONE || response->error == KAFKA_TOPIC_ALREADY_EXISTS ||
-                   response->error == KAFKA_INVALID_PARTITIONS;
+                   has_grown_before(groups);
     fuzz_trace(groups->fuzz, "group operator: %s: error %d, lags %lld, %lld and %lld",
                kafka_api_of(groups->admin.request.api)->name, response->error, (long long)lags[0],
                (long long)lags[1], (long long)lags[2]);

@@ -333,6 +333,8 @@ static void on_rejected(struct fuzz_txns *txns, struct fuzz_txn_producer *produc
     const struct fuzz_txn_id *id = &txns->ids[producer->id];
     bool is_replaced = error == KAFKA_INVALID_PRODUCER_ID_MAPPING &&
                        txn_faults_generation(id, request->producer) < id->aged_count;
+    bool is_table_full = error == KAFKA_POLICY_VIOLATION && request->api == KAFKA_API_Produce &&
+                         request->log == SIM_TXN_TABLE && memory_was_full(txns->fuzz);
     if (has_lost_sequence(producer, error)) {
         fuzz_count(txns->fuzz, FUZZ_COUNT_txn_sequences_lost);
     } else if (error == KAFKA_PRODUCER_FENCED || error == KAFKA_INVALID_PRODUCER_EPOCH ||
@@ -342,7 +344,7 @@ static void on_rejected(struct fuzz_txns *txns, struct fuzz_txn_producer *produc
                (error == KAFKA_INVALID_TXN_STATE || error == KAFKA_TRANSACTION_ABORTABLE)) {
         txn_model_decide(&txns->model, producer->txn, MODEL_ABORTED,
                          "its producer was told that it had failed");
-    } else {
+    } else if (!is_table_full) {
         fuzz_violate(txns->fuzz, "'%s': %s failed with Kafka's error %d", request->id,
                      kafka_api_of(request->api)->name, error);
     }
