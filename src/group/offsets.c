@@ -72,14 +72,14 @@ struct group_summary {
     int64_t time_ms; /* The time of the group's last write. */
 };
 
-static struct bytes key_bytes(const struct row_key *key)
+static struct bytes row_key_bytes(const struct row_key *key)
 {
     return (struct bytes){.data = key->data, .count = key->count};
 }
 
 /* Return the lookup key for the committed offset @row of @group. If @row is NULL, return the prefix
  * that all the group's offset keys share. */
-static struct row_key make_key(struct bytes group, const struct wire_group_offset *row)
+static struct row_key offsets_row_key(struct bytes group, const struct wire_group_offset *row)
 {
     ASSERT(group.count <= GROUP_NAME_BYTES_MAX);
     struct row_key key = {.count = 1, .data = {ROW_KIND}};
@@ -95,7 +95,7 @@ static struct row_key make_key(struct bytes group, const struct wire_group_offse
     return key;
 }
 
-static struct row_key make_idle_key(struct bytes group, int64_t time_ms)
+static struct row_key offsets_idle_key(struct bytes group, int64_t time_ms)
 {
     ASSERT(time_ms >= 0);
     struct row_key key = {.count = IDLE_TIME_BYTES + group.count};
@@ -104,7 +104,7 @@ static struct row_key make_idle_key(struct bytes group, int64_t time_ms)
     return key;
 }
 
-static struct row_key make_members_key(struct bytes group)
+static struct row_key offsets_members_key(struct bytes group)
 {
     ASSERT(group.count <= GROUP_NAME_BYTES_MAX);
     struct row_key key = {.count = 1 + group.count, .data = {MEMBERS_KIND}};
@@ -113,7 +113,7 @@ static struct row_key make_members_key(struct bytes group)
 }
 
 /* Return the group name within a record's key. */
-static struct bytes group_of(struct bytes key)
+static struct bytes offsets_key_group(struct bytes key)
 {
     ASSERT(key.count > 1);
     if (key.data[0] == MEMBERS_KIND) {
@@ -132,7 +132,7 @@ static bool is_group_name(struct bytes name)
 static enum pyr_err check_members(const struct record_view *record, struct pyr_error *reterr)
 {
     struct group_record_head head;
-    if (record->key.count < 2 || !is_group_name(group_of(record->key))) {
+    if (record->key.count < 2 || !is_group_name(offsets_key_group(record->key))) {
         return err_set(reterr, PYR_ERR_CORRUPT, "malformed group record key of %zu bytes",
                        record->key.count);
     }
@@ -147,7 +147,7 @@ static enum pyr_err check_row(const struct record_view *record, struct pyr_error
 {
     const struct bytes *key = &record->key;
     bool has_value = !record_is_null(record->value);
-    if (key->count <= 1 + ROW_TAIL_BYTES || !is_group_name(group_of(*key)) ||
+    if (key->count <= 1 + ROW_TAIL_BYTES || !is_group_name(offsets_key_group(*key)) ||
         key->data[key->count - ROW_TAIL_BYTES] != 0) {
         return err_set(reterr, PYR_ERR_CORRUPT, "malformed offset record key of %zu bytes",
                        key->count);
@@ -235,7 +235,7 @@ static struct charge row_charge(const struct kv_view *row)
                                offset_bytes(row->key.count, row->value.count, is_share)};
     }
     size_t loaded_bytes = row->key.data[0] == MEMBERS_KIND
-                              ? group_record_loaded_bytes(group_of(row->key), row->value)
+                              ? group_record_loaded_bytes(offsets_key_group(row->key), row->value)
                               : bytes + MEMBER_LOADED_BYTES;
     return (struct charge){owner, MEMORY_GROUPS, KV_MAP_ENTRY_BYTES + bytes + loaded_bytes};
 }
@@ -292,13 +292,13 @@ static enum pyr_err set_group(struct offsets *offsets,
 {
     ASSERT(before.rows > 0 || after.rows > 0);
     if (before.rows > 0 && (after.rows == 0 || after.time_ms != before.time_ms)) {
-        struct row_key idle = make_idle_key(group, before.time_ms);
-        bool was_there = kv_map_delete(&offsets->idle, key_bytes(&idle));
+        struct row_key idle = offsets_idle_key(group, before.time_ms);
+        bool was_there = kv_map_delete(&offsets->idle, row_key_bytes(&idle));
         ASSERT(was_there);
     }
     if (after.rows > 0 && (before.rows == 0 || after.time_ms != before.time_ms)) {
-        struct row_key idle = make_idle_key(group, after.time_ms);
-        TRY(kv_map_put(&offsets->idle, key_bytes(&idle), (struct bytes){0}, 0, reterr));
+        struct row_key idle = offsets_idle_key(group, after.time_ms);
+        TRY(kv_map_put(&offsets->idle, row_key_bytes(&idle), (struct bytes){0}, 0, reterr));
     }
     if (after.rows == 0) {
         bool was_there = kv_map_delete(&offsets->groups, group);
@@ -363,7 +363,7 @@ static enum pyr_err store(struct offsets *offsets,
                           uint32_t owner,
                           struct pyr_error *reterr)
 {
-    struct bytes group = group_of(record->key);
+    struct bytes group = offsets_key_group(record->key);
     struct group_summary before = find_group(offsets, group);
     struct group_summary after =
         record_is_null(record->value) ? before : count_write(before, record, owner);
@@ -379,10 +379,10 @@ static enum pyr_err drop_pending(struct offsets *offsets,
                                  const struct pending_offset *pending,
                                  struct pyr_error *reterr)
 {
-    struct group_summary before = find_group(offsets, group_of(pending->key));
+    struct group_summary before = find_group(offsets, offsets_key_group(pending->key));
     struct group_summary after = {before.rows - 1, before.owner, before.time_ms};
 
-    TRY(set_group(offsets, group_of(pending->key), before, after, reterr));
+    TRY(set_group(offsets, offsets_key_group(pending->key), before, after, reterr));
     replace_charge(offsets, pending_charge(pending), (struct charge){0});
     pending_offsets_remove(&offsets->pending, pending);
     return PYR_OK;
@@ -410,8 +410,9 @@ static enum pyr_err add_pending(struct offsets *offsets,
                                 int64_t producer_id,
                                 struct pyr_error *reterr)
 {
-    const struct pending_offset pending = {producer_id, record->offset, record->key, record->value,
-                                           owner_of(offsets, group_of(record->key), record)};
+    const struct pending_offset pending = {
+        producer_id, record->offset, record->key, record->value,
+        owner_of(offsets, offsets_key_group(record->key), record)};
     struct pending_offset older = pending;
 
     if (producer_id < 0 || record_is_null(record->value)) {
@@ -423,9 +424,9 @@ static enum pyr_err add_pending(struct offsets *offsets,
     }
     TRY(pending_offsets_put(&offsets->pending, &pending, reterr));
     replace_charge(offsets, (struct charge){0}, pending_charge(&pending));
-    struct group_summary before = find_group(offsets, group_of(record->key));
+    struct group_summary before = find_group(offsets, offsets_key_group(record->key));
     struct group_summary after = count_write(before, record, pending.owner);
-    return set_group(offsets, group_of(record->key), before, after, reterr);
+    return set_group(offsets, offsets_key_group(record->key), before, after, reterr);
 }
 
 static enum pyr_err apply_marker(struct offsets *offsets,
@@ -478,7 +479,8 @@ static enum pyr_err apply(struct offsets *offsets,
 
     if (kind == MEMBERS_KIND) {
         TRY(check_members(record, reterr));
-        return store(offsets, record, owner_of(offsets, group_of(record->key), record), reterr);
+        return store(offsets, record, owner_of(offsets, offsets_key_group(record->key), record),
+                     reterr);
     }
     if (kind == MEMBER_KIND) {
         return apply_member(offsets, record, reterr);
@@ -490,7 +492,7 @@ static enum pyr_err apply(struct offsets *offsets,
     if (header->attributes & BATCH_ATTRIBUTE_TRANSACTIONAL) {
         return add_pending(offsets, record, header->producer_id, reterr);
     }
-    TRY(store(offsets, record, owner_of(offsets, group_of(record->key), record), reterr));
+    TRY(store(offsets, record, owner_of(offsets, offsets_key_group(record->key), record), reterr));
     return drop_superseded(offsets, record->key, record->offset, reterr);
 }
 
@@ -576,9 +578,9 @@ bool offsets_find(const struct offsets *offsets, struct bytes group, struct wire
     if (!is_group_name(group)) {
         return false;
     }
-    struct row_key key = make_key(group, row);
+    struct row_key key = offsets_row_key(group, row);
     struct kv_view entry;
-    if (!kv_map_get(&offsets->rows, key_bytes(&key), &entry)) {
+    if (!kv_map_get(&offsets->rows, row_key_bytes(&key), &entry)) {
         return false;
     }
     read_row(&entry, row);
@@ -590,11 +592,11 @@ bool offsets_next(const struct offsets *offsets, struct bytes group, struct wire
     if (!is_group_name(group)) {
         return false;
     }
-    struct row_key prefix = make_key(group, NULL);
-    struct row_key key = row->partition < 0 ? prefix : make_key(group, row);
+    struct row_key prefix = offsets_row_key(group, NULL);
+    struct row_key key = row->partition < 0 ? prefix : offsets_row_key(group, row);
     struct kv_view entry;
-    if (!kv_map_after(&offsets->rows, key_bytes(&key), &entry) ||
-        !kv_has_prefix(entry.key, key_bytes(&prefix))) {
+    if (!kv_map_after(&offsets->rows, row_key_bytes(&key), &entry) ||
+        !kv_has_prefix(entry.key, row_key_bytes(&prefix))) {
         return false;
     }
     read_row(&entry, row);
@@ -608,9 +610,9 @@ bool offsets_is_pending(const struct offsets *offsets,
     if (!is_group_name(group) || MUTANT(txn_pending_offset_hidden)) {
         return false;
     }
-    struct row_key key = make_key(group, row);
-    struct pending_offset pending = {.producer_id = -1, .key = key_bytes(&key)};
-    return pending_offsets_next(&offsets->pending, key_bytes(&key), &pending);
+    struct row_key key = offsets_row_key(group, row);
+    struct pending_offset pending = {.producer_id = -1, .key = row_key_bytes(&key)};
+    return pending_offsets_next(&offsets->pending, row_key_bytes(&key), &pending);
 }
 
 /* Add @record with a header that names its @owner, unless that is 0. */
@@ -642,11 +644,11 @@ static void add_row_cost(const struct offsets *offsets,
                          size_t share_bytes,
                          struct commit_cost *cost)
 {
-    struct row_key key = make_key(commit->group, row);
-    size_t key_count = key_bytes(&key).count;
+    struct row_key key = offsets_row_key(commit->group, row);
+    size_t key_count = row_key_bytes(&key).count;
     size_t value_count = share_bytes > 0 ? share_bytes : ROW_VALUE_BYTES_MIN + row->metadata.count;
     struct kv_view stored;
-    bool is_found = kv_map_get(&offsets->rows, key_bytes(&key), &stored);
+    bool is_found = kv_map_get(&offsets->rows, row_key_bytes(&key), &stored);
     size_t bytes = offset_bytes(key_count, value_count, share_bytes > 0);
     size_t freed_bytes = is_found ? row_charge(&stored).bytes : 0;
 
@@ -729,7 +731,7 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
     uint8_t value[ROW_VALUE_BYTES_MIN + OFFSETS_METADATA_BYTES_MAX];
     for (size_t index = 0; index < commit->row_count; index++) {
         const struct wire_group_offset *row = &commit->rows[index];
-        struct row_key key = make_key(commit->group, row);
+        struct row_key key = offsets_row_key(commit->group, row);
         value[0] = ROW_VERSION;
         put_le64(value + 1, (uint64_t)row->offset);
         put_le32(value + ROW_EPOCH_POSITION, (uint32_t)row->epoch);
@@ -737,7 +739,7 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
             memcpy(value + ROW_VALUE_BYTES_MIN, row->metadata.data, row->metadata.count);
         }
         struct record record = {.timestamp = commit->now_ms,
-                                .key = key_bytes(&key),
+                                .key = row_key_bytes(&key),
                                 .value = {value, ROW_VALUE_BYTES_MIN + row->metadata.count}};
         TRY(add_with_owner(&builder, record, commit->owner, reterr));
     }
@@ -762,8 +764,8 @@ enum pyr_err offsets_delete(const struct offsets *offsets,
             !offsets_is_pending(offsets, commit->group, &row)) {
             continue;
         }
-        struct row_key key = make_key(commit->group, &row);
-        struct record record = {.timestamp = commit->now_ms, .key = key_bytes(&key)};
+        struct row_key key = offsets_row_key(commit->group, &row);
+        struct record record = {.timestamp = commit->now_ms, .key = row_key_bytes(&key)};
         TRY(builder_add(&builder, &record, reterr));
     }
     *ret_batch = (struct offsets_batch){.expected_end = -1};
@@ -778,9 +780,9 @@ bool offsets_members(const struct offsets *offsets, struct bytes group, struct b
     if (!is_group_name(group)) {
         return false;
     }
-    struct row_key key = make_members_key(group);
+    struct row_key key = offsets_members_key(group);
     struct kv_view entry;
-    if (!kv_map_get(&offsets->rows, key_bytes(&key), &entry)) {
+    if (!kv_map_get(&offsets->rows, row_key_bytes(&key), &entry)) {
         return false;
     }
     *ret_record = entry.value;
@@ -821,9 +823,9 @@ enum pyr_err offsets_store_members(const struct group_commit *commit,
     ASSERT(is_group_name(commit->group));
     struct builder builder;
     builder_init(&builder, memory);
-    struct row_key key = make_members_key(commit->group);
+    struct row_key key = offsets_members_key(commit->group);
     const struct record stored = {.timestamp = commit->now_ms,
-                                  .key = key_bytes(&key),
+                                  .key = row_key_bytes(&key),
                                   .value = record};
     TRY(add_with_owner(&builder, stored, commit->owner, reterr));
     *ret_batch = (struct offsets_batch){.batch = builder_seal(&builder, &BATCH_IDENTITY_NONE),
@@ -854,21 +856,22 @@ enum pyr_err offsets_delete_group(const struct offsets *offsets,
     struct wire_group_offset row = {.partition = -1};
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && offsets_next(offsets, group, &row)) { /* GRP-2 */
-        struct row_key key = make_key(group, &row);
-        struct record record = {.timestamp = now_ms, .key = key_bytes(&key)};
+        struct row_key key = offsets_row_key(group, &row);
+        struct record record = {.timestamp = now_ms, .key = row_key_bytes(&key)};
         err = builder_add(&builder, &record, reterr);
     }
-    struct row_key prefix = is_group_name(group) ? make_key(group, NULL) : (struct row_key){0};
-    struct pending_offset pending = {.producer_id = -1, .key = key_bytes(&prefix)};
+    struct row_key prefix =
+        is_group_name(group) ? offsets_row_key(group, NULL) : (struct row_key){0};
+    struct pending_offset pending = {.producer_id = -1, .key = row_key_bytes(&prefix)};
     while (err == PYR_OK && prefix.count > 0 &&
-           pending_offsets_next(&offsets->pending, key_bytes(&prefix), &pending)) {
+           pending_offsets_next(&offsets->pending, row_key_bytes(&prefix), &pending)) {
         struct record record = {.timestamp = now_ms, .key = pending.key};
         err = builder_add(&builder, &record, reterr);
     }
     struct bytes members;
     if (err == PYR_OK && offsets_members(offsets, group, &members)) {
-        struct row_key key = make_members_key(group);
-        struct record record = {.timestamp = now_ms, .key = key_bytes(&key)};
+        struct row_key key = offsets_members_key(group);
+        struct record record = {.timestamp = now_ms, .key = row_key_bytes(&key)};
         err = builder_add(&builder, &record, reterr);
     }
     /* If some tombstones did not fit in the batch, the next call deletes the rest. */
@@ -923,7 +926,7 @@ enum pyr_err offsets_expire(const struct offsets *offsets,
 
 /* -- KIP-848 consumer groups and share groups -- */
 
-static struct bytes make_member_key(struct bytes group, struct bytes id, uint8_t *space)
+static struct bytes offsets_member_key(struct bytes group, struct bytes id, uint8_t *space)
 {
     ASSERT(group.count <= GROUP_NAME_BYTES_MAX && id.count <= GROUP_ID_BYTES_MAX);
     space[0] = MEMBER_KIND;
@@ -957,7 +960,7 @@ bool offsets_member_next(const struct offsets *offsets,
                          struct member_record *ret_record)
 {
     uint8_t space[MEMBER_KEY_BYTES_MAX];
-    const struct bytes key = make_member_key(group, *id, space);
+    const struct bytes key = offsets_member_key(group, *id, space);
     const struct bytes prefix = {key.data, key.count - id->count};
     struct kv_view entry;
     if (!kv_map_after(&offsets->rows, key, &entry) || !kv_has_prefix(entry.key, prefix)) {
@@ -972,9 +975,9 @@ bool offsets_row_value(const struct offsets *offsets,
                        const struct wire_group_offset *row,
                        struct bytes *ret_value)
 {
-    struct row_key key = make_key(group, row);
+    struct row_key key = offsets_row_key(group, row);
     struct kv_view entry;
-    if (!kv_map_get(&offsets->rows, key_bytes(&key), &entry)) {
+    if (!kv_map_get(&offsets->rows, row_key_bytes(&key), &entry)) {
         return false;
     }
     *ret_value = entry.value;
@@ -987,8 +990,8 @@ enum pyr_err offsets_add_row(struct builder *builder,
                              struct bytes value,
                              struct pyr_error *reterr)
 {
-    struct row_key key = make_key(commit->group, row);
-    const struct record record = {commit->now_ms, key_bytes(&key), .value = value};
+    struct row_key key = offsets_row_key(commit->group, row);
+    const struct record record = {commit->now_ms, row_key_bytes(&key), .value = value};
     return add_with_owner(builder, record, commit->owner, reterr);
 }
 
@@ -999,7 +1002,7 @@ enum pyr_err offsets_add_member(struct builder *builder,
                                 struct pyr_error *reterr)
 {
     uint8_t space[MEMBER_KEY_BYTES_MAX];
-    const struct record record = {commit->now_ms, make_member_key(commit->group, id, space),
+    const struct record record = {commit->now_ms, offsets_member_key(commit->group, id, space),
                                   .value = value};
     return add_with_owner(builder, record, commit->owner, reterr);
 }
@@ -1010,8 +1013,8 @@ enum pyr_err offsets_add_head(struct builder *builder,
                               struct pyr_error *reterr)
 {
     uint8_t value[GROUP_RECORD_SHORT_BYTES_MAX];
-    struct row_key key = make_members_key(commit->group);
-    const struct record record = {commit->now_ms, key_bytes(&key),
+    struct row_key key = offsets_members_key(commit->group);
+    const struct record record = {commit->now_ms, row_key_bytes(&key),
                                   .value = {value, group_record_put_short(head, value)}};
     return add_with_owner(builder, record, commit->owner, reterr);
 }
