@@ -22,6 +22,7 @@
 #include "base/mutant.h"
 #include "group/group_limits.h"
 #include "group/group_record.h"
+#include "group/offsets_key.h"
 #include "group/pending.h"
 #include "group/share_record.h"
 #include "io/budget.h"
@@ -30,17 +31,9 @@
 #include "record/partitioner.h"
 
 enum {
-    ROW_KIND = 1,
-    MEMBERS_KIND = 2,
-    MEMBER_KIND = 3,
-    MEMBER_KEY_BYTES_MAX = 2 + GROUP_NAME_BYTES_MAX + GROUP_ID_BYTES_MAX,
     ROW_VERSION = 1,
-    /* The key bytes after the group name: a NUL, the topic id and the partition. */
-    ROW_TAIL_BYTES = 1 + TOPIC_ID_BYTES + 4,
-    ROW_KEY_BYTES_MAX = 1 + GROUP_NAME_BYTES_MAX + ROW_TAIL_BYTES,
     ROW_EPOCH_POSITION = 1 + 8,
     ROW_VALUE_BYTES_MIN = ROW_EPOCH_POSITION + 4,
-    IDLE_TIME_BYTES = 8,
 };
 
 ASSERT_STATIC((int)ROW_KEY_BYTES_MAX <= PENDING_KEY_BYTES_MAX, "any offset can be pending");
@@ -58,70 +51,12 @@ struct offsets {
     bool has_failed;
 };
 
-/* A buffer for building a key, either for the table of committed offsets or for the index that
- * orders groups by the time of their last write. */
-struct row_key {
-    size_t count;
-    uint8_t data[ROW_KEY_BYTES_MAX];
-};
-
 /* A group's entry in `groups`. */
 struct group_summary {
     uint32_t rows; /* Includes the pending offsets. */
     uint32_t owner;
     int64_t time_ms; /* The time of the group's last write. */
 };
-
-static struct bytes row_key_bytes(const struct row_key *key)
-{
-    return (struct bytes){.data = key->data, .count = key->count};
-}
-
-/* Return the lookup key for the committed offset @row of @group. If @row is NULL, return the prefix
- * that all the group's offset keys share. */
-static struct row_key offsets_row_key(struct bytes group, const struct wire_group_offset *row)
-{
-    ASSERT(group.count <= GROUP_NAME_BYTES_MAX);
-    struct row_key key = {.count = 1, .data = {ROW_KIND}};
-    memcpy(key.data + key.count, group.data, group.count);
-    key.count += group.count;
-    key.data[key.count++] = 0;
-    if (row) {
-        memcpy(key.data + key.count, row->topic.value, TOPIC_ID_BYTES);
-        key.count += TOPIC_ID_BYTES;
-        put_be32(key.data + key.count, (uint32_t)row->partition);
-        key.count += sizeof(uint32_t);
-    }
-    return key;
-}
-
-static struct row_key offsets_idle_key(struct bytes group, int64_t time_ms)
-{
-    ASSERT(time_ms >= 0);
-    struct row_key key = {.count = IDLE_TIME_BYTES + group.count};
-    put_be64(key.data, (uint64_t)time_ms);
-    memcpy(key.data + IDLE_TIME_BYTES, group.data, group.count);
-    return key;
-}
-
-static struct row_key offsets_members_key(struct bytes group)
-{
-    ASSERT(group.count <= GROUP_NAME_BYTES_MAX);
-    struct row_key key = {.count = 1 + group.count, .data = {MEMBERS_KIND}};
-    memcpy(key.data + 1, group.data, group.count);
-    return key;
-}
-
-/* Return the group name within a record's key. */
-static struct bytes offsets_key_group(struct bytes key)
-{
-    ASSERT(key.count > 1);
-    if (key.data[0] == MEMBERS_KIND) {
-        return (struct bytes){.data = key.data + 1, .count = key.count - 1};
-    }
-    ASSERT(key.count > 1 + ROW_TAIL_BYTES);
-    return (struct bytes){.data = key.data + 1, .count = key.count - 1 - ROW_TAIL_BYTES};
-}
 
 static bool is_group_name(struct bytes name)
 {
@@ -925,18 +860,6 @@ enum pyr_err offsets_expire(const struct offsets *offsets,
 }
 
 /* -- KIP-848 consumer groups and share groups -- */
-
-static struct bytes offsets_member_key(struct bytes group, struct bytes id, uint8_t *space)
-{
-    ASSERT(group.count <= GROUP_NAME_BYTES_MAX && id.count <= GROUP_ID_BYTES_MAX);
-    space[0] = MEMBER_KIND;
-    memcpy(space + 1, group.data, group.count);
-    space[1 + group.count] = 0;
-    if (id.count > 0) {
-        memcpy(space + 2 + group.count, id.data, id.count);
-    }
-    return (struct bytes){space, 2 + group.count + id.count};
-}
 
 struct group_record_head offsets_group_head(const struct offsets *offsets, struct bytes group)
 {
