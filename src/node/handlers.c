@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/handlers.h"
 
+#include "monitor/host/status.h"
 #include "node/controller/metadata_manager.h"
 #include "node/data/fetch.h"
 #include "node/data/produce.h"
@@ -8,7 +9,6 @@
 #include "node/service/settings.h"
 #include "node/service/slow_queries.h"
 #include "node/shard/feature_level.h"
-#include "node/status.h"
 
 static void metadata_start(struct broker_shard *broker, struct op *op)
 {

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 node_lib = static_library('node',
   'broker_shard.c',
-  'collect_stats.c',
+  '../monitor/host/collect_stats.c',
   'handlers.c',
-  'memory_holders.c',
-  'status.c',
+  '../monitor/host/memory_holders.c',
+  '../monitor/host/status.c',
   'controller/bootstrap.c',
   'controller/controller.c',
   'controller/forwarder.c',

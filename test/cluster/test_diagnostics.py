@@ -3,7 +3,7 @@
 
 Covers cli/cluster/why.c, cli/cluster/reassignments.c, admin/health/diagnosis.c, admin/health/nodes.c,
 admin/rates.c, cli/cluster/check.c, cli/cluster/transfer.c, cli/cluster/top.c, cli/cluster/top_render.c,
-cli/common/terminal.c, cli/common/interrupt.c and node/memory_holders.c.
+cli/common/terminal.c, cli/common/interrupt.c and monitor/host/memory_holders.c.
 """
 import fcntl
 import json

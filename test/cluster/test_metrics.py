@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests that the metrics of real nodes are true. Covers node/collect_stats.c. The cases share one cluster and run in order."""
+"""Tests that the metrics of real nodes are true. Covers monitor/host/collect_stats.c. The cases share one cluster and run in order."""
 import json
 import re
 import unittest

@@ -3,7 +3,7 @@
  * The weak user on simulated nodes, where every byte can be counted. Set PYRALOG_KINDS to the names
  * of some kinds of requests to try only those.
  *
- * Covers node/memory_holders.c.
+ * Covers monitor/host/memory_holders.c.
  */
 #include <inttypes.h>
 #include <stdio.h>

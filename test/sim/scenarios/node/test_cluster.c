@@ -7,7 +7,7 @@
  * node/peer/heartbeat.c, node/service/service.c, node/data/produce.c, node/data/fetch.c,
  * node/data/list_offsets.c, node/replica/replica_manager.c, node/controller/bootstrap.c,
  * node/replica/leadership.c, node/replica/reassignment.c, node/controller/metadata_manager.c,
- * node/controller/controller.c, protocol/native/metadata.c and node/status.c, as seen by peers and
+ * node/controller/controller.c, protocol/native/metadata.c and monitor/host/status.c, as seen by peers and
  * clients.
  */
 #include <stdio.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "node/memory_holders.h"
+#include "monitor/host/memory_holders.h"
 
 #include <inttypes.h>
 

@@ -10,10 +10,10 @@
 #include <string.h>
 
 #include "base/time_units.h"
+#include "monitor/host/status.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 #include "node/replica/leadership.h"
-#include "node/status.h"
 #include "partition/cleanup/cleanup.h"
 #include "partition/replica/transactions.h"
 #include "stats/metrics.h"

@@ -9,7 +9,7 @@
  *
  * Counters are cumulative since startup; clients compute rates and latencies from two samples.
  */
-#include "node/status.h"
+#include "monitor/host/status.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -17,8 +17,8 @@
 #include "base/parse.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
+#include "monitor/host/memory_holders.h"
 #include "node/controller/metadata_manager.h"
-#include "node/memory_holders.h"
 #include "node/peer/heartbeat.h"
 #include "stats/metrics.h"
 
