@@ -11,7 +11,6 @@
 #include "base/time_units.h"
 #include "io/memory.h"
 #include "metadata/view_publisher.h"
-#include "monitor/host/memory_holders.h"
 #include "node/controller/metadata_manager.h"
 #include "node/data/validator.h"
 #include "node/handlers.h"
@@ -149,9 +148,7 @@ static void check_health(struct broker_shard *broker)
     tasks_report_failures(broker);
     health_end_check(broker);
     health_find_stalled_ops(broker);
-    if (broker->index == 0) {
-        memory_holders_check(broker);
-    }
+    features_check_health(broker);
 }
 
 void broker_step(struct broker_shard *broker)

@@ -122,8 +122,5 @@ uint32_t broker_index(const struct broker_shard *broker);
 /** Return the struct shard (the WAL and the logs that share it) that @broker owns. */
 struct shard *broker_storage_shard(struct broker_shard *broker);
 
-/** Update this shard's counters, which must be those of @slot, and publish its rows if due. */
-void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot);
-
 /** Return PYR_OK, or the failure (usually of an fsync) that requires the process to exit. */
 enum pyr_err broker_health(const struct broker_shard *broker, struct pyr_error *reterr);

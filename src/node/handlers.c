@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/handlers.h"
 
-#include "monitor/host/status.h"
 #include "node/controller/metadata_manager.h"
 #include "node/data/fetch.h"
 #include "node/data/produce.h"
@@ -37,9 +36,6 @@ static const struct op_handler node_handlers[] = {
     {OP_DECOMMISSION, .start = controller_enqueue, .evaluate = node_list_decommission},
     {OP_NODE_ADD, .start = controller_enqueue, .evaluate = node_list_add},
     {OP_CLUSTER_UPGRADE, .start = controller_enqueue, .evaluate = feature_level_raise},
-    {OP_QUORUM, .start = metadata_quorum_start},
-    {OP_NODE_STATUS, .start = node_status_start},
-    {OP_LOG_USAGE, .start = log_usage_start},
     {OP_METADATA, .start = metadata_start},
     {OP_CONFIG_ALTER, .start = forwarder_start, .evaluate = controller_change_config},
     {OP_CONFIG_LIST, .start = settings_list_start},

@@ -143,7 +143,6 @@ struct broker_shard {
     uint32_t hosted_count;
     struct segment_reads reads; /* Owner: shard/hosted_partition.c, data/fetch.c. */
     struct health health;       /* Owner: shard/health.c. */
-    uint64_t memory_refusals;   /* As last observed. Owner: memory_holders.c. */
 
     /* Owner: peer/handshake.c. */
     uint32_t peer_count;

@@ -1,10 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 node_lib = static_library('node',
   'broker_shard.c',
-  '../monitor/host/collect_stats.c',
   'handlers.c',
-  '../monitor/host/memory_holders.c',
-  '../monitor/host/status.c',
   'controller/bootstrap.c',
   'controller/controller.c',
   'controller/forwarder.c',

@@ -10,6 +10,7 @@
 #include "io/affinity.h"
 #include "io/process.h"
 #include "io/system.h"
+#include "monitor/host/feature.h"
 #include "partition/shard/shard.h"
 #include "server/server_limits.h"
 

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/time_units.h"
+#include "monitor/host/feature.h"
 #include "monitor/host/status.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"

@@ -78,13 +78,17 @@ static void warn_of_refusals(struct broker_shard *broker)
     health_warn(broker, "memory_short", data, broker->now_ns);
 }
 
-void memory_holders_check(struct broker_shard *broker)
+void memory_holders_check(struct broker_shard *broker, void *state)
 {
+    struct memory_holders *holders = state;
+    if (broker->index != 0) {
+        return;
+    }
     uint64_t refusals = budget_read(broker->io).refusals;
 
     name_largest_accounts(broker);
-    if (refusals != broker->memory_refusals) {
-        broker->memory_refusals = refusals;
+    if (refusals != holders->refusals) {
+        holders->refusals = refusals;
         warn_of_refusals(broker);
     }
 }

@@ -12,9 +12,13 @@
 
 struct broker_shard;
 
-/** Name the largest accounts, and raise a warning if the budget has refused anything since the last
- * call. Call this once a second on shard 0. */
-void memory_holders_check(struct broker_shard *broker);
+struct memory_holders {
+    uint64_t refusals; /* The budget's count at the last check. */
+};
+
+/** On shard 0, name the largest accounts, and raise a warning if the budget has refused anything
+ * since the last call. @state is a struct memory_holders. */
+void memory_holders_check(struct broker_shard *broker, void *state);
 
 /** Set the fields of @shard that describe the budget and its largest account. */
 void memory_holders_describe(struct broker_shard *broker, struct reported_shard *shard);

@@ -98,6 +98,17 @@ void features_close_shard(struct broker_shard *broker)
     }
 }
 
+void features_check_health(struct broker_shard *broker)
+{
+    const struct feature_list list = broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (list.rows[index]->check_health) {
+            list.rows[index]->check_health(broker, broker->features[index]);
+        }
+    }
+}
+
 bool features_report_shard(struct broker_shard *broker, struct stats_rows *rows)
 {
     const struct feature_list list = broker->node->features;

@@ -40,6 +40,8 @@ struct feature {
     void (*open_shard)(struct broker_shard *broker, void *state);
     /** Free what @state points to. All replicas are closed, and all tasks are freed. */
     void (*close_shard)(struct broker_shard *broker, void *state);
+    /** Called about once a second. It may raise warnings (shard/health.h). */
+    void (*check_health)(struct broker_shard *broker, void *state);
     /** Add to the statistics in @rows. Return false to be called again before they are
      * published. */
     bool (*report_shard)(struct broker_shard *broker, void *state, struct stats_rows *rows);
@@ -126,6 +128,9 @@ bool features_open_shard(struct broker_shard *broker);
 
 /** Also free the states. */
 void features_close_shard(struct broker_shard *broker);
+
+/** Let the features raise their warnings. */
+void features_check_health(struct broker_shard *broker);
 
 /** Return whether all features have finished. */
 bool features_report_shard(struct broker_shard *broker, struct stats_rows *rows);
