@@ -25,13 +25,14 @@ struct row_key {
     uint8_t data[ROW_KEY_BYTES_MAX];
 };
 
+/** Return the contents of @key. */
 static inline struct bytes row_key_bytes(const struct row_key *key)
 {
     return (struct bytes){.data = key->data, .count = key->count};
 }
 
-/** Return the lookup key for the committed offset @row of @group. If @row is NULL, return the prefix
- * that all the group's offset keys share. */
+/** Return the lookup key for the committed offset @row of @group. If @row is NULL, return the
+ * prefix that all the group's offset keys share. */
 struct row_key offsets_row_key(struct bytes group, const struct wire_group_offset *row);
 
 /** Return the key that orders @group by the time of its last write. */

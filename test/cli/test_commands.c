@@ -37,11 +37,11 @@
  * admin/health/diagnosis.c, admin/health/nodes.c, admin/health/partitions.c, admin/rates.c,
  * cli/cluster/check.c, cli/cluster/add.c, cli/cluster/reassignments.c, cli/cluster/force_elect.c,
  * cli/cluster/transfer.c, cli/cluster/rebalance.c, cli/cluster/remove.c, cli/cluster/top.c,
- * cli/cluster/top_render.c, monitor/host/memory_holders.c, cli/common/terminal.c and admin/describe.c; with
- * cluster/test_http_api.py protocol/http/api.c, protocol/http/body.c, protocol/http/records.c and
- * protocol/http/tables.c; and with cluster/test_http_auth.py protocol/http/login.c,
- * protocol/http/users.c and admin/http_auth.c. cluster/test_http_api.py also covers
- * client/admin/call.c and cli/cluster/admin.c. cluster/test_upgrade.py covers
+ * cli/cluster/top_render.c, monitor/host/memory_holders.c, cli/common/terminal.c and
+ * admin/describe.c; with cluster/test_http_api.py protocol/http/api.c, protocol/http/body.c,
+ * protocol/http/records.c and protocol/http/tables.c; and with cluster/test_http_auth.py
+ * protocol/http/login.c, protocol/http/users.c and admin/http_auth.c. cluster/test_http_api.py also
+ * covers client/admin/call.c and cli/cluster/admin.c. cluster/test_upgrade.py covers
  * cli/cluster/upgrade.c.
  */
 #include <signal.h>

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests of committed consumer offsets (group/offsets.c): commits, lookups, limits and expiry.
+ * Tests of committed consumer offsets: commits, lookups, limits and expiry. Covers group/offsets.c
+ * and group/offsets_key.c.
  */
 #include <stdio.h>
 

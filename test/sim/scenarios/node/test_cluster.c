@@ -7,8 +7,8 @@
  * node/peer/heartbeat.c, node/service/service.c, node/data/produce.c, node/data/fetch.c,
  * node/data/list_offsets.c, node/replica/replica_manager.c, node/controller/bootstrap.c,
  * node/replica/leadership.c, node/replica/reassignment.c, node/controller/metadata_manager.c,
- * node/controller/controller.c, protocol/native/metadata.c and monitor/host/status.c, as seen by peers and
- * clients.
+ * node/controller/controller.c, protocol/native/metadata.c and monitor/host/status.c, as seen by
+ * peers and clients.
  */
 #include <stdio.h>
 #include <string.h>
