@@ -201,4 +201,7 @@ class SmallNode(Statements):
             connections.append(connection)
         self.assertIn("no memory for another SQL statement", connection.getresponse().read().decode())
         self.sql("SELECT 1", source="127.0.0.2")
+        # One more worker may just fit beside the first user's, but two do not.
+        for source in ("127.0.0.2", "127.0.0.3"):
+            self.start(NUMBERS + " SELECT max(i) FROM n", source=source)
         self.check_displaced(connections)
