@@ -16,7 +16,7 @@
 #define HEAPS_TUNED    8
 
 /* The overhead may be this part of the budget before the node trims its heaps. */
-enum { OVERHEAD_SHARE = 16 };
+enum { OVERHEAD_SHARE = 8, OVERHEAD_SHARE_IF_SCARCE = 16 };
 
 #define MEASURE_INTERVAL_NS (250 * NS_PER_MS)
 
@@ -66,7 +66,7 @@ void process_memory_step(struct process_memory *memory, struct io *io)
     uint64_t overhead = overhead_of(&totals);
     bool is_scarce = totals.bytes - before + overhead > totals.bytes_max / 2;
 
-    if (is_scarce && overhead > totals.bytes_max / OVERHEAD_SHARE) {
+    if (overhead > totals.bytes_max / (is_scarce ? OVERHEAD_SHARE_IF_SCARCE : OVERHEAD_SHARE)) {
         io_trim_heap();
         totals = budget_read(io);
         overhead = overhead_of(&totals);
