@@ -43,18 +43,23 @@ void peer_memory_apply(struct broker_shard *broker, const struct cluster_peer *n
     budget_set_peers(broker->io, least);
 }
 
+uint64_t peer_memory_batch_bytes_max(const struct io *io)
+{
+    return budget_cluster_limit(io) / BATCHES_PER_BUDGET;
+}
+
 enum pyr_err peer_memory_check_batch(const struct broker_shard *broker,
                                      size_t bytes,
                                      struct pyr_error *reterr)
 {
-    uint64_t smallest = budget_cluster_limit(broker->io);
+    uint64_t bytes_max = peer_memory_batch_bytes_max(broker->io);
 
-    if (bytes <= smallest / BATCHES_PER_BUDGET) {
+    if (bytes <= bytes_max) {
         return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_TOO_LARGE,
                    "the batch has %zu bytes, but a node with %" PRIu64
                    " MiB of memory takes at most "
                    "%" PRIu64 "; send smaller batches, or raise limits.memory on all nodes",
-                   bytes, smallest / MIB, smallest / BATCHES_PER_BUDGET);
+                   bytes, budget_cluster_limit(broker->io) / MIB, bytes_max);
 }

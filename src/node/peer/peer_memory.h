@@ -9,7 +9,7 @@
  *
  * The ceiling applies to all logs, including those of which the fullest node has no replica.
  *
- * Threads: shard 0, except for peer_memory_check_batch.
+ * Threads: shard 0, except for the functions about batches.
  */
 #pragma once
 
@@ -29,6 +29,9 @@ void peer_memory_on_report(struct broker_shard *broker,
 
 /** Tell the budget what the fullest of @nodes, the cluster by node id, can take. */
 void peer_memory_apply(struct broker_shard *broker, const struct cluster_peer *nodes);
+
+/** Return the size of the largest batch that every node can hold. */
+uint64_t peer_memory_batch_bytes_max(const struct io *io);
 
 /** Fail with PYR_ERR_TOO_LARGE if a batch of @bytes is too large for the smallest node. */
 MUST_CHECK enum pyr_err peer_memory_check_batch(const struct broker_shard *broker,

@@ -18,6 +18,7 @@
 #include "base/endian.h"
 #include "config/config_limits.h"
 #include "metadata/records.h"
+#include "node/peer/peer_memory.h"
 #include "node/service/partition_ops.h"
 #include "protocol/kafka/session.h"
 #include "protocol/kafka/transactions.h"
@@ -261,7 +262,7 @@ static int16_t check_shortened(struct kafka_call *call,
     size_t bytes = (size_t)get_be32(batch.data + BATCH_LENGTH_POSITION) + BATCH_LENGTH_POSITION +
                    sizeof(int32_t);
     uint64_t bytes_max =
-        MIN(BATCH_BYTES_MAX, budget_cluster_limit(call_state_of(call)->region.io) / 16);
+        MIN(BATCH_BYTES_MAX, peer_memory_batch_bytes_max(call_state_of(call)->region.io));
     if (bytes <= bytes_max) {
         *ret_message =
             "the batch did not fit into the node's buffer for one request; send it again";
