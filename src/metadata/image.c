@@ -30,8 +30,8 @@ enum pyr_err metadata_image_create(struct io *io,
                        "out of memory allocating the metadata change buffer");
     }
     meta->io = io;
-    kv_local_table_init(&meta->records, io, seed, CLUSTER_META_BYTES_MAX / 2);
-    kv_map_init(&meta->index, io, seed, CLUSTER_META_BYTES_MAX / 2);
+    kv_local_table_init(&meta->records, io, seed, BUDGET_UNLIMITED);
+    kv_map_init(&meta->index, io, seed, BUDGET_UNLIMITED);
     *ret_meta = meta;
     return PYR_OK;
 }

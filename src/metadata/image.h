@@ -28,7 +28,7 @@
  *   META-2  The metadata image's lookup index is always exactly what rebuilding it from the records
  *           would produce.
  *
- * Threads: one owner.   Memory: at most CLUSTER_META_BYTES_MAX.
+ * Threads: one owner.   Memory: the controller admits only what fits the budget (io/budget.h).
  */
 #pragma once
 

@@ -13,9 +13,6 @@
  * configurations to their defaults takes about half of this. */
 #define TOPIC_OVERRIDES_BYTES_MAX 512
 
-/* Memory limit for cluster metadata, which needs about 300 bytes per partition. */
-#define CLUSTER_META_BYTES_MAX ((uint64_t)(256 * MIB))
-
 /* Measured memory: of a topic, a partition and a user or ACL in the metadata of every node, and of
  * an open replica with its statistics. */
 #define TOPIC_MEMORY_BYTES     ((uint64_t)1024)

@@ -95,7 +95,7 @@ void fixture_compact(struct fixture *cluster)
     struct kv_map records; /* A separate copy, because the image changes during the loop. */
     struct kv_view view;
     int64_t offset_end = 0;
-    kv_map_init(&records, cluster->io, 1, CLUSTER_META_BYTES_MAX);
+    kv_map_init(&records, cluster->io, 1, UINT64_MAX);
     CHECK_INT(kv_map_replay(&records, (struct bytes){cluster->log, cluster->log_bytes}, &offset_end,
                             NULL),
               PYR_OK);
