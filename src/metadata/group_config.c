@@ -197,7 +197,7 @@ uint32_t group_config_owner(struct bytes overrides)
 
 size_t group_config_memory_bytes(struct bytes group, struct bytes overrides)
 {
-    /* The image has one copy, and the view has two while it is replaced. The group's coordinator
+    /* The image has one copy, and the view has two while it is rebuilt. The group's coordinator
      * also keeps the name. */
     enum { OVERHEAD_BYTES = 256 };
 

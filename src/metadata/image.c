@@ -32,6 +32,7 @@ enum pyr_err metadata_image_create(struct io *io,
     meta->io = io;
     kv_local_table_init(&meta->records, io, seed, BUDGET_UNLIMITED);
     kv_map_init(&meta->index, io, seed, BUDGET_UNLIMITED);
+    kv_map_init(&meta->changed_groups, io, seed, BUDGET_UNLIMITED);
     *ret_meta = meta;
     return PYR_OK;
 }
@@ -59,6 +60,7 @@ void metadata_image_destroy(struct metadata_image *meta)
     release_group_configs(meta);
     kv_local_table_clear(&meta->records);
     kv_map_clear(&meta->index);
+    kv_map_clear(&meta->changed_groups);
     io_free(meta->io, meta->changes);
     io_free(meta->io, meta);
 }
@@ -190,6 +192,10 @@ static enum pyr_err replace(struct metadata_image *meta,
         count(meta, record, 1);
         TRY(index_put(&meta->index, record, reterr));
     }
+    if (record->kind == METADATA_RECORD_GROUP_CONFIG) {
+        TRY(kv_map_put(&meta->changed_groups, record->as.group_config.group, (struct bytes){0}, 0,
+                       reterr));
+    }
     record_change(meta, record);
     return PYR_OK;
 }
@@ -304,6 +310,22 @@ int64_t metadata_image_end(const struct metadata_image *meta)
 int64_t metadata_image_time_ms(const struct metadata_image *meta)
 {
     return meta->time_ms;
+}
+
+bool metadata_image_next_changed_group(const struct metadata_image *meta, struct bytes *group)
+{
+    struct kv_view next;
+
+    if (!kv_map_after(&meta->changed_groups, *group, &next)) {
+        return false;
+    }
+    *group = next.key;
+    return true;
+}
+
+void metadata_image_forget_changed_groups(struct metadata_image *meta)
+{
+    kv_map_clear(&meta->changed_groups);
 }
 
 uint64_t metadata_image_changes_first(const struct metadata_image *meta)

@@ -230,6 +230,13 @@ struct cluster_change {
     int32_t partition;              /* For PARTITION. */
 };
 
+/** Advance @group, which starts empty, to the next group whose settings were set or deleted since
+ * the last metadata_image_forget_changed_groups(). Return false after the last one. */
+bool metadata_image_next_changed_group(const struct metadata_image *meta, struct bytes *group);
+
+/** Forget which groups have changed, because the view has their settings now. */
+void metadata_image_forget_changed_groups(struct metadata_image *meta);
+
 /** Return the sequence number of the oldest entry in the ring buffer of recent metadata changes. */
 uint64_t metadata_image_changes_first(const struct metadata_image *meta);
 

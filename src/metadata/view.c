@@ -132,7 +132,7 @@ uint32_t view_group_config_after(const struct metadata_view *view, struct bytes 
 
     for (uint32_t high = view->group_config_count; low < high;) {
         uint32_t middle = low + ((high - low) / 2);
-        if (kv_compare(view->group_configs[middle].group, group) <= 0) {
+        if (kv_compare(view->group_configs[middle]->group, group) <= 0) {
             low = middle + 1;
         } else {
             high = middle;
@@ -144,9 +144,9 @@ uint32_t view_group_config_after(const struct metadata_view *view, struct bytes 
 struct bytes view_group_overrides(const struct metadata_view *view, struct bytes group)
 {
     uint32_t after = view_group_config_after(view, group);
-    bool is_found = after > 0 && bytes_equal(view->group_configs[after - 1].group, group);
+    bool is_found = after > 0 && bytes_equal(view->group_configs[after - 1]->group, group);
 
-    return is_found ? view->group_configs[after - 1].overrides : (struct bytes){0};
+    return is_found ? view->group_configs[after - 1]->overrides : (struct bytes){0};
 }
 
 const struct cluster_node *view_node(const struct metadata_view *view, struct node_id id)
@@ -299,6 +299,13 @@ static void retire_topics(struct draft *draft, const struct view_version *versio
     }
 }
 
+static void retire_group_configs(struct draft *draft, const struct metadata_view *view)
+{
+    for (uint32_t index = 0; index < view->group_config_count; index++) {
+        draft_retire(draft, view->group_configs[index]);
+    }
+}
+
 void view_publisher_deinit(struct view_publisher *publisher, struct io *io)
 {
     const struct view_version *newest = atomic_exchange(&publisher->newest, NULL);
@@ -306,6 +313,7 @@ void view_publisher_deinit(struct view_publisher *publisher, struct io *io)
 
     if (newest) {
         retire_topics(&draft, newest);
+        retire_group_configs(&draft, &newest->view);
         draft_retire(&draft, newest->by_name);
         draft_retire(&draft, newest->view.nodes);
         draft_retire(&draft, newest->view.access.entries);
@@ -506,35 +514,79 @@ static void access_rebuild(struct draft *draft)
     }
 }
 
-static void group_configs_rebuild(struct draft *draft)
+/* Give @draft an empty array for the settings of all groups, and return it, or NULL. */
+static const struct cluster_group_config **group_configs_begin(struct draft *draft)
 {
     struct metadata_view *view = &draft->next->view;
-    struct cluster_group_config one = {0};
-    size_t count = metadata_image_counts(draft->meta).group_configs;
-    size_t bytes = count * sizeof one;
-    while (metadata_image_next_group_config(draft->meta, &one)) {
-        bytes += one.group.count + one.overrides.count;
-    }
-    struct cluster_group_config *row = draft_alloc(draft, bytes);
-    if (!row) {
+    const struct cluster_group_config **rows =
+        draft_alloc(draft, metadata_image_counts(draft->meta).group_configs * sizeof(void *));
+
+    draft_retire(draft, view->group_configs);
+    view->group_configs = rows;
+    view->group_config_count = 0;
+    return rows;
+}
+
+/* Append a copy of @config to @rows, the array of @draft. */
+static void group_configs_add(struct draft *draft,
+                              const struct cluster_group_config **rows,
+                              struct cluster_group_config config)
+{
+    struct cluster_group_config *copy =
+        draft_alloc(draft, sizeof *copy + config.group.count + config.overrides.count);
+    if (!copy) {
         return;
     }
-    uint8_t *memory = (uint8_t *)(row + count);
-    draft_retire(draft, view->group_configs);
-    view->group_configs = row;
-    view->group_config_count = (uint32_t)count;
-    for (one.group.count = 0; metadata_image_next_group_config(draft->meta, &one); row++) {
-        *row = one;
-        row->group.data = memcpy(memory, one.group.data, one.group.count);
-        memory += one.group.count;
-        row->overrides.data = memcpy(memory, one.overrides.data, one.overrides.count);
-        memory += one.overrides.count;
+    uint8_t *memory = (uint8_t *)(copy + 1);
+    *copy = config;
+    copy->group.data = memcpy(memory, config.group.data, config.group.count);
+    copy->overrides.data =
+        memcpy(memory + config.group.count, config.overrides.data, config.overrides.count);
+    rows[draft->next->view.group_config_count++] = copy;
+}
+
+static void group_configs_rebuild(struct draft *draft)
+{
+    retire_group_configs(draft, &draft->next->view);
+    const struct cluster_group_config **rows = group_configs_begin(draft);
+
+    for (struct cluster_group_config one = {0};
+         !draft->has_failed && metadata_image_next_group_config(draft->meta, &one);) {
+        group_configs_add(draft, rows, one);
+    }
+}
+
+/* Like group_configs_rebuild, but share the settings that have not changed with the previous view.
+ * One user can have a million groups, and copying them all would stall the shard for seconds. */
+static void group_configs_update(struct draft *draft)
+{
+    struct metadata_view *view = &draft->next->view;
+    const struct metadata_view old = *view;
+    const struct cluster_group_config **rows = group_configs_begin(draft);
+    uint32_t index = 0;
+
+    for (struct bytes group = {0};
+         !draft->has_failed && metadata_image_next_changed_group(draft->meta, &group);) {
+        uint32_t after = view_group_config_after(&old, group);
+        bool is_replaced = after > 0 && bytes_equal(old.group_configs[after - 1]->group, group);
+        while (index < after - is_replaced) {
+            rows[view->group_config_count++] = old.group_configs[index++];
+        }
+        if (is_replaced) {
+            draft_retire(draft, old.group_configs[index++]);
+        }
+        const struct bytes overrides = metadata_image_group_overrides(draft->meta, group);
+        if (overrides.count > 0) {
+            group_configs_add(draft, rows, (struct cluster_group_config){group, overrides});
+        }
+    }
+    while (!draft->has_failed && index < old.group_config_count) {
+        rows[view->group_config_count++] = old.group_configs[index++];
     }
 }
 
 static void config_rebuild(struct draft *draft)
 {
-    group_configs_rebuild(draft);
     draft->next->view.config = cluster_config_load(draft->meta);
     draft->next->view.config_version++;
     int64_t binding = metadata_image_store_binding(draft->meta);
@@ -547,6 +599,7 @@ static void changes_apply(struct draft *draft, uint64_t first)
 {
     bool has_access_changes = false;
     bool has_config_changes = false;
+    bool has_group_changes = false;
 
     for (uint64_t number = first; number < draft->next->changes_end; number++) {
         const struct cluster_change change = metadata_image_change(draft->meta, number);
@@ -561,9 +614,12 @@ static void changes_apply(struct draft *draft, uint64_t first)
         }
         has_access_changes |= change.kind == METADATA_RECORD_ACCESS;
         has_config_changes |= change.kind == METADATA_RECORD_SETTING;
-        has_config_changes |= change.kind == METADATA_RECORD_GROUP_CONFIG;
+        has_group_changes |= change.kind == METADATA_RECORD_GROUP_CONFIG;
     }
-    if (has_config_changes) {
+    if (has_group_changes) {
+        group_configs_update(draft);
+    }
+    if (has_config_changes || has_group_changes) {
         config_rebuild(draft);
     }
     if (has_access_changes) {
@@ -612,6 +668,7 @@ static void records_update(struct draft *draft, const struct view_version *old)
     if (is_far_behind) {
         topics_rebuild(draft);
         access_rebuild(draft);
+        group_configs_rebuild(draft);
         config_rebuild(draft);
         return;
     }

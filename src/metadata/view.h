@@ -105,7 +105,7 @@ struct metadata_view {
     struct access_table access; /* All credentials, quotas and ACLs. */
     bool has_quotas;
 
-    const struct cluster_group_config *group_configs; /* Sorted by group. */
+    const struct cluster_group_config *const *group_configs; /* Sorted by group. */
     uint32_t group_config_count;
 
     struct cluster_config config;

@@ -4,7 +4,8 @@
  * (view.h). It works like read-copy-update.
  *
  * A new view shares memory with the previous one. If topics have changed, it copies only the
- * partitions of those topics, plus two pointers for every topic in the cluster.
+ * partitions of those topics, plus two pointers for every topic in the cluster. If the settings of
+ * groups have changed, it copies only those, plus one pointer for every group that has settings.
  *
  * Shard 0 builds and publishes each view. At the end of each event loop iteration, every shard
  * stops using its view and records the number of the newest one. Shard 0 frees a block of memory

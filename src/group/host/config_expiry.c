@@ -70,7 +70,7 @@ static enum task_result find_expired_config(struct task *task)
     (void)cluster_log_topic(&task->hosted->id, &number);
     for (uint32_t index = view_group_config_after(view, bytes_of_text(expiry->group));
          view->is_current && index < view->group_config_count; index++) {
-        const struct cluster_group_config *config = &view->group_configs[index];
+        const struct cluster_group_config *config = view->group_configs[index];
         string_copy(config->group, expiry->group, sizeof expiry->group);
         if (offsets_partition(config->group, OFFSETS_PARTITIONS) == number &&
             has_expired(expiry, config)) {

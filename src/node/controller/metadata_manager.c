@@ -628,7 +628,13 @@ static bool publish_view(struct metadata_manager *manager, bool is_complete)
     struct view_status status;
 
     read_view_status(broker, &status);
-    return view_publish(broker->node->views, &source, &status, is_complete);
+    if (!view_publish(broker->node->views, &source, &status, is_complete)) {
+        return false;
+    }
+    if (is_complete) {
+        metadata_image_forget_changed_groups(manager->meta);
+    }
+    return true;
 }
 
 bool manager_step(struct metadata_manager *manager)

@@ -135,7 +135,7 @@ void group_settings_list_start(struct broker_shard *broker, struct op *op)
     for (uint32_t index = 0; rows && owners && index < count && listed_count < PAGE_GROUPS_MAX;
          index++) {
         const struct cluster_group_config *config =
-            wanted.count > 0 ? &named : &view->group_configs[first + index];
+            wanted.count > 0 ? &named : view->group_configs[first + index];
         if (session_may(op->session, broker, op_permission(op->kind, config->group))) {
             result->row_count += list_overrides(op, config, rows + result->row_count);
             listed_count++;

@@ -372,7 +372,7 @@ static void list_resources(struct kafka_call *call)
     }
     for (uint32_t index = 0; (types & RESOURCE_GROUP) && index < view->group_config_count;
          index++) {
-        *row++ = (struct kafka_config_resource){kafka_copy(call, view->group_configs[index].group),
+        *row++ = (struct kafka_config_resource){kafka_copy(call, view->group_configs[index]->group),
                                                 RESOURCE_GROUP};
     }
     response->config_resources_count = (uint32_t)(row - response->config_resources);

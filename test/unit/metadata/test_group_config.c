@@ -7,6 +7,7 @@
 #include "io/budget.h"
 #include "lib/case.h"
 #include "metadata/group_config.h"
+#include "metadata/view_publisher.h"
 #include "metadata_case.h"
 
 #define RESET "share.auto.offset.reset"
@@ -60,6 +61,45 @@ TEST(group_config, changes_affect_one_setting_of_one_group)
     CHECK_TEXT(get(cluster, "g").dead_letter_topic, "failed");
     CHECK_INT(set(cluster, "g", NULL, NULL), PYR_OK);
     CHECK_INT(metadata_image_counts(cluster->meta).group_configs, 0);
+    fixture_destroy(cluster);
+}
+
+/* Publish a view of @cluster, check that it has the settings of the image, and return it. */
+static const struct metadata_view *publish(struct fixture *cluster, struct view_publisher *views)
+{
+    const struct view_source source = {.io = cluster->io, .meta = cluster->meta};
+    uint32_t count = 0;
+
+    CHECK(view_publish(views, &source, &(struct view_status){0}, true));
+    metadata_image_forget_changed_groups(cluster->meta);
+    const struct metadata_view *view = view_newest(views);
+    CHECK_INT(view->group_config_count, metadata_image_counts(cluster->meta).group_configs);
+    for (struct cluster_group_config one = {0};
+         metadata_image_next_group_config(cluster->meta, &one); count++) {
+        CHECK(bytes_equal(view->group_configs[count]->group, one.group));
+        CHECK(bytes_equal(view->group_configs[count]->overrides, one.overrides));
+    }
+    return view;
+}
+
+TEST(group_config, a_view_copies_only_the_settings_that_have_changed)
+{
+    static struct view_publisher views;
+    struct fixture *cluster = fixture_create(1, 1, 0);
+    struct prng prng = prng_of(case_seed(1), 0);
+
+    CHECK_INT(set(cluster, "g5-unchanged", LOCK, "2000"), PYR_OK);
+    const struct bytes first = publish(cluster, &views)->group_configs[0]->overrides;
+    for (int round = 0; round < 200; round++) {
+        static const char *const values[] = {NULL, "3000", "4000"};
+        const char group[] = {'g', (char)('0' + prng_below(&prng, 10)), '\0'};
+        CHECK_INT(set(cluster, group, LOCK, values[prng_below(&prng, 3)]), PYR_OK);
+        if (prng_chance(&prng, 1, 3)) {
+            const struct metadata_view *view = publish(cluster, &views);
+            CHECK(view_group_overrides(view, bytes_of_text("g5-unchanged")).data == first.data);
+        }
+    }
+    view_publisher_deinit(&views, cluster->io);
     fixture_destroy(cluster);
 }
 
