@@ -36,10 +36,11 @@
 /* A truncation rolls back producer state with an undo log, which has one entry per uncommitted
  * batch. The undo log starts with space for STATE_UNDOS_FIRST entries. If it needs more than
  * STATE_UNDOS_MAX, a truncation rebuilds the state from the log instead. An empty undo log is freed
- * if it has grown beyond STATE_UNDOS_KEPT. */
+ * if it has grown beyond STATE_UNDOS_KEPT, because an idle replica must stay close to the memory
+ * that is charged for it. */
 #define STATE_UNDOS_FIRST 8U
 #define STATE_UNDOS_MAX   65536U
-#define STATE_UNDOS_KEPT  256U
+#define STATE_UNDOS_KEPT  32U
 
 /* A log's derived state (such as producer sequences) is snapshotted every STATE_SAVE_BYTES of
  * appends, which bounds replay at startup. At shutdown, the threshold is divided by
