@@ -506,7 +506,8 @@ static void log_grow_chunk_bytes(struct cache *cache,
     size_t doubled = MIN(2 * preferred, most);
     log->chunk_bytes = MAX(doubled, log->chunk_bytes);
     size_t next = log_preferred_chunk_bytes(cache, log, bytes);
-    if (next >= CACHE_CHUNK_BYTES_MAX) {
+    /* A cache that is too small for arenas gets large chunks too while its limit is raised. */
+    if (next >= CACHE_CHUNK_BYTES_MAX && cache->arenas.arena_bytes > 0) {
         cache->next_bytes = next;
     }
 }

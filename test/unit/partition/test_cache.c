@@ -83,6 +83,19 @@ TEST(cache_reserve, fails_instead_of_dropping_unflushed_data)
     teardown(&fixture);
 }
 
+/* Recovery raises the limit like this, if the WAL is from a larger cache. */
+TEST(cache_reserve, works_without_arenas_after_the_limit_is_raised)
+{
+    struct fixture fixture;
+    setup(&fixture, 6 * MIB);
+    fixture.cache.bytes_max = 12 * MIB;
+
+    CHECK(put_until_full(&fixture, &fixture.log, 0) > 6 * MIB / 4096);
+
+    CHECK(!cache_prefault_start(&fixture.cache));
+    teardown(&fixture);
+}
+
 /* CCH-2: a rejected append can leave an empty chunk after unflushed ones. Eviction must not treat
  * it as the log's oldest chunk. */
 TEST(cache_reserve, keeps_an_empty_chunk_after_unflushed_ones)
