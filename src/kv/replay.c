@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "io/budget.h"
 #include "record/compress.h"
 
 void kv_replay_begin(struct kv_replay *replay,
@@ -22,31 +23,49 @@ static void free_decompressed(struct kv_replay *replay)
     replay->decompressed = NULL;
 }
 
-/* Decompress @compressed into a buffer owned by @replay. */
-static enum pyr_err decompress_records(struct kv_replay *replay,
-                                       enum batch_codec codec,
-                                       struct bytes compressed,
-                                       struct bytes *ret_records)
+/* Decompress @compressed into a buffer of @bytes_max that @replay owns. */
+static enum pyr_err decompress_up_to(struct kv_replay *replay,
+                                     enum batch_codec codec,
+                                     struct bytes compressed,
+                                     size_t bytes_max,
+                                     struct bytes *ret_records,
+                                     struct pyr_error *reterr)
 {
     ASSERT(!replay->decompressed);
 
     size_t bytes = 0;
-    size_t bytes_max = 0;
-    TRY(compress_decoded_bytes_max(codec, compressed, &bytes_max, &replay->error));
     size_t workspace_bytes =
         align_up(compress_decode_workspace_bytes(codec), COMPRESS_WORKSPACE_ALIGNMENT);
     uint8_t *memory =
         io_alloc_raw(replay->io, workspace_bytes + bytes_max, COMPRESS_WORKSPACE_ALIGNMENT);
     if (!memory) {
-        return err_set(&replay->error, PYR_ERR_NO_MEMORY,
-                       "out of memory while decompressing a batch");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while decompressing a batch");
     }
     struct bytes_mut out = {memory + workspace_bytes, bytes_max};
     replay->decompressed = memory;
     TRY(compress_decode(codec, compressed, (struct bytes_mut){memory, workspace_bytes}, out, &bytes,
-                        &replay->error));
+                        reterr));
     *ret_records = (struct bytes){out.data, bytes};
     return PYR_OK;
+}
+
+static enum pyr_err decompress_records(struct kv_replay *replay,
+                                       enum batch_codec codec,
+                                       struct bytes compressed,
+                                       struct bytes *ret_records)
+{
+    size_t bytes_max = 0;
+    size_t accepted = (size_t)(budget_limit(replay->io) / BATCH_DECOMPRESSED_BUDGET_SHARE);
+
+    TRY(compress_decoded_bytes_max(codec, compressed, &bytes_max, &replay->error));
+    /* That may be an upper bound that exceeds the whole budget, so try what a leader accepts. */
+    if (bytes_max > accepted) {
+        if (decompress_up_to(replay, codec, compressed, accepted, ret_records, NULL) == PYR_OK) {
+            return PYR_OK;
+        }
+        free_decompressed(replay);
+    }
+    return decompress_up_to(replay, codec, compressed, bytes_max, ret_records, &replay->error);
 }
 
 /* Consume the next batch, and start iterating over it if it has data records not yet seen. */

@@ -185,7 +185,7 @@ enum pyr_err builder_add_encoded(struct builder *builder,
     if (encoded.count > builder->capacity - builder->used) {
         return too_large(builder, encoded.count, reterr);
     }
-    memcpy(builder->data + builder->used, encoded.data, encoded.count);
+    memmove(builder->data + builder->used, encoded.data, encoded.count);
     account_record(builder, builder->used + encoded.count, offset_delta, timestamp);
     return PYR_OK;
 }

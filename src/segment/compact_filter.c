@@ -5,15 +5,21 @@
 #include "base/endian.h"
 #include "base/limits.h"
 #include "base/mutant.h"
+#include "io/budget.h"
 #include "io/grow.h"
 #include "record/compress.h"
 
 /* -- Scratch -- */
 
+/* Make @scratch hold at least @count bytes, without holding the old and the new buffer at once. */
 static enum pyr_err ensure_scratch(struct segment_rewrite *rewrite,
                                    struct bytes_mut *scratch,
                                    size_t count)
 {
+    if (count > scratch->count) {
+        io_free(rewrite->io, scratch->data);
+        *scratch = (struct bytes_mut){0};
+    }
     return IO_ENSURE(rewrite->io, scratch, count, COMPRESS_WORKSPACE_ALIGNMENT) ? PYR_OK
                                                                                 : PYR_ERR_NO_MEMORY;
 }
@@ -21,7 +27,6 @@ static enum pyr_err ensure_scratch(struct segment_rewrite *rewrite,
 void segment_rewrite_deinit(struct segment_rewrite *rewrite)
 {
     offset_map_deinit(&rewrite->map);
-    io_free(rewrite->io, rewrite->decompressed.data);
     io_free(rewrite->io, rewrite->workspace.data);
     io_free(rewrite->io, rewrite->plain.data);
     io_free(rewrite->io, rewrite->built.data);
@@ -30,6 +35,24 @@ void segment_rewrite_deinit(struct segment_rewrite *rewrite)
 }
 
 /* -- Decoding -- */
+
+/* Decompress @packed, which may yield up to @bytes_max, to where build() filters the records. */
+static enum pyr_err decompress_into_built(struct segment_rewrite *rewrite,
+                                          enum batch_codec codec,
+                                          struct bytes packed,
+                                          size_t bytes_max,
+                                          struct bytes *ret_records)
+{
+    size_t count = 0;
+    TRY(ensure_scratch(rewrite, &rewrite->built, BATCH_HEADER_BYTES + bytes_max));
+    TRY(ensure_scratch(rewrite, &rewrite->workspace, compress_decode_workspace_bytes(codec)));
+    const struct bytes_mut out = {rewrite->built.data + BATCH_HEADER_BYTES, bytes_max};
+
+    rewrite->work_bytes += bytes_max;
+    TRY(compress_decode(codec, packed, rewrite->workspace, out, &count, NULL));
+    *ret_records = (struct bytes){out.data, count};
+    return PYR_OK;
+}
 
 /* Decompress the batch's records. Any error but PYR_ERR_NO_MEMORY means that they are
  * unreadable. */
@@ -46,12 +69,14 @@ static enum pyr_err decompress_records(struct segment_rewrite *rewrite,
         return PYR_OK;
     }
     TRY(compress_decoded_bytes_max(codec, packed, &count, NULL));
-    TRY(ensure_scratch(rewrite, &rewrite->decompressed, count));
-    TRY(ensure_scratch(rewrite, &rewrite->workspace, compress_decode_workspace_bytes(codec)));
-    rewrite->work_bytes += count;
-    TRY(compress_decode(codec, packed, rewrite->workspace, rewrite->decompressed, &count, NULL));
-    *ret_records = (struct bytes){rewrite->decompressed.data, count};
-    return PYR_OK;
+    /* The count may be an upper bound that exceeds the whole budget. Only a batch from a time with
+     * a larger budget needs more than a leader accepts now. */
+    size_t accepted = (size_t)(budget_limit(rewrite->io) / BATCH_DECOMPRESSED_BUDGET_SHARE);
+    if (count > accepted &&
+        decompress_into_built(rewrite, codec, packed, accepted, ret_records) == PYR_OK) {
+        return PYR_OK;
+    }
+    return decompress_into_built(rewrite, codec, packed, count, ret_records);
 }
 
 static bool records_are_valid(const struct batch_header *header, struct bytes records)
@@ -173,7 +198,7 @@ static bool keep_record(struct segment_rewrite *rewrite, const struct record_vie
     return true;
 }
 
-/* Add the records that compaction keeps to @builder. */
+/* Add the records that compaction keeps to @builder. Decompressed records are filtered in place. */
 static enum pyr_err build(struct segment_rewrite *rewrite,
                           const struct batch_header *header,
                           struct bytes records,

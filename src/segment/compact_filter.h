@@ -35,16 +35,15 @@ struct segment_rewrite {
     struct offset_map map;
     struct abort_search aborts; /* Decides the transactional batches below its `range_end`. */
     int64_t purge_horizon;
-    int64_t marker_horizon;        /* Drop transaction markers below this offset. */
-    int64_t keyless_end;           /* Drop records without a key below this offset. */
-    int64_t tombstones_end;        /* The offset after the last tombstone kept. */
-    int64_t markers_end;           /* The offset after the last marker kept. */
-    uint64_t work_bytes;           /* Bytes read plus bytes decompressed. */
-    struct bytes_mut decompressed; /* Decompressed records. */
-    struct bytes_mut workspace;    /* Codec workspace. */
-    struct bytes_mut plain;        /* A committed batch without its transactional flag. */
-    struct bytes_mut built;        /* The rebuilt batch. */
-    struct bytes_mut compressed;   /* The rebuilt batch, compressed. */
+    int64_t marker_horizon;      /* Drop transaction markers below this offset. */
+    int64_t keyless_end;         /* Drop records without a key below this offset. */
+    int64_t tombstones_end;      /* The offset after the last tombstone kept. */
+    int64_t markers_end;         /* The offset after the last marker kept. */
+    uint64_t work_bytes;         /* Bytes read plus bytes decompressed. */
+    struct bytes_mut workspace;  /* Codec workspace. */
+    struct bytes_mut plain;      /* A committed batch without its transactional flag. */
+    struct bytes_mut built;      /* The decompressed records, and then the rebuilt batch. */
+    struct bytes_mut compressed; /* The rebuilt batch, compressed. */
     uint64_t records_dropped;
     uint64_t tombstones_dropped;
     uint64_t batches_settled;     /* Transactional batches and markers dropped or made plain. */

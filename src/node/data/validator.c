@@ -8,9 +8,6 @@
 /* The work of compressing a byte, relative to that of decompressing one. */
 enum { GZIP_COST = 16, OTHER_CODEC_COST = 2 };
 
-/* A batch may decompress to this fraction of the memory budget: twice the largest batch. */
-enum { DECOMPRESSED_DIVISOR = 8 };
-
 /* Return the codec with which the topic compresses the batch of @produce. */
 static enum batch_codec codec_for(const struct hosted_partition *hosted,
                                   const struct produce_op *produce)
@@ -61,7 +58,7 @@ static enum pyr_err validate(struct io *io,
      * limit. Other replicas must be able to decompress the batch too. */
     size_t workspace_bytes = compress_decode_workspace_bytes(batch_codec(&validation->header));
     uint64_t bytes_max = align_up(workspace_bytes, COMPRESS_WORKSPACE_ALIGNMENT) +
-                         (budget_cluster_limit(io) / DECOMPRESSED_DIVISOR);
+                         (budget_cluster_limit(io) / BATCH_DECOMPRESSED_BUDGET_SHARE);
     bool is_capped = validation->scratch_bytes > bytes_max;
     validation->scratch_bytes = (size_t)MIN(validation->scratch_bytes, bytes_max);
 

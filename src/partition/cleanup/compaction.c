@@ -5,7 +5,7 @@
  *
  * segment/compact.h does the work, one background job at a time, so appends and reads continue.
  * A log is due when enough of its bytes are dirty (not compacted yet) or its oldest dirty record
- * reaches the maximum lag. Due logs take turns, COMPACTIONS_MAX at a time. Compaction touches only
+ * reaches the maximum lag. Due logs take turns, one or two at a time. Compaction touches only
  * segments before the one in which WAL replay would start after a crash, so recovery never writes
  * to a compacted file. If a compaction fails, the segments that it already replaced stay compacted.
  *
@@ -46,6 +46,9 @@ enum {
     HURRY_MS = 10000,
     HURRY_REST_FACTOR = 4, /* A log rests this many times as long as its last compaction took. */
 };
+
+/* A shard runs one compaction for each this much of its part of the memory budget. */
+#define COMPACTION_BUDGET_BYTES ((uint64_t)(128 * MIB))
 
 static bool is_hurried(const struct shard *shard)
 {
@@ -459,10 +462,20 @@ static void compactions_check(struct shard *shard)
     }
 }
 
-/* Start compactions, up to COMPACTIONS_MAX, for the logs that have been due the longest. */
+/* Return how many compactions @shard may run at once. On a small node, the buffers for the largest
+ * batch take more than a third of the budget. */
+static uint32_t compactions_max(const struct shard *shard)
+{
+    uint64_t fitting =
+        budget_limit(shard->io) / shard->options.dir->shards / COMPACTION_BUDGET_BYTES;
+
+    return (uint32_t)MIN(MAX(fitting, 1), COMPACTIONS_MAX);
+}
+
+/* Start compactions, as many as may run, for the logs that have been due the longest. */
 static void compactions_start(struct shard *shard)
 {
-    while (shard->cleaner.has_waiting && shard->cleaner.running < COMPACTIONS_MAX) {
+    while (shard->cleaner.has_waiting && shard->cleaner.running < compactions_max(shard)) {
         struct partition *oldest = NULL;
         for (struct partition *at = shard->partitions; at; at = at->next) {
             bool is_due = at->compaction.due_ns > 0 && !at->is_deleting && at->options.is_compacted;

@@ -6,7 +6,9 @@
 #include <lz4frame.h>
 #include <stdio.h>
 
+#include "base/endian.h"
 #include "base/prng.h"
+#include "io/budget.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "record/compress.h"
@@ -620,6 +622,41 @@ TEST(segment_compact, keeps_the_codec)
         CHECK_INT(header.record_count, 8);
         teardown(&fixture);
     }
+}
+
+/* The frame declares no size, and has so many blocks that its upper bound exceeds the budget. */
+TEST(segment_compact, needs_memory_only_for_the_real_size_of_a_batch)
+{
+    enum { BLOCKS = 600, BLOCK_HEADER_BYTES = 3, FRAME_HEADER_BYTES = 6 };
+    static struct fixture fixture;
+    static uint8_t memory[BATCH_CAPACITY];
+    if (!compress_is_built_in(BATCH_CODEC_ZSTD)) {
+        return;
+    }
+    setup(&fixture, ONE_BATCH);
+    budget_configure(fixture.io, (struct budget_options){.bytes_max = BUDGET_BYTES_MIN});
+    struct builder builder = build_large(10, bytes_of_text("value"));
+    const struct bytes records = builder_records(&builder);
+    uint8_t *end = memory + BATCH_HEADER_BYTES;
+    memcpy(end, (uint8_t[]){0x28, 0xb5, 0x2f, 0xfd, 0, 0x38}, FRAME_HEADER_BYTES);
+    end += FRAME_HEADER_BYTES + (BLOCKS * BLOCK_HEADER_BYTES); /* Empty raw blocks. */
+    put_le32(end, ((uint32_t)records.count << 3) | 1);         /* The last one. */
+    memcpy(end + BLOCK_HEADER_BYTES, records.data, records.count);
+    const struct bytes_mut batch = {memory,
+                                    (size_t)(end - memory) + BLOCK_HEADER_BYTES + records.count};
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
+    stamp.base_offset = 0;
+    stamp.epoch = fixture.log.epoch;
+    builder_seal_compressed(&builder, &stamp, BATCH_CODEC_ZSTD, batch);
+    append_bytes(&fixture, (struct bytes){batch.data, batch.count});
+    fixture.count = log_case_end(&fixture.log);
+    append_one(&fixture, 3, false);
+    struct segment_compact_options options = seal_all(&fixture);
+
+    CHECK_INT(compact(&fixture, &options).records_dropped, 1);
+
+    free(builder.data);
+    teardown(&fixture);
 }
 
 /* A batch with more keys than the map holds takes several compactions. */
