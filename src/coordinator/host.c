@@ -112,6 +112,7 @@ static void apply_batches(void *ctx, struct bytes batches)
     enum pyr_err err = host->kind->apply(host, batches, &error);
     release_reservations(host, host->kind->end(host));
     if (err == PYR_ERR_NO_MEMORY) { /* The state is incomplete, so build it again after a pause. */
+        health_on_no_memory(broker);
         reset_state(host, 0);
         host->applier.cursor = (struct cache_cursor){0};
         applier_fail(&host->applier, &error);

@@ -882,7 +882,7 @@ enum pyr_err server_start(const struct server_options *options,
     if (err == PYR_ERR_NO_MEMORY && io_failed_allocations(io) > 0) {
         err_wrap(reterr,
                  "the memory budget of %" PRIu64 " MiB (%s) is too small for this node's "
-                 "data; raise it",
+                 "data; raise it, or set it back to its previous value",
                  server->plan.bytes_max / MIB, server->plan.source);
     }
     if (err != PYR_OK) {

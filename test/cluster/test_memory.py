@@ -3,6 +3,7 @@
 
 Where no control group can be created, limits.memory stands in for it, and only test_control_groups is skipped.
 """
+import gzip
 import json
 import os
 import statistics
@@ -11,8 +12,11 @@ import time
 import unittest
 
 import harness
+import kafka_raw
 import life_workloads as workloads
 import rdkafka
+import wire
+from control_group import ControlGroup
 
 MIB = 1 << 20
 
@@ -20,6 +24,13 @@ MIB = 1 << 20
 def get(node, path):
     with node.get(f"/{path}", harness.READY_SECONDS_MAX) as response:
         return response.read()
+
+
+def keyed_batch(number, value_bytes, is_compressed):
+    """Return a batch with a key of its own, and a small record that the next batch overwrites."""
+    value = os.urandom(value_bytes // 3).ljust(value_bytes)
+    records = wire.encode_records([(b"shared", b"obsolete"), (b"%d" % number, value)])
+    return wire.seal(gzip.compress(records, 1) if is_compressed else records, 2, int(time.time() * 1000), attributes=is_compressed)
 
 
 class Ledger(workloads.Workload):
@@ -119,6 +130,81 @@ class Memory(unittest.TestCase):
         print(f"# {sent_bytes() / 1e6 / (time.monotonic() - started):.1f} MB/s, and {transactions.steps} transactions")
         self.finish(*running)
         transactions.verify()
+        self.check_ledger()
+
+    def connect(self):
+        return kafka_raw.Connection(self.node.kafka_address)
+
+    def commit(self, connection, number):
+        """Commit 400 KB of offsets for group @number, and return the error code."""
+        rows = [{"partition_index": index, "committed_offset": number, "committed_metadata": "x" * 4000} for index in range(100)]
+        response = connection.call("offset_commit", 7, group_id=f"group{number}", topics=[{"name": "orders", "partitions": rows}])
+        return response["topics"][0]["partitions"][0]["error_code"]
+
+    def fill_with_offsets(self):
+        """Commit offsets until the node is full, and return the number of groups."""
+        workloads.command(self.cluster, "topic create orders --partitions=100")
+        with self.connect() as connection:
+            connection.call("find_coordinator", 2, key="group0")
+            for number in range(1000):
+                if json.loads(get(self.node, "debug/memory"))["state_free_bytes"] < self.limit_bytes / 7:
+                    if self.commit(connection, number) != 0:
+                        return number
+                else:
+                    harness.wait_for("the offsets are stored", lambda: self.commit(connection, number) == 0)
+        raise AssertionError("the node never refused offsets")
+
+    def has_offsets(self, count):
+        with self.connect() as connection:
+            responses = [connection.call("offset_fetch", 5, group_id=f"group{number}", topics=[{"name": "orders", "partition_indexes": [99]}])
+                         for number in range(count)]
+        return all(not one["error_code"] and one["topics"][0]["partitions"][0]["committed_offset"] == number
+                   for number, one in enumerate(responses))
+
+    def relaunch(self, limit_bytes):
+        """Kill the node, and launch it with another budget."""
+        self.cluster.kill(1)
+        if self.node.control_group:
+            self.assertEqual(self.node.control_group.oom_kills(), 0)
+            self.node.control_group.close()
+            self.node.control_group = ControlGroup(limit_bytes)
+        else:
+            self.node.configure({}, {"limits.memory": limit_bytes})
+        self.cluster.launch()
+
+    def test_smaller_budget(self):
+        """memory: a full node that gets too small a budget exits with advice, and has lost nothing afterward"""
+        self.start(128 * MIB)
+        count = self.fill_with_offsets()
+        self.check_ledger()
+
+        for limit_bytes in 48 * MIB, 64 * MIB:
+            self.relaunch(limit_bytes)
+            self.assertGreater(self.node.process.wait(harness.READY_SECONDS_MAX), 0, self.node.log_tail())
+            self.assertIn("back to its previous value", self.node.log.read_text()[self.node.log_position:])
+        self.relaunch(128 * MIB)
+        self.cluster.wait_ready()
+        harness.wait_for("all offsets are back", lambda: self.has_offsets(count))
+
+    def test_compaction(self):
+        """memory: a full node of 64 MiB compacts the largest batches that it accepts"""
+        self.start(64 * MIB)
+        workloads.command(self.cluster, "topic create states --partitions=2 --segment-size=6MiB")
+        self.fill_with_offsets()
+        with self.connect() as connection:
+            for number in range(16):
+                is_compressed = number % 4 < 2
+                rows = [{"index": number % 2, "records": keyed_batch(number, (8 if is_compressed else 4) * MIB - 200, is_compressed)}]
+                harness.wait_for("the batch is written", lambda: connection.call(
+                    "produce", 7, acks=-1, timeout_ms=60000,
+                    topic_data=[{"name": "states", "partition_data": rows}])["responses"][0]["partition_responses"][0]["error_code"] == 0)
+        workloads.command(self.cluster, "topic alter states --cleanup-policy=compact --dirty-percent=1")  # Both partitions are due at once.
+
+        def is_compacted():
+            """Only the active segments and the last batch before each may still have the shared key."""
+            self.assertNotIn("memory_exhausted", self.node.log.read_text())
+            return workloads.command(self.cluster, "consume --format=%k states").count("shared") <= 6
+        harness.wait_for("both partitions are compacted", is_compacted)
         self.check_ledger()
 
     def run_weak_user(self, case):

@@ -155,6 +155,29 @@ static void check_open_files(struct broker_shard *broker)
     }
 }
 
+void health_on_no_memory(struct broker_shard *broker)
+{
+    const struct budget_totals totals = budget_read(broker->io);
+
+    /* This is well above the ceiling for state, and above what a table may take beyond that. */
+    if (totals.state_bytes > (totals.bytes_max / 4 * 3) - (BUDGET_BYTES_MIN / 3)) {
+        broker->health.excess_state_bytes = totals.state_bytes;
+    }
+}
+
+enum pyr_err health_check_state(const struct broker_shard *broker, struct pyr_error *reterr)
+{
+    uint64_t bytes = broker->health.excess_state_bytes;
+    if (bytes == 0) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_NO_MEMORY,
+                   "the memory budget of %" PRIu64 " MiB is too small for this node's data; set "
+                   "limits.memory, or the container's limit, back to its previous value (what has "
+                   "been loaded so far needs %" PRIu64 " MiB)",
+                   budget_limit(broker->io) / MIB, ((2 * bytes) + BUDGET_BYTES_MIN) / MIB);
+}
+
 /* Allocations fail only if refusing new work was not enough, as after a restart with a smaller
  * budget. The messages of the work that fails cannot know that. */
 static void check_memory(struct broker_shard *broker)
@@ -165,6 +188,7 @@ static void check_memory(struct broker_shard *broker)
     if (broker->manager && failures != broker->health.failed_allocations &&
         budget_limit(broker->io) < BUDGET_UNLIMITED) {
         broker->health.failed_allocations = failures;
+        health_on_no_memory(broker);
         (void)err_set(&error, PYR_ERR_NO_MEMORY,
                       "the node has used up its memory budget of %" PRIu64 " MiB, and retries the "
                       "work that has failed; raise limits.memory or the container's limit",

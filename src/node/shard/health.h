@@ -55,6 +55,7 @@ struct health {
     uint64_t check_ns;           /* When to look for stalled operations next. */
     uint64_t file_shortages;     /* The last observed io_file_shortages(). */
     uint64_t failed_allocations; /* The last observed io_failed_allocations(). */
+    uint64_t excess_state_bytes; /* The state that did not fit into the budget, or 0. */
     struct failure_series series[HEALTH_SERIES_MAX];
 };
 
@@ -102,6 +103,14 @@ void health_warn(struct broker_shard *broker,
 
 /** Like health_warn, for a task that is failing. The warning ends soon after the calls do. */
 void health_warn_of_task(struct broker_shard *broker, const char *kind, const char *text);
+
+/** Report that an allocation has failed. If the node has far more state than its budget admits, no
+ * retry can help, and health_check_state() fails from then on. */
+void health_on_no_memory(struct broker_shard *broker);
+
+/** Fail with PYR_ERR_NO_MEMORY if the node must exit because its state does not fit. */
+MUST_CHECK enum pyr_err health_check_state(const struct broker_shard *broker,
+                                           struct pyr_error *reterr);
 
 /** Return true once a second. The caller then reports the tasks that are failing, and calls
  * health_end_check. */
