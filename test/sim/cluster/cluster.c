@@ -351,7 +351,6 @@ enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
     budget_configure(sim_io(node->sim),
                      (struct budget_options){memory_bytes > 0 ? memory_bytes : BUDGET_UNLIMITED,
                                              .is_exact = true});
-    charge_ballast(node, node->ballast_bytes);
     for (uint32_t index = 0; index < node->broker_count; index++) {
         struct cluster_sim_broker *broker = &node->brokers[index];
         *broker = (struct cluster_sim_broker){.node = node, .index = index};
@@ -359,6 +358,7 @@ enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
                                     &(struct io_loop_options){.ops_max = LOOP_OPS}, &broker->loop);
         ASSERT(errnum == 0);
     }
+    charge_ballast(node, node->ballast_bytes);
     enum pyr_err err = node_begin(node, reterr);
     for (uint32_t index = 0; index < node->broker_count && err == PYR_OK; index++) {
         err = broker_begin(&node->brokers[index], reterr);
@@ -564,6 +564,14 @@ void cluster_sim_fill_state(struct cluster_sim *cluster, int32_t number, int64_t
     node->ballast_bytes += bytes;
 }
 
+void cluster_sim_shrink_memory(struct cluster_sim *cluster, int32_t number, uint64_t bytes)
+{
+    uint64_t usable = cluster->options.memory_bytes[number] / 32 * 31; /* See budget_fits(). */
+    ASSERT(!cluster->nodes[number].is_up);
+
+    cluster->nodes[number].ballast_bytes = (int64_t)(usable - MIN(bytes, usable));
+}
+
 void cluster_sim_free_state(struct cluster_sim *cluster, int32_t number)
 {
     struct cluster_sim_node *node = &cluster->nodes[number];
@@ -572,12 +580,6 @@ void cluster_sim_free_state(struct cluster_sim *cluster, int32_t number)
         charge_ballast(node, -node->ballast_bytes);
     }
     node->ballast_bytes = 0;
-}
-
-void cluster_sim_set_memory(struct cluster_sim *cluster, int32_t number, uint64_t bytes)
-{
-    ASSERT(!cluster->nodes[number].is_up);
-    cluster->options.memory_bytes[number] = bytes;
 }
 
 void cluster_sim_step_clock(struct cluster_sim *cluster, int32_t number, int64_t ms)

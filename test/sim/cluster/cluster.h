@@ -148,11 +148,12 @@ void cluster_sim_fill_disk(struct cluster_sim *cluster, int32_t number, uint64_t
  * may be negative. That memory stays in use after a restart, until cluster_sim_free_state(). */
 void cluster_sim_fill_state(struct cluster_sim *cluster, int32_t number, int64_t free_bytes);
 
-/** Free what cluster_sim_fill_state() has taken on node @number. */
-void cluster_sim_free_state(struct cluster_sim *cluster, int32_t number);
+/** Leave node @number, which is down, only @bytes to allocate, as a smaller budget would. This too
+ * lasts until cluster_sim_free_state(). */
+void cluster_sim_shrink_memory(struct cluster_sim *cluster, int32_t number, uint64_t bytes);
 
-/** Give node @number, which is down, a budget of @bytes. */
-void cluster_sim_set_memory(struct cluster_sim *cluster, int32_t number, uint64_t bytes);
+/** Give node @number its whole budget back. */
+void cluster_sim_free_state(struct cluster_sim *cluster, int32_t number);
 
 /** Step the wall clock of node @number permanently by @ms, which may be negative. */
 void cluster_sim_step_clock(struct cluster_sim *cluster, int32_t number, int64_t ms);

@@ -229,7 +229,8 @@ void disks_on_failed_start(struct fuzz *fuzz, int32_t number, const struct pyr_e
     fuzz_trace(fuzz, "node %d refuses to start: %s", number + 1, error->message);
     fuzz_count(fuzz, FUZZ_COUNT_failed_starts);
     bool is_swapped = fuzz->disks.partner != NO_NODE && error->code == PYR_ERR_FOREIGN;
-    if (!is_swapped && !plan_replacement(fuzz, number)) {
+    if (!is_swapped && !memory_explains_exit(fuzz, number, error) &&
+        !plan_replacement(fuzz, number)) {
         fuzz_violate(fuzz, "node %d refuses to start: %s", number + 1, error->message);
     }
 }

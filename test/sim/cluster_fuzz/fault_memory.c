@@ -5,6 +5,9 @@
  * These episodes have their own schedule, so that they overlap with the other faults. One full node
  * makes all leaders refuse new state (BGT-3). The clients retry, and the usual checks show that a
  * refusal loses and duplicates nothing, and that all work resumes.
+ *
+ * In some runs, an episode may also restart a node with less memory than its data needs. Any of its
+ * allocations can then fail. It may exit, but must be intact when it gets its budget back.
  */
 #include "io/budget.h"
 #include "node/internal.h"
@@ -21,6 +24,7 @@ void fuzz_options_limit_memory(struct fuzz_options *options)
     for (int32_t node = 0; node < options->nodes; node++) {
         options->memory_bytes[node] = (64 + prng_below(&prng, 1U << prng_below(&prng, 9))) * MIB;
     }
+    options->shrinks_memory = prng_chance(&prng, 1, 4);
 }
 
 void memory_faults_init(struct fuzz *fuzz)
@@ -41,10 +45,32 @@ static void begin_episode(struct fuzz *fuzz, int32_t number)
     fuzz_count(fuzz, FUZZ_COUNT_memory_episodes);
 }
 
+static void begin_shrunk_episode(struct fuzz *fuzz, int32_t number)
+{
+    struct fuzz_memory *memory = &fuzz->memory;
+    const struct budget_totals totals =
+        budget_read(cluster_sim_broker(fuzz->cluster, number, 0)->io);
+    /* Large allocations fail somewhat earlier than small ones. */
+    uint64_t bytes = prng_below(&memory->prng, totals.bytes + (totals.bytes_max / 50));
+
+    fuzz_trace(fuzz, "node %d restarts with %llu bytes of memory", number + 1,
+               (unsigned long long)bytes);
+    fuzz_crash(fuzz, number, cluster_sim_now_ns(fuzz->cluster));
+    cluster_sim_shrink_memory(fuzz->cluster, number, bytes);
+    memory->node = number;
+    memory->is_shrunk = true;
+    fuzz_count(fuzz, FUZZ_COUNT_memory_episodes);
+    fuzz_count(fuzz, FUZZ_COUNT_memory_shrinks);
+}
+
 static void end_episode(struct fuzz *fuzz)
 {
     fuzz_trace(fuzz, "node %d has memory for state again", fuzz->memory.node + 1);
+    if (fuzz->memory.is_shrunk) {
+        fuzz_crash(fuzz, fuzz->memory.node, cluster_sim_now_ns(fuzz->cluster));
+    }
     cluster_sim_free_state(fuzz->cluster, fuzz->memory.node);
+    fuzz->memory.is_shrunk = false;
     fuzz->memory.node = NO_NODE;
 }
 
@@ -74,11 +100,23 @@ void memory_faults_step(struct fuzz *fuzz)
     }
     int32_t number = (int32_t)prng_below(&memory->prng, (uint64_t)fuzz->options->nodes);
     memory->next_ns = now_ns + prng_below(&memory->prng, EPISODE_NS);
+    bool may_begin = !fuzz->is_calm && cluster_sim_is_up(fuzz->cluster, number);
+    /* While a damaged disk is being repaired, only its node may go down. */
+    bool may_shrink = fuzz->options->shrinks_memory && fuzz->disks.victim == NO_NODE;
+
     if (memory->node != NO_NODE) {
         end_episode(fuzz);
-    } else if (!fuzz->is_calm && cluster_sim_is_up(fuzz->cluster, number)) {
+    } else if (may_begin && may_shrink && prng_chance(&memory->prng, 2, 3)) {
+        begin_shrunk_episode(fuzz, number);
+    } else if (may_begin) {
         begin_episode(fuzz, number);
     }
+}
+
+bool memory_explains_exit(const struct fuzz *fuzz, int32_t number, const struct pyr_error *error)
+{
+    return fuzz->memory.is_shrunk && fuzz->memory.node == number &&
+           error->code == PYR_ERR_NO_MEMORY;
 }
 
 bool memory_was_full(const struct fuzz *fuzz)

@@ -310,7 +310,8 @@ static void on_node_exit(void *ctx, int32_t number, const struct pyr_error *erro
     struct fuzz *fuzz = ctx;
     fuzz_trace(fuzz, "node %d exits: %s", number + 1, error->message);
     fuzz_count(fuzz, FUZZ_COUNT_exits);
-    if (fuzz->result->faults[FUZZ_FAULT_io_error] == 0 && !fuzz->disks.is_damaged[number]) {
+    if (fuzz->result->faults[FUZZ_FAULT_io_error] == 0 && !fuzz->disks.is_damaged[number] &&
+        !memory_explains_exit(fuzz, number, error)) {
         fuzz_violate(fuzz, "node %d exits although its disk works: %s", number + 1, error->message);
     }
     relaxed_ack_on_crash(fuzz, number);

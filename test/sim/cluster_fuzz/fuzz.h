@@ -137,6 +137,7 @@ enum fuzz_fault {
     X(tier_lookups)                                                                             \
     X(tier_trims)                                                                               \
     X(memory_episodes) /* Times that a node's memory for state was filled. */                   \
+    X(memory_shrinks)  /* Restarts with too small a budget. */                                  \
     X(memory_refusals)                                                                          \
     X(leader_transfers)                                                                         \
     X(reassignments)                                                                            \
@@ -185,6 +186,7 @@ struct fuzz_options {
     bool is_relaxed;        /* Topics use relaxed acknowledgement, at least temporarily. */
     bool has_quorum_loss;   /* After converging, lose too many disks and run again. */
     bool has_group;         /* A client commits consumer group offsets. */
+    bool shrinks_memory;    /* Nodes restart with too small a budget; needs `memory_bytes`. */
     bool is_long;           /* Run until every partition has its preferred leader. */
     uint32_t table_clients; /* 0: there is no table. */
     uint32_t table_partitions;

@@ -315,6 +315,7 @@ struct fuzz_disks {
 struct fuzz_memory {
     struct prng prng;
     int32_t node;                      /* The node that is full, or NO_NODE. */
+    bool is_shrunk;                    /* That node has restarted with too small a budget. */
     uint64_t next_ns;                  /* When this episode ends, or the next one begins. */
     uint64_t refusals[FUZZ_NODES_MAX]; /* Counted since each node started. */
 };
@@ -634,6 +635,9 @@ void memory_faults_step(struct fuzz *fuzz);
 
 /** Return whether a node may refuse new state, because a node is or was full. */
 bool memory_was_full(const struct fuzz *fuzz);
+
+/** Return whether node @number may exit, or refuse to start, with @error for lack of memory. */
+bool memory_explains_exit(const struct fuzz *fuzz, int32_t number, const struct pyr_error *error);
 
 /* -- check_final.c -- */
 

@@ -122,6 +122,7 @@ SLOW_TEST(fuzz, resumes_after_memory_was_full)
         struct fuzz_result result;
         fuzz_options_draw(case_seed(seed), &options);
         fuzz_options_limit_memory(&options);
+        options.shrinks_memory = seed % 2 == 0;
         options.is_long = false;
 
         fuzz_run(&options, &result);
