@@ -140,15 +140,9 @@ static void settle_read(struct broker_shard *broker, struct share_fetch_op *op, 
 static struct hosted_share *find_reader(const struct hosted_partition *hosted,
                                         const struct share_fetch_op *op)
 {
-    const struct partition_shares *shares = feature_state(hosted, &share_feature);
+    struct hosted_share *share = share_host_lookup(hosted, op->group);
 
-    LIST_FOREACH (link, &shares->all) {
-        struct hosted_share *share = container_of(link, struct hosted_share, link);
-        if (share->reading == op) {
-            return share;
-        }
-    }
-    return NULL;
+    return share && share->reading == op ? share : NULL;
 }
 
 /* Continue the OP_SHARE_FETCH @fetch, whose read of the log has ended with @status. */

@@ -16,7 +16,9 @@
 #define IDLE_NS          (60 * NS_PER_S)
 #define UNLOADED_IDLE_NS (2 * NS_PER_S)
 
-#define LOADED_BYTES (sizeof(struct hosted_share) + (SHARE_RUNS_FREE * sizeof(struct share_run)))
+#define LOADED_BYTES                                                              \
+    (sizeof(struct hosted_share) + (SHARE_RUNS_FREE * sizeof(struct share_run)) + \
+     KV_MAP_ENTRY_BYTES + GROUP_NAME_BYTES_MAX)
 
 ASSERT_STATIC(SHARE_RUNS_BYTES_MAX <= WIRE_SHARE_RUNS_BYTES_MAX, "any state fits into a message");
 
@@ -268,11 +270,13 @@ static enum task_result apply_response(struct task *task)
 static void stop_share(struct task *task)
 {
     struct hosted_share *share = (struct hosted_share *)task;
+    struct partition_shares *shares = feature_state(task->hosted, &share_feature);
 
     unload(share, STATUS_NOT_LEADER);
     queue_fail_all(task->broker, &share->fetches, STATUS_NOT_LEADER, status_text(STATUS_NOT_LEADER),
                    hosted_leader(task->hosted));
     list_remove(&share->link);
+    (void)kv_map_delete(&shares->by_group, bytes_of_text(share->group));
     budget_charge(task->broker->io, share->state.account, MEMORY_SHARE_STATE,
                   -(int64_t)LOADED_BYTES);
 }
@@ -286,20 +290,24 @@ static const struct task_kind share_task = {
     .calls_max = SHARE_CALLS_MAX,
 };
 
-/* Return the share partition of @group, or NULL. */
-static struct hosted_share *lookup_share(const struct hosted_partition *hosted, struct bytes group)
+struct hosted_share *share_host_lookup(const struct hosted_partition *hosted, struct bytes group)
 {
     const struct partition_shares *shares = feature_state(hosted, &share_feature);
-    if (!shares) {
-        return NULL;
+    struct hosted_share *share = NULL;
+    struct kv_view found;
+
+    if (shares && kv_map_get(&shares->by_group, group, &found)) {
+        memcpy(&share, found.value.data, sizeof(void *));
     }
-    LIST_FOREACH (link, &shares->all) {
-        struct hosted_share *share = container_of(link, struct hosted_share, link);
-        if (bytes_equal(group, bytes_of_text(share->group)) && task_is_in_scope(&share->task)) {
-            return share;
-        }
-    }
-    return NULL;
+    return share;
+}
+
+/* Return the share partition of @group in the current epoch, or NULL. */
+static struct hosted_share *lookup_share(const struct hosted_partition *hosted, struct bytes group)
+{
+    struct hosted_share *share = share_host_lookup(hosted, group);
+
+    return share && task_is_in_scope(&share->task) ? share : NULL;
 }
 
 /* Like lookup_share, for a request that uses the share partition. */
@@ -338,7 +346,11 @@ static enum pyr_err create_share(struct hosted_partition *hosted,
     if (!shares) {
         return PYR_ERR_NO_MEMORY;
     }
-    struct hosted_share *share = task_start(&share_task, hosted);
+    struct hosted_share *share = share_host_lookup(hosted, group);
+    if (share) { /* Its epoch is over, but the node has yet to stop it. */
+        task_cancel(&share->task);
+    }
+    share = task_start(&share_task, hosted);
     if (!share) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory loading a share partition; retry");
     }
@@ -349,6 +361,14 @@ static enum pyr_err create_share(struct hosted_partition *hosted,
     string_copy(group, share->group, sizeof share->group);
     list_push_back(&shares->all, &share->link);
     budget_charge(broker->io, account, MEMORY_SHARE_STATE, (int64_t)LOADED_BYTES);
+    if (shares->by_group.count == 0) {
+        kv_map_init(&shares->by_group, broker->io, share->opener, BUDGET_UNLIMITED);
+    }
+    const struct bytes pointer = {(const uint8_t *)&share, sizeof(void *)};
+    if (kv_map_put(&shares->by_group, group, pointer, 0, reterr) != PYR_OK) {
+        task_cancel(&share->task);
+        return PYR_ERR_NO_MEMORY;
+    }
     share_host_wake(share);
     *ret_share = share;
     return PYR_OK;

@@ -34,6 +34,7 @@
  */
 #pragma once
 
+#include "kv/skiplist.h"
 #include "metadata/group_config.h"
 #include "node/internal.h"
 #include "node/shard/hosted_partition.h"
@@ -79,6 +80,7 @@ struct hosted_share {
 /* The feature's state for a partition. */
 struct partition_shares {
     struct list all;           /* The struct hosted_share of each group that reads the partition. */
+    struct kv_map by_group;    /* A pointer to each of them. One user can have 100,000 groups. */
     struct share_store *store; /* NULL unless the replica coordinates groups; see stored_state.c. */
 };
 
@@ -98,6 +100,9 @@ static inline struct share_shard *share_shard_of(const struct broker_shard *brok
 
 /** Run the pending work of @shares. Return whether they must be polled again soon. */
 bool share_host_poll(struct partition_shares *shares);
+
+/** Return the share partition of @group, or NULL. It may be from an epoch that has just ended. */
+struct hosted_share *share_host_lookup(const struct hosted_partition *hosted, struct bytes group);
 
 /** Return the share partition of @group, which is created if necessary. If that is not possible,
  * fail @op and return NULL. */
