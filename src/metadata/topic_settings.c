@@ -2,17 +2,25 @@
 #include "metadata/topic_settings.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "io/budget.h"
 #include "record/compress.h"
 #include "record/tier_mark.h"
 #include "wire/topic_fields.h"
 
+/* The key under which the overrides hold the topic's owner, in hexadecimal digits. It is no
+ * setting, and version 0.2.0 keeps it without reading it. */
+enum { TOPIC_OWNER_KEY = 254 };
+
+ASSERT_STATIC((int)TOPIC_CONFIG_COUNT <= TOPIC_OWNER_KEY, "no request can name the owner");
+
 /* -- Overrides -- */
 
 /* Return the position of the first override whose key is at least @key, or the end. */
-static size_t find_override(const struct topic_overrides *overrides, enum topic_config key)
+static size_t find_override(const struct topic_overrides *overrides, uint32_t key)
 {
     size_t at = 0;
     while (at < overrides->bytes && (uint8_t)overrides->data[at] < key) {
@@ -21,7 +29,7 @@ static size_t find_override(const struct topic_overrides *overrides, enum topic_
     return at;
 }
 
-const char *topic_config_override(const struct cluster_topic *topic, enum topic_config key)
+static const char *override_text(const struct cluster_topic *topic, uint32_t key)
 {
     const struct topic_overrides *overrides = &topic->overrides;
     size_t at = find_override(overrides, key);
@@ -29,7 +37,12 @@ const char *topic_config_override(const struct cluster_topic *topic, enum topic_
     return is_set ? overrides->data + at + 1 : NULL;
 }
 
-static void remove_override(struct cluster_topic *topic, enum topic_config key)
+const char *topic_config_override(const struct cluster_topic *topic, enum topic_config key)
+{
+    return override_text(topic, key);
+}
+
+static void remove_override(struct cluster_topic *topic, uint32_t key)
 {
     struct topic_overrides *overrides = &topic->overrides;
     size_t at = find_override(overrides, key);
@@ -40,7 +53,7 @@ static void remove_override(struct cluster_topic *topic, enum topic_config key)
 }
 
 static enum pyr_err put_override(struct cluster_topic *topic,
-                                 enum topic_config key,
+                                 uint32_t key,
                                  const char *text,
                                  struct pyr_error *reterr)
 {
@@ -60,6 +73,26 @@ static enum pyr_err put_override(struct cluster_topic *topic,
     memcpy(overrides->data + at + 1, text, bytes - 1);
     overrides->bytes = (uint16_t)(overrides->bytes + bytes);
     return PYR_OK;
+}
+
+/* -- The owner -- */
+
+void topic_set_owner(struct cluster_topic *topic, uint32_t account)
+{
+    char digits[sizeof "12345678"];
+
+    (void)snprintf(digits, sizeof digits, "%08" PRIx32, account);
+    enum pyr_err err = put_override(topic, TOPIC_OWNER_KEY, digits, NULL);
+    ASSERT(err == PYR_OK); /* The defaults leave enough space. */
+}
+
+uint32_t topic_account(const struct cluster_topic *topic)
+{
+    const char *owner = override_text(topic, TOPIC_OWNER_KEY);
+
+    return owner && topic->state != CLUSTER_TOPIC_PURGED
+               ? (uint32_t)strtoul(owner, NULL, 16)
+               : budget_account_of(bytes_of_text(SHARED_ACCOUNT_NAME));
 }
 
 /* -- Values -- */

@@ -7,6 +7,7 @@
 #include "base/endian.h"
 #include "base/mutant.h"
 #include "config/config_limits.h"
+#include "io/budget.h"
 #include "metadata/cluster_config.h"
 #include "metadata/decommission.h"
 #include "metadata/partitions.h"
@@ -320,6 +321,9 @@ static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
     }
     if (creation->partition_count != 0) {
         topic.partition_count = creation->partition_count;
+    }
+    if (creation->owner != ACCOUNT_NODE) {
+        topic_set_owner(&topic, creation->owner); /* TOP-4 */
     }
     TRY(check_new_topic(ctx, &topic, reterr));
     TRY(configure(ctx, &topic, edit, reterr));

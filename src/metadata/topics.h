@@ -23,6 +23,7 @@
  *   TOP-3  The metadata records for a topic's partitions are written in the same batch that creates
  *          the topic or adds those partitions. They are deleted in the batch that permanently
  *          removes the topic.
+ *   TOP-4  A topic's owner is the account that created it, and never changes.
  *
  * Threads: the controller's thread. The functions are pure: the same image, request, time and
  * random generator produce the same batch.
@@ -86,6 +87,7 @@ struct cluster_create_request {
     const char *name;
     /* An internal topic such as `__offsets`, which users cannot alter or delete. */
     bool is_internal;
+    uint32_t owner; /* The creator's account, or ACCOUNT_NODE if it is unknown. */
     int32_t partition_count;
     int32_t replication_factor;
     const struct wire_settings *fields; /* For these two, see struct topic_edit. */

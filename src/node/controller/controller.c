@@ -120,6 +120,7 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
     if (op->kind == OP_TOPIC_CREATE) {
         const struct cluster_create_request creation = {.request = selector.request,
                                                         .name = name,
+                                                        .owner = args->account,
                                                         .partition_count = args->partition_count,
                                                         .replication_factor =
                                                             args->replication_factor,

@@ -147,7 +147,7 @@ void forwarder_start(struct broker_shard *broker, struct op *op)
         op_complete(broker, op, STATUS_NO_MEMORY);
         return;
     }
-    if (op->kind == OP_GROUP_CONFIG_ALTER && !op->session->is_internal) {
+    if (!op->session->is_internal) {
         topic->args.account = op->account;
     }
     if (topic->is_direct) {
