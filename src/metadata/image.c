@@ -14,6 +14,7 @@
 #include "metadata/topic_settings.h"
 
 enum pyr_err metadata_image_create(struct io *io,
+                                   struct node_id self,
                                    uint64_t seed,
                                    struct metadata_image **ret_meta,
                                    struct pyr_error *reterr)
@@ -30,6 +31,7 @@ enum pyr_err metadata_image_create(struct io *io,
                        "out of memory allocating the metadata change buffer");
     }
     meta->io = io;
+    meta->self = self;
     kv_local_table_init(&meta->records, io, seed, BUDGET_UNLIMITED);
     kv_map_init(&meta->index, io, seed, BUDGET_UNLIMITED);
     kv_map_init(&meta->changed_groups, io, seed, BUDGET_UNLIMITED);
@@ -37,27 +39,102 @@ enum pyr_err metadata_image_create(struct io *io,
     return PYR_OK;
 }
 
-static void charge_group_config(const struct metadata_image *meta,
-                                const struct cluster_group_config *config,
-                                int64_t change)
-{
-    budget_charge(meta->io, group_config_owner(config->overrides), MEMORY_SETTINGS,
-                  change * (int64_t)group_config_memory_bytes(config->group, config->overrides));
-}
+/* -- Charges. They follow the metadata, not the open replicas, so that the controller sees the cost
+ * of each change before it decides on the next one. -- */
 
-static void release_group_configs(const struct metadata_image *meta)
+static void charge_metadata(const struct metadata_image *meta, uint32_t account, int64_t bytes)
 {
-    for (struct cluster_group_config one = {0}; metadata_image_next_group_config(meta, &one);) {
-        charge_group_config(meta, &one, -1);
+    const struct bytes shared = bytes_of_text(SHARED_ACCOUNT_NAME);
+
+    budget_charge(meta->io, account, MEMORY_PARTITIONS, bytes);
+    if (account == budget_account_of(shared)) {
+        budget_name_account(meta->io, account, shared);
     }
 }
+
+/* Return how much memory @partition of @topic takes on this node. */
+static uint64_t partition_memory_bytes(const struct metadata_image *meta,
+                                       const struct cluster_topic *topic,
+                                       const struct cluster_partition *partition)
+{
+    bool is_moving = cluster_partition_is_reassigning(partition);
+    bool is_hosted = false;
+
+    for (int32_t index = 0; index < partition->replica_count; index++) {
+        is_hosted |= node_id_equal(partition->replicas[index].node, meta->self);
+    }
+    for (int32_t index = 0; index < partition->removed_count && is_moving; index++) {
+        is_hosted |= node_id_equal(partition->removed[index].node, meta->self);
+    }
+    bool is_open = is_hosted && topic->state == CLUSTER_TOPIC_ACTIVE;
+    return PARTITION_MEMORY_BYTES + (is_open ? REPLICA_MEMORY_BYTES : 0);
+}
+
+/* Return how much memory @topic takes on this node, with those of its partitions that the image
+ * has. While a compacted log is applied, any of them may be missing. */
+__attribute__((noinline)) static uint64_t topic_memory_bytes(const struct metadata_image *meta,
+                                                             const struct cluster_topic *topic)
+{
+    uint8_t data[1 + TOPIC_ID_BYTES] = {METADATA_RECORD_PARTITION};
+    const struct bytes prefix = {data, sizeof data};
+    uint64_t bytes = TOPIC_MEMORY_BYTES;
+
+    memcpy(data + 1, topic->id.value, TOPIC_ID_BYTES);
+    for (const struct kv_entry *entry = kv_local_table_after(&meta->records, prefix);
+         entry && kv_has_prefix(kv_entry_key(entry), prefix);
+         entry = kv_local_table_after(&meta->records, kv_entry_key(entry))) {
+        const struct metadata_record record = metadata_image_decode_entry(entry);
+        bytes += partition_memory_bytes(meta, topic, &record.as.partition);
+    }
+    return bytes;
+}
+
+/* Charge the memory of @record (@change is 1), or release it (-1). A partition is charged only
+ * while the image has its topic, so their records may come and go in any order (META-3). */
+__attribute__((noinline)) static void charge_record(const struct metadata_image *meta,
+                                                    const struct metadata_record *record,
+                                                    int64_t change)
+{
+    struct cluster_topic topic;
+
+    if (record->kind == METADATA_RECORD_TOPIC) {
+        charge_metadata(meta, topic_account(&record->as.topic),
+                        change * (int64_t)topic_memory_bytes(meta, &record->as.topic));
+    } else if (record->kind == METADATA_RECORD_PARTITION &&
+               metadata_image_topic(meta, &record->as.partition.topic, &topic)) {
+        charge_metadata(meta, topic_account(&topic),
+                        change *
+                            (int64_t)partition_memory_bytes(meta, &topic, &record->as.partition));
+    } else if (record->kind == METADATA_RECORD_ACCESS) {
+        charge_metadata(meta, budget_account_of(bytes_of_text(SHARED_ACCOUNT_NAME)),
+                        change * (int64_t)ACCESS_MEMORY_BYTES);
+    } else if (record->kind == METADATA_RECORD_GROUP_CONFIG) {
+        const struct cluster_group_config *config = &record->as.group_config;
+        budget_charge(meta->io, group_config_owner(config->overrides), MEMORY_SETTINGS,
+                      change *
+                          (int64_t)group_config_memory_bytes(config->group, config->overrides));
+    }
+}
+
+static void release_charges(const struct metadata_image *meta)
+{
+    for (const struct kv_entry *entry = kv_local_table_after(&meta->records, bytes_of_text(""));
+         entry; entry = kv_local_table_after(&meta->records, kv_entry_key(entry))) {
+        const struct metadata_record record = metadata_image_decode_entry(entry);
+        if (record.kind != METADATA_RECORD_PARTITION) { /* Its topic releases it. */
+            charge_record(meta, &record, -1);
+        }
+    }
+}
+
+/* -- Records -- */
 
 void metadata_image_destroy(struct metadata_image *meta)
 {
     if (!meta) {
         return;
     }
-    release_group_configs(meta);
+    release_charges(meta);
     kv_local_table_clear(&meta->records);
     kv_map_clear(&meta->index);
     kv_map_clear(&meta->changed_groups);
@@ -110,7 +187,6 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
         meta->counts.topics += step;
         if (record->as.topic.state == CLUSTER_TOPIC_ACTIVE) {
             meta->counts.topics_active += step;
-            meta->counts.partitions_active += step * (uint32_t)record->as.topic.partition_count;
         }
         meta->counts.topics_purged +=
             topic_state(&record->as.topic) == CLUSTER_TOPIC_PURGED ? step : 0;
@@ -123,7 +199,6 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
         break;
     case METADATA_RECORD_GROUP_CONFIG:
         meta->counts.group_configs += step;
-        charge_group_config(meta, &record->as.group_config, change);
         break;
     case METADATA_RECORD_ACCESS:
         meta->counts.access_entries += step;
@@ -187,9 +262,11 @@ static enum pyr_err replace(struct metadata_image *meta,
     if (before.kind != METADATA_RECORD_UNKNOWN) {
         index_delete(&meta->index, &before);
         count(meta, &before, -1);
+        charge_record(meta, &before, -1);
     }
     if (!record->is_tombstone) {
         count(meta, record, 1);
+        charge_record(meta, record, 1);
         TRY(index_put(&meta->index, record, reterr));
     }
     if (record->kind == METADATA_RECORD_GROUP_CONFIG) {
@@ -284,7 +361,7 @@ enum pyr_err metadata_image_apply_batches(struct metadata_image *meta,
 void metadata_image_reset(struct metadata_image *meta, int64_t offset)
 {
     if (!MUTANT(image_kept_at_reset)) {
-        release_group_configs(meta);
+        release_charges(meta);
         kv_local_table_clear(&meta->records);
         kv_map_clear(&meta->index);
         memset(meta->loads, 0, sizeof meta->loads);
@@ -355,14 +432,4 @@ struct cluster_load metadata_image_node_load(const struct metadata_image *meta, 
     ASSERT(id.value >= 1);
     ASSERT(id.value < EPOCH_NODES);
     return meta->loads[id.value];
-}
-
-uint64_t metadata_image_memory_bytes(const struct metadata_image *meta, struct node_id id)
-{
-    const struct cluster_counts *counts = &meta->counts;
-    /* The load includes deleted topics, whose replicas are closed. */
-    uint32_t replicas = MIN(meta->loads[id.value].hosted, counts->partitions_active);
-
-    return (counts->topics * TOPIC_MEMORY_BYTES) + (counts->partitions * PARTITION_MEMORY_BYTES) +
-           (counts->access_entries * ACCESS_MEMORY_BYTES) + (replicas * REPLICA_MEMORY_BYTES);
 }

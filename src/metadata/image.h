@@ -27,6 +27,8 @@
  *           across calls.
  *   META-2  The metadata image's lookup index is always exactly what rebuilding it from the records
  *           would produce.
+ *   META-3  What the image charges to each account (io/budget.h) depends only on its current
+ *           records. That includes the memory of this node's open replicas.
  *
  * Threads: one owner.   Memory: the controller admits only what fits the budget (io/budget.h).
  */
@@ -38,9 +40,10 @@
 
 struct metadata_image;
 
-/** Create an empty image. @seed seeds its maps. The caller must free it with
+/** Create an empty image for the node @self. @seed seeds its maps. The caller must free it with
  * metadata_image_destroy(). Fails with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err metadata_image_create(struct io *io,
+                                              struct node_id self,
                                               uint64_t seed,
                                               struct metadata_image **ret_meta,
                                               struct pyr_error *reterr);
@@ -255,8 +258,7 @@ struct cluster_counts {
     uint32_t topics;        /* Topics in any state, including deleted and purged ones. */
     uint32_t topics_active;
     uint32_t topics_purged;
-    uint32_t partitions;        /* Partitions of all topics except purged ones. */
-    uint32_t partitions_active; /* Those of active topics. */
+    uint32_t partitions; /* Partitions of all topics except purged ones. */
     uint32_t partitions_moving;
     uint32_t requests;
     uint32_t access_entries;
@@ -277,9 +279,6 @@ struct cluster_load {
 
 /** Return the partition counts of node @id. */
 struct cluster_load metadata_image_node_load(const struct metadata_image *meta, struct node_id id);
-
-/** Return how much memory the topics, users and ACLs take on node @id, with its replicas. */
-uint64_t metadata_image_memory_bytes(const struct metadata_image *meta, struct node_id id);
 
 /* A copyset: the nodes that hold all replicas of some partitions. If they all fail, those
  * partitions are lost. */

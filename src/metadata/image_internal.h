@@ -10,6 +10,7 @@
 
 struct metadata_image {
     struct io *io;
+    struct node_id self;
     struct kv_local_table records; /* The latest record for each key, still encoded. */
     struct kv_map index;
     int64_t offset_end;

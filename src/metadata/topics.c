@@ -186,24 +186,26 @@ static enum pyr_err check_replication_factor(const struct controller_ctx *ctx,
     return PYR_OK;
 }
 
-/* Check that every node has the memory for @count more partitions of @topic. Internal topics are
- * exempt, so that a node that is full of topics still has its coordinators. */
+/* Check that the owner of @topic may have @count more partitions on every node, whichever user asks
+ * for them. Internal topics are exempt, so that a node that is full still has its coordinators. */
 static enum pyr_err check_topic_memory(const struct controller_ctx *ctx,
                                        const struct cluster_topic *topic,
                                        int32_t count,
                                        struct pyr_error *reterr)
 {
-    uint64_t fitting = ctx->topic_bytes_free / (PARTITION_MEMORY_BYTES + REPLICA_MEMORY_BYTES);
+    uint32_t account = topic_account(topic);
+    uint64_t fitting = budget_available(metadata_image_io(ctx->meta), account, MEMORY_PARTITIONS) /
+                       (PARTITION_MEMORY_BYTES + REPLICA_MEMORY_BYTES);
 
-    if (ctx->budget_bytes == 0 || (uint64_t)count <= fitting ||
-        cluster_topic_is_internal(bytes_of_text(topic->name))) {
+    if ((uint64_t)count <= fitting || cluster_topic_is_internal(bytes_of_text(topic->name))) {
         return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_TOO_LARGE,
-                   "the nodes have memory for %" PRIu64 " more partitions, not for %" PRId32
-                   "; delete topics, or raise limits.memory, which is %" PRIu64
-                   " MiB on the smallest node",
-                   fitting, count, ctx->budget_bytes / MIB);
+                   "its owner (account 0x%08" PRIx32 ") has memory for %" PRIu64
+                   " more partitions, not for %" PRId32
+                   "; delete topics (see 'pyralog user state'), or raise limits.memory, which is "
+                   "%" PRIu64 " MiB on the smallest node",
+                   account, fitting, count, ctx->budget_bytes / MIB);
 }
 
 /* Check the partition limits for @topic. @new_count is the number of partitions being added. */

@@ -60,10 +60,7 @@ struct controller_ctx {
     const void *leaders;
     /* Number of request results kept for retries; 0 means CLUSTER_REQUESTS_MAX. */
     uint32_t requests_max;
-    /* The smallest memory budget of any node, and how much more memory the topics may take on every
-     * node. If the budget is 0, there is no limit. */
-    uint64_t budget_bytes;
-    uint64_t topic_bytes_free;
+    uint64_t budget_bytes;   /* The smallest memory budget of any node, or 0 for no limit. */
     bool has_store;          /* This node has an object store. */
     struct bytes_mut memory; /* Buffer for the batch, of CLUSTER_DECISION_BYTES_MAX bytes. */
     /* The node's defaults for new topics. A topic also reverts to these defaults when one of its

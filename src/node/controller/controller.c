@@ -71,8 +71,6 @@ static struct controller_ctx make_context(struct metadata_manager *manager)
         .leaders = manager->broker,
         .requests_max = manager->broker->node->requests_max,
         .budget_bytes = budget_cluster_limit(manager->broker->io),
-        .topic_bytes_free =
-            budget_available(manager->broker->io, topics_account(), MEMORY_PARTITIONS),
         .has_store = manager->broker->node->remote.store != NULL,
         .memory = {manager->memory, CLUSTER_DECISION_BYTES_MAX},
         .defaults = manager->broker->node->topic_defaults,

@@ -25,29 +25,6 @@ enum {
     METADATA_READ_BYTES_MAX = 8 << 10
 };
 
-/* -- Memory -- */
-
-#define TOPICS_ACCOUNT_NAME "(topics)"
-
-uint32_t topics_account(void)
-{
-    return budget_account_of(bytes_of_text(TOPICS_ACCOUNT_NAME));
-}
-
-/* Make the charge for topics @bytes. It follows the metadata, not the open replicas, so that the
- * controller sees the cost of each change before it decides on the next one. */
-static void charge_topics(struct metadata_manager *manager, uint64_t bytes)
-{
-    struct io *io = manager->broker->io;
-
-    if (bytes != manager->charged_bytes) {
-        budget_charge(io, topics_account(), MEMORY_PARTITIONS,
-                      (int64_t)(bytes - manager->charged_bytes));
-        budget_name_account(io, topics_account(), bytes_of_text(TOPICS_ACCOUNT_NAME));
-        manager->charged_bytes = bytes;
-    }
-}
-
 /* -- Reading -- */
 
 /* Apply @batches to the in-memory metadata. After a failure, that metadata is rebuilt at the next
@@ -61,8 +38,6 @@ static void apply_metadata_batches(void *ctx, struct bytes batches)
         applier_fail(&manager->applier, &error);
         manager->has_partial_change |= error.code == PYR_ERR_NO_MEMORY;
     }
-    charge_topics(manager,
-                  metadata_image_memory_bytes(manager->meta, manager->broker->node->self.node));
 }
 
 static int64_t metadata_applied_end(void *ctx)
@@ -698,7 +673,8 @@ enum pyr_err manager_open(struct broker_shard *broker, struct pyr_error *reterr)
     if (!manager->memory) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the metadata manager");
     }
-    TRY(metadata_image_create(io, prng_next(&broker->prng), &manager->meta, reterr));
+    TRY(metadata_image_create(io, broker->node->self.node, prng_next(&broker->prng), &manager->meta,
+                              reterr));
     TRY(node_list_open(manager, reterr));
     manager->bootstrap.awaits_peers =
         broker->node->can_grow && broker->node->identity->node_count == 1;
@@ -713,7 +689,6 @@ void manager_close(struct metadata_manager *manager)
     struct io *io = manager->broker->io;
     ASSERT(!manager->applier.is_reading);
 
-    charge_topics(manager, 0);
     io_free(io, manager->undelivered);
     metadata_image_destroy(manager->meta);
     io_free(io, manager->memory);

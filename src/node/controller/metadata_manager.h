@@ -84,7 +84,6 @@ struct metadata_manager {
     struct op *pending_request;
     struct controller_result change;
     struct replica_response append_result; /* Result of appending the change. */
-    uint64_t charged_bytes;                /* What topics_account() holds. */
     uint8_t *memory;                       /* Batch buffer of CLUSTER_DECISION_BYTES_MAX. */
     bool is_unreachable[EPOCH_NODES];      /* Nodes that were unreachable at the last check. */
     bool is_lost[EPOCH_NODES];             /* Nodes unreachable for longer than replace_after_ms. */
@@ -202,7 +201,3 @@ void controller_step(struct metadata_manager *manager);
 void manager_on_reassigned(struct metadata_manager *manager,
                            const struct log_id *log,
                            uint32_t move);
-
-/** Return the account (io/budget.h) that pays for all topics, users and ACLs. The metadata does not
- * record who has created them. */
-uint32_t topics_account(void);

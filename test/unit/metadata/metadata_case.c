@@ -35,7 +35,8 @@ struct fixture *fixture_create(uint64_t seed, int32_t node_count, int32_t rack_c
     struct fixture *fixture = calloc(1, sizeof *fixture);
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = seed};
     CHECK_INT(io_create(&options, &fixture->io, NULL), PYR_OK);
-    CHECK_INT(metadata_image_create(fixture->io, seed, &fixture->meta, NULL), PYR_OK);
+    CHECK_INT(metadata_image_create(fixture->io, (struct node_id){1}, seed, &fixture->meta, NULL),
+              PYR_OK);
     fixture->prng = prng_of(case_seed(seed), 0);
     fixture->now_ms = 1000000;
     fixture->memory = malloc(CLUSTER_DECISION_BYTES_MAX);

@@ -18,7 +18,7 @@ TEST(metadata_image, is_identical_on_every_node)
     CHECK_INT(fixture_create_topic(fixture, "orders", 20, 1, &topic), PYR_OK);
     CHECK_INT(fixture_create_topic(fixture, "others", 5, 2, &topic), PYR_OK);
     struct metadata_image *late = NULL;
-    CHECK_INT(metadata_image_create(fixture->io, 99, &late, NULL), PYR_OK);
+    CHECK_INT(metadata_image_create(fixture->io, (struct node_id){1}, 99, &late, NULL), PYR_OK);
 
     CHECK_INT(
         metadata_image_apply_batches(late, (struct bytes){fixture->log, fixture->log_bytes}, NULL),
@@ -67,7 +67,7 @@ TEST(metadata_image, fails_permanently_after_a_bad_record)
 {
     struct io *io = case_io();
     struct metadata_image *meta = NULL;
-    CHECK_INT(metadata_image_create(io, 1, &meta, NULL), PYR_OK);
+    CHECK_INT(metadata_image_create(io, (struct node_id){1}, 1, &meta, NULL), PYR_OK);
     static const uint8_t key[] = {METADATA_RECORD_NODE, 0, 1};
     static const uint8_t value[] = {1, 2, 3};
     struct pyr_error error = {0};
@@ -130,7 +130,7 @@ TEST(metadata_image, is_rebuilt_from_a_compacted_log)
     struct metadata_image *late = NULL;
     struct cluster_topic topic;
     CHECK_INT(fixture_create_topic(fixture, "orders", 2, 1, &topic), PYR_OK);
-    CHECK_INT(metadata_image_create(fixture->io, 99, &late, NULL), PYR_OK);
+    CHECK_INT(metadata_image_create(fixture->io, (struct node_id){1}, 99, &late, NULL), PYR_OK);
     CHECK_INT(
         metadata_image_apply_batches(late, (struct bytes){fixture->log, fixture->log_bytes}, NULL),
         PYR_OK);
@@ -171,7 +171,7 @@ TEST(metadata_image, fails_cleanly_when_out_of_memory)
     for (; err != PYR_OK; nth++) {
         struct metadata_image *meta = NULL;
         io_testing_fail_allocation(fixture->io, nth);
-        err = metadata_image_create(fixture->io, 1, &meta, NULL);
+        err = metadata_image_create(fixture->io, (struct node_id){1}, 1, &meta, NULL);
         if (err == PYR_OK) {
             err = metadata_image_apply_batches(meta, log, NULL);
             io_testing_fail_allocation(fixture->io, 0);

@@ -502,7 +502,8 @@ TEST(add_nodes, controller_that_is_behind_keeps_the_added_voters)
     struct cluster_node first;
     struct controller_result result;
     CHECK(metadata_image_node(current, (struct node_id){1}, &first));
-    CHECK_INT(metadata_image_create(manager->broker->io, 1, &manager->meta, NULL), PYR_OK);
+    CHECK_INT(metadata_image_create(manager->broker->io, first.id, 1, &manager->meta, NULL),
+              PYR_OK);
     const struct controller_ctx ctx = {.meta = manager->meta,
                                        .memory = {manager->memory, CLUSTER_DECISION_BYTES_MAX}};
     CHECK_INT(cluster_node_register(&ctx, &first, &result, NULL), PYR_OK);
