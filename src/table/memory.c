@@ -11,10 +11,13 @@ static uint64_t budget_bytes_max(const struct table_memory *memory)
 {
     uint64_t available = budget_available(memory->io, memory->account, MEMORY_TABLES);
     uint64_t excess = available > 0 ? 0 : budget_excess(memory->io, memory->account, MEMORY_TABLES);
+    /* The owner keeps some of its share, because a client that deletes keys is a new producer. */
+    uint64_t kept = MIN(2 * budget_margin_bytes(memory->io), memory->key_bytes / 4);
 
     /* A table that is beyond its share must not raise its limit by growing further. Deletions free
      * memory only for the same engine, which can always use half of what it has. */
-    uint64_t share = memory->key_bytes + available - MIN(excess, memory->key_bytes / 2);
+    uint64_t share =
+        memory->key_bytes + available - MIN(excess + kept, available + (memory->key_bytes / 2));
 
     return share / 9 * 8; /* Overwrites may take an eighth more. */
 }

@@ -2,9 +2,9 @@
 /*
  * Fits the replicas of served tables into the node's memory budget (io/budget.h).
  *
- * Keys, indexes and pending writes are state. A record does not say which user wrote it, so each
- * table has an account of its own. Nothing is reserved: the largest tables become full first, while
- * smaller ones can still grow. Values that can be evicted are a cache.
+ * Keys, indexes and pending writes are state. A record does not say which user wrote it, so the
+ * topic's owner pays for them. Nothing is reserved: an owner's largest tables become full first,
+ * while its smaller ones can still grow. Values that can be evicted are a cache.
  *
  * Invariants:
  *   TBL-5  the memory limit of a served table only refuses new writes; a replica applies the

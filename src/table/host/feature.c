@@ -61,12 +61,10 @@ static enum pyr_err configure_table(struct hosted_partition *hosted,
     struct table_settings settings = {
         .is_enabled =
             topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0 && !topic_is_migrating(topic),
-        .bytes_max = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_TABLE_MEMORY)};
-    struct strbuf account = strbuf_of(settings.account, sizeof settings.account);
+        .bytes_max = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_TABLE_MEMORY),
+        .account = topic_account(topic)};
     (void)number;
 
-    strbuf_put(&account, "table ");
-    strbuf_put(&account, topic->name);
     string_copy(bytes_of_text(topic_config_value(topic, TOPIC_CONFIG_TABLE_INDEXES).text),
                 settings.indexes, sizeof settings.indexes);
     return table_configure(hosted, &settings, reterr);

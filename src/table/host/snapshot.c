@@ -303,8 +303,6 @@ static enum task_result adopt_engine(struct task *task)
     table_memory_update(&load->memory, NULL);
     table_memory_accept_all(&table->memory);
     table_memory_refresh(&table->memory, table->engine.table);
-    budget_name_account(task->broker->io, table->memory.account,
-                        bytes_of_text(table->settings.account));
     hosted_wake(task->hosted);
     return TASK_DONE;
 }

@@ -142,8 +142,10 @@ static enum pyr_err admit_engine(const struct table_host *table, struct pyr_erro
                          : memory->apply_bytes_max >= ENGINE_BYTES;
 
     return fits ? PYR_OK
-                : err_set(reterr, PYR_ERR_NO_MEMORY, "the memory budget has no space left for '%s'",
-                          table->settings.account);
+                : err_set(reterr, PYR_ERR_NO_MEMORY,
+                          "the owner of table '%s' (account 0x%08" PRIx32
+                          ") has no memory left for it",
+                          table->hosted->name, memory->account);
 }
 
 /* Replace the engine with an empty one that starts at @start. Sets table->failure. */
@@ -175,7 +177,6 @@ static void engine_create(struct table_host *table, struct table_position start)
     }
     table_memory_accept_all(&table->memory);
     table_memory_refresh(&table->memory, table->engine.table);
-    budget_name_account(broker->io, table->memory.account, bytes_of_text(table->settings.account));
     table->slot = kv_table_add_reader(table->engine.table);
     kv_engine_publish(&table->engine, start.version);
     table->state = TABLE_RUNNING;
@@ -800,7 +801,7 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
         }
         table->hosted = hosted;
         table->memory.io = hosted->broker->io;
-        table->memory.account = budget_account_of(bytes_of_text(settings->account));
+        table->memory.account = settings->account; /* TOP-4 */
         table->readable_from = TABLE_NOT_READABLE;
         table->applier = (struct applier){.hosted = hosted,
                                           .error_event = "table_stalled",

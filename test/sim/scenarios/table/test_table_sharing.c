@@ -163,7 +163,7 @@ static int fill(const struct served *table, int count)
     return count;
 }
 
-TEST(table_sharing, the_largest_table_is_full_first_and_still_takes_overwrites)
+TEST(table_sharing, a_full_table_still_takes_overwrites_and_leaves_its_owner_some_memory)
 {
     struct cluster_sim *cluster = cluster_with(64 * MIB);
     const struct served large = create(cluster, "large", 1, "");
@@ -172,15 +172,16 @@ TEST(table_sharing, the_largest_table_is_full_first_and_still_takes_overwrites)
     CHECK(count >= 8000);
     for (int32_t number = 0; number < NODES; number++) {
         CHECK(budget_read_accounts(cluster_sim_broker(cluster, number, 0)->io, &account, 1) == 1);
-        CHECK(strcmp(account.name, "table large") == 0);
+        CHECK(account.uses[MEMORY_PARTITIONS] > 0); /* It is the topic's owner. */
         CHECK_INT(account.uses[MEMORY_TABLES], stat_on(&large, number).bytes);
     }
     for (int first = 0; first < 3000; first += 1000) { /* TBL-5 */
         CHECK_INT(produce(&large, (struct shape){first, 1000, KEY_BYTES_MAX, 2}), PYR_OK);
         CHECK(fill(&large, count) <= count + 500); /* The overwrites have not raised the limit. */
     }
-    const struct served small = create(cluster, "small", 1, "");
-    CHECK_INT(produce(&small, (struct shape){0, 100, KEY_BYTES_MAX, 1}), PYR_OK);
+    /* The owner can still add producers. */
+    CHECK(budget_available(host_on(&large, large.leader)->memory.io, account.id, MEMORY_PRODUCERS) >
+          0);
     cluster_sim_destroy(cluster);
 }
 
