@@ -324,6 +324,7 @@ static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
     if (creation->partition_count != 0) {
         topic.partition_count = creation->partition_count;
     }
+    memcpy(topic.name, creation->name, strlen(creation->name) + 1);
     if (creation->owner != ACCOUNT_NODE) {
         topic_set_owner(&topic, creation->owner); /* TOP-4 */
     }
@@ -340,7 +341,6 @@ static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
     topic.round_floor = MIN(epoch_round(source.epoch), TOPIC_ROUND_FLOOR_MAX);
     topic.round_floor = MAX(inherited_floor(ctx->meta, creation->name), topic.round_floor);
     topic.since_ms = result->time_ms;
-    memcpy(topic.name, creation->name, strlen(creation->name) + 1);
     TRY(add_topic(ctx, result, &topic, &creation->request, CLUSTER_ACTION_CREATE, reterr));
     return add_partitions(ctx, &topic, 0, &creation->assignment, result, reterr);
 }
