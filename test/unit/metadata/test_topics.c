@@ -4,6 +4,7 @@
  * metadata/result.c, metadata/image.c, metadata/query.c, metadata/index.c, metadata/check.c,
  * metadata/nodes.c, metadata/partitions.c and metadata/periodic.c.
  */
+#include "io/budget.h"
 #include "lib/case.h"
 #include "metadata_case.h"
 #include "node/node_limits.h"
@@ -433,5 +434,103 @@ TEST(cluster_topic_restore, works_only_during_the_grace_period)
     CHECK_INT(fixture_create_topic(fixture, "orders", 5, 1, &found), PYR_OK);
     CHECK(topic_id_equal(&found.id, &topic.id));
     CHECK_INT(metadata_image_counts(fixture->meta).topics, 0);
+    fixture_destroy(fixture);
+}
+
+/* -- Owners -- */
+
+enum { ALICE = 0x0000a11c, BOB = 0x70000b0b };
+
+static enum pyr_err create_owned(struct fixture *fixture, struct cluster_create_request creation)
+{
+    struct controller_ctx ctx = fixture_controller_ctx(fixture);
+    struct controller_result result;
+
+    TRY(cluster_topic_create(&ctx, &creation, &result, NULL));
+    CHECK(fixture_commit(fixture, &result));
+    return PYR_OK;
+}
+
+static uint64_t charge_of(const struct fixture *fixture, uint32_t account)
+{
+    struct budget_account accounts[3];
+    uint32_t count = budget_read_accounts(fixture->io, accounts, COUNT_OF(accounts));
+
+    for (uint32_t index = 0; index < count; index++) {
+        if (accounts[index].id == account) {
+            return accounts[index].uses[MEMORY_PARTITIONS];
+        }
+    }
+    return 0;
+}
+
+/* Checks TOP-4 and META-3. */
+TEST(topic_owner, pays_until_the_topic_is_purged)
+{
+    struct fixture *fixture = fixture_create(1, 3, 0);
+    const uint32_t shared = budget_account_of(bytes_of_text(SHARED_ACCOUNT_NAME));
+    const struct cluster_alter_request reset = {.selector.name = "orders",
+                                                .partition_count = 6,
+                                                .configs.replaces_all = true};
+    const uint64_t closed_bytes = TOPIC_MEMORY_BYTES + (6 * PARTITION_MEMORY_BYTES);
+    struct controller_ctx ctx = fixture_controller_ctx(fixture);
+    struct controller_result result;
+    CHECK_INT(create_owned(fixture, (struct cluster_create_request){.name = "orders",
+                                                                    .owner = ALICE,
+                                                                    .replication_factor = 1}),
+              PYR_OK);
+    CHECK_INT(cluster_topic_alter(&ctx, &reset, &result, NULL), PYR_OK);
+    CHECK(fixture_commit(fixture, &result));
+    uint32_t hosted = metadata_image_node_load(fixture->meta, (struct node_id){1}).hosted;
+    const uint64_t open_bytes = closed_bytes + (hosted * REPLICA_MEMORY_BYTES);
+    CHECK(hosted > 0 && hosted < 6);
+    CHECK_INT(charge_of(fixture, ALICE), open_bytes);
+
+    /* Apply a compacted log, in which the partitions precede their topic. */
+    metadata_image_reset(fixture->meta, fixture->log_end);
+    CHECK_INT(charge_of(fixture, ALICE), 0);
+    fixture_compact(fixture);
+    CHECK_INT(charge_of(fixture, ALICE), open_bytes);
+
+    CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
+    CHECK_INT(charge_of(fixture, ALICE), closed_bytes);
+    CHECK_INT(run_action(fixture, CLUSTER_ACTION_RESTORE, "orders", 0), PYR_OK);
+    CHECK_INT(charge_of(fixture, ALICE), open_bytes);
+    CHECK_INT(charge_of(fixture, shared), 0);
+
+    CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
+    ctx.now_ms += 1000;
+    CHECK_INT(cluster_purge_expired_topics(&ctx, 0, &result, NULL), PYR_OK);
+    CHECK(fixture_commit(fixture, &result));
+    CHECK_INT(charge_of(fixture, ALICE), 0);
+    CHECK_INT(charge_of(fixture, shared), TOPIC_MEMORY_BYTES);
+    fixture_destroy(fixture);
+}
+
+TEST(topic_owner, leaves_space_for_other_owners_and_for_internal_topics)
+{
+    struct fixture *fixture = fixture_create(1, 1, 0);
+    struct cluster_alter_request growth = {.selector.name = "full", .partition_count = 1};
+    const struct controller_ctx ctx = fixture_controller_ctx(fixture);
+    struct controller_result result;
+    struct pyr_error error;
+    budget_configure(fixture->io, (struct budget_options){.bytes_max = 64 * MIB});
+    CHECK_INT(
+        create_owned(fixture, (struct cluster_create_request){.name = "full", .owner = ALICE}),
+        PYR_OK);
+    for (growth.partition_count = 2; cluster_topic_alter(&ctx, &growth, &result, &error) == PYR_OK;
+         growth.partition_count++) {
+        CHECK(fixture_commit(fixture, &result) && growth.partition_count < 1000);
+    }
+    CHECK(strstr(error.message, "its owner (account 0x0000a11c) has memory for 0 more"));
+
+    struct cluster_create_request creation = {.name = "more", .owner = ALICE};
+    CHECK_INT(create_owned(fixture, creation), PYR_ERR_TOO_LARGE);
+    creation.owner = BOB;
+    CHECK_INT(create_owned(fixture, creation), PYR_OK);
+    creation = (struct cluster_create_request){.name = OFFSETS_TOPIC,
+                                               .is_internal = true,
+                                               .partition_count = 200};
+    CHECK_INT(create_owned(fixture, creation), PYR_OK);
     fixture_destroy(fixture);
 }
