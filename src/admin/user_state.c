@@ -20,27 +20,31 @@ struct owner_search {
     struct user_state *state;
 };
 
+/* An empty @owner, which is an unknown one, yields ACCOUNT_NODE. */
 static uint32_t parse_owner(struct bytes owner)
 {
     char text[sizeof "0x12345678"];
     char *end = NULL;
 
+    if (owner.count == 0) {
+        return ACCOUNT_NODE;
+    }
     (void)snprintf(text, sizeof text, "%.*s", (int)owner.count, (const char *)owner.data);
     unsigned long hash = strncmp(text, "0x", 2) == 0 ? strtoul(text, &end, 16) : 0;
     bool is_hash = owner.count == sizeof text - 1 && end == text + owner.count;
     return is_hash ? (uint32_t)hash : budget_account_of(owner);
 }
 
-/* Add an item to the result of @search, if it has the right @owner. */
+/* Add an item to the result of @search, if it has the right @account. */
 static enum pyr_err add_owned(const struct owner_search *search,
-                              struct bytes owner,
+                              uint32_t account,
                               enum owned_kind kind,
                               struct bytes name,
                               const char *activity,
                               struct pyr_error *reterr)
 {
     struct user_state *state = search->state;
-    if (owner.count == 0 || parse_owner(owner) != search->account) {
+    if (account == ACCOUNT_NODE || account != search->account) {
         return PYR_OK;
     }
     struct owned_item *item = calloc(1, sizeof *item + name.count + 1);
@@ -67,7 +71,7 @@ static enum pyr_err find_owned_ids(struct client *client,
 
     for (size_t index = 0; err == PYR_OK && index < list.count; index++) {
         const struct wire_txn_row *row = list.rows[index];
-        err = add_owned(search, row->owner, OWNED_TXN_ID, row->id,
+        err = add_owned(search, parse_owner(row->owner), OWNED_TXN_ID, row->id,
                         txn_state_is_open(row->state) ? "has an open transaction" : "idle", reterr);
     }
     transactions_release(&list);
@@ -84,9 +88,9 @@ static enum pyr_err find_owned_groups(struct pyr_client *client,
     TRY(pyr_groups_read(client, &groups, reterr));
     for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
         const struct pyr_group_entry *group = &groups->groups[index];
-        err =
-            add_owned(search, bytes_of_text(group->owner), OWNED_GROUP, bytes_of_text(group->name),
-                      group->member_count > 0 ? "has members" : "idle", reterr);
+        err = add_owned(search, parse_owner(bytes_of_text(group->owner)), OWNED_GROUP,
+                        bytes_of_text(group->name),
+                        group->member_count > 0 ? "has members" : "idle", reterr);
     }
     pyr_groups_free(groups);
     return err;
@@ -99,11 +103,30 @@ static enum pyr_err find_owned_configs(void *search,
     for (uint32_t index = 0; index < page->row_count; index++) {
         const struct wire_group_setting *row = &page->rows[index];
         if (index == 0 || !bytes_equal(row->group, row[-1].group)) {
-            TRY(add_owned(search, client_owner_at(page->owners, page->owner_count, index),
-                          OWNED_GROUP_CONFIG, row->group, "set", reterr));
+            const struct bytes owner = client_owner_at(page->owners, page->owner_count, index);
+            TRY(add_owned(search, parse_owner(owner), OWNED_GROUP_CONFIG, row->group, "set",
+                          reterr));
         }
     }
     return PYR_OK;
+}
+
+static enum pyr_err find_owned_topics(struct client *client,
+                                      const struct owner_search *search,
+                                      struct pyr_error *reterr)
+{
+    struct client_call call;
+    const struct wire_metadata_response *cluster = &call.response.as.metadata_response;
+    enum pyr_err err = api_fetch_metadata(client, NULL, &call, reterr);
+
+    for (uint32_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
+        const struct wire_topic *topic = &cluster->topics[index];
+        err =
+            add_owned(search, topic->account, OWNED_TOPIC, topic->name,
+                      topic->settings.table == WIRE_TABLE_ON ? "serves a table" : "exists", reterr);
+    }
+    client_call_release(client, &call);
+    return err;
 }
 
 enum pyr_err user_state_read(struct pyr_client *client,
@@ -115,13 +138,14 @@ enum pyr_err user_state_read(struct pyr_client *client,
 
     TRY(find_owned_ids(client->client, &search, reterr));
     TRY(find_owned_groups(client, &search, reterr));
-    return client_group_configs_visit(client->client, find_owned_configs, &search, reterr);
+    TRY(client_group_configs_visit(client->client, find_owned_configs, &search, reterr));
+    return find_owned_topics(client->client, &search, reterr);
 }
 
 void user_state_print(FILE *out, struct json *json, const struct user_state *state)
 {
     static const char *const kinds[OWNED_KIND_COUNT] = {"transactional id", "group",
-                                                        "group settings"};
+                                                        "group settings", "topic"};
     static const struct listing_column columns[] = {
         {"kind", "KIND", -17, CELL_TEXT},
         {"name", "NAME", -40, CELL_TEXT},
@@ -194,6 +218,10 @@ enum pyr_err user_state_purge(struct pyr_client *client,
         "kept: has an open transaction", "kept: has members", "kept: the group exists"};
 
     for (struct owned_item *item = state->first; item; item = item->next) {
+        if (item->kind == OWNED_TOPIC) { /* Other users may depend on its records. */
+            item->state = "kept";
+            continue;
+        }
         enum pyr_err err = delete_owned(client, item, reterr);
         if (err != PYR_OK && err != PYR_ERR_NOT_FOUND && err != PYR_ERR_CONDITION) {
             err_wrap(reterr, "cannot delete '%.64s'", item->name);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Lists and deletes the groups, group settings and transactional ids that one user or client
- * address owns, for `pyralog user state` and `pyralog user purge`. They outlive the user.
+ * Lists the topics, groups, group settings and transactional ids that one user or client address
+ * owns, and deletes all but the topics, for `pyralog user state` and `pyralog user purge`. They
+ * outlive the user.
  *
  * An owner is given by its name, or as listings show it if they lack the name: "0x" and its hash.
  * Only what the caller may describe is found.
@@ -17,7 +18,7 @@
 #include "base/macros.h"
 
 /* In the order of their deletion. An open transaction may hold offsets of a group. */
-enum owned_kind { OWNED_TXN_ID, OWNED_GROUP, OWNED_GROUP_CONFIG, OWNED_KIND_COUNT };
+enum owned_kind { OWNED_TXN_ID, OWNED_GROUP, OWNED_GROUP_CONFIG, OWNED_TOPIC, OWNED_KIND_COUNT };
 
 struct owned_item {
     struct owned_item *next;
@@ -42,7 +43,7 @@ MUST_CHECK enum pyr_err user_state_read(struct pyr_client *client,
                                         struct pyr_error *reterr);
 
 /** Delete the items of @state, and abort their transactions. Groups that have members are kept, and
- * so are the settings of groups that remain. Stops at the first error. */
+ * so are the settings of groups that remain, and all topics. Stops at the first error. */
 MUST_CHECK enum pyr_err user_state_purge(struct pyr_client *client,
                                          struct user_state *state,
                                          struct pyr_error *reterr);

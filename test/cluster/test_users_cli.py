@@ -137,26 +137,28 @@ class Users(unittest.TestCase):
         self.fails("user delete ann", "not found")
 
     def test_purge(self):
-        """user state, user purge: the groups and settings of a deleted user are listed and deleted, and nobody else's"""
+        """user state, user purge: the groups and settings of a deleted user are deleted, but not its topics, and nobody else's"""
         self.ok(f"user create eve --new-password-file={self.write('eve.password', 'secret')}")
         self.ok("acl add eve --group=* --operation=all")
-        self.ok("acl add eve --topic=left --operation=all")
+        self.ok("acl add eve --topic=left --prefix --operation=all")
         self.ok("topic create left")
         eve = "--profile=" + self.write("eve.json", json.dumps({**self.anonymous, "user": "eve", "password_file": "eve.password"}))
+        self.ok(f"kv create left-behind {eve}")
         for group, login in ("left-1", eve), ("left-2", ""):
             self.ok(f"group reset {group} left --to=start {login}")
             self.assertRegex(self.ok(f"group config {group} --set=share.delivery.count.limit=3 {eve}"), r"3 +eve\n")
         self.assertRegex(self.ok("group list"), r"left-1 .* eve\nleft-2 .* admin\n")
         self.assertRegex(self.ok(f"group list {eve}"), r"left-1 .* eve\nleft-2 .* 0x[0-9a-f]{8}\n")
-        self.assertIn("groups (1), group settings (2) and transactional ids (0)", self.execute("user delete eve").stderr)
+        self.assertIn("topics (1), groups (1), group settings (2) and transactional ids (0)", self.execute("user delete eve").stderr)
         number = re.search(r"left-1 .* (0x\w+)\n", self.ok("group list"))[1]
         self.assertEqual(self.ok(f"user state {number}"), self.ok("user state eve"))
         self.assertEqual([tuple(item.values()) for item in json.loads(self.ok("user purge eve --json"))["items"]],
                          [("group", "left-1", "deleted"), ("group settings", "left-1", "deleted"),
-                          ("group settings", "left-2", "kept: the group exists")])
+                          ("group settings", "left-2", "kept: the group exists"), ("topic", "left-behind", "kept")])
         self.ok("group delete left-2")
-        self.ok("user purge eve")
-        self.assertIn("owns no groups", self.ok("user state eve"))
+        self.assertIn("pyralog topic delete NAME", self.execute("user purge eve").stderr)
+        self.ok("topic delete left-behind")
+        self.assertIn("owns no topics, groups", self.ok("user state eve"))
 
     def test_prompt(self):
         """user, login: a password is typed once and without echo, and Ctrl-C restores the terminal"""

@@ -148,15 +148,16 @@ static enum pyr_err quota_run(struct cli_session *session, struct pyr_error *ret
 static enum pyr_err run_user_state(struct cli_session *session, struct pyr_error *reterr)
 {
     const char *user = session->args.operands[0];
+    bool is_purge = session->command == &user_purge_command;
     struct user_state state = {0};
 
     TRY(cli_connect(session, reterr));
     enum pyr_err err = user_state_read(session->api, user, &state, reterr);
-    if (err == PYR_OK && session->command == &user_purge_command) {
+    if (err == PYR_OK && is_purge) {
         err = user_state_purge(session->api, &state, reterr);
     }
     if (err == PYR_OK && !state.first && !session->is_json) {
-        (void)printf("'%s' owns no groups, group settings or transactional ids\n", user);
+        (void)printf("'%s' owns no topics, groups, group settings or transactional ids\n", user);
     } else if (err == PYR_OK) {
         user_state_print(stdout, cli_json(session), &state);
     }
@@ -164,6 +165,12 @@ static enum pyr_err run_user_state(struct cli_session *session, struct pyr_error
         (void)fflush(stdout);
         (void)fputs("pyralog: warning: what is still in use was kept; stop its clients, wait for "
                     "their sessions to expire, and run this command again\n",
+                    stderr);
+    }
+    if (err == PYR_OK && is_purge && state.counts[OWNED_TOPIC] > 0) {
+        (void)fflush(stdout);
+        (void)fputs("note: a purge never deletes topics; to delete one with all its records, run "
+                    "'pyralog topic delete NAME'\n",
                     stderr);
     }
     user_state_release(&state);
@@ -179,11 +186,11 @@ static void note_remaining_state(struct cli_session *session, const char *user)
     if (user_state_read(session->api, user, &state, &error) == PYR_OK && state.first) {
         (void)fflush(stdout);
         (void)fprintf(stderr,
-                      "note: the user still owns groups (%zu), group settings (%zu) and "
-                      "transactional ids (%zu); list them with 'pyralog user state %s', or delete "
-                      "them with 'pyralog user purge %s'\n",
-                      state.counts[OWNED_GROUP], state.counts[OWNED_GROUP_CONFIG],
-                      state.counts[OWNED_TXN_ID], user, user);
+                      "note: the user still owns topics (%zu), groups (%zu), group settings (%zu) "
+                      "and transactional ids (%zu); list them with 'pyralog user state %s', or "
+                      "delete all but the topics with 'pyralog user purge %s'\n",
+                      state.counts[OWNED_TOPIC], state.counts[OWNED_GROUP],
+                      state.counts[OWNED_GROUP_CONFIG], state.counts[OWNED_TXN_ID], user, user);
     }
     user_state_release(&state);
 }
@@ -370,11 +377,13 @@ const struct args_command user_token_command = {
 
 const struct args_command user_state_command = {
     .words = "pyralog user state",
-    .summary = "list the groups and transactional ids that a user owns",
+    .summary = "list the topics, groups and transactional ids of a user",
     .usage = LINES("pyralog user state USER"),
-    .about = LINES("Lists the groups, group settings and transactional ids that count toward the",
-                   "memory of USER, who may have been deleted. Without logins, USER is a client's",
-                   "IP address. It can also be an owner such as 0x1c291ca3 from another listing."),
+    .about =
+        LINES("Lists the topics, groups, group settings and transactional ids that count toward",
+              "the memory of USER, who may have been deleted. Without logins, USER is a",
+              "client's IP address. It can also be an owner such as 0x1c291ca3 from another",
+              "listing."),
     .examples = LINES("pyralog user state alice", "pyralog user state 10.0.0.7"),
     USER_COMMAND(user_table, "USER", run_user_state),
 };
@@ -386,7 +395,8 @@ const struct args_command user_purge_command = {
     .about =
         LINES("Deletes what pyralog user state lists, including the groups' offsets, and aborts",
               "the user's open transactions. This cannot be undone. Groups that have members",
-              "are kept, and so are the settings of groups that remain."),
+              "are kept, and so are the settings of groups that remain. Topics are never",
+              "deleted; use pyralog topic delete for them."),
     .examples = LINES("pyralog user purge alice"),
     USER_COMMAND(user_table, "USER", run_user_state),
 };

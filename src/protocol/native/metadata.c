@@ -53,7 +53,8 @@ static void topic_fill(struct region *rows, const struct view_topic *topic, stru
     *row = (struct wire_topic){.name = topic->name,
                                .version = topic->topic.version,
                                .partitions = partitions,
-                               .partition_count = count};
+                               .partition_count = count,
+                               .account = topic_account(&topic->topic)};
     memcpy(row->topic.value, topic->topic.id.value, TOPIC_ID_BYTES);
     settings_out(rows, &topic->topic, row);
     for (uint32_t number = 0; partitions && number < count; number++) {

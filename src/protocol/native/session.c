@@ -332,7 +332,8 @@ static void session_receive(struct protocol_session *session, const struct broke
     bool has_grown = message.kind == WIRE_GROUP_LIST || message.kind == WIRE_GROUP_DESCRIBE ||
                      message.kind == WIRE_OFFSETS_FETCH || message.kind == WIRE_TABLE_READ ||
                      message.kind == WIRE_TABLE_STAT || message.kind == WIRE_GROUP_CONFIG_LIST ||
-                     message.kind == WIRE_TXN_LIST || message.kind == WIRE_TXN_DESCRIBE;
+                     message.kind == WIRE_TXN_LIST || message.kind == WIRE_TXN_DESCRIBE ||
+                     message.kind == WIRE_METADATA;
     request->version = has_grown ? MAX(session->version, message.version) : message.version;
     request->correlation = message.correlation;
     session_charge(&session->session, QUOTA_REQUESTS, 1);
