@@ -15,7 +15,7 @@
 enum { RESOURCE_TOPIC = 2, RESOURCE_GROUP = 32, LONG_MS = 900000 };
 
 struct known_topic known_topics[KNOWN_COUNT] = {{.name = SHARED_TOPIC},
-                                                {.name = SHARED_TABLE},
+                                                {.name = WEAK_TABLE},
                                                 {.name = "__offsets"},
                                                 {.name = TXN_TOPIC}};
 
@@ -129,13 +129,21 @@ static struct bytes filler_for(struct link *link, uint32_t bytes)
     return (struct bytes){memset(link_alloc(link, 1, bytes), 'x', bytes), bytes};
 }
 
+static struct bytes key_for(struct link *link, const struct subject *subject)
+{
+    const struct bytes name = bytes_of_text(subject->name);
+    size_t bytes = MAX(name.count, subject->key_bytes);
+
+    return (struct bytes){memcpy(link_alloc(link, 1, bytes), name.data, name.count), bytes};
+}
+
 static struct bytes batch_for(struct link *link, const struct subject *subject)
 {
     const struct record record = {.timestamp = io_now_wall_ms(link->region.io),
-                                  .key = bytes_of_text(subject->name),
+                                  .key = key_for(link, subject),
                                   .value = filler_for(link, subject->value_bytes)};
     struct batch_identity identity = BATCH_IDENTITY_NONE;
-    size_t bytes = subject->value_bytes + 256;
+    size_t bytes = record.key.count + subject->value_bytes + 256;
     struct builder builder;
 
     if (subject->producer >= 0) {

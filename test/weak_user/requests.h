@@ -8,9 +8,10 @@
 #include "weak_user/link.h"
 #include "wire/ops.h"
 
-/* Every user may use these two topics. The second is a table with one partition. */
-#define SHARED_TOPIC "shared"
-#define SHARED_TABLE "table"
+#define SHARED_TOPIC "shared" /* Every user may use it. */
+
+/* It has one partition. The weak user creates it if it may, because a table's owner pays for it. */
+#define WEAK_TABLE "weak-table"
 
 enum { SHARED_PARTITIONS = 3, KNOWN_PARTITIONS_MAX = 64 };
 
@@ -38,6 +39,7 @@ struct subject {
     char name[32]; /* Of the group, the transactional id, the key, and everything else. */
     const struct known_topic *topic;
     uint32_t partition;
+    uint32_t key_bytes;   /* Unless this is 0, a record's key is padded to this size. */
     uint32_t value_bytes; /* The size of a record's value, and of a member's metadata. */
     bool names_new_topic; /* Where a request has a topic's name, it is `name`. */
     /* Selects the second form of a request: transactional, from a group's member, or about a group

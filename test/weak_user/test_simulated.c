@@ -18,7 +18,7 @@
 
 enum {
     NODES_MAX = 3,
-    ACCOUNTS_MAX = 5,
+    ACCOUNTS_MAX = 8,
     REQUESTS = 600,
     VALUE_BYTES = 16,
     /* What the weak user may still take after the ballast has been added. */
@@ -48,7 +48,6 @@ struct site site = {.patience_ns = NS_PER_S};
 static struct {
     struct cluster_sim *cluster;
     struct access_control access;
-    uint32_t ballast_account;
     int64_t state_ballast[NODES_MAX];
     int64_t work_ballast[NODES_MAX];
 } world;
@@ -93,10 +92,10 @@ uint64_t site_now_ns(void)
 /* -- The ledger -- */
 
 struct ledger {
-    int64_t held;      /* By all accounts, without the ballast. */
-    int64_t state;     /* The part of that which is state. */
-    int64_t uncharged; /* By no account, and not by the write cache. */
-    struct budget_account accounts[ACCOUNTS_MAX];
+    int64_t held;       /* By all accounts, without the ballast. */
+    int64_t state;      /* The part of that which is state. */
+    int64_t uncharged;  /* By no account, and not by the write cache. */
+    int64_t weak_state; /* The part of the state that is the weak user's. */
 };
 
 static struct io *io_of(int32_t node)
@@ -107,6 +106,28 @@ static struct io *io_of(int32_t node)
 static uint32_t weak_account(void)
 {
     return budget_account_of(bytes_of_text(WEAK_USER));
+}
+
+static int64_t state_of_weak_user(int32_t node)
+{
+    static const enum memory_class classes[] = {
+
+#define MEMORY_USE(name, class, text) MEMORY_CLASS_##class,
+#include "io/memory_uses.def"
+#undef MEMORY_USE
+    };
+    struct budget_account accounts[ACCOUNTS_MAX];
+    uint32_t count = budget_read_accounts(io_of(node), accounts, ACCOUNTS_MAX);
+    uint64_t bytes = 0;
+
+    for (uint32_t index = 0; index < count; index++) {
+        for (enum memory_use use = 0; use < MEMORY_USE_COUNT; use++) {
+            bool is_wanted =
+                accounts[index].id == weak_account() && classes[use] == MEMORY_CLASS_STATE;
+            bytes += is_wanted ? accounts[index].uses[use] : 0;
+        }
+    }
+    return (int64_t)bytes;
 }
 
 static struct ledger read_ledger(int32_t node)
@@ -127,33 +148,8 @@ static struct ledger read_ledger(int32_t node)
     const struct usage_memory *cache = &usage.memory[USAGE_SUBSYSTEM_WRITE_CACHE];
     ledger.uncharged -= ledger.held + world.state_ballast[node] +
                         (int64_t)(cache->allocated_bytes - cache->freed_bytes);
-    (void)budget_read_accounts(io_of(node), ledger.accounts, ACCOUNTS_MAX);
+    ledger.weak_state = state_of_weak_user(node) - world.state_ballast[node];
     return ledger;
-}
-
-static int64_t bytes_of_account(const struct ledger *ledger, uint32_t account)
-{
-    for (size_t index = 0; index < ACCOUNTS_MAX; index++) {
-        if (ledger->accounts[index].id == account) {
-            return (int64_t)ledger->accounts[index].bytes;
-        }
-    }
-    return 0;
-}
-
-/* Return the account that has grown the most. Topics and tables have accounts of their own. */
-static uint32_t find_grown_account(const struct ledger *before, const struct ledger *after)
-{
-    uint32_t account = weak_account();
-    int64_t most = 0;
-
-    for (size_t index = 0; index < ACCOUNTS_MAX; index++) {
-        const struct budget_account *now = &after->accounts[index];
-        int64_t growth = (int64_t)now->bytes - bytes_of_account(before, now->id);
-        account = growth > most ? now->id : account;
-        most = MAX(most, growth);
-    }
-    return account;
 }
 
 /* Read the ledger once the records have left the write cache. */
@@ -173,15 +169,15 @@ static bool has_uncharged_growth(const struct ledger *before,
     return after->uncharged - before->uncharged > noise_bytes + (MAX(held, 0) / 4);
 }
 
-/* Pretend that @account has nearly all the state that it may have on @node. */
-static void add_state_ballast(int32_t node, uint32_t account)
+/* Pretend that the weak user has nearly all the state that it may have on @node. */
+static void add_state_ballast(int32_t node)
 {
+    uint32_t account = weak_account();
     uint64_t available = budget_available(io_of(node), account, MEMORY_TABLES);
     int64_t bytes = MAX((int64_t)available - SPARE_STATE_BYTES, 0);
 
     budget_charge(io_of(node), account, MEMORY_TABLES, bytes);
     budget_count_external(io_of(node), MEMORY_EXTERNAL_PROCESSES, bytes);
-    world.ballast_account = account;
     world.state_ballast[node] = bytes;
 }
 
@@ -202,7 +198,7 @@ static void add_work_ballast(int32_t node)
 
 static void drop_ballast(int32_t node)
 {
-    budget_charge(io_of(node), world.ballast_account, MEMORY_TABLES, -world.state_ballast[node]);
+    budget_charge(io_of(node), weak_account(), MEMORY_TABLES, -world.state_ballast[node]);
     budget_count_external(io_of(node), MEMORY_EXTERNAL_PROCESSES,
                           -world.state_ballast[node] - world.work_ballast[node]);
     world.state_ballast[node] = 0;
@@ -271,16 +267,16 @@ static bool next_kind(uint32_t *index, struct kind *ret_kind)
 
 /* -- State -- */
 
-/* Bring @account close to its share, and check that @kind cannot take it much further. */
-static void fill_share(struct kind kind, uint32_t account)
+/* Bring the weak user close to its share, and check that @kind cannot take it much further. */
+static void fill_share(struct kind kind)
 {
-    add_state_ballast(0, account);
+    add_state_ballast(0);
     (void)weak_user_flood(kind, REQUESTS, VALUE_BYTES);
     const struct ledger full = settle_and_read(0);
     (void)weak_user_flood(kind, REQUESTS, VALUE_BYTES);
     const struct ledger later = settle_and_read(0);
 
-    int64_t growth = bytes_of_account(&later, account) - bytes_of_account(&full, account);
+    int64_t growth = later.weak_state - full.weak_state;
     if (growth > SPARE_STATE_BYTES) {
         fail_msg("%s has taken %" PRId64 " bytes more than its share", kind.name, growth);
     }
@@ -301,9 +297,9 @@ static bool is_as_expected(struct kind kind, const struct flood *flood, bool has
     return is_valid;
 }
 
-/* Flood the node with @kind. Return whether all is well. Set @ret_account to the account that has
- * grown, or to ACCOUNT_NODE. */
-static bool measure_kind(struct kind kind, bool has_acls, uint32_t *ret_account)
+/* Flood the node with @kind. Return whether all is well. Set @ret_has_grown to whether
+ * the node's state has grown. */
+static bool measure_kind(struct kind kind, bool has_acls, bool *ret_has_grown)
 {
     bool is_charged = false;
     struct flood flood;
@@ -321,22 +317,26 @@ static bool measure_kind(struct kind kind, bool has_acls, uint32_t *ret_account)
                       " not; %s\n",
                       kind.name, flood.outcomes[OUTCOME_SUCCESS], flood.outcomes[OUTCOME_DENIED],
                       after.held - before.held, after.uncharged - before.uncharged, flood.error);
-        bool has_grown = after.state - first.state > 16 * (int64_t)REQUESTS;
-        *ret_account = has_grown ? find_grown_account(&first, &after) : ACCOUNT_NODE;
+        *ret_has_grown = after.state - first.state > 16 * (int64_t)REQUESTS;
         is_charged = !has_uncharged_growth(&before, &after, 32 * (int64_t)REQUESTS);
     }
     if (!is_charged) {
         print_message("# FAILED: %s takes memory that is not charged\n", kind.name);
     }
-    return (!has_acls || is_as_expected(kind, &flood, *ret_account != ACCOUNT_NODE)) && is_charged;
+    int64_t foreign_bytes = (after.state - after.weak_state) - (first.state - first.weak_state);
+    if (foreign_bytes > 16 * (int64_t)REQUESTS) {
+        print_message("# FAILED: %s makes another account pay\n", kind.name);
+        return false;
+    }
+    return (!has_acls || is_as_expected(kind, &flood, *ret_has_grown)) && is_charged;
 }
 
-/* Check the others while the weak user has all that it can get by @kind, and after a restart. */
-static void check_full_node(struct kind kind, uint32_t account)
+/* Check the others while the weak user has all that it can get, and after a restart. */
+static void check_full_node(void)
 {
-    fill_share(kind, account);
     (void)good_user_work();
-    CHECK(admin_look() || account != weak_account());
+    good_user_create();
+    CHECK(admin_look());
     admin_delete();
 
     weak_user_disconnect();
@@ -344,18 +344,32 @@ static void check_full_node(struct kind kind, uint32_t account)
     cluster_sim_start(world.cluster, 0);
     cluster_sim_run(world.cluster, 5 * NS_PER_S);
     (void)good_user_work();
+    good_user_create();
     (void)read_ledger(0);
 }
 
 TEST(weak_user, cannot_take_all_memory_with_offsets)
 {
     const struct kind kind = kind_named("OffsetCommit");
-    uint32_t account = ACCOUNT_NODE;
+    bool has_grown = false;
 
     open_small_node(true);
-    CHECK(measure_kind(kind, true, &account));
-    CHECK_INT(account, weak_account());
-    check_full_node(kind, account);
+    CHECK(measure_kind(kind, true, &has_grown) && has_grown);
+    fill_share(kind);
+    check_full_node();
+    close_cluster();
+}
+
+SLOW_TEST(weak_user, cannot_take_all_memory_with_tables_and_topics)
+{
+    open_small_node(true);
+    weak_user_fill_tables();
+    CHECK(weak_user_flood(kind_named("CreateTopics"), 2 * REQUESTS, 0).outcomes[OUTCOME_FAILURE] >
+          0);
+    const struct ledger full = settle_and_read(0);
+    CHECK(full.weak_state > full.state / 8 * 7);
+    check_full_node();
+    CHECK(read_ledger(0).weak_state > full.weak_state / 8 * 7);
     close_cluster();
 }
 
@@ -366,10 +380,11 @@ SLOW_TEST(weak_user, is_charged_for_all_state_and_cannot_take_it_all)
 
     open_small_node(true);
     for (uint32_t index = 0; next_kind(&index, &kind);) {
-        uint32_t account = ACCOUNT_NODE;
-        is_well &= measure_kind(kind, true, &account);
-        if (account != ACCOUNT_NODE) {
-            check_full_node(kind, account);
+        bool has_grown = false;
+        is_well &= measure_kind(kind, true, &has_grown);
+        if (has_grown) {
+            fill_share(kind);
+            check_full_node();
             close_cluster();
             open_small_node(true);
         }
@@ -386,9 +401,9 @@ SLOW_TEST(weak_user, leaves_no_state_without_acls)
 
     open_small_node(false);
     for (uint32_t index = 0; next_kind(&index, &kind);) {
-        uint32_t account = ACCOUNT_NODE;
-        is_well &= measure_kind(kind, false, &account);
-        CHECK_INT(account, ACCOUNT_NODE);
+        bool has_grown = false;
+        is_well &= measure_kind(kind, false, &has_grown);
+        CHECK(!has_grown);
     }
     (void)good_user_work();
     close_cluster();
@@ -403,7 +418,7 @@ static void check_unread_responses(bool has_acls)
     bool is_well = true;
 
     open_small_node(has_acls);
-    add_state_ballast(0, weak_account());
+    add_state_ballast(0);
     add_work_ballast(0);
     for (uint32_t index = 0; next_kind(&index, &kind);) {
         print_message("# %s\n", kind.name);
@@ -451,7 +466,7 @@ SLOW_TEST(weak_user, cannot_overfill_the_smallest_node)
                                               .shards = {2, 1, 1},
                                               .memory_bytes = {GIB, 256 * MIB, SMALL_BUDGET}},
                  true);
-    for (int pass = 0; pass < 4; pass++) {
+    for (int pass = 0; pass < 5; pass++) {
         for (uint32_t index = 0; next_kind(&index, &kind);) {
             if (is_among(kind.name, creates_state)) {
                 (void)weak_user_flood(kind, REQUESTS / 4, OFFSETS_METADATA_BYTES_MAX);
@@ -461,6 +476,7 @@ SLOW_TEST(weak_user, cannot_overfill_the_smallest_node)
         print_message("# all accounts hold %" PRId64 " bytes of the small node\n",
                       read_ledger(SMALL).held);
     }
+    good_user_create();
     CHECK(budget_read(io_of(0)).refusals > 0);
     CHECK(budget_read(io_of(SMALL)).state_bytes_free > 0);
 

@@ -15,6 +15,9 @@ enum {
     FLOOD_LINKS = 15, /* The requests that a flood has in flight. They spread evenly over nodes. */
     STALLED_LINKS_MAX = 1024,
     LARGE_VALUE_BYTES = 64 << 10,
+    LARGE_KEY_BYTES = 30000,
+    FILLED_TABLES = 5,
+    FILLED_KEYS_MAX = 1000, /* A node of 64 MiB must refuse more. */
     SET_UP_S = 60,
 };
 
@@ -105,6 +108,78 @@ static void run_steps(struct client *client, struct subject subject, const struc
     }
 }
 
+static struct wire_message creation_of(const char *name, uint32_t partition_count, uint8_t table)
+{
+    return (struct wire_message){.kind = WIRE_TOPIC_CREATE,
+                                 .as.topic_create = {.name = bytes_of_text(name),
+                                                     .partition_count = partition_count,
+                                                     .settings.table = table,
+                                                     .timeout_ms = 30000}};
+}
+
+static struct wire_message deletion_of(const char *name)
+{
+    return (struct wire_message){
+        .kind = WIRE_TOPIC_DELETE,
+        .as.topic_selector = {.name = bytes_of_text(name), .timeout_ms = 30000}};
+}
+
+static const struct wire_message *ask_natively(struct client *client, struct wire_message message)
+{
+    return &insist(client, &message, (struct step){0}, NULL)->native;
+}
+
+static void find_topic(struct client *client, struct known_topic *known)
+{
+    const struct wire_topic_name name = {bytes_of_text(known->name)};
+    const struct wire_message request = {.kind = WIRE_METADATA, .as.metadata = {&name, 1}};
+    const struct wire_topic *topic = NULL;
+
+    do { /* A node may not have applied the creation yet. */
+        topic = ask_natively(client, request)->as.metadata_response.topics;
+    } while (topic->error != PYR_OK);
+    CHECK(topic->partition_count <= KNOWN_PARTITIONS_MAX);
+    memcpy(known->id.value, topic->topic.value, TOPIC_ID_BYTES);
+    known->partition_count = topic->partition_count;
+    for (uint32_t index = 0; index < topic->partition_count; index++) {
+        known->logs[index] = topic->partitions[index].log;
+    }
+}
+
+/* Return a subject with a new, large key in the only partition of @table. */
+static struct subject new_key(const char *user, const struct known_topic *table)
+{
+    struct subject subject = new_subject(user, 1);
+
+    subject.topic = table;
+    subject.partition = 0;
+    subject.key_bytes = LARGE_KEY_BYTES;
+    return subject;
+}
+
+static void write_key(struct client *client, const struct known_topic *table)
+{
+    run_steps(client, new_key(client->links[0].user, table),
+              (const struct step[]){{"produce", 0}, {0}});
+}
+
+void good_user_create(void)
+{
+    static struct client client;
+    const struct subject names = new_subject(GOOD_USER, 0);
+    struct known_topic table = {.name = names.name};
+
+    client_init(&client, GOOD_USER, false);
+    client.patience_ns += site.nodes > 1 ? 3 * NS_PER_S : 0; /* For the table's first election. */
+    (void)ask_natively(&client, creation_of(table.name, 1, WIRE_TABLE_ON));
+    find_topic(&client, &table);
+    for (int count = 0; count < 10; count++) {
+        write_key(&client, &table);
+    }
+    (void)ask_natively(&client, deletion_of(table.name));
+    client_close(&client);
+}
+
 uint64_t good_user_work(void)
 {
     static const struct step stream[] = {
@@ -138,7 +213,7 @@ static struct client admin;
 
 static const struct wire_message *administer(struct wire_message message)
 {
-    return &insist(&admin, &message, (struct step){0}, NULL)->native;
+    return ask_natively(&admin, message);
 }
 
 static void alter_access(const struct wire_access *entries, uint32_t count)
@@ -170,8 +245,6 @@ static void add_user(const char *user, bool has_acls)
         {ACL_READ, ACL_TOPIC, SHARED_TOPIC},
         {ACL_WRITE, ACL_TOPIC, SHARED_TOPIC},
         {ACL_ALTER_CONFIGS, ACL_TOPIC, SHARED_TOPIC},
-        {ACL_READ, ACL_TOPIC, SHARED_TABLE},
-        {ACL_WRITE, ACL_TOPIC, SHARED_TABLE},
     };
     struct wire_access entries[1 + COUNT_OF(rights)] = {password_of(user)};
 
@@ -188,55 +261,35 @@ static void add_user(const char *user, bool has_acls)
     alter_access(entries, has_acls ? COUNT_OF(entries) : 1);
 }
 
-static void create_topic(const char *name, uint32_t partition_count, uint8_t table)
-{
-    (void)administer((struct wire_message){.kind = WIRE_TOPIC_CREATE,
-                                           .as.topic_create = {.name = bytes_of_text(name),
-                                                               .partition_count = partition_count,
-                                                               .settings.table = table,
-                                                               .timeout_ms = 30000}});
-}
-
-static void find_topic(struct known_topic *known)
-{
-    const struct wire_topic_name name = {bytes_of_text(known->name)};
-    const struct wire_topic *topic = NULL;
-
-    do { /* A node may not have applied the creation yet. */
-        topic = administer((struct wire_message){.kind = WIRE_METADATA, .as.metadata = {&name, 1}})
-                    ->as.metadata_response.topics;
-    } while (topic->error != PYR_OK);
-    CHECK(topic->partition_count <= KNOWN_PARTITIONS_MAX);
-    memcpy(known->id.value, topic->topic.value, TOPIC_ID_BYTES);
-    known->partition_count = topic->partition_count;
-    for (uint32_t index = 0; index < topic->partition_count; index++) {
-        known->logs[index] = topic->partitions[index].log;
-    }
-}
-
 void admin_find_topics(void)
 {
     client_init(&admin, ACCESS_ADMIN, false);
     admin.patience_ns = SET_UP_S * NS_PER_S;
     for (size_t index = 0; index < KNOWN_COUNT; index++) {
-        find_topic(&known_topics[index]);
+        find_topic(&admin, &known_topics[index]);
     }
     client_close(&admin);
 }
 
 void admin_set_up(bool has_acls)
 {
+    static struct client owner;
+
     client_init(&admin, ACCESS_ADMIN, false);
     admin.patience_ns = SET_UP_S * NS_PER_S;
     choices = prng_of(1, 0);
     add_user(WEAK_USER, has_acls);
     add_user(GOOD_USER, true);
-    create_topic(SPARE_TOPIC, 1, 0);
-    create_topic(SHARED_TOPIC, SHARED_PARTITIONS, 0);
-    create_topic(SHARED_TABLE, 1, WIRE_TABLE_ON);
-    create_topic(known_topics[KNOWN_OFFSETS].name, 0, 0);
-    create_topic(known_topics[KNOWN_TRANSACTIONS].name, 0, 0);
+    (void)administer(creation_of(SPARE_TOPIC, 1, 0));
+    (void)administer(creation_of(SHARED_TOPIC, SHARED_PARTITIONS, 0));
+    (void)administer(creation_of(known_topics[KNOWN_OFFSETS].name, 0, 0));
+    (void)administer(creation_of(known_topics[KNOWN_TRANSACTIONS].name, 0, 0));
     client_close(&admin);
+
+    client_init(&owner, has_acls ? WEAK_USER : ACCESS_ADMIN, false);
+    owner.patience_ns = admin.patience_ns;
+    (void)ask_natively(&owner, creation_of(WEAK_TABLE, 1, WIRE_TABLE_ON));
+    client_close(&owner);
     admin_find_topics();
 
     /* Give each fetch a large response. */
@@ -275,9 +328,7 @@ void admin_delete(void)
     struct wire_access password = password_of(WEAK_USER);
 
     client_init(&admin, ACCESS_ADMIN, false);
-    (void)administer((struct wire_message){
-        .kind = WIRE_TOPIC_DELETE,
-        .as.topic_selector = {.name = bytes_of_text(SPARE_TOPIC), .timeout_ms = 30000}});
+    (void)administer(deletion_of(SPARE_TOPIC));
     password.is_deletion = true;
     alter_access(&password, 1);
     client_close(&admin);
@@ -374,6 +425,37 @@ struct flood weak_user_flood(struct kind kind, uint32_t count, uint32_t value_by
         }
     }
     return flood;
+}
+
+void weak_user_fill_tables(void)
+{
+    static struct client client;
+    static struct known_topic tables[FILLED_TABLES];
+    static struct subject names[FILLED_TABLES];
+    struct link *link = client.links;
+    uint32_t key_count = 0;
+    CHECK(site.nodes == 1);
+
+    /* Create all tables first, because the keys leave no memory for that. */
+    client_init(&client, WEAK_USER, false);
+    for (size_t index = 0; index < FILLED_TABLES; index++) {
+        names[index] = new_subject(WEAK_USER, 0);
+        tables[index].name = names[index].name;
+        (void)ask_natively(&client, creation_of(tables[index].name, 1, WIRE_TABLE_ON));
+        find_topic(&client, &tables[index]);
+        write_key(&client, &tables[index]); /* This waits until the table is ready. */
+    }
+    for (size_t index = 0; index < FILLED_TABLES; index++) {
+        do {
+            const struct subject subject = new_key(WEAK_USER, &tables[index]);
+            request_send(link, kind_named("produce"), 0, &subject);
+            CHECK(key_count++ < FILLED_KEYS_MAX);
+        } while (link_wait(link, site_now_ns() + site.patience_ns));
+        if (!strstr(link->error, "is full")) {
+            fail_msg("a write to a table has failed: %s", link->error);
+        }
+    }
+    client_close(&client);
 }
 
 void weak_user_stall(struct kind kind, uint32_t link_count, uint32_t count)

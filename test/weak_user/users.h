@@ -17,7 +17,7 @@ struct flood {
     char error[200]; /* The last failure. */
 };
 
-/** Create the users and the topics. With @has_acls, the weak user may use the shared topics, and
+/** Create the users and the topics. With @has_acls, the weak user may use the shared topic, and
  * do anything with the names that start with its own. Otherwise it may only log in. */
 void admin_set_up(bool has_acls);
 
@@ -35,9 +35,15 @@ void admin_delete(void);
  * transaction. Return the duration of the slowest request. */
 uint64_t good_user_work(void);
 
+/** Create a table, write 300 KB of keys to it, and delete it. All nodes must be up. */
+void good_user_create(void);
+
 /** Send about @count requests of @kind, each with a new name and with values of @value_bytes. The
  * user first gets the producer id or joins the group that a request needs, and never cleans up. */
 struct flood weak_user_flood(struct kind kind, uint32_t count, uint32_t value_bytes);
+
+/** Create several tables on the only node, and write keys to each until it is full. */
+void weak_user_fill_tables(void);
 
 /** Open @link_count more connections, and send @count large or waiting requests of @kind on each
  * without ever reading a response. */
