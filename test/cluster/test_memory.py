@@ -15,6 +15,7 @@ import harness
 import kafka_raw
 import life_workloads as workloads
 import rdkafka
+import weak_http
 import wire
 from control_group import ControlGroup
 
@@ -229,14 +230,33 @@ class Memory(unittest.TestCase):
         self.assertIn("The largest holder is 'weak'", " ".join(self.cluster.type("why").stdout.split()))
 
         self.crash_and_restart()
-        self.run_weak_user("restarted")
+        self.run_weak_user("afterwards")
         harness.wait_for("the account has its name again",
                          lambda: [one["name"] for one in self.ledger.reports[-1]["accounts"][:1]] == ["weak"])
         self.check_ledger()
+
+    def test_weak_user_with_tables_and_http(self):
+        """memory: the same for a user that fills tables, creates topics, and repeats every HTTP request and SQL"""
+        self.attack("admin_sets_up")
+        weak, good = weak_http.User(self.node, "weak"), weak_http.User(self.node, "good")
+        self.assertFalse(weak_http.flood(weak, 2))
+        self.run_weak_user("attack_with_tables")
+        self.assertIn("has memory for", weak_http.fill_with_topics(weak))
+        for routes, count in (weak_http.ROUTES, 2), ([("POST", "/api/v1/sql")], 20):
+            with weak_http.stalled(weak, routes, count):
+                weak_http.work(good)
+                self.run_weak_user("afterwards")
+
+        self.crash_and_restart()
+        self.run_weak_user("afterwards")
+        weak_http.work(good)
+        self.assertRegex(self.cluster.type("user", "state", "weak").stdout, r"topic +weak-http-")
+        self.check_ledger()
+        self.assertEqual(self.ledger.reports[-1]["accounts"][0]["name"], "weak")
 
     def test_weak_user_without_acls(self):
         """memory: the same for a user that may do nothing"""
         self.attack("attack_without_acls")
         self.crash_and_restart()
-        self.run_weak_user("restarted")
+        self.run_weak_user("afterwards")
         self.check_ledger()

@@ -252,6 +252,7 @@ TEST(attack, with_acls)
     /* One kind that is cheap to send takes whatever the others have left. */
     (void)weak_user_flood(kind_named("OffsetCommit"), 4500, OFFSETS_METADATA_BYTES_MAX);
     flood_with_each_kind(15);
+    good_user_create();
     stall_with_each_kind();
     CHECK(admin_look());
     admin_delete();
@@ -268,9 +269,24 @@ TEST(attack, without_acls)
     weak_user_disconnect();
 }
 
-TEST(restarted, node_serves)
+/* test_memory.py makes requests over HTTP before and after the next case. */
+TEST(admin, sets_up)
+{
+    admin_set_up(true);
+}
+
+TEST(attack, with_tables)
+{
+    admin_find_topics();
+    weak_user_fill_tables();
+    check_good_user();
+    good_user_create();
+}
+
+TEST(afterwards, node_serves)
 {
     admin_find_topics();
     check_good_user();
+    good_user_create();
     (void)admin_look();
 }

@@ -1,0 +1,97 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The users of test/weak_user over HTTP, for test_memory.py. The C program must have created them.
+
+The routes are read from their tables in src/, so a new route is tested too.
+"""
+import contextlib
+import http.client
+import itertools
+import json
+import re
+
+import harness
+from test_http_auth import API, ARGUMENTS, BODIES, ROUTES, basic
+from test_sql_http import STUCK
+
+PATIENCE_S = 10
+EXPECTED_ERRORS = (403, 404)  # The request is denied, or its new name does not exist.
+
+serials = itertools.count()
+
+
+class User:
+    def __init__(self, node, name):
+        self.node = node
+        self.name = name
+
+    def connect(self):
+        # Failed logins count against an address, so the weak user has its own.
+        source = "127.0.0.2" if self.name == "weak" else "127.0.0.1"
+        return http.client.HTTPSConnection(str(self.node.http), timeout=PATIENCE_S, source_address=(source, 0),
+                                           context=self.node.security.context)
+
+    def send(self, connection, method, path, body=None):
+        connection.request(method, path, None if body is None else json.dumps(body),
+                           {"Content-Type": "application/json", **basic(self.name, harness.PASSWORD)})
+
+    def ask(self, method, path, body=None):
+        """Return the status of the response, and its body unless it is a stream."""
+        with contextlib.closing(self.connect()) as connection:
+            self.send(connection, method, path, body)
+            response = connection.getresponse()
+            return response.status, b"" if response.getheader("Content-Type") == "text/event-stream" else response.read()
+
+    def new_name(self):
+        return f"{self.name}-http-{next(serials)}"
+
+    def request_for(self, method, pattern, statement="SELECT count(*) FROM shared"):
+        """Return the path and the body of a valid request, with a new name for whatever it can create."""
+        name = self.new_name()
+        changes_topic = pattern.endswith("{topic}") and method != "GET"
+        arguments = ARGUMENTS | {"node": "1", "topic": name if changes_topic else "shared", "table": "weak-table", "key...": name,
+                                 "group": name, "id": name}
+        bodies = BODIES | {"topics": {"topic": name}, "offsets": {"topic": "shared", "to": "end"}, "increment": {"key": name},
+                           "batch": {"changes": [{"key": name, "value": "v"}]}, "sql": {"statement": statement, "timeout_ms": 300000}}
+        path = re.sub(r"\{(.*?)\}", lambda match: arguments[match[1]], pattern)
+        return path, None if method in ("GET", "DELETE") else bodies.get(pattern.rpartition("/")[2], {})
+
+
+def flood(weak, count):
+    """Request each route @count times. Return the routes whose requests are all invalid, with their errors."""
+    invalid = {}
+    for method, pattern in ROUTES:
+        responses = dict(weak.ask(method, *weak.request_for(method, pattern)) for _ in range(count))
+        is_built_in = harness.has_sqlite() or pattern != API + "/sql"
+        if is_built_in and all(status >= 400 and status not in EXPECTED_ERRORS for status in responses):
+            invalid[method, pattern] = responses
+    return invalid
+
+
+def fill_with_topics(weak):
+    """Create topics until one is refused, and return the error."""
+    for _ in range(1000):
+        status, body = weak.ask("POST", API + "/topics", {"topic": weak.new_name(), "partition_count": 2})
+        if status >= 400:
+            return body.decode()
+    raise AssertionError("no topic was refused")
+
+
+@contextlib.contextmanager
+def stalled(weak, routes, count):
+    """Send @count requests for each of @routes, and read no response. The SQL statements never end."""
+    with contextlib.ExitStack() as stack:
+        for (method, pattern), _ in itertools.product(routes, range(count)):
+            with contextlib.suppress(OSError):  # The node may close the connections of the largest holder.
+                weak.send(stack.enter_context(contextlib.closing(weak.connect())), method, *weak.request_for(method, pattern, STUCK))
+        yield
+
+
+def work(good):
+    """Create a table, write to it, produce, commit an offset and run SQL."""
+    name = good.new_name()
+    steps = [("POST", "/topics", {"topic": name, "table": {}}), ("PUT", f"/tables/{name}/keys/k", {"value": "v"}),
+             ("POST", "/topics/shared/records", {"value": "v"}), ("POST", f"/groups/{name}/offsets", {"topic": "shared", "to": "end"}),
+             *[("POST", "/sql", {"statement": "SELECT 1"})] * harness.has_sqlite(), ("DELETE", f"/topics/{name}", None)]
+    for method, path, body in steps:
+        status, response = good.ask(method, API + path, body)
+        assert status < 400, f"{method} {path}: {status} {response}"
