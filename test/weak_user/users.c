@@ -132,7 +132,8 @@ static const struct wire_message *ask_natively(struct client *client, struct wir
 static void find_topic(struct client *client, struct known_topic *known)
 {
     const struct wire_topic_name name = {bytes_of_text(known->name)};
-    const struct wire_message request = {.kind = WIRE_METADATA, .as.metadata = {&name, 1}};
+    const struct wire_message request = {.kind = WIRE_METADATA,
+                                         .as.metadata = {.topics = &name, .topic_count = 1}};
     const struct wire_topic *topic = NULL;
 
     do { /* A node may not have applied the creation yet. */
