@@ -34,6 +34,7 @@ enum pyr_err metadata_image_create(struct io *io,
     meta->self = self;
     kv_local_table_init(&meta->records, io, seed, BUDGET_UNLIMITED);
     kv_map_init(&meta->index, io, seed, BUDGET_UNLIMITED);
+    kv_map_init(&meta->owners, io, seed, BUDGET_UNLIMITED);
     kv_map_init(&meta->changed_groups, io, seed, BUDGET_UNLIMITED);
     *ret_meta = meta;
     return PYR_OK;
@@ -137,6 +138,7 @@ void metadata_image_destroy(struct metadata_image *meta)
     release_charges(meta);
     kv_local_table_clear(&meta->records);
     kv_map_clear(&meta->index);
+    kv_map_clear(&meta->owners);
     kv_map_clear(&meta->changed_groups);
     io_free(meta->io, meta->changes);
     io_free(meta->io, meta);
@@ -216,6 +218,43 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
     }
 }
 
+struct owner_counts metadata_image_owner_counts(const struct metadata_image *meta, uint32_t account)
+{
+    struct owner_counts counts = {0};
+    struct kv_view found;
+
+    if (kv_map_get(&meta->owners, (struct bytes){(const uint8_t *)&account, sizeof account},
+                   &found)) {
+        memcpy(&counts, found.value.data, sizeof counts);
+    }
+    return counts;
+}
+
+/* Like count(), for the counters of a topic's owner. */
+static enum pyr_err count_for_owner(struct metadata_image *meta,
+                                    const struct metadata_record *record,
+                                    int32_t change,
+                                    struct pyr_error *reterr)
+{
+    const struct cluster_topic *topic = &record->as.topic;
+    if (record->kind != METADATA_RECORD_TOPIC || record->is_tombstone ||
+        topic_state(topic) == CLUSTER_TOPIC_PURGED) {
+        return PYR_OK;
+    }
+    uint32_t account = topic_account(topic);
+    const struct bytes key = {(const uint8_t *)&account, sizeof account};
+    struct owner_counts counts = metadata_image_owner_counts(meta, account);
+
+    counts.topics += (uint32_t)change;
+    counts.partitions += (uint32_t)(change * topic->partition_count);
+    if (counts.topics == 0) {
+        (void)kv_map_delete(&meta->owners, key);
+        return PYR_OK;
+    }
+    return kv_map_put(&meta->owners, key, (struct bytes){(const uint8_t *)&counts, sizeof counts},
+                      0, reterr);
+}
+
 /* Add @record to the ring buffer of recent metadata changes. Request results and blocks of
  * producer ids are skipped, because no reader needs them. */
 static void record_change(struct metadata_image *meta, const struct metadata_record *record)
@@ -269,6 +308,8 @@ static enum pyr_err replace(struct metadata_image *meta,
         charge_record(meta, record, 1);
         TRY(index_put(&meta->index, record, reterr));
     }
+    TRY(count_for_owner(meta, &before, -1, reterr));
+    TRY(count_for_owner(meta, record, 1, reterr));
     if (record->kind == METADATA_RECORD_GROUP_CONFIG) {
         TRY(kv_map_put(&meta->changed_groups, record->as.group_config.group, (struct bytes){0}, 0,
                        reterr));
@@ -364,6 +405,7 @@ void metadata_image_reset(struct metadata_image *meta, int64_t offset)
         release_charges(meta);
         kv_local_table_clear(&meta->records);
         kv_map_clear(&meta->index);
+        kv_map_clear(&meta->owners);
         memset(meta->loads, 0, sizeof meta->loads);
         meta->counts = (struct cluster_counts){0};
     }

@@ -268,6 +268,16 @@ struct cluster_counts {
 /** Return the number of items of each kind. */
 struct cluster_counts metadata_image_counts(const struct metadata_image *meta);
 
+/* What one account owns, including deleted topics that can still be restored. */
+struct owner_counts {
+    uint32_t topics;
+    uint32_t partitions;
+};
+
+/** Return what @account (io/budget.h) owns. */
+struct owner_counts metadata_image_owner_counts(const struct metadata_image *meta,
+                                                uint32_t account);
+
 /* The partitions assigned to a node, including those of deleted topics. */
 struct cluster_load {
     uint32_t replicas;

@@ -21,6 +21,7 @@ struct metadata_image {
     struct cluster_load loads[EPOCH_NODES]; /* Indexed by node id. */
     struct cluster_change *changes;         /* A ring buffer of CLUSTER_CHANGES_MAX elements. */
     uint64_t changes_end;
+    struct kv_map owners;         /* A struct owner_counts for each account that has topics. */
     struct kv_map changed_groups; /* See metadata_image_next_changed_group(). */
 };
 

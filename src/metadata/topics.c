@@ -208,6 +208,19 @@ static enum pyr_err check_topic_memory(const struct controller_ctx *ctx,
                    account, fitting, count, ctx->budget_bytes / MIB);
 }
 
+/* Return how many more topics or partitions the owner of @topic may have. It has @owned, and the
+ * cluster's limit leaves @remaining. As with memory (io/budget.h), an owner may have at most
+ * seven times what then remains. */
+static uint32_t owner_allowance(const struct cluster_topic *topic,
+                                uint32_t owned,
+                                uint32_t remaining)
+{
+    if (topic_account(topic) == budget_account_of(bytes_of_text(SHARED_ACCOUNT_NAME))) {
+        return remaining;
+    }
+    return 7 * remaining > owned ? ((7 * remaining) - owned) / 8 : 0;
+}
+
 /* Check the partition limits for @topic. @new_count is the number of partitions being added. */
 static enum pyr_err check_partitions(const struct controller_ctx *ctx,
                                      const struct cluster_topic *topic,
@@ -221,11 +234,14 @@ static enum pyr_err check_partitions(const struct controller_ctx *ctx,
                        "%" PRId32 " partitions: the count must be between 1 and %d",
                        topic->partition_count, TOPIC_PARTITIONS_MAX);
     }
-    if (count + (uint32_t)new_count > CLUSTER_PARTITIONS_MAX) {
+    uint32_t owned = metadata_image_owner_counts(ctx->meta, topic_account(topic)).partitions;
+    uint32_t remaining = CLUSTER_PARTITIONS_MAX - MIN(count, (uint32_t)CLUSTER_PARTITIONS_MAX);
+    if ((uint32_t)new_count > owner_allowance(topic, owned, remaining)) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "%" PRId32 " more partitions on top of the existing %" PRIu32
-                       " would exceed the cluster limit of %d",
-                       new_count, count, CLUSTER_PARTITIONS_MAX);
+                       "%" PRId32 " more partitions would exceed the owner's share of the cluster "
+                       "limit of %d; it has %" PRIu32 " of the existing %" PRIu32
+                       ", including those of deleted topics that can still be restored",
+                       new_count, CLUSTER_PARTITIONS_MAX, owned, count);
     }
     return check_topic_memory(ctx, topic, new_count, reterr);
 }
@@ -235,11 +251,16 @@ static enum pyr_err check_new_topic(const struct controller_ctx *ctx,
                                     struct pyr_error *reterr)
 {
     struct cluster_counts counts = metadata_image_counts(ctx->meta);
-    if (counts.topics - counts.topics_purged >= CLUSTER_TOPICS_MAX) {
+    uint32_t count = counts.topics - counts.topics_purged;
+    uint32_t owned = metadata_image_owner_counts(ctx->meta, topic_account(topic)).topics;
+    uint32_t remaining = CLUSTER_TOPICS_MAX - MIN(count, (uint32_t)CLUSTER_TOPICS_MAX);
+
+    if (owner_allowance(topic, owned, remaining) == 0) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "the cluster has reached its limit of %d topics, including deleted topics "
-                       "that can still be restored",
-                       CLUSTER_TOPICS_MAX);
+                       "another topic would exceed the owner's share of the cluster limit of %d; "
+                       "it has %" PRIu32 " of the existing %" PRIu32
+                       ", including deleted topics that can still be restored",
+                       CLUSTER_TOPICS_MAX, owned, count);
     }
     TRY(check_replication_factor(ctx, topic->rules.voter_count, reterr));
     return blame(ctx, REQUEST_PART_PARTITIONS,

@@ -534,3 +534,23 @@ TEST(topic_owner, leaves_space_for_other_owners_and_for_internal_topics)
     CHECK_INT(create_owned(fixture, creation), PYR_OK);
     fixture_destroy(fixture);
 }
+
+TEST(topic_owner, cannot_take_all_partitions_of_the_cluster)
+{
+    enum { STEP = 2500 };
+
+    struct fixture *fixture = fixture_create(1, 1, 0);
+    char name[16] = "first";
+    struct cluster_create_request creation = {.name = name,
+                                              .owner = ALICE,
+                                              .partition_count = STEP};
+
+    for (int serial = 0; create_owned(fixture, creation) == PYR_OK; serial++) {
+        (void)snprintf(name, sizeof name, "topic%d", serial);
+    }
+    CHECK_INT(metadata_image_owner_counts(fixture->meta, ALICE).partitions,
+              CLUSTER_PARTITIONS_MAX / 8 * 7);
+    creation.owner = BOB;
+    CHECK_INT(create_owned(fixture, creation), PYR_OK);
+    fixture_destroy(fixture);
+}
