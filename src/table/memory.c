@@ -23,7 +23,7 @@ static uint64_t budget_bytes_max(const struct table_memory *memory)
 }
 
 /* Return how much more a replica may take for its log: up to an eighth of the budget beyond the
- * ceiling for state. A leader never admits that much, but a new index or a lower budget can need
+ * ceiling for state. A leader never admits that much, but a restart with a lower budget can need
  * it. With more, the node could not serve the request that deletes the table. */
 static uint64_t spare_bytes(struct io *io)
 {
@@ -55,7 +55,8 @@ void table_memory_refresh(struct table_memory *memory, struct kv_table *keys)
     memory->key_bytes = key_bytes;
     memory->value_bytes = stat.cache_bytes;
 
-    memory->bytes_max = budget_bytes_max(memory);
+    uint64_t share_bytes = budget_bytes_max(memory);
+    memory->bytes_max = share_bytes;
     if (memory->topic_bytes_max > 0) {
         memory->bytes_max =
             MIN(memory->bytes_max, MAX(memory->topic_bytes_max, TABLE_MEMORY_BYTES_MIN));
@@ -66,7 +67,8 @@ void table_memory_refresh(struct table_memory *memory, struct kv_table *keys)
     uint64_t accepted = memory->accepts_all ? key_bytes : MIN(memory->accepted_bytes, key_bytes);
     memory->accepted_bytes = MAX(memory->bytes_max, accepted);
     memory->accepts_all = false;
-    memory->apply_bytes_max = stat.bytes + spare_bytes(memory->io);
+    memory->apply_bytes_max =
+        memory->is_unadmitted ? share_bytes : stat.bytes + spare_bytes(memory->io);
     if (keys) {
         table_memory_lift_limit(memory, keys);
     }

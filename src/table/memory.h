@@ -31,6 +31,8 @@ struct table_memory {
     /* Like `bytes_max`, but not below what the table has accepted, so that a table whose limit has
      * fallen still takes overwrites and deletions. */
     uint64_t accepted_bytes;
+    /* The table is being built from records for which no leader has checked its limit. */
+    bool is_unadmitted;
     bool accepts_all;         /* See table_memory_accept_all. */
     uint64_t apply_bytes_max; /* The log cannot be applied above this size. */
 };

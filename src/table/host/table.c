@@ -601,6 +601,8 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
     if (table->turn != broker->turns) {
         table->turn = broker->turns;
         table->is_shrinking = false;
+        table->memory.is_unadmitted &=
+            table->state != TABLE_RUNNING || table->applied.raw < table->unadmitted_end;
         table_memory_refresh(&table->memory, table->engine.table); /* Others may have grown. */
         table->work_left = backlog_slice_is_over(broker) ? LATE_TURN_WORK : TURN_WORK;
     }
@@ -811,9 +813,15 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
                                           .apply = on_committed_batches,
                                           .reset = restart_at};
     }
-    if (table->state != TABLE_NEW && strcmp(table->settings.indexes, settings->indexes) != 0) {
+    bool has_new_indexes = strcmp(table->settings.indexes, settings->indexes) != 0;
+    if (table->state != TABLE_NEW && has_new_indexes) {
         table_snapshot_cancel(table);
         table->state = TABLE_OUTDATED;
+    }
+    /* A user's change must stay within its share. A replica that opens must load what it had. */
+    if (hosted->is_confirmed && (has_new_indexes || !table->settings.is_enabled)) {
+        table->memory.is_unadmitted = true;
+        table->unadmitted_end = replica_status(hosted->replica).committed;
     }
     table->settings = *settings;
     table->memory.topic_bytes_max = settings->bytes_max;

@@ -90,6 +90,7 @@ struct table_host {
     struct kv_engine engine; /* Always exists in TABLE_RUNNING. Otherwise `table` may be NULL. */
     struct kv_reader_slot *slot; /* For scans. */
     struct table_memory memory;
+    int64_t unadmitted_end; /* The raw offset at which `memory.is_unadmitted` ends. */
 
     struct applier applier;
     struct table_position applied;

@@ -266,6 +266,41 @@ TEST(table_sharing, a_follower_stalls_only_far_beyond_the_ceiling_for_state)
     cluster_sim_destroy(cluster);
 }
 
+static void set_table_mode(const struct served *table, uint8_t mode)
+{
+    struct wire_message request = {
+        .kind = WIRE_TOPIC_ALTER,
+        .as.topic_alter = {.request = {{mode}},
+                           .settings = {.table = mode,
+                                        .cleanup_policy = PYR_CLEANUP_COMPACT,
+                                        .replication_factor = NODES},
+                           .timeout_ms = 5000}};
+
+    memcpy(request.as.topic_alter.topic.value, cluster_log_topic(&table->log, &(int32_t){0}).value,
+           TOPIC_ID_BYTES);
+    CHECK_INT(ask_topic_change(table->cluster, NODES, &request), PYR_OK);
+    cluster_sim_run(table->cluster, 3 * NS_PER_S);
+}
+
+TEST(table_sharing, a_topic_that_becomes_a_table_stays_within_the_share_of_its_owner)
+{
+    struct cluster_sim *cluster = cluster_with(64 * MIB);
+    const struct served table = create(cluster, "table", 1, "");
+    int64_t charged = leave_free(cluster, 0, 2 * MIB);
+
+    set_table_mode(&table, WIRE_TABLE_OFF);
+    CHECK_INT(produce(&table, (struct shape){0, 3000, KEY_BYTES_MAX, 1}), PYR_OK);
+    set_table_mode(&table, WIRE_TABLE_ON);
+    CHECK_INT(host_on(&table, 0)->failure.code, PYR_ERR_NO_MEMORY);
+    CHECK(budget_of(cluster, 0).state_bytes_free > 0);
+
+    release(cluster, 0, charged);
+    cluster_sim_run(cluster, 5 * NS_PER_S);
+    CHECK_INT(stat_on(&table, 0).keys, 3000);
+    CHECK(!host_on(&table, 0)->memory.is_unadmitted);
+    cluster_sim_destroy(cluster);
+}
+
 /* Send a batch of MANY_KEYS, and run until the leader has applied a part of it. */
 static void start_large_batch(const struct served *table)
 {
