@@ -173,19 +173,36 @@ class Memory(unittest.TestCase):
             self.node.configure({}, {"limits.memory": limit_bytes})
         self.cluster.launch()
 
+    def check_exit(self, limit_bytes):
+        self.relaunch(limit_bytes)
+        self.assertGreater(self.node.process.wait(harness.READY_SECONDS_MAX), 0, self.node.log_tail())
+        self.assertIn("back to its previous value", self.node.log.read_text()[self.node.log_position:])
+
     def test_smaller_budget(self):
         """memory: a full node that gets too small a budget exits with advice, and has lost nothing afterward"""
         self.start(128 * MIB)
         count = self.fill_with_offsets()
         self.check_ledger()
 
-        for limit_bytes in 48 * MIB, 64 * MIB:
-            self.relaunch(limit_bytes)
-            self.assertGreater(self.node.process.wait(harness.READY_SECONDS_MAX), 0, self.node.log_tail())
-            self.assertIn("back to its previous value", self.node.log.read_text()[self.node.log_position:])
+        self.check_exit(48 * MIB)
+        self.check_exit(64 * MIB)
         self.relaunch(128 * MIB)
         self.cluster.wait_ready()
         harness.wait_for("all offsets are back", lambda: self.has_offsets(count))
+
+    def test_smaller_budget_for_partitions(self):
+        """memory: a node with too many partitions for its budget exits before it opens them all"""
+        self.start(128 * MIB)
+        for number in range(4):
+            workloads.command(self.cluster, f"topic create orders{number} --partitions=500")
+        workloads.command(self.cluster, "produce orders3", lines="kept\n")
+        self.finish(self.ledger)
+
+        self.check_exit(48 * MIB)
+        self.assertNotIn("replica_failed", self.node.log.read_text())
+        self.relaunch(128 * MIB)
+        self.cluster.wait_ready()
+        self.assertEqual(workloads.command(self.cluster, "consume orders3"), "kept\n")
 
     def test_compaction(self):
         """memory: a full node of 64 MiB compacts the largest batches that it accepts"""

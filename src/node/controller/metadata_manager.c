@@ -38,6 +38,12 @@ static void apply_metadata_batches(void *ctx, struct bytes batches)
         applier_fail(&manager->applier, &error);
         manager->has_partial_change |= error.code == PYR_ERR_NO_MEMORY;
     }
+    /* Opening that many replicas fills the memory so fast that the kernel may kill the node before
+     * an allocation fails. */
+    const struct budget_totals totals = budget_read(manager->broker->io);
+    if (totals.uses[MEMORY_PARTITIONS] > totals.bytes_max / 8 * 5) {
+        health_on_no_memory(manager->broker);
+    }
 }
 
 static int64_t metadata_applied_end(void *ctx)

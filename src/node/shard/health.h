@@ -104,8 +104,8 @@ void health_warn(struct broker_shard *broker,
 /** Like health_warn, for a task that is failing. The warning ends soon after the calls do. */
 void health_warn_of_task(struct broker_shard *broker, const char *kind, const char *text);
 
-/** Report that an allocation has failed. If the node has far more state than its budget admits, no
- * retry can help, and health_check_state() fails from then on. */
+/** Report that an allocation has failed, or is about to. If the node has far more state than its
+ * budget admits, no retry can help, and health_check_state() fails from then on. */
 void health_on_no_memory(struct broker_shard *broker);
 
 /** Fail with PYR_ERR_NO_MEMORY if the node must exit because its state does not fit. */
