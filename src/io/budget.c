@@ -22,6 +22,9 @@
 /* A core's allocations reach the total in steps of at most this size. */
 #define STEP_BYTES_MAX (256 * KIB)
 
+/* What the kernel needs of even the smallest control group, such as for page tables and sockets. */
+#define KERNEL_BYTES (4 * MIB)
+
 /* Allocations of this size are the first to fail near the limit. */
 #define LARGE_ALLOCATION_BYTES ((uint64_t)(64 * KIB))
 
@@ -96,7 +99,9 @@ bool budget_fits(const struct budget *budget, uint64_t bytes)
 {
     /* The kernel needs a part of a control group's memory. The rest of this margin lets the many
      * small allocations succeed that it takes to answer requests and to free memory. */
-    int64_t margin = budget->bytes_max / (bytes >= LARGE_ALLOCATION_BYTES ? 20 : 32);
+    int64_t margin = bytes >= LARGE_ALLOCATION_BYTES
+                         ? MAX(budget->bytes_max / 20, KERNEL_BYTES + MIB)
+                         : MAX(budget->bytes_max / 32, KERNEL_BYTES);
     int64_t total = atomic_load_explicit(&budget->bytes, memory_order_relaxed);
 
     return total + (int64_t)bytes <= budget->bytes_max - margin;

@@ -566,7 +566,8 @@ void cluster_sim_fill_state(struct cluster_sim *cluster, int32_t number, int64_t
 
 void cluster_sim_shrink_memory(struct cluster_sim *cluster, int32_t number, uint64_t bytes)
 {
-    uint64_t usable = cluster->options.memory_bytes[number] / 32 * 31; /* See budget_fits(). */
+    uint64_t limit = cluster->options.memory_bytes[number];
+    uint64_t usable = limit - MAX(limit / 32, 4 * MIB); /* See budget_fits(). */
     ASSERT(!cluster->nodes[number].is_up);
 
     cluster->nodes[number].ballast_bytes = (int64_t)(usable - MIN(bytes, usable));
