@@ -43,6 +43,13 @@ void process_memory_configure(uint64_t bytes)
     }
 }
 
+void process_memory_begin(struct io *io)
+{
+    if (!HAS_SANITIZER) {
+        budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, (int64_t)(budget_limit(io) / 8));
+    }
+}
+
 /* Return by how much the resident memory exceeds what @totals accounts for in this process. */
 static uint64_t overhead_of(const struct budget_totals *totals)
 {

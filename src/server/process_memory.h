@@ -19,6 +19,10 @@ struct process_memory {
  * this before the node starts its threads. */
 void process_memory_configure(uint64_t bytes);
 
+/** Assume a large overhead until the first process_memory_step(). Nothing measures it while the
+ * node recovers, and too small a budget must end in an error, not in a kill. */
+void process_memory_begin(struct io *io);
+
 /** Measure the overhead and update the budget of @io, if that is due. If the overhead is a burden,
  * first return free pages to the kernel. @io must have the only budget in the process. */
 void process_memory_step(struct process_memory *memory, struct io *io);

@@ -869,6 +869,7 @@ enum pyr_err server_start(const struct server_options *options,
     budget_configure(io, (struct budget_options){.bytes_max = server->plan.bytes_max});
     if (!options->shares_process) {
         process_memory_configure(server->plan.bytes_max);
+        process_memory_begin(io);
     }
     server->client_port.held = -1;
     server->kafka_port.held = -1;
