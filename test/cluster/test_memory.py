@@ -7,6 +7,7 @@ import gzip
 import json
 import os
 import statistics
+import struct
 import subprocess
 import time
 import unittest
@@ -20,6 +21,7 @@ import wire
 from control_group import ControlGroup
 
 MIB = 1 << 20
+BATCH_HEADER = struct.Struct(">8xi45xi")
 
 
 def get(node, path):
@@ -32,6 +34,17 @@ def keyed_batch(number, value_bytes, is_compressed):
     value = os.urandom(value_bytes // 3).ljust(value_bytes)
     records = wire.encode_records([(b"shared", b"obsolete"), (b"%d" % number, value)])
     return wire.seal(gzip.compress(records, 1) if is_compressed else records, 2, int(time.time() * 1000), attributes=is_compressed)
+
+
+def count_whole_batches(path):
+    """Return how many batches in the segment file @path still have both of their records."""
+    count = 0
+    with path.open("rb") as file:
+        while len(header := file.read(BATCH_HEADER.size)) == BATCH_HEADER.size and any(header):
+            length, record_count = BATCH_HEADER.unpack(header)
+            count += record_count == 2
+            file.seek(length + 12 - BATCH_HEADER.size, os.SEEK_CUR)
+    return count
 
 
 class Ledger(workloads.Workload):
@@ -219,9 +232,12 @@ class Memory(unittest.TestCase):
         workloads.command(self.cluster, "topic alter states --cleanup-policy=compact --dirty-percent=1")  # Both partitions are due at once.
 
         def is_compacted():
-            """Only the active segments and the last batch before each may still have the shared key."""
+            """Only the last three batches of each partition may still have the shared key. A consumer would compete for memory."""
             self.assertNotIn("memory_exhausted", self.node.log.read_text())
-            return workloads.command(self.cluster, "consume --format=%k states").count("shared") <= 6
+            try:
+                return sum(count_whole_batches(path) for path in self.node.data.glob("states-*/*.log")) <= 6
+            except FileNotFoundError:  # Compaction has just replaced the file.
+                return False
         harness.wait_for("both partitions are compacted", is_compacted)
         self.check_ledger()
 
