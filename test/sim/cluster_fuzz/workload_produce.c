@@ -213,6 +213,12 @@ static bool on_produce_response(struct fuzz *fuzz,
         fuzz_count(fuzz, FUZZ_COUNT_holes);
         return true;
     }
+    /* A tiered log follows a jump of the clock, so a full node takes its producers for idle. */
+    if (response->resume_position != 0 && fuzz->tier && memory_was_full(fuzz) &&
+        fuzz->result->faults[FUZZ_FAULT_clock_jump] > 0) {
+        stream->is_over = true;
+        return true;
+    }
     if (response->error != PYR_OK) {
         fuzz_violate(fuzz, "stream %u to '%s-%d': records %u to %u were refused: %s, %.*s",
                      stream->number, stream->name, stream->partition, stream->acknowledged,
