@@ -210,6 +210,7 @@ struct client_call {
     /* Chooses among the connections to a node: the index is this value modulo their count. */
     uint32_t lane;
     bool is_idempotent; /* Safe to execute twice. */
+    bool is_read_only;  /* Its error stands even if an earlier attempt got no response. */
     /* With CLIENT_LEADER: any replica can serve the call, so only retries need the leader. */
     bool prefers_replica;
     bool is_one_way;      /* No response is expected; completes once sent. */

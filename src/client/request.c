@@ -81,7 +81,7 @@ void call_end(struct client *client, struct client_call *call)
     client->free_slots[client->free_count++] = (uint32_t)(slot - client->slots);
     transport_buffer_release(call->frame);
     call->frame = NULL;
-    if (call->is_outcome_unknown && call->error.code != PYR_OK) {
+    if (call->is_outcome_unknown && !call->is_read_only && call->error.code != PYR_OK) {
         (void)err_recode(&call->error, PYR_ERR_TIMEOUT); /* CLI-2 */
     }
     if (stream) {
