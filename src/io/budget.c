@@ -25,6 +25,9 @@
 /* What the kernel needs of even the smallest control group, such as for page tables and sockets. */
 #define KERNEL_BYTES (4 * MIB)
 
+/* Allocations of this size count toward the next trimming of the heap. */
+#define TRIM_ALLOCATION_BYTES_MIN ((uint64_t)(4 * KIB))
+
 /* Allocations of this size are the first to fail near the limit. */
 #define LARGE_ALLOCATION_BYTES ((uint64_t)(64 * KIB))
 
@@ -105,6 +108,21 @@ bool budget_fits(const struct budget *budget, uint64_t bytes)
     int64_t total = atomic_load_explicit(&budget->bytes, memory_order_relaxed);
 
     return total + (int64_t)bytes <= budget->bytes_max - margin;
+}
+
+bool budget_needs_trim(struct budget *budget, uint64_t bytes)
+{
+    /* Small blocks reuse the holes in the heap. A simulated node has no heap of its own. */
+    if (bytes < TRIM_ALLOCATION_BYTES_MIN || budget->step_bytes == 0 ||
+        atomic_load_explicit(&budget->bytes, memory_order_relaxed) < budget->bytes_max / 8 * 5) {
+        return false;
+    }
+    uint64_t untrimmed = atomic_fetch_add(&budget->untrimmed_bytes, bytes) + bytes;
+    if (untrimmed < (uint64_t)budget->bytes_max / 32) {
+        return false;
+    }
+    budget->untrimmed_bytes = 0;
+    return true;
 }
 
 void budget_count(struct budget *budget, _Atomic uint64_t *unpublished, int64_t bytes)

@@ -22,6 +22,7 @@ struct budget {
     _Atomic int64_t uses[MEMORY_USE_COUNT];
     _Atomic int64_t classes[MEMORY_CLASS_COUNT];
     _Atomic uint64_t refusals;
+    _Atomic uint64_t untrimmed_bytes; /* See budget_needs_trim(). */
 
     /* The largest request that a small holder was refused, and until when that counts. */
     _Atomic int64_t wanted_bytes;
@@ -42,6 +43,10 @@ void budget_deinit(struct io *io);
 
 /** Return whether an allocation of @bytes stays within the limit (BGT-1). */
 bool budget_fits(const struct budget *budget, uint64_t bytes);
+
+/** Return whether to trim the heap before an allocation of @bytes. Freed memory stays resident, and a
+ * burst can strand more of it between two measurements than a nearly full node has to spare. */
+bool budget_needs_trim(struct budget *budget, uint64_t bytes);
 
 /** Add @bytes to the total. @unpublished is the counter of the caller's core. */
 void budget_count(struct budget *budget, _Atomic uint64_t *unpublished, int64_t bytes);

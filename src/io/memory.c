@@ -159,6 +159,9 @@ void *io_alloc_for(struct io *io, size_t count, size_t alignment, bool is_zeroed
     if (must_fail(io, count)) {
         return NULL;
     }
+    if (budget_needs_trim(&io->budget, count)) {
+        io_trim_heap();
+    }
     void *memory = NULL;
     size_t bytes = count + sizeof(struct tag);
     if (alignment <= _Alignof(max_align_t)) {
