@@ -18,6 +18,8 @@ enum {
      * records of 512 bytes, each with 29 bytes of overhead. */
     CHUNK_BYTES = 4 * RECORD_BYTES,
     OUTPUT_BYTES = CHUNK_BYTES + CHUNK_BYTES / 8,
+    /* How much a sparing session reads ahead. It also encrypts only one record at a time. */
+    SPARING_READ_BYTES = RECORD_BYTES / 4,
     /* Limits on the work of one call, so that one connection cannot stall an event loop. */
     WRITE_BYTES_MAX = 4 * CHUNK_BYTES,
     READ_RECORDS_MAX = 64,
@@ -36,6 +38,7 @@ struct tls_session {
     size_t output_start;
     size_t output_end;
     size_t uncounted_bytes; /* Encrypted, but not yet reported as written. */
+    size_t input_bytes;     /* The size of the last read from the socket. */
     uint64_t data_bytes;
     uint64_t key_updates;
     uint64_t handshake_ns; /* The CPU time that the pacer has counted. */
@@ -44,6 +47,7 @@ struct tls_session {
     bool is_drained;
     bool is_established;
     bool is_plaintext;
+    bool is_sparing;
     char error[256]; /* Empty until TLS fails. */
 };
 
@@ -81,8 +85,10 @@ static int bio_read(BIO *bio, char *data, size_t bytes, size_t *ret_bytes)
     struct tls_session *session = BIO_get_data(bio);
     *ret_bytes = 0;
     if (session->input_error == 0 && session->error[0] == '\0') {
-        session->input_error = session->options.receive(
-            session->options.ctx, (struct bytes_mut){(uint8_t *)data, bytes}, ret_bytes);
+        const struct bytes_mut space = {
+            (uint8_t *)data, session->is_sparing ? MIN(bytes, SPARING_READ_BYTES) : bytes};
+        session->input_error = session->options.receive(session->options.ctx, space, ret_bytes);
+        session->input_bytes = *ret_bytes;
     }
     if (*ret_bytes > 0 && !session->has_input) {
         session->has_input = true;
@@ -430,12 +436,13 @@ int tls_write(struct tls_session *session, const struct iovec *parts, int count,
     for (int index = 0; index < count; index++) {
         left += parts[index].iov_len;
     }
+    size_t chunk_bytes = session->is_sparing ? RECORD_BYTES : CHUNK_BYTES;
     left = !session->is_established ? 0 : MIN(left, WRITE_BYTES_MAX);
     *ret_bytes = 0;
     int error = session->error[0] != '\0' ? TLS_FAILED : flush(session);
     while (error == 0 && left > 0 && session->output_end == 0) {
         if (session->uncounted_bytes == 0) {
-            session->uncounted_bytes = MIN(left, CHUNK_BYTES);
+            session->uncounted_bytes = MIN(left, chunk_bytes);
             session->data_bytes += session->uncounted_bytes;
             error = encrypt_range(session, parts, *ret_bytes, session->uncounted_bytes);
             error = error != 0 ? error : flush(session);
@@ -457,6 +464,16 @@ void tls_end_output(struct tls_session *session)
         (void)flush(session);
         ERR_clear_error();
     }
+}
+
+void tls_set_sparing(struct tls_session *session, bool is_sparing)
+{
+    session->is_sparing = is_sparing;
+}
+
+size_t tls_buffered_bytes(const struct tls_session *session)
+{
+    return (SSL_has_pending(session->ssl) ? session->input_bytes : 0) + session->output_end;
 }
 
 bool tls_is_drained(const struct tls_session *session)

@@ -76,6 +76,12 @@ MUST_CHECK int tls_write(struct tls_session *session,
                          int count,
                          size_t *ret_bytes);
 
+/** Choose whether @session buffers as little as it can, at the cost of more system calls. */
+void tls_set_sparing(struct tls_session *session, bool is_sparing);
+
+/** Return about how much input and output @session has buffered. */
+size_t tls_buffered_bytes(const struct tls_session *session);
+
 /** Return the ciphertext that `send` has not accepted yet. The caller may send it instead; it stays
  * valid until tls_mark_sent or tls_write. */
 struct bytes tls_unsent(const struct tls_session *session);

@@ -389,7 +389,9 @@ static int write_once(struct channel *channel)
         skip -= MIN(skip, at->bytes);
     }
     ASSERT(gather.bytes > 0 && gather.bytes <= channel->unsent_bytes);
+    reclaim_limit_buffers(channel);
     int error = channel_stream_write(&channel->stream, gather.parts, gather.count, &written);
+    reclaim_count_buffers(channel);
     if (written > 0) {
         counter_add(&channel->processor->bytes_sent, written);
         progress_add(&channel->response, written);
@@ -793,8 +795,10 @@ static size_t read_once(struct channel *channel)
     struct iovec parts[] = {{frame ? frame->data + channel->frame_filled : NULL, missing},
                             {ahead, read_ahead_bytes(channel)}};
     size_t bytes = 0;
+    reclaim_limit_buffers(channel);
     int error =
         channel_stream_read(&channel->stream, frame ? parts : parts + 1, frame ? 2 : 1, &bytes);
+    reclaim_count_buffers(channel);
     counter_add(&channel->processor->bytes_received, bytes);
     if (error == TLS_FAILED) {
         on_tls_failed(channel);

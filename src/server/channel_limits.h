@@ -12,10 +12,6 @@
 #define CHANNEL_IDLE_BYTES ((uint32_t)(1 * KIB))
 #define CHANNEL_TLS_BYTES  ((uint32_t)(40 * KIB))
 
-/* What a TLS session holds in addition while its input is paused, and again while its output is
- * blocked. */
-#define CHANNEL_TLS_BUFFER_BYTES ((uint32_t)(72 * KIB))
-
 /* The kernel would let each socket hold several MiB, which count toward a control group's limit. On
  * a node whose budget is at most CHANNEL_SMALL_NODE_BYTES, a socket's receive buffer and its unsent
  * bytes are each limited to the budget divided by CHANNEL_SOCKET_DIVISOR. */

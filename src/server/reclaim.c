@@ -29,21 +29,37 @@ static void measure_kernel(struct channel *channel)
     channel->kernel_bytes = is_measured ? (uint32_t)bytes : 0;
 }
 
-void reclaim_measure(struct channel *channel)
+void reclaim_count_buffers(struct channel *channel)
 {
-    measure_kernel(channel);
+    struct io *io = channel->memory.io;
     uint32_t bytes = channel->kernel_bytes;
-    if (channel->stream.tls && channel->state < CHANNEL_CLOSED) {
-        bytes += channel->stream.is_readable ? CHANNEL_TLS_BUFFER_BYTES : 0;
-        bytes += channel->first ? CHANNEL_TLS_BUFFER_BYTES : 0;
+
+    /* During a handshake, the session may belong to another thread. */
+    if (channel->stream.tls && !channel->stream.is_handshaking && channel->state < CHANNEL_CLOSED) {
+        bytes += (uint32_t)tls_buffered_bytes(channel->stream.tls);
     }
     int64_t change = (int64_t)bytes - channel->hidden_bytes;
 
     if (change != 0) {
-        budget_count_external(channel->memory.io, MEMORY_EXTERNAL_LIBRARIES, change);
+        budget_count_external(io, MEMORY_EXTERNAL_LIBRARIES, change);
         connection_memory_add(&channel->memory, change);
         channel->hidden_bytes = bytes;
     }
+}
+
+void reclaim_limit_buffers(struct channel *channel)
+{
+    struct io *io = channel->memory.io;
+
+    if (channel->stream.tls && !channel->stream.is_handshaking) {
+        tls_set_sparing(channel->stream.tls, !client_memory_is_ample(io, client_usual_bytes(io)));
+    }
+}
+
+void reclaim_measure(struct channel *channel)
+{
+    measure_kernel(channel);
+    reclaim_count_buffers(channel);
 }
 
 static uint64_t channel_bytes(const struct channel *channel)

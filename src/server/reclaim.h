@@ -23,5 +23,12 @@ struct processor;
  * the channel has closed. */
 void reclaim_measure(struct channel *channel);
 
+/** Let the TLS session of @channel buffer little if memory is short. Call this before a read or a
+ * write, because those cannot be refused. */
+void reclaim_limit_buffers(struct channel *channel);
+
+/** Like reclaim_measure(), but only for OpenSSL. Call this after a read or a write. */
+void reclaim_count_buffers(struct channel *channel);
+
 /** Apply these rules to the connections of @processor. Call this once per tick. */
 void reclaim_memory(struct processor *processor);
