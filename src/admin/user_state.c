@@ -8,6 +8,7 @@
 #include "admin/transactions.h"
 #include "client/admin/groups.h"
 #include "client/api.h"
+#include "client/consumer/group_member.h"
 #include "io/budget.h"
 #include "metadata/group_config.h"
 #include "wire/topic_fields.h"
@@ -210,9 +211,9 @@ static enum pyr_err delete_owned(struct pyr_client *client,
                                      : delete_owned_config(client->client, name, reterr);
 }
 
-enum pyr_err user_state_purge(struct pyr_client *client,
-                              struct user_state *state,
-                              struct pyr_error *reterr)
+static enum pyr_err delete_items(struct pyr_client *client,
+                                 struct user_state *state,
+                                 struct pyr_error *reterr)
 {
     static const char *const reasons[OWNED_KIND_COUNT] = {
         "kept: has an open transaction", "kept: has members", "kept: the group exists"};
@@ -231,4 +232,20 @@ enum pyr_err user_state_purge(struct pyr_client *client,
         state->kept_count += err == PYR_ERR_CONDITION;
     }
     return PYR_OK;
+}
+
+enum pyr_err user_state_purge(struct pyr_client *client,
+                              struct user_state *state,
+                              struct pyr_error *reterr)
+{
+    struct client_topic *txns = NULL;
+    struct client_topic *groups = NULL;
+
+    /* Keep these open, or each deletion waits for their metadata. Either may not exist. */
+    (void)!client_topic_open(client->client, TXN_TOPIC, 0, &txns, NULL);
+    (void)!client_topic_open(client->client, GROUPS_TOPIC, 0, &groups, NULL);
+    enum pyr_err err = delete_items(client, state, reterr);
+    client_topic_close(client->client, groups);
+    client_topic_close(client->client, txns);
+    return err;
 }
