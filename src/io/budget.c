@@ -113,12 +113,16 @@ bool budget_fits(const struct budget *budget, uint64_t bytes)
 bool budget_needs_trim(struct budget *budget, uint64_t bytes)
 {
     /* Small blocks reuse the holes in the heap. A simulated node has no heap of its own. */
-    if (bytes < TRIM_ALLOCATION_BYTES_MIN || budget->step_bytes == 0 ||
-        atomic_load_explicit(&budget->bytes, memory_order_relaxed) < budget->bytes_max / 8 * 5) {
+    if (bytes < TRIM_ALLOCATION_BYTES_MIN || budget->step_bytes == 0) {
         return false;
     }
+    int64_t total = atomic_load_explicit(&budget->bytes, memory_order_relaxed);
+    if (total < budget->bytes_max / 8 * 5) {
+        return false;
+    }
+    int64_t spare = budget->bytes_max - KERNEL_BYTES - total;
     uint64_t untrimmed = atomic_fetch_add(&budget->untrimmed_bytes, bytes) + bytes;
-    if (untrimmed < (uint64_t)budget->bytes_max / 32) {
+    if ((int64_t)untrimmed < MAX(spare / 4, STEP_BYTES_MAX)) {
         return false;
     }
     budget->untrimmed_bytes = 0;
