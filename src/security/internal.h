@@ -34,6 +34,9 @@ FILE *secret_open(const char *path, const char *what, struct pyr_error *reterr);
 
 /* -- tls_context.c and tls_session.c -- */
 
+/* How far a session reads ahead, unless it is sparing. */
+#define TLS_READ_BUFFER_BYTES ((size_t)4 * SSL3_RT_MAX_PACKET_SIZE)
+
 /* How a client matches a host name against the server's certificate. */
 #define TLS_HOST_FLAGS (X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS | X509_CHECK_FLAG_NEVER_CHECK_SUBJECT)
 

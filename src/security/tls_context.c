@@ -225,7 +225,7 @@ enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *r
     (void)SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS);
     (void)SSL_CTX_set_read_ahead(ssl, 1);
     /* Receive several records with one system call. */
-    SSL_CTX_set_default_read_buffer_len(ssl, (size_t)4 * SSL3_RT_MAX_PACKET_SIZE);
+    SSL_CTX_set_default_read_buffer_len(ssl, TLS_READ_BUFFER_BYTES);
     enum pyr_err err = load_files(context, ssl, &expiry_s, reterr);
     if (err == PYR_OK) {
         (void)pthread_mutex_lock(&context->lock);

@@ -14,12 +14,8 @@
 
 enum {
     RECORD_BYTES = SSL3_RT_MAX_PLAIN_LENGTH,
-    /* The plaintext of one write to the socket, and space for its ciphertext. A client may ask for
-     * records of 512 bytes, each with 29 bytes of overhead. */
+    /* The plaintext of one write to the socket, unless the session is sparing. */
     CHUNK_BYTES = 4 * RECORD_BYTES,
-    OUTPUT_BYTES = CHUNK_BYTES + CHUNK_BYTES / 8,
-    /* How much a sparing session reads ahead. It also encrypts only one record at a time. */
-    SPARING_READ_BYTES = RECORD_BYTES / 4,
     /* Limits on the work of one call, so that one connection cannot stall an event loop. */
     WRITE_BYTES_MAX = 4 * CHUNK_BYTES,
     READ_RECORDS_MAX = 64,
@@ -35,10 +31,11 @@ struct tls_session {
     char *host; /* NULL if this end has accepted the connection. */
     char *principal;
     uint8_t *output; /* Ciphertext to send, or NULL. It never moves. */
+    size_t output_capacity;
     size_t output_start;
     size_t output_end;
     size_t uncounted_bytes; /* Encrypted, but not yet reported as written. */
-    size_t input_bytes;     /* The size of the last read from the socket. */
+    size_t input_bytes;     /* The space in OpenSSL's buffer at the last read. */
     uint64_t data_bytes;
     uint64_t key_updates;
     uint64_t handshake_ns; /* The CPU time that the pacer has counted. */
@@ -85,10 +82,9 @@ static int bio_read(BIO *bio, char *data, size_t bytes, size_t *ret_bytes)
     struct tls_session *session = BIO_get_data(bio);
     *ret_bytes = 0;
     if (session->input_error == 0 && session->error[0] == '\0') {
-        const struct bytes_mut space = {
-            (uint8_t *)data, session->is_sparing ? MIN(bytes, SPARING_READ_BYTES) : bytes};
-        session->input_error = session->options.receive(session->options.ctx, space, ret_bytes);
-        session->input_bytes = *ret_bytes;
+        session->input_error = session->options.receive(
+            session->options.ctx, (struct bytes_mut){(uint8_t *)data, bytes}, ret_bytes);
+        session->input_bytes = bytes;
     }
     if (*ret_bytes > 0 && !session->has_input) {
         session->has_input = true;
@@ -102,18 +98,26 @@ static int bio_read(BIO *bio, char *data, size_t bytes, size_t *ret_bytes)
     return 1;
 }
 
+static size_t chunk_bytes(const struct tls_session *session)
+{
+    return session->is_sparing ? RECORD_BYTES : CHUNK_BYTES;
+}
+
 /* Allocate the output buffer. Space to assemble the plaintext of one record follows it. */
 static bool reserve_output(struct tls_session *session)
 {
-    session->output =
-        session->output ? session->output : OPENSSL_malloc(OUTPUT_BYTES + RECORD_BYTES);
+    if (!session->output) {
+        /* A client may ask for records of 512 bytes, each with 29 bytes of overhead. */
+        session->output_capacity = chunk_bytes(session) + (CHUNK_BYTES / 8);
+        session->output = OPENSSL_malloc(session->output_capacity + RECORD_BYTES);
+    }
     return session->output != NULL;
 }
 
 static int bio_write(BIO *bio, const char *data, size_t bytes, size_t *ret_bytes)
 {
     struct tls_session *session = BIO_get_data(bio);
-    if (!reserve_output(session) || bytes > OUTPUT_BYTES - session->output_end) {
+    if (!reserve_output(session) || bytes > session->output_capacity - session->output_end) {
         (void)fail(session, "out of memory for outgoing TLS records");
         return 0;
     }
@@ -403,7 +407,7 @@ static int encrypt_range(struct tls_session *session,
     if (!reserve_output(session)) {
         return fail(session, "out of memory for outgoing TLS records");
     }
-    uint8_t *record = session->output + OUTPUT_BYTES;
+    uint8_t *record = session->output + session->output_capacity;
     size_t used = 0;
     size_t written = 0;
     int result = 1;
@@ -436,13 +440,12 @@ int tls_write(struct tls_session *session, const struct iovec *parts, int count,
     for (int index = 0; index < count; index++) {
         left += parts[index].iov_len;
     }
-    size_t chunk_bytes = session->is_sparing ? RECORD_BYTES : CHUNK_BYTES;
     left = !session->is_established ? 0 : MIN(left, WRITE_BYTES_MAX);
     *ret_bytes = 0;
     int error = session->error[0] != '\0' ? TLS_FAILED : flush(session);
     while (error == 0 && left > 0 && session->output_end == 0) {
         if (session->uncounted_bytes == 0) {
-            session->uncounted_bytes = MIN(left, chunk_bytes);
+            session->uncounted_bytes = MIN(left, chunk_bytes(session));
             session->data_bytes += session->uncounted_bytes;
             error = encrypt_range(session, parts, *ret_bytes, session->uncounted_bytes);
             error = error != 0 ? error : flush(session);
@@ -468,12 +471,17 @@ void tls_end_output(struct tls_session *session)
 
 void tls_set_sparing(struct tls_session *session, bool is_sparing)
 {
-    session->is_sparing = is_sparing;
+    if (is_sparing != session->is_sparing) {
+        session->is_sparing = is_sparing;
+        /* From version 3.2 on, OpenSSL ignores this, and only the output shrinks. */
+        SSL_set_default_read_buffer_len(session->ssl, is_sparing ? 1 : TLS_READ_BUFFER_BYTES);
+    }
 }
 
 size_t tls_buffered_bytes(const struct tls_session *session)
 {
-    return (SSL_has_pending(session->ssl) ? session->input_bytes : 0) + session->output_end;
+    return (SSL_has_pending(session->ssl) ? session->input_bytes : 0) +
+           (session->output ? session->output_capacity + RECORD_BYTES : 0);
 }
 
 bool tls_is_drained(const struct tls_session *session)

@@ -79,7 +79,7 @@ MUST_CHECK int tls_write(struct tls_session *session,
 /** Choose whether @session buffers as little as it can, at the cost of more system calls. */
 void tls_set_sparing(struct tls_session *session, bool is_sparing);
 
-/** Return about how much input and output @session has buffered. */
+/** Return about how much memory the buffered input and output of @session take. */
 size_t tls_buffered_bytes(const struct tls_session *session);
 
 /** Return the ciphertext that `send` has not accepted yet. The caller may send it instead; it stays
