@@ -6,11 +6,13 @@ Where no control group can be created, limits.memory stands in for it, and only 
 import gzip
 import json
 import os
+import re
 import statistics
 import struct
 import subprocess
 import time
 import unittest
+from pathlib import Path
 
 import harness
 import kafka_raw
@@ -240,6 +242,35 @@ class Memory(unittest.TestCase):
                 return False
         harness.wait_for("both partitions are compacted", is_compacted)
         self.check_ledger()
+
+    def test_burst(self):
+        """memory: a full node of 64 MiB survives 200 TLS connections that all fetch at once, and never read"""
+        self.start(64 * MIB, is_secure=True)
+        self.cluster.security.add_users(self.cluster)
+        workloads.command(self.cluster, "topic create orders")
+        workloads.command(self.cluster, "kv create keys")
+        self.cluster.type("produce", "orders", lines="".join(f"{os.urandom(250000).hex()}\n" for _ in range(40)))
+        self.assertIn("full", self.cluster.type("produce", "-K=", "keys", lines="".join(f"{n:0500}=v\n" for n in range(40000))).stderr)
+
+        clients = []
+        for _ in range(200):
+            clients.append(self.enterContext(wire.Client(str(self.node.client), 60, context=self.cluster.security.context)))
+            for client in clients[len(clients) % 10::10]:
+                client.socket.sendall(bytes(4))  # A keepalive.
+        fetch = wire.encode("FETCH", {"log": clients[0].partition("orders", 0)["log"], "offset": 0, "bytes_max": 8 * MIB})
+        self.cluster.pause(1)  # The node finds all requests at once, however slow this test is.
+        for client in clients:
+            client.socket.sendall(fetch * 400)
+        self.cluster.resume(1)
+        peak_bytes, status = 0, Path(f"/proc/{self.node.process.pid}/status")
+        for _ in range(1500):
+            self.node.must_run()
+            peak_bytes = max(peak_bytes, int(re.search(r"RssAnon:\s*(\d+)", status.read_text())[1]) << 10)
+            time.sleep(0.002)
+        print(f"# the most MiB: resident {peak_bytes / MIB:.1f}")
+        self.assertLess(peak_bytes, 60 * MIB)  # The kernel needs the rest.
+        workloads.command(self.cluster, "topic list")
+        self.finish(self.ledger)
 
     def run_weak_user(self, case):
         program = harness.program().parents[2] / "test" / "weak_user" / "weak_user"
