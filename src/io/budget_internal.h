@@ -44,8 +44,8 @@ void budget_deinit(struct io *io);
 /** Return whether an allocation of @bytes stays within the limit (BGT-1). */
 bool budget_fits(const struct budget *budget, uint64_t bytes);
 
-/** Return whether to trim the heap before an allocation of @bytes. Freed memory stays resident, and a
- * burst can strand more of it between two measurements than a nearly full node has to spare. */
+/** Return whether to trim the heap before an allocation of @bytes. Freed memory stays resident, and
+ * a burst can strand more of it between two measurements than a nearly full node has to spare. */
 bool budget_needs_trim(struct budget *budget, uint64_t bytes);
 
 /** Add @bytes to the total. @unpublished is the counter of the caller's core. */
