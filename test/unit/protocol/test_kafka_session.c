@@ -18,7 +18,7 @@
 #include "protocol/protocol_limits.h"
 #include "sim/io/io.h"
 
-enum { CALLS_MAX = 16, TEXT_BYTES = 512, POLL_MS = 5, MEMORY_BYTES = 64 << 20 };
+enum { CALLS_MAX = 16, TEXT_BYTES = 512, POLL_MS = 5, MEMORY_BYTES = 128 << 20 };
 
 static struct world {
     struct sim_disk *disk;
