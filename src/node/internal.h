@@ -63,6 +63,8 @@ struct hosted_partition {
     bool is_closing;
     /* Since it started, this node has seen up-to-date metadata that assigns the partition to it. */
     bool is_confirmed;
+    /* The features have had up-to-date settings, so any change from now on is a new one. */
+    bool is_configured;
 
     /* Owner: shard/hosted_partition.c. */
     struct hosted_partition *next;     /* Next in the hash bucket. */

@@ -159,6 +159,7 @@ static enum pyr_err start_replica(struct broker_shard *broker,
     TRY(features_configure(hosted, &start->topic, start->number, reterr));
     if (msg->is_current) {
         hosted->is_confirmed = true; /* NOD-7 */
+        hosted->is_configured = true;
         hosted_wake(hosted);
     }
     if (msg->has_target) {

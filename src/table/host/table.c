@@ -819,7 +819,7 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
         table->state = TABLE_OUTDATED;
     }
     /* A user's change must stay within its share. A replica that opens must load what it had. */
-    if (hosted->is_confirmed && (has_new_indexes || !table->settings.is_enabled)) {
+    if (hosted->is_configured && (has_new_indexes || !table->settings.is_enabled)) {
         table->memory.is_unadmitted = true;
         table->unadmitted_end = replica_status(hosted->replica).committed;
     }
