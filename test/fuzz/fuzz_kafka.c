@@ -81,7 +81,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     if (count > 0) {
         memcpy(head.data, data, count);
     }
-    ASSERT(kafka_shorten_produce(&head, &skip_bytes, NULL) != PYR_OK || head.count <= count);
+    ASSERT(count < KAFKA_PREFIX_BYTES ||
+           kafka_shorten_produce(&head, &skip_bytes, NULL) != PYR_OK || head.count <= count);
     io_free(region.io, head.data);
 
     region_clear(&region);

@@ -79,8 +79,8 @@ MUST_CHECK enum pyr_err kafka_encode_response(const struct kafka_header *header,
                                               struct pyr_error *reterr);
 
 /** Implement protocol.shorten: in *@head, the untrusted start of a Produce request that is too
- * large, cut each batch that does not fit down to its header. The request's size field stays as it
- * is. */
+ * large, cut each batch that does not fit down to its header. *@head includes the request's size
+ * field, which stays as it is. */
 MUST_CHECK enum pyr_err kafka_shorten_produce(struct bytes_mut *head,
                                               size_t *ret_skip_bytes,
                                               struct pyr_error *reterr);
