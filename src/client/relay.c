@@ -376,7 +376,7 @@ static void send_outcome(const struct tunnel *tunnel, const struct pyr_error *er
         .kind = WIRE_LOGIN_RESPONSE,
         .version = WIRE_VERSION_MIN,
         .as.login_response = {.error = error->code, .message = bytes_of_text(error->message)}};
-    uint8_t frame[2 * sizeof *error];
+    uint8_t frame[2 * sizeof *error] = {0};
     size_t bytes = 0;
 
     if (wire_encode(&message, (struct bytes_mut){frame, sizeof frame}, &bytes, NULL) == PYR_OK) {

@@ -107,7 +107,7 @@ static bool is_canceled(void *ctx)
 
 struct aws_error_code aws_error_code_of(const struct http_call *call)
 {
-    struct aws_error_code code;
+    struct aws_error_code code = {0};
     size_t count = 0;
 
     (void)aws_xml_get(call->error_body, "<Code>", code.text, sizeof code.text);

@@ -227,11 +227,8 @@ static enum pyr_err node_prepare(struct dev_cluster *dev_cluster,
     (void)snprintf(store, sizeof store, STORE_SETTING "%s/bucket", dev_cluster->options.dir);
     (void)mkdir(store + strlen(STORE_SETTING), S_IRWXU); /* Its first use reports a failure. */
     /* Use small limits, because the nodes share one machine. */
-    const char *const small[] = {"storage.shards=1",
-                                 "storage.wal.files_max=8",
-                                 "storage.remote.upload_interval_ms=5s",
-                                 store,
-                                 NULL};
+    const char *const small[] = {"storage.shards=1", "storage.wal.files_max=8",
+                                 "storage.remote.upload_interval_ms=5s", store, NULL};
     struct dev_cluster_node *node = &dev_cluster->nodes[index];
     struct node_settings *node_settings = calloc(1, sizeof *node_settings);
     if (!node_settings) {

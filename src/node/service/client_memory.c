@@ -82,9 +82,10 @@ size_t session_request_limit(struct io *io,
 
 static void charge_connection(const struct connection_memory *memory, int64_t sign)
 {
+    int64_t request_bytes = (int64_t)memory->charged_bytes;
+
     budget_charge(memory->io, memory->account, MEMORY_SESSIONS, sign * memory->idle_bytes);
-    budget_charge(memory->io, memory->account, MEMORY_REQUESTS,
-                  sign * (int64_t)memory->charged_bytes);
+    budget_charge(memory->io, memory->account, MEMORY_REQUESTS, sign * request_bytes);
 }
 
 static void charge_owner(struct connection_memory *memory, struct bytes owner)

@@ -623,7 +623,10 @@ bool producer_table_put(struct producer_table *table,
         return false;
     }
     struct producer_cell *cell = cell_at(table, index);
-    const struct cell_charge before = is_new ? (struct cell_charge){0} : charge_of(cell);
+    struct cell_charge before = {0};
+    if (!is_new) {
+        before = charge_of(cell);
+    }
     bool is_stored = store_row(table->io, cell, row, entry, slot);
     change_charge(table->io, before, charge_of(cell));
     table->producer_count += is_new;

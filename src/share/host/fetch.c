@@ -203,6 +203,12 @@ static bool has_records_to_acquire(struct hosted_share *share)
            share->state.available < end.record.value && !share_partition_is_full(&share->state);
 }
 
+/* Return whether the state of @share has been confirmed since the session of @op joined. */
+static bool is_confirmed_for(const struct hosted_share *share, const struct share_fetch_op *op)
+{
+    return op->joined_ns <= share->confirmed_ns || MUTANT(share_reset_unnoticed);
+}
+
 /* Read about as much as @op can acquire. This may call share_fetch_on_read() at once. */
 static void start_read(struct hosted_share *share, struct share_fetch_op *op, int64_t records_left)
 {
@@ -213,7 +219,7 @@ static void start_read(struct hosted_share *share, struct share_fetch_op *op, in
                     MAX(share->batch_bytes, READ_BYTES_MIN);
 
     ASSERT(share->is_loaded && !share->reading);
-    ASSERT(op->joined_ns <= share->confirmed_ns || MUTANT(share_reset_unnoticed)); /* SHR-6 */
+    ASSERT(is_confirmed_for(share, op)); /* SHR-6 */
 
     fetch->offset.value = state->available;
     fetch->level = READ_LEADER; /* A deposed leader must not deliver what its successor finished. */
@@ -235,7 +241,7 @@ static bool serve_share_fetch(struct hosted_share *share, struct share_fetch_op 
     struct broker_shard *broker = share->hosted->broker;
     struct op *base = &op->fetch.op;
     int32_t records_left = atomic_load(op->records_left);
-    bool is_confirmed = op->joined_ns <= share->confirmed_ns || MUTANT(share_reset_unnoticed);
+    bool is_confirmed = is_confirmed_for(share, op);
     bool is_ready = is_confirmed && has_records_to_acquire(share); /* SHR-6 */
     bool has_memory = fetch_memory_available(broker, base) > 0;
     /* A fetch for which there are records waits for its turn, even after its timeout, unless

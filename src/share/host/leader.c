@@ -297,7 +297,7 @@ struct hosted_share *share_host_lookup(const struct hosted_partition *hosted, st
     struct kv_view found;
 
     if (shares && kv_map_get(&shares->by_group, group, &found)) {
-        memcpy(&share, found.value.data, sizeof(void *));
+        memcpy(&share, found.value.data, found.value.count);
     }
     return share;
 }
