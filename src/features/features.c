@@ -9,6 +9,8 @@ static const struct feature *const feature_rows[] = {
 #include "features/features.def"
 };
 
-ASSERT_STATIC(COUNT_OF(feature_rows) <= FEATURES_MAX, "the node has a slot for each feature");
+enum { FEATURE_COUNT = sizeof feature_rows / sizeof(const struct feature *) };
 
-const struct feature_list all_features = {feature_rows, COUNT_OF(feature_rows)};
+ASSERT_STATIC((int)FEATURE_COUNT <= FEATURES_MAX, "the node has a slot for each feature");
+
+const struct feature_list all_features = {feature_rows, FEATURE_COUNT};

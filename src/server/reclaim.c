@@ -127,6 +127,16 @@ static void reclaim_from(struct channel *channel, struct reclaim *reclaim)
     connection_memory_settle(memory);
 }
 
+static void reclaim_magnitude(struct processor *processor, int magnitude, struct reclaim *reclaim)
+{
+    LIST_FOREACH (node, &processor->channels) {
+        struct channel *channel = container_of(node, struct channel, link);
+        if (channel->magnitude == magnitude && channel->state == CHANNEL_OPEN) {
+            reclaim_from(channel, reclaim);
+        }
+    }
+}
+
 void reclaim_memory(struct processor *processor)
 {
     const struct socket_server_options *options = &processor->server->options;
@@ -148,14 +158,8 @@ void reclaim_memory(struct processor *processor)
         }
     }
     for (int magnitude = MAGNITUDES; magnitude > 0; magnitude--) {
-        if ((present >> magnitude & 1) == 0) {
-            continue;
-        }
-        LIST_FOREACH (node, &processor->channels) {
-            struct channel *channel = container_of(node, struct channel, link);
-            if (channel->magnitude == magnitude && channel->state == CHANNEL_OPEN) {
-                reclaim_from(channel, &reclaim);
-            }
+        if ((present >> magnitude & 1) != 0) {
+            reclaim_magnitude(processor, magnitude, &reclaim);
         }
     }
 }

@@ -214,7 +214,7 @@ static void try_cache(struct object_store *store)
     static const struct feature *const features[] = {&tier_feature};
 
     store->start = start_request;
-    fake.node.features = (struct feature_list){features, COUNT_OF(features)};
+    fake.node.features = (struct feature_list){features, 1};
     fake.broker.features[0] = &fake.shard;
     fake.node.remote.store = store;
     fake.node.remote.shard_memory_bytes = 64 * MIB;

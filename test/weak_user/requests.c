@@ -64,18 +64,18 @@ static bool kafka_has_field(enum kafka_struct type, const char *name)
 {
     enum kafka_struct pending[32] = {type};
 
-    for (size_t count = 1; count > 0;) {
+    bool is_found = false;
+
+    for (size_t count = 1; count > 0 && !is_found;) {
         const struct kafka_layout *layout = kafka_layout_of(pending[--count]);
         for (const struct kafka_field *field = layout->fields;
              field < layout->fields + layout->field_count; field++) {
-            if (strcmp(field->name, name) == 0) {
-                return true;
-            }
+            is_found |= strcmp(field->name, name) == 0;
             pending[count] = field->row;
             count += field->type == KAFKA_TYPE_ROW;
         }
     }
-    return false;
+    return is_found;
 }
 
 bool kind_has_field(struct kind kind, const char *name)
@@ -108,7 +108,7 @@ static int64_t number_for(const struct subject *subject, const char *name, int64
         {" timeout_ms rebalance_timeout_ms rebalance_ms ", 30000},
         {" max_wait_ms wait_ms follower_wait_ms ", subject->waits ? LONG_MS : 300},
         {" min_bytes bytes_min version_min ", subject->waits ? INT32_MAX : 0},
-        {" max_bytes partition_max_bytes bytes_max ", subject->value_bytes * 16},
+        {" max_bytes partition_max_bytes bytes_max ", (int64_t)subject->value_bytes * 16},
         {" max_records batch_size rows_max response_partition_limit ", 10},
         {" resource_type resource_types ", subject->is_variant ? RESOURCE_GROUP : RESOURCE_TOPIC},
         {" num_partitions count is_new committed level ", 1},

@@ -456,22 +456,28 @@ SLOW_TEST(weak_user, cannot_block_others_by_not_reading_without_acls)
 
 /* -- Several nodes -- */
 
+static void flood_with_all_state(void)
+{
+    struct kind kind;
+
+    for (uint32_t index = 0; next_kind(&index, &kind);) {
+        if (is_among(kind.name, creates_state)) {
+            (void)weak_user_flood(kind, REQUESTS / 4, OFFSETS_METADATA_BYTES_MAX);
+        }
+    }
+}
+
 /* BGT-3. The other nodes must refuse state for the sake of the small one, which must also lead. */
 SLOW_TEST(weak_user, cannot_overfill_the_smallest_node)
 {
     enum { SMALL = 2 };
-    struct kind kind;
 
     open_cluster((struct cluster_sim_options){.nodes = NODES_MAX,
                                               .shards = {2, 1, 1},
                                               .memory_bytes = {GIB, 256 * MIB, SMALL_BUDGET}},
                  true);
     for (int pass = 0; pass < 5; pass++) {
-        for (uint32_t index = 0; next_kind(&index, &kind);) {
-            if (is_among(kind.name, creates_state)) {
-                (void)weak_user_flood(kind, REQUESTS / 4, OFFSETS_METADATA_BYTES_MAX);
-            }
-        }
+        flood_with_all_state();
         (void)good_user_work();
         print_message("# all accounts hold %" PRId64 " bytes of the small node\n",
                       read_ledger(SMALL).held);

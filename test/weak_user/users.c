@@ -301,6 +301,15 @@ void admin_set_up(bool has_acls)
     client_close(&admin);
 }
 
+static struct bytes status_on(struct link *link)
+{
+    link_send_native(link, (struct wire_message){.kind = WIRE_NODE_STATUS});
+    if (!link_wait(link, site_now_ns() + site.patience_ns)) {
+        fail_msg("node %d does not report its status: %s", link->node + 1, link->error);
+    }
+    return link->native.as.node_status_response.json;
+}
+
 bool admin_look(void)
 {
     static const char holder[] = "\"holder\":\"" WEAK_USER "\"";
@@ -313,11 +322,7 @@ bool admin_look(void)
             CHECK_TEXT(link->error, "cannot connect");
             continue;
         }
-        link_send_native(link, (struct wire_message){.kind = WIRE_NODE_STATUS});
-        if (!link_wait(link, site_now_ns() + site.patience_ns)) {
-            fail_msg("node %d does not report its status: %s", link->node + 1, link->error);
-        }
-        const struct bytes json = link->native.as.node_status_response.json;
+        const struct bytes json = status_on(link);
         is_reported |= memmem(json.data, json.count, holder, strlen(holder)) != NULL;
     }
     client_close(&admin);
@@ -397,6 +402,16 @@ static void send_on_all(struct link *links, struct kind kind, int16_t version)
     }
 }
 
+static void count_outcomes(const struct link *links, struct flood *flood)
+{
+    for (const struct link *link = links; link < links + FLOOD_LINKS; link++) {
+        flood->outcomes[link->handle ? link->outcome : OUTCOME_NONE]++;
+        if (link->outcome != OUTCOME_SUCCESS) {
+            memcpy(flood->error, link->error, sizeof flood->error);
+        }
+    }
+}
+
 struct flood weak_user_flood(struct kind kind, uint32_t count, uint32_t value_bytes)
 {
     struct link *links = weak.links[kind.api != NULL];
@@ -418,14 +433,22 @@ struct flood weak_user_flood(struct kind kind, uint32_t count, uint32_t value_by
             send_on_all(links, kind_named(steps[index].kind), steps[index].version);
         }
         send_on_all(links, kind, any_version(kind));
-        for (const struct link *link = links; link < links + FLOOD_LINKS; link++) {
-            flood.outcomes[link->handle ? link->outcome : OUTCOME_NONE]++;
-            if (link->outcome != OUTCOME_SUCCESS) {
-                memcpy(flood.error, link->error, sizeof flood.error);
-            }
-        }
+        count_outcomes(links, &flood);
     }
     return flood;
+}
+
+/* Write new keys to @table until it is full, and add their number to @key_count. */
+static void fill_table(struct link *link, const struct known_topic *table, uint32_t *key_count)
+{
+    do {
+        const struct subject subject = new_key(WEAK_USER, table);
+        request_send(link, kind_named("produce"), 0, &subject);
+        CHECK((*key_count)++ < FILLED_KEYS_MAX);
+    } while (link_wait(link, site_now_ns() + site.patience_ns));
+    if (!strstr(link->error, "is full")) {
+        fail_msg("a write to a table has failed: %s", link->error);
+    }
 }
 
 void weak_user_fill_tables(void)
@@ -433,7 +456,6 @@ void weak_user_fill_tables(void)
     static struct client client;
     static struct known_topic tables[FILLED_TABLES];
     static struct subject names[FILLED_TABLES];
-    struct link *link = client.links;
     uint32_t key_count = 0;
     CHECK(site.nodes == 1);
 
@@ -447,14 +469,7 @@ void weak_user_fill_tables(void)
         write_key(&client, &tables[index]); /* This waits until the table is ready. */
     }
     for (size_t index = 0; index < FILLED_TABLES; index++) {
-        do {
-            const struct subject subject = new_key(WEAK_USER, &tables[index]);
-            request_send(link, kind_named("produce"), 0, &subject);
-            CHECK(key_count++ < FILLED_KEYS_MAX);
-        } while (link_wait(link, site_now_ns() + site.patience_ns));
-        if (!strstr(link->error, "is full")) {
-            fail_msg("a write to a table has failed: %s", link->error);
-        }
+        fill_table(client.links, &tables[index], &key_count);
     }
     client_close(&client);
 }

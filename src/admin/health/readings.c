@@ -332,6 +332,19 @@ static void compare_stores(struct readings *readings)
     }
 }
 
+static void apply_to_all_nodes(const struct rule *rule,
+                               const struct readings *readings,
+                               struct findings *findings)
+{
+    const struct node_readings *end = readings->nodes + readings->count;
+
+    for (const struct node_readings *node = readings->nodes; node < end; node++) {
+        if (rule->measures[0].unit != UNIT_NONE && node->error.code == PYR_OK) {
+            apply_rule(rule, node, findings);
+        }
+    }
+}
+
 void readings_advise(struct readings *readings, struct findings *findings)
 {
     const struct node_readings *end = readings->nodes + readings->count;
@@ -350,10 +363,6 @@ void readings_advise(struct readings *readings, struct findings *findings)
         }
     }
     for (const struct rule *rule = diagnosis_rules; rule->kind; rule++) {
-        for (const struct node_readings *node = readings->nodes; node < end; node++) {
-            if (rule->measures[0].unit != UNIT_NONE && node->error.code == PYR_OK) {
-                apply_rule(rule, node, findings);
-            }
-        }
+        apply_to_all_nodes(rule, readings, findings);
     }
 }

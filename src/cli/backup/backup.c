@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include <string.h>
-
 /*
  * `pyralog backup create`, `list`, `verify` and `restore`, built on admin/backup/backup.h.
  */
+#include "admin/backup/backup.h"
+
 #include <string.h>
 
-#include "admin/backup/backup.h"
 #include "admin/format.h"
 #include "admin/listing.h"
 #include "base/json.h"

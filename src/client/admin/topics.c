@@ -533,7 +533,7 @@ enum pyr_err client_topic_restore_by_id(struct client *client,
     struct wire_message message = {.kind = WIRE_TOPIC_RESTORE,
                                    .as.topic_selector.name = bytes_of_text(name)};
 
-    if (strlen(id) != 2 * TOPIC_ID_BYTES || id[strspn(id, "0123456789abcdef")] != '\0') {
+    if (strlen(id) != (size_t)2 * TOPIC_ID_BYTES || id[strspn(id, "0123456789abcdef")] != '\0') {
         return err_set(reterr, PYR_ERR_INVALID, "the topic id '%s' is not %d hexadecimal digits",
                        id, 2 * TOPIC_ID_BYTES);
     }

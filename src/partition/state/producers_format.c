@@ -237,14 +237,16 @@ bool producers_plan_encoding(const struct producers *producers, struct producers
     plan->omitted_end = 0;
     do {
         const struct row_writer counted = write_rows(producers, plan, NULL);
-        if (counted.bytes > plan->bytes_max || counted.row_count > count_max) {
-            too_low = plan->omitted_end;
-        } else {
+        bool fits = counted.bytes <= plan->bytes_max && counted.row_count <= count_max;
+        if (fits) {
             enough = plan->omitted_end;
             plan->bytes = counted.bytes;
-            if (counted.bytes > plan->bytes_max / 8 * 7 || counted.row_count > count_max / 8 * 7) {
-                break;
-            }
+        } else {
+            too_low = plan->omitted_end;
+        }
+        if (fits &&
+            (counted.bytes > plan->bytes_max / 8 * 7 || counted.row_count > count_max / 8 * 7)) {
+            break;
         }
         plan->omitted_end = too_low + ((enough - too_low) / 2);
     } while (enough - too_low > 1);
@@ -427,7 +429,8 @@ static enum pyr_err add_history(struct producers *producers, struct producer_his
         return PYR_ERR_CORRUPT;
     }
     row->next_slot = row->count % PRODUCER_BATCHES_REMEMBERED;
-    for (uint8_t slot = 0; slot < MAX(row->count, 1); slot++) {
+    uint8_t slot_count = (uint8_t)MAX(row->count, 1);
+    for (uint8_t slot = 0; slot < slot_count; slot++) {
         const struct producer_entry *entry = row->count > 0 ? &history->entries[slot] : NULL;
         if (!producer_table_put(&producers->table, row, entry, slot, PRODUCER_AFTER_ALL)) {
             return PYR_ERR_NO_MEMORY;

@@ -429,15 +429,23 @@ bool tier_item_make_space(const struct tier_item *wanted, bool is_for_read_ahead
     return is_affordable(wanted, is_for_read_ahead);
 }
 
+static bool holder_is_waiting(const struct tier_holder *holder, uint64_t session)
+{
+    LIST_FOREACH (link, &holder->queued) {
+        const struct tier_item *item = container_of(link, struct tier_item, link);
+        if (item->session == session || item->pin_count > 0 ||
+            unused_turns(item) < TURNS_TO_YIELD) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool tier_pool_is_contended(const struct tier_pool *pool, uint64_t session)
 {
-    LIST_FOREACH (holder_link, &pool->holders) {
-        LIST_FOREACH (link, &container_of(holder_link, struct tier_holder, link)->queued) {
-            const struct tier_item *item = container_of(link, struct tier_item, link);
-            if (item->session == session || item->pin_count > 0 ||
-                unused_turns(item) < TURNS_TO_YIELD) {
-                return true;
-            }
+    LIST_FOREACH (link, &pool->holders) {
+        if (holder_is_waiting(container_of(link, struct tier_holder, link), session)) {
+            return true;
         }
     }
     return false;

@@ -205,6 +205,18 @@ static void send_marker(struct completion *completion, struct marker_target *tar
     completions->call_count++;
 }
 
+/* Send the missing markers of this attempt, as far as the coordinator's calls allow. */
+static void send_next_markers(struct completion *completion)
+{
+    while (completion->next_target < completion->target_count &&
+           completion->txns->completions.call_count < TXN_MARKERS_MAX) {
+        struct marker_target *target = &completion->targets[completion->next_target++];
+        if (!is_marked(target)) {
+            send_marker(completion, target);
+        }
+    }
+}
+
 static enum task_result begin_attempt(struct task *task)
 {
     struct completion *completion = (struct completion *)task;
@@ -226,13 +238,7 @@ static enum task_result send_markers(struct task *task)
         take_marker_response(completion, response);
     }
     if (completions->call_count < TXN_MARKERS_MAX && task_is_first(task, &completions->senders)) {
-        while (completion->next_target < completion->target_count &&
-               completions->call_count < TXN_MARKERS_MAX) {
-            struct marker_target *target = &completion->targets[completion->next_target++];
-            if (!is_marked(target)) {
-                send_marker(completion, target);
-            }
-        }
+        send_next_markers(completion);
         task_leave_queue(task); /* Its turn is over, even if it has more to send. */
     }
     if (completions->call_count < TXN_MARKERS_MAX) {

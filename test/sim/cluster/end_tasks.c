@@ -186,17 +186,21 @@ static void visit_tasks(struct cluster_sim_node *node, struct list *scoped)
     }
 }
 
+static void visit_shard(struct cluster_sim_node *node, struct broker_shard *broker)
+{
+    visit_tasks(node, &broker->tasks.scoped);
+    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        visit_tasks(node, &one->tasks.scoped);
+    }
+}
+
 void end_tasks_in_copies(struct cluster_sim *cluster)
 {
     for (int32_t number = 0; number < cluster->options.nodes; number++) {
         struct cluster_sim_node *node = &cluster->nodes[number];
         for (uint32_t index = 0; node->is_up && !node->is_paused && index < node->broker_count;
              index++) {
-            struct broker_shard *broker = node->brokers[index].broker;
-            visit_tasks(node, &broker->tasks.scoped);
-            for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
-                visit_tasks(node, &one->tasks.scoped);
-            }
+            visit_shard(node, node->brokers[index].broker);
         }
     }
 }

@@ -305,7 +305,7 @@ static void leave_free(int64_t bytes)
     int64_t total = (int64_t)budget_read(node.options.io).bytes;
 
     budget_count_external(node.options.io, MEMORY_EXTERNAL_OVERHEAD,
-                          (MEMORY_BYTES / 8 * 7) - total - bytes);
+                          ((int64_t)MEMORY_BYTES / 8 * 7) - total - bytes);
 }
 
 /* -- Clients -- */

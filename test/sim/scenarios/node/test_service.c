@@ -340,7 +340,7 @@ TEST(service, limits_what_a_slow_client_holds)
     struct cluster_sim_connection *flood = fetch_many(&world, &flooder, 50); /* From a segment. */
     cluster_sim_stall(flood, true);
     run_ms(&world, 100);
-    CHECK(memory->bytes > FREE / 3 && budget_read(io).bytes < MEMORY / 8 * 7);
+    CHECK(memory->bytes > FREE / 3 && budget_read(io).bytes < (uint64_t)MEMORY / 8 * 7);
     budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, -taken);
     cluster_sim_stall(flood, false);
     run_ms(&world, 1000);

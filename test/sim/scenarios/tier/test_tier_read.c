@@ -561,7 +561,7 @@ static void submit_from(struct tiered *fixture,
                         struct session *session,
                         struct fetch_op *op,
                         uint32_t number,
-                        int *done)
+                        void *done)
 {
     put_be32(fixture->log.value + LOG_ID_TOPIC_BYTES, number + 1);
     const struct hosted_partition *hosted = tiered_replica(fixture, 0);
@@ -600,14 +600,14 @@ TEST(tier_read, serves_a_user_while_another_asks_for_every_block)
     struct io *io = tiered_replica(fixture, 0)->broker->io;
 
     for (uint32_t index = 0; index < GREEDY; index++) { /* No session finishes its block. */
-        ops[index].offset.value = index / WIDE_PARTITIONS * 9;
+        ops[index].offset.value = (int64_t)index / WIDE_PARTITIONS * 9;
         submit_from(fixture, "greedy:1", &sessions[index], &ops[index], index % WIDE_PARTITIONS,
                     &greedy_done);
     }
     bool was_charged = false;
     for (int ms = 0; ms < 200; ms++) {
         cluster_sim_run(fixture->cluster, NS_PER_MS);
-        was_charged |= pinned_bytes(io, "greedy") > 8 * WIDE_VALUE_BYTES;
+        was_charged |= pinned_bytes(io, "greedy") > (uint64_t)8 * WIDE_VALUE_BYTES;
     }
     CHECK(was_charged && greedy_done < GREEDY / 2);
 
@@ -635,7 +635,7 @@ TEST(tier_read, empties_its_cache_when_the_node_needs_the_memory)
     int64_t bytes = (int64_t)((58 * MIB) - budget_read(broker->io).bytes);
     budget_count_external(broker->io, MEMORY_EXTERNAL_PROCESSES, bytes);
     tiered_run(fixture, 2000);
-    CHECK(tier_cache_bytes(broker) + (RECORDS / 2 * 200) < before);
+    CHECK(tier_cache_bytes(broker) + ((uint64_t)RECORDS / 2 * 200) < before);
     budget_count_external(broker->io, MEMORY_EXTERNAL_PROCESSES, -bytes);
     tiered_check_records(fixture, 0, 0);
     tiered_stop(fixture);
