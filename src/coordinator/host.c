@@ -31,7 +31,8 @@ void coordinator_host_reserve(struct coordinator_host *host,
     struct reservation *reservation =
         bytes > 0 ? io_alloc(io, sizeof *reservation, _Alignof(struct reservation)) : NULL;
 
-    if (!reservation) { /* If memory is that short, the budget admits nothing anyway. */
+    /* Skipping the reservation is safe: a node that cannot allocate one refuses all new state. */
+    if (!reservation) {
         return;
     }
     *reservation = (struct reservation){.end = replica_status(host->hosted->replica).end,

@@ -36,7 +36,8 @@ void segment_rewrite_deinit(struct segment_rewrite *rewrite)
 
 /* -- Decoding -- */
 
-/* Decompress @packed, which may yield up to @bytes_max, to where build() filters the records. */
+/* Decompress @packed into at most @bytes_max of `rewrite->built`, where build() then filters the
+ * records in place. */
 static enum pyr_err decompress_into_built(struct segment_rewrite *rewrite,
                                           enum batch_codec codec,
                                           struct bytes packed,

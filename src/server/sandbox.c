@@ -181,7 +181,7 @@ static void close_from(int first)
     }
 }
 
-/* None of this protects a secret, so failures are ignored. */
+/* A worker's priority is no part of its confinement, so a failure to lower it is ignored. */
 static void lower_priority(void)
 {
     int score = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
