@@ -106,7 +106,11 @@ static enum pyr_err reset_to_empty(struct replica *replica,
 
     /* This comes first, so that no snapshot of the old state is saved during the write. */
     replica_snapshot_await(replica, info->position);
-    TRY(replica_snapshot_write(replica, snapshot, reterr));
+    enum pyr_err err = replica_snapshot_write(replica, snapshot, reterr);
+    if (err == PYR_ERR_IO) { /* As for any write that the disk fails, the node must restart. */
+        shard_fail(partition->shard, reterr);
+    }
+    TRY(err);
     const struct partition_reset_point where = {.offset = head->position.end,
                                                 .epoch = head->position.epoch,
                                                 .digest = head->digest,
