@@ -13,11 +13,16 @@
  *
  * A snapshot has no pending writes. It ends where the oldest open transaction starts, so that the
  * replay finds them again.
+ *
+ * While a table is built from records that no leader has admitted (table/memory.h), the file holds
+ * a short mark instead of a snapshot. A restart then keeps the table within its owner's share.
  */
 #include <inttypes.h>
+#include <string.h>
 
 #include "base/mutant.h"
 #include "kv/snapshot_format.h"
+#include "segment/writer.h"
 #include "table/host/table.h"
 
 enum {
@@ -25,7 +30,12 @@ enum {
     SPACE_FACTOR = 2, /* A save needs this many times the table's memory in free disk space. */
 };
 
-/* What the tasks that save and load a snapshot have in common. */
+/* The mark is recognized by its size, because every snapshot is longer. */
+#define UNADMITTED_MARK "unadmitted\n"
+
+ASSERT_STATIC(sizeof UNADMITTED_MARK < KV_SNAPSHOT_HEADER_BYTES, "the mark is not a snapshot");
+
+/* What the tasks that use the snapshot file have in common. */
 struct table_snapshot {
     struct task task;
     struct table_host *table; /* Not for jobs, and not valid after `stop`. */
@@ -43,8 +53,15 @@ struct snapshot_save {
     bool is_last;                     /* No entries follow the current block. */
 };
 
+struct snapshot_mark {
+    struct table_snapshot snapshot;
+    char dir[PATH_BYTES_MAX];
+    bool is_wanted;
+};
+
 struct snapshot_load {
     struct table_snapshot snapshot;
+    bool is_marked;
     struct kv_engine engine;    /* Zeroed once the table has adopted it. */
     struct table_memory memory; /* The memory that `engine` uses. */
 };
@@ -59,7 +76,7 @@ static void *start_snapshot(const struct task_kind *kind, struct table_host *tab
 {
     struct table_snapshot *snapshot = task_start(kind, table->hosted);
     char dir[PATH_BYTES_MAX];
-    ASSERT(!table->snapshot && table->state == TABLE_RUNNING);
+    ASSERT(!table->snapshot);
 
     if (snapshot) {
         snapshot->task.job.is_bulk = true;
@@ -186,7 +203,8 @@ static bool is_snapshot_due(const struct table_host *table)
     uint64_t interval_bytes = MIN((uint64_t)STATE_SAVE_BYTES, table->memory.bytes_max / 2);
 
     return !table->snapshot && table->state == TABLE_RUNNING && !status.is_inline &&
-           is_consistent && table->unsaved_bytes >= MAX(table->snapshot_bytes, interval_bytes);
+           !table->memory.is_unadmitted && is_consistent &&
+           table->unsaved_bytes >= MAX(table->snapshot_bytes, interval_bytes);
 }
 
 void table_snapshot_save_if_due(struct table_host *table)
@@ -218,6 +236,58 @@ void table_snapshot_save_if_due(struct table_host *table)
     save->writer.block_bytes = COPY_BYTES;
 }
 
+/* -- The mark of an unadmitted table -- */
+
+/* A failure is not retried. It only changes the limit that applies after a restart. */
+static void run_mark(struct task *task)
+{
+    const struct snapshot_mark *mark = (struct snapshot_mark *)task;
+    struct io *io = task->broker->io;
+
+    if (mark->is_wanted) {
+        (void)!segment_file_replace(io, mark->dir, SEGMENT_TABLE_FILE_NAME,
+                                    bytes_of_text(UNADMITTED_MARK), NULL);
+    } else if (io_remove(io, mark->snapshot.path) == 0) {
+        (void)!io_sync_dir(io, mark->dir);
+    }
+}
+
+static enum task_result write_mark(struct task *task)
+{
+    return task_job(task, run_mark);
+}
+
+static enum task_result finish_mark(struct task *task)
+{
+    const struct snapshot_mark *mark = (struct snapshot_mark *)task;
+
+    mark->snapshot.table->is_marked = mark->is_wanted;
+    mark->snapshot.table->snapshot_bytes = 0;
+    hosted_wake(task->hosted);
+    return TASK_DONE;
+}
+
+static const struct task_kind snapshot_mark_task = {
+    .activity = "marking a table that is being built",
+    .scope = TASK_SCOPE_REPLICA,
+    .bytes = sizeof(struct snapshot_mark),
+    .steps = {write_mark, finish_mark},
+    .stop = stop_snapshot,
+};
+
+void table_snapshot_update_mark(struct table_host *table)
+{
+    if (table->is_marked == table->memory.is_unadmitted || table->snapshot ||
+        table->state == TABLE_NEW || !table->settings.is_enabled) {
+        return;
+    }
+    struct snapshot_mark *mark = start_snapshot(&snapshot_mark_task, table);
+    if (mark) {
+        mark->is_wanted = table->memory.is_unadmitted;
+        dir_path(table->hosted->broker->node->dir, table->hosted->name, mark->dir);
+    }
+}
+
 /* -- Loading -- */
 
 static void run_load(struct task *task)
@@ -226,7 +296,14 @@ static void run_load(struct task *task)
     struct table_snapshot *snapshot = &load->snapshot;
     struct pyr_error *error = &snapshot->error;
     struct kv_snapshot_reader reader;
+    struct io_stat stat;
 
+    load->is_marked = io_stat(task->broker->io, snapshot->path, &stat) == 0 &&
+                      stat.bytes == (int64_t)strlen(UNADMITTED_MARK);
+    if (load->is_marked) {
+        (void)err_set(error, PYR_ERR_NOT_FOUND, "the table has no snapshot yet");
+        return;
+    }
     if (kv_snapshot_reader_open(&reader, task->broker->io, snapshot->path, error) != PYR_OK) {
         return;
     }
@@ -263,6 +340,11 @@ static enum task_result await_snapshot_commit(struct task *task)
     struct table_snapshot *snapshot = (struct table_snapshot *)task;
     struct hosted_partition *hosted = task->hosted;
 
+    if (((struct snapshot_load *)task)->is_marked) {
+        snapshot->table->is_marked = true;
+        snapshot->table->memory.is_unadmitted = true;
+        snapshot->table->unadmitted_end = replica_status(hosted->replica).end;
+    }
     if (snapshot->error.code == PYR_OK && !matches_log(snapshot->table, &snapshot->position)) {
         (void)err_set(&snapshot->error, PYR_ERR_CONDITION,
                       "the table snapshot does not match the log");
@@ -327,7 +409,7 @@ static const struct task_kind snapshot_load_task = {
 void table_snapshot_load(struct table_host *table)
 {
     struct snapshot_load *load = start_snapshot(&snapshot_load_task, table);
-    ASSERT(table->applied.raw == 0);
+    ASSERT(table->state == TABLE_RUNNING && table->applied.raw == 0);
 
     if (load) {
         load->memory = table->memory;

@@ -526,12 +526,34 @@ static bool tail_is_valid(const struct table_host *table)
     return replica_leads(table->hosted->replica, &epoch) && epoch == table->tail_epoch;
 }
 
+/* Return whether @table must wait for its owner's share to grow before it starts over. A table that
+ * does not fit serves no request, so it frees its memory meanwhile. One that has failed far below
+ * its share may have met only a brief shortage, and simply continues. */
+static bool awaits_larger_share(struct table_host *table)
+{
+    struct table_memory *memory = &table->memory;
+
+    if (!memory->is_unadmitted || table->failure.code != PYR_ERR_NO_MEMORY) {
+        return false;
+    }
+    if (table->engine.table && memory->key_bytes >= memory->apply_bytes_max / 2) {
+        engine_destroy(table);
+        table->short_share = memory->apply_bytes_max;
+    }
+    return !table->engine.table &&
+           memory->apply_bytes_max <= table->short_share + (table->short_share / 16);
+}
+
 /* Prepare the engine for the next batch, or set table->failure. */
 static void engine_prepare(struct table_host *table)
 {
     bool is_new = table->state == TABLE_NEW;
     ASSERT(table->state != TABLE_LOADING);
 
+    if (awaits_larger_share(table)) {
+        applier_fail(&table->applier, &table->failure);
+        return;
+    }
     table->failure.code = PYR_OK;
     table_memory_update(&table->memory, table->engine.table);
     if (table->state != TABLE_RUNNING) {
@@ -822,6 +844,7 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
     if (hosted->is_configured && (has_new_indexes || !table->settings.is_enabled)) {
         table->memory.is_unadmitted = true;
         table->unadmitted_end = replica_status(hosted->replica).committed;
+        table->short_share = 0;
     }
     table->settings = *settings;
     table->memory.topic_bytes_max = settings->bytes_max;
@@ -843,6 +866,7 @@ bool table_poll(struct table_host *table)
     struct hosted_partition *hosted = table->hosted;
     bool is_running = table_advance(hosted, NULL) == PYR_OK;
 
+    table_snapshot_update_mark(table);
     if (is_running) {
         table_sweep(table);
         table_snapshot_save_if_due(table);

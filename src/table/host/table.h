@@ -91,6 +91,8 @@ struct table_host {
     struct kv_reader_slot *slot; /* For scans. */
     struct table_memory memory;
     int64_t unadmitted_end; /* The raw offset at which `memory.is_unadmitted` ends. */
+    bool is_marked;         /* The snapshot file says that the table is unadmitted. */
+    uint64_t short_share;   /* A share of memory in which the unadmitted table did not fit, or 0. */
 
     struct applier applier;
     struct table_position applied;
@@ -221,6 +223,9 @@ void table_snapshot_load(struct table_host *table);
 
 /** Start saving a snapshot of @table if enough has changed since the last one. */
 void table_snapshot_save_if_due(struct table_host *table);
+
+/** Record on disk whether @table is unadmitted, if that has changed. */
+void table_snapshot_update_mark(struct table_host *table);
 
 /** Give up any save or load, so that the engine of @table can be destroyed. */
 void table_snapshot_cancel(struct table_host *table);

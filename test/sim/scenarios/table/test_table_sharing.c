@@ -297,7 +297,28 @@ TEST(table_sharing, a_topic_that_becomes_a_table_stays_within_the_share_of_its_o
     release(cluster, 0, charged);
     cluster_sim_run(cluster, 5 * NS_PER_S);
     CHECK_INT(stat_on(&table, 0).keys, 3000);
-    CHECK(!host_on(&table, 0)->memory.is_unadmitted);
+    CHECK(!host_on(&table, 0)->memory.is_unadmitted && !host_on(&table, 0)->is_marked);
+    cluster_sim_destroy(cluster);
+}
+
+TEST(table_sharing, too_large_a_table_holds_no_memory_before_or_after_a_restart)
+{
+    struct cluster_sim *cluster = cluster_with(48 * MIB);
+    const struct served table = create(cluster, "table", 1, "");
+
+    /* The keys would fit in the memory that a restarted node has for admitted records. */
+    set_table_mode(&table, WIRE_TABLE_OFF);
+    for (int first = 0; first < 7000; first += 1000) {
+        CHECK_INT(produce(&table, (struct shape){first, 1000, KEY_BYTES_MAX, 1}), PYR_OK);
+    }
+    set_table_mode(&table, WIRE_TABLE_ON);
+    for (int round = 0; round < 2; round++) {
+        CHECK_INT(host_on(&table, 0)->failure.code, PYR_ERR_NO_MEMORY);
+        CHECK_INT(budget_of(cluster, 0).uses[MEMORY_TABLES], 0);
+        cluster_sim_crash(cluster, 0);
+        cluster_sim_start(cluster, 0);
+        cluster_sim_run(cluster, 5 * NS_PER_S);
+    }
     cluster_sim_destroy(cluster);
 }
 
