@@ -59,15 +59,15 @@ class DiskErrors(unittest.TestCase):
 
     def test_copy_to_small_disk(self):
         """disk errors: a new replica that does not fit leaves a part of the reserve free"""
-        try:
-            cluster = self.enterContext(harness.Cluster(2, {}, {2: 32 << 20}, with_proxy=False))
+        try:  # Half of the reserve must cover one more replication message and two new WAL files, of 1 MiB each.
+            cluster = self.enterContext(harness.Cluster(2, {}, {2: 80 << 20}, with_proxy=False))
         except (OSError, subprocess.CalledProcessError):
             self.skipTest("a disk of its own needs root and a loop device")
         cluster.start()
         cluster.type("cluster", "remove", "2").check_returncode()
         cluster.type("topic", "create", "--partitions=4", "bulk").check_returncode()
         for partition in range(4):
-            cluster.type("produce", f"--partition={partition}", "bulk", lines=("x" * 999 + "\n") * 12000).check_returncode()
+            cluster.type("produce", f"--partition={partition}", "bulk", lines=("x" * 999 + "\n") * 22000).check_returncode()
         cluster.type("cluster", "remove", "--cancel", "2").check_returncode()
         self.assertIn("node 2 has too little free disk space", cluster.type("cluster", "rebalance", "--dry-run").stdout)
         cluster.type("topic", "alter", "--replicas=2", "bulk").check_returncode()
