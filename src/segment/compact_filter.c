@@ -220,6 +220,25 @@ static enum pyr_err build(struct segment_rewrite *rewrite,
     return PYR_OK;
 }
 
+/* Compress @records into `rewrite->compressed`, with space for the output of @input_bytes that do
+ * not compress. *@ret_count is 0 if the output does not fit. */
+static enum pyr_err compress_within(struct segment_rewrite *rewrite,
+                                    enum batch_codec codec,
+                                    struct bytes records,
+                                    size_t input_bytes,
+                                    size_t *ret_count)
+{
+    /* No codec expands data by more than a quarter plus a small header. */
+    size_t space = MIN(BLOCK_BYTES + input_bytes + (input_bytes / 4), BATCH_BYTES_MAX);
+    TRY(ensure_scratch(rewrite, &rewrite->compressed, space));
+    TRY(ensure_scratch(rewrite, &rewrite->workspace, compress_copy_workspace_bytes(codec)));
+    const struct bytes_mut out = {rewrite->compressed.data + BATCH_HEADER_BYTES,
+                                  space - BATCH_HEADER_BYTES};
+
+    *ret_count = compress_records(codec, records, rewrite->workspace, out);
+    return PYR_OK;
+}
+
 /* Finish the rebuilt batch, compressing it with the original batch's codec. If the compressed batch
  * would exceed BATCH_BYTES_MAX, leave it uncompressed. That can happen because our compressor may
  * do worse than the producer's. */
@@ -241,14 +260,12 @@ static enum pyr_err seal_batch(struct segment_rewrite *rewrite,
     enum batch_codec codec = batch_codec(header);
     size_t count = 0;
     if (codec != BATCH_CODEC_NONE && records.count > 0) {
-        /* No codec expands data by more than a quarter plus a small header. */
-        size_t space = BLOCK_BYTES + records.count + records.count / 4;
-        space = MIN(space, BATCH_BYTES_MAX);
-        TRY(ensure_scratch(rewrite, &rewrite->compressed, space));
-        TRY(ensure_scratch(rewrite, &rewrite->workspace, compress_copy_workspace_bytes(codec)));
-        struct bytes_mut out = {rewrite->compressed.data + BATCH_HEADER_BYTES,
-                                space - BATCH_HEADER_BYTES};
-        count = compress_records(codec, records, rewrite->workspace, out);
+        /* The size of the original batch nearly always suffices, and takes far less memory. */
+        size_t likely_bytes = MIN(header->bytes, records.count);
+        TRY(compress_within(rewrite, codec, records, likely_bytes, &count));
+        if (count == 0 && likely_bytes < records.count) {
+            TRY(compress_within(rewrite, codec, records, records.count, &count));
+        }
     }
     struct bytes_mut batch = {rewrite->compressed.data, BATCH_HEADER_BYTES + count};
     if (count > 0) {
