@@ -190,13 +190,15 @@ void io_free(struct io *io, void *memory)
     ASSERT(tag->subsystem < USAGE_SUBSYSTEM_COUNT);
     struct usage *local = usage_local(io);
     struct usage_memory *counters = &local->memory[tag->subsystem];
-    budget_count(&io->budget, &local->unpublished_bytes, -footprint_of(tag->bytes));
+    int64_t footprint = footprint_of(tag->bytes);
     usage_add(&counters->frees, 1);
     usage_add(&counters->freed_bytes, tag->bytes);
     if (tag->stack) {
         tag->stack[1] -= sample_weight(tag->bytes);
     }
     free(memory);
+    /* Only now, so that a large block is never resident without being counted. */
+    budget_count(&io->budget, &local->unpublished_bytes, -footprint);
 }
 
 void io_discard_pages(struct bytes_mut span)

@@ -50,13 +50,24 @@ void process_memory_begin(struct io *io)
     }
 }
 
-/* Return by how much the resident memory exceeds what @totals accounts for in this process. */
-static uint64_t overhead_of(const struct budget_totals *totals)
+/* Return the memory of this process that the budget of @io knows to be allocated. */
+static uint64_t known_bytes(struct io *io)
 {
+    const struct budget_totals totals = budget_read(io);
     uint64_t others =
-        totals->external[MEMORY_EXTERNAL_OVERHEAD] + totals->external[MEMORY_EXTERNAL_PROCESSES];
-    uint64_t known = totals->bytes - MIN(others, totals->bytes);
+        totals.external[MEMORY_EXTERNAL_OVERHEAD] + totals.external[MEMORY_EXTERNAL_PROCESSES];
+
+    return totals.bytes - MIN(others, totals.bytes);
+}
+
+/* Return by how much the resident memory exceeds the known memory. Other threads allocate and free
+ * meanwhile, so this asks the budget both before and after the kernel. */
+static uint64_t measure_overhead(struct io *io)
+{
+    uint64_t before = known_bytes(io);
     uint64_t resident = host_anonymous_bytes();
+    uint64_t after = known_bytes(io);
+    uint64_t known = MAX(before, after);
 
     return resident > known ? resident - known : 0;
 }
@@ -68,15 +79,14 @@ void process_memory_step(struct process_memory *memory, struct io *io)
         return;
     }
     memory->due_ns = now_ns + MEASURE_INTERVAL_NS;
-    struct budget_totals totals = budget_read(io);
+    const struct budget_totals totals = budget_read(io);
     uint64_t before = totals.external[MEMORY_EXTERNAL_OVERHEAD];
-    uint64_t overhead = overhead_of(&totals);
+    uint64_t overhead = measure_overhead(io);
     bool is_scarce = totals.bytes - before + overhead > totals.bytes_max / 2;
 
     if (overhead > totals.bytes_max / (is_scarce ? OVERHEAD_SHARE_IF_SCARCE : OVERHEAD_SHARE)) {
         io_trim_heap();
-        totals = budget_read(io);
-        overhead = overhead_of(&totals);
+        overhead = measure_overhead(io);
     }
     budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, (int64_t)(overhead - before));
 }
