@@ -116,13 +116,18 @@ static void count_allocation(struct io *io, struct tag *tag, void *frame)
     }
 }
 
+bool io_alloc_fits(const struct io *io, size_t count)
+{
+    return count <= SIZE_MAX / 4 && budget_fits(&io->budget, count);
+}
+
 /* Return whether to refuse an allocation of @count bytes, because of the budget or a test. */
 static bool must_fail(struct io *io, size_t count)
 {
     bool is_injected = io->allocations_until_failure > 0 &&
                        atomic_fetch_sub(&io->allocations_until_failure, 1) == 1;
 
-    if (is_injected || count > SIZE_MAX / 4 || !budget_fits(&io->budget, count)) {
+    if (is_injected || !io_alloc_fits(io, count)) {
         usage_add(&io->failed_allocations, 1);
         return true;
     }

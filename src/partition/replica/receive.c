@@ -3,6 +3,7 @@
  * Validates messages from other replicas and routes each to the consensus state machine, to the
  * repair of corrupt segments (repair.c), or to quorum reads (read_index.c).
  */
+#include "io/memory.h"
 #include "partition/replica/internal.h"
 
 /* Check that the record batches in @msg match what its fields declare (MEM-3). */
@@ -74,6 +75,13 @@ static enum pyr_err msg_dispatch(struct replica *replica,
         observer_is_served(replica, &msg->envelope.from)) {
         observer_on_response(replica, msg);
         return PYR_OK;
+    }
+    /* Once the core has accepted batches, the replica must be able to keep a copy until the cache
+     * has space for them. The leader sends a dropped message again. */
+    if (msg->batches.count > 0 &&
+        !io_alloc_fits(replica->partition->shard->io, msg->batches.count)) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s': out of memory for a leader's batches",
+                       replica->partition->name);
     }
     /* Reserve memory for any configurations in the message's batches. Skip this for
      * INSTALL_SNAPSHOT and REPAIR_RESPONSE, whose payloads append no new configuration to the

@@ -125,7 +125,7 @@ struct wire_produce_response ask_produce_as(struct cluster_sim *cluster,
                                             const struct batch_identity *stamp,
                                             int64_t expected_end)
 {
-    uint8_t memory[256];
+    static uint8_t memory[256 * KIB];
     struct wire_message message =
         produce_of(log, value, stamp, (struct bytes_mut){memory, sizeof memory});
     struct wire_message response;

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/time_units.h"
+#include "io/budget.h"
 #include "lib/case.h"
 #include "node/internal.h"
 #include "node/peer/peer_memory.h"
@@ -75,5 +76,33 @@ TEST(memory, limits_a_batch_to_a_sixteenth_of_the_smallest_budget)
         CHECK_INT(peer_memory_check_batch(broker, (3 * MIB) + 1, &error), PYR_ERR_TOO_LARGE);
         CHECK(strstr(error.message, "a node with 48 MiB"));
     }
+    cluster_sim_destroy(cluster);
+}
+
+TEST(memory, a_follower_without_memory_for_a_batch_catches_up_later)
+{
+    static char value[200 * KIB];
+    struct cluster_sim *cluster = start_unequal_cluster();
+    struct log_id log;
+    int32_t leader = 0;
+    CHECK_INT(ask_create(cluster, NODES, ASK_TOPIC, 1), PYR_OK);
+    cluster_sim_run(cluster, 5 * NS_PER_S);
+    CHECK(ask_partition(cluster, 0, ASK_TOPIC, &log, &leader));
+    struct broker_shard *follower = cluster_sim_broker(cluster, (leader + 1) % NODES, 0);
+    struct io *io = follower->io;
+
+    /* Only small allocations succeed. */
+    int64_t taken = (int64_t)(budget_limit(io) - budget_read(io).bytes);
+    taken -= (int64_t)MAX(budget_limit(io) / 20, 5 * MIB) + (32 * KIB);
+    budget_count_external(io, MEMORY_EXTERNAL_PROCESSES, taken);
+    memset(value, 'x', sizeof value - 1);
+    CHECK_INT(ask_produce(cluster, leader, &log, value).error, PYR_OK);
+    cluster_sim_run(cluster, NS_PER_S);
+    const struct partition *partition = hosted_find(follower, &log)->partition;
+    CHECK_INT(partition_record_bounds(partition).end.value, 0);
+
+    budget_count_external(io, MEMORY_EXTERNAL_PROCESSES, -taken);
+    cluster_sim_run(cluster, 5 * NS_PER_S);
+    CHECK_INT(partition_record_bounds(partition).end.value, 1);
     cluster_sim_destroy(cluster);
 }
