@@ -600,7 +600,7 @@ void connection_open(struct connection *connection,
     connection->has_sent = false;
     connection->reason[0] = 0;
     connection->bytes_in_flight = 0;
-    transport->backend->address(&options->socket, connection->address, sizeof connection->address);
+    options->socket.ops->address(&options->socket, connection->address, sizeof connection->address);
     frame_reader_init(&connection->reader, &connection->lane->pool);
     connection->opened_ns = 0;
 
@@ -649,7 +649,6 @@ uint64_t connection_check(struct connection *connection, uint64_t now_ns)
     if (reason) {
         connection_shut(connection, reason);
     } else if (connection->state == CONNECTION_CLOSED && !connection_can_finish(connection)) {
-        stream_cancel(&connection->stream);
         /* The shard that polls the socket may be stalled, and would never end the pending read. */
         watch_move(&connection->stream.watch, transport->lanes[TRANSPORT_LANE_CONTROL].poller);
     }

@@ -2,8 +2,7 @@
 /*
  * State and functions shared by the transport's files.
  *
- * Backend threads (our epoll thread, or the nng library's threads) receive frames and finish writes
- * that would have blocked. Callers' threads do all other writes. The housekeeper thread connects to
+ * Pollers receive frames and finish writes that would have blocked. Callers' threads do all other writes. The housekeeper thread connects to
  * peers and retries, finalizes closed connections, sends heartbeats and applies timeouts.
  *
  * Lock order: the transport's `lock`, then a connection's lock, then the buffer pool's. A thread
@@ -27,6 +26,7 @@
 /* One attempt to connect. */
 struct dial {
     struct transport *transport;
+    const struct stream_ops *backend;
     struct stream_dialer dialer;
     bool is_done; /* This and the following fields are guarded by the transport's lock. */
     int error;
@@ -44,7 +44,7 @@ struct lane {
     struct pool pool;
     struct transport *transport;
     /* Reads the lane's incoming connections. The control lane's poller serves all other sockets,
-     * and is the only one if there is one shard. NULL if nng is used. */
+     * and is the only one if there is one shard. */
     struct poller *poller;
     uint32_t index;
     /* A connection is waiting for memory, so releasing a buffer must wake the housekeeper. */
@@ -105,6 +105,7 @@ struct link {
 
 struct listener {
     struct transport *transport;
+    const struct stream_ops *backend;
     struct stream_listener stream;
     struct address address;
     _Atomic bool is_open;
@@ -124,7 +125,7 @@ struct transport {
     struct listener listener;
     _Atomic(struct link *) links[EPOCH_NODES];
 
-    const struct stream_ops *backend;
+    const struct stream_ops *tcp_backend;
     pthread_t housekeeper;
     _Atomic bool is_stalled; /* See struct transport_counters. */
 
@@ -152,6 +153,14 @@ struct transport {
 
     struct lane lanes[];
 };
+
+/** Return the backend for connections at @address. Unix sockets never go through nng, because
+ * nng_stream.c could not find their descriptors. */
+static inline const struct stream_ops *transport_backend(const struct transport *transport,
+                                                         const struct address *address)
+{
+    return address->host_bytes > 0 ? transport->tcp_backend : &socket_stream_ops;
+}
 
 /** Wake the housekeeper. */
 void transport_wake(struct transport *transport);

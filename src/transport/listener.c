@@ -43,7 +43,7 @@ static void listener_on_accept(void *ctx, int error, struct stream_socket socket
         atomic_store(&listener->is_stuck, true);
         return;
     }
-    transport->backend->accept(&listener->stream);
+    listener->backend->accept(&listener->stream);
     (void)atomic_fetch_add(&transport->counters.accepted, 1);
     if (process_lacks_files(transport->limits.files_reserved) ||
         (transport->tls && !listener_admit(listener, &socket))) {
@@ -58,9 +58,10 @@ static void listener_on_accept(void *ctx, int error, struct stream_socket socket
 /* The configured address may expand to several URLs. Listen on the first one that works. */
 static enum pyr_err listener_start(struct listener *listener, struct pyr_error *reterr)
 {
-    const struct stream_ops *backend = listener->transport->backend;
+    const struct stream_ops *backend = transport_backend(listener->transport, &listener->address);
     enum pyr_err err = PYR_ERR_IO;
 
+    listener->backend = backend;
     listener->stream.watch.poller = listener->transport->lanes[TRANSPORT_LANE_CONTROL].poller;
     listener->stream.on_accept = listener_on_accept;
     listener->stream.ctx = listener;
@@ -91,7 +92,7 @@ enum pyr_err transport_listen(struct transport *transport,
     TRY(address_parse(address, &listener->address, reterr));
     TRY(listener_start(listener, reterr));
     atomic_store(&listener->is_open, true);
-    transport->backend->accept(&listener->stream);
+    listener->backend->accept(&listener->stream);
     return PYR_OK;
 }
 
@@ -105,7 +106,7 @@ void listener_stop(struct transport *transport)
     ASSERT(transport->is_stopping);
 
     if (transport->listener.is_open) {
-        transport->backend->listener_close(&transport->listener.stream);
+        transport->listener.backend->listener_close(&transport->listener.stream);
     }
 }
 
@@ -114,6 +115,6 @@ void listener_resume(struct transport *transport)
     struct listener *listener = &transport->listener;
 
     if (listener->is_open && atomic_exchange(&listener->is_stuck, false)) {
-        transport->backend->accept(&listener->stream);
+        listener->backend->accept(&listener->stream);
     }
 }

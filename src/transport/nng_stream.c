@@ -1,6 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The stream backend built on nng's byte streams.
+ * The stream backend built on nng's byte streams, for TCP.
+ *
+ * An nng operation with a callback passes through two of nng's threads. One without a callback
+ * completes on the calling thread if the socket is ready. So this backend finds the descriptor that
+ * nng hides, for the poller to watch, and starts an operation only when it can succeed. One that
+ * would wait after all is canceled. nng still makes every system call that moves bytes, and owns
+ * the descriptor, which it keeps open until the stream is freed.
  *
  * Pitfalls of the nng library, 1.5.2 (Debian 12) to 1.12, on the left; workarounds on the right:
  *
@@ -9,24 +15,22 @@
  *   at most eight I/O vectors                 a write has at most STREAM_SPANS_MAX buffers
  *   Nagle's algorithm is on                   disabled on each listener and dialer
  *   a timeout can hit the next operation      no timeouts; close the stream instead
- *   a write on a closed stream hangs          call stream_cancel until the write's callback runs
+ *   operations on a closed stream hang        stream_close shuts down the descriptor instead
  *   loopback addresses may not resolve        url_for_nng rewrites the URL
  *   freeing objects can block on nng threads  nng callbacks free only streams, which is safe
  *   initialization on first use is racy       call ensure_nng_initialized first
  *
- * nng runs completion callbacks on a task thread even if the operation finished immediately, which
- * costs a needless thread switch per write. stream_write_now therefore uses an operation without a
- * callback, which completes on the calling thread if the socket is writable. If it is not, the
- * operation is canceled before any byte is written, and stream_write waits with a callback.
- *
  * See src/platform/posix/posix_tcpconn.c and src/core/aio.c in nng 1.5.2, 1.10 and 1.12.
  */
 #include <arpa/inet.h>
+#include <limits.h>
 #include <netdb.h>
 #include <nng/nng.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "transport/stream.h"
@@ -50,42 +54,95 @@ static void ensure_nng_initialized(void)
     (void)pthread_once(&nng_once, initialize_nng);
 }
 
+/* -- Finding a stream's descriptor -- */
+
+/* While it searches, find_descriptor checks this often that the connection still exists. */
+enum { RECHECK_DESCRIPTORS = 256 };
+
+/* The two ends of a TCP connection, which no other open socket shares. */
+struct connection_ends {
+    nng_sockaddr local;
+    nng_sockaddr remote;
+};
+
+static bool read_ends(nng_stream *nng, struct connection_ends *ret_ends)
+{
+    return nng_stream_get_addr(nng, NNG_OPT_LOCADDR, &ret_ends->local) == 0 &&
+           nng_stream_get_addr(nng, NNG_OPT_REMADDR, &ret_ends->remote) == 0;
+}
+
+static bool is_same_address(const struct sockaddr_storage *found, const nng_sockaddr *wanted)
+{
+    const struct sockaddr_in *four = (const struct sockaddr_in *)found;
+    const struct sockaddr_in6 *six = (const struct sockaddr_in6 *)found;
+
+    if (wanted->s_family == NNG_AF_INET) {
+        return found->ss_family == AF_INET && four->sin_port == wanted->s_in.sa_port &&
+               four->sin_addr.s_addr == wanted->s_in.sa_addr;
+    }
+    return found->ss_family == AF_INET6 && six->sin6_port == wanted->s_in6.sa_port &&
+           six->sin6_scope_id == wanted->s_in6.sa_scope &&
+           memcmp(&six->sin6_addr, wanted->s_in6.sa_addr, sizeof six->sin6_addr) == 0;
+}
+
+static bool has_ends(int fd, const struct connection_ends *ends)
+{
+    struct sockaddr_storage found = {.ss_family = AF_UNSPEC};
+    socklen_t bytes = sizeof found;
+
+    if (getpeername(fd, (struct sockaddr *)&found, &bytes) != 0 ||
+        !is_same_address(&found, &ends->remote)) {
+        return false;
+    }
+    bytes = sizeof found;
+    return getsockname(fd, (struct sockaddr *)&found, &bytes) == 0 &&
+           is_same_address(&found, &ends->local);
+}
+
+/* Return the descriptor of @nng, or -1 if its connection has been reset. The kernel assigns the
+ * lowest free number, so a new socket is usually just below the number that is free now. The search
+ * goes down from there to 0, and then upward. */
+static int find_descriptor(nng_stream *nng)
+{
+    struct connection_ends ends;
+    int free_fd = eventfd(0, EFD_CLOEXEC);
+    if (free_fd >= 0) {
+        (void)close(free_fd);
+    }
+
+    for (int step = 0; step < INT_MAX; step++) {
+        if (step % RECHECK_DESCRIPTORS == 0 && !read_ends(nng, &ends)) {
+            break;
+        }
+        int fd = step < free_fd ? free_fd - 1 - step : step;
+        if (has_ends(fd, &ends)) {
+            /* After a reset, a newer connection could have the same ends. */
+            return read_ends(nng, &ends) ? fd : -1;
+        }
+    }
+    return -1;
+}
+
 /* -- Streams -- */
-
-static void stream_read_done(void *arg)
-{
-    struct stream *stream = arg;
-    stream->on_read(stream->ctx, nng_aio_result(stream->read), nng_aio_count(stream->read));
-}
-
-static void stream_write_done(void *arg)
-{
-    struct stream *stream = arg;
-    stream->on_write(stream->ctx, nng_aio_result(stream->write), nng_aio_count(stream->write));
-}
 
 static void deinit(struct stream *stream)
 {
     nng_aio_free(stream->read);
     nng_aio_free(stream->write);
-    nng_aio_free(stream->write_now);
     stream->read = NULL;
     stream->write = NULL;
-    stream->write_now = NULL;
 }
 
 static enum pyr_err open_socket(struct stream *stream)
 {
-    if (stream->read) {
-        return PYR_OK; /* The nng operations were already allocated for an earlier connection. */
-    }
-    if (nng_aio_alloc(&stream->read, stream_read_done, stream) != 0 ||
-        nng_aio_alloc(&stream->write, stream_write_done, stream) != 0 ||
-        nng_aio_alloc(&stream->write_now, NULL, NULL) != 0) {
+    /* The operations of an earlier connection are used again. */
+    if (!stream->read && (nng_aio_alloc(&stream->read, NULL, NULL) != 0 ||
+                          nng_aio_alloc(&stream->write, NULL, NULL) != 0)) {
         deinit(stream);
         return PYR_ERR_NO_MEMORY;
     }
-    return PYR_OK;
+    stream->stream_socket.fd = find_descriptor(stream->stream_socket.nng);
+    return stream->stream_socket.fd >= 0 ? PYR_OK : PYR_ERR_CLOSED;
 }
 
 static void address_text(const struct stream_socket *socket, char *text, size_t text_bytes)
@@ -118,7 +175,24 @@ static void spans_set(nng_aio *aio, const struct bytes *spans, uint32_t span_cou
     ASSERT(error == 0);
 }
 
-static void read_some(struct stream *stream, const struct bytes_mut *spans, uint32_t span_count)
+/* Return the result of the read or write @aio that has just been started. */
+static int finish_now(nng_aio *aio, size_t *ret_count)
+{
+    if (nng_aio_count(aio) == 0 && nng_aio_result(aio) == 0) {
+        /* The socket was not ready, so cancel the operation instead of waiting. It may still
+         * succeed just before it is canceled, so trust the byte count over the result code. */
+        nng_aio_cancel(aio);
+    }
+    nng_aio_wait(aio);
+    *ret_count = nng_aio_count(aio);
+    int error = nng_aio_result(aio);
+    return *ret_count > 0 || error == NNG_ECANCELED ? 0 : error;
+}
+
+static int read_now(struct stream *stream,
+                    const struct bytes_mut *spans,
+                    uint32_t span_count,
+                    size_t *ret_count)
 {
     struct bytes views[STREAM_SPANS_MAX];
 
@@ -128,12 +202,7 @@ static void read_some(struct stream *stream, const struct bytes_mut *spans, uint
     }
     spans_set(stream->read, views, span_count);
     nng_stream_recv(stream->stream_socket.nng, stream->read);
-}
-
-static void write_some(struct stream *stream, const struct bytes *spans, uint32_t span_count)
-{
-    spans_set(stream->write, spans, span_count);
-    nng_stream_send(stream->stream_socket.nng, stream->write);
+    return finish_now(stream->read, ret_count);
 }
 
 static int write_now(struct stream *stream,
@@ -141,49 +210,15 @@ static int write_now(struct stream *stream,
                      uint32_t span_count,
                      size_t *ret_count)
 {
-    nng_aio *aio = stream->write_now;
-    spans_set(aio, spans, span_count);
-    nng_stream_send(stream->stream_socket.nng, aio);
-    if (nng_aio_count(aio) == 0 && nng_aio_result(aio) == 0) {
-        /* NNG completes the write at once if the socket accepts any bytes. It accepted none, so
-         * cancel the write instead of waiting. The write may still succeed just before it is
-         * canceled, so the code below trusts the byte count over the result code. */
-        nng_aio_cancel(aio);
-    }
-    nng_aio_wait(aio);
-    *ret_count = nng_aio_count(aio);
-    int error = nng_aio_result(aio);
-    return *ret_count > 0 || error == NNG_ECANCELED ? 0 : error;
-}
-
-static void complete(struct stream *stream, enum watch_direction direction)
-{
-    nng_aio *aio = direction == WATCH_IN ? stream->read : stream->write;
-    if (nng_aio_begin(aio)) {
-        nng_aio_finish(aio, 0);
-    }
-}
-
-static void close_socket(struct stream *stream)
-{
-    nng_stream_close(stream->stream_socket.nng);
-}
-
-static void cancel(struct stream *stream)
-{
-    nng_aio_cancel(stream->read);
-    nng_aio_cancel(stream->write);
+    spans_set(stream->write, spans, span_count);
+    nng_stream_send(stream->stream_socket.nng, stream->write);
+    return finish_now(stream->write, ret_count);
 }
 
 static void free_socket(const struct stream_socket *socket)
 {
     nng_stream_close(socket->nng);
     nng_stream_free(socket->nng);
-}
-
-static void end(struct stream *stream)
-{
-    free_socket(&stream->stream_socket);
 }
 
 static const char *error_text(int error)
@@ -289,9 +324,7 @@ static enum pyr_err listen_at(struct stream_listener *listener,
         error = nng_stream_listener_alloc(&listener->nng, url_for_nng(url, buffer));
     }
     if (error == 0) {
-        /* Ignore errors: each option applies only to TCP or only to Unix sockets. */
         (void)nng_stream_listener_set_bool(listener->nng, NNG_OPT_TCP_NODELAY, true);
-        (void)nng_stream_listener_set_int(listener->nng, NNG_OPT_IPC_PERMISSIONS, 0600);
         error = nng_stream_listener_listen(listener->nng);
     }
     if (error != 0) {
@@ -365,13 +398,8 @@ const struct stream_ops nng_stream_ops = {
     .open = open_socket,
     .deinit = deinit,
     .address = address_text,
-    .read = read_some,
-    .write = write_some,
+    .read_now = read_now,
     .write_now = write_now,
-    .complete = complete,
-    .close = close_socket,
-    .cancel = cancel,
-    .end = end,
     .free = free_socket,
     .error_text = error_text,
     .error_is_refusal = error_is_refusal,

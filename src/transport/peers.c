@@ -65,21 +65,25 @@ static void dial_on_dialed(void *ctx, int error, struct stream_socket socket)
     io_mutex_unlock(&transport->lock);
 }
 
-/* Start connecting to @url. The caller must call dial_end, even after an error. */
-static enum pyr_err dial_start(struct dial *dial, struct transport *transport, const char *url)
+/* Start connecting to a URL of @address. The caller must call dial_end, even after an error. */
+static enum pyr_err dial_start(struct dial *dial,
+                               struct transport *transport,
+                               const struct address *address,
+                               uint32_t url_index)
 {
     *dial = (struct dial){
         .transport = transport,
+        .backend = transport_backend(transport, address),
         .dialer = {.on_dialed = dial_on_dialed, .ctx = dial},
     };
-    return transport->backend->dial(&dial->dialer, url);
+    return dial->backend->dial(&dial->dialer, address->urls[url_index]);
 }
 
 /* Finish or abandon @dial and return its socket, whose `ops` is NULL on failure. Blocks, so it must
  * not be called on a backend thread. */
 static struct stream_socket dial_end(struct dial *dial)
 {
-    dial->transport->backend->dialer_close(&dial->dialer);
+    dial->backend->dialer_close(&dial->dialer);
     struct stream_socket socket = dial->socket;
     ASSERT(!socket.ops || dial->is_done);
     dial->socket.ops = NULL;
@@ -144,7 +148,7 @@ static void link_dial(struct transport *transport, struct link *link, uint64_t n
     link->state = LINK_DIALING;
     link->is_timed_out = false;
     link->due_ns = now_ns + TRANSPORT_DIAL_MS_MAX * NS_PER_MS;
-    enum pyr_err err = dial_start(&link->dial, transport, link->address.urls[link->url_next]);
+    enum pyr_err err = dial_start(&link->dial, transport, &link->address, link->url_next);
     if (err != PYR_OK) {
         (void)dial_end(&link->dial);
         link_failed(transport, link, err_text(err), now_ns);
@@ -154,7 +158,7 @@ static void link_dial(struct transport *transport, struct link *link, uint64_t n
 /* Handle a finished connection attempt, and open the connection if it succeeded. */
 static void link_dialed(struct transport *transport, struct link *link, uint64_t now_ns)
 {
-    const struct stream_ops *ops = transport->backend;
+    const struct stream_ops *ops = link->dial.backend;
     struct stream_socket socket = dial_end(&link->dial);
     if (!socket.ops) {
         atomic_store(&link->is_refused,
@@ -187,7 +191,7 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
     link->is_reported = false;
     (void)atomic_fetch_add(&link->counters.opens, 1);
     if (transport_open(transport, &options) == 0) {
-        link_failed(transport, link, "too many connections", now_ns);
+        link_failed(transport, link, "too many connections, or the peer reset this one", now_ns);
     }
     transport_buffer_release(handshake);
 }
@@ -237,7 +241,7 @@ static void link_step(struct transport *transport, struct link *link, uint64_t n
             link_dialed(transport, link, now_ns);
         } else if (now_ns >= link->due_ns) {
             link->is_timed_out = true;
-            transport->backend->dialer_abort(&link->dial.dialer);
+            link->dial.backend->dialer_abort(&link->dial.dialer);
             link->due_ns = now_ns + TRANSPORT_DIAL_MS_MAX * NS_PER_MS;
         }
         break;
@@ -514,7 +518,7 @@ static enum pyr_err connect_once(struct transport *transport,
                                  struct pyr_error *reterr)
 {
     struct dial dial;
-    enum pyr_err err = dial_start(&dial, transport, server->urls[url_index]);
+    enum pyr_err err = dial_start(&dial, transport, server, url_index);
 
     if (err != PYR_OK) {
         (void)dial_end(&dial);
@@ -536,9 +540,9 @@ static enum pyr_err connect_once(struct transport *transport,
         return reterr->code; /* The name has no IPv6 address: keep the error from IPv4. */
     }
     if (!socket.ops) {
-        bool is_refused = transport->backend->error_is_refusal(dial.error);
+        bool is_refused = dial.backend->error_is_refusal(dial.error);
         return err_set(reterr, is_refused ? PYR_ERR_NOT_FOUND : PYR_ERR_IO, "%s",
-                       transport->backend->error_text(dial.error));
+                       dial.backend->error_text(dial.error));
     }
     struct connection_options options = {.kind = TRANSPORT_SERVER,
                                          .socket = socket,
@@ -587,7 +591,7 @@ enum pyr_err transport_adopt(struct transport *transport,
 {
     struct connection_options options = {.kind = TRANSPORT_SERVER,
                                          .socket = {.ops = &socket_stream_ops, .fd = fd}};
-    ASSERT(transport->backend == &socket_stream_ops && !transport->tls);
+    ASSERT(!transport->tls);
 
     uint64_t id = transport_open(transport, &options);
     if (id == 0) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * An edge-triggered epoll thread for the socket backend.
+ * An edge-triggered epoll thread, which tells streams when to read and write.
  *
  * Each socket is registered once, so the only system calls are epoll_wait and the I/O itself. A
  * registration is called a watch. It has a callback, and one atomic word holds its state:

@@ -1,11 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The stream backend built on plain sockets and epoll.
- *
- * The epoll thread reads frames and delivers them directly to their shards. That takes one thread
- * switch, whereas the other backend, built on the nng messaging library, takes two. Senders write
- * from their own thread, and the epoll thread finishes writes that would block. Only connection
- * attempts use other threads (socket_dial.h).
+ * The stream backend built on plain sockets. Only connection attempts use threads of their own
+ * (socket_dial.h).
  */
 #include <errno.h>
 #include <sys/uio.h>
@@ -15,7 +11,7 @@
 #include "transport/socket_address.h"
 #include "transport/socket_dial.h"
 
-/* -- Streams -- */
+/* -- Streams. The sockets never block, so no call is interrupted by a signal. -- */
 
 static int write_now(struct stream *stream,
                      const struct bytes *spans,
@@ -29,73 +25,28 @@ static int write_now(struct stream *stream,
     for (uint32_t i = 0; i < span_count; i++) {
         parts[i] = (struct iovec){bytes_unconst(spans[i].data), spans[i].count};
     }
-    uint32_t previous_state = watch_try(&stream->watch, WATCH_OUT);
     ssize_t count = sendmsg(stream->stream_socket.fd, &message, MSG_NOSIGNAL | MSG_DONTWAIT);
-    if (count < 0 && errno != EINTR) {
-        *ret_count = 0;
-        return errno == EAGAIN ? 0 : errno;
-    }
-    watch_tried(&stream->watch, WATCH_OUT, previous_state, true);
     *ret_count = count > 0 ? (size_t)count : 0;
-    return 0;
+    return count >= 0 || errno == EAGAIN ? 0 : errno;
 }
 
-/* Perform the pending read. */
-static void stream_ready_in(struct stream *stream)
+static int read_now(struct stream *stream,
+                    const struct bytes_mut *spans,
+                    uint32_t span_count,
+                    size_t *ret_count)
 {
     struct iovec parts[STREAM_SPANS_MAX];
-    size_t capacity = 0;
+    ASSERT(span_count <= STREAM_SPANS_MAX);
 
-    for (uint32_t i = 0; i < stream->read_span_count; i++) {
-        struct bytes_mut span = stream->read_spans[i];
-        parts[i] = (struct iovec){span.data, span.count};
-        capacity += span.count;
+    for (uint32_t i = 0; i < span_count; i++) {
+        parts[i] = (struct iovec){spans[i].data, spans[i].count};
     }
-    uint32_t previous_state = watch_try(&stream->watch, WATCH_IN);
-    ssize_t count = readv(stream->stream_socket.fd, parts, (int)stream->read_span_count);
-    if (count < 0 && (errno == EAGAIN || errno == EINTR)) {
-        watch_tried(&stream->watch, WATCH_IN, previous_state, errno == EINTR);
-        watch_want(&stream->watch, WATCH_IN);
-        return;
+    ssize_t count = readv(stream->stream_socket.fd, parts, (int)span_count);
+    *ret_count = count > 0 ? (size_t)count : 0;
+    if (count == 0) {
+        return ECONNRESET; /* End of file. */
     }
-    int error = count < 0 ? errno : ECONNRESET; /* A count of 0 is end of file. */
-    if (count > 0) {
-        watch_tried(&stream->watch, WATCH_IN, previous_state, (size_t)count == capacity);
-        error = 0;
-    }
-    stream->on_read(stream->ctx, error, count > 0 ? (size_t)count : 0);
-}
-
-/* Continue the pending write. */
-static void stream_ready_out(struct stream *stream)
-{
-    size_t count = 0;
-    int error = write_now(stream, stream->write_spans, stream->write_span_count, &count);
-
-    if (error == 0 && count == 0) {
-        watch_want(&stream->watch, WATCH_OUT);
-        return;
-    }
-    stream->on_write(stream->ctx, error, count);
-}
-
-static void stream_ready(struct watch *watch, enum watch_direction direction)
-{
-    struct stream *stream = container_of(watch, struct stream, watch);
-    if ((direction == WATCH_IN ? stream->read_span_count : stream->write_span_count) == 0) {
-        (direction == WATCH_IN ? stream->on_read : stream->on_write)(stream->ctx, 0, 0);
-    } else if (direction == WATCH_IN) {
-        stream_ready_in(stream);
-    } else {
-        stream_ready_out(stream);
-    }
-}
-
-static enum pyr_err open_socket(struct stream *stream)
-{
-    stream->watch.ready = stream_ready;
-    int error = watch_open(&stream->watch, stream->stream_socket.fd);
-    return error == 0 ? PYR_OK : PYR_ERR_NO_MEMORY;
+    return count > 0 || errno == EAGAIN ? 0 : errno;
 }
 
 static void address_text(const struct stream_socket *socket, char *text, size_t text_bytes)
@@ -107,44 +58,10 @@ static void address_text(const struct stream_socket *socket, char *text, size_t 
     socket_address_text(&address, text, text_bytes);
 }
 
-static void read_some(struct stream *stream, const struct bytes_mut *spans, uint32_t span_count)
-{
-    memcpy(stream->read_spans, spans, span_count * sizeof *spans);
-    stream->read_span_count = span_count;
-    watch_want(&stream->watch, WATCH_IN);
-}
-
-static void write_some(struct stream *stream, const struct bytes *spans, uint32_t span_count)
-{
-    memcpy(stream->write_spans, spans, span_count * sizeof *spans);
-    stream->write_span_count = span_count;
-    watch_want(&stream->watch, WATCH_OUT);
-}
-
-static void complete(struct stream *stream, enum watch_direction direction)
-{
-    *(direction == WATCH_IN ? &stream->read_span_count : &stream->write_span_count) = 0;
-    watch_tried(&stream->watch, direction, 0, true); /* Do not wait for the socket. */
-    watch_want(&stream->watch, direction);
-}
-
-/* Shut down the socket. This triggers epoll events that complete any pending read or write. */
-static void close_socket(struct stream *stream)
-{
-    int result = shutdown(stream->stream_socket.fd, SHUT_RDWR);
-    ASSERT(result == 0 || errno == ENOTCONN);
-}
-
 static void free_socket(const struct stream_socket *socket)
 {
     int result = close(socket->fd);
     ASSERT(result == 0 || errno != EBADF);
-}
-
-static void end(struct stream *stream)
-{
-    watch_close(&stream->watch);
-    free_socket(&stream->stream_socket);
 }
 
 static bool error_is_refusal(int error)
@@ -218,14 +135,9 @@ static void listener_close(struct stream_listener *listener)
 }
 
 const struct stream_ops socket_stream_ops = {
-    .open = open_socket,
     .address = address_text,
-    .read = read_some,
-    .write = write_some,
+    .read_now = read_now,
     .write_now = write_now,
-    .complete = complete,
-    .close = close_socket,
-    .end = end,
     .free = free_socket,
     .error_text = socket_error_text,
     .error_is_refusal = error_is_refusal,

@@ -1,15 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The byte stream interface, implemented by two backends.
+ * A byte stream over a socket of either backend. A poller (poller.h) watches the socket's
+ * descriptor, and has the backend transfer bytes whenever that will not block.
  *
- *   nng_stream.c      nng's threads do the I/O and run the callbacks
- *   socket_stream.c   plain sockets; an epoll thread does the I/O and runs the callbacks
+ *   nng_stream.c      the nng library connects, accepts, sends and receives
+ *   socket_stream.c   plain system calls do
  *
  * Both produce the same bytes on the network, so the two ends may use different backends.
  *
  * The owner must allow only one read and one write at a time. Either may be partial.
- * stream_write_now writes on the calling thread without blocking; stream_write completes on a
- * backend thread. Buffers passed to a read or write must stay untouched until its callback runs.
+ * stream_write_now writes on the calling thread without blocking; stream_write completes on the
+ * poller's thread. Buffers passed to a read or write must stay untouched until its callback runs.
  */
 #pragma once
 
@@ -34,7 +35,7 @@ struct tls_stream;
 struct stream_socket {
     const struct stream_ops *ops; /* The backend's functions; NULL if there is no socket. */
     struct nng_stream *nng;       /* For the nng backend. */
-    int fd;                       /* For the socket backend. */
+    int fd;                       /* With nng, this is known only once a stream has the socket. */
 };
 
 /* Completion of a read or write. @error is 0 or a code for stream_error_text. */
@@ -51,12 +52,11 @@ struct stream {
     struct tls_stream *tls;        /* The TLS filter (tls_stream.h), or NULL. */
     _Atomic bool is_handshake_due; /* The filter waits for tls_stream_continue. */
 
-    /* For the nng backend: asynchronous I/O handles, allocated on first use. */
+    /* For the nng backend: its handles for operations, allocated on first use. */
     struct nng_aio *read;
     struct nng_aio *write;
-    struct nng_aio *write_now;
 
-    /* For sockets: the pending read and write. */
+    /* The pending read and write. */
     struct watch watch;
     struct bytes_mut read_spans[STREAM_SPANS_MAX];
     struct bytes write_spans[STREAM_SPANS_MAX];
@@ -83,23 +83,23 @@ struct stream_dialer {
     struct socket_attempt *attempt; /* NULL between attempts. */
 };
 
-/* A backend's operations. The functions below document those without a comment. */
+/* A backend's operations. */
 struct stream_ops {
+    /* Prepare @stream for its new socket, and set the socket's `fd`. Optional, as is `deinit`. */
     enum pyr_err (*open)(struct stream *stream);
-    void (*deinit)(struct stream *stream); /* Only nng needs this and `cancel`. */
+    void (*deinit)(struct stream *stream);
     /* Format the remote address into @text. */
     void (*address)(const struct stream_socket *stream_socket, char *text, size_t text_bytes);
-    void (*read)(struct stream *stream, const struct bytes_mut *spans, uint32_t span_count);
-    void (*write)(struct stream *stream, const struct bytes *spans, uint32_t span_count);
+    /* Read or write without blocking, and return 0 or an error. *@ret_count is 0 if the socket is
+     * not ready. The end of the input is an error. */
+    int (*read_now)(struct stream *stream,
+                    const struct bytes_mut *spans,
+                    uint32_t span_count,
+                    size_t *ret_count);
     int (*write_now)(struct stream *stream,
                      const struct bytes *spans,
                      uint32_t span_count,
                      size_t *ret_count);
-    /* Like `read` or `write`, but only run the callback, with a count of 0. */
-    void (*complete)(struct stream *stream, enum watch_direction direction);
-    void (*close)(struct stream *stream);
-    void (*cancel)(struct stream *stream);
-    void (*end)(struct stream *stream);
     void (*free)(const struct stream_socket *stream_socket);
     const char *(*error_text)(int error);
     bool (*error_is_refusal)(int error);
@@ -126,8 +126,7 @@ struct stream_ops {
 extern const struct stream_ops nng_stream_ops;
 extern const struct stream_ops socket_stream_ops;
 
-/** Free the resources of @stream, which may be zeroed. Waits for callbacks; must not be called on
- * an nng thread. */
+/** Free the resources of @stream, which may be zeroed. Must not be called on an nng thread. */
 void stream_deinit(struct stream *stream);
 
 /** Attach @stream_socket to the closed @stream. On error the caller still owns @stream_socket. */
@@ -149,10 +148,6 @@ int stream_write_now(struct stream *stream,
 /** Shut down the socket, so that pending operations fail. */
 void stream_close(struct stream *stream);
 
-/** Cancel operations that raced with stream_close and would hang. Repeat until their callbacks have
- * run. */
-void stream_cancel(struct stream *stream);
-
 /** Free the closed socket of @stream. No operation may be pending. Callable from any thread. */
 void stream_end(struct stream *stream);
 
@@ -161,3 +156,20 @@ const char *stream_error_text(const struct stream *stream, int error);
 
 /** Close and free @stream_socket, which is not attached to a stream. Callable from any thread. */
 void stream_socket_free(struct stream_socket stream_socket);
+
+/* -- Below the TLS filter -- */
+
+/** Like stream_read, but for the bytes on the network. */
+void stream_raw_read(struct stream *stream, const struct bytes_mut *spans, uint32_t span_count);
+
+/** Like stream_write, but for the bytes on the network. */
+void stream_raw_write(struct stream *stream, const struct bytes *spans, uint32_t span_count);
+
+/** Like stream_write_now, but for the bytes on the network. */
+int stream_raw_write_now(struct stream *stream,
+                         const struct bytes *spans,
+                         uint32_t span_count,
+                         size_t *ret_count);
+
+/** Like stream_raw_read or stream_raw_write, but only run the callback, with a count of 0. */
+void stream_raw_complete(struct stream *stream, enum watch_direction direction);

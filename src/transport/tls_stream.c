@@ -12,7 +12,6 @@ enum { INPUT_BYTES = 64 << 10 };
 
 struct tls_stream {
     struct stream *stream;
-    const struct stream_ops *backend;
     struct io *io;
     /* The callbacks of the stream's owner. */
     stream_done *on_read;
@@ -47,7 +46,7 @@ static int receive_ciphertext(void *ctx, struct bytes_mut space, size_t *ret_byt
 static int send_ciphertext(void *ctx, struct bytes data, size_t *ret_bytes)
 {
     const struct tls_stream *tls = ctx;
-    return tls->backend->write_now(tls->stream, &data, 1, ret_bytes);
+    return stream_raw_write_now(tls->stream, &data, 1, ret_bytes);
 }
 
 /* Start the backend's part of a write, or of a write that was waiting. Called under the lock. */
@@ -59,9 +58,9 @@ static void write_start(struct tls_stream *tls)
         return;
     }
     if (unsent.count > 0 && !tls->is_closed) {
-        tls->backend->write(tls->stream, &unsent, 1);
+        stream_raw_write(tls->stream, &unsent, 1);
     } else {
-        tls->backend->complete(tls->stream, WATCH_OUT);
+        stream_raw_complete(tls->stream, WATCH_OUT);
     }
 }
 
@@ -69,9 +68,9 @@ static void write_start(struct tls_stream *tls)
 static void read_start(struct tls_stream *tls)
 {
     if (tls_is_drained(tls->session)) {
-        tls->backend->read(tls->stream, &(struct bytes_mut){tls->input, INPUT_BYTES}, 1);
+        stream_raw_read(tls->stream, &(struct bytes_mut){tls->input, INPUT_BYTES}, 1);
     } else {
-        tls->backend->complete(tls->stream, WATCH_IN);
+        stream_raw_complete(tls->stream, WATCH_IN);
     }
 }
 
@@ -124,7 +123,7 @@ void tls_stream_continue(struct stream *stream)
         read_start(tls);
     } else {
         tls->unread.count = tls->is_closed ? 0 : tls->unread.count;
-        tls->backend->complete(stream, WATCH_IN);
+        stream_raw_complete(stream, WATCH_IN);
     }
     (void)pthread_mutex_unlock(&tls->lock);
 }
@@ -164,7 +163,6 @@ bool tls_stream_open(struct stream *stream,
         return false;
     }
     *tls = (struct tls_stream){.stream = stream,
-                               .backend = stream->stream_socket.ops,
                                .io = io,
                                .on_read = stream->on_read,
                                .on_write = stream->on_write,

@@ -8,7 +8,7 @@
  * completion.
  *
  * Anyone can make a node perform the accepting side of a handshake, and a step can take many
- * milliseconds. So the backend's threads, which carry heartbeats, leave those steps to the owner.
+ * milliseconds. So the pollers, which carry heartbeats, leave those steps to the owner.
  *
  * Threads: a lock keeps the reading and the writing thread from using OpenSSL at the same time. It
  * may be taken under a connection's lock, and no callback runs while it is held.

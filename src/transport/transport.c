@@ -356,7 +356,7 @@ static enum pyr_err transport_start(struct transport *transport, struct pyr_erro
     pthread_condattr_t attributes;
     uint32_t poller_count = transport->lane_count > 2 ? transport->lane_count : 1;
 
-    for (uint32_t i = 0; i < poller_count && transport->backend == &socket_stream_ops; i++) {
+    for (uint32_t i = 0; i < poller_count; i++) {
         TRY(poller_start(transport->io, &transport->lanes[i].poller, reterr));
     }
 
@@ -430,7 +430,7 @@ enum pyr_err transport_create(const struct transport_options *options,
     }
     put_le32(transport->heartbeat->data, 0);
     bool is_nng = options->backend == TRANSPORT_BACKEND_NNG;
-    transport->backend = is_nng ? &nng_stream_ops : &socket_stream_ops;
+    transport->tcp_backend = is_nng ? &nng_stream_ops : &socket_stream_ops;
     enum pyr_err err = transport_start(transport, reterr);
     if (err != PYR_OK) {
         for_each_poller(transport, poller_stop);
@@ -520,7 +520,7 @@ int transport_enable_inline_poll(struct transport *transport, uint32_t lane)
      * lock, so that a concurrent transport_stop runs either before the takeover and prevents it, or
      * after the takeover and undoes it. */
     io_mutex_lock(&transport->lock);
-    int fd = poller && !transport->is_stopping ? poller_borrow(poller) : -1;
+    int fd = transport->is_stopping ? -1 : poller_borrow(poller);
     io_mutex_unlock(&transport->lock);
     return fd;
 }

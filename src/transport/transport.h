@@ -44,7 +44,7 @@
  *   TRP-3  no callback runs after transport_stop returns
  *   TRP-4  while memory is free, sending or receiving a frame takes only the locks of its own lane
  *
- * Functions are thread-safe unless noted. Callbacks run on shared backend threads, or on the thread
+ * Functions are thread-safe unless noted. Callbacks run on shared threads, or on the thread
  * that called transport_enable_inline_poll, and must not block. They may send, close connections
  * and use buffers.
  */
@@ -183,10 +183,10 @@ struct transport_limits {
     uint32_t retry_ms_max;    /* Maximum reconnect backoff. */
 };
 
-/* The implementation of the network connections. The two ends of a connection need not use the same
+/* The implementation of TCP connections. The two ends of a connection need not use the same
  * one. */
 enum transport_backend {
-    TRANSPORT_BACKEND_SOCKET, /* Plain sockets with our own epoll thread. */
+    TRANSPORT_BACKEND_SOCKET, /* Plain sockets. */
     TRANSPORT_BACKEND_NNG,    /* nng's byte streams. */
 };
 
@@ -294,7 +294,7 @@ MUST_CHECK enum pyr_err transport_send(struct transport *transport,
 /* -- Individual connections -- */
 
 /** Like transport_connect, but take over @fd, a nonblocking socket that is connected already. The
- * transport must have the socket backend and no TLS. */
+ * transport must have no TLS. */
 MUST_CHECK enum pyr_err transport_adopt(struct transport *transport,
                                         int fd,
                                         struct connection_id *ret_connection,
@@ -360,8 +360,8 @@ bool transport_peer_is_gone(struct transport *transport, struct node_id node);
 
 /** Move the socket reads of @lane and their callbacks to the calling thread, which saves a thread
  * switch per frame. If there is only one shard, this moves all sockets. Return a file descriptor;
- * the caller must call transport_poll whenever it is readable. Return -1 if the transport does not
- * use TRANSPORT_BACKEND_SOCKET or is stopping. */
+ * the caller must call transport_poll whenever it is readable. Return -1 if the transport is
+ * stopping. */
 int transport_enable_inline_poll(struct transport *transport, uint32_t lane);
 
 /** Read and deliver available frames. Return false once the transport is stopping and no more calls

@@ -146,34 +146,31 @@ TEST(lanes, stalled_lane_blocks_no_other)
     pair_destroy(pair);
 }
 
-/* This thread acts as the shard of lane 1. With nng, shards do not read sockets. */
+/* This thread acts as the shard of lane 1. */
 TEST(lanes, only_its_shard_reads_a_lane)
 {
     struct pair pair = pair_create(&(struct transport_limits){.idle_ms = 600 * 1000});
     struct transport *transport = pair.receiver->transport;
     struct pollfd ready = {.fd = transport_enable_inline_poll(transport, 1), .events = POLLIN};
-    CHECK_INT(ready.fd >= 0, endpoint_backend() == TRANSPORT_BACKEND_SOCKET);
-    if (ready.fd >= 0) {
-        open_route(pair, 1);
-        endpoint_wait(pair.receiver, ENDPOINT_OPENED, 2);
-        (void)pthread_mutex_lock(&pair.receiver->lock);
-        const struct connection_id id = pair.receiver->last_opened;
-        (void)pthread_mutex_unlock(&pair.receiver->lock);
-        CHECK(transport_find(transport, id.value)->stream.watch.poller ==
-              transport->lanes[1].poller);
-        CHECK_INT(send_on_lane(pair, 1, 100), PYR_OK);
-        while (transport->lanes[1].frames_received == 0) {
-            CHECK(poll(&ready, 1, 10) >= 0 && transport_poll(transport, 1));
-        }
-
-        /* The shard stalls. The other lanes still work, and its connection can still be closed. */
-        open_route(pair, 2);
-        check_delivery(pair, 2, 2);
-        check_delivery(pair, TRANSPORT_LANE_CONTROL, TRANSPORT_LANE_CONTROL);
-        transport_close(transport, id, "test");
-        transport_wake(transport);
-        endpoint_wait(pair.receiver, ENDPOINT_CLOSED, 1);
+    CHECK(ready.fd >= 0);
+    open_route(pair, 1);
+    endpoint_wait(pair.receiver, ENDPOINT_OPENED, 2);
+    (void)pthread_mutex_lock(&pair.receiver->lock);
+    const struct connection_id id = pair.receiver->last_opened;
+    (void)pthread_mutex_unlock(&pair.receiver->lock);
+    CHECK(transport_find(transport, id.value)->stream.watch.poller == transport->lanes[1].poller);
+    CHECK_INT(send_on_lane(pair, 1, 100), PYR_OK);
+    while (transport->lanes[1].frames_received == 0) {
+        CHECK(poll(&ready, 1, 10) >= 0 && transport_poll(transport, 1));
     }
+
+    /* The shard stalls. The other lanes still work, and its connection can still be closed. */
+    open_route(pair, 2);
+    check_delivery(pair, 2, 2);
+    check_delivery(pair, TRANSPORT_LANE_CONTROL, TRANSPORT_LANE_CONTROL);
+    transport_close(transport, id, "test");
+    transport_wake(transport);
+    endpoint_wait(pair.receiver, ENDPOINT_CLOSED, 1);
     pair_destroy(pair);
 }
 

@@ -398,9 +398,6 @@ TEST(flush, sends_large_payloads_without_a_copy)
 /* Connections are flushed in order, so that the same one is not always last. */
 TEST(flush, writes_oldest_connection_first)
 {
-    if (endpoint_backend() == TRANSPORT_BACKEND_NNG) {
-        case_skip("nng's threads deliver in any order");
-    }
     struct endpoint *node = endpoint_create(&defaults);
     struct endpoint *client = endpoint_create(&defaults);
     struct connection_id ids[8];
