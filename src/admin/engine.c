@@ -38,5 +38,5 @@ void engine_sleep(struct client *client, uint32_t pause_ms)
 {
     ASSERT(pause_ms > 0);
 
-    kernel_sleep_watching(-1, -1, client_deadline_ns(client, pause_ms));
+    kernel_sleep_until(client_deadline_ns(client, pause_ms));
 }

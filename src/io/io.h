@@ -323,6 +323,8 @@ struct io_timer {
     struct io_timer *back;
 };
 
+#define IO_WATCHES_MAX 2
+
 struct io_loop_options {
     uint32_t ops_max; /* Maximum operations in flight; the loop queues any more. */
     /* POSIX backend only: let the thread that waits in io_loop_wait() run a queued I/O operation
@@ -363,9 +365,14 @@ size_t io_loop_dispatch(struct io_loop *loop);
 /** Make the current or the next io_loop_wait return. Any thread; async-signal-safe. */
 void io_loop_wake(struct io_loop *loop);
 
-/** Make io_loop_wait() also return while @fd is readable; -1 stops watching. Keep @fd open while it
- * is watched, and do not call this during a wait. Return ENOTSUP in the simulator. */
-MUST_CHECK int io_loop_watch(struct io_loop *loop, int fd);
+/** Make io_loop_wait() also return while @fd is readable; -1 stops watching. A loop watches one
+ * descriptor for each @index below IO_WATCHES_MAX, always the same one. Keep @fd open while it is
+ * watched, and do not call this during a wait. Return ENOTSUP in the simulator. */
+MUST_CHECK int io_loop_watch(struct io_loop *loop, uint32_t index, int fd);
+
+/** Return false if the last io_loop_wait() found that the descriptor of @index was not readable.
+ * This saves the system call that would ask. */
+bool io_loop_may_read(const struct io_loop *loop, uint32_t index);
 
 /** Return when the earliest started timer is due, or IO_TIME_NEVER. Any thread. */
 uint64_t io_loop_timer_ns(const struct io_loop *loop);

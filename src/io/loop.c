@@ -16,6 +16,9 @@ void loop_init(struct io_loop *loop, struct io *io)
 {
     *loop = (struct io_loop){.io = io};
     atomic_init(&loop->timer_next_ns, IO_TIME_NEVER);
+    for (size_t index = 0; index < IO_WATCHES_MAX; index++) {
+        loop->watches[index].fd = -1;
+    }
 }
 
 void loop_deinit(struct io_loop *loop)
@@ -197,6 +200,9 @@ void io_loop_wait(struct io_loop *loop, uint64_t deadline_ns)
     ASSERT(!was_waiting);
 
     io_turn_count_blocking(__func__, "");
+    for (size_t index = 0; index < IO_WATCHES_MAX; index++) {
+        loop->watches[index].is_quiet = false;
+    }
     loop->io->ops->wait(loop, deadline_ns);
     /* Store only when needed, to keep the cache line shared. */
     if (atomic_load_explicit(&loop->is_woken, memory_order_relaxed)) {
@@ -211,11 +217,19 @@ void io_loop_wake(struct io_loop *loop)
     loop_notify(loop);
 }
 
-int io_loop_watch(struct io_loop *loop, int fd)
+int io_loop_watch(struct io_loop *loop, uint32_t index, int fd)
 {
     ASSERT(!atomic_load(&loop->is_waiting));
+    ASSERT(index < IO_WATCHES_MAX);
 
-    return loop->io->ops->watch ? loop->io->ops->watch(loop, fd) : ENOTSUP;
+    TRY_ERRNO(loop->io->ops->prepare_watch ? loop->io->ops->prepare_watch(loop) : ENOTSUP);
+    loop->watches[index].fd = fd;
+    return 0;
+}
+
+bool io_loop_may_read(const struct io_loop *loop, uint32_t index)
+{
+    return !loop->watches[index].is_quiet;
 }
 
 uint64_t io_loop_timer_ns(const struct io_loop *loop)

@@ -39,6 +39,12 @@
 
 struct job_pool;
 
+/* A descriptor that was passed to io_loop_watch. */
+struct loop_watch {
+    int fd;        /* -1: none. */
+    bool is_quiet; /* It was not readable when the last wait ended. */
+};
+
 struct io_loop {
     struct io *io;
     struct job_pool *pool; /* Runs this loop's jobs. NULL in the simulator, and without jobs. */
@@ -61,6 +67,9 @@ struct io_loop {
     struct list mailboxes;
     size_t pending; /* Started operations and jobs whose completion callback has not run yet. */
     bool is_dispatching;
+
+    /* Written by the owner while no thread waits, and by the waiter. */
+    struct loop_watch watches[IO_WATCHES_MAX];
 
     /* Waiter only. */
     atomic_bool is_waiting; /* A thread is inside io_loop_wait. */

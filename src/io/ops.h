@@ -166,9 +166,9 @@ struct io_ops {
      * to call from any thread or from a signal handler. Idempotent; never blocks. */
     void (*kick)(struct io_loop *loop);
 
-    /* Make wait() also return while the descriptor is readable. Called by the loop's owner while no
-     * thread waits. Idempotent; never blocks. Errors: ENOTSUP. */
-    int (*watch)(struct io_loop *loop, int fd);
+    /* Make wait() able to return for the loop's `watches`. Called by the loop's owner while no
+     * thread waits. Idempotent; never blocks. NULL in the simulator. */
+    int (*prepare_watch)(struct io_loop *loop);
 
     /* Start a job that is not already running. Called by the loop's owner. Never blocks. */
     void (*job_start)(struct io_loop *loop, struct io_job *job);

@@ -45,7 +45,6 @@ enum waiter_state {
 struct posix_loop {
     struct io_loop base;
     bool helps;
-    int watched_fd; /* -1: none. */
     /* An eventfd that wakes the thread waiting in this event loop. It is -1 until the loop is first
      * asked to watch a file descriptor. */
     _Atomic int wake_fd;
@@ -191,7 +190,6 @@ static int posix_loop_create(struct io *io,
     }
     loop_init(&loop->base, io);
     loop->helps = options->helps_while_waiting;
-    loop->watched_fd = -1;
     loop->wake_fd = -1;
     io_mutex_init(&loop->lock, io, USAGE_SITE_EVENT_LOOP);
     (void)pthread_cond_init(&loop->arrived, NULL);
@@ -253,7 +251,7 @@ static void posix_flush(struct io_loop *base)
 static void sleep_until(struct io_loop *loop, uint64_t until_ns)
 {
     if (posix_of(loop)->wake_fd >= 0) {
-        kernel_sleep_watching(posix_of(loop)->wake_fd, posix_of(loop)->watched_fd, until_ns);
+        kernel_sleep_watching(posix_of(loop)->wake_fd, loop->watches, until_ns);
         return;
     }
 
@@ -321,18 +319,17 @@ static void posix_wait(struct io_loop *base, uint64_t deadline_ns)
     io_mutex_unlock(&loop->lock);
 }
 
-static int posix_watch(struct io_loop *base, int fd)
+static int posix_prepare_watch(struct io_loop *base)
 {
     struct posix_loop *loop = posix_of(base);
 
-    if (fd >= 0 && loop->wake_fd < 0) {
+    if (loop->wake_fd < 0) {
         int wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
         if (wake_fd < 0) {
             return errno;
         }
         atomic_store(&loop->wake_fd, wake_fd);
     }
-    loop->watched_fd = fd;
     return 0;
 }
 
@@ -349,5 +346,5 @@ const struct io_ops posix_ops = {
     .wait = posix_wait,
     .reap = posix_reap,
     .kick = posix_kick,
-    .watch = posix_watch,
+    .prepare_watch = posix_prepare_watch,
 };

@@ -70,17 +70,37 @@ int64_t kernel_now_wall_ms(struct io *io)
     return (int64_t)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS;
 }
 
-void kernel_sleep_watching(int wake_fd, int watched_fd, uint64_t until_ns)
+/* Wait like ppoll(), which ignores the descriptor -1. */
+static int poll_until(struct pollfd *rows, size_t count, uint64_t until_ns)
 {
     uint64_t now_ns = kernel_now_mono_ns(NULL);
     uint64_t left_ns = until_ns > now_ns ? until_ns - now_ns : 0;
     struct timespec left = {.tv_sec = (time_t)(left_ns / NS_PER_S),
                             .tv_nsec = (long)(left_ns % NS_PER_S)};
-    struct pollfd rows[] = {{.fd = wake_fd, .events = POLLIN},
-                            {.fd = watched_fd, .events = POLLIN}}; /* poll ignores -1. */
+
+    return ppoll(rows, count, until_ns == IO_TIME_NEVER ? NULL : &left, NULL);
+}
+
+void kernel_sleep_until(uint64_t until_ns)
+{
+    (void)poll_until(NULL, 0, until_ns);
+}
+
+void kernel_sleep_watching(int wake_fd, struct loop_watch *watches, uint64_t until_ns)
+{
+    struct pollfd rows[1 + IO_WATCHES_MAX] = {{.fd = wake_fd, .events = POLLIN}};
     uint64_t value = 0;
 
-    if (ppoll(rows, 2, until_ns == IO_TIME_NEVER ? NULL : &left, NULL) > 0 && rows[0].revents) {
+    for (size_t index = 0; index < IO_WATCHES_MAX; index++) {
+        rows[1 + index] = (struct pollfd){.fd = watches[index].fd, .events = POLLIN};
+    }
+    if (poll_until(rows, COUNT_OF(rows), until_ns) < 0) {
+        return;
+    }
+    for (size_t index = 0; index < IO_WATCHES_MAX; index++) {
+        watches[index].is_quiet = watches[index].fd >= 0 && rows[1 + index].revents == 0;
+    }
+    if (rows[0].revents) {
         /* Does not block: poll reported the eventfd as readable. */
         (void)!read(wake_fd, &value, sizeof value);
     }

@@ -62,6 +62,11 @@ extern const struct io_ops uring_ops;
 /** Return 0 if io_uring is usable on this host, or else an errno value. */
 MUST_CHECK int uring_probe(void);
 
-/** Sleep until @until_ns, or until the eventfd @wake_fd or @watched_fd (-1 for none) is
- * readable. */
-void kernel_sleep_watching(int wake_fd, int watched_fd, uint64_t until_ns);
+/** Sleep until @until_ns, or until a signal arrives. */
+void kernel_sleep_until(uint64_t until_ns);
+
+struct loop_watch;
+
+/** Sleep until @until_ns, or until the eventfd @wake_fd or one of the IO_WATCHES_MAX @watches is
+ * readable. Set `is_quiet` in those that are not. */
+void kernel_sleep_watching(int wake_fd, struct loop_watch *watches, uint64_t until_ns);

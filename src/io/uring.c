@@ -5,9 +5,8 @@
  * Each loop has one ring. Each operation in flight has a slot, whose index is its user_data.
  * Operations beyond ops_max wait in a list, and both ring queues are larger than ops_max, so
  * neither can overflow. One lock guards the ring, slots and list; the thread in io_loop_wait does
- * not hold it while asleep. Submitting and waiting are separate system calls. The extra call adds
- * no latency, because the disk is already working by then. A read of an eventfd is always in the
- * ring, so writing to that eventfd wakes the sleeping thread.
+ * not hold it while asleep. One system call submits the new operations and then sleeps. A read of
+ * an eventfd is in the ring during every sleep, so writing to that eventfd wakes the thread.
  *
  * Error handling:
  *   short transfer          reported; io/full_io.h resumes it at a block boundary
@@ -40,8 +39,11 @@
 /* The user_data of the read that waits for wake-ups. */
 #define WAKE_SLOT UINT64_MAX
 
-/* The user_data of the poll on the file descriptor that was passed to io_loop_watch(). */
-#define WATCH_SLOT (UINT64_MAX - 1)
+/* The user_data of the polls on the descriptors that were passed to io_loop_watch() start here. */
+#define WATCH_SLOT (WAKE_SLOT - IO_WATCHES_MAX)
+
+/* The ring's entries besides those of the slots. */
+#define OWN_ENTRIES (1 + IO_WATCHES_MAX)
 
 /* Maximum bytes per operation; the kernel's own limit is just below 2 GiB. */
 #define TRANSFER_BYTES_MAX (1U << 30)
@@ -81,8 +83,7 @@ struct uring_loop {
     bool is_wake_armed;
     uint64_t wake_value; /* Target of the eventfd read. */
     int wake_fd;
-    int watched_fd; /* -1: none. */
-    bool is_watch_armed;
+    bool is_watch_armed[IO_WATCHES_MAX];
     uint32_t slot_count;
     struct slot slots[];
 };
@@ -138,7 +139,7 @@ static void slot_issue(struct uring_loop *loop, uint32_t index)
     const struct io_op *op = slot->op;
     ASSERT(op); /* IO-1 */
     struct io_uring_sqe *sqe = io_uring_get_sqe(&loop->ring);
-    ASSERT(sqe); /* The ring is sized for all in-flight operations plus one eventfd read. */
+    ASSERT(sqe); /* The ring is sized for all in-flight operations plus OWN_ENTRIES. */
 
     int fd = file_posix_fd(op->file);
     unsigned count = op->count < TRANSFER_BYTES_MAX ? (unsigned)op->count : TRANSFER_BYTES_MAX;
@@ -177,17 +178,20 @@ static void wake_arm(struct uring_loop *loop)
     loop->is_wake_armed = true;
 }
 
-/* Keep a poll of the watched descriptor in the ring. The lock is held. */
-static void watch_arm(struct uring_loop *loop)
+/* Keep a poll of each watched descriptor in the ring. The lock is held. */
+static void watches_arm(struct uring_loop *loop)
 {
-    if (loop->watched_fd < 0 || loop->is_watch_armed || loop->is_dead) {
-        return;
+    for (uint32_t index = 0; index < IO_WATCHES_MAX; index++) {
+        int fd = loop->base.watches[index].fd;
+        if (fd < 0 || loop->is_watch_armed[index]) {
+            continue;
+        }
+        struct io_uring_sqe *sqe = io_uring_get_sqe(&loop->ring);
+        ASSERT(sqe);
+        io_uring_prep_poll_add(sqe, fd, POLLIN);
+        io_uring_sqe_set_data64(sqe, WATCH_SLOT + index);
+        loop->is_watch_armed[index] = true;
     }
-    struct io_uring_sqe *sqe = io_uring_get_sqe(&loop->ring);
-    ASSERT(sqe);
-    io_uring_prep_poll_add(sqe, loop->watched_fd, POLLIN);
-    io_uring_sqe_set_data64(sqe, WATCH_SLOT);
-    loop->is_watch_armed = true;
 }
 
 /* Fail all operations with EIO, because the ring is unusable. The lock is held. */
@@ -252,8 +256,8 @@ static void reap_one(struct uring_loop *loop, const struct io_uring_cqe *cqe)
 {
     if (cqe->user_data == WAKE_SLOT) {
         loop->is_wake_armed = false;
-    } else if (cqe->user_data == WATCH_SLOT) {
-        loop->is_watch_armed = false;
+    } else if (cqe->user_data >= WATCH_SLOT) {
+        loop->is_watch_armed[cqe->user_data - WATCH_SLOT] = false;
     } else {
         slot_result(loop, (uint32_t)cqe->user_data, cqe->res);
     }
@@ -276,14 +280,9 @@ static void reap(struct uring_loop *loop)
 
 /* -- Submissions -- */
 
-/* Put waiting operations into the ring, as many as may be in flight, and submit it. The caller
- * holds the lock. */
-static void flush(struct uring_loop *loop)
+/* Put waiting operations into the ring, as many as may be in flight. The lock is held. */
+static void fill_ring(struct uring_loop *loop)
 {
-    if (loop->is_dead) {
-        fail_ring(loop); /* Fail operations submitted since the ring died. */
-        return;
-    }
     while (loop->waiting_first && loop->slot_free != SLOT_NONE) {
         struct io_op *op = loop->waiting_first;
         loop->waiting_first = op->next;
@@ -295,7 +294,28 @@ static void flush(struct uring_loop *loop)
         loop->slots[index] = (struct slot){.op = op, .next_free = SLOT_NONE};
         slot_issue(loop, index);
     }
-    wake_arm(loop);
+}
+
+/* Show the ring's new entries to the kernel, as io_uring_submit() does before its system call, and
+ * return their number. The lock is held. liburing has no function for this, and those that also
+ * wait would need the lock for the whole sleep. */
+static unsigned publish_entries(struct uring_loop *loop)
+{
+    struct io_uring_sq *queue = &loop->ring.sq;
+
+    queue->sqe_head = queue->sqe_tail;
+    io_uring_smp_store_release(queue->ktail, queue->sqe_tail);
+    return io_uring_sq_ready(&loop->ring);
+}
+
+/* Fill the ring and submit it. The lock is held. */
+static void flush(struct uring_loop *loop)
+{
+    if (loop->is_dead) {
+        fail_ring(loop); /* Fail operations submitted since the ring died. */
+        return;
+    }
+    fill_ring(loop);
 
     int result = 1;
     while (result > 0 && io_uring_sq_ready(&loop->ring) > 0) {
@@ -343,8 +363,7 @@ static void uring_flush(struct io_loop *base)
 static void reap_and_refill(struct uring_loop *loop)
 {
     reap(loop);
-    bool has_more = loop->waiting_first || !loop->is_wake_armed;
-    if (!loop->is_dead && (has_more || io_uring_sq_ready(&loop->ring) > 0)) {
+    if (!loop->is_dead && (loop->waiting_first || io_uring_sq_ready(&loop->ring) > 0)) {
         flush(loop);
     }
 }
@@ -373,9 +392,13 @@ static struct __kernel_timespec time_left(struct io *io, uint64_t until_ns)
                                       .tv_nsec = (long long)(left_ns % NS_PER_S)};
 }
 
-/* Sleep in the kernel until a completion arrives or the deadline passes. Return 0, or an errno
- * value if the ring has become unusable. */
-static int sleep_in_ring(struct uring_loop *loop, uint64_t until_ns, bool is_idle)
+/* Submit @entry_count entries, and sleep in the kernel until a completion arrives or the deadline
+ * passes. The kernel does not sleep if it takes fewer entries, as when another thread has submitted
+ * them. Return 0, or an errno value if the ring has become unusable. */
+static int sleep_in_ring(struct uring_loop *loop,
+                         unsigned entry_count,
+                         uint64_t until_ns,
+                         bool is_idle)
 {
     struct __kernel_timespec left = time_left(loop->base.io, until_ns);
     struct io_uring_getevents_arg argument = {
@@ -386,11 +409,44 @@ static int sleep_in_ring(struct uring_loop *loop, uint64_t until_ns, bool is_idl
     unsigned flags =
         IORING_ENTER_GETEVENTS | IORING_ENTER_EXT_ARG | (hides_iowait ? URING_ENTER_NO_IOWAIT : 0);
 
-    int result = io_uring_enter2((unsigned)loop->ring.ring_fd, 0, 1, flags, (void *)&argument,
-                                 sizeof argument);
+    int result = io_uring_enter2((unsigned)loop->ring.ring_fd, entry_count, 1, flags,
+                                 (void *)&argument, sizeof argument);
     bool is_fine = result >= 0 || result == -ETIME || result == -EINTR || result == -EAGAIN ||
                    result == -EBUSY;
     return is_fine ? 0 : -result;
+}
+
+/* Submit the ring's entries, and sleep until @until_ns at the latest. The lock is held, except
+ * during the sleep. If @is_stuck, the kernel has just refused entries. */
+static void submit_and_sleep(struct uring_loop *loop, uint64_t until_ns, bool is_stuck)
+{
+    if (is_stuck) {
+        uint64_t soon_ns = io_now_mono_ns(loop->base.io) + NS_PER_MS;
+        until_ns = MIN(soon_ns, until_ns);
+        flush(loop);
+    }
+    unsigned entry_count = is_stuck ? 0 : publish_entries(loop);
+    bool is_idle = loop->slots_used == 0;
+
+    io_mutex_unlock(&loop->lock);
+    int error = sleep_in_ring(loop, entry_count, until_ns, is_idle);
+    io_mutex_lock(&loop->lock);
+    if (error != 0) {
+        fail_ring(loop);
+    }
+}
+
+/* Timers, mailboxes and jobs still work without the ring. */
+static void wait_without_ring(struct uring_loop *loop, uint64_t deadline_ns)
+{
+    struct io_loop *base = &loop->base;
+
+    uring_flush(base);
+    if (loop_sleep_begin(base, deadline_ns)) {
+        kernel_sleep_watching(loop->wake_fd, base->watches,
+                              loop_sleep_deadline_ns(base, deadline_ns));
+        loop_sleep_end(base);
+    }
 }
 
 static void uring_wait(struct io_loop *base, uint64_t deadline_ns)
@@ -398,37 +454,29 @@ static void uring_wait(struct io_loop *base, uint64_t deadline_ns)
     struct uring_loop *loop = uring_of(base);
 
     io_mutex_lock(&loop->lock);
-    watch_arm(loop);
-    flush(loop);
-    reap_and_refill(loop);
-    bool is_dead = loop->is_dead;
-    bool is_idle = loop->slots_used == 0;
-    bool is_stuck = !is_dead && io_uring_sq_ready(&loop->ring) > 0;
-    bool is_readable = !is_dead && loop->watched_fd >= 0 && !loop->is_watch_armed;
-    io_mutex_unlock(&loop->lock);
-    if (is_readable || !loop_sleep_begin(base, deadline_ns)) {
+    if (loop->is_dead) {
+        io_mutex_unlock(&loop->lock);
+        wait_without_ring(loop, deadline_ns);
         return;
     }
-
-    int error = 0;
-    uint64_t until_ns = loop_sleep_deadline_ns(base, deadline_ns);
-    if (is_stuck) {
-        uint64_t soon_ns = io_now_mono_ns(base->io) + NS_PER_MS;
-        until_ns = MIN(soon_ns, until_ns);
-    }
-    if (is_dead) {
-        /* Timers, mailboxes and jobs still work without the ring. */
-        kernel_sleep_watching(loop->wake_fd, loop->watched_fd, until_ns);
+    bool is_stuck = io_uring_sq_ready(&loop->ring) > 0;
+    reap(loop);
+    fill_ring(loop);
+    wake_arm(loop);
+    watches_arm(loop);
+    if (loop_sleep_begin(base, deadline_ns)) {
+        submit_and_sleep(loop, loop_sleep_deadline_ns(base, deadline_ns), is_stuck);
+        loop_sleep_end(base);
     } else {
-        error = sleep_in_ring(loop, until_ns, is_idle);
-    }
-    loop_sleep_end(base);
-
-    io_mutex_lock(&loop->lock);
-    if (error != 0) {
-        fail_ring(loop);
+        flush(loop);
     }
     reap_and_refill(loop);
+
+    /* A poll that the kernel has taken completes as soon as its descriptor is readable. */
+    bool is_submitted = !loop->is_dead && io_uring_sq_ready(&loop->ring) == 0;
+    for (size_t index = 0; index < IO_WATCHES_MAX; index++) {
+        base->watches[index].is_quiet = is_submitted && loop->is_watch_armed[index];
+    }
     io_mutex_unlock(&loop->lock);
 }
 
@@ -440,13 +488,9 @@ static void uring_kick(struct io_loop *loop)
     (void)!write(uring_of(loop)->wake_fd, &one, sizeof one);
 }
 
-static int uring_watch(struct io_loop *base, int fd)
+static int uring_prepare_watch(struct io_loop *base)
 {
-    struct uring_loop *loop = uring_of(base);
-
-    io_mutex_lock(&loop->lock);
-    loop->watched_fd = fd;
-    io_mutex_unlock(&loop->lock);
+    (void)base;
     return 0;
 }
 
@@ -461,14 +505,14 @@ static int ring_create(struct uring_loop *loop)
 
     for (size_t index = 0; index < COUNT_OF(flags) && result == -EINVAL; index++) {
         struct io_uring_params params = {.flags = flags[index] | IORING_SETUP_CLAMP};
-        result = io_uring_queue_init_params(loop->slot_count + 2, &loop->ring, &params);
+        result = io_uring_queue_init_params(loop->slot_count + OWN_ENTRIES, &loop->ring, &params);
     }
     if (result < 0) {
         return -result;
     }
-    ASSERT(*loop->ring.sq.kring_entries > loop->slot_count + 1);
+    ASSERT(*loop->ring.sq.kring_entries >= loop->slot_count + OWN_ENTRIES);
     /* The completion queue cannot overflow. */
-    ASSERT(*loop->ring.cq.kring_entries > loop->slot_count + 1);
+    ASSERT(*loop->ring.cq.kring_entries >= loop->slot_count + OWN_ENTRIES);
     /* Keep forked children from sharing the ring. A failure is harmless, because io/fork_guard.h
      * also keeps a child from using the parent's handles. */
     (void)io_uring_ring_dontfork(&loop->ring);
@@ -497,7 +541,6 @@ static int uring_loop_create(struct io *io,
     loop_init(&loop->base, io);
     loop->slot_count = options->ops_max;
     loop->slot_free = SLOT_NONE;
-    loop->watched_fd = -1;
     for (uint32_t index = loop->slot_count; index-- > 0;) {
         loop->slots[index].next_free = loop->slot_free;
         loop->slot_free = (int32_t)index;
@@ -531,7 +574,7 @@ static void wake_disarm(struct uring_loop *loop)
     while (loop->is_wake_armed && !loop->is_dead) {
         (void)io_uring_submit(&loop->ring); /* The eventfd read may not have been submitted yet. */
         uring_kick(&loop->base);
-        if (sleep_in_ring(loop, IO_TIME_NEVER, true) != 0) {
+        if (sleep_in_ring(loop, 0, IO_TIME_NEVER, true) != 0) {
             fail_ring(loop);
         }
         reap(loop);
@@ -558,5 +601,5 @@ const struct io_ops uring_ops = {
     .wait = uring_wait,
     .reap = uring_reap,
     .kick = uring_kick,
-    .watch = uring_watch,
+    .prepare_watch = uring_prepare_watch,
 };

@@ -17,10 +17,13 @@
 /* An idle thread wakes this often to show that it is alive and to publish statistics. */
 #define IDLE_NS UINT64_C(1000000000)
 
-/* While the WAL is too busy to start another write, the shard thread reads its sockets only at this
+/* While the WAL is too busy to start another write, the shard thread reads its clients only at this
  * interval, so that requests arrive in larger groups. A fast disk completes one or two writes in
  * this time. A longer interval would delay fetches. */
 #define GATHER_NS UINT64_C(200000)
+
+/* The event loop watches one epoll descriptor for each of these. */
+enum socket_kind { CLIENT_SOCKETS, PEER_SOCKETS };
 
 /* -- Mailboxes -- */
 
@@ -110,12 +113,20 @@ static void publish_stats(struct worker *worker, uint64_t now_ns)
     stats_publish(slot, now_ns);
 }
 
-/* Set whether socket activity wakes this worker's event loop. */
-static void watch_sockets(struct worker *worker, bool is_watched)
+/* Set whether the sockets of @kind wake this worker's event loop. */
+static void watch_sockets(struct worker *worker, enum socket_kind kind, bool is_watched)
 {
-    int error =
-        io_loop_watch(worker->loop, is_watched ? processor_fd(worker->options.processor) : -1);
+    int fd = kind == CLIENT_SOCKETS ? processor_fd(worker->options.processor) : worker->peers_fd;
+    int error = io_loop_watch(worker->loop, kind, is_watched ? fd : -1);
     ASSERT(error == 0); /* io_loop_watch fails only on its first call, which worker_open made. */
+}
+
+/* Call this before a wait after which nothing reads the sockets, or one unread event would turn it
+ * into a busy loop. */
+static void ignore_sockets(struct worker *worker)
+{
+    watch_sockets(worker, CLIENT_SOCKETS, false);
+    watch_sockets(worker, PEER_SOCKETS, false);
 }
 
 /* Report the fatal @error, then discard all incoming messages. Never returns. */
@@ -125,7 +136,7 @@ static void fail(struct worker *worker, const struct pyr_error *error)
     atomic_store(&worker->has_failed, true);
     worker->options.failed(worker->options.ctx, worker->options.broker.shard.index, error);
     (void)sem_post(&worker->reached); /* Unblock worker_await. */
-    watch_sockets(worker, false);
+    ignore_sockets(worker);
     for (;;) {
         io_loop_wait(worker->loop, IO_TIME_NEVER);
         (void)io_loop_dispatch(worker->loop);
@@ -144,7 +155,8 @@ static void wait_for_work(struct worker *worker)
     uint64_t broker_ns = broker_deadline_ns(worker->broker);
     uint64_t clients_ns = processor_deadline_ns(processor);
     deadline_ns = MIN(broker_ns, deadline_ns);
-    watch_sockets(worker, is_watched);
+    watch_sockets(worker, CLIENT_SOCKETS, is_watched);
+    watch_sockets(worker, PEER_SOCKETS, true);
     io_loop_wait(worker->loop, MIN(clients_ns, deadline_ns));
 }
 
@@ -157,13 +169,16 @@ static void run_shard(struct worker *worker)
 {
     struct processor *processor = worker->options.processor;
     uint64_t request_count = processor_request_count(processor);
-    bool has_peer_data = processor_receive(processor, io_now_mono_ns(worker->options.io));
+    if (io_loop_may_read(worker->loop, CLIENT_SOCKETS)) {
+        processor_poll(processor);
+    }
+    processor_receive(processor, io_now_mono_ns(worker->options.io));
     io_turn_end_phase("handling client requests");
-    if (has_peer_data) {
+    if (io_loop_may_read(worker->loop, PEER_SOCKETS)) {
         (void)transport_poll(worker->options.transport, lane_of(worker));
         io_turn_end_phase("reading from other nodes");
     }
-    worker->has_read = has_peer_data || processor_request_count(processor) > request_count;
+    worker->has_read = processor_request_count(processor) > request_count;
     (void)io_loop_dispatch(worker->loop);
     broker_step(worker->broker);
     worker->options.after_iteration(worker->options.ctx, worker->options.broker.shard.index);
@@ -216,7 +231,7 @@ static int create_loop(struct worker *worker)
     TRY_ERRNO(io_loop_create(worker->options.io, &options, &worker->loop));
     TRY_ERRNO(
         io_mailbox_init(&worker->peers, worker->loop, WORKER_MSGS_MAX, peers_receive, worker));
-    TRY_ERRNO(io_loop_watch(worker->loop, processor_fd(worker->options.processor)));
+    TRY_ERRNO(io_loop_watch(worker->loop, CLIENT_SOCKETS, -1));
     return io_mailbox_init(&worker->shard_msgs, worker->loop, WORKER_SHARD_MSGS_MAX,
                            shard_msgs_receive, worker);
 }
@@ -252,7 +267,6 @@ static enum pyr_err worker_open(struct worker *worker, struct pyr_error *reterr)
     options->broker.counters = counters;
     options->broker.shard.append_ns = &counters->append_ns;
     options->broker.shard.flush_ns = &counters->flush_ns;
-    watch_sockets(worker, false);
     return broker_open(worker->loop, &options->broker, &worker->broker, &worker->report, reterr);
 }
 
@@ -277,9 +291,7 @@ static void drain(struct worker *worker)
     processor_stop(processor);
     processor_flush(processor);
     worker->is_draining = true;
-    /* broker_halt may wait for the disk without reading the sockets. Stop watching them, or one
-     * unread event would turn each of those waits into a busy loop. */
-    watch_sockets(worker, false);
+    ignore_sockets(worker); /* broker_halt may wait for the disk. */
     broker_halt(worker->broker);
     while (!processor_is_empty(processor) || !broker_is_drained(worker->broker)) {
         wait_for_work(worker);
@@ -295,14 +307,9 @@ static void drain(struct worker *worker)
 
 static void work(struct worker *worker)
 {
-    struct pyr_error error;
     /* This must happen before any node connects. */
-    int peers_fd = transport_enable_inline_poll(worker->options.transport, lane_of(worker));
-    int result = processor_start(worker->options.processor, worker->broker, peers_fd);
-    if (result != 0) {
-        (void)err_set_errno(&error, result, "watch the sockets of other nodes");
-        fail(worker, &error);
-    }
+    worker->peers_fd = transport_enable_inline_poll(worker->options.transport, lane_of(worker));
+    processor_start(worker->options.processor, worker->broker);
     set_state(worker, WORKER_RUNNING);
     run_until(worker, WORKER_QUIET);
     if (processor_sees_kafka_clients(worker->options.processor)) {
@@ -315,7 +322,7 @@ static void work(struct worker *worker)
     set_state(worker, WORKER_QUIET);
     run_until(worker, WORKER_DRAINED);
     drain(worker);
-    watch_sockets(worker, false);
+    ignore_sockets(worker);
 }
 
 static void *worker_run(void *ctx)
@@ -352,7 +359,7 @@ enum pyr_err worker_start(struct worker *worker,
                           struct pyr_error *reterr)
 {
     char name[16];
-    *worker = (struct worker){.options = *options, .wanted = WORKER_OPEN};
+    *worker = (struct worker){.options = *options, .wanted = WORKER_OPEN, .peers_fd = -1};
     (void)snprintf(name, sizeof name, "pyr-shard-%u", options->broker.shard.index);
     int error = sem_init(&worker->reached, 0, 0);
     ASSERT(error == 0);

@@ -13,7 +13,7 @@
  *      HALTED    the shard no longer runs or posts messages
  *      ENDED     the shard is closed and the messages left in its mailboxes are released
  *
- * On a single-shard node with the socket backend, this thread also reads the peers' sockets.
+ * This thread also reads its own connections from peers, and on a single-shard node all of them.
  *
  * After an fsync failure the shard is neither run nor closed, because further writes could make
  * damaged data look valid. `failed` is called, and the process must exit.
@@ -53,7 +53,6 @@ struct worker_options {
     struct stats_slot *slot;
     struct logger *logger;
     struct processor *processor;
-    /* With the socket backend, the shard's thread reads its own connections from peers. */
     struct transport *transport;
     bool is_pinned; /* Pin the thread to a core. */
     void *ctx;      /* Passed to the callbacks, which run on the shard thread. */
@@ -76,13 +75,14 @@ struct worker {
 
     /* Owned by the shard thread; other threads only post to the mailboxes. */
     struct io_loop *loop;
+    int peers_fd; /* Readable while the sockets from peers have events. */
     struct io_mailbox peers;
     struct io_mailbox shard_msgs;
     struct broker_shard *broker;
     struct memory_release release;
     struct turn_monitor turns;
     uint64_t received;
-    bool has_read;    /* The last iteration read a request or a peer's socket. */
+    bool has_read;    /* The last iteration read a request. */
     bool is_draining; /* The replicas are closed. */
 
     /* Result of opening the shard; valid once the thread has reached the state WORKER_OPEN. */

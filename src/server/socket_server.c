@@ -215,20 +215,13 @@ static void admit(struct processor *processor, struct channel *channel)
 
 /* -- The event loop -- */
 
-/* Poll all sockets and record their new events. Return whether the one extra descriptor in the
- * epoll set (passed to processor_start() as @other_fd) is readable. */
-static bool poll_events(struct processor *processor)
+void processor_poll(struct processor *processor)
 {
     struct epoll_event events[EVENTS_MAX];
-    bool is_other_readable = false;
     int count = epoll_wait(processor->epoll, events, EVENTS_MAX, 0);
     for (int index = 0; index < count; index++) {
         struct channel_stream *stream = events[index].data.ptr;
         uint32_t flags = events[index].events;
-        if (!stream) {
-            is_other_readable = true;
-            continue;
-        }
         stream->has_hung_up |= (flags & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0;
         stream->is_readable |= (flags & EPOLLIN) != 0 || stream->has_hung_up;
         stream->is_writable |= (flags & (EPOLLOUT | EPOLLHUP | EPOLLERR)) != 0;
@@ -241,7 +234,6 @@ static bool poll_events(struct processor *processor)
         }
         channel_wake(channel);
     }
-    return is_other_readable;
 }
 
 /* Read each readable client connection once. Stop early after WORK_BYTES_MAX of work. */
@@ -331,9 +323,8 @@ static void tick(struct processor *processor)
     }
 }
 
-bool processor_receive(struct processor *processor, uint64_t now_ns)
+void processor_receive(struct processor *processor, uint64_t now_ns)
 {
-    bool is_other_readable = poll_events(processor);
     if (now_ns >= processor->retry_ns) {
         processor->retry_ns = now_ns + RETRY_NS;
         retry_starved(processor);
@@ -346,7 +337,6 @@ bool processor_receive(struct processor *processor, uint64_t now_ns)
     for (uint32_t index = 0; index < listener_count_of(processor); index++) {
         accept_some(processor, &processor->server->listeners[index]);
     }
-    return is_other_readable;
 }
 
 void processor_flush(struct processor *processor)
@@ -379,14 +369,9 @@ uint64_t processor_deadline_ns(struct processor *processor)
     return needs_tick ? processor->tick_ns : IO_TIME_NEVER;
 }
 
-int processor_start(struct processor *processor, struct broker_shard *broker, int other_fd)
+void processor_start(struct processor *processor, struct broker_shard *broker)
 {
-    struct epoll_event event = {.events = EPOLLIN};
     processor->broker = broker;
-    if (other_fd >= 0 && epoll_ctl(processor->epoll, EPOLL_CTL_ADD, other_fd, &event) != 0) {
-        return errno;
-    }
-    return 0;
 }
 
 static void close_listeners(struct socket_server *server)

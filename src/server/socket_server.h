@@ -86,11 +86,8 @@ struct socket_server_counters socket_server_read_counters(const struct socket_se
 /** Return the processor of shard @index. */
 struct processor *socket_server_processor(struct socket_server *server, uint32_t index);
 
-/** Make @processor serve its clients with @broker. If @other_fd is not -1, processor_fd also
- * becomes readable when @other_fd is. Return 0 or an errno value. */
-MUST_CHECK int processor_start(struct processor *processor,
-                               struct broker_shard *broker,
-                               int other_fd);
+/** Make @processor serve its clients with @broker. */
+void processor_start(struct processor *processor, struct broker_shard *broker);
 
 /** Return a descriptor that is readable while the sockets of @processor have new events. */
 int processor_fd(const struct processor *processor);
@@ -98,9 +95,11 @@ int processor_fd(const struct processor *processor);
 /** Return the time by which @processor must run even without events. */
 uint64_t processor_deadline_ns(struct processor *processor);
 
-/** Accept connections, read a bounded number of requests, and apply timeouts. Return whether the
- * extra descriptor that the caller passed to processor_start is readable. */
-bool processor_receive(struct processor *processor, uint64_t now_ns);
+/** Record the new events of the sockets. Call this whenever processor_fd is readable. */
+void processor_poll(struct processor *processor);
+
+/** Accept connections, read a bounded number of requests, and apply timeouts. */
+void processor_receive(struct processor *processor, uint64_t now_ns);
 
 /** Write the queued responses, and close the connections that have ended. */
 void processor_flush(struct processor *processor);

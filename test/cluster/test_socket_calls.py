@@ -14,13 +14,13 @@ SETTINGS = {"storage.shards": 1, "storage.wal.file_bytes": "1MiB"}
 
 
 def count_calls(cluster):
-    """Return the sends and the receives of all nodes so far."""
-    rows = [struct.unpack("2Q", (node.directory / "calls").read_bytes()) for node in cluster.nodes.values()]
+    """Return the sends, receives and waits of all nodes so far."""
+    rows = [struct.unpack("3Q", (node.directory / "calls").read_bytes()) for node in cluster.nodes.values()]
     return [sum(column) for column in zip(*rows)]
 
 
 def run_rounds(cluster):
-    """Produce and fetch a batch ROUNDS times. Return the sends and receives of each round, or None if there is no stable leader."""
+    """Produce and fetch a batch ROUNDS times. Return the calls of each round, or None if there is no stable leader."""
     rounds = []
     try:
         with cluster.connect(1, 120) as client:
@@ -38,7 +38,7 @@ def run_rounds(cluster):
 
 
 class SocketCalls(unittest.TestCase):
-    def check(self, node_count, backend, sends_max, receives_max):
+    def check(self, node_count, backend, sends_max, receives_max, waits_max):
         cluster = self.enterContext(harness.Cluster(node_count, {**SETTINGS, "network.backend": backend}, with_proxy=False))
         for node in cluster.nodes.values():
             preload.give(node, preload.SOCKET_CALLS)
@@ -46,19 +46,20 @@ class SocketCalls(unittest.TestCase):
         self.assertEqual(cluster.type("topic", "create", "--partitions=1", "orders").returncode, 0)
         rounds = harness.wait_for("a run without a leader change", lambda: run_rounds(cluster), 120)
         # The lower quartile leaves out the rounds that include heartbeats, which a loaded machine has more of.
-        sends, receives = (sorted(column)[ROUNDS // 4] for column in zip(*rounds))
-        print(f"# {sends} sends and {receives} receives per round")
+        sends, receives, waits = (sorted(column)[ROUNDS // 4] for column in zip(*rounds))
+        print(f"# {sends} sends, {receives} receives and {waits} waits per round")
         self.assertIn(sends, range(2, sends_max + 1))
         self.assertIn(receives, range(1, receives_max + 1))
+        self.assertIn(waits, range(1, waits_max + 1))
 
     def test_one_node(self):
         """socket calls: a node needs about one send and one receive per request, however many records it has"""
-        self.check(1, "socket", sends_max=3, receives_max=5)
+        self.check(1, "socket", sends_max=3, receives_max=5, waits_max=7)
 
     def test_socket_backend(self):
         """socket calls: replication over plain sockets adds a few calls per batch"""
-        self.check(3, "socket", sends_max=11, receives_max=15)
+        self.check(3, "socket", sends_max=9, receives_max=9, waits_max=20)
 
     def test_nng_backend(self):
-        """socket calls: replication through nng adds a few calls per batch"""
-        self.check(3, "nng", sends_max=11, receives_max=19)
+        """socket calls: replication through nng takes no more calls than plain sockets"""
+        self.check(3, "nng", sends_max=9, receives_max=9, waits_max=20)

@@ -93,16 +93,35 @@ HUNG_RING = """#define _GNU_SOURCE
 #include <liburing.h>
 #include <unistd.h>
 static struct __kernel_timespec hour = {.tv_sec = 3600};
-int io_uring_submit(struct io_uring *ring)
+static _Thread_local struct io_uring *own_ring;
+static void hang_writes(struct io_uring *ring)
 {
-    int (*real)(struct io_uring *) = dlsym(RTLD_NEXT, "io_uring_submit");
-    for (unsigned index = ring->sq.sqe_head; index != ring->sq.sqe_tail; index++) {
+    for (unsigned index = *ring->sq.khead; index != ring->sq.sqe_tail; index++) {
         struct io_uring_sqe *sqe = &ring->sq.sqes[index & *ring->sq.kring_mask];
         if (sqe->opcode == IORING_OP_WRITE && sqe->rw_flags == RWF_DSYNC && access("hang", F_OK) == 0) {
             io_uring_prep_timeout(sqe, &hour, 0, 0);
         }
     }
+}
+int io_uring_queue_init_params(unsigned entries, struct io_uring *ring, struct io_uring_params *params)
+{
+    int (*real)(unsigned, struct io_uring *, struct io_uring_params *) = dlsym(RTLD_NEXT, "io_uring_queue_init_params");
+    own_ring = ring;
+    return real(entries, ring, params);
+}
+int io_uring_submit(struct io_uring *ring)
+{
+    int (*real)(struct io_uring *) = dlsym(RTLD_NEXT, "io_uring_submit");
+    hang_writes(ring);
     return real(ring);
+}
+int io_uring_enter2(unsigned fd, unsigned count, unsigned waits, unsigned flags, sigset_t *argument, size_t bytes)
+{
+    int (*real)(unsigned, unsigned, unsigned, unsigned, sigset_t *, size_t) = dlsym(RTLD_NEXT, "io_uring_enter2");
+    if (count > 0) {
+        hang_writes(own_ring);
+    }
+    return real(fd, count, waits, flags, argument, bytes);
 }
 """
 # Watches the threads of shards 0 and 1. Shard 1 stops while a file named "stall" is in the node's directory. The file "locks" has
@@ -125,7 +144,7 @@ __attribute__((constructor)) static void map_rows(void)
     int fd = open("locks", O_RDWR | O_CREAT | O_TRUNC, 0600);
     rows = ftruncate(fd, ROWS * sizeof *rows) ? NULL : mmap(NULL, ROWS * sizeof *rows, PROT_WRITE, MAP_SHARED, fd, 0);
 }
-int epoll_wait(int fd, struct epoll_event *events, int count, int timeout)
+static void stall(void)
 {
     char name[16];
     if (shard < 0 && prctl(PR_GET_NAME, name) == 0) {
@@ -134,7 +153,24 @@ int epoll_wait(int fd, struct epoll_event *events, int count, int timeout)
     while (shard == 1 && access("stall", F_OK) == 0) {
         usleep(10000);
     }
+}
+int epoll_wait(int fd, struct epoll_event *events, int count, int timeout)
+{
+    stall();
     return epoll_pwait(fd, events, count, timeout, NULL);
+}
+int ppoll(void *fds, unsigned long count, const void *timeout, const void *mask)
+{
+    int (*real)(void *, unsigned long, const void *, const void *) = dlsym(RTLD_NEXT, "ppoll");
+    stall();
+    return real(fds, count, timeout, mask);
+}
+int io_uring_enter2(unsigned fd, unsigned count, unsigned waits, unsigned flags, void *argument, size_t bytes)
+{
+    static int (*_Atomic real)(unsigned, unsigned, unsigned, unsigned, void *, size_t);
+    real = real ? real : dlsym(RTLD_NEXT, "io_uring_enter2");
+    stall();
+    return real(fd, count, waits, flags, argument, bytes);
 }
 static int count(pthread_mutex_t *mutex, int error)
 {
@@ -156,7 +192,8 @@ static int count(pthread_mutex_t *mutex, int error)
 WRAP(pthread_mutex_lock)
 WRAP(pthread_mutex_trylock)
 """
-# The file "calls" has two 64-bit numbers: the calls that send to a socket, and those that receive from one.
+# The file "calls" has three 64-bit numbers: the calls that send to a socket, those that receive from one, and those that wait for
+# events or submit work to io_uring.
 SOCKET_CALLS = """#define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -169,7 +206,7 @@ static _Atomic unsigned long *calls;
 __attribute__((constructor)) static void map_calls(void)
 {
     int fd = open("calls", O_RDWR | O_CREAT | O_TRUNC, 0600);
-    calls = ftruncate(fd, 2 * sizeof *calls) ? NULL : mmap(NULL, 2 * sizeof *calls, PROT_WRITE, MAP_SHARED, fd, 0);
+    calls = ftruncate(fd, 3 * sizeof *calls) ? NULL : mmap(NULL, 3 * sizeof *calls, PROT_WRITE, MAP_SHARED, fd, 0);
 }
 #define WRAP(index, name, parameters, ...) ssize_t name parameters \\
 { \\
@@ -189,6 +226,19 @@ WRAP(1, read, (int fd, void *data, size_t bytes), data, bytes)
 WRAP(1, readv, (int fd, const struct iovec *parts, int count), parts, count)
 WRAP(1, recv, (int fd, void *data, size_t bytes, int flags), data, bytes, flags)
 WRAP(1, recvmsg, (int fd, struct msghdr *message, int flags), message, flags)
+#define WRAP_WAIT(name, parameters, ...) int name parameters \\
+{ \\
+    static int (*_Atomic real) parameters; \\
+    real = real ? real : dlsym(RTLD_NEXT, #name); \\
+    if (calls) { \\
+        calls[2]++; \\
+    } \\
+    return real(__VA_ARGS__); \\
+}
+WRAP_WAIT(epoll_wait, (int fd, void *events, int count, int timeout), fd, events, count, timeout)
+WRAP_WAIT(ppoll, (void *fds, unsigned long count, const void *timeout, const void *mask), fds, count, timeout, mask)
+WRAP_WAIT(io_uring_submit, (void *ring), ring)
+WRAP_WAIT(io_uring_enter2, (int fd, int count, int waits, int flags, void *argument, size_t bytes), fd, count, waits, flags, argument, bytes)
 """
 
 

@@ -178,7 +178,7 @@ static enum pyr_err cut_over(struct migration *migration, struct pyr_error *rete
     TRY(migrate_find_bounds(migration, reterr));
     TRY(check_ends(migration, false, reterr));
     TRY(migrate_verify(migration, reterr));
-    kernel_sleep_watching(-1, -1, quiet_ns);
+    kernel_sleep_until(quiet_ns);
     TRY(refresh(migration, reterr));
     TRY(check_ends(migration, true, reterr)); /* MIG-3 */
     TRY(migrate_release(migration, reterr));

@@ -314,7 +314,7 @@ static enum pyr_err await_indexes(struct client *client, const char *name, struc
 
     enum pyr_err err = probe_indexes(client, name, deadline_ns, &error);
     while (err == PYR_ERR_NOT_FOUND && client_deadline_ns(client, INDEX_POLL_MS) < deadline_ns) {
-        kernel_sleep_watching(-1, -1, kernel_now_mono_ns(NULL) + INDEX_POLL_MS * NS_PER_MS);
+        kernel_sleep_until(kernel_now_mono_ns(NULL) + INDEX_POLL_MS * NS_PER_MS);
         err = probe_indexes(client, name, deadline_ns, &error);
     }
     if (err == PYR_OK || err == PYR_ERR_DENIED) { /* A user may alter a table without reading it. */

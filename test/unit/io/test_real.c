@@ -769,7 +769,7 @@ TEST(io_loop_watch, ends_a_wait_when_there_is_something_to_read)
     CHECK_INT(pipe2(pipe_fds, O_CLOEXEC | O_NONBLOCK), 0);
     feeder = (struct feeder){.fd = pipe_fds[1]};
     memset(fixture.data, 'x', BLOCK_BYTES);
-    CHECK_INT(io_loop_watch(fixture.loop, pipe_fds[0]), 0);
+    CHECK_INT(io_loop_watch(fixture.loop, 1, pipe_fds[0]), 0);
 
     CHECK_INT(pthread_create(&thread, NULL, feed, &feeder), 0);
     while (feeder.taken < case_scale(5000) && io_now_mono_ns(fixture.io) < end_ns) {
@@ -779,7 +779,7 @@ TEST(io_loop_watch, ends_a_wait_when_there_is_something_to_read)
             io_submit(fixture.loop, &op);
         }
         io_loop_wait(fixture.loop, end_ns);
-        feeder.taken += read(pipe_fds[0], &byte, 1) == 1;
+        feeder.taken += io_loop_may_read(fixture.loop, 1) && read(pipe_fds[0], &byte, 1) == 1;
         if (must_write) {
             backend_drain(fixture.loop);
         }
@@ -788,8 +788,16 @@ TEST(io_loop_watch, ends_a_wait_when_there_is_something_to_read)
     CHECK_INT(feeder.taken, case_scale(5000));
     CHECK(io_now_mono_ns(fixture.io) < end_ns);
 
+    /* A wait that times out knows that there is nothing to read. */
+    bool may_read = true;
+    while (may_read && io_now_mono_ns(fixture.io) < end_ns) {
+        io_loop_wait(fixture.loop, io_now_mono_ns(fixture.io) + NS_PER_MS);
+        may_read = io_loop_may_read(fixture.loop, 1);
+    }
+    CHECK(!may_read);
+
     /* An unwatched descriptor must not end a wait, or this loop would spin. */
-    CHECK_INT(io_loop_watch(fixture.loop, -1), 0);
+    CHECK_INT(io_loop_watch(fixture.loop, 1, -1), 0);
     CHECK_INT(write(pipe_fds[1], "a", 1), 1);
     uint32_t waits = 0;
     uint64_t soon_ns = io_now_mono_ns(fixture.io) + 20 * NS_PER_MS;

@@ -25,11 +25,11 @@
 
 /* -- A kernel that is short of something --
  *
- * These two stand between the backend and the library: the program's own symbols come first.
+ * These three stand between the backend and the library: the program's own symbols come first.
  */
 
 static struct {
-    int submit_result; /* Injected result of the next submit_count calls to io_uring_submit. */
+    int submit_result; /* Injected result of the next submit_count calls that submit. */
     int submit_count;
     int result; /* Injected result of the next result_count completions. */
     int result_count;
@@ -49,6 +49,21 @@ int io_uring_submit(struct io_uring *ring)
         *(void **)(void *)&real = dlsym(RTLD_NEXT, "io_uring_submit");
     }
     return real(ring);
+}
+
+int io_uring_enter2(unsigned fd,
+                    unsigned count,
+                    unsigned waits,
+                    unsigned flags,
+                    sigset_t *argument,
+                    size_t bytes)
+{
+    if (count > 0 && kernel.submit_count > 0) {
+        kernel.submit_count--;
+        return kernel.submit_result;
+    }
+    long result = syscall(SYS_io_uring_enter, fd, count, waits, flags, argument, bytes);
+    return result < 0 ? -errno : (int)result;
 }
 
 unsigned io_uring_peek_batch_cqe(struct io_uring *ring, struct io_uring_cqe **cqes, unsigned count)
@@ -366,7 +381,7 @@ TEST(uring, fails_every_operation_when_the_ring_dies)
     int fds[2];
     int waits = 0;
     CHECK_INT(pipe2(fds, O_CLOEXEC), 0);
-    CHECK_INT(io_loop_watch(loop, fds[0]), 0);
+    CHECK_INT(io_loop_watch(loop, 0, fds[0]), 0);
     uint64_t soon_ns = io_now_mono_ns(io) + 20000000;
     for (; io_now_mono_ns(io) < soon_ns; waits++) {
         io_loop_wait(loop, soon_ns);

@@ -219,7 +219,8 @@ static void step(void)
 {
     for (uint32_t index = 0; index < node.options.shard_count; index++) {
         processor_at(index)->retry_ns = 0;
-        CHECK(!processor_receive(processor_at(index), node.now_ns));
+        processor_poll(processor_at(index));
+        processor_receive(processor_at(index), node.now_ns);
         processor_flush(processor_at(index));
     }
 }
@@ -861,7 +862,8 @@ TEST(socket_server, reports_a_lack_of_descriptors)
     CHECK_INT(getrlimit(RLIMIT_NOFILE, &limit), 0);
     node.server->listeners[0].stream.is_readable = true;
     CHECK_INT(setrlimit(RLIMIT_NOFILE, &(struct rlimit){3, limit.rlim_max}), 0);
-    (void)processor_receive(processor_at(0), node.now_ns);
+    processor_poll(processor_at(0));
+    processor_receive(processor_at(0), node.now_ns);
     CHECK_INT(setrlimit(RLIMIT_NOFILE, &limit), 0);
     CHECK(strstr(node.refusal, "too many open files"));
     node_stop(1, "accept_failed");
