@@ -223,7 +223,6 @@ ROWS += [
     setting("write_quorum = 1", "2", 3, "1 producer", quorum(3, 1)),
     setting("write_quorum = 3", "2", 3, "1 producer", quorum(3, 3)),
     setting("replication_factor = 1", "3", 3, "64 producers", quorum(1, 1)),
-    setting("network.backend = socket", "nng", 3, "1 producer", {"network.backend": "socket"}),
     setting("shards = 2", "1", 1, "64 producers", {"storage.shards": 2}),
     setting("heartbeat_ms = 5", "50", 3, "64 producers", {"replication.heartbeat_ms": 5}),
     setting("level = debug", "info", 1, "64 producers", {"log.level": "debug"}),

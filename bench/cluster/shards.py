@@ -11,8 +11,7 @@ rate, and the costs of all nodes together per 1,000 records. Each figure is the 
     messages        messages to a shard from another shard, or from another node
     file ops        reads, writes and syncs
 
-The costs can be compared even if the machine has fewer cores than shards. Use --dir=/dev/shm to leave out the device, and
---set='network.backend="socket"' to leave out nng.
+The costs can be compared even if the machine has fewer cores than shards. Use --dir=/dev/shm to leave out the device.
 """
 import contextlib
 import json

@@ -14,7 +14,7 @@ static const struct change {
     const char *key;
     const char *value;
 
-    enum { IF_ANY, IF_RELAXED, IF_REPLICATED, IF_ONE_NODE, IF_TABLE } condition;
+    enum { IF_ANY, IF_RELAXED, IF_ONE_NODE, IF_TABLE } condition;
 } changes[] = {
     {"topics.defaults.sync", "\"batch\"", IF_ANY},
     {"storage.segment_config.sync_on_write", "false", IF_ANY},
@@ -23,7 +23,6 @@ static const struct change {
     {"topics.defaults.sync", "\"always\"", IF_ANY},
     {"storage.cache_config.enabled", "true", IF_ANY},
     {"storage.segment_config.use_mmap", "true", IF_TABLE},
-    {"network.backend", "\"socket\"", IF_REPLICATED},
     {"storage.cache_config.max_buffer_time_ms", "1000", IF_ANY},
     {"storage.backend", "\"posix\"", IF_ANY},
     {"storage.backend", "\"auto\"", IF_ANY},
@@ -171,7 +170,6 @@ static bool try_change(struct tune_search *search, const struct change *change)
     const struct config_key *key = &config_table()->keys[config_index(change->key)];
     const bool applies[] = {[IF_ANY] = true,
                             [IF_RELAXED] = best->topic.sync != PYR_SYNC_ALWAYS,
-                            [IF_REPLICATED] = best->topic.replication_factor > 1,
                             [IF_ONE_NODE] = best->topic.replication_factor == 1,
                             [IF_TABLE] = search->is_table};
     if (!applies[change->condition] || (search->only && !strstr(change->key, search->only)) ||
