@@ -181,7 +181,7 @@ static enum pyr_err accept_connection(struct network *network,
     }
     return err_set(reterr, PYR_ERR_BUSY,
                    "too many connections between shards; the peer will use its control "
-                   "connection. Give all nodes the same storage.shards");
+                   "connection");
 }
 
 static enum pyr_err on_handshake(void *ctx,

@@ -13,8 +13,9 @@
  * timed out yet. If it is still rejected after that timeout and has never joined the cluster, it
  * exits.
  *
- * Shard n uses lane n + 1 of the transport. It opens a connection to a shard of a peer when it
- * first has a replication message for it. The shard field in the header of a handshake holds the
+ * Shard n uses lane n + 1 of the transport. It opens one connection to a peer when it first has a
+ * replication message for it. If the peer has another number of shards, the shard that reads this
+ * connection passes some of the frames on to others. The shard field in the header of a handshake holds the
  * lane that the connection leads to. Heartbeats, votes and the controller's messages use the
  * control connection, which leads to lane 0.
  *

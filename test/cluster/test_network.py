@@ -333,6 +333,26 @@ class Shards(Case):
         self.assertGreater(max(map(max, locks)), count)  # The shim sees the locks that a shard has to itself.
         self.assertLess(max(map(min, locks)), count / 2 + 300 * (time.monotonic() - start_s))  # Heartbeats share a connection.
 
+    def test_different_shard_counts(self):
+        """network: each shard has one connection to a peer, however many shards the peer has"""
+        shards = {1: 3, 2: 4}
+        settings = {"storage.shards": lambda node: shards[node.number], "replication.quorum.replication_factor": 2,
+                    "replication.quorum.write_quorum": 2, "replication.quorum.read_quorum": 1}
+        cluster = self.enterContext(harness.Cluster(2, SMALL | settings, with_proxy=False))
+        cluster.start()
+        self.assertEqual(cluster.type("topic", "create", "--partitions=12", "orders").returncode, 0)
+        lines = "".join(f"{key}:value\n" for key in range(200))
+
+        def count_accepted(node):
+            rows = subprocess.run(["ss", "-Htn", "state", "established", "src", str(node.peer)], capture_output=True, text=True, check=True)
+            return len(rows.stdout.splitlines())
+
+        self.assertEqual(cluster.type("produce", "-K:", "orders", lines=lines).stderr, "")
+        harness.wait_for("one connection from each shard, and the control connection",
+                         lambda: [count_accepted(node) for node in cluster.nodes.values()] == [shards[2] + 1, shards[1] + 1], 30)
+        self.assertEqual(cluster.type("produce", "-K:", "orders", lines=lines).stderr, "")
+        self.assertEqual(len(cluster.type("consume", "orders").stdout.splitlines()), 400)
+
     def test_stalled_shard(self):
         """network: a follower's stalled shard does not block the replication to its other shard"""
         cluster, client, led = self.start_watched({"storage.wal.file_bytes": "8MiB"})

@@ -80,7 +80,7 @@ void broker_send(struct broker_shard *broker,
     space.bytes.count = head + message->payload.count;
     bool is_sharded =
         peer && broker_is_replication(message->kind) && priority != BROKER_PRIORITY_LIVE;
-    space.peer_shard = is_sharded ? (int32_t)(message->shard % peer->shard_count) : -1;
+    space.peer_shard = is_sharded ? (int32_t)(broker->index % peer->shard_count) : -1;
     broker->env.peer_send(broker->env.ctx, to, priority, &space);
 }
 
