@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/peer/heartbeat.h"
 
+#include "base/divisor.h"
 #include "node/peer/leaders.h"
 #include "node/peer/node_heartbeat.h"
 
@@ -30,16 +31,6 @@ static bool is_steady(const struct broker_shard *broker)
 }
 
 /* -- Per-peer-shard state -- */
-
-static uint32_t greatest_common_divisor(uint32_t left, uint32_t right)
-{
-    while (right > 0) {
-        uint32_t rest = left % right;
-        left = right;
-        right = rest;
-    }
-    return left;
-}
 
 /* Return the heartbeat state for the shard of @peer that hosts the log of @hosted. */
 static struct heartbeat_pair *pair_of(const struct hosted_partition *hosted,
