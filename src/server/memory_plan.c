@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/divisor.h"
 #include "config/config_limits.h"
 #include "io/budget.h"
 #include "partition/partition_limits.h"
@@ -26,6 +27,19 @@ static uint64_t default_budget(const struct host *host)
     return MAX(align_down(bytes, MIB), BUDGET_BYTES_MIN);
 }
 
+/* A topic's partitions take the shards in turn. Tools assign their leaders to the nodes in turn too,
+ * so if the two counts had a common divisor, each node would lead on only a part of its shards. */
+static uint32_t default_shards(const struct host *host, uint64_t bytes_max, uint32_t node_count)
+{
+    uint64_t fitting = MIN(host->cores - 1, bytes_max / SHARD_BYTES_USUAL);
+    uint32_t shards = (uint32_t)MIN(MAX(fitting, 1), STORE_SHARDS_MAX);
+
+    while (greatest_common_divisor(shards, MAX(node_count, 1)) > 1) {
+        shards--;
+    }
+    return shards;
+}
+
 struct memory_plan memory_plan(const struct config *config, const struct host *host)
 {
     const struct config_node *node = &config->node;
@@ -39,8 +53,7 @@ struct memory_plan memory_plan(const struct config *config, const struct host *h
                       : host->memory_source == HOST_PHYSICAL ? "half of the physical memory"
                                                              : "half of ulimit -v";
     }
-    uint64_t shards = MIN(host->cores - 1, plan.bytes_max / SHARD_BYTES_USUAL);
-    plan.shards = (uint32_t)MIN(MAX(shards, 1), STORE_SHARDS_MAX);
+    plan.shards = default_shards(host, plan.bytes_max, (uint32_t)node->cluster_nodes.count);
     if (plan.cache_bytes == 0) {
         uint64_t useful = MAX(host->cores * CACHE_BYTES_PER_CORE, CACHE_BYTES_DEFAULT);
         plan.cache_bytes = MIN(useful, align_down(plan.bytes_max / CACHE_BUDGET_SHARE, MIB));
