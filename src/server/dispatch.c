@@ -513,12 +513,15 @@ enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
     /* The windows keep the buffers within a small budget. The limit on all buffers stays high,
      * because a follower must accept any frame that its leader sends. */
     uint64_t window_bytes = MIN(TRANSPORT_WINDOW_BYTES_DEFAULT, budget_limit(network->io) / 32);
+    /* Each peer takes a connection for each of its shards, and a control connection. */
+    uint32_t connections = (network->worker_count + 1) * CONFIG_NODES_MAX;
     const struct transport_options options = {
         .io = network->io,
         .backend = (enum transport_backend)network->config->network_backend,
         .limits = {.window_bytes = window_bytes,
                    .pending_bytes_max = window_bytes,
-                   .connections_max = TRANSPORT_OUTBOUND_MAX / 2,
+                   .connections_max =
+                       MIN(MAX(connections, TRANSPORT_OUTBOUND_MIN), TRANSPORT_CONNECTIONS_MAX),
                    .files_reserved = network->files_reserved},
         .shard_count = network->worker_count,
         .tls = network->tls,

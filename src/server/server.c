@@ -221,7 +221,7 @@ static uint64_t peer_files(const struct server *server, uint32_t shards)
 {
     uint64_t nodes = server->options.config->node.cluster_nodes.count;
     uint64_t files = nodes > 0 ? 2 * (nodes - 1) * shards : 0;
-    return MIN(files, TRANSPORT_OUTBOUND_MAX);
+    return MIN(files, (uint64_t)2 * TRANSPORT_CONNECTIONS_MAX);
 }
 
 /* Return how many segments each shard may keep open. The file limit says nothing about what other

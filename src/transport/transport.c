@@ -126,8 +126,9 @@ static struct connection *slot_reuse(struct transport *transport)
 
 static uint32_t connections_max(const struct transport *transport, enum transport_kind kind)
 {
-    return kind == TRANSPORT_PEER_IN ? transport->limits.connections_max
-                                     : TRANSPORT_OUTBOUND_MAX / 2;
+    uint32_t incoming = transport->limits.connections_max;
+
+    return kind == TRANSPORT_PEER_IN ? incoming : MAX(incoming, TRANSPORT_OUTBOUND_MIN);
 }
 
 bool transport_has_spare_connection(struct transport *transport, enum transport_kind kind)
@@ -411,7 +412,9 @@ enum pyr_err transport_create(const struct transport_options *options,
     transport->callbacks = options->callbacks;
     transport->tls = tls_context_retain(options->tls);
     transport->prng = prng_of(io_random_seed(io), 0);
-    transport->slots_max = limits.connections_max + TRANSPORT_OUTBOUND_MAX;
+    transport->slots_max = connections_max(transport, TRANSPORT_PEER_IN) +
+                           connections_max(transport, TRANSPORT_PEER_OUT) +
+                           connections_max(transport, TRANSPORT_SERVER);
     transport->budget.bytes_max = limits.buffer_bytes_max;
     transport->lane_count = lane_count;
     for (uint32_t i = 0; i < lane_count; i++) {
