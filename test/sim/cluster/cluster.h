@@ -22,7 +22,7 @@
 #include "sim/io/io.h"
 #include "wire/messages.h"
 
-enum { CLUSTER_SIM_NODES_MAX = CONFIG_NODES_MAX, CLUSTER_SIM_SHARDS_MAX = 32 };
+enum { CLUSTER_SIM_NODES_MAX = CONFIG_NODES_MAX, CLUSTER_SIM_SHARDS_MAX = STORE_SHARDS_MAX };
 
 struct cluster_sim;
 struct cluster_sim_connection;

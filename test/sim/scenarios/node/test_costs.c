@@ -64,8 +64,8 @@ static const struct shape {
     int32_t nodes;
     uint32_t shards;     /* The nodes take turns to have this many shards, one more, and so on, */
     uint32_t shards_max; /* up to this many. */
-} shapes[] = {{3, 1, 1}, {3, 2, 2},  {3, 8, 8},  {3, 32, 32}, {3, 7, 9},
-              {7, 4, 4}, {14, 1, 1}, {14, 8, 8}, {50, 1, 3}};
+} shapes[] = {{3, 1, 1}, {3, 2, 2},  {3, 8, 8},  {3, 64, 64}, {3, 7, 9},
+              {7, 4, 4}, {14, 1, 1}, {14, 8, 8}, {100, 1, 3}};
 
 enum { SHAPE_COUNT = sizeof shapes / sizeof *shapes };
 
