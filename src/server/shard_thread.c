@@ -218,10 +218,12 @@ static void run_until(struct worker *worker, enum worker_state wanted)
     }
 }
 
+/* Sleep without running the event loop. Its wait would return at once while any event is pending. */
 static void wait_until(struct worker *worker, enum worker_state wanted)
 {
+    io_loop_flush(worker->loop);
     while (atomic_load(&worker->wanted) < (int)wanted) {
-        io_loop_wait(worker->loop, IO_TIME_NEVER);
+        (void)sem_wait(&worker->requested);
     }
 }
 
@@ -322,7 +324,6 @@ static void work(struct worker *worker)
     set_state(worker, WORKER_QUIET);
     run_until(worker, WORKER_DRAINED);
     drain(worker);
-    ignore_sockets(worker);
 }
 
 static void *worker_run(void *ctx)
@@ -363,9 +364,12 @@ enum pyr_err worker_start(struct worker *worker,
     (void)snprintf(name, sizeof name, "pyr-shard-%u", options->broker.shard.index);
     int error = sem_init(&worker->reached, 0, 0);
     ASSERT(error == 0);
+    error = sem_init(&worker->requested, 0, 0);
+    ASSERT(error == 0);
     error = kernel_thread_start(&worker->thread, name, worker_run, worker);
     if (error != 0) {
         (void)sem_destroy(&worker->reached);
+        (void)sem_destroy(&worker->requested);
         return err_set_errno(reterr, error, "cannot start the thread of shard %u",
                              options->broker.shard.index);
     }
@@ -385,6 +389,7 @@ void worker_request_state(struct worker *worker, enum worker_state state)
 {
     ASSERT((int)state == atomic_load(&worker->wanted) + 1 || state == WORKER_QUIET);
     atomic_store(&worker->wanted, (int)state);
+    (void)sem_post(&worker->requested);
     io_loop_wake(worker->loop);
 }
 
@@ -410,4 +415,5 @@ void worker_join(struct worker *worker)
     ASSERT(error == 0);
     io_loop_destroy(worker->loop);
     (void)sem_destroy(&worker->reached);
+    (void)sem_destroy(&worker->requested);
 }

@@ -67,6 +67,7 @@ struct worker {
     pthread_t thread;
     uint32_t config_version; /* The version of the cluster settings that the shard has applied. */
     sem_t reached;           /* Semaphore posted on each state change. */
+    sem_t requested;         /* Semaphore posted on each change of `wanted`. */
     _Atomic int wanted;
     _Atomic int state;
     _Atomic bool has_failed;
