@@ -15,9 +15,9 @@
  *
  * Shard n uses lane n + 1 of the transport. It opens one connection to a peer when it first has a
  * replication message for it. If the peer has another number of shards, the shard that reads this
- * connection passes some of the frames on to others. The shard field in the header of a handshake holds the
- * lane that the connection leads to. Heartbeats, votes and the controller's messages use the
- * control connection, which leads to lane 0.
+ * connection passes some of the frames on to others. The shard field in the header of a handshake
+ * holds the lane that the connection leads to. Heartbeats, votes and the controller's messages use
+ * the control connection, which leads to lane 0.
  *
  * If a shard's mailbox is full, the frame is dropped like a lost packet. So are the heartbeats for
  * a stalled shard, which would otherwise fill the receive window of the control connection.

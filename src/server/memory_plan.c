@@ -27,8 +27,9 @@ static uint64_t default_budget(const struct host *host)
     return MAX(align_down(bytes, MIB), BUDGET_BYTES_MIN);
 }
 
-/* A topic's partitions take the shards in turn. Tools assign their leaders to the nodes in turn too,
- * so if the two counts had a common divisor, each node would lead on only a part of its shards. */
+/* A topic's partitions take the shards in turn. Tools assign their leaders to the nodes in turn
+ * too, so if the two counts had a common divisor, each node would lead on only a part of its
+ * shards. */
 static uint32_t default_shards(const struct host *host, uint64_t bytes_max, uint32_t node_count)
 {
     uint64_t fitting = MIN(host->cores - 1, bytes_max / SHARD_BYTES_USUAL);

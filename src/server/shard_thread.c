@@ -218,7 +218,8 @@ static void run_until(struct worker *worker, enum worker_state wanted)
     }
 }
 
-/* Sleep without running the event loop. Its wait would return at once while any event is pending. */
+/* Sleep without running the event loop. Its wait would return at once while any event is
+ * pending. */
 static void wait_until(struct worker *worker, enum worker_state wanted)
 {
     io_loop_flush(worker->loop);

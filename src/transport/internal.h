@@ -2,8 +2,9 @@
 /*
  * State and functions shared by the transport's files.
  *
- * Pollers receive frames and finish writes that would have blocked. Callers' threads do all other writes. The housekeeper thread connects to
- * peers and retries, finalizes closed connections, sends heartbeats and applies timeouts.
+ * Pollers receive frames and finish writes that would have blocked. Callers' threads do all other
+ * writes. The housekeeper thread connects to peers and retries, finalizes closed connections, sends
+ * heartbeats and applies timeouts.
  *
  * Lock order: the transport's `lock`, then a connection's lock, then the buffer pool's. A thread
  * that holds the transport's `lock` takes only one other: that of a connection being freed.

@@ -29,8 +29,8 @@
 /* Queued outgoing frames per connection and priority. At the limit the queue takes 512 KiB. */
 #define TRANSPORT_PENDING_FRAMES_MAX 65536
 
-/* Limits on inbound connections. Those to peers, and those to servers, each have the same limit, but
- * at least TRANSPORT_OUTBOUND_MIN. A connection id holds a 16-bit table index. */
+/* Limits on inbound connections. Those to peers, and those to servers, each have the same limit,
+ * but at least TRANSPORT_OUTBOUND_MIN. A connection id holds a 16-bit table index. */
 #define TRANSPORT_CONNECTIONS_DEFAULT 1024
 #define TRANSPORT_CONNECTIONS_MAX     16384
 #define TRANSPORT_OUTBOUND_MIN        2048

@@ -41,8 +41,8 @@ struct send_buffer {
     /* For peer_send: the data that belongs at the end of `bytes`. It is valid only during the call,
      * so the host copies it there unless it can send it at once. */
     struct bytes payload;
-    /* For peer_send: the shard of the peer that reads this shard's replication messages. It is -1 for the
-     * messages that must not wait behind record batches, such as heartbeats and votes. */
+    /* For peer_send: the shard of the peer that reads this shard's replication messages. It is -1
+     * for the messages that must not wait behind record batches, such as heartbeats and votes. */
     int32_t peer_shard;
 };
 
