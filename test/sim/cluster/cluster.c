@@ -640,6 +640,7 @@ static void node_find_next(struct cluster_sim_node *node)
         uint64_t step_ns = broker_deadline_ns(broker->broker);
         uint64_t next_ns = loop_ns < step_ns ? loop_ns : step_ns;
         next_ns = broker->notes ? 0 : next_ns;
+        next_ns = broker->needs_step ? MIN(next_ns, node->cluster->now_ns) : next_ns;
         if (next_ns < node->next_ns && !broker->is_stalled) {
             node->next_ns = next_ns;
             node->next = index;
@@ -694,6 +695,7 @@ void cluster_sim_step_broker(struct cluster_sim_broker *broker, bool has_work)
         broker->awake_ns = cluster->now_ns;
         cluster->costs.wakeups++;
     }
+    broker->needs_step = false;
     broker_step(broker->broker);
     connections_read(broker);
     sim_turn_end();
@@ -707,7 +709,8 @@ static void node_step(struct cluster_sim_node *node)
     sim_set_now(node->sim, node->cluster->now_ns);
     /* The shards of a node share one queue of disk events, so the scheduler may have picked this
      * shard for another shard's event. */
-    bool has_work = broker->notes || broker_deadline_ns(broker->broker) <= node->cluster->now_ns;
+    bool has_work = broker->notes || broker->needs_step ||
+                    broker_deadline_ns(broker->broker) <= node->cluster->now_ns;
     cluster_sim_begin_turn(broker);
     has_work |= io_loop_dispatch(broker->loop) > 0;
     notes_deliver(broker);

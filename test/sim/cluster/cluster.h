@@ -56,6 +56,9 @@ struct cluster_sim_options {
     /* Like real nodes, two nodes are connected only while each has the other in its configuration
      * or has learned that it was added. */
     bool refuses_unknown_nodes;
+    /* Like a real shard, a shard handles all peer frames that have arrived before it runs a step.
+     * Otherwise it runs one after each frame. */
+    bool reads_bursts;
     bool can_grow;              /* See struct broker_node. */
     struct remote_options tier; /* Likewise; see sim/io/object_store.h. */
 

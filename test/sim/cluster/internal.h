@@ -41,6 +41,7 @@ struct cluster_sim_broker {
     struct shard_msg *notes_last;
     uint32_t note_count;
     bool is_stalled;
+    bool needs_step;   /* See `reads_bursts`. */
     bool has_input;    /* A connection has unread frames, or is to be closed. */
     uint64_t awake_ns; /* When the shard last had work. */
 };

@@ -277,7 +277,12 @@ static void deliver_to_shard(struct cluster_sim_node *node,
     }
     cluster_sim_begin_turn(&node->brokers[index]);
     broker_on_peer_frame(node->brokers[index].broker, &taken);
-    cluster_sim_step_broker(&node->brokers[index], true);
+    if (node->cluster->options.reads_bursts) {
+        node->brokers[index].needs_step = true;
+        sim_turn_end();
+    } else {
+        cluster_sim_step_broker(&node->brokers[index], true);
+    }
 }
 
 /* Return a frame that holds a copy of @data. */
