@@ -15,6 +15,9 @@ endforeach
 executable('bench_device', 'log/bench_device.c', dependencies: bench_dep)
 executable('bench_validate', 'cluster/bench_validate.c', dependencies: [bench_dep, record_dep])
 executable('bench_node', 'cluster/bare.c', 'cluster/bench_node.c', dependencies: [bench_dep, record_dep, wire_dep])
+if cc.has_header('valgrind/callgrind.h')
+  bench_instructions = executable('bench_instructions', 'cluster/bench_instructions.c', dependencies: cluster_sim_dep)
+endif
 executable('bench_kv', 'tables/bench_kv.c', dependencies: [bench_dep, embed_dep])
 executable('bench_served', 'tables/bench_served.c', dependencies: [bench_dep, wire_dep])
 

@@ -230,6 +230,9 @@ ROWS += [
 
 # Continuous profiling at 99 Hz with 0.1 % of requests traced, which are the default rates.
 OBSERVED = {"profiling.directory": "profiles", "profiling.interval_ms": 10_000, "tracing.otlp_url": "{collector}"}
+ROWS += [entry("I1", "instructions per record, 100 partitions", "bench_instructions", "ratio<=0.5", program_case="100"),
+         entry("I1", "instructions per record, 2,000 partitions", "bench_instructions", "ratio<=1.2", program_case="2000",
+               peer=("bench_instructions", "100"), against="100 partitions")]
 ROWS += [entry("O1", "one node, server CPU per record, profiled and traced", "bench_node", "ratio<=1.01", nodes=1, settings=OBSERVED,
                program_case="server CPU per record", figure="server CPU per record", peer=("bench_node", "server CPU per record"),
                against="neither profiled nor traced")]

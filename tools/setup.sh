@@ -34,7 +34,7 @@ packages_run=(
 packages_package=(debhelper dpkg-dev)
 packages_test=(
     g++ binutils mold libcmocka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
-    curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4
+    curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4 valgrind
 )
 packages_deep=(clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
 packages_ci=(ca-certificates ccache make patch dpkg-dev python3-venv)
@@ -63,6 +63,7 @@ declare -A provides=(
     [python3-pytest]="module pytest" [python3-venv]="module ensurepip"
     [libjs-dygraphs]=optional [ccache]=optional
     [mold]=optional [llvm]=optional [libclang-rt-dev]=optional [ca-certificates]=optional [libtcmalloc-minimal4]=optional
+    [valgrind]=optional
 )
 
 usage() {

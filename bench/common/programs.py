@@ -10,7 +10,7 @@ import threading
 import time
 from pathlib import Path
 
-from cluster import tail
+from cluster import instructions, tail
 from tables import sql
 
 ROOT = Path(__file__).resolve().parent.parent.parent
@@ -73,6 +73,8 @@ def run(name, case, options, environment=None, seconds=None, wrapper=()):
         return list(sql.run(BUILD / "src" / "cli" / "pyralog", environment["PYRALOG_NODE"]))
     if name == TAIL:
         return tail.run(options.dir, seconds)
+    if name == instructions.PROGRAM:
+        return instructions.run(BUILD / "bench" / name, case)
     if name == TCP:
         return run_tcp(seconds)
     words = [*wrapper, BUILD / "bench" / name, f"--case={case}", f"--dir={options.dir}", f"--seconds={seconds}"]

@@ -126,6 +126,9 @@ class TestBench(unittest.TestCase):
         if program == bench.programs.TAIL:
             self.assertIn(figure_name, bench.programs.tail.PERCENTILES)
             return
+        if program == bench.programs.instructions.PROGRAM:
+            self.assertTrue(case.isdigit())
+            return
         name, _, settings = case.partition(":")
         for word in (name, figure_name or name, *re.findall(r"(\w+)=", settings)):
             self.assertIn(f'"{word}"', source_of(program))
