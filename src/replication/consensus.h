@@ -62,6 +62,7 @@
  */
 #pragma once
 
+#include "base/assert.h"
 #include "base/limits.h"
 #include "base/prng.h"
 #include "quorum/joint.h"
@@ -540,8 +541,28 @@ int32_t consensus_find(const struct consensus *consensus, const struct replica_i
 /** Like consensus_find(), but only for voters and learners. */
 int32_t consensus_find_member(const struct consensus *consensus, const struct replica_id *member);
 
+/** Return whether @number is a valid peer index, including those of non-members. */
+static inline bool peers_is_valid_index(const struct consensus *consensus, int32_t number)
+{
+    bool is_non_member =
+        number == CONSENSUS_NON_MEMBER_LEADER || number == CONSENSUS_NON_MEMBER_SENDER;
+    return number >= 0 && (number < consensus->peer_count || is_non_member);
+}
+
 /** Return the identity of the peer with index @number. The pointer is valid until the next step. */
-const struct replica_id *consensus_peer(const struct consensus *consensus, int32_t number);
+static inline const struct replica_id *consensus_peer(const struct consensus *consensus,
+                                                      int32_t number)
+{
+    ASSERT(peers_is_valid_index(consensus, number));
+    ASSERT(consensus->peer_count >= consensus->set.member_count);
+
+    int32_t voters = consensus->set.member_count;
+    if (number >= CONSENSUS_NON_MEMBER_LEADER) {
+        return &consensus->non_members[number - CONSENSUS_NON_MEMBER_LEADER];
+    }
+    return number < voters ? &consensus->set.members[number]
+                           : &consensus->learners[number - voters];
+}
 
 /** Return whether this replica leads and has committed the first batch of its epoch. */
 bool consensus_is_established(const struct consensus *consensus);

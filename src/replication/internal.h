@@ -20,14 +20,6 @@ enum { LEADER_TICKS_PER_TIMEOUT = 4 };
 
 /* -- peers.c -- */
 
-/** Return whether @number is a valid peer index, including those of non-members. */
-static inline bool peers_is_valid_index(const struct consensus *consensus, int32_t number)
-{
-    bool is_non_member =
-        number == CONSENSUS_NON_MEMBER_LEADER || number == CONSENSUS_NON_MEMBER_SENDER;
-    return number >= 0 && (number < consensus->peer_count || is_non_member);
-}
-
 /** Return whether this replica has always been the only voter, so that no other leader can hold a
  * lease. Being the only voter now is not enough: a removed leader may still hold one. */
 static inline bool peers_is_sole_voter(const struct consensus *consensus)

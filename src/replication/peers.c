@@ -70,19 +70,6 @@ int32_t consensus_find(const struct consensus *consensus, const struct replica_i
     return is_followed ? CONSENSUS_NON_MEMBER_LEADER : number;
 }
 
-const struct replica_id *consensus_peer(const struct consensus *consensus, int32_t number)
-{
-    ASSERT(peers_is_valid_index(consensus, number));
-    ASSERT(consensus->peer_count >= consensus->set.member_count);
-
-    int32_t voters = consensus->set.member_count;
-    if (number >= CONSENSUS_NON_MEMBER_LEADER) {
-        return &consensus->non_members[number - CONSENSUS_NON_MEMBER_LEADER];
-    }
-    return number < voters ? &consensus->set.members[number]
-                           : &consensus->learners[number - voters];
-}
-
 uint32_t peers_voters_of(const struct consensus *consensus, struct node_id node)
 {
     uint32_t voters = 0;

@@ -73,7 +73,7 @@ static void report_repairs(struct hosted_partition *hosted)
 /* Log when a replica starts or finishes recovering unsynced writes. */
 static void report_recovery(struct hosted_partition *hosted)
 {
-    bool is_recovering = replica_elections(hosted->replica).is_recovering;
+    bool is_recovering = replica_is_recovering(hosted->replica);
     const char *name = hosted->name;
 
     if (is_recovering && !hosted->logged.is_recovering) {

@@ -86,6 +86,7 @@ struct replica_turn {
 };
 
 struct replica {
+    struct replica_head head; /* Must be first; see replica_status(). */
     struct partition *partition;
     struct list_node schedule_link; /* Link in the shard's list of replicas to step. */
     bool is_blocked; /* The link is in the list of replicas that wait for space instead. */

@@ -187,6 +187,7 @@ static bool replica_allocate(struct replica *replica,
     struct shard *shard = partition->shard;
     struct io *io = shard->io;
 
+    replica->head = (struct replica_head){&replica->consensus, partition};
     replica->partition = partition;
     replica->config = *config;
     replica->peers_max = config->rules.voter_count + config->learner_count;

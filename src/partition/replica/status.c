@@ -3,34 +3,6 @@
 
 #include "partition/replica/internal.h"
 
-struct replica_status replica_status(const struct replica *replica)
-{
-    const struct consensus *consensus = &replica->consensus;
-    const struct partition *partition = replica->partition;
-    bool follows = consensus->role == CONSENSUS_FOLLOWER && consensus->leader != QUORUM_NO_MEMBER;
-
-    return (struct replica_status){.role = consensus->role,
-                                   .leader = follows ? consensus_peer(consensus, consensus->leader)
-                                                     : NULL,
-                                   .epoch = consensus->promised_epoch,
-                                   .epoch_durable = consensus->promised_epoch_durable,
-                                   .epoch_start = consensus->leadership.epoch_start,
-                                   .epochs = &consensus->epochs,
-                                   .voters = &consensus->set,
-                                   .peer_count = consensus->peer_count,
-                                   .config_version = consensus->config_version,
-                                   .is_voter = consensus->number != QUORUM_NO_MEMBER,
-                                   .is_member = consensus->peer != QUORUM_NO_MEMBER,
-                                   .start = partition->offset_start,
-                                   .committed = partition->offset_committed,
-                                   .durable = partition->offset_durable,
-                                   .end = partition->offset_end,
-                                   .is_inline = partition->is_inline,
-                                   .options = &partition->options,
-                                   .cleaned = &partition->cleaned,
-                                   .last_sync = &partition->last_sync};
-}
-
 struct replica_peer replica_peer(const struct replica *replica, int32_t index)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -54,6 +26,11 @@ bool replica_peer_is_damaged(const struct replica *replica, int32_t index)
 bool replica_is_damaged(const struct replica *replica)
 {
     return replica->damage_notice_ns > 0;
+}
+
+bool replica_is_recovering(const struct replica *replica)
+{
+    return consensus_is_recovering(&replica->consensus);
 }
 
 struct replica_elections replica_elections(const struct replica *replica)

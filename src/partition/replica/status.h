@@ -61,8 +61,43 @@ struct replica_storage {
     uint64_t quarantined; /* Files in the log's quarantine directory. */
 };
 
-/** Return the role, members and offsets of @replica. */
-struct replica_status replica_status(const struct replica *replica);
+/* Private: the first member of struct replica. */
+struct replica_head {
+    const struct consensus *consensus;
+    const struct partition *partition;
+};
+
+/** Return the role, members and offsets of @replica. The function is inlined, so that a caller pays
+ * only for the fields that it uses. */
+__attribute__((always_inline)) static inline struct replica_status replica_status(
+    const struct replica *replica)
+{
+    const struct replica_head *head = (const struct replica_head *)(const void *)replica;
+    const struct consensus *consensus = head->consensus;
+    const struct partition *partition = head->partition;
+    bool follows = consensus->role == CONSENSUS_FOLLOWER && consensus->leader != QUORUM_NO_MEMBER;
+
+    return (struct replica_status){.role = consensus->role,
+                                   .leader = follows ? consensus_peer(consensus, consensus->leader)
+                                                     : NULL,
+                                   .epoch = consensus->promised_epoch,
+                                   .epoch_durable = consensus->promised_epoch_durable,
+                                   .epoch_start = consensus->leadership.epoch_start,
+                                   .epochs = &consensus->epochs,
+                                   .voters = &consensus->set,
+                                   .peer_count = consensus->peer_count,
+                                   .config_version = consensus->config_version,
+                                   .is_voter = consensus->number != QUORUM_NO_MEMBER,
+                                   .is_member = consensus->peer != QUORUM_NO_MEMBER,
+                                   .start = partition->offset_start,
+                                   .committed = partition->offset_committed,
+                                   .durable = partition->offset_durable,
+                                   .end = partition->offset_end,
+                                   .is_inline = partition->is_inline,
+                                   .options = &partition->options,
+                                   .cleaned = &partition->cleaned,
+                                   .last_sync = &partition->last_sync};
+}
 
 /** Return peer @index of @replica. */
 struct replica_peer replica_peer(const struct replica *replica, int32_t index);
@@ -72,6 +107,9 @@ bool replica_peer_is_damaged(const struct replica *replica, int32_t index);
 
 /** Return whether @replica has damaged data that is not yet repaired. */
 bool replica_is_damaged(const struct replica *replica);
+
+/** Return `is_recovering` of replica_elections(), at a lower cost. */
+bool replica_is_recovering(const struct replica *replica);
 
 /** Return the state of the elections of @replica. */
 struct replica_elections replica_elections(const struct replica *replica);
