@@ -20,29 +20,18 @@
 #include "peer/heartbeat_list.h"
 
 #include "base/assert.h"
-#include "base/endian.h"
 #include "io/grow.h"
 #include "partition/partition_limits.h"
 
 /* Initial capacity; doubles as needed. */
 #define ROWS_FIRST 16U
 
-static struct bytes list_key_of(const struct log_id *log)
-{
-    return (struct bytes){.data = log->value, .count = LOG_ID_BYTES};
-}
-
 /* Return the index of the row for @log, or 0 if there is none. */
 static uint32_t find(const struct heartbeats_out *out, const struct log_id *log)
 {
-    struct kv_view view;
-    if (!kv_map_get(&out->row_index, list_key_of(log), &view)) {
-        return 0;
-    }
-    uint32_t number = get_le32(view.value.data);
-    ASSERT(number > 0);
-    ASSERT(number < out->row_count);
-    return number;
+    const uint32_t *number = log_map_find(&out->row_index, log);
+    ASSERT(!number || (*number > 0 && *number < out->row_count));
+    return number ? *number : 0;
 }
 
 static void unchain(struct heartbeats_out *out, uint32_t number)
@@ -67,8 +56,7 @@ static void chain_last(struct heartbeats_out *out, uint32_t number)
 static void free_row(struct heartbeats_out *out, uint32_t number)
 {
     unchain(out, number);
-    bool was_there = kv_map_delete(&out->row_index, list_key_of(&out->rows[number].led.log));
-    ASSERT(was_there);
+    log_map_remove(&out->row_index, &out->rows[number].led.log);
     out->rows[number] = (struct heartbeats_out_row){.next = out->free_first};
     out->free_first = number;
 }
@@ -135,10 +123,12 @@ static enum pyr_err add_row(struct heartbeats_out *out,
 {
     TRY(grow(out, reterr));
     uint32_t number = out->free_first != 0 ? out->free_first : out->row_count;
-    uint8_t value[sizeof number];
-    put_le32(value, number);
-    TRY(kv_map_put(&out->row_index, list_key_of(log), (struct bytes){value, sizeof value}, 0,
-                   reterr));
+    uint32_t *indexed = log_map_add(&out->row_index, log);
+    if (!indexed) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the heartbeats of %u logs",
+                       out->row_index.count + 1);
+    }
+    *indexed = number;
     if (out->free_first != 0) {
         out->free_first = out->rows[number].next;
     } else {
@@ -173,13 +163,13 @@ void heartbeats_out_init(struct heartbeats_out *out, struct io *io, uint64_t boo
                                    .version = first,
                                    .version_sent = first,
                                    .whole_first = UINT64_MAX,
-                                   .acked_sequence = first};
-    kv_map_init(&out->row_index, io, boot_id, UINT64_MAX);
+                                   .acked_sequence = first,
+                                   .row_index = {.io = io, .value_bytes = sizeof(uint32_t)}};
 }
 
 void heartbeats_out_deinit(struct heartbeats_out *out)
 {
-    kv_map_clear(&out->row_index);
+    log_map_clear(&out->row_index);
     io_free(out->io, out->rows);
     heartbeats_out_init(out, out->io, out->boot_id);
 }
@@ -344,38 +334,9 @@ uint64_t heartbeats_out_confirmed_ns(const struct heartbeats_out *out,
 
 /* -- The receiving side -- */
 
-static bool in_find(const struct heartbeats_in *in,
-                    const struct log_id *log,
-                    struct heartbeats_in_row *ret_row)
-{
-    struct kv_view view;
-    if (!kv_map_get(&in->rows, list_key_of(log), &view)) {
-        return false;
-    }
-    ASSERT(view.value.count == sizeof *ret_row);
-    memcpy(ret_row, view.value.data, sizeof *ret_row);
-    return true;
-}
-
-static enum pyr_err put(struct heartbeats_in *in,
-                        const struct heartbeats_in_row *row,
-                        struct pyr_error *reterr)
-{
-    ASSERT(row->is_followed || row->exception_index < in->exception_count);
-    struct bytes value = {.data = (const uint8_t *)row, .count = sizeof *row};
-    return kv_map_put(&in->rows, list_key_of(&row->led.log), value, 0, reterr);
-}
-
-/* Store the updated @row. This cannot fail, because the map already has an entry for its log. */
-static void put_back(struct heartbeats_in *in, const struct heartbeats_in_row *row)
-{
-    enum pyr_err err = put(in, row, NULL);
-    ASSERT(err == PYR_OK);
-}
-
 static void drop_list(struct heartbeats_in *in)
 {
-    kv_map_clear(&in->rows);
+    log_map_clear(&in->rows);
     in->exception_count = 0;
     in->version = 0;
 }
@@ -387,12 +348,10 @@ static void end_exception(struct heartbeats_in *in, struct heartbeats_in_row *ro
 
     struct wire_heartbeat_rejection last = in->exceptions[--in->exception_count];
     if (row->exception_index < in->exception_count) {
-        struct heartbeats_in_row moved;
-        bool is_there = in_find(in, &last.log, &moved);
-        ASSERT(is_there);
-        moved.exception_index = row->exception_index;
-        in->exceptions[moved.exception_index] = last;
-        put_back(in, &moved);
+        struct heartbeats_in_row *moved = log_map_find(&in->rows, &last.log);
+        ASSERT(moved);
+        moved->exception_index = row->exception_index;
+        in->exceptions[moved->exception_index] = last;
     }
     row->is_followed = true;
     row->exception_index = 0;
@@ -414,42 +373,48 @@ static enum pyr_err begin_exception(struct heartbeats_in *in,
     return PYR_OK;
 }
 
+/* After an error, the caller must drop the list. */
 static enum pyr_err upsert_row(struct heartbeats_in *in,
                                const struct wire_leadership *led,
                                struct pyr_error *reterr)
 {
-    struct heartbeats_in_row row = {.is_followed = true};
-    bool is_there = in_find(in, &led->log, &row);
-    bool is_other = !is_there || row.led.epoch != led->epoch;
-    if (!is_there && in->rows.count >= SHARD_PARTITIONS_MAX) {
+    struct heartbeats_in_row *row = log_map_find(&in->rows, &led->log);
+    bool needs_exception = !row || (row->led.epoch != led->epoch && row->is_followed);
+    if (!row && in->rows.count >= SHARD_PARTITIONS_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "another node claims to lead more than the limit of %d logs per shard",
                        SHARD_PARTITIONS_MAX);
     }
-    row.led = *led;
-    if (is_other && row.is_followed) {
-        /* BEA-2: report the log as not followed until the local replica accepts its new leader. */
-        TRY(begin_exception(in, &row, reterr));
+    if (!row) {
+        row = log_map_add(&in->rows, &led->log);
+        if (!row) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the heartbeats of %u logs",
+                           in->rows.count + 1);
+        }
+        row->is_followed = true;
     }
-    return put(in, &row, reterr);
+    row->led = *led;
+    /* BEA-2: report the log as not followed until the local replica accepts its new leader. */
+    return needs_exception ? begin_exception(in, row, reterr) : PYR_OK;
 }
 
 static void remove_row(struct heartbeats_in *in, const struct log_id *log)
 {
-    struct heartbeats_in_row row;
-    if (in_find(in, log, &row)) {
-        if (!row.is_followed) {
-            end_exception(in, &row);
-        }
-        bool was_there = kv_map_delete(&in->rows, list_key_of(log));
-        ASSERT(was_there);
+    struct heartbeats_in_row *row = log_map_find(&in->rows, log);
+    if (!row) {
+        return;
     }
+    if (!row->is_followed) {
+        end_exception(in, row);
+    }
+    log_map_remove(&in->rows, log);
 }
 
 void heartbeats_in_init(struct heartbeats_in *in, struct io *io)
 {
-    *in = (struct heartbeats_in){.io = io};
-    kv_map_init(&in->rows, io, 0, UINT64_MAX); /* No hash seed is needed: log ids are random. */
+    *in =
+        (struct heartbeats_in){.io = io,
+                               .rows = {.io = io, .value_bytes = sizeof(struct heartbeats_in_row)}};
 }
 
 void heartbeats_in_deinit(struct heartbeats_in *in)
@@ -507,31 +472,29 @@ void heartbeats_in_follow(struct heartbeats_in *in,
                           bool is_followed,
                           int32_t promise)
 {
-    struct heartbeats_in_row row;
-    if (!in_find(in, log, &row) || row.led.epoch != epoch || (is_followed && row.is_followed)) {
+    struct heartbeats_in_row *row = log_map_find(&in->rows, log);
+    if (!row || row->led.epoch != epoch || (is_followed && row->is_followed)) {
         return;
     }
     if (is_followed) {
-        end_exception(in, &row);
-    } else if (row.is_followed && begin_exception(in, &row, NULL) != PYR_OK) {
+        end_exception(in, row);
+    } else if (row->is_followed && begin_exception(in, row, NULL) != PYR_OK) {
         /* Out of memory. Discard this node's copy of the list of logs that the peer leads. Until
          * the peer resends that list, heartbeat responses will not renew its leader leases. */
         drop_list(in);
         return;
     }
     if (!is_followed) {
-        in->exceptions[row.exception_index].promised_epoch = promise;
+        in->exceptions[row->exception_index].promised_epoch = promise;
     }
-    put_back(in, &row);
 }
 
 struct wire_leadership heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index)
 {
     ASSERT(index < in->exception_count);
-    struct heartbeats_in_row row;
-    bool is_there = in_find(in, &in->exceptions[index].log, &row);
-    ASSERT(is_there);
-    return row.led;
+    const struct heartbeats_in_row *row = log_map_find(&in->rows, &in->exceptions[index].log);
+    ASSERT(row);
+    return row->led;
 }
 
 void heartbeats_in_build_response(const struct heartbeats_in *in,
@@ -562,12 +525,12 @@ bool heartbeats_in_heard(const struct heartbeats_in *in,
                          const struct log_id *log,
                          struct heartbeats_heard *ret_heard)
 {
-    struct heartbeats_in_row row;
-    if (!in_find(in, log, &row)) {
+    const struct heartbeats_in_row *row = log_map_find(&in->rows, log);
+    if (!row) {
         return false;
     }
-    *ret_heard = (struct heartbeats_heard){.epoch = row.led.epoch,
-                                           .committed = row.led.committed,
+    *ret_heard = (struct heartbeats_heard){.epoch = row->led.epoch,
+                                           .committed = row->led.committed,
                                            .heard_ns = in->heard_ns};
     return true;
 }

@@ -42,7 +42,7 @@
 #pragma once
 
 #include "base/log_id.h"
-#include "kv/skiplist.h"
+#include "peer/log_map.h"
 #include "wire/messages.h"
 
 /* -- Sender: one per peer shard -- */
@@ -79,7 +79,7 @@ struct heartbeats_out {
     uint64_t responses;
     uint64_t acked_sequence;
     uint64_t confirmed_ns;           /* Send time of the last acknowledged heartbeat. */
-    struct kv_map row_index;         /* Maps a log id to its row index. */
+    struct log_map row_index;        /* Maps a log id to its row index. */
     struct heartbeats_out_row *rows; /* Row 0 is the list's sentinel. */
     uint32_t row_count;              /* Length of `rows`, including free rows and the sentinel. */
     uint32_t row_capacity;
@@ -146,7 +146,7 @@ struct heartbeats_in {
     uint64_t sequence;
     uint64_t version;
     uint64_t heard_ns;
-    struct kv_map rows; /* Maps a log id to its struct heartbeats_in_row. */
+    struct log_map rows; /* Maps a log id to its struct heartbeats_in_row. */
     struct wire_heartbeat_rejection *exceptions;
     uint32_t exception_count;
     size_t exception_capacity;

@@ -5,6 +5,7 @@
 
 #include "base/time_units.h"
 #include "io/grow.h"
+#include "kv/skiplist.h"
 #include "metadata/view_publisher.h"
 #include "node/internal.h"
 #include "node/peer/cluster_clock.h"
