@@ -189,11 +189,10 @@ bool heartbeats_are_watched(void *ctx)
  * log, as a member or as an observer. */
 static bool is_peer(const struct hosted_partition *hosted, const struct replica_id *node)
 {
-    const struct replica_id member = member_at(hosted, node);
     int32_t count = replica_status(hosted->replica).peer_count;
 
     for (int32_t index = 0; index < count; index++) {
-        if (replica_id_equal(replica_peer(hosted->replica, index).id, &member)) {
+        if (is_at(replica_peer(hosted->replica, index).id, node)) {
             return true;
         }
     }

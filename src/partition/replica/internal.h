@@ -116,6 +116,7 @@ struct replica {
     int64_t relaxed_ack_max;
     struct pyr_error failure;
     bool is_stopping;
+    bool is_processing; /* A step is passing events to the core, and sends what the core queues. */
     bool has_reserved; /* Space at the log end is reserved for a batch that a caller is building. */
 
     /* When the actions in `deferred`, such as appends, began waiting for cache or WAL space. */

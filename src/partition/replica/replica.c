@@ -108,7 +108,11 @@ static uint64_t deadline_of(const struct replica *replica, bool is_asleep)
 static void timer_set(struct replica *replica)
 {
     struct io_loop *loop = replica->partition->shard->loop;
-    bool is_asleep = may_sleep(replica);
+    /* Sleeping only postpones the timeout, which changes nothing if the timer fires before it. */
+    bool fires_first = replica->timer.is_started &&
+                       replica->timer.deadline_ns <= consensus_deadline_ns(&replica->consensus);
+    bool has_turn = replica->turn.state != TURN_NONE || replica->turn.is_retry;
+    bool is_asleep = (has_turn || !fires_first) && may_sleep(replica);
     turn_update(replica, is_asleep);
     uint64_t deadline_ns = deadline_of(replica, is_asleep);
     if (replica->turn.state == TURN_RUNNING && replica->turn.end_ns < deadline_ns) {
@@ -546,6 +550,7 @@ static void process_events(struct replica *replica)
 {
     relaxed_ack_update(replica, false);
     bool has_event = true;
+    replica->is_processing = true;
     while (has_event && replica->failure.code == PYR_OK &&
            replica->consensus.role != CONSENSUS_STOPPED) {
         if (replica_has_deferred(replica)) {
@@ -557,6 +562,7 @@ static void process_events(struct replica *replica)
         }
         has_event = replica->failure.code == PYR_OK && report_next(replica);
     }
+    replica->is_processing = false;
     replicator_free_orphaned_reads(replica);
     if (!replica->is_stopping && replica->failure.code == PYR_OK) {
         replicator_sample_latency(replica);

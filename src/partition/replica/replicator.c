@@ -352,7 +352,9 @@ void replicator_queue(struct replica *replica, const struct replica_effect *effe
         }
     }
     replica->streams_busy |= effect->members;
-    replica_schedule(replica);
+    if (!replica->is_processing) {
+        replica_schedule(replica);
+    }
 }
 
 /* Advance replication to peer @number. Returns whether a send must be reported to the core

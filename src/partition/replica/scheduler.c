@@ -291,13 +291,20 @@ static uint64_t woke_ns(struct shard *shard)
     return shard->woke_ns;
 }
 
-bool replica_lease_holds(struct replica *replica)
+static bool has_lease(const struct replica *replica)
 {
     struct shard *shard = replica->partition->shard;
-
-    replica_poll_heartbeats(replica);
     uint64_t since_ns = woke_ns(shard);
     return replica->failure.code == PYR_OK &&
            consensus_has_lease(&replica->consensus, io_now_mono_ns(shard->io)) &&
            (since_ns == 0 || consensus_read_barrier_passed(&replica->consensus, since_ns));
+}
+
+bool replica_lease_holds(struct replica *replica)
+{
+    if (has_lease(replica)) { /* Newer heartbeats could only extend it. */
+        return true;
+    }
+    replica_poll_heartbeats(replica);
+    return has_lease(replica);
 }
