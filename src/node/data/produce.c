@@ -119,6 +119,17 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
     }
 }
 
+/* Make the replica wake @hosted when @produce has enough copies. */
+static void await_copies(struct hosted_partition *hosted, const struct produce_op *produce)
+{
+    const struct broker_shard *broker = hosted->broker;
+
+    replica_await_copies(hosted->replica, produce->response.depends_on.offset_end,
+                         hosted->limits.in_sync_min);
+    /* The wait also ends if a follower goes silent, which each round of heartbeats checks. */
+    hosted_wake_at(hosted, broker->heartbeats.due_ns);
+}
+
 /* Respond to completed appends in order (NOD-2). */
 static void respond_to_committed_appends(struct hosted_partition *hosted)
 {
@@ -128,7 +139,7 @@ static void respond_to_committed_appends(struct hosted_partition *hosted)
         struct produce_op *produce = (struct produce_op *)op;
         enum replica_commit_status fate =
             replica_response_status(hosted->replica, &produce->response);
-        bool is_over = hosted_deadline_ns(hosted, op) <= hosted->broker->now_ns;
+        uint64_t deadline_ns = hosted_deadline_ns(hosted, op);
         bool is_acked = fate == COMMIT_STATUS_COMMITTED || fate == COMMIT_STATUS_ACKNOWLEDGED;
         bool lacks_copies =
             is_acked && needs_extra_copies(hosted, produce) &&
@@ -138,7 +149,12 @@ static void respond_to_committed_appends(struct hosted_partition *hosted)
         bool awaits_copies = lacks_copies &&
                              node_id_equal(hosted_leader(hosted), hosted->self.node) &&
                              check_in_sync(hosted, NULL) == PYR_OK;
-        if ((fate == COMMIT_STATUS_PENDING || awaits_copies) && !is_over) {
+        if (awaits_copies) {
+            await_copies(hosted, produce);
+        }
+        if ((fate == COMMIT_STATUS_PENDING || awaits_copies) &&
+            deadline_ns > hosted->broker->now_ns) {
+            hosted_wake_at(hosted, deadline_ns);
             return;
         }
         (void)queue_pop(queue);
@@ -195,6 +211,7 @@ void produce_cancel(struct hosted_partition *hosted, struct op *op)
         queue_remove(op);
         op->message = NULL;
         op_complete(hosted->broker, op, STATUS_CANCELED);
+        hosted_wake(hosted); /* The next write may have waited only for this one. */
     }
 }
 
@@ -540,7 +557,13 @@ void produce_enqueue(struct hosted_partition *hosted, struct op *op)
     } else {
         tracing_enter(hosted->broker, op, TRACE_QUEUE);
     }
-    hosted_wake(hosted);
+    if (op->kind == OP_PRODUCE && op->queue == &hosted->writes.awaiting_commit &&
+        ((struct produce_op *)op)->response.result == REPLICA_APPENDED &&
+        op->deadline_ns > hosted->broker->now_ns) {
+        hosted_wake_at(hosted, op->deadline_ns); /* Nothing else happens before its commit. */
+    } else {
+        hosted_wake(hosted);
+    }
 }
 
 void produce_start(struct hosted_partition *hosted, struct op *op)
@@ -601,6 +624,8 @@ bool produce_poll(struct hosted_partition *hosted)
     append_queued(hosted);
     respond_to_committed_appends(hosted);
     respond_to_trims(hosted);
-    return hosted->writes.awaiting_space.first || hosted->writes.awaiting_commit.first ||
-           hosted->writes.awaiting_trim.first;
+    /* A commit wakes the partition, but the heartbeats that a barrier waits for do not. */
+    const struct produce_op *oldest = (struct produce_op *)hosted->writes.awaiting_commit.first;
+    return hosted->writes.awaiting_space.first || hosted->writes.awaiting_trim.first ||
+           (oldest && oldest->response.needs_barrier);
 }

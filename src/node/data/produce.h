@@ -57,7 +57,8 @@ void produce_enqueue(struct hosted_partition *hosted, struct op *op);
  * STATUS_CANCELED. The write itself is not undone. */
 void produce_cancel(struct hosted_partition *hosted, struct op *op);
 
-/** Retry deferred appends and respond to finished ones. Return whether any are still waiting. */
+/** Retry deferred appends and respond to finished ones. Return whether any waits for something that
+ * will not wake the partition. */
 bool produce_poll(struct hosted_partition *hosted);
 
 /** Fail all writes of the closing @hosted. Those that are appended learn that their outcome is

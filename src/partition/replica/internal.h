@@ -114,6 +114,8 @@ struct replica {
     struct replica_observed observed;
     /* On the leader: the highest offset that it may have acknowledged before fsync. */
     int64_t relaxed_ack_max;
+    int64_t awaited_copies_end; /* This and the next field: see replica_await_copies(). */
+    int32_t awaited_copy_count; /* 0 if the owner awaits no copies. */
     struct pyr_error failure;
     bool is_stopping;
     bool is_processing; /* A step is passing events to the core, and sends what the core queues. */

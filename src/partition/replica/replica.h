@@ -99,8 +99,8 @@ struct replica_options {
     /** Return the local send time of the latest heartbeat that @voter confirmed for this log and
      * @epoch, or 0. */
     uint64_t (*confirmed_ns)(void *ctx, const struct replica_id *voter, int32_t epoch);
-    /** Called when replica_leads(), replica_follows(), replica_health() or the commit offset
-     * changes, so that the owner need not poll every replica. */
+    /** Called when replica_leads(), replica_follows(), replica_health(), the commit offset or the
+     * acknowledged offset changes, so that the owner need not poll any replica. */
     void (*changed)(void *ctx);
     /** Optional. Return true if the code that hosts this replica will wake it as soon as a peer
      * node's heartbeats stop. An idle replica then need not check for failed peers often, and uses
@@ -300,6 +300,10 @@ struct replica_receipt {
  * log up to @offset_end, as durably as its sync policy requires. During a membership change, this
  * must hold for both the old and the new voters. */
 bool replica_has_copies(const struct replica *replica, int64_t offset_end, int32_t count);
+
+/** Call options.changed once replica_has_copies() is true for @offset_end and @count. This replaces
+ * any earlier request. */
+void replica_await_copies(struct replica *replica, int64_t offset_end, int32_t count);
 
 /** Fill *@ret_receipt with how far @proposal has been replicated. Returns PYR_ERR_NOT_LEADER on a
  * non-leader, or PYR_ERR_NOT_FOUND if the append was overwritten. */

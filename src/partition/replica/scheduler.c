@@ -119,6 +119,12 @@ bool replica_follows(const struct replica *replica, const struct replica_id *lea
            replica_id_equal(consensus_peer(consensus, consensus->leader), leader);
 }
 
+void replica_await_copies(struct replica *replica, int64_t offset_end, int32_t count)
+{
+    replica->awaited_copies_end = offset_end;
+    replica->awaited_copy_count = count;
+}
+
 void replica_notify_owner(struct replica *replica)
 {
     ASSERT(replica->observed.committed <= replica->partition->offset_committed); /* PAR-3 */
@@ -141,6 +147,11 @@ void replica_notify_owner(struct replica *replica)
                    observed.acknowledged == last->acknowledged && observed.leads == last->leads &&
                    observed.epoch == last->epoch && observed.leader == last->leader &&
                    observed.is_recovering == last->is_recovering;
+    if (replica->awaited_copy_count > 0 &&
+        replica_has_copies(replica, replica->awaited_copies_end, replica->awaited_copy_count)) {
+        replica->awaited_copy_count = 0;
+        is_same = false;
+    }
     if (!is_same) {
         replica->observed = observed;
         replica->options.changed(replica->options.ctx);

@@ -527,20 +527,23 @@ void txn_append_markers(struct hosted_partition *hosted, struct txn_partition *t
     }
 }
 
-static void respond_to_markers(struct hosted_partition *hosted, struct txn_partition *txns)
+/* Return whether a marker waits for heartbeats, which unlike a commit do not wake @hosted. */
+static bool respond_to_markers(struct hosted_partition *hosted, struct txn_partition *txns)
 {
     LIST_FOREACH (link, &txns->markers_to_commit) {
         struct marker_wait *wait = container_of(link, struct marker_wait, link);
         enum replica_commit_status fate = replica_response_status(hosted->replica, &wait->response);
-        if (fate == COMMIT_STATUS_PENDING &&
-            hosted_deadline_ns(hosted, wait->op) > hosted->broker->now_ns) {
-            return;
+        uint64_t deadline_ns = hosted_deadline_ns(hosted, wait->op);
+        if (fate == COMMIT_STATUS_PENDING && deadline_ns > hosted->broker->now_ns) {
+            hosted_wake_at(hosted, deadline_ns);
+            return wait->response.needs_barrier;
         }
         enum status status = wait->response.result == REPLICA_OLD ? STATUS_TXN_COORDINATOR_FENCED
                                                                   : produce_status(&wait->response);
         list_remove(link);
         complete(hosted, wait->op, fate == COMMIT_STATUS_COMMITTED ? status : STATUS_TIMEOUT);
     }
+    return false;
 }
 
 static void fail_markers(struct hosted_partition *hosted, struct list *markers, enum status status)
@@ -751,7 +754,6 @@ bool txn_partition_poll(struct hosted_partition *hosted, struct txn_partition *t
     if (txns->lease_count > LEASE_WAYS) {
         resize_leases(hosted);
     }
-    respond_to_markers(hosted, txns);
-    return !is_watching || !list_is_empty(&txns->markers_to_append) ||
-           !list_is_empty(&txns->markers_to_commit);
+    bool needs_poll = respond_to_markers(hosted, txns);
+    return needs_poll || !is_watching || !list_is_empty(&txns->markers_to_append);
 }

@@ -148,6 +148,62 @@ static void check_pieces(const struct fetch_op *fetch)
               fetch->offset_next.value);
 }
 
+/* -- Waiting for a commit -- */
+
+static void pause_followers(struct world *world, bool is_paused)
+{
+    for (int32_t number = 1; number < 3; number++) {
+        cluster_sim_pause(world->cluster, (world->leader + number) % 3, is_paused);
+    }
+}
+
+TEST(service, does_not_poll_a_write_that_awaits_its_commit)
+{
+    static uint8_t memory[BATCH_SPACE];
+    struct world world;
+    world_begin(&world, (struct cluster_sim_options){.nodes = 3});
+    const struct hosted_partition *hosted = hosted_find(world.owner, &world.log);
+    struct produce_op early = produce_of(batch_of(memory, 10, 1));
+    struct produce_op late = early;
+    ASSERT(hosted);
+    append(&world, 10, 1);
+    world.done_count = 0;
+    early.op.timeout_ms = 100;
+    pause_followers(&world, true);
+
+    submit(&world, &world.session, &early.op, OP_PRODUCE);
+    submit(&world, &world.session, &late.op, OP_PRODUCE);
+
+    run_ms(&world, 90);
+    CHECK(world.done_count == 0 && !hosted->is_active);
+    run_ms(&world, 30);
+    CHECK(world.done_count == 1 && early.op.status == STATUS_TIMEOUT && !hosted->is_active);
+    pause_followers(&world, false);
+    run_ms(&world, 3);
+    CHECK(world.done_count == 2 && late.op.status == STATUS_OK);
+    service_release(&early.op);
+    service_release(&late.op);
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(service, responds_as_soon_as_a_write_has_its_extra_copies)
+{
+    struct world world;
+    world_begin(&world, (struct cluster_sim_options){.nodes = 3});
+    struct hosted_partition *hosted = hosted_find(world.owner, &world.log);
+    ASSERT(hosted);
+    hosted->limits.in_sync_min = 3;
+    cluster_sim_slow(world.cluster, (world.leader + 1) % 3, 2 * NS_PER_MS);
+
+    for (int count = 0; count < 5; count++) {
+        uint64_t start_ns = cluster_sim_now_ns(world.cluster);
+        append(&world, 10, 1);
+        uint64_t waited_ns = cluster_sim_now_ns(world.cluster) - start_ns;
+        CHECK(waited_ns >= 4 * NS_PER_MS && waited_ns <= 7 * NS_PER_MS);
+    }
+    cluster_sim_destroy(world.cluster);
+}
+
 /* -- Routing -- */
 
 TEST(service, cancels_parked_fetches_on_any_shard)
