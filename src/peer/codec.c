@@ -108,6 +108,35 @@ static enum consensus_message_kind kind_of(enum wire_kind kind)
     return CONSENSUS_MESSAGE_NONE;
 }
 
+/* Copy the fields of @layout in the direction that @to_wire gives. */
+static inline void copy_layout(const struct layout *layout,
+                               bool to_wire,
+                               void *to,
+                               const void *from)
+{
+#pragma GCC unroll 8
+    for (uint32_t index = 0; index < layout->field_count; index++) {
+        const struct field *field = &layout->fields[index];
+        memcpy((char *)to + (to_wire ? field->wire : field->inner),
+               (const char *)from + (to_wire ? field->inner : field->wire), field->bytes);
+    }
+}
+
+/* With a constant layout, the compiler turns the loop into plain assignments. */
+static inline void copy_fields(enum consensus_message_kind kind,
+                               bool to_wire,
+                               void *to,
+                               const void *from)
+{
+    if (kind == CONSENSUS_APPEND) {
+        copy_layout(&layouts[CONSENSUS_APPEND], to_wire, to, from);
+    } else if (kind == CONSENSUS_APPEND_RESPONSE) {
+        copy_layout(&layouts[CONSENSUS_APPEND_RESPONSE], to_wire, to, from);
+    } else {
+        copy_layout(&layouts[kind], to_wire, to, from);
+    }
+}
+
 void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_message)
 {
     const struct consensus_message *message = &msg->message;
@@ -128,11 +157,7 @@ void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_messa
     ret_message->sender.boot_id = msg->envelope.boot_id;
     memset(&ret_message->as, 0, sizeof ret_message->as);
     ret_message->as.timeout_now.replica = replica;
-    for (uint32_t index = 0; index < layouts[message->kind].field_count; index++) {
-        const struct field *field = &layouts[message->kind].fields[index];
-        memcpy((char *)ret_message + field->wire, (const char *)message + field->inner,
-               field->bytes);
-    }
+    copy_fields(message->kind, true, ret_message, message);
     if (message->kind == CONSENSUS_APPEND_RESPONSE) {
         ret_message->as.append_response.outcome = (uint8_t)message->as.response.outcome;
     }
@@ -147,10 +172,7 @@ bool peer_msg_from_wire(const struct wire_message *message, struct peer_msg *ret
         return false;
     }
     const struct wire_replica *replica = &message->as.timeout_now.replica;
-    for (uint32_t index = 0; index < layouts[inner.kind].field_count; index++) {
-        const struct field *field = &layouts[inner.kind].fields[index];
-        memcpy((char *)&inner + field->inner, (const char *)message + field->wire, field->bytes);
-    }
+    copy_fields(inner.kind, false, &inner, message);
     if (inner.kind == CONSENSUS_APPEND_RESPONSE) {
         inner.as.response.outcome = (enum consensus_outcome)message->as.append_response.outcome;
     }

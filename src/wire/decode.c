@@ -18,30 +18,6 @@ struct cursor {
     struct wire_arena *arena;
 };
 
-/* Read a fixed-size value. Return false if a boolean field is neither 0 nor 1. */
-static bool value_get(const struct wire_field *field, const uint8_t *data, void *value)
-{
-    uint32_t half;
-    uint64_t whole;
-    switch (field->bytes) {
-    case sizeof(uint8_t):
-        *(uint8_t *)value = *data;
-        return field->type != WIRE_TYPE_FLAG || *data <= 1;
-    case sizeof half:
-        half = get_le32(data);
-        memcpy(value, &half, sizeof half);
-        return true;
-    case sizeof whole:
-        whole = get_le64(data);
-        memcpy(value, &whole, sizeof whole);
-        return true;
-    default:
-        ASSERT(field->bytes == sizeof(struct wire_uuid));
-        memcpy(value, data, sizeof(struct wire_uuid));
-        return true;
-    }
-}
-
 void *wire_rows_alloc(struct wire_arena *arena, const struct wire_body *body, uint32_t count)
 {
     ASSERT((uintptr_t)arena->data % ARENA_ALIGNMENT == 0);
@@ -104,7 +80,7 @@ static enum pyr_err fields_get(struct cursor *cursor,
         enum pyr_err err = PYR_OK;
         if (field->limit > 0) {
             err = variable_get(cursor, walk, field, get_le32(data), value);
-        } else if (!value_get(field, data, value)) {
+        } else if (!wire_value_get(field->type, field->bytes, data, value)) {
             err = PYR_ERR_CORRUPT;
         }
         if (err != PYR_OK) {
@@ -161,6 +137,11 @@ enum pyr_err wire_decode(struct bytes data,
     ret_message->payload = frame.payload;
     ASSERT(row->body->bytes <= sizeof ret_message->as);
     memset(&ret_message->as, 0, row->body->bytes);
+    if (wire_is_fixed(row->body, frame.header.version) &&
+        frame.fields.count == row->body->fixed_bytes &&
+        row->body->get(frame.fields.data, &ret_message->as)) {
+        return PYR_OK; /* Otherwise the walk finds out what is wrong. */
+    }
     struct wire_walk walk;
     wire_walk_begin(&walk, row->body, &ret_message->as, frame.header.version);
     struct cursor cursor = {.fields = frame.fields, .arena = arena};

@@ -9,30 +9,6 @@
 #include "wire/messages.h"
 #include "wire/schema.h"
 
-/* Write a fixed-size value. 16-byte values are ids and have no byte order. */
-static void value_put(uint8_t bytes, const char *value, uint8_t *out)
-{
-    uint32_t half;
-    uint64_t whole;
-    switch (bytes) {
-    case sizeof(uint8_t):
-        *out = *(const uint8_t *)value;
-        break;
-    case sizeof half:
-        memcpy(&half, value, sizeof half);
-        put_le32(out, half);
-        break;
-    case sizeof whole:
-        memcpy(&whole, value, sizeof whole);
-        put_le64(out, whole);
-        break;
-    default:
-        ASSERT(bytes == sizeof(struct wire_uuid));
-        memcpy(out, value, sizeof(struct wire_uuid));
-        break;
-    }
-}
-
 static enum pyr_err exceeds_limit(const struct wire_field *field,
                                   size_t count,
                                   struct pyr_error *reterr)
@@ -51,7 +27,7 @@ static enum pyr_err fields_put(struct wire_walk *walk,
     const struct wire_field *field;
     while ((field = wire_walk_next(walk, &value)) != NULL) {
         if (field->limit == 0 && out.count - at >= field->bytes) {
-            value_put(field->bytes, value, out.data + at);
+            wire_value_put(field->bytes, value, out.data + at);
             at += field->bytes;
             continue;
         }
@@ -123,6 +99,9 @@ size_t wire_head_bytes(const struct wire_message *message)
         return 0;
     }
     size_t bytes = frame_fields_at(row->is_peer ? FRAME_HAS_SENDER : 0);
+    if (wire_is_fixed(row->body, message->version)) {
+        return bytes + row->body->fixed_bytes;
+    }
     struct wire_walk walk;
     wire_walk_begin(&walk, row->body, &message->as, message->version);
     const char *value;
@@ -185,10 +164,16 @@ enum pyr_err wire_encode(const struct wire_message *message,
     if (out.count < fields_at) {
         return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: buffer too small for the header", row->name);
     }
-    struct wire_walk walk;
-    wire_walk_begin(&walk, row->body, &message->as, message->version);
     struct bytes_mut rest = {out.data + fields_at, out.count - fields_at};
-    TRY_WRAP(fields_put(&walk, rest, &frame.header.field_bytes, reterr), reterr, "%s", row->name);
+    if (wire_is_fixed(row->body, message->version) && rest.count >= row->body->fixed_bytes) {
+        row->body->put(&message->as, rest.data);
+        frame.header.field_bytes = row->body->fixed_bytes;
+    } else {
+        struct wire_walk walk;
+        wire_walk_begin(&walk, row->body, &message->as, message->version);
+        TRY_WRAP(fields_put(&walk, rest, &frame.header.field_bytes, reterr), reterr, "%s",
+                 row->name);
+    }
     size_t bytes = fields_at + frame.header.field_bytes;
     if (frame.header.field_bytes > FRAME_FIELDS_BYTES_MAX ||
         message->payload.count > FRAME_BYTES_MAX - bytes) {

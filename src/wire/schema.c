@@ -25,6 +25,68 @@
     ;
 #include "wire/messages.def"
 
+/* Generate fixed_<body>: the encoded size of its fixed-size fields in the newest version. */
+#define WIRE_BODY(of, text)                     enum { fixed_##of =
+#define WIRE_ROW(of, text)                      enum { fixed_##of =
+#define WIRE_FIELD(of, from, kind, field, text) (int)sizeof(WIRE_C_##kind) +
+#define WIRE_PART(of, from, row, field, text)   fixed_##row +
+#define WIRE_END(of) \
+    0                \
+    }                \
+    ;
+#include "wire/messages.def"
+
+/* Generate versions_<body>. Strings and arrays set the bit of version 0, which does not exist. */
+#define IS_VARIABLE                                 1
+#define WIRE_BODY(of, text)                         enum { versions_##of =
+#define WIRE_ROW(of, text)                          enum { versions_##of =
+#define WIRE_FIELD(of, from, kind, field, text)     (1 << (from)) |
+#define WIRE_TEXT(of, from, field, bytes_max, text) IS_VARIABLE |
+#define WIRE_PART(of, from, row, field, text)       (1 << (from)) | versions_##row |
+#define WIRE_ROWS(of, from, row, field, max, text)  IS_VARIABLE |
+#define WIRE_END(of) \
+    0                \
+    }                \
+    ;
+#include "wire/messages.def"
+
+/* Generate put_fixed_<body>. It and get_fixed_<body> are used only for fixed bodies. */
+#define MEMBER_AT(of, field) offsetof(struct wire_##of, field)
+#define WIRE_BODY(of, text)                                            \
+    static inline void put_fixed_##of(const void *value, uint8_t *out) \
+    {
+#define WIRE_ROW(of, text) WIRE_BODY(of, text)
+#define WIRE_FIELD(of, from, kind, field, text)                                             \
+    wire_value_put(sizeof(WIRE_C_##kind), (const char *)value + MEMBER_AT(of, field), out); \
+    out += sizeof(WIRE_C_##kind);
+#define WIRE_PART(of, from, row, field, text)                         \
+    put_fixed_##row((const char *)value + MEMBER_AT(of, field), out); \
+    out += fixed_##row;
+#define WIRE_END(of) \
+    (void)value;     \
+    (void)out;       \
+    }
+#include "wire/messages.def"
+
+#define WIRE_BODY(of, text)                                             \
+    static inline bool get_fixed_##of(const uint8_t *data, void *value) \
+    {                                                                   \
+        bool is_valid = true;
+#define WIRE_ROW(of, text) WIRE_BODY(of, text)
+#define WIRE_FIELD(of, from, kind, field, text)                               \
+    is_valid &= wire_value_get(WIRE_TYPE_##kind, sizeof(WIRE_C_##kind), data, \
+                               (char *)value + MEMBER_AT(of, field));         \
+    data += sizeof(WIRE_C_##kind);
+#define WIRE_PART(of, from, row, field, text)                                \
+    is_valid &= get_fixed_##row(data, (char *)value + MEMBER_AT(of, field)); \
+    data += fixed_##row;
+#define WIRE_END(of) \
+    (void)data;      \
+    (void)value;     \
+    return is_valid; \
+    }
+#include "wire/messages.def"
+
 /* Generate fields_<body> and body_<body> for each definition in messages.def. */
 #define FIELD_AT(of, field) .name = #field, .at = offsetof(struct wire_##of, field)
 #define WIRE_BODY(of, text) static const struct wire_field fields_##of[] = {
@@ -47,14 +109,19 @@
      .limit = (count_max),                                  \
      .count_at = offsetof(struct wire_##of, field##_count), \
      .body = &body_##row},
-#define WIRE_END(of)                                                                 \
-    }                                                                                \
-    ;                                                                                \
-    static const struct wire_body body_##of = {.name = #of,                          \
-                                               .fields = fields_##of,                \
-                                               .field_count = COUNT_OF(fields_##of), \
-                                               .bytes = sizeof(struct wire_##of),    \
-                                               .bytes_min = least_##of};
+#define WIRE_END(of)                                                \
+    }                                                               \
+    ;                                                               \
+    static const struct wire_body body_##of = {                     \
+        .name = #of,                                                \
+        .fields = fields_##of,                                      \
+        .field_count = COUNT_OF(fields_##of),                       \
+        .bytes = sizeof(struct wire_##of),                          \
+        .bytes_min = least_##of,                                    \
+        .fixed_bytes = fixed_##of,                                  \
+        .versions = versions_##of,                                  \
+        .put = versions_##of & IS_VARIABLE ? NULL : put_fixed_##of, \
+        .get = versions_##of & IS_VARIABLE ? NULL : get_fixed_##of};
 #include "wire/messages.def"
 
 static const struct wire_entry entries[] = {

@@ -13,6 +13,8 @@
  */
 #pragma once
 
+#include "base/assert.h"
+#include "base/endian.h"
 #include "wire/messages.h"
 
 /* Maximum nesting in a message: the body plus three levels of nested structs. */
@@ -57,7 +59,22 @@ struct wire_body {
     uint32_t field_count;
     uint32_t bytes;     /* Size of the struct. */
     uint32_t bytes_min; /* Minimum encoded size in any version. */
+
+    /* The following fields are valid only if wire_is_fixed() is true. */
+    uint32_t fixed_bytes; /* The encoded size. */
+    uint32_t versions;    /* Bit i is set if version i has added a field. */
+    /** Encode the struct @value to @out. */
+    void (*put)(const void *value, uint8_t *out);
+    /** Decode @data to the struct @value. Return false if a field is invalid. */
+    bool (*get)(const uint8_t *data, void *value);
 };
+
+/** Return whether @body has no strings or arrays, and @version has all of its fields. Such a body
+ * needs no walk, which matters because each record takes four of them to replicate. */
+static inline bool wire_is_fixed(const struct wire_body *body, uint8_t version)
+{
+    return body->put && version <= WIRE_VERSION && body->versions >> version <= 1;
+}
 
 /* A message body or array element type with its help text, for the protocol reference page. */
 struct wire_entry {
@@ -144,6 +161,56 @@ void wire_walk_enter(struct wire_walk *walk,
                      const struct wire_field *field,
                      const void *rows,
                      uint32_t count);
+
+/* -- Fixed-size fields -- */
+
+/** Write a @value of @bytes to @out. Values of 16 bytes are ids, and have no byte order. */
+static inline void wire_value_put(size_t bytes, const void *value, uint8_t *out)
+{
+    uint32_t half;
+    uint64_t whole;
+    switch (bytes) {
+    case sizeof(uint8_t):
+        *out = *(const uint8_t *)value;
+        break;
+    case sizeof half:
+        memcpy(&half, value, sizeof half);
+        put_le32(out, half);
+        break;
+    case sizeof whole:
+        memcpy(&whole, value, sizeof whole);
+        put_le64(out, whole);
+        break;
+    default:
+        ASSERT(bytes == sizeof(struct wire_uuid));
+        memcpy(out, value, sizeof(struct wire_uuid));
+        break;
+    }
+}
+
+/** Read a @value of @type and @bytes from @data. Return false if a flag is neither 0 nor 1. */
+static inline bool wire_value_get(uint8_t type, size_t bytes, const uint8_t *data, void *value)
+{
+    uint32_t half;
+    uint64_t whole;
+    switch (bytes) {
+    case sizeof(uint8_t):
+        *(uint8_t *)value = *data;
+        return type != WIRE_TYPE_FLAG || *data <= 1;
+    case sizeof half:
+        half = get_le32(data);
+        memcpy(value, &half, sizeof half);
+        return true;
+    case sizeof whole:
+        whole = get_le64(data);
+        memcpy(value, &whole, sizeof whole);
+        return true;
+    default:
+        ASSERT(bytes == sizeof(struct wire_uuid));
+        memcpy(value, data, sizeof(struct wire_uuid));
+        return true;
+    }
+}
 
 /* -- Variable-length fields -- */
 
