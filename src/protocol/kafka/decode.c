@@ -34,7 +34,7 @@ static const uint8_t *take(struct decoder *decoder, uint64_t count)
     return decoder->frame.data + decoder->at - count;
 }
 
-static int64_t take_number(struct decoder *decoder, size_t bytes)
+static inline int64_t take_number(struct decoder *decoder, size_t bytes)
 {
     const uint8_t *data = take(decoder, bytes);
     switch (data ? bytes : 0) {
@@ -107,10 +107,10 @@ static void *check_memory(struct decoder *decoder, void *memory)
     return memory;
 }
 
-static void take_value(struct decoder *decoder,
-                       const struct kafka_field *field,
-                       bool is_nullable,
-                       void *value)
+static inline void take_value(struct decoder *decoder,
+                              const struct kafka_field *field,
+                              bool is_nullable,
+                              void *value)
 {
     if (field->type <= KAFKA_TYPE_INT64) {
         kafka_number_set(field, value, take_number(decoder, field->bytes));

@@ -28,15 +28,18 @@ static void put(struct encoder *encoder, const void *data, size_t count)
     encoder->at += count;
 }
 
-static void put_number(struct encoder *encoder, int64_t number, size_t bytes)
+/* Write the lowest @bytes of @number. This always stores eight bytes, for which `data` has spare
+ * space at its end. */
+static inline void put_number(struct encoder *encoder, int64_t number, size_t bytes)
 {
-    uint8_t data[sizeof number];
-    put_be64(data, (uint64_t)number);
-    put(encoder, data + sizeof data - bytes, bytes);
+    if (encoder->data && bytes > 0) {
+        put_be64(encoder->data + encoder->at, (uint64_t)number << (8 * (sizeof number - bytes)));
+    }
+    encoder->at += bytes;
 }
 
 /* Write the length of a string, of bytes or of an array; -1 means null. */
-static void put_length(struct encoder *encoder, int64_t length, bool is_string)
+static inline void put_length(struct encoder *encoder, int64_t length, bool is_string)
 {
     if (!encoder->is_flexible) {
         put_number(encoder, length, is_string ? sizeof(int16_t) : sizeof(int32_t));
@@ -103,10 +106,10 @@ static void put_records(struct encoder *encoder, const struct kafka_records *rec
     encoder->record_bytes += bytes;
 }
 
-static void put_value(struct encoder *encoder,
-                      const struct kafka_field *field,
-                      bool is_nullable,
-                      const void *value)
+static inline void put_value(struct encoder *encoder,
+                             const struct kafka_field *field,
+                             bool is_nullable,
+                             const void *value)
 {
     if (field->type <= KAFKA_TYPE_INT64) {
         put_number(encoder, kafka_number_get(field, value), field->bytes);
@@ -244,7 +247,7 @@ static enum pyr_err encode(struct encoder encoder,
         return err_set(reterr, PYR_ERR_TOO_LARGE, "%zu bytes do not fit into a Kafka frame", bytes);
     }
     encoder.pieces = region_alloc(region, counted.piece_count, sizeof *encoder.pieces);
-    encoder.data = region_alloc(region, counted.at, 1);
+    encoder.data = region_alloc(region, counted.at + sizeof(int64_t), 1);
     if (!encoder.pieces || !encoder.data) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a %zu-byte frame", counted.at);
     }

@@ -89,37 +89,6 @@ void *kafka_rows_create(struct region *region, enum kafka_struct type, size_t co
     return rows;
 }
 
-int64_t kafka_number_get(const struct kafka_field *field, const void *value)
-{
-    switch (field->bytes) {
-    case sizeof(int8_t):
-        return *(const int8_t *)value;
-    case sizeof(int16_t):
-        return *(const int16_t *)value;
-    case sizeof(int32_t):
-        return *(const int32_t *)value;
-    default:
-        return *(const int64_t *)value;
-    }
-}
-
-void kafka_number_set(const struct kafka_field *field, void *value, int64_t number)
-{
-    switch (field->bytes) {
-    case sizeof(int8_t):
-        *(int8_t *)value = (int8_t)(field->type == KAFKA_TYPE_BOOL ? number != 0 : number);
-        break;
-    case sizeof(int16_t):
-        *(int16_t *)value = (int16_t)number;
-        break;
-    case sizeof(int32_t):
-        *(int32_t *)value = (int32_t)number;
-        break;
-    default:
-        *(int64_t *)value = number;
-    }
-}
-
 /* The size of struct kafka_array without its trailing padding. Only this much may be copied,
  * because a message struct may keep its next field where the padding would be. */
 enum { ARRAY_BYTES = offsetof(struct kafka_array, count) + sizeof(uint32_t) };
@@ -140,9 +109,13 @@ static void enter(struct kafka_walk *walk, enum kafka_struct type, struct kafka_
 {
     ASSERT(walk->depth < KAFKA_DEPTH_MAX);
 
-    walk->levels[walk->depth++] = (struct kafka_walk_level){.layout = kafka_layout_of(type),
-                                                            .row = bytes_unconst(rows.elements),
-                                                            .rows_left = rows.count};
+    const struct kafka_layout *layout = kafka_layout_of(type);
+    walk->levels[walk->depth++] =
+        (struct kafka_walk_level){.layout = layout,
+                                  .next = layout->fields,
+                                  .end = layout->fields + layout->field_count,
+                                  .row = bytes_unconst(rows.elements),
+                                  .rows_left = rows.count};
 }
 
 void kafka_walk_start(struct kafka_walk *walk,
@@ -154,7 +127,7 @@ void kafka_walk_start(struct kafka_walk *walk,
     enter(walk, type, (struct kafka_array){message, 1});
 }
 
-bool kafka_walk_next(struct kafka_walk *walk)
+bool kafka_walk_next_slow(struct kafka_walk *walk)
 {
     if (walk->field && walk->field->type == KAFKA_TYPE_ROW) {
         struct kafka_array rows = kafka_array_get(walk->value);
@@ -167,9 +140,9 @@ bool kafka_walk_next(struct kafka_walk *walk)
     }
     struct kafka_walk_level *level = &walk->levels[walk->depth - 1];
     walk->tagged_count = 0;
-    while (level->field_next < level->layout->field_count) {
-        const struct kafka_field *field = &level->layout->fields[level->field_next++];
-        if (walk->version < field->version_first || walk->version > field->version_last) {
+    while (level->next < level->end) {
+        const struct kafka_field *field = level->next++;
+        if (!kafka_has_field(field, walk->version)) {
             continue;
         }
         walk->field = field;
@@ -181,7 +154,7 @@ bool kafka_walk_next(struct kafka_walk *walk)
     }
     walk->field = NULL;
     walk->value = level->row;
-    level->field_next = 0;
+    level->next = level->layout->fields;
     level->row += level->layout->bytes;
     if (--level->rows_left == 0) {
         walk->depth--;

@@ -81,7 +81,8 @@ struct kafka_walk {
         const struct kafka_layout *layout;
         uint8_t *row;
         uint32_t rows_left; /* The rows still to visit, including `row`. */
-        uint32_t field_next;
+        const struct kafka_field *next;
+        const struct kafka_field *end;
     } levels[KAFKA_DEPTH_MAX];
 };
 
@@ -102,10 +103,37 @@ void kafka_set_defaults(enum kafka_struct type, void *row);
 void *kafka_rows_create(struct region *region, enum kafka_struct type, size_t count);
 
 /** Return the number @value of @field. */
-int64_t kafka_number_get(const struct kafka_field *field, const void *value);
+static inline int64_t kafka_number_get(const struct kafka_field *field, const void *value)
+{
+    switch (field->bytes) {
+    case sizeof(int8_t):
+        return *(const int8_t *)value;
+    case sizeof(int16_t):
+        return *(const int16_t *)value;
+    case sizeof(int32_t):
+        return *(const int32_t *)value;
+    default:
+        return *(const int64_t *)value;
+    }
+}
 
 /** Store @number, cut to the width of @field, in @value. */
-void kafka_number_set(const struct kafka_field *field, void *value, int64_t number);
+static inline void kafka_number_set(const struct kafka_field *field, void *value, int64_t number)
+{
+    switch (field->bytes) {
+    case sizeof(int8_t):
+        *(int8_t *)value = (int8_t)(field->type == KAFKA_TYPE_BOOL ? number != 0 : number);
+        break;
+    case sizeof(int16_t):
+        *(int16_t *)value = (int16_t)number;
+        break;
+    case sizeof(int32_t):
+        *(int32_t *)value = (int32_t)number;
+        break;
+    default:
+        *(int64_t *)value = number;
+    }
+}
 
 /** Return the array that is stored at @value. */
 struct kafka_array kafka_array_get(const void *value);
@@ -119,13 +147,37 @@ static inline bool kafka_is_nullable(const struct kafka_field *field, int16_t ve
     return field->is_nullable && version >= field->nullable_since;
 }
 
+/** Return whether @version has @field. */
+static inline bool kafka_has_field(const struct kafka_field *field, int16_t version)
+{
+    return version >= field->version_first && version <= field->version_last;
+}
+
 /** Start @walk before the first field of @message, a struct of @type. */
 void kafka_walk_start(struct kafka_walk *walk,
                       enum kafka_struct type,
                       int16_t version,
                       void *message);
 
+/** Do the work of kafka_walk_next at the start and the end of a struct, and where it skips a
+ * field. */
+bool kafka_walk_next_slow(struct kafka_walk *walk);
+
 /** Move to the next field or to the end of a struct. Return false after the end of the message. If
  * the current field is an array, its elements are not visited until the next call, so the caller
  * may fill them in first. */
-bool kafka_walk_next(struct kafka_walk *walk);
+static inline bool kafka_walk_next(struct kafka_walk *walk)
+{
+    if (!walk->field || walk->field->type == KAFKA_TYPE_ROW) {
+        return kafka_walk_next_slow(walk);
+    }
+    struct kafka_walk_level *level = &walk->levels[walk->depth - 1];
+    const struct kafka_field *field = level->next;
+    if (field == level->end || field->is_tagged || !kafka_has_field(field, walk->version)) {
+        return kafka_walk_next_slow(walk);
+    }
+    level->next++;
+    walk->field = field;
+    walk->value = level->row + field->at;
+    return true;
+}
