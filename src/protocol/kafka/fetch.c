@@ -505,21 +505,22 @@ static uint32_t wait_left_ms(const struct kafka_call *call)
     return may_wait ? kafka_remaining_ms(call, MIN(request->max_wait_ms, REQUEST_MS_MAX)) : 0;
 }
 
-/* Start the first read of a partition. @topic is a key; see fetch_topic_key. */
+/* Start the first read of a partition. @topic is a key; see fetch_topic_key. @entry is NULL without
+ * a session. */
 static void start_read(struct kafka_call *call,
                        struct bytes topic,
                        const struct kafka_fetch_request_partition *wanted,
+                       struct fetch_entry *entry,
                        struct kafka_fetch_response_partition *row)
 {
     const struct kafka_fetch_request *request = &call->request.fetch;
-    const struct fetch_session *session = fetch_session_of(call);
     struct fetch *shared = call->state;
     struct partition_read *read = KAFKA_NEW(call, struct partition_read, 1);
     struct fetch_op *fetch = &read->fetch;
 
     read->position = shared->partition_count++;
     read->row = row;
-    read->entry = session ? fetch_session_find(session, topic, wanted->partition) : NULL;
+    read->entry = entry;
     *shared->reads_end = read;
     shared->reads_end = &read->next;
     row->partition_index = wanted->partition;
@@ -553,17 +554,22 @@ static void start_read(struct kafka_call *call,
 
 void fetch_read_entry(struct kafka_call *call, struct op *op, void *ctx)
 {
-    const struct fetch_entry *entry = ctx;
+    struct fetch_entry *entry = ctx;
     (void)op;
 
-    start_read(call, entry->topic, &entry->wanted,
+    start_read(call, entry->topic, &entry->wanted, entry,
                kafka_alloc_rows(call, KAFKA_STRUCT_fetch_response_partition, 1));
 }
 
 static void start_incremental_reads(struct kafka_call *call, const struct fetch_session *session)
 {
+    bool may_wait = wait_left_ms(call) > 0;
+
     LIST_FOREACH (link, &session->active) {
-        fetch_read_entry(call, NULL, container_of(link, struct fetch_entry, link));
+        struct fetch_entry *entry = container_of(link, struct fetch_entry, link);
+        if (!may_wait || !fetch_session_try_idle(entry)) {
+            fetch_read_entry(call, NULL, entry);
+        }
     }
     uint32_t wait_ms = wait_left_ms(call);
     if (wait_ms > 0 && !list_is_empty(&session->idle)) {
@@ -577,6 +583,7 @@ static void start_topic_reads(struct kafka_call *call,
                               struct kafka_partition_set seen)
 {
     struct bytes key = fetch_topic_key(call, topic->topic, &topic->topic_id);
+    const struct fetch_session *session = fetch_session_of(call);
     bool may_repeat = call->request.fetch.topics_count > 1 || topic->partitions_count > 1;
     const struct view_topic *known = may_repeat ? find_topic(call, key) : NULL;
     struct kafka_fetch_response_partition *rows =
@@ -587,7 +594,9 @@ static void start_topic_reads(struct kafka_call *call,
     for (uint32_t p = 0; p < topic->partitions_count; p++) {
         const struct kafka_fetch_request_partition *wanted = &topic->partitions[p];
         if (kafka_partition_set_add(seen, view_partition(known, wanted->partition))) {
-            start_read(call, key, wanted, &rows[response->partitions_count++]);
+            struct fetch_entry *entry =
+                session ? fetch_session_find(session, key, wanted->partition) : NULL;
+            start_read(call, key, wanted, entry, &rows[response->partitions_count++]);
         }
     }
 }

@@ -3,6 +3,7 @@
 
 #include <stdalign.h>
 
+#include "base/endian.h"
 #include "config/config_limits.h"
 #include "node/service/client_memory.h"
 #include "node/shard/metadata_view.h"
@@ -72,36 +73,57 @@ static void on_watch_done(struct op *op)
     kafka_session_advance(connection);
 }
 
-static void start_watch(struct fetch_entry *entry, const struct fetch_op *read)
+/* Fill in a watch for changes since @read, but do not start it. */
+static void prepare_watch(struct fetch_entry *entry, const struct fetch_op *read)
 {
     entry->watch = (struct fetch_op){.op = {.kind = OP_FETCH,
-                                            .done = on_watch_done,
                                             .ctx = entry,
                                             .log = read->op.log,
                                             .shard_key = read->op.shard_key,
-                                            .timeout_ms = REQUEST_MS_MAX,
-                                            .leader_epoch = read->op.leader_epoch,
-                                            .has_leader_epoch = read->op.has_leader_epoch},
+                                            .timeout_ms = REQUEST_MS_MAX},
                                      .level = read->level,
                                      .isolation = read->isolation,
                                      .is_watch = true,
                                      .stable = read->stable,
                                      .bounds = read->bounds};
+    entry->is_prepared = true;
+}
+
+static void start_watch(struct fetch_entry *entry)
+{
+    struct op *op = &entry->watch.op;
+    ASSERT(entry->is_prepared && !op->done);
+
+    op->done = on_watch_done;
+    op->leader_epoch = entry->wanted.current_leader_epoch;
+    op->has_leader_epoch = op->leader_epoch != -1;
+    entry->is_prepared = false;
     move_to_back(entry, true);
     entry->connection->watch_count++;
-    service_submit(&entry->connection->service, &entry->watch.op);
+    service_submit(&entry->connection->service, op);
+}
+
+bool fetch_session_try_idle(struct fetch_entry *entry)
+{
+    if (!entry->is_prepared || entry->wanted.fetch_offset != fetch_readable_end(&entry->watch)) {
+        return false;
+    }
+    start_watch(entry);
+    return true;
 }
 
 bool fetch_session_record(struct fetch_entry *entry,
                           const struct fetch_op *read,
                           const struct kafka_fetch_response_partition *row)
 {
+    int32_t epoch = entry->connection->fetch_session->epoch;
     bool has_records = row->records.piece_count > 0;
     bool is_refused = row->error_code != KAFKA_NONE || row->preferred_read_replica >= 0;
     bool has_moved = row->high_watermark != entry->high_watermark ||
                      row->last_stable_offset != entry->last_stable_offset ||
                      row->log_start_offset != entry->log_start_offset;
 
+    entry->is_prepared = false;
     if (!is_refused && row->high_watermark < 0) { /* The read was cut short. */
         return false;
     }
@@ -109,11 +131,17 @@ bool fetch_session_record(struct fetch_entry *entry,
     entry->last_stable_offset = row->last_stable_offset;
     entry->log_start_offset = row->log_start_offset;
     /* Watches start only after the first incremental fetch, which some clients never send. */
-    bool may_watch = entry->connection->fetch_session->epoch > 1 && !entry->watch.op.done;
+    bool may_watch = epoch > 1 && !entry->watch.op.done && !is_refused;
     if (has_records) {
+        /* After records in two responses in a row, the next read will probably find more. */
+        if (may_watch && entry->records_epoch != epoch - 1) {
+            prepare_watch(entry, read);
+        }
+        entry->records_epoch = epoch;
         move_to_back(entry, false);
-    } else if (may_watch && !is_refused && entry->wanted.fetch_offset >= fetch_readable_end(read)) {
-        start_watch(entry, read);
+    } else if (may_watch && entry->wanted.fetch_offset >= fetch_readable_end(read)) {
+        prepare_watch(entry, read);
+        start_watch(entry);
     }
     return has_records || is_refused || has_moved;
 }
@@ -140,6 +168,12 @@ static void check_idle_entries(struct kafka_call *call, struct fetch_session *se
 
 /* -- The table of entries -- */
 
+static uint64_t mix(uint64_t hash)
+{
+    hash *= UINT64_C(0x9e3779b97f4a7c15);
+    return hash ^ (hash >> 32);
+}
+
 /* Return the link that points to the entry for @partition of @topic, or the NULL link that ends its
  * bucket. The client chooses the keys, so the hash has a seed and, unlike a CRC, is not linear. */
 static struct fetch_entry **place_of(const struct fetch_session *session,
@@ -147,11 +181,15 @@ static struct fetch_entry **place_of(const struct fetch_session *session,
                                      int32_t partition)
 {
     uint64_t hash = session->hash_seed ^ (uint32_t)partition;
+    size_t at = 0;
 
-    for (size_t index = 0; index < topic.count + 2; index++) {
-        hash *= UINT64_C(0x9e3779b97f4a7c15);
-        hash ^= (hash >> 32) ^ (index < topic.count ? topic.data[index] : 0U);
+    for (; at + sizeof hash <= topic.count; at += sizeof hash) {
+        hash = mix(hash) ^ get_le64(topic.data + at);
     }
+    for (; at < topic.count; at++) {
+        hash = mix(hash) ^ topic.data[at];
+    }
+    hash = mix(mix(hash));
     struct fetch_entry **place = &session->buckets[hash & (session->bucket_count - 1)];
     while (*place &&
            ((*place)->wanted.partition != partition || !bytes_equal((*place)->topic, topic))) {
@@ -215,6 +253,7 @@ static bool put_entry(struct fetch_session *session,
     }
     entry->connection = session->connection;
     entry->wanted = *wanted;
+    entry->records_epoch = -1;
     entry->high_watermark = entry->last_stable_offset = entry->log_start_offset = -1;
     entry->topic = (struct bytes){memcpy(entry + 1, topic.data, topic.count), topic.count};
     *place_of(session, topic, wanted->partition) = entry;

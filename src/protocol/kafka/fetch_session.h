@@ -10,6 +10,9 @@
  * minute at the latest. A watch is only a hint: everything in a response comes from an ordinary
  * read, which checks permissions, quotas and leadership.
  *
+ * A partition that gets records only now and then needs no empty read to become idle again. It gets
+ * its watch as soon as the client asks for the offset at which the last read has ended.
+ *
  * A session belongs to its connection, which has at most one. It therefore needs no lock, no other
  * client can use it, and it ends with the connection.
  *
@@ -38,6 +41,8 @@ struct fetch_entry {
     int64_t high_watermark; /* This and the next two fields: as last sent to the client, or -1. */
     int64_t last_stable_offset;
     int64_t log_start_offset;
+    int32_t records_epoch; /* The session's epoch when the client last got records, or -1. */
+    bool is_prepared;      /* `watch` is filled in from the last read, and has not started. */
     bool is_idle;
     struct bytes topic; /* See fetch_topic_key. The bytes follow this struct. */
 };
@@ -101,6 +106,10 @@ struct fetch_entry *fetch_session_find(const struct fetch_session *session,
 bool fetch_session_record(struct fetch_entry *entry,
                           const struct fetch_op *read,
                           const struct kafka_fetch_response_partition *row);
+
+/** Make the active @entry idle, if the client has consumed all that the last read has found. Return
+ * whether it is idle now. Only a fetch that waits for the idle partitions may call this. */
+bool fetch_session_try_idle(struct fetch_entry *entry);
 
 /** Close the fetch session of @connection, if it has one. */
 void fetch_session_close(struct kafka_session *connection);

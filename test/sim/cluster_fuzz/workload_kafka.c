@@ -105,7 +105,11 @@ static void send_fetch(struct kafka_writer *writer)
                   .topics = &topic,
                   .topics_count = !writer->is_partition_omitted}};
     writer->offset_least = records_acknowledged_end(writer->fuzz, &writer->stream->log);
-    if (writer->is_partition_omitted) { /* The session may not have heard of others' writes yet. */
+    /* An idle partition may not have heard of others' writes yet. A fetch that waits at the end of
+     * the log can make it idle. */
+    bool may_become_idle = writer->session_epoch > 0 && request.fetch.max_wait_ms > 0 &&
+                           partition.fetch_offset == writer->high_watermark;
+    if (writer->is_partition_omitted || may_become_idle) {
         writer->offset_least = MIN(writer->offset_least, writer->stream->offset_end);
     }
     writer->timeout_ns = now_ns(writer) + ATTEMPT_TIMEOUT_NS;

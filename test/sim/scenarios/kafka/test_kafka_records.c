@@ -522,7 +522,8 @@ TEST(fetch_session, an_idle_partition_costs_no_operation)
         poll_session(consumer, WAIT_MS);
         CHECK_INT(produce(both, 7, -1), KAFKA_NONE);
         CHECK(consumer->has_response && consumer->partition_count == 1);
-        CHECK_INT(service->submitted_count - before, 2 * count); /* A write and a read. */
+        /* A write and a read. There is one watch, after which the partition counts as busy. */
+        CHECK_INT(service->submitted_count - before, (2 * count) + (count > 1));
     }
     CHECK_INT(service->fetch_sessions.partition_count, PARTITIONS_MAX);
     poll_session(consumer, WAIT_MS);
@@ -530,6 +531,27 @@ TEST(fetch_session, an_idle_partition_costs_no_operation)
     cluster_sim_run(consumer->cluster, 100 * NS_PER_MS);
     CHECK_INT(service->pending_count, 0);
     CHECK_INT(service->fetch_sessions.session_count + service->fetch_sessions.partition_count, 0);
+    close_all(both, 2);
+}
+
+TEST(fetch_session, a_sparse_record_needs_no_empty_read)
+{
+    enum { COUNT = 3 };
+    struct connection both[2];
+    struct connection *consumer = start_session(both, 16, COUNT);
+    const struct service *service = &shard_of(consumer)->service;
+    uint64_t before = service->submitted_count;
+
+    for (int32_t index = 0; index < 3 * COUNT; index++) {
+        poll_session(consumer, WAIT_MS);
+        CHECK_INT(produce(both, index % COUNT, -1), KAFKA_NONE);
+        CHECK(consumer->has_response && consumer->record_count == 1);
+        /* A write, a read, and the watch that the next fetch starts. */
+        CHECK_INT(service->submitted_count - before, (3 * index) + 2);
+    }
+    CHECK_INT(produce(both, COUNT - 1, -1), KAFKA_NONE); /* Before its watch starts. */
+    poll_session(consumer, WAIT_MS);
+    CHECK(consumer->has_response && consumer->record_count == 1);
     close_all(both, 2);
 }
 
