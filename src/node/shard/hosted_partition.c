@@ -44,17 +44,22 @@ static void on_hosted_timer(struct timer *timer)
     hosted_wake(container_of(timer, struct hosted_partition, timer));
 }
 
-void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
+void broker_wake_at(struct broker_shard *broker, struct timer *timer, uint64_t due_ns)
 {
     if (due_ns > UINT64_MAX - BROKER_POLL_NS) {
         return;
     }
     /* Round up, so that many partitions share one wake-up of the shard. */
     uint64_t wake_ns = ((due_ns / BROKER_POLL_NS) + 1) * BROKER_POLL_NS;
-    if (!hosted->timer.is_set || hosted->timer.due_ns > wake_ns) {
-        hosted->timer.fire = on_hosted_timer;
-        timer_set(&hosted->broker->timers, &hosted->timer, wake_ns);
+    if (!timer->is_set || timer->due_ns > wake_ns) {
+        timer_set(&broker->timers, timer, wake_ns);
     }
+}
+
+void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
+{
+    hosted->timer.fire = on_hosted_timer;
+    broker_wake_at(hosted->broker, &hosted->timer, due_ns);
 }
 
 void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_partition *hosted))

@@ -15,6 +15,7 @@
 struct broker_shard;
 struct hosted_partition;
 struct op;
+struct timer;
 
 /* The topic configurations that apply to a batch from a producer. */
 struct produce_limits {
@@ -79,6 +80,9 @@ MUST_CHECK enum pyr_err hosted_read(struct hosted_partition *hosted,
                                     const struct log_read *wanted,
                                     hosted_read_fn done,
                                     struct pyr_error *reterr);
+
+/** Fire @timer soon after @due_ns, unless it is set to fire earlier. */
+void broker_wake_at(struct broker_shard *broker, struct timer *timer, uint64_t due_ns);
 
 /** Poll @hosted soon after @due_ns at the latest; UINT64_MAX means never. Only the earliest time is
  * kept, so each poll must ask again for the times that it still needs. */

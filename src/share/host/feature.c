@@ -128,7 +128,7 @@ static enum pyr_err open_shares(struct hosted_partition *hosted, struct pyr_erro
 
 static bool poll_shares(struct hosted_partition *hosted, void *state)
 {
-    bool needs_poll = share_host_poll(state);
+    bool needs_poll = share_host_poll(hosted, state);
 
     return !share_store_poll(hosted, state) || needs_poll;
 }

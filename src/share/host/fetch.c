@@ -259,7 +259,7 @@ static bool serve_share_fetch(struct hosted_share *share, struct share_fetch_op 
         return false;
     }
     trace_enter(&base->timer, TRACE_WAIT, broker->now_ns);
-    hosted_wake_at(share->hosted, deadline_ns);
+    share_host_wake_at(share, deadline_ns);
     return is_ready && !share->reading;
 }
 
@@ -298,7 +298,11 @@ void share_fetch_start(struct hosted_partition *hosted, struct op *op)
 
 void share_fetch_cancel(struct hosted_partition *hosted, struct op *op)
 {
-    (void)op;
-    hosted_wake(hosted);
+    struct hosted_share *share = share_host_lookup(hosted, ((struct share_fetch_op *)op)->group);
+
+    if (share) {
+        share_host_wake(share);
+    }
+    hosted_wake(hosted); /* The fetch may be reading the log. */
     hosted->broker->service.needs_step = true;
 }

@@ -8,6 +8,7 @@
 #include "node/internal.h"
 #include "node/service/settings.h"
 #include "node/shard/metadata_view.h"
+#include "partition/replica/transactions.h"
 
 #define REOPEN_NS  (250 * NS_PER_MS) /* Between attempts to open a group that does not exist. */
 #define BLOCKED_NS (5 * NS_PER_S)
@@ -22,10 +23,41 @@
 
 ASSERT_STATIC(SHARE_RUNS_BYTES_MAX <= WIRE_SHARE_RUNS_BYTES_MAX, "any state fits into a message");
 
-void share_host_wake(const struct hosted_share *share)
+/* -- Waking -- */
+
+/* Move @share to @list, which may be NULL. */
+static void move_share(struct hosted_share *share, struct list *list)
 {
+    if (list_is_linked(&share->poll_link)) {
+        list_remove(&share->poll_link);
+    }
+    if (list) {
+        list_push_back(list, &share->poll_link);
+    }
+}
+
+static void make_share_ready(struct hosted_share *share)
+{
+    struct partition_shares *shares = feature_state(share->hosted, &share_feature);
+
+    move_share(share, &shares->ready);
     hosted_wake(share->hosted);
+}
+
+void share_host_wake(struct hosted_share *share)
+{
+    make_share_ready(share);
     share->hosted->broker->service.needs_step = true;
+}
+
+static void on_share_timer(struct timer *timer)
+{
+    make_share_ready(container_of(timer, struct hosted_share, timer));
+}
+
+void share_host_wake_at(struct hosted_share *share, uint64_t due_ns)
+{
+    broker_wake_at(share->hosted->broker, &share->timer, due_ns);
 }
 
 /* -- Loading and saving -- */
@@ -276,6 +308,8 @@ static void stop_share(struct task *task)
     queue_fail_all(task->broker, &share->fetches, STATUS_NOT_LEADER, status_text(STATUS_NOT_LEADER),
                    hosted_leader(task->hosted));
     list_remove(&share->link);
+    move_share(share, NULL);
+    timer_cancel(&task->broker->timers, &share->timer);
     (void)kv_map_delete(&shares->by_group, bytes_of_text(share->group));
     budget_charge(task->broker->io, share->state.account, MEMORY_SHARE_STATE,
                   -(int64_t)LOADED_BYTES);
@@ -355,6 +389,7 @@ static enum pyr_err create_share(struct hosted_partition *hosted,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory loading a share partition; retry");
     }
     share->hosted = hosted;
+    share->timer.fire = on_share_timer;
     share->state = (struct share_partition){.io = broker->io, .account = account};
     share->used_ns = broker->now_ns;
     share->opener = prng_next(&broker->prng) | 1;
@@ -474,7 +509,7 @@ static void complete_acks(struct hosted_share *share)
                        "the group's coordinator has not stored the acknowledgement in time, but "
                        "may still do so; see 'pyralog why'");
         } else {
-            hosted_wake_at(share->hosted, ack->op.deadline_ns);
+            share_host_wake_at(share, ack->op.deadline_ns);
             return;
         }
     }
@@ -557,19 +592,20 @@ static void check_blocked(struct hosted_share *share)
     }
 }
 
+/* Return whether @share must be polled again soon. */
 static bool poll_share(struct hosted_share *share)
 {
-    struct hosted_partition *hosted = share->hosted;
     struct share_partition *state = &share->state;
-    uint64_t now_ns = hosted->broker->now_ns;
+    struct broker_shard *broker = share->hosted->broker;
     bool needs_poll = false;
     ASSERT(!share->is_loaded || share->saved_sequence <= state->sequence);
     ASSERT(share->is_loaded || !share->dead_letters);
 
-    share->used_ns = share->fetches.first ? now_ns : share->used_ns;
+    complete_acks(share);
+    share->used_ns = share->fetches.first ? broker->now_ns : share->used_ns;
     if (share->is_loaded) {
         read_config(share);
-        share_partition_release(state, (struct share_caller){.now_ns = now_ns});
+        share_partition_release(state, (struct share_caller){.now_ns = broker->now_ns});
     }
     if (share->is_loaded && state->archiving_count > 0 && !share->dead_letters) {
         needs_poll = !dead_letters_start(share);
@@ -579,30 +615,70 @@ static bool poll_share(struct hosted_share *share)
         task_wake(&share->task);
     }
     check_blocked(share);
-    count_events(&state->events, hosted->broker->counters);
+    count_events(&state->events, broker->counters);
+    return needs_poll;
+}
 
+/* Set the timer of @share, or drop it if it has been idle for long enough. */
+static void sleep_or_drop(struct hosted_share *share)
+{
+    const struct share_partition *state = &share->state;
+    uint64_t now_ns = share->hosted->broker->now_ns;
     bool is_unsaved = share->is_loaded && state->sequence > share->saved_sequence;
     bool is_busy =
         is_unsaved || state->archiving_count > 0 || share->task.request_count > 0 || share->reading;
     uint64_t idle_ns = share->used_ns + (share->is_loaded ? IDLE_NS : UNLOADED_IDLE_NS);
+
     if (state->acquired_count > 0) {
-        hosted_wake_at(hosted, MAX(state->expiry_ns, now_ns));
+        share_host_wake_at(share, MAX(state->expiry_ns, now_ns));
     } else if (idle_ns > now_ns) {
-        hosted_wake_at(hosted, idle_ns);
-    } else if (!is_busy) {
+        share_host_wake_at(share, idle_ns);
+    } else if (is_busy) {
+        share_host_wake_at(share, now_ns + UNLOADED_IDLE_NS);
+    } else {
         task_cancel(&share->task);
     }
-    return needs_poll;
 }
 
-bool share_host_poll(struct partition_shares *shares)
+/* Return whether a fetch may find other records in @hosted than at the last call. */
+static bool update_offsets(const struct hosted_partition *hosted, struct readable_offsets *offsets)
 {
-    bool needs_poll = false;
+    const struct record_bounds bounds = hosted_bounds(hosted);
+    const struct readable_offsets before = *offsets;
+    struct offset_pair stable;
 
-    LIST_FOREACH (link, &shares->all) {
-        struct hosted_share *share = container_of(link, struct hosted_share, link);
-        complete_acks(share);
-        needs_poll |= poll_share(share);
+    offsets->start = bounds.start.value;
+    offsets->committed = bounds.committed.value;
+    offsets->stable = replica_stable_offset(hosted->replica, &stable) ? stable.record.value : -1;
+    return offsets->start != before.start || offsets->committed != before.committed ||
+           offsets->stable != before.stable;
+}
+
+/* Move all groups of @from to @to. */
+static void move_shares(struct list *from, struct list *to)
+{
+    while (!list_is_empty(from)) {
+        list_push_back(to, list_pop_front(from));
     }
-    return needs_poll;
+}
+
+bool share_host_poll(struct hosted_partition *hosted, struct partition_shares *shares)
+{
+    struct list due = {0}; /* A group that is woken during its poll waits for the next one. */
+
+    move_shares(&shares->ready, &due);
+    if (update_offsets(hosted, &shares->offsets)) {
+        move_shares(&shares->waiting, &due);
+    }
+    while (!list_is_empty(&due)) {
+        struct hosted_share *share =
+            container_of(list_pop_front(&due), struct hosted_share, poll_link);
+        if (poll_share(share)) {
+            move_share(share, &shares->ready);
+        } else if (share->fetches.first && !list_is_linked(&share->poll_link)) {
+            move_share(share, &shares->waiting);
+        }
+        sleep_or_drop(share);
+    }
+    return !list_is_empty(&shares->ready);
 }

@@ -48,6 +48,8 @@ extern const struct feature share_feature;
 struct hosted_share {
     struct task task;
     struct list_node link;           /* In struct partition_shares. */
+    struct list_node poll_link;      /* In its `ready` or `waiting` list, or in none. */
+    struct timer timer;              /* See share_host_wake_at. */
     struct hosted_partition *hosted; /* Short for task.hosted. */
     char group[GROUP_NAME_BYTES_MAX + 1];
     struct group_config config;
@@ -77,11 +79,23 @@ struct hosted_share {
     struct task *dead_letters; /* Writes the dead letters; NULL if there are none. */
 };
 
+/* The offsets of a partition that decide whether a share fetch finds records. */
+struct readable_offsets {
+    int64_t start;
+    int64_t committed;
+    int64_t stable; /* -1 if it is unknown. */
+};
+
 /* The feature's state for a partition. */
 struct partition_shares {
     struct list all;           /* The struct hosted_share of each group that reads the partition. */
     struct kv_map by_group;    /* A pointer to each of them. One user can have 100,000 groups. */
     struct share_store *store; /* NULL unless the replica coordinates groups; see stored_state.c. */
+
+    /* A group is polled only after an event of its own, so that idle groups cost nothing. */
+    struct list ready;   /* The groups for the next poll. */
+    struct list waiting; /* Those with fetches. They become ready when `offsets` change. */
+    struct readable_offsets offsets;
 };
 
 /* The feature's state for a shard. */
@@ -99,7 +113,7 @@ static inline struct share_shard *share_shard_of(const struct broker_shard *brok
 /* -- leader.c -- */
 
 /** Run the pending work of @shares. Return whether they must be polled again soon. */
-bool share_host_poll(struct partition_shares *shares);
+bool share_host_poll(struct hosted_partition *hosted, struct partition_shares *shares);
 
 /** Return the share partition of @group, or NULL. It may be from an epoch that has just ended. */
 struct hosted_share *share_host_lookup(const struct hosted_partition *hosted, struct bytes group);
@@ -111,7 +125,10 @@ struct hosted_share *share_host_get(struct hosted_partition *hosted,
                                     struct bytes group);
 
 /** Poll @share without sleeping first. */
-void share_host_wake(const struct hosted_share *share);
+void share_host_wake(struct hosted_share *share);
+
+/** Like hosted_wake_at, for @share. */
+void share_host_wake_at(struct hosted_share *share, uint64_t due_ns);
 
 /** Start OP_SHARE_ACK. */
 void share_ack_start(struct hosted_partition *hosted, struct op *op);

@@ -13,6 +13,7 @@
 #include "lib/case.h"
 #include "node/internal.h"
 #include "node/shard/metadata_view.h"
+#include "share/host/leader.h"
 #include "sim/cluster/member_fixture.h"
 
 static void call_producer(struct sim_txn_request *request, int16_t api)
@@ -115,6 +116,54 @@ TEST(queues, lock_a_record_until_its_release_or_expiry)
     CHECK_TEXT(fetch(SECOND), "c2");
     kafka_client_disconnect(&fixture.clients[FIRST].kafka);
     CHECK_TEXT(fetch(SECOND), "b2");
+    fixture_stop();
+}
+
+/* Return the only share partition that the node of the consumer @index has loaded. */
+static struct hosted_share *loaded_share(enum test_client index)
+{
+    int32_t node = fixture.clients[index].node;
+    struct hosted_share *found = NULL;
+
+    for (uint32_t shard = 0; shard < cluster_sim_shard_count(fixture.cluster, node); shard++) {
+        const struct broker_shard *broker = cluster_sim_broker(fixture.cluster, node, shard);
+        for (struct hosted_partition *one = broker->all; one && !found; one = one->all_next) {
+            struct partition_shares *shares = feature_state(one, &share_feature);
+            found = shares ? LIST_FRONT(&shares->all, struct hosted_share, link) : NULL;
+        }
+    }
+    ASSERT(found);
+    return found;
+}
+
+TEST(queues, are_polled_for_a_write_only_while_a_fetch_waits)
+{
+    struct sim_txn_request write = {.api = KAFKA_API_Produce,
+                                    .producer = -1,
+                                    .epoch = -1,
+                                    .records = {{.number = 'e'}},
+                                    .record_count = 1};
+    start_queue();
+    CHECK_TEXT(fetch(FIRST), "a1b1c1");
+    for (int64_t offset = 0; offset < 3; offset++) {
+        CHECK_INT(acknowledge(FIRST, offset, SHARE_ACCEPT), KAFKA_NONE);
+    }
+    fixture_run_ms(SIM_LOCK_MS + 1000); /* Its early timers fire. */
+    struct hosted_share *share = loaded_share(FIRST);
+    share->blocked_ns = 1; /* A poll resets this. */
+
+    (void)produce(NULL, "d");
+
+    CHECK_INT(share->blocked_ns, 1);
+    CHECK_TEXT(fetch(FIRST), "d1");
+    fixture_run_ms(100);
+    uint64_t start_ns = cluster_sim_now_ns(fixture.cluster);
+    for (int32_t node = 0; node < NODES; node++) { /* The fetch arrives before the commit. */
+        cluster_sim_slow(fixture.cluster, node, 10 * NS_PER_MS);
+    }
+    txn_client_send(&fixture.producer, &write);
+    CHECK_TEXT(fetch(FIRST), "e1");
+    CHECK(cluster_sim_now_ns(fixture.cluster) < start_ns + (250 * NS_PER_MS));
     fixture_stop();
 }
 
