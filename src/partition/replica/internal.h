@@ -247,6 +247,12 @@ static inline bool replica_accepts_events(const struct replica *replica)
 
 /* -- timeout_queue.c -- */
 
+/** Return whether @replica has a turn, waits for one, or has yet to succeed with its last one. */
+static inline bool replica_has_turn(const struct replica *replica)
+{
+    return replica->turn.state != TURN_NONE || replica->turn.is_retry;
+}
+
 /** Return whether @replica, which is not waiting for a turn, may act on its expired consensus
  * timeout now. Otherwise it starts to wait, and is stepped when its turn comes. */
 bool turn_take(struct replica *replica, uint64_t now_ns);
@@ -306,7 +312,15 @@ MUST_CHECK enum pyr_err config_admit(struct replica *replica,
                                      struct pyr_error *reterr);
 
 /** Return whether the log has a configuration not yet passed to the core. */
-bool config_has_changed(const struct replica *replica);
+static inline bool config_has_changed(const struct replica *replica)
+{
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica->configured <= replica->membership.changes);
+
+    bool has_changed = replica->configured != replica->membership.changes ||
+                       (consensus->queries_removed_voters && !consensus->rollback.is_checking);
+    return has_changed && !replica_has_deferred(replica) && consensus->role != CONSENSUS_STOPPED;
+}
 
 /** Return the event that passes the newest configuration to the core, and mark the configuration as
  * passed. */

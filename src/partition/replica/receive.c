@@ -66,6 +66,40 @@ static void note_follower_is_up(struct replica *replica, const struct peer_msg *
     }
 }
 
+/* What msg_needs_step() compares. */
+struct before_msg {
+    int32_t epoch;
+    enum consensus_role role;
+    int32_t leader;
+    int64_t committed;
+    int64_t end;
+};
+
+/* Return whether @replica needs a step after it has handled @message. Half of the messages of a
+ * busy log need none, because they leave it waiting for another event. */
+static bool msg_needs_step(const struct replica *replica,
+                           const struct consensus_message *message,
+                           const struct before_msg *before)
+{
+    const struct consensus *consensus = &replica->consensus;
+    const struct partition *partition = replica->partition;
+
+    if (!replica_accepts_events(replica) || replica_has_turn(replica) ||
+        consensus->promised_epoch != before->epoch || consensus->role != before->role ||
+        consensus->leader != before->leader) {
+        return true;
+    }
+    if (consensus->role == CONSENSUS_LEADER) { /* The replicator schedules its own sends. */
+        return message->kind != CONSENSUS_APPEND_RESPONSE ||
+               message->as.response.outcome != CONSENSUS_OUTCOME_MATCHED ||
+               partition->offset_committed != before->committed;
+    }
+    /* The fsync of the new batches has started, and its completion schedules a step. */
+    return partition->options.policy != PARTITION_POLICY_ALWAYS ||
+           partition->offset_end <= before->end ||
+           partition->offset_durable == partition->offset_end;
+}
+
 /* Pass the valid @msg to the core, unless it comes from an observer. */
 static enum pyr_err msg_dispatch(struct replica *replica,
                                  const struct peer_msg *msg,
@@ -88,14 +122,22 @@ static enum pyr_err msg_dispatch(struct replica *replica,
      * log. */
     bool has_own = msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT ||
                    msg->message.kind == CONSENSUS_REPAIR_RESPONSE;
-    if (!has_own) {
+    if (!has_own && msg->batches.count > 0) {
         TRY(config_admit(replica, msg->batches, reterr));
     }
     note_catch_up_target(replica->partition, &msg->message);
     note_follower_is_up(replica, msg);
     replica_read_on_response(replica, msg);
+    const struct before_msg before = {.epoch = replica->consensus.promised_epoch,
+                                      .role = replica->consensus.role,
+                                      .leader = replica->consensus.leader,
+                                      .committed = replica->partition->offset_committed,
+                                      .end = replica->partition->offset_end};
     replica_dispatch_message(replica, msg);
-    replica_after_event(replica);
+    if (msg_needs_step(replica, &msg->message, &before)) {
+        replica_schedule(replica);
+    }
+    replica_notify_owner(replica);
     return PYR_OK;
 }
 

@@ -155,16 +155,6 @@ static bool is_misplaced(const struct replica *replica)
     return is_misplaced;
 }
 
-bool config_has_changed(const struct replica *replica)
-{
-    const struct consensus *consensus = &replica->consensus;
-    ASSERT(replica->configured <= replica->membership.changes);
-
-    bool has_changed = replica->configured != replica->membership.changes ||
-                       (consensus->queries_removed_voters && !consensus->rollback.is_checking);
-    return has_changed && !replica_has_deferred(replica) && consensus->role != CONSENSUS_STOPPED;
-}
-
 struct consensus_event config_event(struct replica *replica)
 {
     const struct config_history_row *row = config_history_newest(&replica->membership);

@@ -111,8 +111,7 @@ static void timer_set(struct replica *replica)
     /* Sleeping only postpones the timeout, which changes nothing if the timer fires before it. */
     bool fires_first = replica->timer.is_started &&
                        replica->timer.deadline_ns <= consensus_deadline_ns(&replica->consensus);
-    bool has_turn = replica->turn.state != TURN_NONE || replica->turn.is_retry;
-    bool is_asleep = (has_turn || !fires_first) && may_sleep(replica);
+    bool is_asleep = (replica_has_turn(replica) || !fires_first) && may_sleep(replica);
     turn_update(replica, is_asleep);
     uint64_t deadline_ns = deadline_of(replica, is_asleep);
     if (replica->turn.state == TURN_RUNNING && replica->turn.end_ns < deadline_ns) {
@@ -361,7 +360,7 @@ void replica_fail(struct replica *replica, const struct pyr_error *error)
 /* -- Steps -- */
 
 /* Return whether this leader has appends not yet reported to the core. */
-static bool is_ahead(const struct replica *replica)
+static inline bool is_ahead(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
 
@@ -392,13 +391,18 @@ static void core_step(struct replica *replica, struct consensus_event *event, st
            replica->consensus.epochs.offset_end <= replica->partition->offset_end); /* MEM-1 */
 }
 
+static inline bool needs_sync(const struct replica *replica)
+{
+    return is_ahead(replica) || config_has_changed(replica);
+}
+
 void replica_sync_core(struct replica *replica)
 {
     ASSERT(replica->failure.code != PYR_OK || replica->consensus.role != CONSENSUS_LEADER ||
            replica_has_deferred(replica) ||
            replica->consensus.epochs.offset_end <= replica->partition->offset_end);
 
-    while (replica->failure.code == PYR_OK && (is_ahead(replica) || config_has_changed(replica))) {
+    while (replica->failure.code == PYR_OK && needs_sync(replica)) {
         struct consensus_event event = {.kind = CONSENSUS_EVENT_APPENDED,
                                         .offset_end = replica->partition->offset_end,
                                         .durable = replica->partition->offset_durable};
@@ -419,7 +423,9 @@ static void dispatch(struct replica *replica, struct consensus_event event, stru
 
     /* MEM-1: a leader appends to its log first and tells the consensus state machine later. Report
      * those appends now: after @event, this replica may no longer be the leader. */
-    replica_sync_core(replica);
+    if (needs_sync(replica)) {
+        replica_sync_core(replica);
+    }
     if (replica->failure.code == PYR_OK) {
         core_step(replica, &event, batches);
     }
@@ -472,9 +478,11 @@ static bool report_durable(struct replica *replica)
 /* Report new local appends and configurations to the core. Returns false if there are none. */
 static bool report_appended(struct replica *replica)
 {
-    bool has_event = is_ahead(replica) || config_has_changed(replica);
+    if (!needs_sync(replica)) {
+        return false;
+    }
     replica_sync_core(replica);
-    return has_event;
+    return true;
 }
 
 /* Return whether the log is new, and another voter may only be too busy to have won the first
@@ -543,7 +551,8 @@ static bool report_next(struct replica *replica)
         return true;
     }
     return replica->failure.code == PYR_OK && !replica_has_deferred(replica) &&
-           (relaxed_ack_report(replica) || replicator_send(replica) || report_time(replica));
+           (relaxed_ack_report(replica) ||
+            (replica->streams_busy != 0 && replicator_send(replica)) || report_time(replica));
 }
 
 static void process_events(struct replica *replica)

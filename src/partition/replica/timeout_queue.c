@@ -91,7 +91,7 @@ void turn_update(struct replica *replica, bool is_asleep)
 {
     struct replica_turn *turn = &replica->turn;
 
-    if (turn->state == TURN_NONE && !turn->is_retry) {
+    if (!replica_has_turn(replica)) {
         return;
     }
     uint64_t now_ns = replica_now_ns(replica);
