@@ -7,6 +7,7 @@
 #include "partition/cache/cache.h"
 
 #include "base/assert.h"
+#include "base/endian.h"
 #include "base/limits.h"
 #include "io/budget.h"
 #include "io/usage.h"
@@ -737,12 +738,18 @@ static void cursor_advance(const struct cache_chunk *chunk,
     ASSERT(cursor->position <= chunk->bytes_used);
 
     cursor_seek_index(chunk, offset, cursor);
-    struct batch_iter iter = {
-        .rest = {chunk->data + cursor->position, chunk->bytes_used - cursor->position}};
-    while (batch_iter_next(&iter) && batch_offset_end(&iter.header) <= offset) {
-        cursor->position += iter.header.bytes;
-        cursor->offset = batch_offset_end(&iter.header);
+    /* The batches were validated when they were appended, so two fields of each are enough. */
+    while (cursor->position < chunk->bytes_used) {
+        const uint8_t *batch = chunk->data + cursor->position;
+        int64_t offset_last =
+            (int64_t)get_be64(batch) + get_be32(batch + BATCH_LAST_OFFSET_DELTA_POSITION);
+        if (offset_last >= offset) {
+            break;
+        }
+        cursor->position += BATCH_LENGTH_END + get_be32(batch + BATCH_LENGTH_POSITION);
+        cursor->offset = offset_last + 1;
     }
+    ASSERT(cursor->position <= chunk->bytes_used);
 }
 
 void cache_truncate(struct cache *cache, struct cache_log *log, int64_t offset)
