@@ -49,7 +49,6 @@ static void run(struct call_state *state, const struct call_op *done)
     jmp_buf on_no_memory;
     jmp_buf *outer = state->on_no_memory; /* Not NULL only inside kafka_run_large. */
     state->on_no_memory = &on_no_memory;
-    call_charge(state);
     if (setjmp(on_no_memory) != 0) {
         kafka_disconnect(
             &state->call,
@@ -61,6 +60,7 @@ static void run(struct call_state *state, const struct call_op *done)
     } else {
         kafka_step_fn *step = state->step;
         state->step = NULL;
+        call_charge(state);
         step(&state->call);
     }
     state->on_no_memory = outer;
@@ -123,6 +123,16 @@ void call_release(struct call_state *state)
 
 /* -- Memory -- */
 
+/* Charge the connection for what the call @state holds now. */
+static void charge_holdings(struct call_state *state)
+{
+    const struct kafka_session *session = state->session;
+    size_t bytes = state->region.bytes + state->results_bytes;
+
+    session->host->charge(session->connection, (int64_t)bytes - (int64_t)state->charged_bytes);
+    state->charged_bytes = bytes;
+}
+
 void call_charge(struct call_state *state)
 {
     const struct kafka_session *session = state->session;
@@ -134,9 +144,21 @@ void call_charge(struct call_state *state)
     if (state->header.key == KAFKA_API_Produce) { /* It has not waited; see has_memory(). */
         limit = MAX(limit, client_usual_bytes(io));
     }
-    session->host->charge(session->connection, (int64_t)bytes - (int64_t)state->charged_bytes);
-    state->charged_bytes = bytes;
+    charge_holdings(state);
     state->region.bytes_max = state->region.bytes + (limit - bytes);
+}
+
+/* Return the region of @call, whose limit is up to date if @count elements of @bytes make it
+ * grow. */
+static struct region *region_for(struct kafka_call *call, size_t count, size_t bytes)
+{
+    struct call_state *state = call_state_of(call);
+    size_t needed = 0;
+
+    if (__builtin_mul_overflow(count, bytes, &needed) || needed >= state->region.spare.count) {
+        call_charge(state);
+    }
+    return &state->region;
 }
 
 static void *check_memory(struct kafka_call *call, void *memory)
@@ -147,19 +169,21 @@ static void *check_memory(struct kafka_call *call, void *memory)
         longjmp(*state->on_no_memory, 1);
     }
     if (state->region.bytes + state->results_bytes != state->charged_bytes) {
-        call_charge(state);
+        charge_holdings(state);
     }
     return memory;
 }
 
 void *kafka_alloc(struct kafka_call *call, size_t count, size_t bytes)
 {
-    return check_memory(call, region_alloc(&call_state_of(call)->region, count, bytes));
+    return check_memory(call, region_alloc(region_for(call, count, bytes), count, bytes));
 }
 
 void *kafka_alloc_rows(struct kafka_call *call, enum kafka_struct type, size_t count)
 {
-    return check_memory(call, kafka_rows_create(&call_state_of(call)->region, type, count));
+    struct region *region = region_for(call, count, kafka_layout_of(type)->bytes);
+
+    return check_memory(call, kafka_rows_create(region, type, count));
 }
 
 struct bytes kafka_copy(struct kafka_call *call, struct bytes text)
@@ -235,7 +259,7 @@ static void on_op_done(struct op *op)
     size_t bytes = service_result_bytes(op);
     if (bytes > 0) { /* The callback has not released the results. */
         state->results_bytes += bytes;
-        call_charge(state);
+        charge_holdings(state);
     }
     submit_queued(state);
     call_run_steps(state);

@@ -114,7 +114,7 @@ bool kafka_is_librdkafka(const struct kafka_session *session);
 /* -- call.c -- */
 
 /** Charge the connection for what the call @state holds now, and limit the call's further
- * allocations to what its account may take. */
+ * allocations to what its account may take. Call this before using its region directly. */
 void call_charge(struct call_state *state);
 
 /** Run the steps of @state that are due. */

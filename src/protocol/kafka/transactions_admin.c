@@ -140,6 +140,7 @@ void kafka_handle_list_transactions(struct kafka_call *call)
     *listing = (struct listing){request->state_filters_count > 0 ? 0 : UINT32_MAX, .capacity = 1};
     call->state = listing;
     if (request->transactional_id_pattern.count > 0) {
+        call_charge(call_state_of(call));
         enum pyr_err err =
             topic_regex_compile(request->transactional_id_pattern, &call_state_of(call)->region,
                                 &listing->pattern, NULL);
