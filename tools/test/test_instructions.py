@@ -1,0 +1,24 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Guards the instructions per record of row I1 (bench/cluster/instructions.py) with a short run."""
+import os
+import sys
+import unittest
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "bench"))
+from cluster import instructions  # noqa: E402
+
+PARTITIONS, DURATION_MS = 100, 250
+# After a change that is meant to move the count, enter the new one, and give the reason in the commit message.
+EXPECTED = 81400
+# The C library and the checksums choose their code by the CPU, and compilers differ.
+TOLERANCE = 1.15
+
+
+class Instructions(unittest.TestCase):
+    def test_count(self):
+        """a record takes no more instructions than before"""
+        count = instructions.measure(Path(os.environ["PYRALOG_BUILD"], "bench", instructions.PROGRAM), PARTITIONS, DURATION_MS)
+        print(f"# {count} instructions per record")
+        self.assertLess(count, EXPECTED * TOLERANCE)
+        self.assertGreater(count, EXPECTED / 2, "the count is implausible; check how instructions.py reads the profile")
