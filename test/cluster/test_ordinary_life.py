@@ -6,6 +6,7 @@ healthy, and memory, file descriptors and disk use must stay flat. A rolling res
 
 The first phase takes a minute, or 20 minutes with `tools/test.sh --long`. PYRALOG_SOAK_SECONDS overrides that. With `--long`,
 each node also runs in a control group of 256 MiB. PYRALOG_SOAK_MEMORY_MIB sets that size for any run, and 0 means no limit.
+A run of more than a minute also overloads the cluster (life_overload.py). That needs the machine for itself, so CI leaves it out.
 
 A new feature adds a workload to life_workloads.py.
 """
@@ -24,6 +25,7 @@ from pathlib import Path
 import harness
 import life_workloads as workloads
 import rdkafka
+from life_overload import check_overload
 
 MIB = 1 << 20
 IS_LONG = os.environ.get("PYRALOG_TEST_LENGTH") == "long"
@@ -172,5 +174,7 @@ class OrdinaryLife(unittest.TestCase):
         self.finish(outage, monitor, plain, sql)
         self.restart_each_node()
         self.finish(*self.running)
+        if SECONDS > 60:
+            check_overload(self, cluster)
         self.fill_the_disks()
         cluster.stop()

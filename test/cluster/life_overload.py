@@ -1,0 +1,52 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The overload phase of test_ordinary_life.py. It compares timings, so the machine's other load must be steady."""
+import json
+import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import harness
+from life_workloads import command
+
+CLIENT_COUNT = 8  # Each may have 4,096 requests in flight.
+OVERLOAD_S = 20
+RECOVERY_S = 10
+
+
+def append(cluster, *options):
+    """Append records of 1 KiB with pyralog-load, and return their rate and their median latency in milliseconds."""
+    done = subprocess.run([harness.program().with_name("pyralog-load"), f"--cluster={cluster.nodes[1].client}", "--topic=overload",
+                           "--size=1KiB", "--json", "--quiet", *options], capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise AssertionError(f"pyralog-load {' '.join(options)}: {done.stderr}")
+    result = json.loads(done.stdout)["append"]
+    return result["records_per_second"], result["latency_ns"]["p50"] / 1e6
+
+
+def count_elections(cluster):
+    return sum(node.log.read_text().count(" leader_elected ") for node in cluster.nodes.values())
+
+
+def check_overload(case, cluster, partition_count=100):
+    """Offer @cluster twice the load that it can take, from clients that do not slow down. @case makes the assertions."""
+    command(cluster, f"topic create overload --partitions={partition_count} --segment-size=1MiB --retention-size=1MiB")
+    _, normal_ms = append(cluster, "--rate=100", "--warmup=2s", "--duration=2s")
+    elections = count_elections(cluster)
+    peak = max(append(cluster, "--threads=4", f"--async={window}", "--warmup=1s", "--duration=4s")[0] for window in (250, 1000))
+
+    end = time.monotonic() + OVERLOAD_S
+    options = ("--async=4000", f"--rate={2 * peak / CLIENT_COUNT:.0f}", f"--duration={OVERLOAD_S}s")
+    with ThreadPoolExecutor(CLIENT_COUNT) as pool:
+        rates, latencies_ms = zip(*pool.map(lambda _: append(cluster, *options), range(CLIENT_COUNT)))
+    rate, overloaded_ms = sum(rates), max(latencies_ms)
+    late_s = time.monotonic() - end  # The clients have waited for the responses to what they had sent.
+    time.sleep(max(RECOVERY_S - late_s, 0))
+    _, recovered_ms = append(cluster, "--rate=100", "--duration=2s")
+
+    print(f"# overload: {rate:.0f} of at most {peak:.0f} records/s, and all were answered {late_s:.1f} s after its end; "
+          f"p50 of {normal_ms:.1f} ms before, {overloaded_ms:.0f} ms during, and {recovered_ms:.1f} ms after")
+    case.assertGreater(rate, 0.8 * peak)
+    case.assertEqual(count_elections(cluster), elections)
+    case.assertLess(late_s, RECOVERY_S)
+    case.assertLess(recovered_ms, 2 * normal_ms + 2)
+    command(cluster, "topic delete overload")
