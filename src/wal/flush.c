@@ -226,7 +226,6 @@ static void flush_place(struct wal *wal, struct wal_flush *flush)
     flush->used = WAL_FLUSH_HEADER_BYTES;
     flush->entry_count = wal->repeat_count;
     flush->state_count = 0;
-    flush->bypass_count = 0;
     flush->bypass_bytes = 0;
     flush->needs_durable = false;
     flush->is_due = false;
@@ -282,12 +281,17 @@ void wal_flush_close(struct wal *wal)
     }
     wal->counters.flushes++;
     wal->counters.bytes_written += flush->header.bytes;
+    wal_bypass_sync(wal, flush);
 }
 
 /* -- Appending -- */
 
-/* Return whether @bytes more fit into the WAL write that is collecting entries. */
-static bool gathering_has_space(const struct wal *wal, uint64_t bytes, enum wal_class class)
+/* Return whether an entry of @bytes fits into the WAL write that is collecting entries. The
+ * @block_bytes that it refers to take space in the buffer, but not in the WAL file. */
+static bool gathering_has_space(const struct wal *wal,
+                                uint64_t bytes,
+                                uint64_t block_bytes,
+                                enum wal_class class)
 {
     ASSERT(bytes >= WAL_ENTRY_HEADER_BYTES);
     ASSERT(!wal->gathering || wal->gathering == wal->order_last);
@@ -297,9 +301,9 @@ static bool gathering_has_space(const struct wal *wal, uint64_t bytes, enum wal_
         return false;
     }
     uint64_t left = space_left(wal, flush->file, flush->header.position, class);
-    uint64_t space = MIN(flush->capacity, left);
     bool is_full = class == WAL_CLASS_STATE && flush->state_count == WAL_STATE_ENTRIES_MAX;
-    return flush->used + flush->bypass_bytes + bytes <= space && !is_full &&
+    return flush->used + bytes <= left &&
+           flush->used + flush->bypass_bytes + bytes + block_bytes <= flush->capacity && !is_full &&
            flush->bypass_count < WAL_BYPASS_WRITES_MAX;
 }
 
@@ -375,9 +379,9 @@ enum pyr_err wal_flush_append(struct wal *wal,
 {
     uint64_t bytes = wal_entry_bytes(entry);
     bool is_repeated = wal_kind_is_state(entry->kind);
-    uint64_t space = bytes + entry->blocks.parts[0].count + entry->blocks.parts[1].count;
-    if (!gathering_has_space(wal, space, class)) {
-        TRY(wal_flush_begin(wal, space, 0, class, &wal->gathering, reterr));
+    uint64_t block_bytes = entry->blocks.parts[0].count + entry->blocks.parts[1].count;
+    if (!gathering_has_space(wal, bytes, block_bytes, class)) {
+        TRY(wal_flush_begin(wal, bytes + block_bytes, 0, class, &wal->gathering, reterr));
     }
     struct wal_flush *flush = wal->gathering;
     ASSERT(flush->used + bytes <= flush->capacity);
@@ -456,6 +460,7 @@ static void flush_retire(struct wal *wal, struct wal_flush *flush)
     } else {
         wal->durable_wanted = MAX(end, wal->durable_wanted);
     }
+    wal_bypass_release(wal, flush);
     pool_release(wal, flush);
 }
 
@@ -522,6 +527,15 @@ static void flush_start(struct wal *wal, struct wal_flush *flush)
     }
 }
 
+/* Return whether the gathering @flush should stay open, so that more batches share the sync of its
+ * blocks. It does until the earlier flushes and its own block writes are done. A lone entry does
+ * not wait for its blocks, because the two may be written together (wal_flush_overlaps()). */
+static bool waits_for_more_blocks(const struct wal *wal, const struct wal_flush *flush)
+{
+    bool is_writing = flush->bypass_running > 0 && flush->entry_count > 1;
+    return flush->bypass_count > 0 && (flush != wal->order_first || is_writing);
+}
+
 /* Return whether the WAL write that is collecting entries must be submitted now. If not, set the
  * timer to its deadline. */
 static bool gathering_is_due(struct wal *wal)
@@ -529,6 +543,9 @@ static bool gathering_is_due(struct wal *wal)
     ASSERT(wal->gathering->state == WAL_FLUSH_STATE_GATHERING);
 
     const struct wal_flush *flush = wal->gathering;
+    if (waits_for_more_blocks(wal, flush)) {
+        return false;
+    }
     if (flush->is_due || wal->state == WAL_STATE_STOPPING ||
         flush->deadline_ns <= io_now_mono_ns(wal->io)) {
         return true;

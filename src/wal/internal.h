@@ -52,12 +52,12 @@ struct wal_flush {
     uint64_t deadline_ns; /* Submit by this time. */
     uint64_t start_ns;    /* Submission time, if latency is measured. */
     struct io_transfer transfer;
-    /* Writes of the blocks that the flush's indirect entries refer to; see bypass.c. */
+    /* The writes, and then the syncs, of the blocks that indirect entries refer to (bypass.c). */
     struct io_transfer bypass[WAL_BYPASS_WRITES_MAX];
     int64_t bypass_position; /* Where the batches of the last such entry start. */
     uint32_t bypass_count;
-    uint32_t bypass_running;
-    uint32_t bypass_bytes; /* The blocks take this much of the end of `data`. */
+    uint32_t bypass_running; /* Once the flush is closed, 0 means that the blocks are durable. */
+    uint32_t bypass_bytes;   /* The blocks take this much of the end of `data`. */
 };
 
 /* A copy of a WAL entry that records a log's truncation, reset or new epoch (Raft's currentTerm).
@@ -271,6 +271,13 @@ void wal_flush_fail(struct wal *wal, const struct wal_file *file, const char *wh
 
 /** Copy @blocks into the buffer of @flush, which must have space, and start writing them. */
 void wal_bypass_start(struct wal *wal, struct wal_flush *flush, const struct wal_blocks *blocks);
+
+/** Start syncing the files that the blocks of @flush were written to, unless @flush still gathers
+ * entries or one of those writes is in flight. */
+void wal_bypass_sync(struct wal *wal, struct wal_flush *flush);
+
+/** Close the files that the blocks of @flush were written to. */
+void wal_bypass_release(struct wal *wal, struct wal_flush *flush);
 
 /* -- sync.c -- */
 

@@ -564,6 +564,9 @@ void wal_destroy(struct wal *wal)
     if (wal_prepare_is_partial(&wal->prepare)) {
         wal_prepare_abort(&wal->prepare);
     }
+    for (struct wal_flush *flush = wal->order_first; flush; flush = flush->next) {
+        wal_bypass_release(wal, flush); /* Only a failed WAL has unfinished flushes. */
+    }
     wal_files_close(&wal->files);
     memory_free(wal);
     io_free(wal->io, wal);

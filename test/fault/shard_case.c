@@ -177,7 +177,7 @@ static enum pyr_err open_shards(struct shard_fixture *fixture)
         .dir = &fixture->dir,
         .cache_bytes_max = fixture->cache_bytes_max > 0 ? fixture->cache_bytes_max : CACHE_BYTES,
         .buffer_time_ns = fixture->buffer_time_ns > 0 ? fixture->buffer_time_ns : BUFFER_NS,
-        .wal_file_bytes = 64 * UINT64_C(1024),
+        .wal_file_bytes = fixture->wal_file_bytes > 0 ? fixture->wal_file_bytes : 64 * KIB,
         .wal_files_max = fixture->wal_files_max > 0 ? fixture->wal_files_max : WAL_FILES,
         .bypass_bytes = fixture->bypass_bytes,
         .inline_from = fixture->inline_from,

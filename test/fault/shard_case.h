@@ -42,6 +42,7 @@ struct shard_fixture {
     uint64_t delete_grace_ns; /* 0 selects one hour. */
     uint64_t cache_bytes_max; /* 0 selects 256 KiB. */
     uint64_t buffer_time_ns;  /* 0 selects 5 ms. */
+    uint64_t wal_file_bytes;  /* 0 selects 64 KiB. */
     uint32_t wal_files_max;   /* 0 selects 4. */
     uint64_t bypass_bytes;    /* See struct shard_options. Off by default. */
     uint32_t inline_from;     /* See struct shard_options. Off by default. */

@@ -37,10 +37,7 @@ struct rig {
     int64_t floor; /* The log must reach this offset after a crash. */
 };
 
-static enum pyr_err rig_open(struct rig *rig,
-                             struct sim_disk *disk,
-                             bool is_replicated,
-                             uint64_t seed)
+static void rig_init(struct rig *rig, struct sim_disk *disk, bool is_replicated, uint64_t seed)
 {
     *rig = (struct rig){.options = {.policy = PARTITION_POLICY_ALWAYS,
                                     .is_cached = true,
@@ -53,6 +50,11 @@ static enum pyr_err rig_open(struct rig *rig,
     fixture->bypass_bytes = 8 * KIB;
     fixture->cache_bytes_max = 4 * MIB;
     fixture->wal_files_max = 16;
+}
+
+static enum pyr_err rig_start(struct rig *rig)
+{
+    struct shard_fixture *fixture = &rig->fixture;
     enum pyr_err err = shard_case_open(fixture);
     while (err == PYR_OK &&
            (err = shard_partition_open(fixture->shard, "log-0", &rig->options, &rig->log,
@@ -62,6 +64,15 @@ static enum pyr_err rig_open(struct rig *rig,
     }
     fixture->logs[0] = rig->log;
     return err;
+}
+
+static enum pyr_err rig_open(struct rig *rig,
+                             struct sim_disk *disk,
+                             bool is_replicated,
+                             uint64_t seed)
+{
+    rig_init(rig, disk, is_replicated, seed);
+    return rig_start(rig);
 }
 
 /* Run the event loop once, and tell the recording what is now acknowledged. */
@@ -322,6 +333,50 @@ TEST(bypass, large_batches_and_catching_up_are_written_once)
     CHECK(written_percent(true, 5, 20) < 170);
 }
 
+/* Every WAL write of @rig is durable, so it flushes the device's cache, as an fsync does. */
+static uint64_t cache_flushes(const struct rig *rig)
+{
+    struct wal_counters counters;
+    wal_counters(rig->fixture.shard->wal, &counters);
+    return counters.flushes + sim_count(rig->fixture.sim, SIM_SYNC);
+}
+
+/* The producer's batches arrive one by one, not in the groups in which they are acknowledged. */
+TEST(bypass, eight_large_batches_in_flight_share_their_syncs)
+{
+    enum { RECORDS = 360 /* About 110 KB. */, IN_FLIGHT = 8, WARM_UP = 32, BATCHES = 128 };
+    static struct rig rig;
+    struct sim_disk *disk = sim_disk_create();
+    rig_init(&rig, disk, true, 1);
+    rig.fixture.wal_file_bytes = MIB;
+    rig.fixture.cache_bytes_max = 64 * MIB;
+    rig.options.segment_bytes = 64 * MIB;
+    CHECK_INT(rig_start(&rig), PYR_OK);
+    for (int batch = 0; batch < WARM_UP; batch++) { /* The segment gets its space allocated. */
+        append(&rig, RECORDS, 1);
+        save(&rig);
+    }
+    int64_t offset = rig.log->offset_end;
+    uint64_t flushes = cache_flushes(&rig);
+    uint64_t bytes = bypassed(&rig);
+
+    for (int batch = 0; batch < BATCHES; batch++) {
+        while (rig.log->offset_end - rig.log->offset_durable >= (int64_t)IN_FLIGHT * RECORDS) {
+            tick(&rig);
+        }
+        commit(&rig, rig.log->offset_durable);
+        append(&rig, RECORDS, 1);
+        tick(&rig);
+    }
+
+    flushes = cache_flushes(&rig) - flushes;
+    uint64_t batches = (uint64_t)(rig.log->offset_durable - offset) / RECORDS;
+    (void)printf("# %" PRIu64 " cache flushes for %" PRIu64 " batches\n", flushes, batches);
+    CHECK(2 * flushes <= batches);
+    CHECK(bypassed(&rig) - bytes > BATCHES * 100 * KIB);
+    shard_case_destroy(&rig.fixture);
+}
+
 TEST(bypass, damaged_batch_is_refused_until_the_wal_is_repaired)
 {
     static struct rig rig;
@@ -357,21 +412,23 @@ TEST(bypass, damaged_batch_is_refused_until_the_wal_is_repaired)
     }
 }
 
-TEST(bypass, failed_write_is_not_acknowledged)
+TEST(bypass, failed_write_or_sync_is_not_acknowledged)
 {
     static struct rig rig;
-    struct sim_disk *disk = sim_disk_create();
-    rig_prepare(&rig, disk, false);
-    int64_t offset = rig.log->offset_end;
-    sim_fault_add(rig.fixture.sim, &(struct sim_fault){.kind = SIM_WRITE, .name = SEGMENT_PATH});
-    append(&rig, LARGE, 1);
+    for (enum sim_kind kind = SIM_WRITE; kind <= SIM_SYNC; kind++) {
+        struct sim_disk *disk = sim_disk_create();
+        rig_prepare(&rig, disk, false);
+        int64_t offset = rig.log->offset_end;
+        sim_fault_add(rig.fixture.sim, &(struct sim_fault){.kind = kind, .name = SEGMENT_PATH});
+        append(&rig, LARGE, 1);
 
-    CHECK_INT(shard_case_settle(&rig.fixture), PYR_ERR_FAILED);
-    CHECK_INT(rig.log->offset_committed, offset);
-    shard_case_end(&rig.fixture);
-    CHECK_INT(rig.fixture.allocations_live, 0);
-    CHECK_INT(offline_end(disk, false), offset);
-    sim_disk_destroy(disk);
+        CHECK_INT(shard_case_settle(&rig.fixture), PYR_ERR_FAILED);
+        CHECK_INT(rig.log->offset_committed, offset);
+        shard_case_end(&rig.fixture);
+        CHECK_INT(rig.fixture.allocations_live, 0);
+        CHECK_INT(offline_end(disk, false), offset);
+        sim_disk_destroy(disk);
+    }
 }
 
 /* Delay the next write to a file whose path contains @name. */
