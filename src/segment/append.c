@@ -3,7 +3,9 @@
  * Appends batches to the log, and preallocates the next segment file.
  *
  * An append writes to a single segment, rolling first if the active one is full or too old, and
- * stops before a batch that does not fit. Rolling renames the preallocated file and needs no fsync;
+ * stops before a batch that does not fit or a clock record that makes the segment too old.
+ *
+ * Rolling renames the preallocated file and needs no fsync;
  * the next sync trims and seals the previous segment. An append without batches only rolls.
  *
  * The index entries are written before their batches. Neither is durable until the next sync, so a
@@ -70,6 +72,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         .part_count = part_count,
         .clock_ms = clock_ms,
         .bytes_max = log->bytes_max,
+        .age_max_ms = log->age_max_ms,
         .allocate_bytes_max = log->files->allocate_bytes_max,
         .has_prepared = log->has_prepared,
         .data = {.follows_buffered = log->was_buffered},
@@ -162,11 +165,17 @@ static bool record_epoch(struct segment_append *job, const struct segment_batch 
     return true;
 }
 
-/* Index the batches in @part. Sets *@ret_is_done if the append must stop early. */
+/* Return whether a clock record with @clock_ms must start the next append, which then rolls. */
+static bool is_past_age(const struct segment_append *job, int64_t clock_ms)
+{
+    return clock_ms > job->clock_ms && job->bytes_taken > 0 && job->age_max_ms > 0 &&
+           clock_ms - job->info.start.clock_ms >= job->age_max_ms;
+}
+
+/* Index the batches in @part, unless the append must stop before one of them. */
 static enum pyr_err add_part(struct segment_append *job,
                              struct segment_writer *writer,
-                             struct bytes part,
-                             bool *ret_is_done)
+                             struct bytes part)
 {
     while (part.count > 0) {
         struct segment_batch batch;
@@ -175,10 +184,12 @@ static enum pyr_err add_part(struct segment_append *job,
             return err_set(&job->error, PYR_ERR_INVALID, "append to '%s': %s", job->dir, why);
         }
         job->is_full = is_past_segment(job, &batch) && job->info.end.position >= job->pinned_end;
-        if (job->is_full || !record_epoch(job, &batch)) {
-            *ret_is_done = true;
+        int64_t clock_ms = segment_clock_after(part, job->clock_ms);
+        if (job->is_full || is_past_age(job, clock_ms) || !record_epoch(job, &batch)) {
+            job->is_cut_short = true;
             return PYR_OK;
         }
+        job->clock_ms = clock_ms;
         enum pyr_err err =
             segment_writer_add(writer, part, job->clock_ms, &batch, &why, &job->error);
         if (err == PYR_ERR_CORRUPT && why) {
@@ -206,9 +217,8 @@ static struct io_file *open_direct(struct segment_append *job)
 
 static enum pyr_err add_parts(struct segment_append *job, struct segment_writer *writer)
 {
-    bool is_done = false;
-    for (size_t index = 0; index < job->part_count && !is_done; index++) {
-        TRY(add_part(job, writer, job->parts[index], &is_done));
+    for (size_t index = 0; index < job->part_count && !job->is_cut_short; index++) {
+        TRY(add_part(job, writer, job->parts[index]));
     }
     return segment_writer_flush(writer, &job->error);
 }

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "record/batch.h"
+#include "record/control.h"
 #include "segment/aborted.h"
 
 /* Parse a batch from its header alone; batch_header_read() would need the whole batch. */
@@ -44,6 +45,18 @@ const char *segment_batch_peek(const uint8_t *header,
         .timestamp_max = (int64_t)get_be64(header + BATCH_MAX_TIMESTAMP_POSITION),
     };
     return NULL;
+}
+
+int64_t segment_clock_after(struct bytes data, int64_t clock_ms)
+{
+    struct batch_header header;
+    struct control control;
+    ASSERT(data.count >= BATCH_HEADER_BYTES);
+
+    bool is_clock_record = batch_internal_count(data.data) > 0 &&
+                           batch_header_read(data, &header, NULL) == PYR_OK &&
+                           control_read(data, &header, &control) && control.type == CONTROL_CLOCK;
+    return is_clock_record ? MAX(control.as.clock_ms, clock_ms) : clock_ms;
 }
 
 /* Return why @batch does not follow the log state in @point, or NULL if it does (SEG-4). */

@@ -69,3 +69,7 @@ bool segment_info_count_entry(struct segment_info *info, const struct digest_ent
 /** Return the END entry for the segment that @info describes. It is the last entry in the segment's
  * checksum index (.digest file). */
 struct digest_entry segment_info_end_entry(const struct segment_info *info);
+
+/** Return the time in the first batch of @data if that is a clock record later than @clock_ms, and
+ * otherwise @clock_ms. */
+int64_t segment_clock_after(struct bytes data, int64_t clock_ms);

@@ -184,7 +184,7 @@ void segment_log_detach(struct segment_log *log);
 void segment_log_set_start(struct segment_log *log, int64_t offset);
 
 /** Return the time of the latest append to the last segment, or 0 if there are no segments. This is
- * the time that the caller supplied to segment_append_plan(). */
+ * the time of its last batch; see segment_append_plan(). */
 int64_t segment_log_clock(const struct segment_log *log);
 
 /** Return the end of the batches written to segment files. */
@@ -268,8 +268,8 @@ struct segment_append {
     struct segment_handle *handle; /* Writable. */
     const struct bytes *parts;
     size_t part_count;
-    int64_t clock_ms;
     int64_t bytes_max;
+    int64_t age_max_ms;
     int64_t allocate_bytes_max;
     struct bytes_mut buffer;  /* Write buffer for direct I/O; NULL if direct I/O is not used. */
     bool has_prepared;        /* A preallocated file is available. */
@@ -289,11 +289,14 @@ struct segment_append {
     struct pyr_error error;
     int64_t offset_end;   /* Result: the new log end offset. */
     uint64_t bytes_taken; /* Result: input bytes consumed. */
+    bool is_cut_short;    /* Result: some input was left for the next append. */
+    int64_t clock_ms;     /* Result: the time of the last batch that was appended. */
     bool has_rewritten;   /* Result: the job has rewritten an unreadable block. */
 };
 
 /**
- * Prepare @job to append @parts at the log end. @clock_ms is recorded as the time of the append.
+ * Prepare @job to append @parts at the log end. @clock_ms is recorded as the time of the batches,
+ * until a clock record among them holds a later time.
  *
  * Each part holds whole batches with offsets and epochs assigned, and must stay valid until
  * segment_append_apply(). An append writes to only one segment, so it might not take all of the

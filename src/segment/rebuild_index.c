@@ -10,7 +10,6 @@
 #include "io/full_io.h"
 #include "io/grow.h"
 #include "record/batch.h"
-#include "record/control.h"
 #include "segment/digest_index.h"
 #include "segment/writer.h"
 
@@ -364,20 +363,6 @@ static bool entry_matches(const struct walk *walk, const struct digest_entry *po
            on_disk.offset == point->offset;
 }
 
-/* If the batch in @data is a control record that holds a time later than @clock_ms, return that
- * time; otherwise return @clock_ms. Retention measures the segment's age from the result. */
-static int64_t clock_after_batch(struct bytes data, int64_t clock_ms)
-{
-    struct batch_header header;
-    struct control control;
-    ASSERT(data.count >= BATCH_HEADER_BYTES);
-
-    bool is_clock_record = batch_header_read(data, &header, NULL) == PYR_OK &&
-                           header.bytes <= data.count && control_read(data, &header, &control) &&
-                           control.type == CONTROL_CLOCK && !MUTANT(rebuild_without_stamps);
-    return is_clock_record && control.as.clock_ms > clock_ms ? control.as.clock_ms : clock_ms;
-}
-
 /* Add a scanned batch to the segment's indexes. In a dry run, write nothing and update only the
  * segment's in-memory metadata. */
 static enum pyr_err scan_add_batch(struct walk *walk,
@@ -388,9 +373,9 @@ static enum pyr_err scan_add_batch(struct walk *walk,
 {
     struct segment_info *info = &walk->rebuild->info;
     struct digest_entry point = {0};
-    int64_t clock_ms = clock_after_batch(data, info->end.clock_ms);
-    if (walk->rebuild->clock_ms > clock_ms && !MUTANT(rebuild_without_stamps)) {
-        clock_ms = walk->rebuild->clock_ms;
+    int64_t clock_ms = info->end.clock_ms;
+    if (!MUTANT(rebuild_without_stamps)) {
+        clock_ms = segment_clock_after(data, MAX(clock_ms, walk->rebuild->clock_ms));
     }
     if (!walk->rebuild->is_dry_run) {
         return segment_writer_add(&walk->writer, data, clock_ms, ret_batch, ret_why, reterr);

@@ -135,20 +135,6 @@ static struct bytes span_of(const struct partition *partition, const struct cach
     return (struct bytes){chunk->data + chunk->bytes_written, bytes_end - chunk->bytes_written};
 }
 
-/* Return how many bytes of @span precede its first clock record, ignoring a leading one if
- * @takes_first. A clock record must be first in its write. Otherwise the segment could fill up
- * before reaching it, and would store the time of a record that it does not hold. */
-static size_t clock_record_position(struct bytes span, bool takes_first)
-{
-    int64_t clock_ms = 0;
-    for (struct batch_iter iter = {.rest = span}; batch_iter_next(&iter);) {
-        if ((iter.position > 0 || !takes_first) && clock_read(iter.data, &iter.header, &clock_ms)) {
-            return iter.position;
-        }
-    }
-    return span.count;
-}
-
 /* Return the size at which a segment rolls on this disk, whatever the log's settings allow. Space
  * is freed in whole segments, so one segment of every log must add up to a small part of the
  * disk. */
@@ -171,7 +157,6 @@ static void parts_acquire(struct partition *partition, size_t bytes_max, struct 
 {
     size_t bytes = 0;
     parts->count = 0;
-    parts->ends_at_clock_record = false;
     struct cache_chunk *chunk = cache_unwritten(&partition->cached);
     while (chunk && parts->count < FLUSH_PARTS_MAX && bytes < bytes_max) {
         struct bytes span = span_of(partition, chunk);
@@ -181,11 +166,6 @@ static void parts_acquire(struct partition *partition, size_t bytes_max, struct 
         if (parts->count > 0 && span.count > bytes_max - bytes) {
             break; /* The next batch does not fit in this write. */
         }
-        if (partition->is_replicated) {
-            size_t position = clock_record_position(span, parts->count == 0);
-            parts->ends_at_clock_record = position < span.count;
-            span.count = position;
-        }
         if (span.count > 0) {
             cache_chunk_acquire(chunk);
             parts->chunks[parts->count] = chunk;
@@ -194,12 +174,13 @@ static void parts_acquire(struct partition *partition, size_t bytes_max, struct 
             bytes += span.count;
         }
         bool is_whole = span.data + span.count == chunk->data + chunk->bytes_used;
-        chunk = is_whole && !parts->ends_at_clock_record ? chunk->next : NULL;
+        chunk = is_whole ? chunk->next : NULL;
     }
     ASSERT(parts->count > 0);
 }
 
-/* Return the last clock record in or before @parts. A later one may not be committed yet. */
+/* Return the time of the first batch in @parts. The append takes the times of later batches from
+ * the clock records among them. */
 static int64_t parts_clock(const struct partition *partition, const struct work_parts *parts)
 {
     if (!partition->is_replicated) {
@@ -207,7 +188,6 @@ static int64_t parts_clock(const struct partition *partition, const struct work_
     }
     struct bytes first = parts->spans[0];
     struct batch_header header = batch_header_of(first);
-    /* parts_acquire() starts a new write at each clock record. */
     first.count = header.bytes;
     return clock_after_batches(first, partition->flush.clock_written_ms);
 }
@@ -282,7 +262,7 @@ static void append_apply(struct shard *shard, struct work *work)
     struct partition *partition = work->partition;
     struct pyr_error error;
     uint64_t bytes = work->as.append.bytes_taken;
-    bool is_cut_short = work->as.append.is_full || work->parts.ends_at_clock_record;
+    bool is_cut_short = work->as.append.is_cut_short || work->parts.count == FLUSH_PARTS_MAX;
     enum pyr_err err = segment_append_apply(partition->segments, &work->as.append, &error);
     parts_release(&work->parts);
     record_shortage(shard, err);
@@ -309,7 +289,7 @@ static void append_apply(struct shard *shard, struct work *work)
     partition->offset_written = segment_log_end(partition->segments).offset;
     /* If the job wrote nothing, its clock record goes into the next segment. */
     if (bytes > 0) {
-        partition->flush.clock_written_ms = work->parts.clock_ms;
+        partition->flush.clock_written_ms = work->as.append.clock_ms;
     }
     ASSERT(partition->offset_written <= flush_end(partition)); /* PAR-1, PAR-9 */
     partition->flush.is_large = partition->cached.bytes_unwritten >= FLUSH_BYTES_TARGET;
@@ -336,10 +316,10 @@ static void append_apply(struct shard *shard, struct work *work)
 /* Prepare @work as a job that writes the batches in work->parts to the log's segments. */
 static bool plan_write(struct partition *partition, struct work *work)
 {
-    work->parts.clock_ms = parts_clock(partition, &work->parts);
+    int64_t clock_ms = parts_clock(partition, &work->parts);
     struct pyr_error error;
     enum pyr_err err = segment_append_plan(partition->segments, &work->as.append, work->parts.spans,
-                                           work->parts.count, work->parts.clock_ms, &error);
+                                           work->parts.count, clock_ms, &error);
     if (err != PYR_OK) {
         parts_release(&work->parts);
         on_plan_error(partition->shard, err, &error);
@@ -386,7 +366,6 @@ void flush_roll_idle(struct partition *partition)
     is_due |= partition->clock.newest_ms > 0 && segment_log_clock(partition->segments) == 0 &&
               segment_log_end(partition->segments).bytes > 0;
     work->parts.count = 0;
-    work->parts.ends_at_clock_record = false;
     bool is_planned = false;
     if (is_due) {
         is_planned = plan_write(partition, work);

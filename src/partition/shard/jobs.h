@@ -52,10 +52,7 @@ struct work_parts {
     struct cache_chunk *chunks[FLUSH_PARTS_MAX];
     struct bytes spans[FLUSH_PARTS_MAX];
     size_t count;
-    /* The newest clock record up to the end of this write. */
-    int64_t clock_ms;
-    /* The write was cut short before a clock record. */
-    bool ends_at_clock_record;
+    int64_t clock_ms; /* For a sync: the newest clock record that it covers. */
 };
 
 /* WORK_CLEAR: removes the directory of a deleted log; see cleanup/trash.h. */
