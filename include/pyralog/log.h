@@ -55,9 +55,11 @@ struct pyr_store_options {
     bool must_exist;         /* Fail instead of creating a new store. */
     bool cache_enabled;      /* If false, each append is written to its segment immediately. */
     uint64_t cache_max_size; /* Size of the cache of recent appends, flushed or not, in bytes. */
-    uint32_t max_buffer_time_ms; /* Maximum time until a cached append is flushed to its segment. */
-    uint64_t wal_file_bytes;     /* Size of each WAL file. */
-    uint32_t wal_files_max;      /* Maximum WAL files. Full files are checkpointed and reused. */
+    /* Time until a cached append is flushed to its segment. A shard with many active logs waits
+     * this long for every 16 of them, up to 30 seconds. */
+    uint32_t max_buffer_time_ms;
+    uint64_t wal_file_bytes; /* Size of each WAL file. */
+    uint32_t wal_files_max;  /* Maximum WAL files. Full files are checkpointed and reused. */
     /* How long a deleted log can be restored, counting only time that the store is open. */
     uint64_t delete_grace_ms;
     uint64_t scrub_bytes_per_s;      /* Read rate of the background scrub; 0 disables it. */

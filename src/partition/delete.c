@@ -221,8 +221,8 @@ static enum pyr_err delete_start(struct partition *partition, struct pyr_error *
     struct shard *shard = partition->shard;
     TRY(delete_quiesce(partition, reterr));
     compaction_stop(partition);
-    if (list_is_linked(&partition->inline_link)) {
-        list_remove(&partition->inline_link); /* No WAL entry may follow the saved state. */
+    if (list_is_linked(&partition->commit_link)) {
+        list_remove(&partition->commit_link); /* No WAL entry may follow the saved state. */
     }
     checkpoint_cover(partition);
     struct bytes_mut state = deleted_state_encode(partition);

@@ -19,6 +19,7 @@ static void shard_free(struct shard *shard)
 {
     io_timer_stop(shard->loop, &shard->progress_file.timer);
     io_timer_stop(shard->loop, &shard->step_timer);
+    io_timer_stop(shard->loop, &shard->commit_timer);
     io_timer_stop(shard->loop, &shard->inline_logs.timer);
     shard_scrub_stop(shard);
     io_timer_stop(shard->loop, &shard->idle_timer);
@@ -174,6 +175,7 @@ void shard_step(struct shard *shard)
     shard_retention_step(shard);
     shard_checkpoint_step(shard);
     shard_inline_step(shard);
+    shard_commit_step(shard);
     shard_deleted_step(shard);
     shard_scrub_step(shard);
     shard_progress_file_step(shard);

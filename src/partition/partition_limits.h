@@ -90,6 +90,13 @@
 #define FLUSH_BYTES_MAX    ((size_t)(8 * MIB))
 #define FLUSH_PARTS_MAX    32
 
+/* A flush costs about the same whatever its size. So a shard with many logs to flush lets them wait
+ * one buffer time for every FLUSH_LOGS_PER_BUFFER_TIME of them, but no longer than
+ * FLUSH_DELAY_NS_MAX, and only while they fill less than 1/FLUSH_DEFERRED_SHARE of the cache. */
+#define FLUSH_LOGS_PER_BUFFER_TIME 16U
+#define FLUSH_DELAY_NS_MAX         UINT64_C(30000000000)
+#define FLUSH_DEFERRED_SHARE       4
+
 /* The backlogs at which background work runs at full speed (io/disk_scheduler.h): unflushed data in
  * 1/FLUSH_BACKLOG_SHARE of the cache, a flush that is overdue by FLUSH_SPREAD_NS, and a checkpoint,
  * a pass of removals or a compaction that has run for this long. */
@@ -98,6 +105,7 @@
 #define CHECKPOINT_SPREAD_NS UINT64_C(3000000000)
 #define REMOVAL_SPREAD_NS    UINT64_C(60000000000)
 #define COMPACT_SPREAD_NS    UINT64_C(10000000000)
+ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone is no backlog");
 
 /* An fsync occupies the disk about as long as a write of this size. */
 #define FSYNC_COST_BYTES ((uint64_t)(128 * KIB))

@@ -855,6 +855,21 @@ int64_t cache_chunk_batch_start(const struct cache_chunk *chunk,
     return cursor->offset;
 }
 
+size_t cache_bytes_from(const struct cache_log *log, int64_t offset, struct cache_cursor *cursor)
+{
+    size_t bytes = 0;
+    const struct cache_chunk *chunk = log->last;
+    for (; chunk && (chunk->bytes_used == 0 || chunk->offset_first >= offset);
+         chunk = chunk->prev) {
+        bytes += chunk->bytes_used;
+    }
+    if (chunk && chunk_holds(chunk, offset)) {
+        (void)cache_chunk_batch_start(chunk, offset, cursor);
+        bytes += chunk->bytes_used - cursor->position;
+    }
+    return bytes;
+}
+
 struct cache_chunk *cache_unwritten(struct cache_log *log)
 {
     for (struct cache_chunk *chunk = log->first; chunk; chunk = chunk->next) {

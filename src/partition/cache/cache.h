@@ -253,6 +253,10 @@ int64_t cache_chunk_batch_start(const struct cache_chunk *chunk,
                                 int64_t offset,
                                 struct cache_cursor *cursor);
 
+/** Return the size of the cached batches of @log from the one that holds @offset on. @cursor is as
+ * for cache_chunk_batch_start(). */
+size_t cache_bytes_from(const struct cache_log *log, int64_t offset, struct cache_cursor *cursor);
+
 /** Return the first chunk of @log with unflushed bytes, or NULL. Takes no reference. */
 struct cache_chunk *cache_unwritten(struct cache_log *log);
 

@@ -84,23 +84,22 @@ enum pyr_err uncommitted_check(struct partition *partition,
         most = MIN(share, UNCOMMITTED_OLD_BYTES_MAX);
     }
     uint64_t all_max = most + most / 4 * (slack - 1);
-    bool is_within = partition->cached.bytes_unwritten + bytes <= log_max &&
-                     shard->cache.bytes_unwritten + bytes <= all_max;
+    uint64_t all = shard->cache.bytes_unwritten - flush_deferred_bytes(shard) + bytes;
+    bool is_within = partition->cached.bytes_unwritten + bytes <= log_max && all <= all_max;
     /* A log with no unflushed data may always add one batch, whatever its size. */
     bool is_first = partition->cached.bytes_unwritten == 0;
     if (!partition->is_replicated || is_first) {
         return PYR_OK;
     }
-    bool is_shared = !is_old || shard->cache.bytes_unwritten + bytes <= all_max / 2;
+    bool is_shared = !is_old || all <= all_max / 2;
     if (is_within &&
         (is_shared || claim_catch_up_turn(partition) || MUTANT(catch_up_all_at_once))) {
         return PYR_OK;
     }
     partition->appends_waited++;
     inline_request_dir(partition);
-    shard->flush.is_requested = true;
-    shard->inline_logs.is_cache_short |=
-        shard->cache.bytes_unwritten + bytes > (is_old ? all_max / 2 : all_max);
+    flush_request(shard);
+    shard->inline_logs.is_cache_short |= all > (is_old ? all_max / 2 : all_max);
     return err_set(reterr, PYR_ERR_BUSY,
                    "log '%s': %zu bytes are waiting to be committed or flushed", partition->name,
                    partition->cached.bytes_unwritten);

@@ -141,6 +141,16 @@ static int64_t commit_floor(struct partition *partition, int64_t offset)
     return floor;
 }
 
+static void schedule_commit_entry(struct partition *partition)
+{
+    struct shard *shard = partition->shard;
+    if (!list_is_linked(&partition->commit_link)) {
+        partition->commit_due_ns = io_now_mono_ns(shard->io) + shard->options.buffer_time_ns;
+        list_push_back(&shard->commits, &partition->commit_link);
+        shard_wake_by(shard, &shard->commit_timer, partition->commit_due_ns);
+    }
+}
+
 enum pyr_err partition_commit_to(struct partition *partition,
                                  int64_t offset,
                                  struct pyr_error *reterr)
@@ -163,6 +173,7 @@ enum pyr_err partition_commit_to(struct partition *partition,
             partition_state_commit(partition->state, offset);
         }
         shard_dirty(partition->shard, partition);
+        schedule_commit_entry(partition);
     }
     return PYR_OK;
 }
@@ -173,12 +184,14 @@ void commit_write_entry(struct partition *partition)
     ASSERT(partition->offset_written <= partition->offset_committed); /* PAR-9 */
 
     struct shard *shard = partition->shard;
+    if (list_is_linked(&partition->commit_link)) {
+        list_remove(&partition->commit_link);
+    }
     if (partition->replica) {
         partition->hooks->collect_peer_acks(partition->replica);
     }
     struct wal_entry entry = {.kind = WAL_ENTRY_COMMIT,
-                              .offset = partition->is_inline ? partition->offset_committed
-                                                             : partition->offset_written,
+                              .offset = partition->offset_committed,
                               .parts = {{partition->peer_acks, partition->peer_acks_bytes}},
                               .commit_lag = wal_commit_lag(0, 0)};
     /* No caller waits for this WAL entry, which records the commit offset. The next WAL write or a
@@ -187,4 +200,24 @@ void commit_write_entry(struct partition *partition)
                                   io_now_mono_ns(shard->io) + shard->options.buffer_time_ns};
     /* A failure does no harm: a later entry records the commit offset. */
     (void)!partition_wal_append(partition, &entry, need, NULL);
+}
+
+void shard_commit_step(struct shard *shard)
+{
+    if (list_is_empty(&shard->commits) || shard->is_stopping || shard->failure.code != PYR_OK) {
+        return;
+    }
+    uint64_t now_ns = io_now_mono_ns(shard->io);
+    LIST_FOREACH (node, &shard->commits) {
+        struct partition *partition = container_of(node, struct partition, commit_link);
+        if (now_ns < partition->commit_due_ns) {
+            shard_wake_by(shard, &shard->commit_timer, partition->commit_due_ns);
+            break;
+        }
+        if (partition->is_inline || flush_deferred_bytes(shard) > 0) {
+            commit_write_entry(partition);
+        } else {
+            list_remove(node); /* The log's flush is due too, and will write the entry. */
+        }
+    }
 }

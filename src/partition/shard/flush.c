@@ -6,6 +6,9 @@
  * waited buffer_time_ns, when enough has accumulated, when an append needs cache space, or for a
  * checkpoint. Flushed data stays cached for readers until it is evicted.
  *
+ * The WAL has made the data durable already, so a shard with many dirty logs defers their flushes
+ * beyond buffer_time_ns. Its file work then follows the bytes, and not the number of logs.
+ *
  * On a full disk the data stays in the cache and the WAL, appends are rejected, and a timer retries
  * the flush. The same timer retries it if memory or file descriptors have run out. An
  * unreadable block at the end of a file is rewritten (SEG-19). Any other I/O error fails the
@@ -21,9 +24,15 @@
 #include "record/batch.h"
 #include "segment/remove.h"
 
-void shard_flush_request(struct shard *shard)
+void flush_request(struct shard *shard)
 {
     shard->flush.is_requested = true;
+    shard->flush.requested_ns = io_now_mono_ns(shard->io);
+}
+
+void shard_flush_request(struct shard *shard)
+{
+    flush_request(shard);
     shard->inline_logs.is_cache_short = true;
 }
 
@@ -32,21 +41,51 @@ struct partition *dirty_first(const struct shard *shard)
     return LIST_FRONT(&shard->flush.dirty, struct partition, flush.link);
 }
 
-/* Set the timer to when the next flush is due. */
-static void shard_flush_timer(struct shard *shard)
+/* Return how much longer than the buffer time a log may stay dirty, if the cache has the space. */
+static uint64_t deferral_ns(const struct shard *shard)
 {
-    const struct partition *first = dirty_first(shard);
-    uint64_t deadline_ns = IO_TIME_NEVER;
-    if (first) {
-        deadline_ns = first->flush.since_ns + shard->options.buffer_time_ns;
+    uint64_t buffer_ns = shard->options.buffer_time_ns;
+    uint64_t factor = shard->flush.log_count / FLUSH_LOGS_PER_BUFFER_TIME;
+    if (factor <= 1 || buffer_ns >= FLUSH_DELAY_NS_MAX || shard->is_space_low) {
+        return 0;
+    }
+    return MIN(factor * buffer_ns, FLUSH_DELAY_NS_MAX) - buffer_ns;
+}
+
+uint64_t flush_deferred_bytes(const struct shard *shard)
+{
+    ASSERT(shard->flush.bytes <= shard->cache.bytes_unwritten);
+
+    uint64_t bytes_max = deferral_ns(shard) > 0 ? shard->cache.bytes_max / FLUSH_DEFERRED_SHARE : 0;
+    return MIN(shard->flush.bytes, bytes_max);
+}
+
+/* Return when the dirty @partition is due for its age. If the dirty logs hold more than may be
+ * deferred, the oldest ones go first, until the rest fits. */
+static uint64_t flush_due_ns(const struct partition *partition)
+{
+    const struct shard *shard = partition->shard;
+    bool may_defer = shard->flush.bytes <= shard->cache.bytes_max / FLUSH_DEFERRED_SHARE;
+    return partition->flush.since_ns + shard->options.buffer_time_ns +
+           (may_defer ? deferral_ns(shard) : 0);
+}
+
+/* Return when the next flush is due. */
+static uint64_t flush_deadline_ns(const struct shard *shard)
+{
+    if (shard->is_disk_full) {
+        return shard->disk_retry_ns; /* All flushes wait for the next retry. */
     }
     if (shard->flush.shortage_retry_ns > io_now_mono_ns(shard->io)) {
-        deadline_ns = shard->flush.shortage_retry_ns;
+        return shard->flush.shortage_retry_ns;
     }
-    if (shard->is_disk_full) {
-        /* The disk is full, so postpone all flushes until the next retry. */
-        deadline_ns = shard->disk_retry_ns;
-    }
+    const struct partition *first = dirty_first(shard);
+    return first ? flush_due_ns(first) : IO_TIME_NEVER;
+}
+
+static void shard_flush_timer(struct shard *shard)
+{
+    uint64_t deadline_ns = flush_deadline_ns(shard);
     if (deadline_ns == IO_TIME_NEVER) {
         io_timer_stop(shard->loop, &shard->flush.timer);
         return;
@@ -76,12 +115,31 @@ static void dirty_link(struct partition *partition, bool is_front)
     }
 }
 
+/* Update the count of the bytes that @partition has ready for a flush. */
+static void count_ready_bytes(struct partition *partition)
+{
+    struct shard_flush *flush = &partition->shard->flush;
+    size_t bytes = partition->cached.bytes_unwritten;
+    if (partition->is_replicated) {
+        bytes -= cache_bytes_from(&partition->cached, partition->offset_committed,
+                                  &partition->commit_cursor);
+    }
+    flush->log_count += (uint32_t)(bytes > 0) - (uint32_t)(partition->flush.bytes > 0);
+    flush->bytes += bytes - partition->flush.bytes;
+    partition->flush.bytes = bytes;
+}
+
 void shard_dirty(struct shard *shard, struct partition *partition)
 {
     ASSERT(partition->cached.bytes_unwritten > 0);
 
+    if (partition->is_inline && partition->cached.bytes > BLOCK_BYTES) {
+        inline_request_dir(partition);
+    }
+    if (!partition->is_inline || partition->wants_dir) {
+        count_ready_bytes(partition);
+    }
     if (partition->is_inline) {
-        inline_on_commit(partition);
         return;
     }
     if (!list_is_linked(&partition->flush.link)) {
@@ -285,6 +343,7 @@ static void append_apply(struct shard *shard, struct work *work)
         shard_wake_replica(partition);
     }
     cache_mark_written(&shard->cache, &partition->cached, (size_t)bytes);
+    count_ready_bytes(partition);
     uncommitted_shrink_cache(shard);
     partition->offset_written = segment_log_end(partition->segments).offset;
     /* If the job wrote nothing, its clock record goes into the next segment. */
@@ -498,7 +557,10 @@ bool flush_allocate(struct partition *partition)
 
 void flush_on_reset(struct partition *partition, int64_t offset, int64_t clock_ms)
 {
+    ASSERT(partition->cached.bytes_unwritten == 0);
+
     dirty_unlink(partition);
+    count_ready_bytes(partition);
     partition->offset_written = offset;
     partition->offset_synced = offset;
     partition->flush = (struct partition_flush){.clock_written_ms = clock_ms,
@@ -527,12 +589,15 @@ uint32_t flush_backlog(const struct shard *shard, uint64_t now_ns)
         return BACKLOG_FULL;
     }
     const struct partition *first = dirty_first(shard);
-    uint64_t due_ns = first ? first->flush.since_ns + shard->options.buffer_time_ns : IO_TIME_NEVER;
+    uint64_t buffer_ns = shard->options.buffer_time_ns;
+    uint64_t deferral = deferral_ns(shard);
+    uint64_t due_ns = first ? first->flush.since_ns + buffer_ns + deferral : IO_TIME_NEVER;
     /* With a short buffer time, a flush that is due must not wait. */
-    uint64_t spread_ns = shard->options.buffer_time_ns < DISK_WAIT_NS_MAX ? 0 : FLUSH_SPREAD_NS;
+    uint64_t spread_ns = (buffer_ns < DISK_WAIT_NS_MAX ? 0 : FLUSH_SPREAD_NS) + deferral;
     uint32_t by_age = now_ns < due_ns ? 0 : backlog_of(now_ns - due_ns, spread_ns);
-    uint32_t by_bytes =
-        backlog_of(shard->cache.bytes_unwritten, shard->cache.bytes_max / FLUSH_BACKLOG_SHARE);
+    uint64_t deferred = flush_deferred_bytes(shard);
+    uint32_t by_bytes = backlog_of(shard->cache.bytes_unwritten - deferred,
+                                   shard->cache.bytes_max / FLUSH_BACKLOG_SHARE - deferred);
     return MAX(by_age, by_bytes);
 }
 
@@ -547,7 +612,7 @@ static bool flush_is_due(struct shard *shard, const struct partition *partition,
     bool is_under_pressure = shard->cache.bytes_unwritten > shard->cache.bytes_max / 2;
     return partition->flush.is_large || partition->flush.continues || is_under_pressure ||
            shard->flush.is_requested || shard->is_stopping || !partition->options.is_cached ||
-           now_ns >= partition->flush.since_ns + shard->options.buffer_time_ns;
+           now_ns >= flush_due_ns(partition);
 }
 
 struct work *shard_work_free(struct shard *shard)
@@ -654,6 +719,11 @@ void shard_flush_step(struct shard *shard)
         return;
     }
 
+    /* Under a steady load on many logs, the list never becomes empty. */
+    const struct partition_flush *first = &dirty_first(shard)->flush;
+    if (!first->is_large && first->since_ns > shard->flush.requested_ns) {
+        shard->flush.is_requested = false;
+    }
     uint64_t now_ns = io_now_mono_ns(shard->io);
     struct work *work = shard_work_free(shard);
     struct partition *partition = flush_next(shard, now_ns);
@@ -665,8 +735,8 @@ void shard_flush_step(struct shard *shard)
             break; /* On a full disk, try just one write to see whether space is available. */
         }
     }
-    if (shard->cache.bytes_unwritten == 0) {
-        shard->flush.is_requested = false;
+    if (!shard->flush.timer.is_started && now_ns < flush_deadline_ns(shard)) {
+        shard_flush_timer(shard); /* More logs have become dirty, which has moved the deadline. */
     }
 }
 

@@ -111,9 +111,6 @@ void inline_request_dir(struct partition *partition)
         return;
     }
     partition->wants_dir = true;
-    if (list_is_linked(&partition->inline_link)) {
-        list_remove(&partition->inline_link);
-    }
     list_push_back(&partition->shard->inline_logs.creations, &partition->inline_link);
     shard_wake_by(partition->shard, &partition->shard->inline_logs.timer, 0);
 }
@@ -139,21 +136,6 @@ void inline_count_log(struct partition *partition, bool is_added)
     partition->shard->inline_logs.count--;
     if (list_is_linked(&partition->inline_link)) {
         list_remove(&partition->inline_link);
-    }
-}
-
-void inline_on_commit(struct partition *partition)
-{
-    struct shard *shard = partition->shard;
-    if (partition->cached.bytes > BLOCK_BYTES) {
-        inline_request_dir(partition);
-    }
-    if (!partition->wants_dir && !shard->is_recovering &&
-        !list_is_linked(&partition->inline_link)) {
-        partition->inline_commit_ns = io_now_mono_ns(shard->io);
-        list_push_back(&shard->inline_logs.commits, &partition->inline_link);
-        shard_wake_by(shard, &shard->inline_logs.timer,
-                      partition->inline_commit_ns + shard->options.buffer_time_ns);
     }
 }
 
@@ -219,19 +201,5 @@ void shard_inline_step(struct shard *shard)
         work->run = create_run;
         work->apply = create_apply;
         work_start(work, shard);
-    }
-    if (shard->is_stopping) {
-        return;
-    }
-    /* Other logs record their commit offset and their peers' positions after each flush. */
-    LIST_FOREACH (node, &shard->inline_logs.commits) {
-        struct partition *partition = container_of(node, struct partition, inline_link);
-        uint64_t due_ns = partition->inline_commit_ns + shard->options.buffer_time_ns;
-        if (now_ns < due_ns) {
-            shard_wake_by(shard, &shard->inline_logs.timer, due_ns);
-            break;
-        }
-        list_remove(node);
-        commit_write_entry(partition);
     }
 }

@@ -52,14 +52,11 @@ void inline_request_dir(struct partition *partition);
 MUST_CHECK enum pyr_err partition_require_dir(struct partition *partition,
                                               struct pyr_error *reterr);
 
-/** Note that the commit offset of the inline @partition has advanced. */
-void inline_on_commit(struct partition *partition);
-
 /** Return the time on the log's clock at which the records of the inline @partition must be in a
  * segment, so that they can expire or be compacted, or INT64_MAX. */
 int64_t inline_end_ms(const struct partition *partition);
 
-/** Start the directory creations, and write the commit offsets, that are due. */
+/** Start the directory creations that are due. */
 void shard_inline_step(struct shard *shard);
 
 /** Record that the inline @partition was added to its shard, or removed from it. */

@@ -95,7 +95,11 @@ struct turn_queue {
 
 struct shard_flush {
     struct list dirty; /* The logs that have batches to write to segments. */
-    bool is_requested; /* Signal: an append is waiting for cache space. */
+    /* The sum of `flush.bytes` over all logs, and the number of logs that have any. */
+    uint64_t bytes;
+    uint32_t log_count;
+    bool is_requested; /* An append has waited for cache space, most recently at `requested_ns`. */
+    uint64_t requested_ns;
     struct io_timer timer;
     uint64_t appended_seen; /* The last observed `position_end`. */
     /* Appends and syncs in a row that lacked memory or file descriptors, and when to try again. */
@@ -120,7 +124,6 @@ struct shard_checkpoint {
 struct shard_inline_logs {
     uint32_t count;
     struct list creations; /* Logs that wait for a job to create their directory. */
-    struct list commits;   /* Logs whose commit offset is not in the WAL, oldest first. */
     struct io_timer timer;
     uint64_t retry_ns;   /* After a failure, no directory is created before this time. */
     bool is_cache_short; /* Signal: the whole cache lacked space since the last step. */
@@ -169,6 +172,10 @@ struct shard {
     char disk_full_reason[256];
     uint64_t disk_full_ns; /* When the disk became full. */
     uint64_t disk_retry_ns;
+
+    /* Owner: shard/commit.c. */
+    struct list commits; /* Logs whose commit offset is not in the WAL, oldest first. */
+    struct io_timer commit_timer;
 
     /* Owner: shard/idle_timer.c. */
     struct io_timer idle_timer;
@@ -294,12 +301,22 @@ bool uncommitted_grow_cache(struct partition *partition, size_t bytes);
  * fits. */
 void uncommitted_shrink_cache(struct shard *shard);
 
-/** Record in the WAL that everything in the segment files of the replicated @partition is
- * committed. Recovery must keep data in memory until it knows that the data is committed, so this
- * limits the memory that recovery needs. */
+/** Record the commit offset of the replicated @partition in the WAL. Recovery must keep data in
+ * memory until it knows that the data is committed, so this limits the memory that recovery
+ * needs. */
 void commit_write_entry(struct partition *partition);
 
-/** Request an immediate flush, because an append is waiting for cache space. */
+/** Write the commit offsets that no flush has recorded within the buffer time. */
+void shard_commit_step(struct shard *shard);
+
+/** Return the committed bytes that stay unflushed only to make the flushes larger. Neither the
+ * limits on uncommitted data nor the disk scheduler count them. */
+uint64_t flush_deferred_bytes(const struct shard *shard);
+
+/** Flush at once all logs that are dirty now. */
+void flush_request(struct shard *shard);
+
+/** Like flush_request(), because the write cache is full. This includes inline logs. */
 void shard_flush_request(struct shard *shard);
 
 /** Request a checkpoint if @err indicates that the WAL is full. */

@@ -124,6 +124,7 @@ struct partition_checkpoint {
 struct partition_flush {
     struct list_node link;    /* In the shard's dirty list. */
     uint64_t since_ns;        /* When the oldest unflushed byte arrived. */
+    size_t bytes;             /* The unflushed bytes that do not wait for a commit. */
     bool is_large;            /* At least FLUSH_BYTES_TARGET bytes are unflushed. */
     bool continues;           /* The last write was cut short, so the rest is due at once. */
     int64_t clock_written_ms; /* The newest clock record below `offset_written`. */
@@ -210,6 +211,8 @@ struct partition {
     int64_t offset_durable_before; /* Where the batches of the newest durable WAL entry start. */
     int32_t epoch_last;            /* Epoch of the last batch, or -1. */
     struct cache_cursor commit_cursor;
+    struct list_node commit_link; /* In the shard's `commits`. */
+    uint64_t commit_due_ns;       /* When the commit offset must be in the WAL. */
     uint64_t appends;
     uint64_t appends_bytes;
     uint64_t appends_waited; /* Signal: appends rejected for lack of space. */
@@ -236,8 +239,7 @@ struct partition {
     /* Owner: shard/inline_log.c. */
     bool is_inline; /* The log has no directory and no segments. */
     bool wants_dir;
-    struct list_node inline_link; /* In the shard's inline_logs.creations or .commits. */
-    uint64_t inline_commit_ns;    /* When the log was added to the latter. */
+    struct list_node inline_link; /* In the shard's inline_logs.creations. */
 
     /* Owner: recovery/recovery.c. */
     uint64_t entry_seen;         /* The last WAL entry that replay has read. */

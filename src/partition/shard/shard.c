@@ -381,6 +381,9 @@ void logs_remove(struct shard *shard, struct partition *partition)
     }
     *link = partition->next_by_name;
     shard->partition_count--;
+    if (list_is_linked(&partition->commit_link)) {
+        list_remove(&partition->commit_link);
+    }
     if (partition->is_inline) {
         inline_count_log(partition, false);
     }

@@ -32,7 +32,7 @@ struct shard_options {
     struct dir *dir;          /* Must stay valid until shard_close(). */
     uint32_t index;           /* The shard's number in the data directory. */
     uint64_t cache_bytes_max; /* Size limit of the write cache. */
-    uint64_t buffer_time_ns;  /* Maximum time before an append is flushed to a segment. */
+    uint64_t buffer_time_ns;  /* Time until an append is flushed; see flush.c. */
     uint64_t wal_file_bytes;  /* 0: the default. */
     uint32_t wal_files_max;   /* 0: the default. */
     uint32_t wal_depth;       /* WAL writes in flight; 0: the default. */
