@@ -57,9 +57,9 @@
 /* A checkpoint is due once this many bytes went through the WAL only for lack of one (PAR-12). */
 #define BYPASS_CHECKPOINT_BYTES (16 * MIB)
 
-/* Write cache chunk sizes. Chunks start small for idle partitions and double up to an efficient
- * write size, half a huge page. */
-#define CACHE_CHUNK_BYTES_MIN ((size_t)(16 * KIB))
+/* Write cache chunk sizes. Chunks start at the one block that an inline log may fill, and double up
+ * to an efficient write size, half a huge page. */
+#define CACHE_CHUNK_BYTES_MIN ((size_t)(4 * KIB))
 #define CACHE_CHUNK_BYTES_MAX ((size_t)(1 * MIB))
 
 /* Size of the arenas from which the write cache allocates large buffers. An arena fits seven

@@ -205,7 +205,7 @@ static enum pyr_err chunk_create_small(struct cache *cache,
     if (!chunk) {
         return PYR_ERR_NO_MEMORY;
     }
-    chunk->data = io_alloc_raw(cache->io, fits, BLOCK_BYTES);
+    chunk->data = io_alloc_raw(cache->io, fits, 16);
     if (!chunk->data) {
         io_free(cache->io, chunk);
         return PYR_ERR_NO_MEMORY;
@@ -485,6 +485,10 @@ static size_t log_preferred_chunk_bytes(const struct cache *cache,
     most = bytes <= CACHE_CHUNK_BYTES_MAX && most > CACHE_CHUNK_BYTES_MAX ? CACHE_CHUNK_BYTES_MAX
                                                                           : most;
     size_t preferred = MIN(log->chunk_bytes, most);
+    /* Each active log keeps a partly filled chunk from being evicted. */
+    while (preferred / 2 >= bytes && 2 * preferred * cache->active_logs > cache->bytes_max) {
+        preferred /= 2;
+    }
     return MAX(preferred, CACHE_CHUNK_BYTES_MIN);
 }
 
@@ -524,7 +528,7 @@ static enum pyr_err log_extend(struct cache *cache, struct cache_log *log, size_
     size_t preferred = log_preferred_chunk_bytes(cache, log, bytes);
     size_t needed = cache_chunk_needed(bytes);
     size_t wanted = preferred;
-    if (preferred < bytes || (log->is_small && !log->last)) {
+    if (preferred < bytes) {
         wanted = needed;
     } else if (preferred < needed) {
         needed = preferred;

@@ -6,7 +6,8 @@
  * segment file, so a batch is built in place and a flush issues few large writes. Chunk sizes start
  * small and double, so idle partitions cost little and a busy one gets 1 MiB chunks, or up to 8 MiB
  * for batches above 1 MiB. If a log's last chunk is evicted less than half full, its next chunk is
- * half the size.
+ * half the size. With many active logs, chunks stay so small that one of each fits into half of
+ * the cache.
  *
  * Chunks of 1 MiB or more come from arenas (arena.h), and smaller ones from the heap. If the
  * preferred size is unavailable, any size that fits the batch is used. An arena is at most an
@@ -111,7 +112,6 @@ struct cache_log {
     size_t bytes;
     size_t bytes_unwritten; /* Bytes not yet flushed to a segment. */
     size_t chunk_bytes;     /* Preferred size of the next chunk. */
-    bool is_small;          /* The first chunk gets no more blocks than its first batch needs. */
     /* Number of internal entries in the whole log: entries that consumers never see, such as the
      * start of a leader epoch. The cache updates this count on appends; the partition sets it when
      * it is opened, truncated or reset. */
@@ -133,6 +133,7 @@ struct cache {
     uint64_t free_bytes_max;  /* How much unused memory the arenas may keep. */
     uint64_t charged_bytes;   /* What the memory budget knows as evictable or unused. */
     uint64_t bytes_appended;  /* The total since the cache was created. */
+    uint32_t active_logs;     /* Logs with data to flush. The shard keeps this up to date. */
     uint64_t evictions;
     uint64_t serial_last;
     uint64_t age;                    /* Number of calls of cache_age(). */

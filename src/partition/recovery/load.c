@@ -135,7 +135,6 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
         return NULL;
     }
     partition->is_inline = state->is_inline;
-    partition->cached.is_small = state->is_inline;
     partition->flush.tail = state->is_inline ? NULL : io_alloc(shard->io, BLOCK_BYTES, 16);
     if (!partition->flush.tail && !state->is_inline) {
         io_free(shard->io, partition);

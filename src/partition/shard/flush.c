@@ -45,7 +45,7 @@ struct partition *dirty_first(const struct shard *shard)
 static uint64_t deferral_ns(const struct shard *shard)
 {
     uint64_t buffer_ns = shard->options.buffer_time_ns;
-    uint64_t factor = shard->flush.log_count / FLUSH_LOGS_PER_BUFFER_TIME;
+    uint64_t factor = shard->cache.active_logs / FLUSH_LOGS_PER_BUFFER_TIME;
     if (factor <= 1 || buffer_ns >= FLUSH_DELAY_NS_MAX || shard->is_space_low) {
         return 0;
     }
@@ -118,14 +118,14 @@ static void dirty_link(struct partition *partition, bool is_front)
 /* Update the count of the bytes that @partition has ready for a flush. */
 static void count_ready_bytes(struct partition *partition)
 {
-    struct shard_flush *flush = &partition->shard->flush;
+    struct shard *shard = partition->shard;
     size_t bytes = partition->cached.bytes_unwritten;
     if (partition->is_replicated) {
         bytes -= cache_bytes_from(&partition->cached, partition->offset_committed,
                                   &partition->commit_cursor);
     }
-    flush->log_count += (uint32_t)(bytes > 0) - (uint32_t)(partition->flush.bytes > 0);
-    flush->bytes += bytes - partition->flush.bytes;
+    shard->cache.active_logs += (uint32_t)(bytes > 0) - (uint32_t)(partition->flush.bytes > 0);
+    shard->flush.bytes += bytes - partition->flush.bytes;
     partition->flush.bytes = bytes;
 }
 

@@ -95,7 +95,6 @@ static void create_apply(struct shard *shard, struct work *work)
     }
     partition->is_inline = false;
     partition->wants_dir = false;
-    partition->cached.is_small = false;
     shard->inline_logs.count--;
     if (partition->offset_committed > 0) {
         shard_dirty(shard, partition);

@@ -95,9 +95,7 @@ struct turn_queue {
 
 struct shard_flush {
     struct list dirty; /* The logs that have batches to write to segments. */
-    /* The sum of `flush.bytes` over all logs, and the number of logs that have any. */
-    uint64_t bytes;
-    uint32_t log_count;
+    uint64_t bytes; /* The sum of `flush.bytes`; cache.active_logs counts the logs that have any. */
     bool is_requested; /* An append has waited for cache space, most recently at `requested_ns`. */
     uint64_t requested_ns;
     struct io_timer timer;
