@@ -118,6 +118,12 @@ ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone i
 /* Concurrent background jobs per shard. */
 #define SHARD_JOBS_MAX 8
 
+/* A checkpoint costs two fsyncs for each log that has changed. If only retention or compaction
+ * needs one, it starts a second after the previous one for every CHECKPOINT_LOGS_PER_S such logs.
+ * The maximum is Kafka's interval between retention checks. */
+#define CHECKPOINT_LOGS_PER_S      8U
+#define CHECKPOINT_INTERVAL_NS_MAX UINT64_C(300000000000)
+
 /* Before a checkpoint is written, the logs that it covers must be synced. To sync several in
  * parallel, it examines up to this many logs at a time, starting at the first unsynced one. */
 #define CHECKPOINT_LOOK_AHEAD 64

@@ -7,7 +7,8 @@
  *
  *   1. A new start offset is chosen by age, by size, or by partition_delete_before().
  *      Reads below it fail from then on.
- *   2. A checkpoint makes the new start offset durable.
+ *   2. A checkpoint makes the new start offset durable. With many active logs it can take minutes
+ *      to start, unless disk space is low (checkpoint_request_paced()).
  *   3. Whole segments below it are renamed to *.deleted and unlinked, by a background job.
  *
  * After a crash before step 2, the old start offset and all files remain. After a later crash, the

@@ -13,6 +13,7 @@
  */
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "base/time_units.h"
 #include "partition/shard/internal.h"
 
 void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err)
@@ -34,7 +35,7 @@ void shard_checkpoint_request(struct shard *shard)
 
 void checkpoint_request_paced(struct shard *shard)
 {
-    shard->checkpoint.is_requested = true;
+    shard->checkpoint.is_wanted = true;
 }
 
 uint32_t checkpoint_backlog(const struct shard *shard, uint64_t now_ns)
@@ -49,7 +50,7 @@ uint32_t checkpoint_backlog(const struct shard *shard, uint64_t now_ns)
     /* The checkpoint must finish long before the WAL is full. */
     uint64_t bytes = MAX(shard->position_end, checkpoint->position) - checkpoint->position;
     uint32_t by_bytes = backlog_of(bytes, checkpoint->wal_file_bytes);
-    uint32_t by_age = backlog_of(now_ns - checkpoint->start_ns, CHECKPOINT_SPREAD_NS);
+    uint32_t by_age = backlog_of(now_ns - checkpoint->start_ns, checkpoint->spread_ns);
     return MAX(by_bytes, by_age);
 }
 
@@ -78,11 +79,37 @@ void checkpoint_set_relaxed_ack(struct partition *partition, bool is_wanted)
     shard_checkpoint_request(partition->shard);
 }
 
+/* Return the time between checkpoints that keeps the rate of their fsyncs bounded. */
+static uint64_t paced_interval_ns(const struct shard *shard)
+{
+    uint64_t count = 0;
+    for (const struct partition *at = shard->partitions; at; at = at->next) {
+        count += at->offset_synced < flush_end(at) || at->wants_dir;
+    }
+    return MIN(count / CHECKPOINT_LOGS_PER_S * NS_PER_S, CHECKPOINT_INTERVAL_NS_MAX);
+}
+
+/* Return whether the request of checkpoint_request_paced() has waited long enough. */
+static bool paced_request_is_due(struct shard *shard)
+{
+    struct shard_checkpoint *checkpoint = &shard->checkpoint;
+    uint64_t now_ns = io_now_mono_ns(shard->io);
+    if (shard->is_stopping || shard->is_space_low || shard->is_disk_full ||
+        now_ns < MAX(shard->hurry_until_ns, shard->cleaner.hurry_end_ns)) {
+        return true;
+    }
+    if (now_ns >= checkpoint->paced_ns) { /* Counting the logs in every step would be slow. */
+        checkpoint->paced_ns = checkpoint->start_ns + paced_interval_ns(shard);
+    }
+    return now_ns >= checkpoint->paced_ns;
+}
+
 /* Return whether a checkpoint was requested or the WAL is more than half full. Bytes that bypassed
  * the WAL count too, because recovery reads them. */
-static bool checkpoint_is_due(const struct shard *shard)
+static bool checkpoint_is_due(struct shard *shard)
 {
     if (shard->checkpoint.is_requested ||
+        (shard->checkpoint.is_wanted && paced_request_is_due(shard)) ||
         shard->checkpoint.bypass_missed_bytes >= BYPASS_CHECKPOINT_BYTES) {
         return true;
     }
@@ -97,6 +124,10 @@ static bool checkpoint_is_due(const struct shard *shard)
 
 static void checkpoint_start(struct shard *shard)
 {
+    uint64_t interval_ns = paced_interval_ns(shard);
+    shard->checkpoint.spread_ns = MAX(interval_ns / 4, CHECKPOINT_SPREAD_NS);
+    shard->checkpoint.paced_ns = 0;
+    shard->checkpoint.is_wanted = false;
     shard->checkpoint.is_requested = false;
     shard->checkpoint.is_urgent |= shard->checkpoint.bypass_missed_bytes >= BYPASS_CHECKPOINT_BYTES;
     shard->checkpoint.start_ns = io_now_mono_ns(shard->io);

@@ -85,5 +85,7 @@ void shard_idle_step(struct shard *shard)
      * the shard to retry. */
     if (shard->checkpoint.is_requested || shard->checkpoint.state != SHARD_CHECKPOINT_IDLE) {
         idle_wake(shard, MAX(shard->checkpoint.retry_ns, shard->check_due_ns));
+    } else if (shard->checkpoint.is_wanted) {
+        idle_wake(shard, MAX(shard->checkpoint.paced_ns, shard->check_due_ns));
     }
 }

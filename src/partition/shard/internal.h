@@ -112,6 +112,9 @@ struct shard_checkpoint {
     uint64_t retry_ns;
     uint64_t start_ns;
     uint64_t wal_file_bytes;
+    uint64_t spread_ns; /* The running checkpoint may spread its I/O over this time. */
+    uint64_t paced_ns;  /* A paced request waits at least until this time. */
+    bool is_wanted;     /* See checkpoint_request_paced(). */
     bool is_requested;
     bool is_urgent;          /* A caller waits for the running or the requested checkpoint. */
     uint64_t count;          /* Checkpoints completed since the shard was opened. */
@@ -409,7 +412,8 @@ MUST_CHECK enum pyr_err flush_now(struct shard *shard,
 /** Advance the current checkpoint, or start one if it is due. */
 void shard_checkpoint_step(struct shard *shard);
 
-/** Request a checkpoint that nothing waits for, so that its I/O may be spread over time. */
+/** Request a checkpoint that nothing waits for. If many logs need a sync, it starts later, and its
+ * I/O is spread over time. */
 void checkpoint_request_paced(struct shard *shard);
 
 /** Return the backlog of the running checkpoint, for the disk scheduler. */
