@@ -117,6 +117,10 @@ void inline_request_dir(struct partition *partition)
 enum pyr_err partition_require_dir(struct partition *partition, struct pyr_error *reterr)
 {
     inline_request_dir(partition);
+    if (list_is_linked(&partition->inline_link)) { /* The caller must not wait for the others. */
+        list_remove(&partition->inline_link);
+        list_push_front(&partition->shard->inline_logs.creations, &partition->inline_link);
+    }
     if (partition->is_inline) {
         return err_set(reterr, PYR_ERR_BUSY, "the directory of log '%s' is being created; retry",
                        partition->name);

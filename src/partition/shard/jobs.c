@@ -123,7 +123,8 @@ static uint64_t step_cost_bytes(const struct work *work, bool is_first)
     static const uint64_t costs[WORK_KINDS] = {[WORK_APPEND] = FSYNC_COST_BYTES / 4,
                                                [WORK_PREPARE] = FSYNC_COST_BYTES / 4,
                                                [WORK_SCRUB] = SCRUB_STEP_BYTES,
-                                               [WORK_CLEAR] = FSYNC_COST_BYTES};
+                                               [WORK_CLEAR] = FSYNC_COST_BYTES,
+                                               [WORK_CREATE] = 3 * FSYNC_COST_BYTES};
     return is_first ? costs[work->kind] : 0;
 }
 
