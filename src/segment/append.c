@@ -372,6 +372,7 @@ static void apply_result(struct segment_log *log, struct segment_append *job)
     open->info = job->info;
     io_free(log->io, open->tails);
     open->tails = job->tails_next;
+    log->indexes_dirty = true;
     log->was_buffered = !job->data.direct;
     segment_bypass_advance(log, open->info.end.position);
     for (uint32_t index = 0; index < job->epoch_count; index++) {

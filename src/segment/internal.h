@@ -61,11 +61,12 @@ struct segment_log {
     size_t pre_reset_capacity;
     int64_t pre_reset_end;
 
-    bool epochs_dirty; /* The epoch file is out of date. */
-    bool dir_dirty;    /* The directory needs an fsync. */
-    bool has_prepared; /* A preallocated file for the next segment (next.prepared) exists. */
-    bool was_buffered; /* The last append did not use direct I/O. */
-    bool has_failed;   /* SEG-6. */
+    bool epochs_dirty;  /* The epoch file is out of date. */
+    bool indexes_dirty; /* The active segment's .index and .timeindex may lack their last blocks. */
+    bool dir_dirty;     /* The directory needs an fsync. */
+    bool has_prepared;  /* A preallocated file for the next segment (next.prepared) exists. */
+    bool was_buffered;  /* The last append did not use direct I/O. */
+    bool has_failed;    /* SEG-6. */
 
     /* Each of these flags is set while a background job of that kind is in progress. */
     bool is_appending;

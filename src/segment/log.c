@@ -4,8 +4,10 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "io/full_io.h"
 #include "io/grow.h"
 #include "segment/internal.h"
+#include "segment/tail.h"
 
 /* -- The list -- */
 
@@ -223,6 +225,22 @@ enum pyr_err segment_log_trim(struct segment_log *log, struct pyr_error *reterr)
     return PYR_OK;
 }
 
+/* Write the last block of the file @kind of the unsealed @segment. */
+static void write_last_block(const struct segment_log *log,
+                             const struct segment *segment,
+                             enum segment_kind kind)
+{
+    const struct bytes tail = segment_tail_of(segment->tails, &segment->info, kind);
+    int64_t position = segment_file_bytes(&segment->info, kind) - (int64_t)tail.count;
+    char path[PATH_BYTES_MAX] = "";
+    struct io_file *file = NULL;
+    segment_path(path, log->dir, segment->info.identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
+    if (tail.count > 0 && io_open(log->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file) == 0) {
+        (void)!io_write_whole(log->io, file, tail, position, false); /* Recovery also does it. */
+        io_close(log->io, file);
+    }
+}
+
 void segment_log_close(struct segment_log *log)
 {
     if (!log) {
@@ -233,6 +251,11 @@ void segment_log_close(struct segment_log *log)
     ASSERT(log->synced.offset <= segment_log_end_entry(log).offset); /* SEG-8 */
     if (!log->has_failed && !log->bypass.is_unknown) {
         (void)!segment_log_trim(log, NULL); /* Recovery also does it. */
+    }
+    const struct segment *last = segment_log_last(log);
+    if (!log->has_failed && log->indexes_dirty && last && last->tails) {
+        write_last_block(log, last, SEGMENT_KIND_INDEX);
+        write_last_block(log, last, SEGMENT_KIND_TIMEINDEX);
     }
     segment_log_free(log);
 }

@@ -159,8 +159,9 @@ MUST_CHECK enum pyr_err segment_log_open(const struct segment_log_options *optio
                                          struct segment_log **ret_log,
                                          struct pyr_error *reterr);
 
-/** Trim the active segment's preallocated space and close @log (may be NULL), without syncing. All
- * background jobs must have finished, and readers must have released their segments. Blocks. */
+/** Trim the active segment's preallocated space, complete its Kafka indexes, and close @log (may be
+ * NULL), without syncing. All background jobs must have finished, and readers must have released
+ * their segments. Blocks. */
 void segment_log_close(struct segment_log *log);
 
 /* -- State (owner's thread only) -- */

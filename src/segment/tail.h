@@ -34,6 +34,12 @@ struct segment_tails {
     uint8_t blocks[SEGMENT_KIND_COUNT][BLOCK_BYTES];
 };
 
+/** Return whether @kind is the .index or the .timeindex. Their last blocks are written late. */
+static inline bool segment_kind_is_kafka_index(enum segment_kind kind)
+{
+    return kind == SEGMENT_KIND_INDEX || kind == SEGMENT_KIND_TIMEINDEX;
+}
+
 /** Return the last block of the file @kind in @packed, which belongs to the segment @info. */
 struct bytes segment_tail_of(const uint8_t *packed,
                              const struct segment_info *info,

@@ -173,6 +173,44 @@ static enum pyr_err buffer_batch(struct segment_writer *writer,
 
 /* -- Index files -- */
 
+/* Write the last block of the Kafka index @kind, which ends at @end, from its copy in memory. */
+static enum pyr_err write_index_block(struct segment_writer *writer,
+                                      enum segment_kind kind,
+                                      int64_t end,
+                                      struct pyr_error *reterr)
+{
+    int64_t position = (int64_t)align_down((uint64_t)end - 1, BLOCK_BYTES);
+    uint8_t *block = writer->tails->blocks[kind];
+
+    memset(block + (end - position), 0, (size_t)(position + BLOCK_BYTES - end));
+    TRY(ensure_open(writer, kind, reterr));
+    int errnum = io_write_whole(writer->io, writer->files[kind], (struct bytes){block, BLOCK_BYTES},
+                                position, false);
+    return check_file_op(writer, kind, errnum, "write", reterr);
+}
+
+/* Add @data to the Kafka index @kind, which ends at @position. Only other tools read these files,
+ * so if the last block is kept in memory, it is written only once it is full. */
+static enum pyr_err extend_index(struct segment_writer *writer,
+                                 enum segment_kind kind,
+                                 struct bytes data,
+                                 int64_t position,
+                                 struct pyr_error *reterr)
+{
+    ASSERT(data.count < BLOCK_BYTES);
+
+    if (!writer->tails) {
+        return write_at(writer, kind, data, position, reterr);
+    }
+    size_t used = (size_t)(position % BLOCK_BYTES);
+    if (used + data.count >= BLOCK_BYTES) {
+        memcpy(writer->tails->blocks[kind] + used, data.data, BLOCK_BYTES - used);
+        TRY(write_index_block(writer, kind, position + (int64_t)(BLOCK_BYTES - used), reterr));
+    }
+    segment_tails_extend(writer->tails, kind, position, data);
+    return PYR_OK;
+}
+
 static enum pyr_err flush_indexes(struct segment_writer *writer, struct pyr_error *reterr)
 {
     ASSERT(writer->entry_count <= SEGMENT_ENTRIES_BUFFERED);
@@ -185,12 +223,12 @@ static enum pyr_err flush_indexes(struct segment_writer *writer, struct pyr_erro
                  reterr));
     struct bytes index = {.data = writer->index,
                           .count = (size_t)writer->index_count * SEGMENT_INDEX_ENTRY_BYTES};
-    TRY(write_at(writer, SEGMENT_KIND_INDEX, index,
-                 (int64_t)writer->index_first * SEGMENT_INDEX_ENTRY_BYTES, reterr));
+    TRY(extend_index(writer, SEGMENT_KIND_INDEX, index,
+                     (int64_t)writer->index_first * SEGMENT_INDEX_ENTRY_BYTES, reterr));
     struct bytes times = {.data = writer->times,
                           .count = (size_t)writer->time_count * SEGMENT_TIME_ENTRY_BYTES};
-    TRY(write_at(writer, SEGMENT_KIND_TIMEINDEX, times,
-                 (int64_t)writer->time_first * SEGMENT_TIME_ENTRY_BYTES, reterr));
+    TRY(extend_index(writer, SEGMENT_KIND_TIMEINDEX, times,
+                     (int64_t)writer->time_first * SEGMENT_TIME_ENTRY_BYTES, reterr));
     writer->entry_first += writer->entry_count;
     writer->index_first += writer->index_count;
     writer->time_first += writer->time_count;
@@ -390,14 +428,18 @@ enum pyr_err segment_writer_seal(struct segment_writer *writer, struct pyr_error
     info->entry_count++;
     if (end.timestamp_max > info->time_last) {
         segment_time_entry_put(data, &end);
-        TRY(write_at(writer, SEGMENT_KIND_TIMEINDEX,
-                     (struct bytes){.data = data, .count = SEGMENT_TIME_ENTRY_BYTES},
-                     (int64_t)info->time_count * SEGMENT_TIME_ENTRY_BYTES, reterr));
+        TRY(extend_index(writer, SEGMENT_KIND_TIMEINDEX,
+                         (struct bytes){.data = data, .count = SEGMENT_TIME_ENTRY_BYTES},
+                         (int64_t)info->time_count * SEGMENT_TIME_ENTRY_BYTES, reterr));
         info->time_last = end.timestamp_max;
         info->time_count++;
     }
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
-        TRY(truncate_file(writer, kind, segment_file_bytes(info, kind), reterr));
+        int64_t bytes = segment_file_bytes(info, kind);
+        if (writer->tails && segment_kind_is_kafka_index(kind) && bytes % BLOCK_BYTES != 0) {
+            TRY(write_index_block(writer, kind, bytes, reterr));
+        }
+        TRY(truncate_file(writer, kind, bytes, reterr));
     }
     info->bytes_allocated = info->end.position;
     return PYR_OK;

@@ -475,8 +475,8 @@ TEST(bypass, flush_does_not_write_the_blocks_that_batches_share)
 
     CHECK_INT(flush_now(rig.fixture.shard, rig.log, NULL), PYR_OK);
 
-    /* The first block, the last block and the three index files. */
-    CHECK_INT(sim_count(rig.fixture.sim, SIM_WRITE) - writes, 5);
+    /* The first block, the last block and the .digest file. */
+    CHECK_INT(sim_count(rig.fixture.sim, SIM_WRITE) - writes, 3);
     save(&rig);
     shard_case_end(&rig.fixture);
     CHECK_INT(rig_open(&rig, disk, true, 2), PYR_OK);

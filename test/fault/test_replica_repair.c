@@ -12,6 +12,7 @@
 #include "segment/read.h"
 #include "segment/salvage.h"
 #include "segment/scrub.h"
+#include "segment/tail.h"
 
 enum { RECORDS = 150, SEGMENT_BYTES = 8192, DAMAGE = 5000, READ_BYTES = 64 << 10 };
 
@@ -328,13 +329,14 @@ SLOW_TEST(replica_repair, appends_to_an_unreadable_block)
 
     for (int round = 0; round < 2 * SEGMENT_KIND_COUNT; round++) {
         enum segment_kind kind = (enum segment_kind)(round / 2);
+        if (round % 2 == 1 && segment_kind_is_kafka_index(kind)) {
+            continue; /* Entries added since startup are only in memory. */
+        }
         int one = begin_synced(UINT64_C(64) * SEGMENT_BYTES);
         struct partition *log = trio.nodes[one].log;
         if (round % 2 == 1) {
             trio_append_many(trio_await_leader(), later_ms, 5);
             save_segments(one);
-        }
-        if (round % 2 == 1 && (kind == SEGMENT_KIND_LOG || kind == SEGMENT_KIND_DIGEST)) {
             CHECK(segment_log_close_at(log->segments, 0) > 0); /* Sealing changes these files. */
         }
         break_file(one, names[kind], active_file_bytes(one, kind) - 1);
@@ -345,7 +347,8 @@ SLOW_TEST(replica_repair, appends_to_an_unreadable_block)
         trio_append_many(trio_await_leader(), RECORDS, 3);
         save_segments(one);
 
-        CHECK_INT(replica_counts(log->replica)->repairs, 1);
+        /* Kafka's indexes are written in whole blocks, so the bad sector is never noticed. */
+        CHECK_INT(replica_counts(log->replica)->repairs, segment_kind_is_kafka_index(kind) ? 0 : 1);
         check_indexes(one);
         check_healed(one);
     }

@@ -417,9 +417,9 @@ static void check_index_rebuilt(int64_t offset, int64_t cut, enum segment_kind k
     const char *path = log_case_path(&fixture.log, base, kind);
     size_t count = 0;
     size_t count_again = 0;
+    log_case_close(&fixture.log);
     uint8_t *good = log_case_load(fixture.io, path, &count);
     CHECK(count >= 24);
-    log_case_close(&fixture.log);
     if (cut < 0) {
         CHECK_INT(io_remove(fixture.io, path), 0);
     } else if (cut == 12) {
