@@ -19,7 +19,7 @@ A row is a group of related entries; an entry is one result, with these fields:
     directory     where the nodes keep their data, overriding the command line
     is_warmed_up     warm the nodes up until all WAL files exist, and reuse them for all runs
     seconds       the measurement time, overriding the command line
-    experiment    for rows K1 to K12: a method of Experiments in peers/kafka.py, and its arguments
+    experiment    for rows K1 to K13: a method of Experiments in peers/kafka.py, and its arguments
     apart_ms      the round-trip time that a relay adds between the experiment's nodes
     writes        (count, case of bench_device): the target allows Kafka's latency plus that many bare durable writes
     aim           the target; empty for informational results
@@ -327,3 +327,8 @@ ROWS += [kafka("K11", 3, f"{workload}, {figure}", ("pipeline", workload), figure
          for workload in ("1 transactional producer", "16 transactional producers")
          for figure, aim in (("commits", ">=1.5"), ("p50", "<=1"), ("p99", ""))]
 ROWS += [kafka("K12", 3, "a share group of 8 consumers on one partition", ("queue", 8), "rate", ">=1.5")]
+ROWS += [kafka("K13", count, f"{workload}, {figure}", ("pipeline", workload), figure, aim, against)
+         for count, workload in ((1, "10,000 active partitions"), (3, "2,000 active partitions"))
+         for figure, aim, against in (("rate", ">=0.99", "100 partitions"), ("p50", "<=2", "100 partitions"),
+                                      ("server CPU", "<=2", "100 partitions"), ("p99", "<=1", "Kafka"))
+         if count == 1 or against != "Kafka"]

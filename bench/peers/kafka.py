@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The experiments behind rows K1 to K12, which compare Pyralog with Apache Kafka. bench/run calls measure().
+"""The experiments behind rows K1 to K13, which compare Pyralog with Apache Kafka. bench/run calls measure().
 
 An experiment runs once against one side, and returns its figures by name. The sides alternate. Both clusters stay up for
 all experiments that need warm servers, and one of them is idle at any time. "Synced Kafka" is the same Kafka cluster with
@@ -25,18 +25,23 @@ import wire
 from common import programs
 
 OURS, UNSYNCED, SYNCED, NATIVE, FEW = "Pyralog", "Kafka", "synced Kafka", "the native protocol", "10 partitions"
+HUNDRED = "100 partitions"
 # The cases of kafka.c that produce, and the partition counts of their topics.
 LOADS = {"1 producer": 1, "32 producers": 1, "bulk, 100 B": 1, "bulk, 1 KB": 16, "20,000 records/s": 1, "one batch": 1}
 # The loads of Pipeline.java: partitions, records per second (0 is full speed), keys, and topic settings.
 RETENTION = {"segment.ms": "5000", "retention.ms": "5000"}  # Short enough that segments are deleted within a run.
 PIPELINES = {"full speed": (100, 0, 1 << 20, RETENTION), "5,000 records/s": (100, 5000, 1 << 20, RETENTION),
              "one active partition": (1000, 500, 1, None), "rolling restart": (12, 500, 1 << 20, None)}
+# The loads of K13. They run for longer, because Pyralog flushes each of so many partitions only every 30 s.
+MANY_PARTITIONS = {f"{count:,} active partitions": (count, 5000, 1 << 20, None) for count in (2000, 10000)}
+MANY_LEAD_IN_SECONDS, MANY_SECONDS = 40, 60
+PIPELINES |= MANY_PARTITIONS
 # The loads of Pipeline.java that use transactions, and their numbers of producers. They have one group.
 TRANSACTIONAL, TRANSACTION_RECORDS = {"1 transactional producer": 1, "16 transactional producers": 16}, 10
 PIPELINES |= dict.fromkeys(TRANSACTIONAL, (3, 0, 1 << 20, None))
 GROUPS, LEAD_IN_SECONDS = 2, 4
 # The loads that measure latency. On one node, the server and the client get different cores, because a waiting librdkafka spins.
-PINNED = ("one batch", "20,000 records/s", "5,000 records/s", "one active partition")
+PINNED = ("one batch", "20,000 records/s", "5,000 records/s", "one active partition", *MANY_PARTITIONS)
 SECONDS, PIPELINE_SECONDS, BULK_SECONDS = 10, 15, 60
 TAIL_MB, COLD_MB = 100, 500
 QUEUE_RECORDS = 1_000_000
@@ -312,12 +317,13 @@ class Experiments:
     def pipeline(self, side, case, seconds=None, meanwhile=None):
         """Run a load of Pipeline.java for @seconds, or until the function @meanwhile returns, which gets the servers and the topic."""
         servers, (partition_count, rate, keys, configs) = self.servers(side), PIPELINES[case]
-        seconds = seconds or self.options.seconds or PIPELINE_SECONDS
+        lead_in, default = (MANY_LEAD_IN_SECONDS, MANY_SECONDS) if case in MANY_PARTITIONS else (LEAD_IN_SECONDS, PIPELINE_SECONDS)
+        seconds, partition_count = seconds or self.options.seconds or default, {FEW: 10, HUNDRED: 100}.get(side, partition_count)
         self.use_java("Pipeline.java")
-        with servers.topic(10 if side == FEW else partition_count, configs) as topic, self.pinned(servers, case), contextlib.ExitStack() as on_error:
+        with servers.topic(partition_count, configs) as topic, self.pinned(servers, case), contextlib.ExitStack() as on_error:
             on_error.callback(self.java.kill)  # Otherwise its producer could create the deleted topic again.
             self.ask_java(servers.bootstrap, topic, rate, keys, 1 if case in TRANSACTIONAL else GROUPS, TRANSACTIONAL.get(case, 0))
-            time.sleep(min(seconds, LEAD_IN_SECONDS))
+            time.sleep(min(seconds, lead_in))
             self.ask_java("begin")
             before_ns, client_before_ns = servers.cpu_ns(), cpu_ns_of(self.java.pid)
             if meanwhile:
