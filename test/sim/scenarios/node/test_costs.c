@@ -22,6 +22,8 @@ enum {
     VALUE_BYTES = 1000,
     BULK_BYTES = 16000, /* Large enough to bypass the WAL. */
     IDLE_SECONDS = 2,
+    LIGHT_PARTITIONS = 128,
+    LIGHT_SECONDS = 60, /* About the time in which a segment fills. */
     TOLERANCE_PERCENT = 15,
     LINE_BYTES = 256,
 };
@@ -51,7 +53,9 @@ enum {
     X(bulk_copies)         \
     X(bulk_allocations)    \
     X(stored_file_ops)     \
-    X(stored_write_bytes)
+    X(stored_write_bytes)  \
+    X(light_file_ops)      \
+    X(light_syncs)
 
 #define AS_ENUM(name) COUNT_##name,
 #define AS_TEXT(name) #name,
@@ -138,15 +142,19 @@ static void choose_partitions(struct run *run, const uint32_t *shards, bool is_m
     CHECK_INT(count, REQUESTS / SERIES);
 }
 
-static void start_cluster(struct run *run, struct shape shape)
+/* Start a cluster with @topic. A @cache_bytes of 0 selects the simulator's default. */
+static void start_cluster(struct run *run,
+                          struct shape shape,
+                          struct wire_topic_create topic,
+                          uint64_t cache_bytes)
 {
     struct cluster_sim_options options = {.nodes = shape.nodes,
                                           .seed = 1,
-                                          .link_ns = NS_PER_MS / 5};
-    struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
-                                  .as.topic_create = {.name = ask_text(ASK_TOPIC),
-                                                      .partition_count = PARTITIONS,
-                                                      .timeout_ms = 5000}};
+                                          .link_ns = NS_PER_MS / 5,
+                                          .cache_bytes = cache_bytes};
+    topic.name = ask_text(ASK_TOPIC);
+    topic.timeout_ms = 5000;
+    struct wire_message create = {.kind = WIRE_TOPIC_CREATE, .as.topic_create = topic};
     const struct cluster_sim_client client = {.protocol = &protocol_native,
                                               .on_frame = on_frame,
                                               .ctx = run};
@@ -181,20 +189,25 @@ static struct cluster_sim_costs run_for(struct run *run, uint64_t ns)
                                       .allocations = after.allocations - before.allocations};
 }
 
-/* Send the produce or fetch @request for the partition of @series, and return its costs. */
-static struct cluster_sim_costs send_request(struct run *run,
-                                             int32_t series,
-                                             struct wire_message request)
+/* Send the produce or fetch @request to the leader of partition @number. */
+static void send_to_leader(struct run *run, int32_t number, struct wire_message request)
 {
-    int32_t number = run->partitions[series];
     const struct view_partition *partition = find_partition(run, number);
     int32_t leader = view_leader(partition).node.value;
     *(request.kind == WIRE_PRODUCE ? &request.as.produce.log : &request.as.fetch.log) =
         partition->log;
     request.version = WIRE_VERSION;
     request.shard = ASK_SHARD + (uint32_t)number;
-    run->success_count = 0;
     cluster_sim_send_native(run->connections[leader - 1], &request);
+}
+
+/* Send @request for the partition of @series, and return its costs. */
+static struct cluster_sim_costs send_request(struct run *run,
+                                             int32_t series,
+                                             struct wire_message request)
+{
+    run->success_count = 0;
+    send_to_leader(run, run->partitions[series], request);
     copy_count = 0;
     is_counting = true;
     const struct cluster_sim_costs costs = run_for(run, REQUEST_NS);
@@ -203,7 +216,8 @@ static struct cluster_sim_costs send_request(struct run *run,
     return costs;
 }
 
-static struct cluster_sim_costs send_produce(struct run *run, int32_t index, size_t bytes)
+/* Return a request to produce one record of @bytes. It is valid until the next call. */
+static struct wire_message produce_request(size_t bytes)
 {
     static uint8_t memory[2 * BULK_BYTES];
     static uint8_t value[BULK_BYTES];
@@ -214,11 +228,15 @@ static struct cluster_sim_costs send_produce(struct run *run, int32_t index, siz
     const struct record record = {.timestamp = 1, .value = {value, bytes}};
     CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
     struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
-    const struct wire_message produce = {
+    return (struct wire_message){
         .kind = WIRE_PRODUCE,
         .payload = {batch.data, batch.count},
         .as.produce = {.acks = 2, .timeout_ms = 5000, .token = -1, .expected_end = -1}};
-    return send_request(run, index / SERIES, produce);
+}
+
+static struct cluster_sim_costs send_produce(struct run *run, int32_t index, size_t bytes)
+{
+    return send_request(run, index / SERIES, produce_request(bytes));
 }
 
 static void sample_produce(struct run *run, int32_t index)
@@ -268,11 +286,43 @@ static double interquartile_mean(uint32_t *samples)
     return 2 * sum / REQUESTS;
 }
 
+/* The partitions get their first records one after the other, so that their segments roll and
+ * expire at different times. The second half of the run is measured. */
+static void measure_light_load(struct shape shape, double *ret_counts)
+{
+    static struct run run;
+    const struct wire_config_change config[] = {
+        {.name = ask_text("segment.bytes"), .value = ask_text("65536")},
+        {.name = ask_text("retention.ms"), .value = ask_text("604800000")},
+        {.name = ask_text("retention.bytes"), .value = ask_text("1")}};
+    start_cluster(&run, shape,
+                  (struct wire_topic_create){.partition_count = LIGHT_PARTITIONS,
+                                             .configs = config,
+                                             .config_count = 3},
+                  64 * MIB);
+    struct cluster_sim_costs start = {0};
+    for (int32_t second = 0; second < 2 * LIGHT_SECONDS; second++) {
+        int32_t count = MIN(LIGHT_PARTITIONS, (second + 1) * LIGHT_PARTITIONS / LIGHT_SECONDS);
+        start = second == LIGHT_SECONDS ? cluster_sim_costs(run.cluster) : start;
+        run.success_count = 0;
+        for (int32_t number = 0; number < count; number++) {
+            send_to_leader(&run, number, produce_request(VALUE_BYTES));
+        }
+        cluster_sim_run(run.cluster, 1001 * NS_PER_MS); /* Each record gets a clock record. */
+        CHECK_INT(run.success_count, count);
+    }
+    const struct cluster_sim_costs end = cluster_sim_costs(run.cluster);
+    cluster_sim_destroy(run.cluster);
+    double replica_seconds = 3.0 * LIGHT_PARTITIONS * LIGHT_SECONDS;
+    ret_counts[COUNT_light_file_ops] = (double)(end.file_ops - start.file_ops) / replica_seconds;
+    ret_counts[COUNT_light_syncs] = (double)(end.syncs - start.syncs) / replica_seconds;
+}
+
 static void measure(struct shape shape, double *ret_counts)
 {
     static struct run run;
     memset(&run, 0, sizeof run);
-    start_cluster(&run, shape);
+    start_cluster(&run, shape, (struct wire_topic_create){.partition_count = PARTITIONS}, 0);
     const struct cluster_sim_costs idle = run_for(&run, IDLE_SECONDS * NS_PER_S);
     const struct cluster_sim_costs start = cluster_sim_costs(run.cluster);
     for (int32_t index = 0; index < REQUESTS; index++) {
@@ -290,7 +340,7 @@ static void measure(struct shape shape, double *ret_counts)
     const struct cluster_sim_costs end = cluster_sim_costs(run.cluster);
     cluster_sim_destroy(run.cluster);
     CHECK_INT(run.samples[COUNT_produce_copies][0] > 0, COUNTS_COPIES);
-    for (int32_t count = 0; count < COUNT_END; count++) {
+    for (int32_t count = 0; count < COUNT_stored_file_ops; count++) {
         ret_counts[count] = interquartile_mean(run.samples[count]);
     }
     ret_counts[COUNT_stored_file_ops] = (double)(end.file_ops - start.file_ops) / (2 * REQUESTS);
@@ -304,7 +354,7 @@ static void measure(struct shape shape, double *ret_counts)
 /* -- The table -- */
 
 struct table {
-    char comment[32 * LINE_BYTES];
+    char comment[40 * LINE_BYTES];
     double counts[SHAPE_COUNT][COUNT_END]; /* 0 if the file has no entry. */
 };
 
@@ -393,6 +443,7 @@ TEST(costs, have_not_grown)
     for (int32_t index = 0; index < SHAPE_COUNT; index++) {
         const struct shape shape = shapes[index];
         double counts[COUNT_END];
+        memcpy(counts, table.counts[index], sizeof counts);
         if (is_writing) {
             measure(shape, table.counts[index]);
         } else if ((uint64_t)shape.nodes * shape.shards_max <= case_scale(512)) {
@@ -406,4 +457,20 @@ TEST(costs, have_not_grown)
         write_table(&table);
     }
     CHECK_INT(regressions, 0);
+}
+
+SLOW_TEST(costs, of_a_light_load_have_not_grown)
+{
+    static struct table table;
+    double counts[COUNT_END];
+    read_table(&table);
+    memcpy(counts, table.counts[0], sizeof counts);
+
+    measure_light_load(shapes[0], counts);
+
+    if (getenv("PYRALOG_COSTS_WRITE")) {
+        memcpy(table.counts[0], counts, sizeof counts);
+        write_table(&table);
+    }
+    CHECK_INT(count_regressions(shapes[0], counts, table.counts[0]), 0);
 }
