@@ -202,7 +202,8 @@ class Tuning(unittest.TestCase):
         done = cluster.type("consume", "t")
 
         leader.must_run()
-        self.assertRegex(done.stderr, f"{path.name}.*a mapped page is unreadable")
+        # A page that is not resident is read with a system call, which may find the end of the file first.
+        self.assertRegex(done.stderr, f"{path.name}.*(a mapped page is unreadable|the file is truncated)")
         self.succeed(cluster.type("produce", "t", lines="more\n"))
 
     def test_compression(self):
