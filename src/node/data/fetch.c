@@ -558,7 +558,7 @@ static enum fetch_progress watch_try(struct hosted_partition *hosted, struct fet
         fetch_deadline_ns(hosted, watch) > hosted->broker->now_ns) {
         return FETCH_SLEEPS;
     }
-    fetch_complete(hosted, watch, STATUS_OK);
+    op_complete(hosted->broker, &watch->op, STATUS_OK); /* A watch has no results. */
     return FETCH_DONE;
 }
 

@@ -199,21 +199,29 @@ static bool is_peer(const struct hosted_partition *hosted, const struct replica_
     return hosted_is_metadata(hosted);
 }
 
+/* Make heartbeats to @peer say that @hosted leads in @epoch, with its current commit offset. */
+static void list_as_led(struct hosted_partition *hosted, struct peer *peer, int32_t epoch)
+{
+    const struct wire_leadership led = {.log = hosted->id,
+                                        .epoch = epoch,
+                                        .committed = replica_status(hosted->replica).committed};
+    struct pyr_error error;
+
+    if (heartbeats_out_lead(&pair_of(hosted, peer)->out, &led, &error) != PYR_OK) {
+        broker_log_failure(hosted->broker, "heartbeat_error", "log '%s': %s", hosted->name,
+                           error.message);
+    }
+}
+
 /* Update whether heartbeats to @peer list @hosted as a log that this node leads. */
 static void lead_update(struct hosted_partition *hosted, struct peer *peer)
 {
-    struct heartbeats_out *out = &pair_of(hosted, peer)->out;
-    struct wire_leadership led = {.log = hosted->id,
-                                  .committed = replica_status(hosted->replica).committed};
-    struct pyr_error error;
+    int32_t epoch = 0;
 
-    if (!replica_leads(hosted->replica, &led.epoch) || !is_peer(hosted, &peer->member)) {
-        heartbeats_out_remove(out, &hosted->id);
-        return;
-    }
-    if (heartbeats_out_lead(out, &led, &error) != PYR_OK) {
-        broker_log_failure(hosted->broker, "heartbeat_error", "log '%s': %s", hosted->name,
-                           error.message);
+    if (replica_leads(hosted->replica, &epoch) && is_peer(hosted, &peer->member)) {
+        list_as_led(hosted, peer, epoch);
+    } else {
+        heartbeats_out_remove(&pair_of(hosted, peer)->out, &hosted->id);
     }
 }
 
@@ -233,7 +241,7 @@ static void follow_update(struct hosted_partition *hosted, struct peer *peer)
 }
 
 /* Record that this shard shares the log of @hosted with the shards of its other members. If
- * @updates_lists, also update what heartbeats tell them about the log. */
+ * @updates_lists, @hosted leads, and heartbeats must also tell them its commit offset. */
 static void share_with_members(struct hosted_partition *hosted, bool updates_lists)
 {
     const struct replica_status status = replica_status(hosted->replica);
@@ -244,7 +252,7 @@ static void share_with_members(struct hosted_partition *hosted, bool updates_lis
             pair_of(hosted, peer)->is_shared |= status.is_member;
         }
         if (peer && updates_lists) {
-            lead_update(hosted, peer);
+            list_as_led(hosted, peer, status.epoch);
         }
     }
 }

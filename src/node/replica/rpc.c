@@ -37,8 +37,10 @@ static enum broker_priority priority_of(enum consensus_message_kind kind)
 void rpc_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg)
 {
     struct hosted_partition *hosted = ctx;
-    struct wire_message message = {.shard = hosted->key};
+    struct wire_message message; /* It is large, and the two calls below fill in the rest. */
 
+    message.shard = hosted->key;
+    message.correlation = 0;
     peer_msg_to_wire(msg, &message);
     if (message.kind == WIRE_APPEND) {
         message.as.append.log_start = replica_status(hosted->replica).start;

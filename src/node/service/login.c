@@ -52,7 +52,13 @@ struct bytes session_host(const struct session *session)
 
 uint32_t session_account(const struct session *session)
 {
-    return budget_account_of(session->user ? bytes_of_text(session->user) : session_host(session));
+    return session->account;
+}
+
+void session_update_account(struct session *session)
+{
+    session->account =
+        budget_account_of(session->user ? bytes_of_text(session->user) : session_host(session));
 }
 
 /* Return the name of @account that the client of @op may see, or an empty one. */
@@ -115,6 +121,7 @@ static bool set_user(struct session *session, const char *user, const char *meth
         return false;
     }
     memcpy(session->user, user, strlen(user) + 1);
+    session_update_account(session);
     session->is_trusted = session->is_trusted || access_is_superuser(access, user);
     session_audit(session, AUDIT_LOGIN, method);
     /* A client must not escape its quota by reconnecting. */
@@ -576,6 +583,7 @@ static void begin(struct login_op *login)
     }
     if (session->login != LOGIN_DONE) {
         forget_user(session); /* ACC-3 */
+        session_update_account(session);
         session->is_trusted = false;
     }
     session->has_found_credential = false;
@@ -605,6 +613,7 @@ static bool adopt_caller(struct session *session, struct bytes caller)
     if (session->caller) {
         string_copy(caller, session->caller, CALLER_BYTES);
         session->address = session->caller;
+        session_update_account(session);
     }
     return session->caller != NULL;
 }

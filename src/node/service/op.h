@@ -229,6 +229,9 @@ void op_audit(const struct op *op);
 /** Record @event of @session in the audit log. */
 void session_audit(const struct session *session, enum audit_event event, const char *text);
 
+/** Choose the account of @session again, after its user or its address has changed. */
+void session_update_account(struct session *session);
+
 /** Return the address of the client of @session, without its port. */
 struct bytes session_host(const struct session *session);
 

@@ -154,6 +154,7 @@ void session_init(struct session *session, struct broker_shard *broker, const ch
                          .opened_ns = io_now_mono_ns(broker->io),
                          .is_trusted = !broker->node->access || !broker->node->access->is_enabled};
     list_init(&session->ops);
+    session_update_account(session);
 }
 
 void session_cancel(struct session *session)

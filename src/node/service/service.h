@@ -64,6 +64,7 @@ struct session {
 
     /* Private to the service. */
     struct list ops; /* The submitted operations that have not completed. */
+    uint32_t account;
     uint32_t long_poll_count;
     bool is_trusted;  /* The user is a superuser, or authentication is off. */
     bool is_internal; /* The operations come from other nodes, which have authorized them. */
