@@ -78,23 +78,25 @@ enum pyr_err partition_view_acquire(struct partition *partition,
                        offset, partition->name, partition->offset_start,
                        partition->offset_committed);
     }
-    struct partition_view view = {.offset_end = partition->offset_committed};
-    if (offset == partition->offset_committed) {
-        *ret_view = view;
+    int64_t offset_end = partition->offset_committed;
+    if (offset == offset_end) {
+        *ret_view = (struct partition_view){.offset_end = offset_end};
         return PYR_OK;
     }
     struct cache_chunk *chunk = cache_acquire(&partition->cached, offset);
     if (chunk) {
-        view.kind = PARTITION_VIEW_CACHE;
-        view.chunk = chunk;
-        view.data = cache_chunk_slice(chunk, offset, view.offset_end, cursor);
-        view.offset_next = cursor->offset;
-        ASSERT(view.data.count > 0);
-        ASSERT(view.offset_next <= view.offset_end); /* PAR-2 */
-        partition_count_lookup(partition, false, offset, view.data.count);
-        *ret_view = view;
+        const struct bytes data = cache_chunk_slice(chunk, offset, offset_end, cursor);
+        ASSERT(data.count > 0);
+        ASSERT(cursor->offset <= offset_end); /* PAR-2 */
+        partition_count_lookup(partition, false, offset, data.count);
+        *ret_view = (struct partition_view){.kind = PARTITION_VIEW_CACHE,
+                                            .offset_end = offset_end,
+                                            .chunk = chunk,
+                                            .data = data,
+                                            .offset_next = cursor->offset};
         return PYR_OK;
     }
+    struct partition_view view = {.offset_end = offset_end};
     partition_count_lookup(partition, false, offset, 0);
     TRY_WRAP(segment_log_view(partition->segments, offset, &view.segment, reterr), reterr,
              "log '%s'", partition->name);
