@@ -51,7 +51,7 @@ static inline int64_t take_number(struct decoder *decoder, size_t bytes)
     }
 }
 
-static uint64_t take_varint(struct decoder *decoder)
+static inline uint64_t take_varint(struct decoder *decoder)
 {
     uint64_t value = 0;
     for (unsigned shift = 0; shift < 32; shift += 7) {
@@ -129,6 +129,24 @@ static inline void take_value(struct decoder *decoder,
     } else {
         *(struct bytes *)value = take_text(decoder, field->type == KAFKA_TYPE_STRING, is_nullable);
     }
+}
+
+/* Decode the number at which @walk is, and those that follow it. */
+static inline void take_numbers(struct decoder *decoder, struct kafka_walk *walk)
+{
+    const struct kafka_run run = kafka_walk_numbers(walk);
+    struct decoder local = {.frame = decoder->frame,
+                            .at = decoder->at}; /* It stays in registers. */
+
+    for (const struct kafka_field *field = run.first; field < run.end; field++) {
+        kafka_number_set(field, run.row + field->at, take_number(&local, field->bytes));
+        if (local.err != PYR_OK) {
+            fail(decoder, local.err, local.problem);
+            walk->field = field; /* The error names it. */
+            break;
+        }
+    }
+    decoder->at = local.at;
 }
 
 /* Decode the array @field into @value. For an array of structs, only allocate the elements; the
@@ -228,6 +246,8 @@ static enum pyr_err take_message(struct decoder *decoder,
             take_tags(decoder, &walk);
         } else if (!field) {
             skip_tags(decoder);
+        } else if (kafka_is_number(field)) {
+            take_numbers(decoder, &walk);
         } else if (field->is_array) {
             take_array(decoder, field, kafka_is_nullable(field, walk.version), walk.value);
         } else {

@@ -52,6 +52,16 @@ static inline void put_length(struct encoder *encoder, int64_t length, bool is_s
     put_number(encoder, (int64_t)rest, 1);
 }
 
+static inline void put_numbers(struct encoder *encoder, struct kafka_run run)
+{
+    struct encoder local = {.data = encoder->data, .at = encoder->at}; /* It stays in registers. */
+
+    for (const struct kafka_field *field = run.first; local.data && field < run.end; field++) {
+        put_number(&local, kafka_number_get(field, run.row + field->at), field->bytes);
+    }
+    encoder->at += run.bytes;
+}
+
 static void put_no_tags(struct encoder *encoder)
 {
     put_number(encoder, 0, encoder->is_flexible ? 1 : 0);
@@ -220,6 +230,8 @@ static void put_frame(struct encoder *encoder, const void *message)
         const struct kafka_field *field = walk.field;
         if (!field) {
             put_tags(encoder, &walk);
+        } else if (kafka_is_number(field)) {
+            put_numbers(encoder, kafka_walk_numbers(&walk));
         } else if (field->is_array) {
             put_array(encoder, field, kafka_is_nullable(field, walk.version),
                       kafka_array_get(walk.value));

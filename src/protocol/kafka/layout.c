@@ -64,8 +64,8 @@ const struct kafka_layout *kafka_layout_of(enum kafka_struct type)
 void kafka_set_defaults(enum kafka_struct type, void *row)
 {
     const struct kafka_layout *layout = kafka_layout_of(type);
-    for (uint32_t index = 0; index < layout->field_count; index++) {
-        const struct kafka_field *field = &layout->fields[index];
+    const struct kafka_field *end = layout->fields + layout->field_count;
+    for (const struct kafka_field *field = layout->fields; field < end; field++) {
         void *value = (uint8_t *)row + field->at;
         bool is_text = field->type == KAFKA_TYPE_STRING || field->type == KAFKA_TYPE_BYTES;
         if (field->default_value != 0) {
@@ -140,14 +140,14 @@ bool kafka_walk_next_slow(struct kafka_walk *walk)
     }
     struct kafka_walk_level *level = &walk->levels[walk->depth - 1];
     walk->tagged_count = 0;
-    while (level->next < level->end) {
-        const struct kafka_field *field = level->next++;
+    for (const struct kafka_field *field = level->next; field < level->end; field++) {
         if (!kafka_has_field(field, walk->version)) {
             continue;
         }
-        walk->field = field;
-        walk->value = level->row + field->at;
         if (!field->is_tagged) {
+            level->next = field + 1;
+            walk->field = field;
+            walk->value = level->row + field->at;
             return true;
         }
         walk->tagged = field - walk->tagged_count++;

@@ -181,3 +181,34 @@ static inline bool kafka_walk_next(struct kafka_walk *walk)
     walk->value = level->row + field->at;
     return true;
 }
+
+/* Consecutive fields of the struct at `row`. */
+struct kafka_run {
+    const struct kafka_field *first;
+    const struct kafka_field *end;
+    uint8_t *row;
+    size_t bytes; /* Their encoded size. */
+};
+
+/** Return whether @field is a single number. */
+static inline bool kafka_is_number(const struct kafka_field *field)
+{
+    return field->type <= KAFKA_TYPE_INT64 && !field->is_array;
+}
+
+/** Return the current field of @walk, which is a number, together with the numbers that follow it,
+ * and move to the last of them. Most fields of a partition are in such runs. */
+static inline struct kafka_run kafka_walk_numbers(struct kafka_walk *walk)
+{
+    struct kafka_walk_level *level = &walk->levels[walk->depth - 1];
+    struct kafka_run run = {walk->field, walk->field + 1, level->row, walk->field->bytes};
+
+    while (run.end < level->end && kafka_is_number(run.end) &&
+           kafka_has_field(run.end, walk->version)) {
+        run.bytes += run.end++->bytes;
+    }
+    level->next = run.end;
+    walk->field = run.end - 1;
+    walk->value = run.row + walk->field->at;
+    return run;
+}
