@@ -124,6 +124,12 @@ void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, 
  * knows no such partition, or the client may not learn that, return the error code. */
 int16_t kafka_route(struct kafka_call *call, struct op *op, struct bytes topic, int32_t index);
 
+/** Like kafka_route, for a caller that has looked up the @partition. It may be NULL. */
+int16_t kafka_route_to(struct kafka_call *call,
+                       struct op *op,
+                       struct bytes topic,
+                       const struct view_partition *partition);
+
 /** Return a copy of the name of the topic with @id, or null if this node knows none. */
 struct bytes kafka_name_of_id(struct kafka_call *call, struct kafka_uuid id);
 

@@ -491,6 +491,7 @@ static int16_t route(struct kafka_call *call, struct op *op, struct bytes *topic
                                                            : KAFKA_NOT_LEADER_OR_FOLLOWER;
         }
         *topic = known->name;
+        return kafka_route_to(call, op, *topic, view_partition(known, index));
     }
     return kafka_route(call, op, *topic, index);
 }

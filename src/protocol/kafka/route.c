@@ -18,8 +18,17 @@ int16_t kafka_authorize(struct kafka_call *call, enum op_kind kind, struct bytes
 
 int16_t kafka_route(struct kafka_call *call, struct op *op, struct bytes topic, int32_t index)
 {
+    const struct view_topic *known = view_topic_by_name(service_metadata(call->broker), topic);
+
+    return kafka_route_to(call, op, topic, view_partition(known, index));
+}
+
+int16_t kafka_route_to(struct kafka_call *call,
+                       struct op *op,
+                       struct bytes topic,
+                       const struct view_partition *partition)
+{
     const struct metadata_view *view = service_metadata(call->broker);
-    const struct view_partition *partition = view_partition(view_topic_by_name(view, topic), index);
     int16_t refusal = kafka_authorize(call, OP_METADATA, topic);
     if (refusal != KAFKA_NONE) {
         return refusal;
