@@ -112,6 +112,11 @@ static struct producer_response check_known(const struct producers *producers,
                                             const struct producer_row *row,
                                             const struct batch_sequence *batch)
 {
+    const struct producer_entry newest = entry_at(producers, index, row, row->count - 1);
+    int32_t next = sequence_after(newest.sequence_first, newest.sequence_count);
+    if (batch->sequence_first == next) {
+        return (struct producer_response){.result = PRODUCER_ACCEPTED};
+    }
     for (int position = 0; position < row->count; position++) {
         const struct producer_entry entry = entry_at(producers, index, row, position);
         if (entry.sequence_first == batch->sequence_first &&
@@ -122,11 +127,6 @@ static struct producer_response check_known(const struct producers *producers,
                 .entry = entry,
                 .offset_end = entry.offset_end};
         }
-    }
-    const struct producer_entry newest = entry_at(producers, index, row, row->count - 1);
-    int32_t next = sequence_after(newest.sequence_first, newest.sequence_count);
-    if (batch->sequence_first == next) {
-        return (struct producer_response){.result = PRODUCER_ACCEPTED};
     }
     uint32_t behind = ((uint32_t)next - (uint32_t)batch->sequence_first) & SEQUENCE_MASK;
     ASSERT(behind > 0);
