@@ -212,7 +212,8 @@ int32_t hosted_leader_epoch(const struct hosted_partition *hosted)
     /* The promised epoch also rises in elections that nobody wins. Report it
      * only while there is a leader, or a client could wait for a leader that never existed. */
     const struct replica_status status = replica_status(hosted->replica);
-    return hosted_leader(hosted).value != 0 ? status.epoch : epochs_position(status.epochs).epoch;
+    return status.role == CONSENSUS_LEADER || status.leader ? status.epoch
+                                                            : epochs_position(status.epochs).epoch;
 }
 
 uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct op *op)

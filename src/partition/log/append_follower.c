@@ -104,23 +104,23 @@ static size_t run_bytes(const struct partition *partition,
     return iter.position;
 }
 
-/* Add the batch at the start of the reserved cache space @space to the log. Returns its size. */
-static size_t commit_batch(struct partition *partition, struct bytes space)
+/* Add the batch with @header, which is in the reserved cache space at @data, to the log. */
+static void commit_batch(struct partition *partition,
+                         const uint8_t *data,
+                         const struct batch_header *header)
 {
     struct cache *cache = &partition->shard->cache;
-    const struct batch_header header = batch_header_of(space);
     int64_t clock_ms = 0;
     if (!cache_is_reserved(&partition->cached)) {
         struct bytes_mut next;
-        enum pyr_err err = cache_reserve(cache, &partition->cached, header.bytes, &next);
-        ASSERT(err == PYR_OK && next.data == space.data); /* The whole run was reserved. */
+        enum pyr_err err = cache_reserve(cache, &partition->cached, header->bytes, &next);
+        ASSERT(err == PYR_OK && next.data == data); /* The whole run was reserved. */
     }
-    const struct bytes batch = {space.data, header.bytes};
-    if (clock_read(batch, &header, &clock_ms)) {
+    const struct bytes batch = {data, header->bytes};
+    if (batch_is_control(header) && clock_read(batch, header, &clock_ms)) {
         clock_follow(partition, clock_ms);
     }
-    partition_commit_appended(partition, batch, &header);
-    return batch.count;
+    partition_commit_appended(partition, batch, header);
 }
 
 /* Append the validated @batches to the cache, with one WAL entry. See append_to_wal(). */
@@ -149,8 +149,11 @@ static enum pyr_err append_batches(struct partition *partition,
         return err;
     }
     memcpy(space.data, batches.data, batches.count);
-    for (size_t done = 0; done < batches.count;) {
-        done += commit_batch(partition, (struct bytes){space.data + done, batches.count - done});
+    commit_batch(partition, space.data, first);
+    for (size_t done = first->bytes; done < batches.count;) {
+        const struct batch_header header = batch_header_of(bytes_after(batches, done));
+        commit_batch(partition, space.data + done, &header);
+        done += header.bytes;
     }
     if (first->epoch == partition->epoch) {
         uncommitted_release_turn(partition);

@@ -79,8 +79,13 @@ int64_t partition_raw_floor(const struct partition *partition, struct record_off
 
 struct record_bounds partition_record_bounds(const struct partition *partition)
 {
+    const struct record_offset end =
+        record_offset_of(partition->offset_end, partition->cached.internal_count);
+    bool is_committed = partition->offset_committed == partition->offset_end;
+
     return (struct record_bounds){
         .start = partition->record_start,
-        .committed = partition_record_offset(partition, partition->offset_committed),
-        .end = record_offset_of(partition->offset_end, partition->cached.internal_count)};
+        .committed =
+            is_committed ? end : partition_record_offset(partition, partition->offset_committed),
+        .end = end};
 }

@@ -15,6 +15,7 @@
 #include "partition/shard/internal.h"
 #include "partition/shard/throttle.h"
 #include "partition/state/state.h"
+#include "quorum/commit.h"
 #include "record/control.h"
 #include "segment/file_write.h"
 
@@ -419,6 +420,13 @@ MUST_CHECK enum pyr_err quarantine_tail(struct replica *replica,
 /** Return the offset up to which this leader may acknowledge appends: the commit offset or, with
  * acks before fsync or unclean elections, the offset that a write quorum holds. */
 int64_t propose_acknowledged_end(const struct replica *replica);
+
+/** Like consensus_quorum_buffered_offset(), but cheap if nothing is acknowledged before fsync. */
+static inline int64_t relaxed_ack_quorum_end(const struct consensus *consensus)
+{
+    return consensus->buffered > consensus->committed ? consensus_quorum_buffered_offset(consensus)
+                                                      : QUORUM_END_UNKNOWN;
+}
 
 /** Have the next checkpoint record whether @replica uses relaxed acknowledgements. */
 void relaxed_ack_update(struct replica *replica, bool is_stopping);

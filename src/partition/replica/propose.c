@@ -162,7 +162,7 @@ int64_t propose_acknowledged_end(const struct replica *replica)
     if (consensus->role != CONSENSUS_LEADER) {
         return committed;
     }
-    int64_t end = consensus_quorum_buffered_offset(consensus);
+    int64_t end = relaxed_ack_quorum_end(consensus);
     if (quorum_set_may_lose(&consensus->set)) {
         int64_t durable = quorum_durable_offset(&consensus->set, consensus->matches);
         end = MAX(durable, end);

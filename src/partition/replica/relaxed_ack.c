@@ -52,7 +52,7 @@ int64_t replica_relaxed_ack_end(const struct replica *replica)
     }
     /* Never return less than was acknowledged before (relaxed_ack_max). The offset that a quorum
      * holds in memory can decrease when a follower fails. */
-    int64_t end = consensus_quorum_buffered_offset(consensus);
+    int64_t end = relaxed_ack_quorum_end(consensus);
     return MAX(end, replica->relaxed_ack_max);
 }
 

@@ -383,7 +383,9 @@ static void core_step(struct replica *replica, struct consensus_event *event, st
         /* A membership change alters the peers' indexes; update them before sending anything. */
         replicator_renumber(replica);
     }
-    effects_run(replica, batches);
+    if (replica->consensus.effect_count > 0) {
+        effects_run(replica, batches);
+    }
     bool is_behind = replica_has_deferred(replica) ||
                      replica->consensus.role == CONSENSUS_STOPPED ||
                      replica->failure.code != PYR_OK;

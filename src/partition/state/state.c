@@ -150,7 +150,7 @@ static struct step step_read(struct partition_state *state,
     struct step step = {.token = CONDITION_NONE, .start = CONDITION_NONE};
     struct control control;
     step.has_producer = partition_state_parse_producer(header, &step.producer);
-    if (!control_read(batch, header, &control)) {
+    if (!batch_is_control(header) || !control_read(batch, header, &control)) {
         return step;
     }
     const struct control_rejection *refusal = &control.as.rejection;
