@@ -141,7 +141,7 @@ bool kafka_walk_next_slow(struct kafka_walk *walk)
     struct kafka_walk_level *level = &walk->levels[walk->depth - 1];
     walk->tagged_count = 0;
     for (const struct kafka_field *field = level->next; field < level->end; field++) {
-        if (!kafka_has_field(field, walk->version)) {
+        if (!kafka_is_in_version(field, walk->version)) {
             continue;
         }
         if (!field->is_tagged) {

@@ -148,7 +148,7 @@ static inline bool kafka_is_nullable(const struct kafka_field *field, int16_t ve
 }
 
 /** Return whether @version has @field. */
-static inline bool kafka_has_field(const struct kafka_field *field, int16_t version)
+static inline bool kafka_is_in_version(const struct kafka_field *field, int16_t version)
 {
     return version >= field->version_first && version <= field->version_last;
 }
@@ -173,7 +173,7 @@ static inline bool kafka_walk_next(struct kafka_walk *walk)
     }
     struct kafka_walk_level *level = &walk->levels[walk->depth - 1];
     const struct kafka_field *field = level->next;
-    if (field == level->end || field->is_tagged || !kafka_has_field(field, walk->version)) {
+    if (field == level->end || field->is_tagged || !kafka_is_in_version(field, walk->version)) {
         return kafka_walk_next_slow(walk);
     }
     level->next++;
@@ -204,7 +204,7 @@ static inline struct kafka_run kafka_walk_numbers(struct kafka_walk *walk)
     struct kafka_run run = {walk->field, walk->field + 1, level->row, walk->field->bytes};
 
     while (run.end < level->end && kafka_is_number(run.end) &&
-           kafka_has_field(run.end, walk->version)) {
+           kafka_is_in_version(run.end, walk->version)) {
         run.bytes += run.end++->bytes;
     }
     level->next = run.end;
