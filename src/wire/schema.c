@@ -26,10 +26,11 @@
 #include "wire/messages.def"
 
 /* Generate fixed_<body>: the encoded size of its fixed-size fields in the newest version. */
+#define OPERAND(value)                          (value)
 #define WIRE_BODY(of, text)                     enum { fixed_##of =
 #define WIRE_ROW(of, text)                      enum { fixed_##of =
-#define WIRE_FIELD(of, from, kind, field, text) (int)sizeof(WIRE_C_##kind) +
-#define WIRE_PART(of, from, row, field, text)   fixed_##row +
+#define WIRE_FIELD(of, from, kind, field, text) OPERAND((int)sizeof(WIRE_C_##kind)) +
+#define WIRE_PART(of, from, row, field, text)   OPERAND(fixed_##row) +
 #define WIRE_END(of) \
     0                \
     }                \
@@ -40,10 +41,10 @@
 #define IS_VARIABLE                                 1
 #define WIRE_BODY(of, text)                         enum { versions_##of =
 #define WIRE_ROW(of, text)                          enum { versions_##of =
-#define WIRE_FIELD(of, from, kind, field, text)     (1 << (from)) |
-#define WIRE_TEXT(of, from, field, bytes_max, text) IS_VARIABLE |
-#define WIRE_PART(of, from, row, field, text)       (1 << (from)) | versions_##row |
-#define WIRE_ROWS(of, from, row, field, max, text)  IS_VARIABLE |
+#define WIRE_FIELD(of, from, kind, field, text)     OPERAND(1 << (from)) |
+#define WIRE_TEXT(of, from, field, bytes_max, text) OPERAND(IS_VARIABLE) |
+#define WIRE_PART(of, from, row, field, text)       OPERAND((1 << (from)) | versions_##row) |
+#define WIRE_ROWS(of, from, row, field, max, text)  OPERAND(IS_VARIABLE) |
 #define WIRE_END(of) \
     0                \
     }                \
