@@ -278,46 +278,41 @@ static void session_step(void)
     }
 }
 
-/* -- A stream, as between nodes. Its backend keeps one span of each operation. -- */
+/* -- A stream, as between nodes. These replace stream.c, and keep one span of each operation. -- */
 
-static void backend_read(struct stream *stream, const struct bytes_mut *spans, uint32_t count)
+void stream_raw_read(struct stream *stream, const struct bytes_mut *spans, uint32_t span_count)
 {
     ASSERT(!run.is_pending[WATCH_IN]);
     run.is_pending[WATCH_IN] = true;
-    stream->read_spans[0] = count > 0 ? spans[0] : (struct bytes_mut){NULL, 0};
+    stream->read_spans[0] = span_count > 0 ? spans[0] : (struct bytes_mut){NULL, 0};
 }
 
-static void backend_write(struct stream *stream, const struct bytes *spans, uint32_t count)
+void stream_raw_write(struct stream *stream, const struct bytes *spans, uint32_t span_count)
 {
     ASSERT(!run.is_pending[WATCH_OUT]);
     run.is_pending[WATCH_OUT] = true;
-    stream->write_spans[0] = count > 0 ? spans[0] : (struct bytes){NULL, 0};
+    stream->write_spans[0] = span_count > 0 ? spans[0] : (struct bytes){NULL, 0};
 }
 
-static void backend_complete(struct stream *stream, enum watch_direction direction)
+void stream_raw_complete(struct stream *stream, enum watch_direction direction)
 {
     if (direction == WATCH_IN) {
-        backend_read(stream, NULL, 0);
+        stream_raw_read(stream, NULL, 0);
     } else {
-        backend_write(stream, NULL, 0);
+        stream_raw_write(stream, NULL, 0);
     }
 }
 
-static int backend_write_now(struct stream *stream,
-                             const struct bytes *spans,
-                             uint32_t count,
-                             size_t *ret_bytes)
+int stream_raw_write_now(struct stream *stream,
+                         const struct bytes *spans,
+                         uint32_t span_count,
+                         size_t *ret_count)
 {
-    ASSERT(stream == &run.stream && count == 1);
+    ASSERT(stream == &run.stream && span_count == 1);
     ssize_t bytes = send(run.fd, spans->data, spans->count, MSG_NOSIGNAL);
-    *ret_bytes = bytes > 0 ? (size_t)bytes : 0;
+    *ret_count = bytes > 0 ? (size_t)bytes : 0;
     return bytes < 0 && errno != EAGAIN ? errno : 0;
 }
-
-static const struct stream_ops backend = {.read = backend_read,
-                                          .write = backend_write,
-                                          .write_now = backend_write_now,
-                                          .complete = backend_complete};
 
 static void on_stream_read(void *ctx, int error, size_t bytes)
 {
@@ -362,7 +357,7 @@ static void finish_write(struct stream *stream)
 {
     size_t bytes = 0;
     bool is_empty_write = !stream->write_spans[0].data;
-    int error = is_empty_write ? 0 : backend_write_now(stream, stream->write_spans, 1, &bytes);
+    int error = is_empty_write ? 0 : stream_raw_write_now(stream, stream->write_spans, 1, &bytes);
     if (is_empty_write || error != 0 || bytes > 0) {
         run.is_pending[WATCH_OUT] = false;
         run.progress++;
@@ -483,9 +478,7 @@ static void subject_start(void)
     if (run.subject == STREAM_OUT) {
         options = (struct tls_session_options){.host = bytes_of_text("remote"), .node = 2};
     }
-    run.stream = (struct stream){.stream_socket.ops = &backend,
-                                 .on_read = on_stream_read,
-                                 .on_write = on_stream_write};
+    run.stream = (struct stream){.on_read = on_stream_read, .on_write = on_stream_write};
     ASSERT(tls_stream_open(&run.stream, shared.io, shared.context, options, on_handshake_due));
     on_stream_read(NULL, 0, 0);
 }
