@@ -190,7 +190,8 @@ static enum pyr_err write_index_block(struct segment_writer *writer,
 }
 
 /* Add @data to the Kafka index @kind, which ends at @position. Only other tools read these files,
- * so if the last block is kept in memory, it is written only once it is full. */
+ * so if the last block is kept in memory, it is written only at its start and once it is full. The
+ * first write takes the disk space, so that recovery can complete the block on a full disk. */
 static enum pyr_err extend_index(struct segment_writer *writer,
                                  enum segment_kind kind,
                                  struct bytes data,
@@ -203,12 +204,14 @@ static enum pyr_err extend_index(struct segment_writer *writer,
         return write_at(writer, kind, data, position, reterr);
     }
     size_t used = (size_t)(position % BLOCK_BYTES);
-    if (used + data.count >= BLOCK_BYTES) {
-        memcpy(writer->tails->blocks[kind] + used, data.data, BLOCK_BYTES - used);
-        TRY(write_index_block(writer, kind, position + (int64_t)(BLOCK_BYTES - used), reterr));
+    size_t filling = used > 0 ? MIN(data.count, BLOCK_BYTES - used) : 0;
+    int64_t end = position + (int64_t)filling;
+
+    memcpy(writer->tails->blocks[kind] + used, data.data, filling);
+    if (used + filling == BLOCK_BYTES) {
+        TRY(write_index_block(writer, kind, end, reterr));
     }
-    segment_tails_extend(writer->tails, kind, position, data);
-    return PYR_OK;
+    return write_at(writer, kind, bytes_after(data, filling), end, reterr);
 }
 
 static enum pyr_err flush_indexes(struct segment_writer *writer, struct pyr_error *reterr)

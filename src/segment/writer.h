@@ -38,7 +38,7 @@ struct segment_writer {
     int64_t bytes_max;
     /* Optional: the last blocks of the files. The writer keeps those of the indexes up to date, and
      * rewrites a block that turns out to be unreadable. The last blocks of the .index and the
-     * .timeindex are then written only when they are full, or when the segment is sealed. */
+     * .timeindex are then written only when they start, when they are full, and at sealing. */
     struct segment_tails *tails;
     bool has_rewritten; /* Result: it did so. */
 };
