@@ -60,6 +60,18 @@ class Ledger(workloads.Workload):
         self.reports.append(json.loads(get(self.cluster.nodes[1], "debug/memory")))
 
 
+class Findings(workloads.Workload):
+    """Keeps running `pyralog why` until it has said @wanted. A warning ends some time after its cause."""
+
+    def __init__(self, cluster, wanted):
+        super().__init__(cluster, "why", 3)
+        self.wanted, self.text = wanted, ""
+
+    def step(self):
+        if self.wanted not in self.text:
+            self.text = " ".join(self.cluster.type("why").stdout.split())
+
+
 class Console(workloads.Workload):
     """Requests what the pages of the console do."""
     PATHS = ("", "console/main.js", *(f"api/v1/{route}" for route in (
@@ -287,11 +299,16 @@ class Memory(unittest.TestCase):
 
     def test_weak_user(self):
         """memory: a user that repeats every request with new names, and never reads, takes nothing from the others"""
-        reports = self.attack("attack_with_acls")
+        self.start(64 * MIB, is_secure=True)
+        findings = self.run_workload(Findings(self.cluster, "The largest holder is 'weak'"))
+        self.run_weak_user("attack_with_acls")
+        self.finish(findings)
+        findings.step()
+        reports = self.ledger.reports
         fullest = max(reports, key=lambda one: one["state_bytes"])
         self.assertEqual(fullest["accounts"][0]["name"], "weak")
         self.assertGreater(fullest["state_bytes"], 4 * fullest["state_free_bytes"])
-        self.assertIn("The largest holder is 'weak'", " ".join(self.cluster.type("why").stdout.split()))
+        self.assertIn(findings.wanted, findings.text)
 
         self.crash_and_restart()
         self.run_weak_user("afterwards")
