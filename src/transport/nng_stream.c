@@ -16,6 +16,7 @@
  *   Nagle's algorithm is on                   disabled on each listener and dialer
  *   a timeout can hit the next operation      no timeouts; close the stream instead
  *   operations on a closed stream hang        stream_close shuts down the descriptor instead
+ *   a dial can end before it has connected    dialer_dialed waits for the connection
  *   loopback addresses may not resolve        url_for_nng rewrites the URL
  *   freeing objects can block on nng threads  nng callbacks free only streams, which is safe
  *   initialization on first use is racy       call ensure_nng_initialized first
@@ -353,17 +354,44 @@ static void accept_one(struct stream_listener *listener)
 
 /* -- Connecting -- */
 
+/* Send no bytes on the new connection. That completes once it is established, or has failed. */
+static void send_nothing(struct stream_dialer *dialer)
+{
+    spans_set(dialer->dial, &(struct bytes){0}, 1);
+    nng_stream_send(dialer->connecting, dialer->dial);
+}
+
+/* Called after the dial, and after each send_nothing. */
 static void dialer_dialed(void *arg)
 {
     struct stream_dialer *dialer = arg;
+    struct connection_ends ends;
     int error = nng_aio_result(dialer->dial);
-    dialer->on_dialed(dialer->ctx, error, socket_of(dialer->dial));
+
+    if (error == 0 && !dialer->connecting) {
+        dialer->connecting = socket_of(dialer->dial).nng;
+        if (!read_ends(dialer->connecting, &ends)) {
+            send_nothing(dialer);
+            return;
+        }
+    } else if (error == NNG_ECONNSHUT && dialer->connecting && !dialer->has_hung_up) {
+        dialer->has_hung_up = true;
+        send_nothing(dialer); /* This returns the socket's own error, such as a refusal. */
+        return;
+    }
+    struct stream_socket socket = {.ops = NULL};
+    if (error == 0) {
+        socket = (struct stream_socket){.ops = &nng_stream_ops, .nng = dialer->connecting};
+        dialer->connecting = NULL;
+    }
+    dialer->on_dialed(dialer->ctx, error, socket);
 }
 
 static void dialer_abort(struct stream_dialer *dialer)
 {
     if (dialer->nng) {
         nng_stream_dialer_close(dialer->nng);
+        nng_aio_cancel(dialer->dial);
     }
 }
 
@@ -372,9 +400,14 @@ static void dialer_close(struct stream_dialer *dialer)
     dialer_abort(dialer);
     nng_aio_stop(dialer->dial);
     nng_aio_free(dialer->dial);
+    if (dialer->connecting) {
+        free_socket(&(struct stream_socket){.nng = dialer->connecting});
+    }
     nng_stream_dialer_free(dialer->nng);
     dialer->dial = NULL;
     dialer->nng = NULL;
+    dialer->connecting = NULL;
+    dialer->has_hung_up = false;
 }
 
 static enum pyr_err dial(struct stream_dialer *dialer, const char *url)

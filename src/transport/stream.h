@@ -80,6 +80,8 @@ struct stream_dialer {
 
     struct nng_stream_dialer *nng; /* NULL between attempts. */
     struct nng_aio *dial;
+    struct nng_stream *connecting;  /* The result of the dial, until it is known to be connected. */
+    bool has_hung_up;               /* That connection has failed. */
     struct socket_attempt *attempt; /* NULL between attempts. */
 };
 

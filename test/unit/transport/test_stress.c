@@ -239,13 +239,60 @@ static int plain_listen(char *address, size_t address_bytes)
     return fd;
 }
 
-/* Check that connecting to the unresponsive @address times out. nng may instead report a pending
- * connection as established. */
+/* Check that connecting to the unresponsive @address times out. */
 static void check_connect_times_out(struct endpoint *endpoint, const char *address)
 {
     struct connection_id id;
-    enum pyr_err err = transport_connect(endpoint->transport, address, 100, &id, NULL);
-    CHECK(err == PYR_ERR_TIMEOUT || (err == PYR_OK && endpoint_backend() == TRANSPORT_BACKEND_NNG));
+    CHECK_INT(transport_connect(endpoint->transport, address, 100, &id, NULL), PYR_ERR_TIMEOUT);
+}
+
+struct slow_dial {
+    struct endpoint *endpoint;
+    const char *address;
+    pthread_t thread;
+    enum pyr_err err;
+};
+
+static void *slow_dial_run(void *ctx)
+{
+    struct slow_dial *dial = ctx;
+    struct connection_id id;
+
+    dial->err = transport_connect(dial->endpoint->transport, dial->address, 60000, &id, NULL);
+    return NULL;
+}
+
+/* Start several dials to a port that drops their first SYN, and then accepts or refuses them. */
+static void check_slow_dials(bool is_accepted)
+{
+    struct endpoint *endpoint = endpoint_create(&defaults);
+    struct slow_dial dials[12];
+    char address[64];
+    int listener = plain_listen(address, sizeof address);
+    CHECK_INT(listen(listener, 0), 0);
+    int waiting = plain_connect(address); /* This fills the backlog. */
+
+    for (size_t i = 0; i < COUNT_OF(dials); i++) {
+        dials[i] = (struct slow_dial){.endpoint = endpoint, .address = address};
+        CHECK_INT(pthread_create(&dials[i].thread, NULL, slow_dial_run, &dials[i]), 0);
+        (void)usleep(10000);
+    }
+    CHECK_INT(is_accepted ? listen(listener, 64) : shutdown(listener, SHUT_RDWR), 0);
+    for (size_t i = 0; i < COUNT_OF(dials); i++) {
+        CHECK_INT(pthread_join(dials[i].thread, NULL), 0);
+        CHECK_INT(dials[i].err, is_accepted ? PYR_OK : PYR_ERR_NOT_FOUND);
+    }
+    endpoint_destroy(endpoint);
+    (void)close(waiting);
+    (void)close(listener);
+}
+
+/* On loopback, a connection is usually established at once. On a network it never is, and nng
+ * sometimes reports its dial as complete too early. */
+SLOW_TEST(stress, dial_waits_for_a_slow_connection)
+{
+    check_slow_dials(true);
+    check_slow_dials(false);
 }
 
 /* Connections to a listener with a full backlog neither succeed nor fail. A timeout or a
