@@ -373,7 +373,7 @@ TEST(bypass, eight_large_batches_in_flight_share_their_syncs)
     uint64_t batches = (uint64_t)(rig.log->offset_durable - offset) / RECORDS;
     (void)printf("# %" PRIu64 " cache flushes for %" PRIu64 " batches\n", flushes, batches);
     CHECK(2 * flushes <= batches);
-    CHECK(bypassed(&rig) - bytes > BATCHES * 100 * KIB);
+    CHECK(bypassed(&rig) - bytes > 100 * KIB * BATCHES);
     shard_case_destroy(&rig.fixture);
 }
 

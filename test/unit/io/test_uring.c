@@ -52,17 +52,17 @@ int io_uring_submit(struct io_uring *ring)
 }
 
 int io_uring_enter2(unsigned fd,
-                    unsigned count,
-                    unsigned waits,
+                    unsigned to_submit,
+                    unsigned min_complete,
                     unsigned flags,
-                    sigset_t *argument,
-                    size_t bytes)
+                    sigset_t *sig,
+                    size_t sz)
 {
-    if (count > 0 && kernel.submit_count > 0) {
+    if (to_submit > 0 && kernel.submit_count > 0) {
         kernel.submit_count--;
         return kernel.submit_result;
     }
-    long result = syscall(SYS_io_uring_enter, fd, count, waits, flags, argument, bytes);
+    long result = syscall(SYS_io_uring_enter, fd, to_submit, min_complete, flags, sig, sz);
     return result < 0 ? -errno : (int)result;
 }
 

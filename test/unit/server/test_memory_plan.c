@@ -37,6 +37,17 @@ TEST(memory_plan, takes_a_control_group_or_half_of_a_machine)
     CHECK_INT(plan_for(2, 128 * MIB, HOST_CGROUP).bytes_max, 100 * MIB);
 }
 
+/* Return on how many of its @shards a node leads, if it leads one partition in every @nodes. */
+static int count_leading_shards(uint32_t nodes, uint32_t shards)
+{
+    uint64_t used = 0;
+
+    for (uint32_t partition = 0; partition < nodes * shards; partition += nodes) {
+        used |= UINT64_C(1) << (partition % shards);
+    }
+    return __builtin_popcountll(used);
+}
+
 TEST(memory_plan, puts_round_robin_leaders_on_all_shards)
 {
     (void)config_init(&loaded);
@@ -44,11 +55,7 @@ TEST(memory_plan, puts_round_robin_leaders_on_all_shards)
         for (uint32_t cores = 2; cores <= STORE_SHARDS_MAX; cores++) {
             loaded.config.node.cluster_nodes.count = nodes;
             uint32_t shards = plan_for(cores, 64 * GIB, HOST_CGROUP).shards;
-            uint64_t used = 0;
-            for (uint32_t partition = 0; partition < nodes * shards; partition += nodes) {
-                used |= UINT64_C(1) << (partition % shards);
-            }
-            CHECK_INT(__builtin_popcountll(used), shards);
+            CHECK_INT(count_leading_shards(nodes, shards), shards);
             CHECK(shards < cores && shards + 4 >= cores);
         }
     }
