@@ -51,18 +51,25 @@ int io_uring_submit(struct io_uring *ring)
     return real(ring);
 }
 
-int io_uring_enter2(unsigned fd,
-                    unsigned to_submit,
-                    unsigned min_complete,
-                    unsigned flags,
-                    sigset_t *sig,
-                    size_t sz)
+int enter_ring(unsigned fd,
+               unsigned to_submit,
+               unsigned min_complete,
+               unsigned flags,
+               sigset_t *sig,
+               size_t bytes) __asm__("io_uring_enter2");
+
+int enter_ring(unsigned fd,
+               unsigned to_submit,
+               unsigned min_complete,
+               unsigned flags,
+               sigset_t *sig,
+               size_t bytes)
 {
     if (to_submit > 0 && kernel.submit_count > 0) {
         kernel.submit_count--;
         return kernel.submit_result;
     }
-    long result = syscall(SYS_io_uring_enter, fd, to_submit, min_complete, flags, sig, sz);
+    long result = syscall(SYS_io_uring_enter, fd, to_submit, min_complete, flags, sig, bytes);
     return result < 0 ? -errno : (int)result;
 }
 
