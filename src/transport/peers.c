@@ -191,7 +191,7 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
     link->is_reported = false;
     (void)atomic_fetch_add(&link->counters.opens, 1);
     if (transport_open(transport, &options) == 0) {
-        link_failed(transport, link, "too many connections, or the peer reset this one", now_ns);
+        link_failed(transport, link, "too many connections, or connection reset by peer", now_ns);
     }
     transport_buffer_release(handshake);
 }

@@ -238,7 +238,8 @@ void table_snapshot_save_if_due(struct table_host *table)
 
 /* -- The mark of an unadmitted table -- */
 
-/* A failure is not retried. It only changes the limit that applies after a restart. */
+/* A failed write is not retried. Without the mark, a restart gives the table the higher memory
+ * limit of admitted records. */
 static void run_mark(struct task *task)
 {
     const struct snapshot_mark *mark = (struct snapshot_mark *)task;
@@ -268,7 +269,7 @@ static enum task_result finish_mark(struct task *task)
 }
 
 static const struct task_kind snapshot_mark_task = {
-    .activity = "marking a table that is being built",
+    .activity = "saving the build state of a table",
     .scope = TASK_SCOPE_REPLICA,
     .bytes = sizeof(struct snapshot_mark),
     .steps = {write_mark, finish_mark},
