@@ -190,6 +190,13 @@ static void collect_cluster(struct broker_shard *broker, struct stats_counters *
                        "cannot reach a majority: %" PRIu32 " of %" PRIu32
                        " nodes are up, and there is no controller",
                        cluster->live_nodes, cluster->nodes);
+    } else if (broker->manager && node_list_awaits_nodes(broker->manager) &&
+               view->node_count < cluster->live_nodes) {
+        /* Clients would take a new cluster for smaller than it is. */
+        (void)snprintf(cluster->unready_reason, sizeof cluster->unready_reason,
+                       "the cluster is starting: its metadata lists %" PRIu32 " of %" PRIu32
+                       " nodes so far",
+                       view->node_count, cluster->nodes);
     }
 }
 
