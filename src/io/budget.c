@@ -112,8 +112,7 @@ bool budget_fits(const struct budget *budget, uint64_t bytes)
 
 bool budget_needs_trim(struct budget *budget, uint64_t bytes)
 {
-    /* Small blocks reuse the holes in the heap. A simulated node has no heap of its own. */
-    if (bytes < TRIM_ALLOCATION_BYTES_MIN || budget->step_bytes == 0) {
+    if (bytes < TRIM_ALLOCATION_BYTES_MIN) { /* Small blocks reuse the holes in the heap. */
         return false;
     }
     int64_t total = atomic_load_explicit(&budget->bytes, memory_order_relaxed);

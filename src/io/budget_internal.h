@@ -8,6 +8,7 @@
 #include <stdatomic.h>
 
 #include "io/budget.h"
+#include "io/memory.h"
 
 enum { BUDGET_BUCKETS = 1024 };
 
@@ -23,6 +24,7 @@ struct budget {
     _Atomic int64_t classes[MEMORY_CLASS_COUNT];
     _Atomic uint64_t refusals;
     _Atomic uint64_t untrimmed_bytes; /* See budget_needs_trim(). */
+    io_burst_fn *on_burst;
 
     /* The largest request that a small holder was refused, and until when that counts. */
     _Atomic int64_t wanted_bytes;

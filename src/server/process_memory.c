@@ -2,6 +2,7 @@
 #include "server/process_memory.h"
 
 #include <malloc.h>
+#include <pthread.h>
 #include <sys/prctl.h>
 
 #include "base/assert.h"
@@ -43,13 +44,6 @@ void process_memory_configure(uint64_t bytes)
     }
 }
 
-void process_memory_begin(struct io *io)
-{
-    if (!HAS_SANITIZER) {
-        budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, (int64_t)(budget_limit(io) / 8));
-    }
-}
-
 /* Return the memory of this process that the budget of @io knows to be allocated. */
 static uint64_t known_bytes(struct io *io)
 {
@@ -72,6 +66,34 @@ static uint64_t measure_overhead(struct io *io)
     return resident > known ? resident - known : 0;
 }
 
+/* One thread at a time measures and updates the overhead. */
+static pthread_mutex_t measure_lock = PTHREAD_MUTEX_INITIALIZER;
+
+/* The holes that a burst leaves between small blocks are too small to be trimmed, and must count
+ * before the burst goes on. Only process_memory_step() lowers the overhead again. */
+static void measure_burst(struct io *io)
+{
+    if (pthread_mutex_trylock(&measure_lock) != 0) {
+        return;
+    }
+    io_trim_heap();
+    uint64_t before = budget_read(io).external[MEMORY_EXTERNAL_OVERHEAD];
+    uint64_t overhead = measure_overhead(io);
+
+    if (overhead > before) {
+        budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, (int64_t)(overhead - before));
+    }
+    (void)pthread_mutex_unlock(&measure_lock);
+}
+
+void process_memory_begin(struct io *io)
+{
+    if (!HAS_SANITIZER) {
+        budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, (int64_t)(budget_limit(io) / 8));
+        io_watch_bursts(io, measure_burst);
+    }
+}
+
 void process_memory_step(struct process_memory *memory, struct io *io)
 {
     uint64_t now_ns = io_now_mono_ns(io);
@@ -79,6 +101,7 @@ void process_memory_step(struct process_memory *memory, struct io *io)
         return;
     }
     memory->due_ns = now_ns + MEASURE_INTERVAL_NS;
+    (void)pthread_mutex_lock(&measure_lock);
     const struct budget_totals totals = budget_read(io);
     uint64_t before = totals.external[MEMORY_EXTERNAL_OVERHEAD];
     uint64_t overhead = measure_overhead(io);
@@ -89,4 +112,5 @@ void process_memory_step(struct process_memory *memory, struct io *io)
         overhead = measure_overhead(io);
     }
     budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, (int64_t)(overhead - before));
+    (void)pthread_mutex_unlock(&measure_lock);
 }
