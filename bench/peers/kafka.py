@@ -24,6 +24,8 @@ import proxy
 import wire
 from common import programs
 
+KAFKA_RELEASE = "4.4.0"
+apache_kafka.select(KAFKA_RELEASE)
 OURS, UNSYNCED, SYNCED, NATIVE, FEW = "Pyralog", "Kafka", "synced Kafka", "the native protocol", "10 partitions"
 HUNDRED = "100 partitions"
 # The cases of kafka.c that produce, and the partition counts of their topics.

@@ -9,7 +9,7 @@
         ... kafka.bootstrap ...
 
 Maven copies the jars that java/pom.xml lists into build/interop/kafka. Released artifacts name exact versions of their
-dependencies, and JARS_SHA256 pins the resulting set.
+dependencies, and JARS_SHA256 pins the resulting set for each release of Kafka.
 """
 import contextlib
 import fcntl
@@ -30,8 +30,10 @@ sys.path.insert(0, str(HERE.parent / "harness"))
 import harness  # noqa: E402
 
 HOME = Path(os.environ.get("PYRALOG_INTEROP_CACHE", harness.ROOT / "build" / "interop")) / "kafka"
-LIBS = HOME / "libs"
-JARS_SHA256 = "3dce350db1a7ba14165af2218eacdb09ed24083b3aa1e742ff998c425cfa16cd"
+JARS_SHA256 = {"4.2.0": "3dce350db1a7ba14165af2218eacdb09ed24083b3aa1e742ff998c425cfa16cd",
+               "4.4.0": "19dc6afaa29a18ad7fd0c68a4cfa734cfa05217d602fbf386514ab97e1f2dba8"}
+RELEASE = "4.2.0"
+LIBS = HOME / RELEASE
 COPY_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
 CLUSTER_ID = "cHlyYWxvZy1pbnRlcm9wIQ"
 START_SECONDS_MAX = 300
@@ -40,6 +42,12 @@ JVM_FOR_TESTS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", 
 # The options of Kafka's own kafka-server-start.sh.
 JVM_FOR_BENCHMARKS = ["-server", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
                       "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15"]
+
+
+def select(release):
+    """Use Kafka @release in this process from now on."""
+    global RELEASE, LIBS
+    RELEASE, LIBS = release, HOME / release
 
 
 def jars_sha256():
@@ -56,14 +64,14 @@ def install():
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not shutil.which("javac") or not shutil.which("mvn"):
             subprocess.run([harness.ROOT / "tools" / "setup.sh", "interop"], check=True)
-        if jars_sha256() == JARS_SHA256:
+        if jars_sha256() == JARS_SHA256[RELEASE]:
             return
         shutil.rmtree(LIBS, ignore_errors=True)
         subprocess.run(["mvn", "--batch-mode", "--quiet", "--strict-checksums", "--file", HERE / "java" / "pom.xml",
-                        f"-Dmaven.repo.local={HOME / 'maven'}", f"-DoutputDirectory={LIBS}", COPY_GOAL],
+                        f"-Dkafka={RELEASE}", f"-Dmaven.repo.local={HOME / 'maven'}", f"-DoutputDirectory={LIBS}", COPY_GOAL],
                        env={**os.environ, "MAVEN_OPTS": " ".join(JVM_FOR_TESTS)}, stdout=sys.stderr, check=True)
-        if (found := jars_sha256()) != JARS_SHA256:
-            raise harness.ClusterError(f"the jars in {LIBS} have the digest {found}, not {JARS_SHA256}; "
+        if (found := jars_sha256()) != JARS_SHA256[RELEASE]:
+            raise harness.ClusterError(f"the jars in {LIBS} have the digest {found}, not {JARS_SHA256[RELEASE]}; "
                                        "if you changed pom.xml, update JARS_SHA256")
 
 
