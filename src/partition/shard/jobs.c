@@ -134,34 +134,53 @@ static bool is_urgent(const struct shard *shard)
     return shard->is_stopping || shard->is_disk_full || shard->is_space_low;
 }
 
-/* Return how far behind the background work of the shard is. A job holds a slot while it waits, so
- * it must also hurry for the jobs that need one. */
-static uint32_t work_backlog(const struct work *work, uint64_t now_ns)
+/* Return how far behind the background work of @shard is. A job holds a slot while it waits, so it
+ * must also hurry for the jobs that need one. */
+static uint32_t shared_backlog(const struct shard *shard, uint64_t now_ns)
 {
-    const struct shard *shard = work->shard;
-    const struct partition *log = work->partition;
-    /* The leader already paces a follower that is catching up (throttle.h). */
-    bool is_awaited = log && (!log->options.is_cached || log->is_deleting ||
-                              log->is_compaction_paused || log->offset_end < log->offset_awaited);
-    if (is_awaited || now_ns < shard->hurry_until_ns || is_urgent(shard)) {
+    if (now_ns < shard->hurry_until_ns || is_urgent(shard)) {
         return BACKLOG_FULL;
     }
     uint32_t flush = flush_backlog(shard, now_ns);
     uint32_t checkpoint = checkpoint_backlog(shard, now_ns);
-    uint32_t own = 0;
-    if (log && work->kind == WORK_COMPACT) {
-        own = backlog_of(now_ns - log->compaction.start_ns, COMPACT_SPREAD_NS);
-    } else if (work->kind == WORK_REMOVE) {
-        own = backlog_of(now_ns - shard->retention.removal_start_ns, REMOVAL_SPREAD_NS);
-    } else if (work->kind == WORK_CLEAR) {
-        own = backlog_of(now_ns - shard->deleted_pass_ns, REMOVAL_SPREAD_NS);
-    }
+    uint32_t backlog = MAX(flush, checkpoint);
+
+    /* A compaction may be waiting for the checkpoint. */
     if (shard->cleaner.running > 0 || shard->checkpoint.state != SHARD_CHECKPOINT_IDLE) {
-        own =
-            MAX(own, shard->cleaner.backlog); /* A compaction may be waiting for the checkpoint. */
+        backlog = MAX(backlog, shard->cleaner.backlog);
     }
-    own = MAX(own, flush);
-    return MAX(own, checkpoint);
+    return backlog;
+}
+
+/* Return how far behind @work itself is. */
+static uint32_t own_backlog(const struct work *work, uint64_t now_ns)
+{
+    const struct shard *shard = work->shard;
+    const struct partition *log = work->partition;
+
+    /* The leader already paces a follower that is catching up (throttle.h). */
+    if (log && (!log->options.is_cached || log->is_deleting || log->is_compaction_paused ||
+                log->offset_end < log->offset_awaited)) {
+        return BACKLOG_FULL;
+    }
+    if (log && work->kind == WORK_COMPACT) {
+        return backlog_of(now_ns - log->compaction.start_ns, COMPACT_SPREAD_NS);
+    }
+    if (work->kind == WORK_REMOVE) {
+        return backlog_of(now_ns - shard->retention.removal_start_ns, REMOVAL_SPREAD_NS);
+    }
+    if (work->kind == WORK_CLEAR) {
+        return backlog_of(now_ns - shard->deleted_pass_ns, REMOVAL_SPREAD_NS);
+    }
+    return 0;
+}
+
+static uint32_t work_backlog(const struct work *work, uint64_t now_ns)
+{
+    uint32_t own = own_backlog(work, now_ns);
+    uint32_t shared = shared_backlog(work->shard, now_ns);
+
+    return MAX(own, shared);
 }
 
 static void step_start(struct io_timer *timer)
@@ -211,14 +230,17 @@ void shard_hurry(struct shard *shard)
 void shard_hurry_works(struct shard *shard)
 {
     uint64_t now_ns = 0;
+    bool is_full = false;
+
     for (struct work *work = shard->works; work < shard->works + SHARD_JOBS_MAX; work++) {
         if (!work->timer.is_started) {
             continue;
         }
         if (now_ns == 0) {
             now_ns = io_now_mono_ns(shard->io);
+            is_full = shared_backlog(shard, now_ns) == BACKLOG_FULL;
         }
-        if (work_backlog(work, now_ns) == BACKLOG_FULL) {
+        if (is_full || own_backlog(work, now_ns) == BACKLOG_FULL) {
             io_timer_stop(shard->loop, &work->timer);
             disk_scheduler_reset(&shard->dir->scheduler);
             step_start(&work->timer);
