@@ -28,6 +28,7 @@ void hosted_wake(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
 
+    hosted->skip_count = 0;
     if (!hosted->is_active) {
         hosted->is_active = true;
         hosted->active_next = broker->hosted_table.active;
@@ -64,13 +65,23 @@ void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
 
 void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_partition *hosted))
 {
-    struct hosted_partition *hosted = broker->hosted_table.active;
-    broker->hosted_table.active = NULL;
+    /* In an overloaded shard, thousands of partitions wait for the same space. They take turns, or
+     * their retries would slow down the work that frees it. */
+    enum { RETRIES_PER_STEP = 32, SKIPS_MAX = 7 };
+    struct hosted_table *table = &broker->hosted_table;
+    struct hosted_partition *hosted = table->active;
+    uint8_t skips_after_retry = (uint8_t)MIN(table->retry_count / RETRIES_PER_STEP, SKIPS_MAX);
+
+    table->active = NULL;
+    table->retry_count = 0;
     while (hosted) {
         struct hosted_partition *next = hosted->active_next;
+        uint8_t skips = hosted->skip_count;
         hosted->is_active = false;
-        if (poll(hosted)) {
+        if ((skips > 0 || poll(hosted)) && !hosted->is_active) {
             hosted_wake(hosted);
+            hosted->skip_count = skips > 0 ? (uint8_t)(skips - 1) : skips_after_retry;
+            table->retry_count++;
         }
         hosted = next;
     }

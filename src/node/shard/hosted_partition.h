@@ -36,6 +36,7 @@ struct produce_limits {
 struct hosted_table {
     struct hosted_partition *buckets[HOSTED_BUCKETS]; /* Keyed by log id. */
     struct hosted_partition *active;                  /* The partitions that must be polled. */
+    uint32_t retry_count; /* How many of them the last step has left waiting without an event. */
 };
 
 /* A shard's reads of segments that did not complete inline; see hosted_read. */
@@ -55,7 +56,8 @@ void hosted_add(struct hosted_partition *hosted);
 /** Remove @hosted, which has no pins, from the partitions of its shard. It is not polled again. */
 void hosted_remove(struct hosted_partition *hosted);
 
-/** Call @poll for each partition that has been woken, and wake it again if that returns true. */
+/** Call @poll for each partition that has been woken, and wake it again if that returns true. If
+ * many partitions ask for that, each is polled only in every few steps, or after an event. */
 void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_partition *hosted));
 
 /** Keep @hosted from being freed while a read or a job uses it. It may still start to close. */
