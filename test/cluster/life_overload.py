@@ -9,6 +9,7 @@ import harness
 from life_workloads import command
 
 CLIENT_COUNT = 8  # Each may have 4,096 requests in flight.
+FILL_S = 15  # Until the write caches are full and the partitions have files, a cluster takes more than it can sustain.
 OVERLOAD_S = 20
 RECOVERY_S = 10
 
@@ -32,7 +33,8 @@ def check_overload(case, cluster, partition_count=100):
     command(cluster, f"topic create overload --partitions={partition_count} --segment-size=1MiB --retention-size=1MiB")
     _, normal_ms = append(cluster, "--rate=100", "--warmup=2s", "--duration=2s")
     elections = count_elections(cluster)
-    peak = max(append(cluster, "--threads=4", f"--async={window}", "--warmup=1s", "--duration=4s")[0] for window in (250, 1000))
+    append(cluster, "--threads=4", "--async=1000", f"--duration={FILL_S}s")
+    peak = max(append(cluster, "--threads=4", f"--async={window}", "--warmup=3s", "--duration=10s")[0] for window in (250, 1000))
 
     end = time.monotonic() + OVERLOAD_S
     options = ("--async=4000", f"--rate={2 * peak / CLIENT_COUNT:.0f}", f"--duration={OVERLOAD_S}s")
