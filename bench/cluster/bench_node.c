@@ -5,8 +5,8 @@
  * Connections to one log's leader each keep some batches in flight, and send another after each
  * response. One thread drives them all, to leave the CPU to the node. A single producer is compared
  * with one durable write plus one round trip, or two with replication. Batches are compared with
- * the device's bandwidth, divided among the replicas. The first second is not counted, and each
- * response's durable replica count is checked.
+ * bare durable writes of the bytes in flight, divided among the replicas. The first second is not
+ * counted, and each response's durable replica count is checked.
  *
  * bench/cluster/nodes.py starts the nodes and sets these variables:
  *
@@ -50,7 +50,6 @@ enum {
     ACKS_ALL = 2,
     LEVEL_LEADER = 1,
     READ_RECORDS = 20000, /* Reads choose among this many newest records. */
-    LARGE_WRITES = 100,
     TIMEOUT_MS = 30000,
     HEX = 16,
     PINGS = 2000,
@@ -404,7 +403,7 @@ static void measure(const char *name,
                                        .unit = "records/s",
                                        .sync = bench_setting("PYRALOG_SYNC"),
                                        .latency = latency,
-                                       .against = best > 0 ? "the device, for all copies" : NULL,
+                                       .against = best > 0 ? "bare writes, for all copies" : NULL,
                                        .against_value = best});
     free(latency);
 }
@@ -450,18 +449,23 @@ static uint64_t write_ns(const struct bench_options *options, double percent)
     return found_ns;
 }
 
-/* Return the device's maximum records per second if each node writes every record once. */
-static double device_rate(const struct bench_options *options)
+/* Return the records per second of bare durable writes into new blocks, if each is as large as the
+ * batches that @load has in flight, and each node writes every record once. */
+static double device_rate(const struct bench_options *options, struct load load)
 {
-    struct device device;
+    size_t batch_bytes = batch_of(load.records).count;
+    size_t bytes = batch_bytes * load.window / BLOCK_BYTES * BLOCK_BYTES;
+    uint64_t count = DEVICE_FILE_BYTES / bytes;
     uint64_t spent_ns = 0;
-    device_open(&device, options);
-    for (int count = 0; count < LARGE_WRITES; count++) {
-        spent_ns += device_write(&device, DEVICE_WRITE_BYTES_MAX);
+    struct device device;
+
+    device_open_new(&device, options);
+    for (uint64_t index = 0; index < count; index++) {
+        spent_ns += device_write(&device, bytes);
     }
     device_close(&device, options);
-    double record_bytes = (double)batch_of(1000).count / 1000;
-    return bench_rate(LARGE_WRITES * DEVICE_WRITE_BYTES_MAX, spent_ns) /
+    double record_bytes = (double)batch_bytes / load.records;
+    return bench_rate(count * bytes, spent_ns) /
            (record_bytes * strtod(bench_setting("PYRALOG_COPIES"), NULL));
 }
 
@@ -508,8 +512,8 @@ static void many_bare(const char *name, const struct bench_options *options)
 
 static void batches(const char *name, const struct bench_options *options)
 {
-    measure(name, options, (struct load){.clients = 1, .records = 100, .window = WINDOW},
-            device_rate(options));
+    const struct load load = {.clients = 1, .records = 100, .window = WINDOW};
+    measure(name, options, load, device_rate(options, load));
 }
 
 static void many_batches(const char *name, const struct bench_options *options)
@@ -526,15 +530,15 @@ static void paced_batches(const char *name, const struct bench_options *options)
 
 static void large_batches(const char *name, const struct bench_options *options)
 {
-    measure(name, options, (struct load){.clients = 1, .records = 1000, .window = WINDOW},
-            device_rate(options));
+    const struct load load = {.clients = 1, .records = 1000, .window = WINDOW};
+    measure(name, options, load, device_rate(options, load));
 }
 
 /* A burst fits in the cache, so only the WAL write counts. */
 static void burst(const char *name, const struct bench_options *options)
 {
     const struct load load = {.clients = 1, .records = 1000, .window = WINDOW, .is_burst = true};
-    measure(name, options, load, device_rate(options));
+    measure(name, options, load, device_rate(options, load));
 }
 
 /* Append records one by one, and let @load read them. */
@@ -640,6 +644,21 @@ static void device_bytes(const char *name, const struct bench_options *options)
     free(latency);
 }
 
+static void device_flushes(const char *name, const struct bench_options *options)
+{
+    const struct load load = {.clients = 1, .records = 1000, .window = WINDOW};
+    struct histogram *latency = bench_histogram();
+    uint64_t before = device_flush_count(options);
+    uint64_t first = responses_total;
+    (void)load_run(options, load, latency);
+    uint64_t flushes = device_flush_count(options) - before;
+    bench_print(&(struct bench_result){.name = name,
+                                       .value = (double)flushes / (double)(responses_total - first),
+                                       .unit = "flushes",
+                                       .sync = bench_setting("PYRALOG_SYNC")});
+    free(latency);
+}
+
 int main(int argument_count, char **arguments)
 {
     static const struct bench_case cases[] = {
@@ -657,6 +676,7 @@ int main(int argument_count, char **arguments)
         {"half load, p99", half},
         {"server CPU per record", server_cpu},
         {"device bytes per byte appended", device_bytes},
+        {"cache flushes per batch", device_flushes},
     };
     return bench_main(argument_count, arguments, cases, sizeof cases / sizeof cases[0]);
 }

@@ -3,8 +3,11 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -13,7 +16,7 @@
 
 #define DEVICE_NAME "device"
 
-void device_open(struct device *device, const struct bench_options *options)
+void device_open_new(struct device *device, const struct bench_options *options)
 {
     char path[PATH_BYTES_MAX];
     bench_path(options, DEVICE_NAME, path, sizeof path);
@@ -22,21 +25,57 @@ void device_open(struct device *device, const struct bench_options *options)
         bench_fail("cannot open '%s' with O_DIRECT: %s; use a --dir on a disk", path,
                    strerror(errno));
     }
-    uint8_t *buffer = bench_memory(DEVICE_WRITE_BYTES_MAX);
-    for (uint64_t position = 0; position < DEVICE_FILE_BYTES; position += DEVICE_WRITE_BYTES_MAX) {
-        if (pwrite(fd, buffer, DEVICE_WRITE_BYTES_MAX, (off_t)position) !=
-            (ssize_t)DEVICE_WRITE_BYTES_MAX) {
-            bench_fail("write '%s': %s", path, strerror(errno));
-        }
-    }
-    if (fsync(fd) != 0) {
-        bench_fail("sync '%s': %s", path, strerror(errno));
+    if (fallocate(fd, 0, 0, (off_t)DEVICE_FILE_BYTES) != 0 || fsync(fd) != 0) {
+        bench_fail("allocate '%s': %s", path, strerror(errno));
     }
     int fd_cached = open(path, O_RDWR | O_CLOEXEC);
     if (fd_cached < 0) {
         bench_fail("open '%s': %s", path, strerror(errno));
     }
-    *device = (struct device){.fd = fd, .fd_cached = fd_cached, .buffer = buffer};
+    *device = (struct device){.fd = fd,
+                              .fd_cached = fd_cached,
+                              .buffer = bench_memory(DEVICE_WRITE_BYTES_MAX)};
+}
+
+void device_open(struct device *device, const struct bench_options *options)
+{
+    device_open_new(device, options);
+    for (uint64_t position = 0; position < DEVICE_FILE_BYTES; position += DEVICE_WRITE_BYTES_MAX) {
+        if (pwrite(device->fd, device->buffer, DEVICE_WRITE_BYTES_MAX, (off_t)position) !=
+            (ssize_t)DEVICE_WRITE_BYTES_MAX) {
+            bench_fail("write '%s/%s': %s", options->dir, DEVICE_NAME, strerror(errno));
+        }
+    }
+    if (fsync(device->fd) != 0) {
+        bench_fail("sync '%s/%s': %s", options->dir, DEVICE_NAME, strerror(errno));
+    }
+}
+
+uint64_t device_flush_count(const struct bench_options *options)
+{
+    enum { FLUSHES_FIELD = 16 };
+    struct stat status;
+    char path[PATH_BYTES_MAX];
+    char line[512] = "";
+
+    if (stat(options->dir, &status) != 0) {
+        bench_fail("stat '%s': %s", options->dir, strerror(errno));
+    }
+    int length = snprintf(path, sizeof path, "/sys/dev/block/%u:%u/partition", major(status.st_dev),
+                          minor(status.st_dev));
+    const char *name = access(path, F_OK) == 0 ? "../stat" : "stat"; /* Only a disk counts them. */
+    (void)snprintf(strrchr(path, '/') + 1, sizeof path - (size_t)length, "%s", name);
+    FILE *file = fopen(path, "re");
+    if (!file || !fgets(line, sizeof line, file)) {
+        bench_fail("cannot read '%s'; use a --dir on a disk", path);
+    }
+    (void)fclose(file);
+    uint64_t count = 0;
+    char *rest = line;
+    for (int field = 0; field < FLUSHES_FIELD; field++) {
+        count = strtoull(rest, &rest, 10);
+    }
+    return count;
 }
 
 /* Return the position for the next write of @bytes_count bytes, and advance past it. */

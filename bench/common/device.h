@@ -32,6 +32,12 @@ struct device {
  * device_close(). */
 void device_open(struct device *device, const struct bench_options *options);
 
+/** Like device_open(), but only allocate the file's blocks, as a log does for a new segment. */
+void device_open_new(struct device *device, const struct bench_options *options);
+
+/** Return how many cache flushes the disk that holds "<dir>" has done, for all processes. */
+uint64_t device_flush_count(const struct bench_options *options);
+
 /** Write @bytes_count bytes, a multiple of the block, durably. Return the nanoseconds it took. */
 uint64_t device_write(struct device *device, size_t bytes_count);
 
