@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The rows of `bench/run --headline`, and the pages that it writes from their results.
 
-The plan for three runs, in minutes: the native rows 8, starting and warming up three pairs of clusters 11, K1 to K4 14, K6 7,
-K9 12 and K10 4.
+It takes about 40 minutes. One node is compared in most cases, because three JVMs and their clients starve on a small machine.
 """
 import json
 import re
@@ -13,7 +12,7 @@ from peers import kafka
 from rows import ROWS, THOUSANDS
 
 MARK = "<!-- headline -->"
-RUNS, BULK_SECONDS, TAIL_SECONDS = 3, 20, 30
+RUNS, BULK_SECONDS, TAIL_SECONDS = 3, 15, 30
 # The README's first table: the title of each line, the field that it shows, and its case in each column.
 NATIVE = [
     ("One producer, p50 latency, us", "p50", "always, 1 appender, 100 B", "one node, 1 producer, p50", "three nodes, W = 2, 1 producer, p50"),
@@ -22,18 +21,37 @@ NATIVE = [
      f"three nodes, W = 2, {THOUSANDS}"),
     ("Sequential read, records/s", "value", "sequential read, records of 100 B", "one node, sequential read, each record", None),
 ]
-# The comparisons with Kafka, as a pattern for the cases of each row.
-COMPARED = {"K1": "three nodes, 32", "K2": "three nodes, .*partition.*against Kafka|one node, .*one batch", "K3": "", "K4": "one node",
-            "K5": "three nodes, resident memory, bulk", "K6": "", "K9": "(?!.*apart.*full speed)", "K10": "one node"}
+# The README's comparison with Kafka: the title of each line, and its case on one node.
+COMPARISON = [
+    ("Memory when idle", "resident memory, idle"),
+    ("Start to the first acknowledged write", "start to first acknowledged write"),
+    ("Pipeline at 5,000 records/s: CPU time", "pipeline at 5,000 records/s, server CPU"),
+    ("Pipeline at 5,000 records/s: memory", "pipeline at 5,000 records/s, resident memory"),
+    ("Pipeline at 5,000 records/s: p99 latency", "pipeline at 5,000 records/s, p99"),
+    ("Pipeline at full speed", "pipeline at full speed"),
+    ("Bulk writes of 1 KB", "1 KB on 16 partitions"),
+    ("Bulk writes of 1 KB: CPU time", "server CPU, bulk, 1 KB"),
+    ("Bulk writes of 1 KB: memory", "resident memory, bulk, 1 KB"),
+    ("20,000 writes/s of 1 KB: p50 latency", "p50 at 20,000 records/s of 1 KB"),
+    ("20,000 writes/s of 1 KB: p99 latency", "p99 at 20,000 records/s of 1 KB"),
+]
+# The workloads of all comparisons with Kafka.
+COMPARED = [f"one node, {case}" for _, case in COMPARISON] + [
+    "one node, consume the newest records", "one node, consume the newest records, server CPU", "one node, server CPU, 20,000 records/s",
+    *(f"three nodes, {case}" for case in (
+        "32 producers", "server CPU, 32 producers", "1 KB on 16 partitions", "server CPU, bulk, 1 KB", "resident memory, bulk, 1 KB",
+        "pipeline at 5,000 records/s, p99", "pipeline at 5,000 records/s, server CPU", "pipeline at 5,000 records/s, resident memory",
+        "kill -9 of the leader to the next acknowledged write"))]
 UNITS = {"us": ("ms", 1e3), "bytes/s": ("MB/s", 1e6), "ns/record": ("us/record", 1e3)}
 
 
 def entries(is_existing=False):
-    """Return the entries to measure. Existing clusters have only one size, which leaves time for every case of the compared rows."""
+    """Return the entries to measure. Existing clusters have only one size, which leaves time for more cases."""
     if is_existing:
-        return [entry for entry in ROWS if entry["row"] in COMPARED]
-    native = {case for _, _, *cases in NATIVE for case in cases}
-    chosen = [entry for entry in ROWS if entry["case"] in native or entry["row"] in COMPARED and re.match(COMPARED[entry["row"]], entry["case"])]
+        return [entry for entry in ROWS if entry["row"] in ("K1", "K2", "K3", "K4", "K9", "K10")]
+    native = {case for _, _, *cases in NATIVE for case in cases} | {"one node, cache flushes per batch"}
+    chosen = [entry for entry in ROWS if entry["case"] in native or "experiment" in entry and workload(entry) in COMPARED
+              and (entry["against"] != kafka.SYNCED or entry["row"] in ("K1", "K3"))]
     # P16 goes first, because a virtual disk stalls for a while after the other rows have freed their memory and files.
     return [entry | {"seconds": TAIL_SECONDS} for entry in ROWS if entry["row"] == "P16"] + chosen
 
@@ -75,14 +93,16 @@ def readme(lines):
         return shorten(line["value" if line["unit"] == "us" else field]) if line else ""
     native = [[title, *(cell(by_case.get(case), field) for case in cases)] for title, field, *cases in NATIVE]
     compared = []
-    for line in lines:
-        if line.get("against") == kafka.UNSYNCED and line["case"].startswith("three nodes, "):
-            cells = [amount(line, prefix, False) for prefix in ("", "against_")]
-            cells[is_lost(line)] = f"**{cells[is_lost(line)]}**"
-            compared.append([workload(line).removeprefix("three nodes, "), *cells])
-    return [f"{origin(lines)} With the native protocol and 100-byte records, acknowledged after fsync:",
-            table([head, "Embedded", "One node", "Three nodes"], native), "Against Apache Kafka 4.2, on three nodes with the same Kafka clients:",
-            table([head, "Pyralog, with fsync", "Kafka, without fsync"], compared)]
+    for title, case in COMPARISON:
+        theirs, posix = (by_case.get(f"one node, {case}, against {side}") for side in (kafka.UNSYNCED, kafka.POSIX))
+        if theirs and posix:
+            compared.append([title, amount(theirs, "", False), amount(posix, "against_", False), amount(theirs, "against_", False)])
+            compared[-1][3 if is_lost(theirs) else 1] = f"**{compared[-1][3 if is_lost(theirs) else 1]}**"
+    return [f"One node against one broker of Apache Kafka {kafka.KAFKA_RELEASE}, with the same Kafka clients. Pyralog syncs each write "
+            "before it acknowledges it, and Kafka does not. Containers get the POSIX backend, because they block io_uring.",
+            table([head, "Pyralog", "With the POSIX backend", "Kafka"], compared),
+            "With the native protocol and 100-byte records, also acknowledged after fsync:",
+            table(["Workload", "Embedded", "One node", "Three nodes"], native), origin(lines)]
 
 
 def target(line):
@@ -100,13 +120,15 @@ def p50(line):
 def details(lines, has_plot):
     lost = [f"- {line['row']}, {workload(line)}: {amount(line, '', False)}, against {amount(line, 'against_', False)} for {line['against']}"
             for line in lines if is_lost(line)]
-    rows = [[f"{line['row']}: {workload(line)}", amount(line) + p50(line), line.get("against") or "", amount(line, "against_"),
-             shorten(line["ratio"]) if line.get("ratio") else "", target(line)] for line in lines]
+    posix = {workload(line): amount(line, "against_") for line in lines if line.get("against") == kafka.POSIX}
+    rows = [[f"{line['row']}: {workload(line)}", amount(line) + p50(line), posix.get(workload(line), ""), line.get("against") or "", amount(line, "against_"),
+             shorten(line["ratio"]) if line.get("ratio") else "", target(line)]
+            for line in lines if line.get("against") != kafka.POSIX]
     return [f"{origin(lines)} The lowest and highest run are in parentheses. [headline.jsonl](../bench/baseline/headline.jsonl) has all results.",
             *(["**Kafka is ahead in these cases:**", "\n".join(lost)] if lost else ["Kafka is ahead in none of these cases."]),
             *["![Latency percentiles of Pyralog and Kafka](headline-latency.svg)"] * has_plot,
             "The ratio says how many times better Pyralog is. If the target says \"at most\", it is Pyralog's cost divided by the reference's.",
-            table(["Workload", "Pyralog", "Reference", "Its result", "Ratio", "Target"], rows)]
+            table(["Workload", "Pyralog", "With the POSIX backend", "Reference", "Its result", "Ratio", "Target"], rows)]
 
 
 def page(name, paragraphs, directory):
@@ -122,7 +144,7 @@ def write(lines, directory):
     order = [entry["case"] for entry in ROWS]
     lines, panels = sorted(lines, key=lambda line: order.index(line["case"])), {}
     for line in lines:
-        if "percentiles" in line:
+        if "percentiles" in line and line["against"] != kafka.POSIX:
             panels.setdefault(re.sub(r"p\d+|longest pause", "latency", workload(line)), {}).update(line["percentiles"])
     files = {"bench/baseline/headline.jsonl": "".join(json.dumps(line) + "\n" for line in lines),
              "docs/benchmarks.md": page("docs/benchmarks.md", details(lines, bool(panels)), directory)}

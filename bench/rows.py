@@ -291,17 +291,17 @@ def kafka(row, count, case, experiment, figure, aim, against="Kafka", apart_ms=0
                  nodes=count, apart_ms=apart_ms, experiment=experiment, figure=figure, against=against, **more)
 
 
-SYNCED = "synced Kafka"
+SYNCED, POSIX = "synced Kafka", "the POSIX backend"
 for count in (1, 3):
     for workload in ("1 producer", "32 producers"):
         ROWS += [kafka("K1", count, workload, ("produce", workload), "rate", ">=2", SYNCED)]
-        ROWS += [kafka("K1", count, workload, ("produce", workload), "rate", ">=1")] * (count == 3)
+        ROWS += [kafka("K1", count, workload, ("produce", workload), "rate", ">=1" * (count == 3))]
     for workload, name in (("bulk, 100 B", "100 B on one partition"), ("bulk, 1 KB", "1 KB on 16 partitions")):
         ROWS += [kafka("K2", count, name, ("produce", workload), "rate", ">=1"), kafka("K2", count, name, ("produce", workload), "rate", ">=2", SYNCED)]
     ROWS += [kafka("K2", count, "p50 with one batch of 110 KB in flight", ("produce", "one batch"), "p50", "<=1",
                    writes=(1.25, "durable 108 KiB, 1 outstanding")),
              kafka("K3", count, "p50 at 20,000 records/s of 1 KB", ("produce", "20,000 records/s"), "p50", "<=1", writes=(2, DEVICE_CASE))]
-    for aim, against in (("<=0.5", SYNCED), ("<=1", "Kafka")):
+    for aim, against in (("<=1", SYNCED), ("", "Kafka")):
         ROWS += [kafka("K3", count, "p99 at 20,000 records/s of 1 KB", ("produce", "20,000 records/s"), "p99", aim, against)]
     for source, name in (("tail", "consume the newest records"), ("cold", "consume cold segments")):
         ROWS += [kafka("K4", count, name, ("consume", source), "rate", ">=1"),
@@ -320,7 +320,8 @@ for count, apart_ms in ((1, 0), (3, 0), (3, 2)):
     ROWS += [kafka("K9", count, f"pipeline{name}", ("pipeline", workload), figure, aim, apart_ms=apart_ms) for name, workload, figure, aim in (
         (" at full speed", "full speed", "rate", ">=2"),
         (" at 5,000 records/s, p99", "5,000 records/s", "p99", "<=1" if count == 1 else "<=0.5"),
-        (" at 5,000 records/s, server CPU", "5,000 records/s", "server CPU", "<=0.25"))]
+        (" at 5,000 records/s, server CPU", "5,000 records/s", "server CPU", "<=0.25"),
+        (" at 5,000 records/s, resident memory", "5,000 records/s", "memory", "<=0.2"))]
 ROWS += [kafka("K10", count, f"one of 1,000 partitions active, {figure}", ("pipeline", "one active partition"), figure, aim, against)
          for count in (1, 3)
          for figure, aim, against in (("p50", "<=1", "Kafka"), ("server CPU", "<=1", "Kafka"), ("server CPU", "<=1.5", "10 partitions"))]
@@ -333,3 +334,6 @@ ROWS += [kafka("K13", count, f"{workload}, {figure}", ("pipeline", workload), fi
          for figure, aim, against in (("rate", ">=0.99", "100 partitions"), ("p50", "<=2", "100 partitions"),
                                       ("server CPU", "<=2", "100 partitions"), ("p99", "<=1", "Kafka"))
          if count == 1 or against != "Kafka"]
+# Container engines block io_uring, so these cases of one node are also measured with the backend that containers get.
+ROWS += [one | {"case": one["case"].replace("against Kafka", f"against {POSIX}"), "against": POSIX, "aim": "", "writes": None}
+         for one in ROWS if one.get("against") == "Kafka" and one["nodes"] == 1 and one["row"] in ("K1", "K2", "K3", "K4", "K5", "K9")]

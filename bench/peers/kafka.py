@@ -27,7 +27,7 @@ from common import programs
 KAFKA_RELEASE = "4.4.0"
 apache_kafka.select(KAFKA_RELEASE)
 OURS, UNSYNCED, SYNCED, NATIVE, FEW = "Pyralog", "Kafka", "synced Kafka", "the native protocol", "10 partitions"
-HUNDRED = "100 partitions"
+HUNDRED, POSIX = "100 partitions", "the POSIX backend"
 # The cases of kafka.c that produce, and the partition counts of their topics.
 LOADS = {"1 producer": 1, "32 producers": 1, "bulk, 100 B": 1, "bulk, 1 KB": 16, "20,000 records/s": 1, "one batch": 1}
 # The loads of Pipeline.java: partitions, records per second (0 is full speed), keys, and topic settings.
@@ -81,7 +81,7 @@ class Servers(contextlib.ExitStack):
 
     def __init__(self, side, count, directory, apart_ms=0):
         super().__init__()
-        self.numbers, self.is_kafka = range(1, count + 1), side != OURS
+        self.numbers, self.is_kafka = range(1, count + 1), side == UNSYNCED
         if self.is_kafka:
             settings = {"min.insync.replicas": min(count, 2), "log.segment.delete.delay.ms": 0, "log.initial.task.delay.ms": 0,
                         "log.retention.check.interval.ms": 1000, "add.partitions.to.txn.retry.backoff.ms": 2}
@@ -90,9 +90,10 @@ class Servers(contextlib.ExitStack):
             self.cluster.format()
             self.addresses = {number: str(port) for number, port in self.cluster.ports.items()}
         else:
-            place = directory / f"nodes-{os.getpid()}"
+            place = directory / f"nodes-{os.getpid()}-{next(TOPIC_NUMBERS)}"
             self.callback(shutil.rmtree, place, ignore_errors=True)
             settings = {"storage.delete_grace_ms": 0}  # Otherwise the topics of finished measurements would fill the disk.
+            settings |= {"storage.backend": "posix"} if side == POSIX else {}
             self.cluster = self.enter_context(harness.Cluster(count, settings, with_proxy=bool(apart_ms), keep=place))
             relay = self.cluster.network
             self.addresses = {number: node.kafka_address for number, node in self.cluster.nodes.items()}
@@ -234,7 +235,8 @@ def for_existing(entries, options):
         raise harness.ClusterError(f"the clusters have {ours} and {theirs} nodes; they need the same number, either one or at least three")
     return [entry | ({"aim": "", "writes": None} if "writes" in entry else {}) for entry in entries
             if entry.get("experiment", [""])[0] in ("produce", "pipeline", "queue", "consume") and "cold" not in entry["experiment"]
-            and entry["figure"] not in ("server CPU", "memory") and (entry["nodes"], entry["apart_ms"]) == (min(ours, 3), 0)]
+            and entry["against"] != POSIX and entry["figure"] not in ("server CPU", "memory")
+            and (entry["nodes"], entry["apart_ms"]) == (min(ours, 3), 0)]
 
 
 class Experiments:
@@ -252,7 +254,7 @@ class Experiments:
 
     def servers(self, side):
         """Return the warm cluster of @side. On first use, start it and run the loads against it in turn."""
-        side = UNSYNCED if side in (UNSYNCED, SYNCED) else OURS
+        side = {UNSYNCED: UNSYNCED, SYNCED: UNSYNCED, POSIX: POSIX}.get(side, OURS)
         if side not in self.warm:
             self.log(f"warming up {side}")
             if address := self.options.pyralog if side == OURS else self.options.kafka:
@@ -261,7 +263,7 @@ class Experiments:
                 self.warm[side] = servers = self.closing.enter_context(Servers(side, self.count, self.directory, self.apart_ms))
                 servers.cluster.launch()
             loads, seconds = self.loads or [("produce", case) for case in LOADS], self.options.warm_up
-            if side == OURS:  # Pyralog has no compiler to warm up, but needs to create its WAL files.
+            if side != UNSYNCED:  # Pyralog has no compiler to warm up, but needs to create its WAL files.
                 loads, seconds = [("produce", "bulk, 1 KB")], min(seconds, 10)
             for name, case in loads if seconds else []:
                 getattr(self, name)(side, case, max(seconds // len(loads) - 1, 1))
@@ -333,6 +335,7 @@ class Experiments:
             else:
                 time.sleep(seconds)
             cpu_ns, line = servers.cpu_ns() - before_ns, self.ask_java("end")
+            memory = figure(servers.resident_mib(), "MiB")
             line["client_cores"] = round((cpu_ns_of(self.java.pid) - client_before_ns) / line["ns"], 2)
             self.ask_java()
             on_error.pop_all()
@@ -340,7 +343,7 @@ class Experiments:
             raise harness.ClusterError(f"{side}: a group read no record within {seconds} s")
         return latency_figures(line) | {"rate": line | figure(line["records"] * 1e9 / line["ns"], "records/s"),
                                         "commits": line | figure(line["records"] / TRANSACTION_RECORDS * 1e9 / line["ns"], "commits/s"),
-                                        "server CPU": figure(cpu_ns / line["records"], "ns/record")}
+                                        "server CPU": figure(cpu_ns / line["records"], "ns/record"), "memory": memory}
 
     def queue(self, side, consumer_count, warm_up_seconds=0):
         """Have a share group work off a backlog, and repeat that until @warm_up_seconds have passed."""

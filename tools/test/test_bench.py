@@ -105,7 +105,7 @@ class TestBench(unittest.TestCase):
                 self.assertTrue(name in bench.kafka.ORDER and hasattr(bench.kafka.Experiments, name), entry)
                 self.assertTrue(name != "produce" or f'"{arguments[0]}"' in source_of("peers/kafka"), entry)
                 self.assertTrue(name != "pipeline" or arguments[0] in bench.kafka.PIPELINES, entry)
-                if "writes" in entry:
+                if entry.get("writes"):
                     self.check_case("bench_device", entry["writes"][1])
                 continue
             case = entry.get("program_case", entry["case"])
@@ -179,15 +179,15 @@ class TestBench(unittest.TestCase):
         """the README and the report show the same results, and the report lists each case in which Kafka is ahead"""
         def result(value):
             return figure(value, **dict.fromkeys(bench.PERCENTILES, value))
-        lines = [bench.median_line(entry, [(result(ours), result(900 if entry["row"] == "K1" else 100)) for ours in (300, 500, 400)])
+        lines = [bench.median_line(entry, [(result(ours), result(900 if entry["row"] == "K2" else 100)) for ours in (300, 500, 400)])
                  | {"machine": "m", "commit": "c"} for entry in bench.headline.entries()]
         with tempfile.TemporaryDirectory() as directory:
             bench.headline.write(lines, Path(directory))
             readme, report = (Path(directory, name).read_text(encoding="utf-8") for name in ("README.md", "docs/benchmarks.md"))
         self.assertEqual(readme.count("| 400 | 400 | 400 |"), 3)
-        self.assertIn("| 32 producers | 400 records/s | **900 records/s** |", readme)
-        self.assertEqual(report.count("400 records/s (300 to 500)"), len(lines))
-        self.assertEqual(re.findall(r"(?m)^- (K\d+)", report), ["K1", "K1"])
+        self.assertIn("| Bulk writes of 1 KB | 400 records/s | 900 records/s | **900 records/s** |", readme)
+        self.assertEqual(report.count("400 records/s (300 to 500)"), sum(line["against"] != bench.kafka.POSIX for line in lines))
+        self.assertEqual(re.findall(r"(?m)^- (K\d+)", report), ["K2", "K2"])
         self.assertRegex(bench.headline.page("README.md", ["new"], ROOT), r"(?s)^# Pyralog.*-->\nnew\n<!--.*## Learn more")
 
     def test_usage(self):
