@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The overload phase of test_ordinary_life.py. It compares timings, so the machine's other load must be steady."""
 import json
+import re
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -12,6 +13,8 @@ CLIENT_COUNT = 8  # Each may have 4,096 requests in flight.
 FILL_S = 15  # Until the write caches are full and the partitions have files, a cluster takes more than it can sustain.
 OVERLOAD_S = 20
 RECOVERY_S = 10
+# A leader change that follows a transfer was requested. The old leader logs by whom.
+REQUESTED = re.compile("transferred the leadership|returns to the preferred leader")
 
 
 def append(cluster, *options):
@@ -24,15 +27,17 @@ def append(cluster, *options):
     return result["records_per_second"], result["latency_ns"]["p50"] / 1e6
 
 
-def count_elections(cluster):
-    return sum(node.log.read_text().count(" leader_elected ") for node in cluster.nodes.values())
+def unrequested_leader_changes(cluster):
+    """Return the lines that the nodes have logged about such changes."""
+    logs = "".join(node.log.read_text() for node in cluster.nodes.values())
+    return {line for line in re.findall(r".* leader_(?:elected|stepped_down) .*", logs) if not REQUESTED.search(line)}
 
 
 def check_overload(case, cluster, partition_count=100):
     """Offer @cluster twice the load that it can take, from clients that do not slow down. @case makes the assertions."""
     command(cluster, f"topic create overload --partitions={partition_count} --segment-size=1MiB --retention-size=1MiB")
     _, normal_ms = append(cluster, "--rate=100", "--warmup=2s", "--duration=2s")
-    elections = count_elections(cluster)
+    changes = unrequested_leader_changes(cluster)
     append(cluster, "--threads=4", "--async=1000", f"--duration={FILL_S}s")
     peak = max(append(cluster, "--threads=4", f"--async={window}", "--warmup=3s", "--duration=10s")[0] for window in (250, 1000))
 
@@ -48,7 +53,7 @@ def check_overload(case, cluster, partition_count=100):
     print(f"# overload: {rate:.0f} of at most {peak:.0f} records/s, and all were answered {late_s:.1f} s after its end; "
           f"p50 of {normal_ms:.1f} ms before, {overloaded_ms:.0f} ms during, and {recovered_ms:.1f} ms after")
     case.assertGreater(rate, 0.8 * peak)
-    case.assertEqual(count_elections(cluster), elections)
+    case.assertEqual(unrequested_leader_changes(cluster) - changes, set())
     case.assertLess(late_s, RECOVERY_S)
     case.assertLess(recovered_ms, 2 * normal_ms + 2)
     command(cluster, "topic delete overload")

@@ -12,7 +12,6 @@ A new feature adds a workload to life_workloads.py.
 """
 import collections
 import os
-import re
 import shutil
 import statistics
 import subprocess
@@ -25,7 +24,7 @@ from pathlib import Path
 import harness
 import life_workloads as workloads
 import rdkafka
-from life_overload import check_overload
+from life_overload import check_overload, unrequested_leader_changes
 
 MIB = 1 << 20
 IS_LONG = os.environ.get("PYRALOG_TEST_LENGTH") == "long"
@@ -43,8 +42,6 @@ STREAMS = (
 # How much the median of each resource may grow from the third quarter of the run to the last. Memory varies by about 20 MiB
 # with the load, and deleted topics keep their files for an hour.
 GROWTH_MAX = {"memory (MiB)": 40, "descriptors": 40, "disk (MiB)": 96}
-# A leader change that follows a transfer was requested. The old leader logs by whom.
-REQUESTED = re.compile("transferred the leadership|returns to the preferred leader")
 
 
 def idle_core_count():
@@ -118,9 +115,7 @@ class OrdinaryLife(unittest.TestCase):
                    for key, values in sorted(samples.items())}
         for (name, number), quarters in medians.items():
             print(f"# {name} of node {number}, by quarter: {quarters}")
-        for node in self.cluster.nodes.values():
-            changes = re.findall(r".* leader_(?:elected|stepped_down) .*", node.log.read_text())
-            self.assertEqual([line for line in changes if not REQUESTED.search(line)], [])
+        self.assertEqual(unrequested_leader_changes(self.cluster), set())
         self.assertEqual([key for key, quarters in medians.items() if quarters[3] - quarters[2] > GROWTH_MAX[key[0]]], [])
 
     def restart_each_node(self):
