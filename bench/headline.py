@@ -107,7 +107,7 @@ def readme(lines):
 
 def target(line):
     allowance = f", after adding {shorten(line['allowance'] / 1e3)} ms for durable writes" if "allowance" in line else ""
-    text = re.sub(r"(?:ratio)?([<>])=(.*)", lambda match: f"at {'most' if match[1] == '<' else 'least'} {match[2]}{allowance}", line["aim"])
+    text = re.sub(r"(?:ratio|value)?([<>])=(.*)", lambda match: f"at {'most' if match[1] == '<' else 'least'} {match[2]}{allowance}", line["aim"])
     text = re.sub(r"value>(\d+)", lambda match: f"over {int(match[1]):,}", text)
     return {True: f"Met: {text}", False: f"**Missed:** {text}", None: ""}[line["met"]]
 

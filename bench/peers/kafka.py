@@ -35,7 +35,8 @@ RETENTION = {"segment.ms": "5000", "retention.ms": "5000"}  # Short enough that 
 PIPELINES = {"full speed": (100, 0, 1 << 20, RETENTION), "5,000 records/s": (100, 5000, 1 << 20, RETENTION),
              "one active partition": (1000, 500, 1, None), "rolling restart": (12, 500, 1 << 20, None)}
 # The loads of K13. They run for longer, because Pyralog flushes each of so many partitions only every 30 s.
-MANY_PARTITIONS = {f"{count:,} active partitions": (count, 5000, 1 << 20, None) for count in (2000, 10000)}
+# Kafka creates a topic with at most 10,000 metadata records, one of which is for the topic itself.
+MANY_PARTITIONS = {f"{count:,} active partitions": (min(count, 9990), 5000, 1 << 20, None) for count in (2000, 10000)}
 MANY_LEAD_IN_SECONDS, MANY_SECONDS = 40, 60
 PIPELINES |= MANY_PARTITIONS
 # The loads of Pipeline.java that use transactions, and their numbers of producers. They have one group.
