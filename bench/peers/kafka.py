@@ -84,7 +84,8 @@ class Servers(contextlib.ExitStack):
         super().__init__()
         self.numbers, self.is_kafka = range(1, count + 1), side == UNSYNCED
         if self.is_kafka:
-            settings = {"min.insync.replicas": min(count, 2), "log.segment.delete.delay.ms": 0, "log.initial.task.delay.ms": 0,
+            # Without any delay, Kafka 4.4 fails fetches whose segment it has just deleted.
+            settings = {"min.insync.replicas": min(count, 2), "log.segment.delete.delay.ms": 1000, "log.initial.task.delay.ms": 0,
                         "log.retention.check.interval.ms": 1000, "add.partitions.to.txn.retry.backoff.ms": 2}
             self.cluster = self.enter_context(apache_kafka.Cluster(count, settings, apache_kafka.JVM_FOR_BENCHMARKS, directory))
             relay = self.relay_brokers() if apart_ms else None
