@@ -66,7 +66,8 @@ def write_page(path, version, summary, body, related):
 
 def command_page(directory, version, words, related):
     """Write the page of the command @words, and return the commands that its help lists."""
-    text = subprocess.run([*words, "--help"], stdout=subprocess.PIPE, text=True, check=True).stdout
+    lists_all = [Path(word).name for word in words] == ["pyralog"]  # Its --help has only the common commands.
+    text = subprocess.run([*words, *(["help", "all"] if lists_all else ["--help"])], stdout=subprocess.PIPE, text=True, check=True).stdout
     title, *blocks = text.strip().split("\n\n")
     command, summary = title.split(" - ", 1)
     name = command.replace(" ", "-")

@@ -33,6 +33,43 @@ static const struct {
     {"log", "inspect and repair a data directory offline"},
 };
 
+/* Other names for commands. */
+static const struct alias {
+    const char *word;
+    const struct args_command *command;
+    const char *option; /* What the name implies, or NULL. */
+} aliases[] = {
+    {"status", &cluster_status_command, NULL},
+    {"doctor", &why_command, "--deep"},
+};
+
+/* The first words that `pyralog --help` explains. It must fit into a terminal of 24 lines. */
+static const struct {
+    const char *heading;
+    const char *words[6];
+} tasks[] = {
+    {"Run a cluster", {"dev", "serve", "cluster"}},
+    {"Read and write", {"topic", "produce", "consume", "group", "kv", "sql"}},
+    {"Find problems", {"status", "why", "top"}},
+};
+
+static const struct alias *find_alias(const char *word)
+{
+    for (size_t index = 0; index < COUNT_OF(aliases); index++) {
+        if (strcmp(aliases[index].word, word) == 0) {
+            return &aliases[index];
+        }
+    }
+    return NULL;
+}
+
+const char *commands_implied_option(const char *word)
+{
+    const struct alias *alias = find_alias(word);
+
+    return alias ? alias->option : NULL;
+}
+
 const struct args_command *commands_at(size_t index)
 {
     const struct args_command *command = commands[index];
@@ -61,7 +98,7 @@ static enum pyr_err unknown_command_error(const char *noun,
                                           struct pyr_error *reterr)
 {
     struct command_name all[COMMANDS_MAX];
-    const char *names[COMMANDS_MAX] = {NULL};
+    const char *names[COMMANDS_MAX + COUNT_OF(aliases)] = {NULL};
     size_t count = 0;
     for (size_t index = 0; commands[index]; index++) {
         all[index] = commands_name(index);
@@ -69,14 +106,17 @@ static enum pyr_err unknown_command_error(const char *noun,
             names[count++] = noun ? all[index].verb : all[index].noun;
         }
     }
+    for (size_t index = 0; !noun && index < COUNT_OF(aliases); index++) {
+        names[count++] = aliases[index].word;
+    }
     const char *near = args_nearest(typed, names, count);
     const char *blank = noun ? " " : "";
     if (near) {
         return err_set(reterr, PYR_ERR_INVALID, "unknown command '%s%s%s', did you mean '%s%s%s'?",
                        noun ? noun : "", blank, typed, noun ? noun : "", blank, near);
     }
-    return err_set(reterr, PYR_ERR_INVALID, "unknown command '%s%s%s'; see pyralog%s%s --help",
-                   noun ? noun : "", blank, typed, blank, noun ? noun : "");
+    return err_set(reterr, PYR_ERR_INVALID, "unknown command '%s%s%s'; see pyralog %s %s",
+                   noun ? noun : "", blank, typed, noun ? noun : "help", noun ? "--help" : "all");
 }
 
 enum pyr_err commands_find(int argc,
@@ -87,10 +127,16 @@ enum pyr_err commands_find(int argc,
 {
     const char *verb = argc > 1 ? argv[1] : "";
     verb = strcmp(verb, "ls") == 0 ? "list" : verb;
-    const char *noun = strcmp(argv[0], "doctor") == 0 ? "why" : argv[0];
+    const struct alias *alias = find_alias(argv[0]);
+
+    if (alias) {
+        *ret_command = alias->command;
+        *ret_word_count = 1;
+        return PYR_OK;
+    }
     for (size_t index = 0; commands[index]; index++) {
         const struct command_name name = commands_name(index);
-        if (strcmp(name.noun, noun) == 0 && (!name.verb || strcmp(name.verb, verb) == 0)) {
+        if (strcmp(name.noun, argv[0]) == 0 && (!name.verb || strcmp(name.verb, verb) == 0)) {
             *ret_command = commands[index];
             *ret_word_count = name.verb ? 2 : 1;
             return PYR_OK;
@@ -116,6 +162,32 @@ const char *commands_group_summary(const char *noun)
     return NULL;
 }
 
+/* Return the summary of the command, or of the group of commands, that starts with @word. */
+static const char *summary_of(const char *word)
+{
+    const struct args_command *command = NULL;
+    int word_count = 0;
+
+    return commands_find(1, &word, &command, &word_count, NULL) == PYR_OK
+               ? command->summary
+               : commands_group_summary(word);
+}
+
+void commands_overview(FILE *out)
+{
+    (void)fputs("Usage: pyralog COMMAND [options] [arguments]\n", out);
+    for (size_t task = 0; task < COUNT_OF(tasks); task++) {
+        const char *const *words = tasks[task].words;
+        (void)fprintf(out, "\n%s:\n", tasks[task].heading);
+        for (size_t index = 0; index < COUNT_OF(tasks[task].words) && words[index]; index++) {
+            (void)fprintf(out, "  %-9s %s\n", words[index], summary_of(words[index]));
+        }
+    }
+    (void)fputs("\nStart with pyralog dev. pyralog COMMAND --help explains a command, and\n"
+                "pyralog help all also lists those for users, settings, backups and migration.\n",
+                out);
+}
+
 void commands_help(const char *noun, FILE *out)
 {
     const char *summary = noun ? commands_group_summary(noun) : NULL;
@@ -131,6 +203,6 @@ void commands_help(const char *noun, FILE *out)
         }
     }
     (void)fprintf(out, "\n"
-                       "Run pyralog COMMAND --help for details, or pyralog --version for build\n"
+                       "Run pyralog COMMAND --help for details, or pyralog version for build\n"
                        "information. For benchmarks, see pyralog-load(1).\n");
 }

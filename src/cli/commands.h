@@ -25,6 +25,10 @@ MUST_CHECK enum pyr_err commands_find(int argc,
                                       int *ret_word_count,
                                       struct pyr_error *reterr);
 
+/** Return the option that the first @word of a command implies, such as --deep for doctor, or
+ * NULL. */
+const char *commands_implied_option(const char *word);
+
 struct command_name {
     const char *words; /* Without the program's name: "log dump". */
     char noun[16];
@@ -38,6 +42,9 @@ struct command_name commands_name(size_t index);
 
 /** Return the one-line summary of the command group @noun, or NULL if there is no such group. */
 const char *commands_group_summary(const char *noun);
+
+/** Print the most common commands, grouped by task. */
+void commands_overview(FILE *out);
 
 /** Print the list of commands that begin with @noun, all if it is NULL. */
 void commands_help(const char *noun, FILE *out);

@@ -16,7 +16,7 @@ static void print_bash_commands(FILE *out)
             (void)fprintf(out, "%s ", commands_name(index).noun);
         }
     }
-    (void)fprintf(out, "help --help --version\"\n");
+    (void)fprintf(out, "status version help --help --version\"\n");
     for (size_t index = 0; commands_at(index); index++) {
         const struct command_name name = commands_name(index);
         if (name.verb && name.is_first) {
@@ -124,6 +124,8 @@ static void print_zsh_nouns(FILE *out)
                 name.verb ? commands_group_summary(name.noun) : commands_at(index)->summary, out);
         }
     }
+    print_zsh_choice("status", cluster_status_command.summary, out);
+    print_zsh_choice("version", "print the version and build information", out);
 }
 
 static void print_zsh_verbs(FILE *out)

@@ -30,14 +30,18 @@ int main(int argc, char **argv)
     argv += leading_count;
 
     if (argc == 1) {
-        commands_help(NULL, stderr);
+        commands_overview(stderr);
         return 2;
     }
     if (is_help(argv[1]) && argc == 2) {
+        commands_overview(stdout);
+        return args_finish(&program, 0);
+    }
+    if (is_help(argv[1]) && strcmp(argv[2], "all") == 0) {
         commands_help(NULL, stdout);
         return args_finish(&program, 0);
     }
-    if (strcmp(argv[1], "--version") == 0) {
+    if (strcmp(argv[1], "--version") == 0 || strcmp(argv[1], "version") == 0) {
         args_version(&program);
         return args_finish(&program, 0);
     }
@@ -61,9 +65,9 @@ int main(int argc, char **argv)
         args_help(command, stdout);
         return args_finish(&program, 0);
     }
-    char deep[] = "--deep";
-    if (strcmp(argv[first], "doctor") == 0) { /* An alias of "why --deep". */
-        argv[first] = deep;
+    const char *implied = commands_implied_option(argv[first]);
+    if (implied) {
+        argv[first] = (char *)bytes_unconst((const uint8_t *)implied);
         word_count = 0;
     }
     int used = first + word_count;

@@ -88,7 +88,23 @@ TEST(pyralog, suggests_the_closest_command)
               "pyralog: log stat: DIR is missing: pyralog log stat DIR\n");
     check_end(PROGRAM("pyralog", "log", "dump", "--limit=0", "x"), 2,
               "pyralog: log dump: --limit: '0' is below 1\n");
-    check_end(PROGRAM("pyralog"), 2, "Commands:");
+    check_end(PROGRAM("pyralog"), 2, "Run a cluster:");
+    check_end(PROGRAM("pyralog", "statsu"), 2, "did you mean 'status'?\n");
+    check_end(PROGRAM("pyralog", "frobnicate"), 2, "; see pyralog help all\n");
+}
+
+TEST(pyralog, fits_its_help_on_one_screen)
+{
+    struct program *program = PROGRAM("pyralog", "--help");
+    int line_count = 0;
+
+    for (const char *line = program->out; *line; line = strchr(line, '\n') + 1) {
+        CHECK(strcspn(line, "\n") < 80);
+        line_count++;
+    }
+    CHECK(line_count > 10 && line_count < 24);
+    free(program);
+    check_end(PROGRAM("pyralog", "version"), 0, "pyralog " PYR_VERSION);
 }
 
 TEST(pyralog, prints_its_version)
@@ -588,6 +604,8 @@ TEST(help, matches_golden_files)
     for (size_t index = 0; index < sizeof commands / sizeof *commands; index++) {
         check_help(commands[index]);
     }
+    check_golden(PROGRAM("pyralog", "help", "all"), "test/cli/golden/pyralog-all.txt");
+    check_golden(PROGRAM("pyralog", "status", "-h"), "test/cli/golden/pyralog-cluster-status.txt");
     check_golden(PROGRAM("pyralog", "log", "dump", "-h"), "test/cli/golden/pyralog-log-dump.txt");
     check_golden(PROGRAM("pyralog", "help", "log", "verify"),
                  "test/cli/golden/pyralog-log-verify.txt");
