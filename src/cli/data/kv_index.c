@@ -1,76 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog slow-queries`, `pyralog kv add-index`, which it advises, and `pyralog kv drop-index`.
+ * `pyralog kv add-index` and `pyralog kv drop-index`.
  */
-#include <stdlib.h>
-
 #include "admin/format.h"
 #include "cli/commands.h"
-#include "client/admin/slow_queries.h"
 #include "client/admin/topics.h"
 
 struct index_options {
     const char *index;
-};
-
-static void print_query(size_t rank, struct pyr_sql_profile *query)
-{
-    (void)printf("%s%zu. %s\n", rank > 1 ? "\n" : "", rank, PRINTABLE(query->statement));
-    (void)printf("   time    %s in total (planning %s, execution %s); longest run %s\n",
-                 format_duration(query->planning_ns + query->execution_ns).text,
-                 format_duration(query->planning_ns).text,
-                 format_duration(query->execution_ns).text, format_duration(query->max_ns).text);
-    (void)printf("   runs    %s (%s failed or canceled), last at %s%s%s\n",
-                 format_count(query->runs).text, format_count(query->failures).text,
-                 format_time(query->last_ms).text, query->user[0] ? " by " : "",
-                 PRINTABLE(query->user));
-    (void)printf("   rows    %s read, %s returned\n", format_count(query->rows_read).text,
-                 format_count(query->rows_returned).text);
-    for (char *rest = query->plan; rest && rest[0];) {
-        const char *line = strsep(&rest, "\n");
-        (void)printf("   %-8s%s\n", line == query->plan ? "plan" : "", PRINTABLE(line));
-    }
-    if (query->advice[0]) {
-        (void)printf("   advice  an index would read fewer rows: %s\n", query->advice);
-    }
-}
-
-static enum pyr_err slow_queries_run(struct cli_session *session, struct pyr_error *reterr)
-{
-    TRY(cli_connect(session, reterr));
-    struct pyr_sql_top *top = malloc(sizeof *top);
-    if (!top) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the slow queries");
-    }
-    enum pyr_err err = pyr_sql_cluster_top(session->api, top, reterr);
-    if (err == PYR_OK && session->is_json) {
-        query_print_top(stdout, top);
-    } else if (err == PYR_OK) {
-        (void)fputs(top->count == 0 ? "No slow queries since the nodes started.\n" : "", stdout);
-        for (size_t index = 0; index < top->count; index++) {
-            print_query(index + 1, &top->queries[index]);
-        }
-        if (top->nodes_missing > 0) {
-            (void)printf("\n%s did not respond, so queries may be missing.\n",
-                         plural(top->nodes_missing, "node").text);
-        }
-    }
-    free(top);
-    return err;
-}
-
-static const struct args_option slow_queries_table[] = {CONNECT_ROWS("print JSON")};
-
-const struct args_command slow_queries_command = {
-    .words = "pyralog slow-queries",
-    .summary = "show slow SQL statements, and indexes that would help",
-    .usage = LINES("pyralog slow-queries [options]"),
-    .about = LINES("Shows the ten slow SQL statements with the highest total time, from pyralog",
-                   "sql, the library, HTTP and the console. Literals are replaced by ?. Users who",
-                   "may not describe the cluster see only their own statements."),
-    OPTIONS(slow_queries_table, struct index_options),
-    .examples = LINES("pyralog slow-queries"),
-    .run = slow_queries_run,
 };
 
 /* Copy the definitions in @old to @list, except that of the index @name. */
