@@ -158,9 +158,11 @@ void format_hex(const uint8_t *data, size_t count, char *text)
 
 void format_json_tree(struct json *json, const cJSON *root)
 {
-    const cJSON *next[JSON_DEPTH_MAX + 1] = {root}; /* The next item at each depth. */
+    const cJSON *next[JSON_DEPTH_MAX + 1] = {0}; /* The next item at each depth. */
+    const size_t root_depth = json->depth;
     char digits[32];
 
+    next[root_depth] = root;
     do {
         const cJSON *item = next[json->depth];
         if (!item) {
@@ -183,5 +185,5 @@ void format_json_tree(struct json *json, const cJSON *root)
         } else {
             json_put_text(json, name, cJSON_GetStringValue(item));
         }
-    } while (json->depth > 0);
+    } while (json->depth > root_depth);
 }

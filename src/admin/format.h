@@ -61,5 +61,5 @@ void format_wrapped(FILE *out, const char *text, int column, int indent);
 /** Write @count bytes of @data to @text as hex digits, followed by a NUL. */
 void format_hex(const uint8_t *data, size_t count, char *text);
 
-/** Write the document @root to the unused writer @json. Values nested too deep become null. */
+/** Write @root to @json, under its own name in an object. Values nested too deep become null. */
 void format_json_tree(struct json *json, const struct cJSON *root);

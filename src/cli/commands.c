@@ -41,6 +41,7 @@ static const struct alias {
 } aliases[] = {
     {"status", &cluster_status_command, NULL},
     {"doctor", &why_command, "--deep"},
+    {"slow-queries", &slow_command, "--sql"},
 };
 
 /* The first words that `pyralog --help` explains. It must fit into a terminal of 24 lines. */

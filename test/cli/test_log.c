@@ -566,7 +566,6 @@ TEST(help, matches_golden_files)
         "pyralog kv scan",
         "pyralog why",
         "pyralog slow",
-        "pyralog slow-queries",
         "pyralog profile",
         "pyralog top",
         "pyralog cluster",

@@ -388,7 +388,7 @@ class Sql(Workload):
                                          b'{"statement": "SELECT sum(amount) FROM sales"}', {"Content-Type": "application/json"})
         with urllib.request.urlopen(request, timeout=60) as response:
             expect(json.load(response)["rows"], [[2 * self.steps + 2]], "the sum")
-        command(self.cluster, "slow-queries")
+        command(self.cluster, "slow --sql")
 
 
 class TopicChurn(Workload):

@@ -92,7 +92,8 @@ class SqlOverHttp(Statements):
             self.ok("sql", "--slow=0s", f"SELECT key /* secret */ FROM users WHERE city = '{city}'")
         entry = self.logged("SELECT key FROM users WHERE city = ?", runs=2)
         self.assertEqual((entry["rows_read"], entry["rows_returned"], entry["failures"]), (1000, 20, 0))
-        self.assertRegex(self.ok("slow-queries"), "users: full scan.*\n.*pyralog kv add-index --index=city:text users\n")
+        self.assertIn(entry["statement"], [row["statement"] for row in json.loads(self.ok("slow", "--json"))["queries"]])
+        self.assertRegex(self.ok("slow"), "users: full scan.*\n.*pyralog kv add-index --index=city:text users\n")
         self.assertIn("id:number,city:text", self.ok(*entry["advice"].split()[1:]))
         profile = self.sql("SELECT key FROM users WHERE city = 'secret1'")["profile"]
         self.assertEqual((profile["rows_read"], profile["rows_returned"], profile["advice"]), (10, 10, ""))

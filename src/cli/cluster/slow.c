@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog slow`: merges the slow logs of all nodes (trace/slow_log.h), and prints them.
+ * `pyralog slow`: merges the slow logs of all nodes (trace/slow_log.h) and their slow SQL
+ * statements, and prints them.
  */
 #include <cjson/cJSON.h>
 #include <stdlib.h>
@@ -15,6 +16,7 @@ enum { TOP_MAX = 10 };
 
 struct slow_options {
     int64_t count;
+    bool is_sql_only;
 };
 
 static uint64_t number_of(const cJSON *row, const char *name)
@@ -141,59 +143,6 @@ static void print_tables(const cJSON *latest, const cJSON *top)
     }
 }
 
-static enum pyr_err slow_run(struct cli_session *session, struct pyr_error *reterr)
-{
-    TRY(cli_open_view(session, NULL, reterr));
-    const struct slow_options *options = session->options;
-    const struct view *view = session->view;
-    cJSON *all = cJSON_CreateObject();
-    cJSON *latest = cJSON_AddArrayToObject(all, "latest");
-    cJSON *top = cJSON_AddArrayToObject(all, "top");
-    bool has_page = false;
-
-    for (uint32_t index = 0; latest && top && index < view->response->node_count; index++) {
-        cJSON *page = fetch_page(&view->nodes[index], session);
-        merge(latest, page, "latest", "time_ms", (int)options->count);
-        merge(top, page, "top", "total_ns", TOP_MAX);
-        has_page = has_page || page;
-        cJSON_Delete(page);
-    }
-    enum pyr_err err = PYR_OK;
-    if (!has_page) {
-        err = err_set(reterr, PYR_ERR_IO, "no slow log could be read");
-    } else if (session->is_json) {
-        format_json_tree(&(struct json){.file = stdout}, all);
-        (void)putchar('\n');
-    } else {
-        print_tables(latest, top);
-    }
-    cJSON_Delete(all);
-    return err;
-}
-
-#define FIELD(name) .field = offsetof(struct slow_options, name)
-
-static const struct args_option slow_table[] = {
-    {"count", "N", "10", "how many of the latest slow requests to show", ARGS_NUMBER, FIELD(count),
-     .short_name = 'c', .range = {1, 1000}},
-    CONNECT_ROWS("print one JSON object"),
-};
-
-const struct args_command slow_command = {
-    .words = "pyralog slow",
-    .summary = "show slow requests, and where their time went",
-    .usage = LINES("pyralog slow [options]"),
-    .about = LINES("Shows the latest requests that took at least tracing.slow_request_ms on any",
-                   "node, with the time of each stage and of each follower. Then lists the ten",
-                   "operations and partitions that have spent the most time in slow requests.",
-                   "For whole SQL statements, see pyralog slow-queries."),
-    OPTIONS(slow_table, struct slow_options),
-    .examples = LINES("pyralog slow", "pyralog slow --count=100 --json"),
-    .run = slow_run,
-};
-
-#undef FIELD
-
 static void print_query(size_t rank, struct pyr_sql_profile *query)
 {
     (void)printf("%s%zu. %s\n", rank > 1 ? "\n" : "", rank, PRINTABLE(query->statement));
@@ -216,40 +165,113 @@ static void print_query(size_t rank, struct pyr_sql_profile *query)
     }
 }
 
-static enum pyr_err slow_queries_run(struct cli_session *session, struct pyr_error *reterr)
+static void print_queries(struct pyr_sql_top *top)
 {
-    TRY(cli_connect(session, reterr));
-    struct pyr_sql_top *top = malloc(sizeof *top);
-    if (!top) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the slow queries");
+    for (size_t index = 0; index < top->count; index++) {
+        print_query(index + 1, &top->queries[index]);
     }
-    enum pyr_err err = pyr_sql_cluster_top(session->api, top, reterr);
-    if (err == PYR_OK && session->is_json) {
-        query_print_top(stdout, top);
-    } else if (err == PYR_OK) {
-        (void)fputs(top->count == 0 ? "No slow queries since the nodes started.\n" : "", stdout);
-        for (size_t index = 0; index < top->count; index++) {
-            print_query(index + 1, &top->queries[index]);
-        }
-        if (top->nodes_missing > 0) {
-            (void)printf("\n%s did not respond, so queries may be missing.\n",
-                         plural(top->nodes_missing, "node").text);
-        }
+    if (top->nodes_missing > 0) {
+        (void)printf("\n%s did not respond, so queries may be missing.\n",
+                     plural(top->nodes_missing, "node").text);
     }
-    free(top);
+}
+
+/* Merge the slow logs of all nodes into the lists @latest and @top. */
+static enum pyr_err read_requests(struct cli_session *session,
+                                  cJSON *latest,
+                                  cJSON *top,
+                                  struct pyr_error *reterr)
+{
+    const struct slow_options *options = session->options;
+    bool has_page = false;
+
+    TRY(cli_open_view(session, NULL, reterr));
+    for (uint32_t index = 0; latest && top && index < session->view->response->node_count;
+         index++) {
+        cJSON *page = fetch_page(&session->view->nodes[index], session);
+        merge(latest, page, "latest", "time_ms", (int)options->count);
+        merge(top, page, "top", "total_ns", TOP_MAX);
+        has_page = has_page || page;
+        cJSON_Delete(page);
+    }
+    return has_page ? PYR_OK : err_set(reterr, PYR_ERR_IO, "no slow log could be read");
+}
+
+/* Write the lists of @requests, and @queries, into the open object of @json. */
+static void put_all(struct json *json, const cJSON *requests, const struct pyr_sql_top *queries)
+{
+    for (const cJSON *list = requests->child; list; list = list->next) {
+        format_json_tree(json, list);
+    }
+    json_put_uint(json, "nodes_missing", queries->nodes_missing);
+    json_begin_array(json, "queries");
+    for (size_t index = 0; index < queries->count; index++) {
+        query_put_json(json, NULL, &queries->queries[index]);
+    }
+    json_end(json);
+}
+
+/* Read and print the slow log. @requests and @queries are empty. */
+static enum pyr_err show_slow_log(struct cli_session *session,
+                                  cJSON *requests,
+                                  struct pyr_sql_top *queries,
+                                  struct pyr_error *reterr)
+{
+    bool has_requests = !((const struct slow_options *)session->options)->is_sql_only;
+    cJSON *latest = has_requests ? cJSON_AddArrayToObject(requests, "latest") : NULL;
+    cJSON *top = has_requests ? cJSON_AddArrayToObject(requests, "top") : NULL;
+
+    TRY(has_requests ? read_requests(session, latest, top, reterr) : cli_connect(session, reterr));
+    TRY(pyr_sql_cluster_top(session->api, queries, reterr));
+    if (session->is_json) {
+        put_all(cli_json(session), requests, queries);
+        return PYR_OK;
+    }
+    if (has_requests) {
+        print_tables(latest, top);
+        (void)fputs(queries->count > 0 ? "\nSlow SQL statements, by total time:\n" : "", stdout);
+    } else if (queries->count == 0) {
+        (void)fputs("No slow queries since the nodes started.\n", stdout);
+    }
+    print_queries(queries);
+    return PYR_OK;
+}
+
+static enum pyr_err slow_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    cJSON *requests = cJSON_CreateObject();
+    struct pyr_sql_top *queries = malloc(sizeof *queries);
+    enum pyr_err err = requests && queries
+                           ? show_slow_log(session, requests, queries, reterr)
+                           : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the slow log");
+
+    free(queries);
+    cJSON_Delete(requests);
     return err;
 }
 
-static const struct args_option slow_queries_table[] = {CONNECT_ROWS("print JSON")};
+#define FIELD(name) .field = offsetof(struct slow_options, name)
 
-const struct args_command slow_queries_command = {
-    .words = "pyralog slow-queries",
-    .summary = "show slow SQL statements, and indexes that would help",
-    .usage = LINES("pyralog slow-queries [options]"),
-    .about = LINES("Shows the ten slow SQL statements with the highest total time, from pyralog",
-                   "sql, the library, HTTP and the console. Literals are replaced by ?. Users who",
-                   "may not describe the cluster see only their own statements."),
-    COMMON_OPTIONS(slow_queries_table),
-    .examples = LINES("pyralog slow-queries"),
-    .run = slow_queries_run,
+static const struct args_option slow_table[] = {
+    {"count", "N", "10", "how many of the latest slow requests to show", ARGS_NUMBER, FIELD(count),
+     .short_name = 'c', .range = {1, 1000}},
+    {"sql", NULL, NULL,
+     "show only SQL statements; a user who may not describe the cluster sees only its own",
+     ARGS_FLAG, FIELD(is_sql_only)},
+    CONNECT_ROWS("print one JSON object"),
 };
+
+const struct args_command slow_command = {
+    .words = "pyralog slow",
+    .summary = "show slow requests and SQL, and where their time went",
+    .usage = LINES("pyralog slow [options]"),
+    .about = LINES("Shows the latest requests that took at least tracing.slow_request_ms on any",
+                   "node, with the time of each stage and of each follower. Then lists the ten",
+                   "operations and partitions that have spent the most time in slow requests.",
+                   "Last come the ten slowest SQL statements, with indexes that would help."),
+    OPTIONS(slow_table, struct slow_options),
+    .examples = LINES("pyralog slow", "pyralog slow --sql", "pyralog slow --count=100 --json"),
+    .run = slow_run,
+};
+
+#undef FIELD

@@ -512,7 +512,7 @@ static const struct args_option sql_table[] = {
      FIELD(cache_bytes), .range = {0, INT64_MAX}},
     {"max-result", "BYTES", "256MiB", "memory limit for one result", ARGS_BYTES,
      FIELD(result_bytes), .range = {1, 512 << 20}},
-    {"slow", "TIME", "100ms", "report statements that take this long to pyralog slow-queries",
+    {"slow", "TIME", "100ms", "report statements that take this long to pyralog slow",
      ARGS_DURATION, FIELD(slow_ns), .range = {0, INT64_MAX}},
     {"http-worker", NULL, NULL, "internal: run a statement for a node's HTTP API", ARGS_FLAG,
      FIELD(is_worker)},
