@@ -181,6 +181,16 @@ void tally_add(struct tally *tally, const struct snapshot_partition *partition)
     tally->bytes += leader ? leader->status.bytes : 0;
 }
 
+struct tally tally_of_topic(const struct view *view, const struct wire_topic *topic, uint32_t first)
+{
+    struct tally tally = {.partitions = 0};
+
+    for (uint32_t index = first; index < first + topic->partition_count; index++) {
+        tally_add(&tally, &view->partitions[index]);
+    }
+    return tally;
+}
+
 static void put_tally(struct json *json, const struct tally *tally)
 {
     json_put_uint(json, "online", tally->online);
@@ -197,10 +207,8 @@ static void put_topic(struct json *json,
                       const struct wire_topic *topic,
                       uint32_t first)
 {
-    struct tally tally = {.partitions = 0};
-    for (uint32_t index = first; index < first + topic->partition_count; index++) {
-        tally_add(&tally, &view->partitions[index]);
-    }
+    const struct tally tally = tally_of_topic(view, topic, first);
+
     topic_put_json(json, topic);
     put_tally(json, &tally);
 }

@@ -52,6 +52,11 @@ struct tally {
 /** Add @partition to @tally. */
 void tally_add(struct tally *tally, const struct snapshot_partition *partition);
 
+/** Return the tally of @topic, whose partitions in @view start at index @first. */
+struct tally tally_of_topic(const struct view *view,
+                            const struct wire_topic *topic,
+                            uint32_t first);
+
 /** Write the settings, health and partitions of the only topic of @view. */
 void view_put_topic(struct json *json, const struct view *view);
 

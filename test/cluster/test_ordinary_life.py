@@ -138,7 +138,8 @@ class OrdinaryLife(unittest.TestCase):
                 return any(report.error for report in producer.flush())
             harness.wait_for("a produce is refused", is_refused)
             harness.wait_for("the cluster is unhealthy", lambda: is_refused() and cluster.type("why").returncode != 0)
-        self.assertIn("disk", cluster.type("why").stdout)
+        self.assertRegex(" ".join(cluster.type("why").stdout.split()), r"disk.* largest topics: flood \(\d+ MiB\), ")
+        self.assertRegex(workloads.command(cluster, "topic list"), r"flood +\d+ MiB +3 ")
         self.assertTrue(all(node.is_ready() for node in cluster.nodes.values()))
         with rdkafka.Consumer(cluster.kafka_bootstrap, {"group.id": "during the flood"}) as consumer:
             consumer.subscribe("flood")

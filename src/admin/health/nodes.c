@@ -10,10 +10,11 @@
 #include "admin/rates.h"
 
 /* Thresholds for reporting a problem. */
-#define FLUSH_NS      UINT64_C(50000000) /* A median fsync this long is slow. */
-#define ROUND_TRIP_NS UINT64_C(50000000) /* A heartbeat round trip this long is slow. */
-#define FLUSHES_MIN   20 /* Minimum number of fsyncs needed to judge their median latency. */
-#define CACHE_PERCENT 90
+#define FLUSH_NS       UINT64_C(50000000) /* A median fsync this long is slow. */
+#define ROUND_TRIP_NS  UINT64_C(50000000) /* A heartbeat round trip this long is slow. */
+#define FLUSHES_MIN    20 /* Minimum number of fsyncs needed to judge their median latency. */
+#define CACHE_PERCENT  90
+#define LARGEST_TOPICS 3 /* How many topics a finding about disk space names. */
 /* Report a node whose clock is this far from the median of all nodes' clocks. */
 #define CLOCK_MS UINT64_C(60000)
 
@@ -125,20 +126,55 @@ static void report_slow_links(const struct diagnosis *diagnosis, const struct vi
     }
 }
 
+/* Write the topics that take the most space on @node to @text. */
+static void put_largest_topics(const struct view *view, struct node_id node, struct strbuf *text)
+{
+    struct topic_size {
+        struct bytes name;
+        uint64_t bytes;
+    } largest[LARGEST_TOPICS + 1] = {0}; /* The last entry is scratch space. */
+    const struct snapshot_partition *partition = view->partitions;
+
+    for (uint32_t index = 0; index < view->response->topic_count; index++) {
+        const struct wire_topic *topic = &view->response->topics[index];
+        struct topic_size size = {.name = topic->name};
+        for (uint32_t number = 0; number < topic->partition_count; number++, partition++) {
+            const struct view_replica *replica = view_replica(partition, node);
+            size.bytes += replica ? replica->status.bytes : 0;
+        }
+        size_t at = LARGEST_TOPICS;
+        for (; at > 0 && largest[at - 1].bytes < size.bytes; at--) {
+            largest[at] = largest[at - 1];
+        }
+        largest[at] = size;
+    }
+    for (size_t at = 0; at < LARGEST_TOPICS && largest[at].bytes > 0; at++) {
+        strbuf_format(text, "%s%.*s (%s)", at == 0 ? " Its largest topics: " : ", ",
+                      (int)MIN(largest[at].name.count, 100), (const char *)largest[at].name.data,
+                      format_bytes(largest[at].bytes).text);
+    }
+    strbuf_put(text, text->count > 0 ? "." : "");
+}
+
 static void report_disk_space(const struct diagnosis *diagnosis, const struct view_node *node)
 {
     uint64_t left_ms = node->counters.disk_time_left_ns / NS_PER_MS;
     bool has_backlog = findings_contain(diagnosis->findings, RULE_BACKLOG_FILLS_DISKS) ||
                        findings_contain(diagnosis->findings, RULE_STORE_WRONG) ||
                        findings_contain(diagnosis->findings, RULE_STORE_FOREIGN);
+    char topics[FINDING_BYTES] = "";
+    struct strbuf text = strbuf_of(topics, sizeof topics);
 
+    if (node->counters.storage.full_ns > 0 || node->counters.is_disk_low) {
+        put_largest_topics(diagnosis->now, node->row->node, &text);
+    }
     if (node->counters.storage.full_ns > 0) {
         REPORT(diagnosis, has_backlog ? RULE_DISK_FULL_OF_BACKLOG : RULE_DISK_FULL, node->row->node,
-               format_span(node->counters.storage.full_ns / NS_PER_MS).text);
+               format_span(node->counters.storage.full_ns / NS_PER_MS).text, topics);
     } else if (node->counters.is_disk_low) {
         REPORT(diagnosis, has_backlog ? RULE_DISK_LOW_FROM_BACKLOG : RULE_DISK_LOW, node->row->node,
                format_bytes(node->counters.disk_free_bytes).text,
-               left_ms < FORECAST_MS_MAX ? format_span(left_ms).text : "more than a day");
+               left_ms < FORECAST_MS_MAX ? format_span(left_ms).text : "more than a day", topics);
     }
 }
 

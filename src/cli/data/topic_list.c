@@ -14,14 +14,17 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
 {
     bool only_tables = session->command == &kv_list_command;
     uint32_t listed = 0;
-    TRY(cli_connect(session, reterr));
-    TRY(cli_get_metadata(session, NULL, reterr));
+    uint32_t first = 0;
+    TRY(cli_open_view(session, NULL, reterr));
+    const struct view *view = session->view;
     struct json *json = cli_json(session);
     if (json) {
         json_begin_array(json, "topics");
     }
-    for (uint32_t index = 0; index < session->metadata->topic_count; index++) {
-        const struct wire_topic *topic = &session->metadata->topics[index];
+    for (uint32_t index = 0; index < view->response->topic_count; index++) {
+        const struct wire_topic *topic = &view->response->topics[index];
+        const struct tally tally = tally_of_topic(view, topic, first);
+        first += topic->partition_count;
         if ((cluster_topic_is_internal(topic->name) && !session->args.common.lists_internal) ||
             (only_tables && topic->settings.table != WIRE_TABLE_ON)) {
             continue;
@@ -29,17 +32,20 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
         if (json) {
             json_begin_object(json, NULL);
             topic_put_json(json, topic);
+            json_put_known(json, "bytes", !tally.are_sums_unknown, tally.bytes);
             json_end(json);
             continue;
         }
         if (listed++ == 0) {
-            (void)printf("%-32s %10s %8s %12s  %s\n", only_tables ? "TABLE" : "TOPIC", "PARTITIONS",
-                         "REPLICAS", "WRITE QUORUM", "SYNC");
+            (void)printf("%-24s %10s %10s %8s %12s  %s\n", only_tables ? "TABLE" : "TOPIC", "SIZE",
+                         "PARTITIONS", "REPLICAS", "WRITE QUORUM", "SYNC");
         }
-        (void)printf("%-32.*s %10" PRIu32 " %8" PRIu32 " %12" PRIu32 "  %s%s\n",
-                     (int)topic->name.count, (const char *)topic->name.data, topic->partition_count,
-                     topic->settings.replication_factor, topic->settings.write_quorum,
-                     topic_sync(topic), topic_is_copy(topic) ? "  (read-only copy)" : "");
+        (void)printf("%-24.*s %10s %10" PRIu32 " %8" PRIu32 " %12" PRIu32 "  %s%s\n",
+                     (int)topic->name.count, (const char *)topic->name.data,
+                     tally.are_sums_unknown ? "unknown" : format_bytes(tally.bytes).text,
+                     topic->partition_count, topic->settings.replication_factor,
+                     topic->settings.write_quorum, topic_sync(topic),
+                     topic_is_copy(topic) ? "  (read-only copy)" : "");
     }
     if (!json && listed == 0) {
         (void)printf(only_tables ? "no tables; create one with pyralog kv create\n"
@@ -146,7 +152,8 @@ const struct args_command topic_list_command = {
     .words = "pyralog topic list",
     .summary = "list all topics",
     .usage = LINES("pyralog topic list [options]", "pyralog topic ls [options]"),
-    .about = LINES("Lists the topics. Internal topics are hidden unless --internal is given."),
+    .about = LINES("Lists the topics, and the disk space that one replica of each takes. Internal",
+                   "topics are hidden unless --internal is given."),
     COMMON_OPTIONS(list_table),
     .examples = LINES("pyralog topic list", "pyralog topic list --json --server=10.0.0.7:9192"),
     .run = list_run,
