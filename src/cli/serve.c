@@ -83,6 +83,17 @@ static void warn_if_insecure(const struct serving *serving)
     }
 }
 
+static void warn_of_file_system(const struct serving *serving)
+{
+    const char *dir = serving->settings->loaded.config.node.data_dir;
+    const char *warning = host_file_system_warning(dir);
+
+    if (warning) {
+        LOG(serving->logger, LOGGER_WARNING, "unsafe_file_system", LOGGER_STRING("path", dir),
+            LOGGER_STRING("text", warning));
+    }
+}
+
 /* Reload the settings that can change at run time. */
 static void reload(struct serving *serving, const struct server *server)
 {
@@ -176,6 +187,7 @@ static enum pyr_err serve(struct serving *serving, struct pyr_error *reterr)
         return PYR_OK;
     }
     TRY(err);
+    warn_of_file_system(serving);
     notify_service_manager(serving, "READY=1");
     if (run(serving, server) && stop(serving, server)) {
         return PYR_OK;

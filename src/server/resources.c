@@ -8,9 +8,11 @@
 #include "server/resources.h"
 
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <sched.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -180,6 +182,33 @@ uint64_t host_anonymous_bytes(void)
     bool is_known = file_read("/proc/self/statm", &text) && number_at(line, 1, &resident) &&
                     number_at(line, 2, &shared);
     return is_known ? (resident - shared) * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
+}
+
+const char *host_file_system_warning(const char *path)
+{
+    static const struct {
+        unsigned long type;
+        const char *text;
+    } warnings[] = {
+        {TMPFS_MAGIC, "the data is on tmpfs: it counts as memory, and is lost when the machine "
+                      "restarts; set node.data_dir to a directory on a disk"},
+        {OVERLAYFS_SUPER_MAGIC, "the data is in a container's own layer, and is lost when the "
+                                "container is removed; mount a volume at node.data_dir"},
+        {NFS_SUPER_MAGIC,
+         "the data is on NFS, which is not tested: an fsync is only as safe as "
+         "the server makes it; set node.data_dir to a directory on a block device"},
+    };
+    struct statfs status;
+
+    if (statfs(path, &status) != 0) {
+        return NULL;
+    }
+    for (size_t index = 0; index < COUNT_OF(warnings); index++) {
+        if (warnings[index].type == (unsigned long)status.f_type) {
+            return warnings[index].text;
+        }
+    }
+    return NULL;
 }
 
 uint64_t host_raise_files(void)

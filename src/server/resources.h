@@ -53,5 +53,8 @@ struct host_file_reserves host_reserve_files(const struct host *host,
 /** Return this process's resident memory without mapped files, or 0 if it is unknown. */
 uint64_t host_anonymous_bytes(void);
 
+/** Return why the file system of the directory @path is a bad place for data, or NULL. */
+const char *host_file_system_warning(const char *path);
+
 /** Return a description of @source for error messages. */
 const char *host_source_name(enum host_source source);

@@ -142,3 +142,12 @@ TEST(host, reports_the_counters_of_the_kernel)
     CHECK(strstr(json, "\"link_bytes_per_s\":125000000,"));
     CHECK(strstr(json, "\"tcp_segments_sent\":1000,\"tcp_segments_resent\":30"));
 }
+
+TEST(host, warns_of_data_in_memory)
+{
+    const char *warning = host_file_system_warning("/dev/shm");
+
+    CHECK(warning && strstr(warning, "tmpfs"));
+    CHECK(!host_file_system_warning("/proc"));
+    CHECK(!host_file_system_warning("/no/such/directory"));
+}
