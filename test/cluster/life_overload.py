@@ -37,8 +37,8 @@ def check_overload(case, cluster, partition_count=100):
     """Offer @cluster twice the load that it can take, from clients that do not slow down. @case makes the assertions."""
     command(cluster, f"topic create overload --partitions={partition_count} --segment-size=1MiB --retention-size=1MiB")
     _, normal_ms = append(cluster, "--rate=100", "--warmup=2s", "--duration=2s")
-    changes = unrequested_leader_changes(cluster)
     append(cluster, "--threads=4", "--async=1000", f"--duration={FILL_S}s")
+    changes = unrequested_leader_changes(cluster)  # The leaders have settled after the rolling restart.
     peak = max(append(cluster, "--threads=4", f"--async={window}", "--warmup=3s", "--duration=10s")[0] for window in (250, 1000))
 
     end = time.monotonic() + OVERLOAD_S
