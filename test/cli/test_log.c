@@ -104,7 +104,7 @@ TEST(pyralog, fits_its_help_on_one_screen)
     }
     CHECK(line_count > 10 && line_count < 24);
     free(program);
-    check_end(PROGRAM("pyralog", "version"), 0, "pyralog " PYR_VERSION);
+    check_prints(PROGRAM("pyralog", "version"), "pyralog " PYR_VERSION);
 }
 
 TEST(pyralog, prints_its_version)
