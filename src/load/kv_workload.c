@@ -37,7 +37,6 @@ struct kv_workload {
     uint8_t *filler;
     struct fill_batch *fill_batch;
     atomic_uint_fast64_t keys; /* The number of keys created so far. */
-    uint64_t stop_ns;
     atomic_bool has_failed;
     bool is_cache; /* Use the table as a cache: insert each key that a read misses. */
 };
@@ -177,7 +176,8 @@ static void *work(void *arg)
     struct worker *worker = arg;
     struct kv_workload *workload = worker->workload;
     uint64_t begin_ns = load_now_ns();
-    while (begin_ns < workload->stop_ns && !atomic_load(&workload->has_failed)) {
+    uint64_t stop_ns = begin_ns + (uint64_t)workload->options->duration_ns;
+    while (begin_ns < stop_ns && !atomic_load(&workload->has_failed)) {
         enum load_op op = load_next_op(&worker->draw);
         worker->err = run_op(worker, op);
         if (worker->err != PYR_OK) {
@@ -201,7 +201,6 @@ static enum pyr_err run(struct kv_workload *workload,
     struct load_generator draw =
         load_generator_of(&load_mixes[options->table - 1], (enum load_skew)options->skew,
                           (uint64_t)options->keys, (uint64_t)options->seed);
-    workload->stop_ns = load_now_ns() + (uint64_t)options->duration_ns;
     enum pyr_err err = PYR_OK;
     for (int64_t index = 0; index < options->threads && err == PYR_OK; index++) {
         struct worker *worker = &workers[index];
