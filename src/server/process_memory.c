@@ -2,7 +2,6 @@
 #include "server/process_memory.h"
 
 #include <malloc.h>
-#include <pthread.h>
 #include <sys/prctl.h>
 
 #include "base/assert.h"
@@ -66,16 +65,11 @@ static uint64_t measure_overhead(struct io *io)
     return resident > known ? resident - known : 0;
 }
 
-/* One thread at a time measures and updates the overhead. */
-static pthread_mutex_t measure_lock = PTHREAD_MUTEX_INITIALIZER;
-
 /* The holes that a burst leaves between small blocks are too small to be trimmed, and must count
- * before the burst goes on. Only process_memory_step() lowers the overhead again. */
+ * before the burst goes on. Two threads may count the same holes, until process_memory_step()
+ * corrects that. */
 static void measure_burst(struct io *io)
 {
-    if (pthread_mutex_trylock(&measure_lock) != 0) {
-        return;
-    }
     io_trim_heap();
     uint64_t before = budget_read(io).external[MEMORY_EXTERNAL_OVERHEAD];
     uint64_t overhead = measure_overhead(io);
@@ -83,7 +77,6 @@ static void measure_burst(struct io *io)
     if (overhead > before) {
         budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, (int64_t)(overhead - before));
     }
-    (void)pthread_mutex_unlock(&measure_lock);
 }
 
 void process_memory_begin(struct io *io)
@@ -101,7 +94,6 @@ void process_memory_step(struct process_memory *memory, struct io *io)
         return;
     }
     memory->due_ns = now_ns + MEASURE_INTERVAL_NS;
-    (void)pthread_mutex_lock(&measure_lock);
     const struct budget_totals totals = budget_read(io);
     uint64_t before = totals.external[MEMORY_EXTERNAL_OVERHEAD];
     uint64_t overhead = measure_overhead(io);
@@ -112,5 +104,4 @@ void process_memory_step(struct process_memory *memory, struct io *io)
         overhead = measure_overhead(io);
     }
     budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, (int64_t)(overhead - before));
-    (void)pthread_mutex_unlock(&measure_lock);
 }
