@@ -169,9 +169,8 @@ static const char *summary_of(const char *word)
     const struct args_command *command = NULL;
     int word_count = 0;
 
-    return commands_find(1, &word, &command, &word_count, NULL) == PYR_OK
-               ? command->summary
-               : commands_group_summary(word);
+    bool is_found = commands_find(1, &word, &command, &word_count, NULL) == PYR_OK;
+    return is_found && command ? command->summary : commands_group_summary(word);
 }
 
 void commands_overview(FILE *out)

@@ -37,7 +37,7 @@ int main(int argc, char **argv)
         commands_overview(stdout);
         return args_finish(&program, 0);
     }
-    if (is_help(argv[1]) && strcmp(argv[2], "all") == 0) {
+    if (is_help(argv[1]) && (strcmp(argv[2], "all") == 0 || strcmp(argv[2], "version") == 0)) {
         commands_help(NULL, stdout);
         return args_finish(&program, 0);
     }

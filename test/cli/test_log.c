@@ -104,7 +104,6 @@ TEST(pyralog, fits_its_help_on_one_screen)
     }
     CHECK(line_count > 10 && line_count < 24);
     free(program);
-    check_prints(PROGRAM("pyralog", "version"), "pyralog " PYR_VERSION);
 }
 
 TEST(pyralog, prints_its_version)
@@ -112,6 +111,10 @@ TEST(pyralog, prints_its_version)
     struct program *program = PROGRAM("pyralog", "--version");
     check_contains(program->out, "pyralog 0.");
     check_contains(program->out, "backends");
+    check_end(program, 0, "");
+
+    program = PROGRAM("pyralog", "version");
+    check_contains(program->out, "pyralog 0.");
     check_end(program, 0, "");
 
     program = PROGRAM("pyralog", "log", "stat", "--version");

@@ -129,7 +129,7 @@ static void report_slow_links(const struct diagnosis *diagnosis, const struct vi
 /* Write the topics that take the most space on @node to @text. */
 static void put_largest_topics(const struct view *view, struct node_id node, struct strbuf *text)
 {
-    struct topic_size {
+    struct topic_bytes {
         struct bytes name;
         uint64_t bytes;
     } largest[LARGEST_TOPICS + 1] = {0}; /* The last entry is scratch space. */
@@ -137,16 +137,16 @@ static void put_largest_topics(const struct view *view, struct node_id node, str
 
     for (uint32_t index = 0; index < view->response->topic_count; index++) {
         const struct wire_topic *topic = &view->response->topics[index];
-        struct topic_size size = {.name = topic->name};
+        struct topic_bytes sum = {.name = topic->name};
         for (uint32_t number = 0; number < topic->partition_count; number++, partition++) {
             const struct view_replica *replica = view_replica(partition, node);
-            size.bytes += replica ? replica->status.bytes : 0;
+            sum.bytes += replica ? replica->status.bytes : 0;
         }
         size_t at = LARGEST_TOPICS;
-        for (; at > 0 && largest[at - 1].bytes < size.bytes; at--) {
+        for (; at > 0 && largest[at - 1].bytes < sum.bytes; at--) {
             largest[at] = largest[at - 1];
         }
-        largest[at] = size;
+        largest[at] = sum;
     }
     for (size_t at = 0; at < LARGEST_TOPICS && largest[at].bytes > 0; at++) {
         strbuf_format(text, "%s%.*s (%s)", at == 0 ? " Its largest topics: " : ", ",

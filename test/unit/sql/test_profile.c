@@ -3,7 +3,7 @@
  * Tests the slow-query log and the index advice: trace/query_log.c and sql/advisor.c.
  *
  * test/cluster/test_sql_http.py covers node/service/slow_queries.c, client/admin/slow_queries.c,
- * protocol/http/sql.c, cli/data/sql_worker.c and cli/cluster/slow.c.
+ * protocol/http/sql.c, cli/data/sql_worker.c, cli/data/kv_index.c and cli/cluster/slow.c.
  */
 #include <stdio.h>
 #include <string.h>
