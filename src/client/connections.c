@@ -142,6 +142,14 @@ struct client_link *links_next(struct client *client, uint32_t lane, uint64_t no
 
 /* -- Connecting -- */
 
+const struct pyr_error *links_last_error(struct client *client, const struct client_call *call)
+{
+    const struct client_node *node =
+        call->target == CLIENT_NODE ? node_find(client, call->node.value) : NULL;
+
+    return node && node->connect_error.code != PYR_OK ? &node->connect_error : &client->last_error;
+}
+
 /* A send fails if the node has closed the connection. `last_error` may hold the reason that it
  * gave. */
 static void explain_failed_send(const struct client *client,
@@ -251,6 +259,7 @@ static void link_open(struct client *client, struct client_node *node, struct cl
         client_lock(client);
     }
     link->is_wanted = false;
+    node->connect_error = err == PYR_OK ? (struct pyr_error){.code = PYR_OK} : error;
     if (err == PYR_OK) {
         link->connection = connection.value;
         link->failures = node->version > 0 && !link->login ? 0 : link->failures;

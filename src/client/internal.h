@@ -49,6 +49,7 @@ struct client_node {
     uint32_t version;           /* Negotiated protocol version; 0: no handshake yet. */
     bool is_bootstrap;          /* The address came from client_options. */
     bool has_dropped_handshake; /* The node closed a connection before any handshake completed. */
+    struct pyr_error connect_error; /* Why the last attempt to connect failed, if it did. */
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
     struct client_link links[]; /* One link per connection to this node. */
 };
@@ -224,6 +225,10 @@ void links_on_response(struct client *client, struct client_link *link, uint64_t
  * client_check_addresses, but the caller holds the client's lock. */
 MUST_CHECK enum pyr_err links_check_addresses(const struct client *client,
                                               struct pyr_error *reterr);
+
+/** Return the latest failure to connect that explains why @call was not sent. Its code may be
+ * PYR_OK. */
+const struct pyr_error *links_last_error(struct client *client, const struct client_call *call);
 
 /** Record that @connection, the client's connection to a node, has closed. */
 void links_on_closed(struct client *client, uint64_t connection);

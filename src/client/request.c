@@ -220,7 +220,7 @@ static void call_expire(struct client *client, struct client_call *call)
         (void)err_set(&call->error, PYR_ERR_NOT_LEADER,
                       "no controller is available: are enough nodes up?");
     } else if (call->error.code == PYR_OK && client->last_error.code != PYR_OK) {
-        call->error = client->last_error;
+        call->error = *links_last_error(client, call);
     } else if (call->error.code == PYR_OK) {
         (void)err_set(&call->error, PYR_ERR_BUSY, "timed out before any node accepted the request");
     }

@@ -48,6 +48,15 @@ class Connect(unittest.TestCase):
         self.assertEqual(done.returncode, 1)
         self.assertIn("Connection refused", done.stderr)
 
+    def test_two_nodes_down(self):
+        """connect: each node that is down is reported with its own address"""
+        cluster = self.enterContext(harness.Cluster(3))
+        cluster.start()
+        cluster.kill(2, 3)
+        errors = cluster.type("slow").stderr
+        for number in 2, 3:
+            self.assertIn(f"node {number}: connect to '{cluster.nodes[number].client}'", errors)
+
     def test_unformed_cluster(self):
         """connect: commands name the nodes that an unformed cluster is waiting for"""
         cluster = self.cluster(3)

@@ -4,7 +4,7 @@
 #include "client/internal.h"
 #include "io/io.h"
 
-enum { REPORT_MS = 1000, READ_MS = 5000 };
+enum { REPORT_MS = 1000, READ_MS = 2000 };
 
 void client_report_query(struct pyr_client *client, const struct pyr_sql_profile *profile)
 {
