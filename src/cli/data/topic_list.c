@@ -152,7 +152,7 @@ const struct args_command topic_list_command = {
     .words = "pyralog topic list",
     .summary = "list all topics",
     .usage = LINES("pyralog topic list [options]", "pyralog topic ls [options]"),
-    .about = LINES("Lists the topics, and the disk space that one replica of each takes. Internal",
+    .about = LINES("Lists the topics, and the size of their records in one replica. Internal",
                    "topics are hidden unless --internal is given."),
     COMMON_OPTIONS(list_table),
     .examples = LINES("pyralog topic list", "pyralog topic list --json --server=10.0.0.7:9192"),
