@@ -8,6 +8,8 @@
  * protocol/native/arguments.c and protocol/native/results.c. All other cluster tests use them too.
  * Also covers node/handlers.c.
  */
+#include <stdlib.h>
+
 #include "base/json.h"
 #include "base/time_units.h"
 #include "lib/case.h"
@@ -184,6 +186,37 @@ TEST(service, does_not_poll_a_write_that_awaits_its_commit)
     service_release(&early.op);
     service_release(&late.op);
     cluster_sim_destroy(world.cluster);
+}
+
+/* Count the polls of @hosted in its pin count, and always ask for another. */
+static bool count_poll(struct hosted_partition *hosted)
+{
+    hosted->pin_count++;
+    return true;
+}
+
+TEST(service, lets_many_waiting_partitions_take_turns)
+{
+    enum { COUNT = 500, STEPS = 80 };
+    struct broker_shard *broker = calloc(1, sizeof *broker);
+    struct hosted_partition *all = calloc(COUNT, sizeof *all);
+    ASSERT(broker && all);
+    for (int index = 0; index < COUNT; index++) {
+        all[index].broker = broker;
+        hosted_wake(&all[index]);
+    }
+
+    for (int step = 0; step < STEPS; step++) {
+        hosted_wake(&all[0]); /* An event never waits for its turn. */
+        hosted_poll_active(broker, count_poll);
+    }
+
+    CHECK_INT(all[0].pin_count, STEPS);
+    for (int index = 1; index < COUNT; index++) {
+        CHECK_INT(all[index].pin_count, (STEPS / 8) + 1);
+    }
+    free(all);
+    free(broker);
 }
 
 TEST(service, responds_as_soon_as_a_write_has_its_extra_copies)
