@@ -259,13 +259,14 @@ static void link_open(struct client *client, struct client_node *node, struct cl
         client_lock(client);
     }
     link->is_wanted = false;
-    node->connect_error = err == PYR_OK ? (struct pyr_error){.code = PYR_OK} : error;
     if (err == PYR_OK) {
+        node->connect_error.code = PYR_OK;
         link->connection = connection.value;
         link->failures = node->version > 0 && !link->login ? 0 : link->failures;
     } else {
         login_end(client, link);
         link_back_off(client, link);
+        node->connect_error = error;
         client->last_error = error;
     }
     calls_relink(client);
