@@ -203,7 +203,8 @@ static enum pyr_err check_topic_memory(const struct controller_ctx *ctx,
     return err_set(reterr, PYR_ERR_TOO_LARGE,
                    "its owner (account 0x%08" PRIx32 ") has memory for %" PRIu64
                    " more partitions, not for %" PRId32
-                   "; delete what the owner no longer needs (see 'pyralog user state'), or raise "
+                   "; retry if a topic was just deleted, delete what the owner no longer needs "
+                   "(see 'pyralog user state'), or raise "
                    "limits.memory, which is %" PRIu64 " MiB on the smallest node",
                    account, fitting, count, ctx->budget_bytes / MIB);
 }
