@@ -183,8 +183,8 @@ void commands_overview(FILE *out)
             (void)fprintf(out, "  %-9s %s\n", words[index], summary_of(words[index]));
         }
     }
-    (void)fputs("\nStart with pyralog dev. pyralog COMMAND --help explains a command, and\n"
-                "pyralog help all also lists those for users, settings, backups and migration.\n",
+    (void)fputs("\nStart with pyralog dev. Run pyralog COMMAND --help for details, or\n"
+                "pyralog help all for every command, including users, settings and backups.\n",
                 out);
 }
 

@@ -194,9 +194,8 @@ const char *host_file_system_warning(const char *path)
                       "restarts; set node.data_dir to a directory on a disk"},
         {OVERLAYFS_SUPER_MAGIC, "the data is in a container's own layer, and is lost when the "
                                 "container is removed; mount a volume at node.data_dir"},
-        {NFS_SUPER_MAGIC,
-         "the data is on NFS, which is not tested: an fsync is only as safe as "
-         "the server makes it; set node.data_dir to a directory on a block device"},
+        {NFS_SUPER_MAGIC, "the data is on NFS, where Pyralog is not tested and fsync may not be "
+                          "durable; set node.data_dir to a directory on a local or block disk"},
     };
     struct statfs status;
 
