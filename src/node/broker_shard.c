@@ -204,7 +204,7 @@ uint64_t broker_deadline_ns(const struct broker_shard *broker)
     if (broker->backlog.is_behind || !list_is_empty(&broker->tasks.ready)) {
         return broker->now_ns;
     }
-    bool has_waiting = broker->hosted_table.active || broker->needs_poll || broker->replicas.first;
+    bool has_waiting = hosted_has_work(broker) || broker->needs_poll || broker->replicas.first;
     uint64_t poll_ns = has_waiting ? broker->now_ns + BROKER_POLL_NS : UINT64_MAX;
     poll_ns = MIN(poll_ns, routing_ns);
     poll_ns = MIN(poll_ns, broker->calls.sweep_ns);

@@ -70,10 +70,11 @@ struct hosted_partition {
     struct hosted_partition *next;     /* Next in the hash bucket. */
     struct hosted_partition *all_next; /* The list of all partitions on this shard. */
     struct hosted_partition *all_prev;
-    bool is_active;     /* The partition is on the active list, which is polled in every step. */
-    uint8_t skip_count; /* Steps that may leave it unpolled, unless an event wakes it. */
+    bool is_active; /* The partition is on the active list, which the next step polls. */
     struct hosted_partition *active_next;
     struct hosted_partition **active_link; /* The pointer to this entry in the active list. */
+    struct list_node blocked_link;         /* In hosted_table.blocked. */
+    uint64_t blocked_since;                /* The number of the last event before its last poll. */
     struct timer timer;                    /* See hosted_wake_at. */
     uint32_t pin_count;                    /* See hosted_pin. */
 

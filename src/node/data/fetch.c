@@ -606,10 +606,10 @@ static enum fetch_progress fetch_run(struct hosted_partition *hosted, struct fet
 
     if (progress != FETCH_DONE) {
         queue_push(&hosted->fetching, &fetch->op);
+        hosted_wake_at(hosted, fetch_deadline_ns(hosted, fetch));
     }
     if (progress == FETCH_SLEEPS) {
         trace_enter(&fetch->op.timer, TRACE_WAIT, hosted->broker->now_ns);
-        hosted_wake_at(hosted, fetch_deadline_ns(hosted, fetch));
     }
     return progress;
 }
@@ -649,7 +649,8 @@ bool fetch_poll(struct hosted_partition *hosted)
         enum fetch_progress progress = fetch_run(hosted, (struct fetch_op *)op);
         needs_poll = needs_poll || progress == FETCH_RETRIES;
         if (progress == FETCH_DONE && !is_last && backlog_slice_is_over(hosted->broker)) {
-            return true;
+            hosted_wake(hosted);
+            break;
         }
     }
     return needs_poll;

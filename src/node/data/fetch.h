@@ -24,7 +24,7 @@ enum fetch_progress {
     FETCH_DONE,    /* No retry needed: the fetch completed, or its disk read has started. */
     FETCH_SLEEPS,  /* Try again after a commit, or at the deadline. */
     FETCH_LOADS,   /* Try again when remote records arrive. A timer is set. */
-    FETCH_RETRIES, /* Try again in every step. */
+    FETCH_RETRIES, /* The partition is blocked; see hosted_partition.h. */
 };
 
 /** Return PYR_OK if the read @op meets its consistency @level, or PYR_ERR_BUSY to wait. The caller

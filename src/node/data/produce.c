@@ -195,6 +195,7 @@ static void respond_to_trims(struct hosted_partition *hosted)
         struct produce_op *produce = (struct produce_op *)hosted->writes.awaiting_trim.first;
         if (produce->delete_before.value > hosted_bounds(hosted).start.value &&
             produce->op.deadline_ns > hosted->broker->now_ns) {
+            hosted_wake_at(hosted, produce->op.deadline_ns);
             return;
         }
         queue_remove(&produce->op);
@@ -425,6 +426,7 @@ static void append_queued(struct hosted_partition *hosted)
             continue;
         }
         if (status == STATUS_BUSY && produce->op.deadline_ns > broker->now_ns) {
+            hosted_wake_at(hosted, produce->op.deadline_ns);
             return;
         }
         (void)queue_pop(queue);
@@ -624,8 +626,7 @@ bool produce_poll(struct hosted_partition *hosted)
     append_queued(hosted);
     respond_to_committed_appends(hosted);
     respond_to_trims(hosted);
-    /* A commit wakes the partition, but the heartbeats that a barrier waits for do not. */
+    /* A commit wakes the partition, but space and the heartbeats for a barrier are the shard's. */
     const struct produce_op *oldest = (struct produce_op *)hosted->writes.awaiting_commit.first;
-    return hosted->writes.awaiting_space.first || hosted->writes.awaiting_trim.first ||
-           (oldest && oldest->response.needs_barrier);
+    return hosted->writes.awaiting_space.first || (oldest && oldest->response.needs_barrier);
 }

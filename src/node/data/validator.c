@@ -163,16 +163,14 @@ static void job_done(struct io_job *job)
     queue_push_front(&hosted->writes.awaiting_space, &produce->op);
 }
 
-/* Return the partition whose first request has waited longest for validation, or NULL. Only the
- * broker->hosted_table.active list is searched, because a partition with queued requests is always
- * on it. */
+/* Return the blocked partition whose first request has waited longest for validation, or NULL. */
 static struct hosted_partition *find_oldest_waiting(const struct broker_shard *broker)
 {
     struct hosted_partition *oldest = NULL;
     uint64_t oldest_ns = UINT64_MAX;
 
-    for (struct hosted_partition *hosted = broker->hosted_table.active; hosted;
-         hosted = hosted->active_next) {
+    LIST_FOREACH (link, &broker->hosted_table.blocked) {
+        struct hosted_partition *hosted = container_of(link, struct hosted_partition, blocked_link);
         const struct produce_op *produce = (struct produce_op *)hosted->writes.awaiting_space.first;
         if (produce && !produce->is_validated && produce->validation.cost > 0 &&
             produce->op.since_ns < oldest_ns) {
@@ -189,6 +187,9 @@ void validator_step(struct broker_shard *broker)
     bool can_start = validator->has_waiting && !validator->hosted;
     struct hosted_partition *hosted = can_start ? find_oldest_waiting(broker) : NULL;
 
+    if (validator->has_waiting) {
+        hosted_unblock(broker);
+    }
     validator->step_cost = 0;
     validator->has_waiting = false;
     if (hosted) {

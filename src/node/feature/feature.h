@@ -73,8 +73,8 @@ struct feature {
                               const struct cluster_topic *topic,
                               int32_t number,
                               struct pyr_error *reterr);
-    /** Called after each event of the replica. Return whether to be called again soon without
-     * one. */
+    /** Called after each event of the replica. Return whether the partition is blocked; see
+     * hosted_partition.h. */
     bool (*poll)(struct hosted_partition *hosted, void *state);
     /** Fail the operations that wait on the closing replica. May be called repeatedly. */
     void (*stop)(struct hosted_partition *hosted, void *state);

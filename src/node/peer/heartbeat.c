@@ -481,6 +481,7 @@ void heartbeats_step(struct broker_shard *broker)
         broker->heartbeats.due_ns -= (broker->now_ns - node->start_ns) % node->heartbeat_ns;
     }
     broker->heartbeats.progress = shard_progress(broker->shard);
+    hosted_unblock(broker);
     if (broker->heartbeats.may_share_less && broker->heartbeats.recount_ns <= broker->now_ns) {
         recount_shared(broker);
     }
@@ -616,6 +617,7 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
     }
     struct peer *peer = broker_find_peer(broker, message->sender.node);
     peer->heard_ns = broker->now_ns;
+    hosted_unblock(broker); /* Leases and read barriers depend on the response. */
     if (heartbeats_in_is_empty(&pair->in)) {
         /* The peer's shard may have no reason to send heartbeats, and no follower waits for any. */
         pair_reset_timeout(broker, pair);

@@ -164,5 +164,8 @@ void rpc_receive(struct broker_shard *broker,
         defer_msg(hosted, frame);
         return;
     }
+    if (hosted && list_is_linked(&hosted->blocked_link)) { /* A read may wait for this response. */
+        hosted_wake(hosted);
+    }
     broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */
 }

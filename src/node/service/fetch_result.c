@@ -89,6 +89,7 @@ void fetch_result_free(struct broker_shard *broker, struct fetch_result *result)
     if (memory->has_waiting) {
         memory->has_waiting = false;
         broker->service.needs_step = true;
+        hosted_unblock(broker);
     }
     io_free(broker->io, result->buffer);
     io_free(broker->io, result);

@@ -24,11 +24,18 @@ struct hosted_partition *hosted_find(const struct broker_shard *broker, const st
     return hosted;
 }
 
+static void leave_blocked(struct hosted_partition *hosted)
+{
+    if (list_is_linked(&hosted->blocked_link)) {
+        list_remove(&hosted->blocked_link);
+    }
+}
+
 void hosted_wake(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
 
-    hosted->skip_count = 0;
+    leave_blocked(hosted);
     if (!hosted->is_active) {
         hosted->is_active = true;
         hosted->active_next = broker->hosted_table.active;
@@ -63,26 +70,64 @@ void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
     broker_wake_at(hosted->broker, &hosted->timer, due_ns);
 }
 
+void hosted_unblock(struct broker_shard *broker)
+{
+    broker->hosted_table.unblock_count++;
+}
+
+/* Return a number that changes with every event for which blocked partitions wait. */
+static uint64_t event_count(const struct broker_shard *broker)
+{
+    return broker->hosted_table.unblock_count + shard_progress(broker->shard);
+}
+
+/* Return the first blocked partition, unless its last poll was after event number @count. */
+static struct hosted_partition *first_unblocked(const struct broker_shard *broker, uint64_t count)
+{
+    struct hosted_partition *first =
+        LIST_FRONT(&broker->hosted_table.blocked, struct hosted_partition, blocked_link);
+
+    return first && first->blocked_since < count ? first : NULL;
+}
+
+bool hosted_has_work(const struct broker_shard *broker)
+{
+    return broker->hosted_table.active || first_unblocked(broker, event_count(broker));
+}
+
+/* Call @poll for @hosted, which is in no list. Return whether @hosted is blocked afterward. */
+static bool poll_or_block(struct hosted_partition *hosted,
+                          bool (*poll)(struct hosted_partition *hosted),
+                          uint64_t count)
+{
+    bool is_blocked = poll(hosted) && !hosted->is_active;
+
+    if (is_blocked) {
+        hosted->blocked_since = count;
+        list_push_back(&hosted->broker->hosted_table.blocked, &hosted->blocked_link);
+    }
+    return is_blocked;
+}
+
 void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_partition *hosted))
 {
-    /* In an overloaded shard, thousands of partitions wait for the same space. They take turns, or
-     * their retries would slow down the work that frees it. */
-    enum { RETRIES_PER_STEP = 32, SKIPS_MAX = 7 };
-    struct hosted_table *table = &broker->hosted_table;
-    struct hosted_partition *hosted = table->active;
-    uint8_t skips_after_retry = (uint8_t)MIN(table->retry_count / RETRIES_PER_STEP, SKIPS_MAX);
+    /* In an overloaded shard, thousands of partitions wait for the same space. After this many have
+     * found none, further attempts would only slow down the work that frees it. */
+    enum { FAILURES_MAX = 32 };
 
-    table->active = NULL;
-    table->retry_count = 0;
+    uint64_t count = event_count(broker);
+    struct hosted_partition *hosted;
+
+    for (int failures = 0; failures < FAILURES_MAX && (hosted = first_unblocked(broker, count));) {
+        leave_blocked(hosted);
+        failures += poll_or_block(hosted, poll, count);
+    }
+    hosted = broker->hosted_table.active;
+    broker->hosted_table.active = NULL;
     while (hosted) {
         struct hosted_partition *next = hosted->active_next;
-        uint8_t skips = hosted->skip_count;
         hosted->is_active = false;
-        if ((skips > 0 || poll(hosted)) && !hosted->is_active) {
-            hosted_wake(hosted);
-            hosted->skip_count = skips > 0 ? (uint8_t)(skips - 1) : skips_after_retry;
-            table->retry_count++;
-        }
+        (void)poll_or_block(hosted, poll, count);
         hosted = next;
     }
 }
@@ -120,6 +165,7 @@ void hosted_remove(struct hosted_partition *hosted)
     ASSERT(hosted->pin_count == 0);
 
     deactivate_partition(hosted);
+    leave_blocked(hosted);
     timer_cancel(&broker->timers, &hosted->timer);
     struct hosted_partition **place = &broker->hosted_table.buckets[bucket_of(&hosted->id)];
     while (*place != hosted) {
@@ -305,6 +351,7 @@ static void read_job_done(struct log_read *log)
 
     broker->reads.count--;
     broker->reads.job_count--;
+    hosted_unblock(broker);
     start_read_jobs(broker);
     hosted_read_done(log);
 }

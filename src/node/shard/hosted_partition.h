@@ -5,9 +5,14 @@
  * A hosted partition combines a log, its replica, and the requests parked on it: appends waiting
  * for cache space or commit, and fetches waiting for records. Any event marks the partition active,
  * and each step polls only the active partitions.
+ *
+ * A partition is blocked if it waits for something that the whole shard shares: space in the cache
+ * or the WAL, memory for fetch results, the validator, or a response to a heartbeat. The blocked
+ * partitions form a queue, and are polled again only after one of these has become available.
  */
 #pragma once
 
+#include "base/list.h"
 #include "partition/log/reader.h"
 #include "partition/replica/replica.h"
 #include "record/validate.h"
@@ -36,7 +41,8 @@ struct produce_limits {
 struct hosted_table {
     struct hosted_partition *buckets[HOSTED_BUCKETS]; /* Keyed by log id. */
     struct hosted_partition *active;                  /* The partitions that must be polled. */
-    uint32_t retry_count; /* How many of them the last step has left waiting without an event. */
+    struct list blocked;                              /* The longest waiting is first. */
+    uint64_t unblock_count;                           /* Calls of hosted_unblock. */
 };
 
 /* A shard's reads of segments that did not complete inline; see hosted_read. */
@@ -56,9 +62,16 @@ void hosted_add(struct hosted_partition *hosted);
 /** Remove @hosted, which has no pins, from the partitions of its shard. It is not polled again. */
 void hosted_remove(struct hosted_partition *hosted);
 
-/** Call @poll for each partition that has been woken, and wake it again if that returns true. If
- * many partitions ask for that, each is polled only in every few steps, or after an event. */
+/** Call @poll for each partition that has been woken, and for blocked partitions that may be able
+ * to proceed. A partition is blocked if @poll returns true. */
 void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_partition *hosted));
+
+/** Report an event for which the blocked partitions of @broker may wait. Those that shard_progress
+ * counts need no call. Each round of heartbeats is one, for memory that other shards have freed. */
+void hosted_unblock(struct broker_shard *broker);
+
+/** Return whether hosted_poll_active would poll any partition. */
+bool hosted_has_work(const struct broker_shard *broker);
 
 /** Keep @hosted from being freed while a read or a job uses it. It may still start to close. */
 void hosted_pin(struct hosted_partition *hosted);

@@ -67,6 +67,7 @@ struct replica_observed {
     bool follows;
     int64_t committed;
     int64_t acknowledged;
+    struct record_offset start;
     enum pyr_err failure;
 };
 

@@ -212,4 +212,5 @@ void replica_start_step(struct replica *replica)
     partition_advance_start(partition, start, record_start);
     checkpoint_request_paced(partition->shard);
     report_first_offset(replica);
+    replica_notify_owner(replica);
 }

@@ -99,8 +99,8 @@ struct replica_options {
     /** Return the local send time of the latest heartbeat that @voter confirmed for this log and
      * @epoch, or 0. */
     uint64_t (*confirmed_ns)(void *ctx, const struct replica_id *voter, int32_t epoch);
-    /** Called when replica_leads(), replica_follows(), replica_health(), the commit offset or the
-     * acknowledged offset changes, so that the owner need not poll any replica. */
+    /** Called when replica_leads(), replica_follows(), replica_health(), the log start, the commit
+     * offset or the acknowledged offset changes, so that the owner need not poll any replica. */
     void (*changed)(void *ctx);
     /** Optional. Return true if the code that hosts this replica will wake it as soon as a peer
      * node's heartbeats stop. An idle replica then need not check for failed peers often, and uses

@@ -138,12 +138,14 @@ void replica_notify_owner(struct replica *replica)
                                         .is_recovering =
                                             consensus_is_recovering(&replica->consensus),
                                         .committed = replica->partition->offset_committed,
+                                        .start = replica->partition->record_start,
                                         .acknowledged = propose_acknowledged_end(replica)};
     observed.leads = replica_leads(replica, &observed.epoch);
     observed.leader = observed.follows ? replica->consensus.leader : QUORUM_NO_MEMBER;
     const struct replica_observed *last = &replica->observed;
     bool is_same = observed.failure == last->failure && observed.follows == last->follows &&
                    observed.committed == last->committed &&
+                   observed.start.value == last->start.value &&
                    observed.acknowledged == last->acknowledged && observed.leads == last->leads &&
                    observed.epoch == last->epoch && observed.leader == last->leader &&
                    observed.is_recovering == last->is_recovering;

@@ -42,7 +42,8 @@ static const char *shard_pending(const struct broker_shard *broker)
     if (broker->reassignments.count > 0) {
         return "a log has not reached its target replicas";
     }
-    if (broker->hosted_table.active || broker->needs_poll) {
+    if (broker->hosted_table.active || !list_is_empty(&broker->hosted_table.blocked) ||
+        broker->needs_poll) {
         return "a shard is busy";
     }
     if (manager &&

@@ -188,35 +188,45 @@ TEST(service, does_not_poll_a_write_that_awaits_its_commit)
     cluster_sim_destroy(world.cluster);
 }
 
-/* Count the polls of @hosted in its pin count, and always ask for another. */
+/* Count the polls of @hosted in its pin count, and leave it blocked. */
 static bool count_poll(struct hosted_partition *hosted)
 {
     hosted->pin_count++;
     return true;
 }
 
-TEST(service, lets_many_waiting_partitions_take_turns)
+TEST(service, polls_blocked_partitions_only_after_an_event)
 {
     enum { COUNT = 500, STEPS = 80 };
+    struct world world;
+    world_begin(&world, (struct cluster_sim_options){0});
     struct broker_shard *broker = calloc(1, sizeof *broker);
     struct hosted_partition *all = calloc(COUNT, sizeof *all);
     ASSERT(broker && all);
+    broker->shard = world.owner->shard;
     for (int index = 0; index < COUNT; index++) {
         all[index].broker = broker;
         hosted_wake(&all[index]);
     }
 
     for (int step = 0; step < STEPS; step++) {
-        hosted_wake(&all[0]); /* An event never waits for its turn. */
+        hosted_wake(&all[0]);
         hosted_poll_active(broker, count_poll);
     }
+    CHECK(all[0].pin_count == STEPS && all[1].pin_count == 1 && !hosted_has_work(broker));
 
-    CHECK_INT(all[0].pin_count, STEPS);
+    hosted_unblock(broker);
+    int steps = 0;
+    for (; hosted_has_work(broker); steps++) {
+        hosted_poll_active(broker, count_poll);
+    }
+    CHECK(steps > 10); /* Few failed attempts fit into a step. */
     for (int index = 1; index < COUNT; index++) {
-        CHECK_INT(all[index].pin_count, (STEPS / 8) + 1);
+        CHECK_INT(all[index].pin_count, 2);
     }
     free(all);
     free(broker);
+    cluster_sim_destroy(world.cluster);
 }
 
 TEST(service, responds_as_soon_as_a_write_has_its_extra_copies)
