@@ -544,12 +544,35 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
 
 /* -- Running -- */
 
+/* Complete @watch with the records that it has waited for. Return false if that is not possible at
+ * once, or if no request waits for them. */
+static bool watch_read(struct hosted_partition *hosted, struct fetch_op *watch)
+{
+    struct partition_view view = {.kind = PARTITION_VIEW_NONE};
+    int64_t raw = 0;
+
+    if (atomic_load(&watch->budget->bytes_left) <= 0 ||
+        fetch_view(hosted, watch, &view, &raw, NULL) != PYR_OK || watch->is_remote) {
+        return false;
+    }
+    view_isolate(hosted, watch, &view, raw);
+    if (view.kind != PARTITION_VIEW_CACHE) {
+        partition_view_release(hosted->partition, &view);
+        return false;
+    }
+    /* For statistics and traces, the read starts now. */
+    watch->op.since_ns = hosted->broker->now_ns;
+    watch->op.timer = (struct trace_timer){.start_ns = watch->op.since_ns};
+    trace_enter(&watch->op.timer, TRACE_READ, watch->op.since_ns);
+    return fetch_read(hosted, watch, &view, raw, true) == FETCH_DONE;
+}
+
 /* Complete @watch if its partition has changed or its time is up. */
 static enum fetch_progress watch_try(struct hosted_partition *hosted, struct fetch_op *watch)
 {
     struct record_bounds bounds = hosted_bounds(hosted);
 
-    watch->check.is_allowed = true; /* It returns no records, so it needs no lease. */
+    watch->check.is_allowed = true; /* As in a long poll, the first read has checked the lease. */
     if (bounds.start.value == watch->bounds.start.value &&
         bounds.committed.value == watch->bounds.committed.value &&
         (watch->isolation == ISOLATION_UNCOMMITTED ||
@@ -558,7 +581,9 @@ static enum fetch_progress watch_try(struct hosted_partition *hosted, struct fet
         fetch_deadline_ns(hosted, watch) > hosted->broker->now_ns) {
         return FETCH_SLEEPS;
     }
-    op_complete(hosted->broker, &watch->op, STATUS_OK); /* A watch has no results. */
+    if (!watch_read(hosted, watch)) {
+        op_complete(hosted->broker, &watch->op, STATUS_OK);
+    }
     return FETCH_DONE;
 }
 

@@ -97,7 +97,7 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
 
     switch ((int)status_error(op->status)) {
     case PYR_OK:
-        if (!op_is_watch(op) && !is_remote_miss(op)) {
+        if (!op_is_empty_watch(op) && !is_remote_miss(op)) {
             health_record_success(broker, log_of(broker, op), op_rules_of(op)->name);
         }
         return;

@@ -143,9 +143,10 @@ struct fetch_op {
     uint32_t bytes_max;          /* Size limit of the result; its first batch may be larger. */
     struct fetch_budget *budget; /* May be NULL. */
     int32_t last_epoch;          /* The epoch of the last batch that the client read, or 0. */
-    /* Read nothing, and only wait until the log start offset or the high watermark differs from
-     * that in `bounds`, or the replica can no longer serve `level`. Unless `isolation` is
-     * ISOLATION_UNCOMMITTED, a last stable offset other than `stable` also ends the wait. */
+    /* Wait until the log start offset or the high watermark differs from that in `bounds`, or the
+     * replica can no longer serve `level`. Unless `isolation` is ISOLATION_UNCOMMITTED, a last
+     * stable offset other than `stable` also ends the wait. Then return the new records, if they
+     * are cached and `budget` has space. Only service_adopt releases them to the client. */
     bool is_watch;
     /* Return no records, rather than wait for the object store beyond the timeout. */
     bool has_strict_timeout;
@@ -244,4 +245,10 @@ static inline bool op_has_records(const struct op *op)
 static inline bool op_is_watch(const struct op *op)
 {
     return op->kind == OP_FETCH && ((const struct fetch_op *)op)->is_watch;
+}
+
+/** Return whether the completed @op is a watch that only reports a change. */
+static inline bool op_is_empty_watch(const struct op *op)
+{
+    return op_is_watch(op) && ((const struct fetch_op *)op)->bytes == 0;
 }

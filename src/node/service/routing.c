@@ -271,6 +271,18 @@ void service_submit(struct session *session, struct op *op)
     }
 }
 
+void service_adopt(struct op *op)
+{
+    struct service *service = &op->origin->service;
+    ASSERT(op_is_watch(op) && op->away_count == 0);
+
+    ((struct fetch_op *)op)->is_watch = false;
+    op->is_long_poll = false;
+    service->pending_count++;
+    list_push_back(&op->session->ops, &op->session_link);
+    mail_push(&service->completed, &op->mail);
+}
+
 void service_cancel(struct op *op)
 {
     struct broker_shard *broker = op->origin;
@@ -439,7 +451,9 @@ void routing_step(struct broker_shard *broker)
             service->long_poll_count -= op->is_long_poll;
             op->session->long_poll_count -= op->is_long_poll;
             service->pending_count--;
-            account_for(op);
+            if (!op_is_watch(op)) {
+                account_for(op);
+            }
             op->done(op); /* SVC-1 */
         }
     }

@@ -193,6 +193,10 @@ bool session_is_writing(const struct session *session);
  * LONG_POLLS_MAX completes without waiting. */
 void service_submit(struct session *session, struct op *op);
 
+/** Turn @op, a copy of a completed watch, into a fetch that has just read the same records. It
+ * completes again, with the checks of permissions and quotas that any fetch gets. */
+void service_adopt(struct op *op);
+
 /** Make @op complete soon if it is only waiting. A fetch then completes as if its time were up. A
  * join, a sync or a write that waits for its commit completes with STATUS_CANCELED. A write is
  * never dropped or undone. Does nothing if @op has completed. */

@@ -173,7 +173,7 @@ void tracing_on_complete(struct broker_shard *broker, struct op *op)
     struct tracing *tracing = &broker->tracing;
     struct produce_op *produce = op_has_records(op) ? (struct produce_op *)op : NULL;
 
-    if (op_is_watch(op)) {
+    if (op_is_empty_watch(op)) {
         return;
     }
     if (produce && produce->replica_count > 0) {

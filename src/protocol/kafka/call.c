@@ -266,14 +266,32 @@ static void on_op_done(struct op *op)
     kafka_session_advance(state->session);
 }
 
-void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, void *ctx)
+static struct call_op *add_op(struct kafka_call *call,
+                              struct op *op,
+                              kafka_op_fn *on_done,
+                              void *ctx)
 {
     struct call_state *state = call_state_of(call);
     struct call_op *entry = KAFKA_NEW(call, struct call_op, 1);
+
     *entry = (struct call_op){state->ops, state, op, on_done, .ctx = ctx};
     state->ops = entry;
     op->done = on_op_done;
     op->ctx = entry;
+    return entry;
+}
+
+void kafka_adopt(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, void *ctx)
+{
+    add_op(call, op, on_done, ctx)->state->pending_count++;
+    service_adopt(op);
+}
+
+void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, void *ctx)
+{
+    struct call_state *state = call_state_of(call);
+    struct call_op *entry = add_op(call, op, on_done, ctx);
+
     op->timer.start_ns = state->has_waited ? 0 : state->start_ns;
     if (!state->queued && is_in_window(state, op)) {
         state->pending_count++;

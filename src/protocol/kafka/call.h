@@ -120,6 +120,9 @@ struct bytes kafka_format(struct kafka_call *call, const char *format, ...)
  * completes with STATUS_TIMEOUT without being started. */
 void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, void *ctx);
 
+/** Like kafka_submit, for service_adopt. */
+void kafka_adopt(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, void *ctx);
+
 /** Address @op to partition @index of the topic called @topic, and return KAFKA_NONE. If this node
  * knows no such partition, or the client may not learn that, return the error code. */
 int16_t kafka_route(struct kafka_call *call, struct op *op, struct bytes topic, int32_t index);

@@ -34,6 +34,10 @@ enum { FETCH_VERSION_STORAGE_ERROR = 6 };
  * batches cannot make the request's memory grow without limit. */
 enum { EXACT_READS_MAX = 1024 };
 
+/* How much the watches of a session may read for one fetch. The records are dropped if the fetch
+ * has responded in the meantime, and beyond this size an ordinary read costs little more. */
+enum { WATCH_BYTES_MAX = 256 << 10 };
+
 ASSERT_STATIC(CLUSTER_PARTITIONS_MAX < LONG_POLLS_MAX, "one fetch cannot take all long polls");
 
 struct fetch {
@@ -358,6 +362,7 @@ static void update_session(struct kafka_call *call)
     struct kafka_fetch_response_partition *rows = NULL;
     bool is_incremental = fetch_is_incremental(&call->request.fetch);
 
+    fetch_session_allow_reads(call_state_of(call)->session, 0);
     if (!fetch_session_of(call)) {
         if (is_incremental) { /* The session was evicted while the fetch waited. */
             *response =
@@ -506,6 +511,30 @@ static uint32_t wait_left_ms(const struct kafka_call *call)
     return may_wait ? kafka_remaining_ms(call, MIN(request->max_wait_ms, REQUEST_MS_MAX)) : 0;
 }
 
+static enum isolation isolation_of(const struct kafka_call *call)
+{
+    return call->request.fetch.isolation_level == KAFKA_READ_COMMITTED ? ISOLATION_COMMITTED
+                                                                       : ISOLATION_UNCOMMITTED;
+}
+
+/* Add the first read of @partition to the list of @call, and return it. */
+static struct partition_read *add_read(struct kafka_call *call,
+                                       int32_t partition,
+                                       struct fetch_entry *entry,
+                                       struct kafka_fetch_response_partition *row)
+{
+    struct fetch *shared = call->state;
+    struct partition_read *read = KAFKA_NEW(call, struct partition_read, 1);
+
+    read->position = shared->partition_count++;
+    read->row = row;
+    read->entry = entry;
+    *shared->reads_end = read;
+    shared->reads_end = &read->next;
+    row->partition_index = partition;
+    return read;
+}
+
 /* Start the first read of a partition. @topic is a key; see fetch_topic_key. @entry is NULL without
  * a session. */
 static void start_read(struct kafka_call *call,
@@ -516,15 +545,9 @@ static void start_read(struct kafka_call *call,
 {
     const struct kafka_fetch_request *request = &call->request.fetch;
     struct fetch *shared = call->state;
-    struct partition_read *read = KAFKA_NEW(call, struct partition_read, 1);
+    struct partition_read *read = add_read(call, wanted->partition, entry, row);
     struct fetch_op *fetch = &read->fetch;
 
-    read->position = shared->partition_count++;
-    read->row = row;
-    read->entry = entry;
-    *shared->reads_end = read;
-    shared->reads_end = &read->next;
-    row->partition_index = wanted->partition;
     row->error_code = route(call, &fetch->op, &topic, wanted->partition);
     if (row->error_code != KAFKA_NONE) {
         set_ready(call);
@@ -536,8 +559,7 @@ static void start_read(struct kafka_call *call,
     fetch->op.has_leader_epoch = wanted->current_leader_epoch != -1;
     fetch->offset.value = wanted->fetch_offset;
     fetch->level = READ_LEADER;
-    fetch->isolation = request->isolation_level == KAFKA_READ_COMMITTED ? ISOLATION_COMMITTED
-                                                                        : ISOLATION_UNCOMMITTED;
+    fetch->isolation = isolation_of(call);
     fetch->bytes_min = 1;
     fetch->has_strict_timeout = true;
     fetch->bytes_max = wanted->partition_max_bytes > 0 ? (uint32_t)wanted->partition_max_bytes : 0;
@@ -553,13 +575,42 @@ static void start_read(struct kafka_call *call,
     kafka_submit(call, &fetch->op, on_read, row);
 }
 
-void fetch_read_entry(struct kafka_call *call, struct op *op, void *ctx)
+static struct kafka_fetch_response_partition *create_row(struct kafka_call *call)
 {
-    struct fetch_entry *entry = ctx;
+    return kafka_alloc_rows(call, KAFKA_STRUCT_fetch_response_partition, 1);
+}
+
+/* Take the size of the records of @watch from the budget of @call, if they belong in its response. */
+static bool admit_watch(struct kafka_call *call, const struct fetch_op *watch)
+{
+    struct fetch_budget *budget = &((struct fetch *)call->state)->budget;
+    int64_t bytes = (int64_t)watch->bytes;
+
+    if (watch->op.status != STATUS_OK || bytes == 0 || watch->isolation != isolation_of(call)) {
+        return false;
+    }
+    if (atomic_fetch_sub(&budget->bytes_left, bytes) < bytes) {
+        atomic_fetch_add(&budget->bytes_left, bytes);
+        return false;
+    }
+    atomic_store(&budget->has_records, true);
+    return true;
+}
+
+void fetch_on_watch(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct watch_result *result = ctx;
+    struct fetch_entry *entry = result->entry;
     (void)op;
 
-    start_read(call, entry->topic, &entry->wanted, entry,
-               kafka_alloc_rows(call, KAFKA_STRUCT_fetch_response_partition, 1));
+    if (!admit_watch(call, &result->watch)) {
+        start_read(call, entry->topic, &entry->wanted, entry, create_row(call));
+        return;
+    }
+    struct partition_read *read = add_read(call, entry->wanted.partition, entry, create_row(call));
+    read->fetch = result->watch;
+    kafka_adopt(call, &read->fetch.op, on_read, read->row);
+    result->is_adopted = true;
 }
 
 static void start_incremental_reads(struct kafka_call *call, const struct fetch_session *session)
@@ -569,11 +620,15 @@ static void start_incremental_reads(struct kafka_call *call, const struct fetch_
     LIST_FOREACH (link, &session->active) {
         struct fetch_entry *entry = container_of(link, struct fetch_entry, link);
         if (!may_wait || !fetch_session_try_idle(entry)) {
-            fetch_read_entry(call, NULL, entry);
+            start_read(call, entry->topic, &entry->wanted, entry, create_row(call));
         }
     }
     uint32_t wait_ms = wait_left_ms(call);
     if (wait_ms > 0 && !list_is_empty(&session->idle)) {
+        /* Only a read can redirect the client to a replica in its rack. */
+        const struct kafka_fetch_request *request = &call->request.fetch;
+        int64_t bytes = request->rack_id.count > 0 ? 0 : MIN(request->max_bytes, WATCH_BYTES_MAX);
+        fetch_session_allow_reads(call_state_of(call)->session, bytes);
         kafka_sleep(call, wait_ms, ensure_progress);
     }
 }

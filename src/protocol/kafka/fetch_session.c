@@ -58,8 +58,8 @@ static void on_watch_done(struct op *op)
     struct fetch_entry *entry = op->ctx;
     struct kafka_session *connection = entry->connection;
     struct call_state *waiting = waiting_fetch(connection);
+    struct watch_result result = {.entry = entry, .watch = entry->watch};
 
-    service_release(op);
     op->done = NULL;
     connection->watch_count--;
     if (!list_is_linked(&entry->link)) {
@@ -67,10 +67,19 @@ static void on_watch_done(struct op *op)
     } else if (entry->is_idle) {
         move_to_back(entry, false);
         if (waiting) {
-            call_notify(waiting, fetch_read_entry, entry);
+            call_notify(waiting, fetch_on_watch, &result);
         }
     }
+    if (!result.is_adopted) {
+        service_release(&result.watch.op);
+    }
     kafka_session_advance(connection);
+}
+
+void fetch_session_allow_reads(struct kafka_session *connection, int64_t bytes)
+{
+    atomic_store(&connection->watch_budget.has_records, true); /* No batch may exceed the limit. */
+    atomic_store(&connection->watch_budget.bytes_left, bytes);
 }
 
 /* Fill in a watch for changes since @read, but do not start it. */
@@ -83,7 +92,10 @@ static void prepare_watch(struct fetch_entry *entry, const struct fetch_op *read
                                             .timeout_ms = REQUEST_MS_MAX},
                                      .level = read->level,
                                      .isolation = read->isolation,
+                                     .bytes_min = 1,
+                                     .budget = &entry->connection->watch_budget,
                                      .is_watch = true,
+                                     .cleaned_to = INT64_MAX,
                                      .stable = read->stable,
                                      .bounds = read->bounds};
     entry->is_prepared = true;
@@ -97,6 +109,8 @@ static void start_watch(struct fetch_entry *entry)
     op->done = on_watch_done;
     op->leader_epoch = entry->wanted.current_leader_epoch;
     op->has_leader_epoch = op->leader_epoch != -1;
+    entry->watch.offset.value = entry->wanted.fetch_offset;
+    entry->watch.bytes_max = (uint32_t)MAX(entry->wanted.partition_max_bytes, 0);
     entry->is_prepared = false;
     move_to_back(entry, true);
     entry->connection->watch_count++;

@@ -7,11 +7,14 @@
  * nothing to return becomes idle, and gets a watch: an operation that waits on the owning shard
  * across any number of fetches. The partition is active again when the client changes its entry, or
  * when the watch completes. That happens when the partition's offsets or leader change, and after a
- * minute at the latest. A watch is only a hint: everything in a response comes from an ordinary
- * read, which checks permissions, quotas and leadership.
+ * minute at the latest.
  *
- * A partition that gets records only now and then needs no empty read to become idle again. It gets
- * its watch as soon as the client asks for the offset at which the last read has ended.
+ * If a fetch is waiting at that moment, the watch returns the new records, and the fetch adopts it
+ * in place of a read. Otherwise the next fetch reads them, so no records are held between requests.
+ *
+ * A partition that gets records only now and then needs no empty read to become idle again. Its
+ * watch is armed again as soon as the client asks for the offset at which the last read has ended.
+ * Each such record therefore costs a consumer one operation.
  *
  * A session belongs to its connection, which has at most one. It therefore needs no lock, no other
  * client can use it, and it ends with the connection.
@@ -117,5 +120,15 @@ void fetch_session_close(struct kafka_session *connection);
 /** Like fetch_session_close, but count the session as evicted. */
 void fetch_session_evict(struct kafka_session *connection);
 
-/** Make the incremental fetch @call read the struct fetch_entry @ctx. Defined in fetch.c. */
-void fetch_read_entry(struct kafka_call *call, struct op *op, void *ctx);
+/** Let the watches of @connection read @bytes in total, for a fetch that is about to wait. */
+void fetch_session_allow_reads(struct kafka_session *connection, int64_t bytes);
+
+/* A watch that has completed. */
+struct watch_result {
+    struct fetch_entry *entry;
+    struct fetch_op watch;
+    bool is_adopted; /* The fetch has taken over the records in `watch`. */
+};
+
+/** Add the struct watch_result @ctx to the waiting incremental fetch @call. Defined in fetch.c. */
+void fetch_on_watch(struct kafka_call *call, struct op *op, void *ctx);

@@ -14,6 +14,7 @@
 
 #include <setjmp.h>
 
+#include "node/service/partition_ops.h"
 #include "protocol/kafka/call.h"
 #include "protocol/kafka/codec.h"
 #include "protocol/protocol.h"
@@ -47,6 +48,7 @@ struct kafka_session {
 
     struct fetch_session *fetch_session; /* May be NULL. */
     uint32_t watch_count; /* The pending watches of this and of earlier fetch sessions. */
+    struct fetch_budget watch_budget; /* What they may read. Empty unless a Fetch waits. */
     struct share_closers share_closers;
 
     const char *mechanism; /* Chosen by SaslHandshake, or NULL. */
