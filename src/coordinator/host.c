@@ -308,5 +308,8 @@ bool coordinator_host_poll(struct coordinator_host *host)
         has_work = host->kind->end_step && host->kind->end_step(host);
     }
     respond_to_committed(host);
-    return has_work || host->queued.first || host->committing.first;
+    if (has_work || host->queued.first) {
+        hosted_wake(host->hosted);
+    }
+    return host->committing.first != NULL;
 }

@@ -631,6 +631,8 @@ static enum fetch_progress fetch_run(struct hosted_partition *hosted, struct fet
 
     if (progress != FETCH_DONE) {
         queue_push(&hosted->fetching, &fetch->op);
+    }
+    if (progress == FETCH_SLEEPS || progress == FETCH_RETRIES) {
         hosted_wake_at(hosted, fetch_deadline_ns(hosted, fetch));
     }
     if (progress == FETCH_SLEEPS) {
@@ -674,8 +676,7 @@ bool fetch_poll(struct hosted_partition *hosted)
         enum fetch_progress progress = fetch_run(hosted, (struct fetch_op *)op);
         needs_poll = needs_poll || progress == FETCH_RETRIES;
         if (progress == FETCH_DONE && !is_last && backlog_slice_is_over(hosted->broker)) {
-            hosted_wake(hosted);
-            break;
+            return true;
         }
     }
     return needs_poll;

@@ -51,6 +51,9 @@ void backlog_step(struct broker_shard *broker)
 {
     bool is_over = false;
 
+    if (broker->backlog.is_behind) { /* Partitions wait for the new time slice too. */
+        hosted_unblock(broker);
+    }
     broker->backlog.is_behind = false;
     while (broker->backlog.count > 0 && !is_over) {
         struct op *op = backlog_pop(&broker->backlog);

@@ -260,6 +260,7 @@ static bool serve_share_fetch(struct hosted_share *share, struct share_fetch_op 
     }
     trace_enter(&base->timer, TRACE_WAIT, broker->now_ns);
     share_host_wake_at(share, deadline_ns);
+    broker->fetch_memory.has_waiting |= is_ready && !has_memory;
     return is_ready && !share->reading;
 }
 
