@@ -119,5 +119,5 @@ static inline bool coordinator_host_is_serving(const struct coordinator_host *ho
     return host->state == COORDINATOR_SERVING;
 }
 
-/** Run pending work. Return whether @host must be polled again soon. */
+/** Run pending work. Return whether the partition of @host is blocked; see hosted_partition.h. */
 bool coordinator_host_poll(struct coordinator_host *host);

@@ -145,6 +145,12 @@ void service_submit(struct session *session, struct op *op)
     world.ops[world.op_count++] = op;
 }
 
+void service_adopt(struct op *op)
+{
+    (void)op;
+    ASSERT(false); /* No handler of this test has watches. */
+}
+
 void service_cancel(struct op *op)
 {
     for (int index = 0; index < world.op_count; index++) {

@@ -522,8 +522,9 @@ TEST(fetch_session, an_idle_partition_costs_no_operation)
         poll_session(consumer, WAIT_MS);
         CHECK_INT(produce(both, 7, -1), KAFKA_NONE);
         CHECK(consumer->has_response && consumer->partition_count == 1);
-        /* A write and a read. There is one watch, after which the partition counts as busy. */
-        CHECK_INT(service->submitted_count - before, (2 * count) + (count > 1));
+        /* A write and a read. Watches return the first two records, after which the partition
+         * counts as busy. The first watch had started before. */
+        CHECK_INT(service->submitted_count - before, (2 * count) - 1);
     }
     CHECK_INT(service->fetch_sessions.partition_count, PARTITIONS_MAX);
     poll_session(consumer, WAIT_MS);
@@ -534,7 +535,7 @@ TEST(fetch_session, an_idle_partition_costs_no_operation)
     close_all(both, 2);
 }
 
-TEST(fetch_session, a_sparse_record_needs_no_empty_read)
+TEST(fetch_session, a_sparse_record_costs_one_operation)
 {
     enum { COUNT = 3 };
     struct connection both[2];
@@ -546,8 +547,8 @@ TEST(fetch_session, a_sparse_record_needs_no_empty_read)
         poll_session(consumer, WAIT_MS);
         CHECK_INT(produce(both, index % COUNT, -1), KAFKA_NONE);
         CHECK(consumer->has_response && consumer->record_count == 1);
-        /* A write, a read, and the watch that the next fetch starts. */
-        CHECK_INT(service->submitted_count - before, (3 * index) + 2);
+        /* A write, and the watch that the next fetch starts. */
+        CHECK_INT(service->submitted_count - before, (2 * index) + 1);
     }
     CHECK_INT(produce(both, COUNT - 1, -1), KAFKA_NONE); /* Before its watch starts. */
     poll_session(consumer, WAIT_MS);
