@@ -187,6 +187,7 @@ void broker_step(struct broker_shard *broker)
     heartbeats_step(broker);
     node_heartbeat_step(broker);
     shard_replicas_step(broker->shard); /* Replicate what this step appended. */
+    rpc_flush(broker);
     shard_kick(broker->shard);
     io_turn_end_phase("sending heartbeats and batches to other nodes");
     routing_step(broker);
@@ -201,7 +202,8 @@ uint64_t broker_deadline_ns(const struct broker_shard *broker)
     if (broker->is_halted) {
         return routing_ns;
     }
-    if (broker->backlog.is_behind || !list_is_empty(&broker->tasks.ready)) {
+    if (broker->backlog.is_behind || !list_is_empty(&broker->tasks.ready) ||
+        broker->bundles.count > 0) {
         return broker->now_ns;
     }
     bool has_waiting = hosted_has_work(broker) || broker->needs_poll || broker->replicas.first;
@@ -343,6 +345,7 @@ void broker_halt(struct broker_shard *broker)
 {
     broker->is_stopping = true;
     broker->is_halted = true;
+    rpc_flush(broker);
     leader_changes_flush(broker);
     backlog_close(broker);
     list_offsets_halt(broker);
@@ -376,6 +379,7 @@ void broker_close(struct broker_shard *broker)
         heartbeat_remove_peer(broker, &broker->peers[number]);
     }
     node_heartbeat_close(broker);
+    rpc_close(broker);
     io_free(broker->io, broker->peers);
     io_free(broker->io, broker->scratch);
     io_free(broker->io, broker->rows);

@@ -153,6 +153,7 @@ struct broker_shard {
     uint8_t peer_numbers[EPOCH_NODES]; /* By node id: 1 + the index in `peers`, or 0. */
     struct peer *peers; /* Owner: peer/. In the order of their handshakes; a new one moves them. */
 
+    struct open_bundles bundles;        /* Owner: replica/rpc.c. */
     struct shard_heartbeats heartbeats; /* Owner: peer/heartbeat.c. */
     uint64_t outbox_ns; /* Owner: peer/node_heartbeat.c. When to send them, or UINT64_MAX. */
     struct leader_table *leaders;  /* Owner: peer/leaders.c. NULL except on shard 0. */

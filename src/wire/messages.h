@@ -70,6 +70,9 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 /* The first version in which a forwarded change names its author. */
 #define WIRE_VERSION_AUTHORS 10
 
+/* The first version with BUNDLE messages. */
+#define WIRE_VERSION_BUNDLES 10
+
 /* The first version whose nodes support FEATURE_LEVEL_ACCOUNTS. */
 #define WIRE_VERSION_ACCOUNTS 10
 

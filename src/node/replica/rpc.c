@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/replica/rpc.h"
 
+#include "base/checksum.h"
 #include "node/internal.h"
 #include "node/service/tracing.h"
+#include "peer/bundle.h"
 #include "peer/codec.h"
 
 /* -- Sending -- */
@@ -34,6 +36,74 @@ static enum broker_priority priority_of(enum consensus_message_kind kind)
     return BROKER_PRIORITY_LIVE;
 }
 
+static void send_bundle(struct broker_shard *broker, struct open_bundle *bundle)
+{
+    const struct bytes payload = {bundle->data, bundle->bytes};
+
+    if (payload.count > 0) {
+        broker_send(broker, bundle->to, bundle->priority,
+                    &(struct wire_message){.kind = WIRE_BUNDLE,
+                                           .shard = bundle->shard,
+                                           .payload = payload,
+                                           .as.bundle.checksum = checksum_crc32c(0, payload)});
+        bundle->bytes = 0;
+    }
+}
+
+void rpc_flush(struct broker_shard *broker)
+{
+    for (uint32_t index = 0; index < broker->bundles.count; index++) {
+        send_bundle(broker, &broker->bundles.rows[index]);
+    }
+    broker->bundles.count = 0;
+}
+
+void rpc_close(struct broker_shard *broker)
+{
+    for (uint32_t index = 0; index < OPEN_BUNDLES_MAX; index++) {
+        io_free(broker->io, broker->bundles.rows[index].data);
+    }
+}
+
+/* Add @message to the bundle for its destination. Return false if the caller must send it. */
+static bool gather(struct broker_shard *broker,
+                   struct node_id to,
+                   enum broker_priority priority,
+                   const struct wire_message *message)
+{
+    const struct peer *peer = broker_find_peer(broker, to);
+    struct open_bundles *open = &broker->bundles;
+    if (!peer) {
+        return false;
+    }
+    uint32_t shard = message->shard % peer->shard_count;
+    struct open_bundle *bundle = open->rows;
+    while (bundle < open->rows + open->count &&
+           !(node_id_equal(bundle->to, to) && bundle->shard == shard &&
+             bundle->priority == priority)) {
+        bundle++;
+    }
+    if (bundle == open->rows + open->count) {
+        if (open->count < OPEN_BUNDLES_MAX) {
+            open->rows[open->count++] = (struct open_bundle){to, shard, priority, 0, bundle->data};
+        }
+        return false;
+    }
+    size_t bytes = bundle_message_bytes(message, peer->version);
+    if (bytes == 0 || bundle->bytes + bytes > BUNDLE_BYTES_MAX) {
+        send_bundle(broker, bundle); /* This message must not overtake the earlier ones. */
+    }
+    if (bytes > 0 && !bundle->data) {
+        bundle->data = io_alloc_raw(broker->io, BUNDLE_BYTES_MAX, 1);
+    }
+    if (bytes == 0 || !bundle->data) {
+        return false;
+    }
+    bundle_put(message, bundle->data + bundle->bytes);
+    bundle->bytes += (uint32_t)bytes;
+    return true;
+}
+
 void rpc_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg)
 {
     struct hosted_partition *hosted = ctx;
@@ -50,7 +120,10 @@ void rpc_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg
         message.as.append_response.wal_write_ns = sync->wal_write_ns;
         message.as.append_response.fsync_ns = sync->fsync_ns;
     }
-    broker_send(hosted->broker, to->node, priority_of(msg->message.kind), &message);
+    enum broker_priority priority = priority_of(msg->message.kind);
+    if (priority == BROKER_PRIORITY_LIVE || !gather(hosted->broker, to->node, priority, &message)) {
+        broker_send(hosted->broker, to->node, priority, &message);
+    }
 }
 
 /* -- Receiving -- */
@@ -81,26 +154,34 @@ static bool drop_if_disk_full(struct hosted_partition *hosted, const struct wire
 
 /* -- Deferred messages -- */
 
-/* Hold the replication message in @frame until the write cache has space. Takes ownership of
- * @frame. */
-static void defer_msg(struct hosted_partition *hosted, const struct broker_frame *frame)
+/* A frame whose messages are being handled. */
+struct arrival {
+    const struct broker_frame *frame;
+    struct bytes bundled;    /* See deferred_msg. */
+    struct held_frame *held; /* NULL until one of the messages is deferred. */
+};
+
+/* Hold the current message of @arrival until the write cache has space. */
+static void defer_msg(struct hosted_partition *hosted, struct arrival *arrival)
 {
-    struct broker_shard *broker = hosted->broker;
-    struct deferred_msg *held = NULL;
+    struct io *io = hosted->broker->io;
+    struct deferred_msg *msg = NULL;
+
     if (hosted->deferred.count < MSGS_HELD_MAX) {
-        held = io_alloc(broker->io, sizeof *held, _Alignof(struct deferred_msg));
+        msg = io_alloc(io, sizeof *msg, _Alignof(struct deferred_msg));
     }
-    if (!held) {
-        broker->env.frame_release(broker->env.ctx, frame->handle);
+    if (msg && !arrival->held) {
+        arrival->held = io_alloc(io, sizeof *arrival->held, _Alignof(struct held_frame));
+    }
+    if (!msg || !arrival->held) {
+        io_free(io, msg);
         return;
     }
-    held->frame = *frame;
-    if (hosted->deferred.last) {
-        hosted->deferred.last->next = held;
-    } else {
-        hosted->deferred.first = held;
-    }
-    hosted->deferred.last = held;
+    arrival->held->frame = *arrival->frame;
+    arrival->held->msg_count++;
+    *msg = (struct deferred_msg){.held = arrival->held, .bundled = arrival->bundled};
+    *(hosted->deferred.last ? &hosted->deferred.last->next : &hosted->deferred.first) = msg;
+    hosted->deferred.last = msg;
     hosted->deferred.count++;
     hosted_wake(hosted);
 }
@@ -108,23 +189,29 @@ static void defer_msg(struct hosted_partition *hosted, const struct broker_frame
 static void release_first_deferred(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
-    struct deferred_msg *held = hosted->deferred.first;
+    struct deferred_msg *msg = hosted->deferred.first;
     ASSERT(hosted->deferred.count > 0);
 
-    hosted->deferred.first = held->next;
-    hosted->deferred.last = held->next ? hosted->deferred.last : NULL;
+    hosted->deferred.first = msg->next;
+    hosted->deferred.last = msg->next ? hosted->deferred.last : NULL;
     hosted->deferred.count--;
-    broker->env.frame_release(broker->env.ctx, held->frame.handle); /* NOD-1 */
-    io_free(broker->io, held);
+    if (--msg->held->msg_count == 0) {
+        broker->env.frame_release(broker->env.ctx, msg->held->frame.handle); /* NOD-1 */
+        io_free(broker->io, msg->held);
+    }
+    io_free(broker->io, msg);
 }
 
 void rpc_retry_deferred(struct hosted_partition *hosted)
 {
     while (hosted->deferred.first) {
+        struct bytes bundled = hosted->deferred.first->bundled;
         struct wire_message message;
         struct peer_msg msg;
-        bool is_read = broker_decode(hosted->broker, &hosted->deferred.first->frame, &message) &&
-                       peer_msg_from_wire(&message, &msg);
+        bool is_read =
+            broker_decode(hosted->broker, &hosted->deferred.first->held->frame, &message) &&
+            (message.kind != WIRE_BUNDLE || bundle_take(&bundled, &message)) &&
+            peer_msg_from_wire(&message, &msg);
         ASSERT(is_read); /* Cannot fail: the frame was decoded successfully when it arrived. */
         if (!drop_if_disk_full(hosted, &message) && msg_deliver(hosted, &msg) == PYR_ERR_BUSY) {
             return;
@@ -140,9 +227,9 @@ void rpc_drop_deferred(struct hosted_partition *hosted)
     }
 }
 
-void rpc_receive(struct broker_shard *broker,
-                 const struct wire_message *message,
-                 const struct broker_frame *frame)
+static void receive_one(struct broker_shard *broker,
+                        const struct wire_message *message,
+                        struct arrival *arrival)
 {
     struct peer_msg msg;
     struct hosted_partition *hosted = NULL;
@@ -161,11 +248,41 @@ void rpc_receive(struct broker_shard *broker,
     }
     bool waits = hosted && (hosted->deferred.first || msg_deliver(hosted, &msg) == PYR_ERR_BUSY);
     if (waits) {
-        defer_msg(hosted, frame);
-        return;
+        defer_msg(hosted, arrival);
+    } else if (hosted && list_is_linked(&hosted->blocked_link)) {
+        hosted_wake(hosted); /* A read may wait for this response. */
     }
-    if (hosted && list_is_linked(&hosted->blocked_link)) { /* A read may wait for this response. */
-        hosted_wake(hosted);
+}
+
+static void receive_bundle(struct broker_shard *broker,
+                           struct wire_message *message,
+                           struct arrival *arrival)
+{
+    struct bytes rest = message->payload;
+    bool is_intact = checksum_crc32c(0, rest) == message->as.bundle.checksum;
+
+    for (arrival->bundled = rest; is_intact && bundle_take(&rest, message);
+         arrival->bundled = rest) {
+        receive_one(broker, message, arrival);
     }
-    broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */
+    if (rest.count > 0) {
+        broker_log_warning(broker, "frame_refused", "node %d has sent a corrupt BUNDLE message",
+                           message->sender.node.value);
+    }
+}
+
+void rpc_receive(struct broker_shard *broker,
+                 struct wire_message *message,
+                 const struct broker_frame *frame)
+{
+    struct arrival arrival = {.frame = frame};
+
+    if (message->kind == WIRE_BUNDLE) {
+        receive_bundle(broker, message, &arrival);
+    } else {
+        receive_one(broker, message, &arrival);
+    }
+    if (!arrival.held) {
+        broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */
+    }
 }

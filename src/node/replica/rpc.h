@@ -3,6 +3,9 @@
  * Sends replication messages by priority and routes incoming ones to their partition. If the log
  * has no cache space, the message and those after it wait in a bounded queue. Overflow is dropped,
  * which the protocol tolerates.
+ *
+ * In each step, the first append or response for a peer is sent at once. Further ones are gathered
+ * in a bundle (peer/bundle.h), so a request for many partitions takes two messages per follower.
  */
 #pragma once
 
@@ -10,10 +13,33 @@
 #include "node/shard/node.h"
 #include "wire/messages.h"
 
+/* A received frame that has deferred messages. */
+struct held_frame {
+    struct broker_frame frame;
+    uint32_t msg_count;
+};
+
 /* A replication message that is waiting for cache space. */
 struct deferred_msg {
     struct deferred_msg *next;
-    struct broker_frame frame;
+    struct held_frame *held;
+    struct bytes bundled; /* If the frame is a bundle: its payload from this message on. */
+};
+
+/* The messages of one kind that this step has gathered for one shard of a peer. */
+struct open_bundle {
+    struct node_id to;
+    uint32_t shard;
+    enum broker_priority priority;
+    uint32_t bytes;
+    uint8_t *data; /* BUNDLE_BYTES_MAX bytes; allocated on first use, and kept. */
+};
+
+enum { OPEN_BUNDLES_MAX = 8 };
+
+struct open_bundles {
+    struct open_bundle rows[OPEN_BUNDLES_MAX];
+    uint32_t count;
 };
 
 /* The replication messages that wait for space in a replica, oldest first. */
@@ -26,9 +52,15 @@ struct deferred_msgs {
 /** Send a replication message for the hosted partition @ctx. Implements replica_options.send. */
 void rpc_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg);
 
-/** Handle the replication @message and take ownership of its @frame. */
+/** Send the messages that rpc_send has gathered. */
+void rpc_flush(struct broker_shard *broker);
+
+/** Free the memory for gathering messages. */
+void rpc_close(struct broker_shard *broker);
+
+/** Handle the replication @message, which may be overwritten, and take ownership of its @frame. */
 void rpc_receive(struct broker_shard *broker,
-                 const struct wire_message *message,
+                 struct wire_message *message,
                  const struct broker_frame *frame);
 
 /** Retry the replication messages that were waiting for cache space. */

@@ -37,7 +37,8 @@ static struct frame_sender sender_of(const struct broker_node *node)
 bool broker_is_replication(enum wire_kind kind)
 {
     return (kind >= WIRE_PREVOTE && kind <= WIRE_GET_LOG_END_RESPONSE) ||
-           kind == WIRE_INSTALL_SNAPSHOT || kind == WIRE_REPAIR || kind == WIRE_REPAIR_RESPONSE;
+           kind == WIRE_INSTALL_SNAPSHOT || kind == WIRE_REPAIR || kind == WIRE_REPAIR_RESPONSE ||
+           kind == WIRE_BUNDLE;
 }
 
 void broker_set_sender(const struct broker_shard *broker,

@@ -3,6 +3,7 @@
  * Tests of peer/codec.c: replica messages survive wire encoding with all their fields.
  */
 #include "lib/case.h"
+#include "peer/bundle.h"
 #include "peer/codec.h"
 
 enum { FRAME_BYTES = 1024, KINDS = CONSENSUS_MESSAGE_KINDS };
@@ -147,4 +148,69 @@ TEST(msg, rejects_invalid_frames)
     CHECK(!peer_msg_from_wire(&message, &msg));
     message.as.append_response.outcome = CONSENSUS_OUTCOME_UNKNOWN;
     CHECK(peer_msg_from_wire(&message, &msg));
+}
+
+/* -- Bundles -- */
+
+static struct wire_message wire_form(enum consensus_message_kind kind, const char *batches)
+{
+    struct peer_msg msg = {envelope, messages[kind], bytes_of_text(batches)};
+    struct wire_message message = {0};
+
+    msg.message.kind = kind;
+    peer_msg_to_wire(&msg, &message);
+    return message;
+}
+
+TEST(bundle, returns_its_messages_in_order)
+{
+    static uint8_t data[FRAME_BYTES];
+    const struct wire_message sent[] = {wire_form(CONSENSUS_APPEND, "batches"),
+                                        wire_form(CONSENSUS_APPEND_RESPONSE, ""),
+                                        wire_form(CONSENSUS_APPEND, "")};
+    struct wire_message found = {.version = WIRE_VERSION};
+    struct bytes rest = {data, 0};
+    for (size_t index = 0; index < COUNT_OF(sent); index++) {
+        bundle_put(&sent[index], data + rest.count);
+        rest.count += bundle_message_bytes(&sent[index], WIRE_VERSION);
+    }
+
+    for (size_t index = 0; index < COUNT_OF(sent); index++) {
+        struct peer_msg msg = {0};
+        CHECK(bundle_take(&rest, &found) && peer_msg_from_wire(&found, &msg));
+        CHECK_INT(found.kind, sent[index].kind);
+        CHECK(bytes_equal(msg.batches, sent[index].payload));
+        CHECK(log_id_equal(&msg.envelope.log, &envelope.log));
+        CHECK(memcmp(&found.sender.storage, &envelope.from.storage, sizeof(struct storage_id)) ==
+              0);
+    }
+    CHECK(rest.count == 0 && !bundle_take(&rest, &found));
+}
+
+TEST(bundle, takes_only_small_appends_and_responses_for_new_peers)
+{
+    struct wire_message append = wire_form(CONSENSUS_APPEND, "batches");
+    const struct wire_message vote = wire_form(CONSENSUS_VOTE, "");
+
+    CHECK_INT(bundle_message_bytes(&vote, WIRE_VERSION), 0);
+    CHECK_INT(bundle_message_bytes(&append, WIRE_VERSION_BUNDLES - 1), 0);
+    append.payload.count = BUNDLE_BATCH_BYTES_MAX + 1;
+    CHECK_INT(bundle_message_bytes(&append, WIRE_VERSION), 0);
+}
+
+TEST(bundle, rejects_truncated_and_forged_messages)
+{
+    static uint8_t data[FRAME_BYTES];
+    const struct wire_message append = wire_form(CONSENSUS_APPEND, "batches");
+    struct wire_message found = {.version = WIRE_VERSION};
+    size_t bytes = bundle_message_bytes(&append, WIRE_VERSION);
+    bundle_put(&append, data);
+
+    for (size_t count = 0; count < bytes; count++) {
+        CHECK(!bundle_take(&(struct bytes){data, count}, &found));
+    }
+    for (int kind = 0; kind <= UINT8_MAX; kind++) { /* No other kind may have batches. */
+        data[0] = (uint8_t)kind;
+        CHECK_INT(bundle_take(&(struct bytes){data, sizeof data}, &found), kind == WIRE_APPEND);
+    }
 }

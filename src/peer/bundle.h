@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Bundles: the small appends, or the responses, that one shard sends to one shard of a peer during
+ * an event loop iteration. They share a frame, and with it a header, a checksum, a buffer and a
+ * place in the transport's queues. See WIRE_BUNDLE in wire/messages.def for the format.
+ *
+ * The receiver handles each message as if it had arrived on its own.
+ */
+#pragma once
+
+#include "wire/messages.h"
+
+/* The size limit of a bundle, and of the batches of one of its messages. Larger batches are not
+ * worth the extra copy. */
+enum { BUNDLE_BYTES_MAX = 16 << 10, BUNDLE_BATCH_BYTES_MAX = 4 << 10 };
+
+/** Return the size of @message in a bundle for a peer with protocol @version, or 0 if it must be
+ * sent on its own. */
+size_t bundle_message_bytes(const struct wire_message *message, uint8_t version);
+
+/** Write @message to @out, which has space for bundle_message_bytes(). */
+void bundle_put(const struct wire_message *message, uint8_t *out);
+
+/** Remove the first message from *@rest, the untrusted payload of a bundle, and store it in
+ * @message. The version and sender of @message must be those of the bundle. Return false if no valid
+ * message is left. */
+bool bundle_take(struct bytes *rest, struct wire_message *message);
