@@ -29,7 +29,7 @@ packages_run=(
     gcc libc6-dev meson ninja-build pkg-config python3
     liburing-dev liblz4-dev libcjson-dev libnng-dev libisal-dev libxxhash-dev zlib1g-dev libzstd-dev
     libsnappy-dev libmicrohttpd-dev libcurl4-openssl-dev libjs-dygraphs libsqlite3-dev libssl-dev openssl
-    libpcre2-dev libcjose-dev libjansson-dev librdkafka-dev
+    libpcre2-dev librdkafka-dev
 )
 packages_package=(debhelper dpkg-dev)
 packages_test=(
@@ -55,7 +55,7 @@ declare -A provides=(
     [libc6-dev]="header stdio.h" [liburing-dev]="header liburing.h" [liblz4-dev]="header lz4.h"
     [libcjson-dev]="header cjson/cJSON.h" [libnng-dev]="header nng/nng.h" [libisal-dev]="header isa-l/crc.h"
     [libxxhash-dev]="header xxhash.h" [zlib1g-dev]="header zlib.h" [libzstd-dev]="header zstd.h"
-    [libpcre2-dev]="header pcre2posix.h" [libcjose-dev]="header cjose/cjose.h" [libjansson-dev]="header jansson.h"
+    [libpcre2-dev]="header pcre2posix.h"
     [libsnappy-dev]="header snappy-c.h" [libmicrohttpd-dev]="header microhttpd.h" [libsqlite3-dev]="header sqlite3.h"
     [libssl-dev]="header openssl/ssl.h" [libcurl4-openssl-dev]="header curl/curl.h"
     [libcmocka-dev]="header cmocka.h" [librdkafka-dev]="header librdkafka/rdkafka.h"

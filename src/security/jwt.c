@@ -1,22 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "security/jwt.h"
 
-#include <cjose/cjose.h>
 #include <cjson/cJSON.h>
-#include <ctype.h>
+#include <openssl/core_names.h>
+#include <openssl/ec.h>
 #include <openssl/err.h>
+#include <openssl/evp.h>
+#include <openssl/param_build.h>
+#include <openssl/rsa.h>
 #include <stdio.h>
 
 #include "base/assert.h"
 #include "base/time_units.h"
 
 /* The issuer's clock may be ahead by SKEW_MS. Expiry has no such tolerance. */
-enum { KEYS_MAX = 64, RSA_BITS_MIN = 2048, SKEW_MS = 60000 };
+enum {
+    KEYS_MAX = 64,
+    RSA_BITS_MIN = 2048,
+    RSA_BITS_MAX = 16384,
+    CURVE_BYTES_MAX = 66,
+    SKEW_MS = 60000
+};
 
 #define MALFORMED "the token is not a signed JWT of at most 16 KiB"
 
 struct key {
-    cjose_jwk_t *jwk;
+    EVP_PKEY *public_key;
     const char *id;
     const char *algorithm; /* Empty if the issuer allows any. */
     size_t bits;
@@ -31,9 +40,16 @@ struct jwt_keys {
 
 static const struct algorithm {
     const char *name;
+    const char *digest;
     size_t curve_bits; /* 0 for RSA. */
-} algorithms[] = {{"RS256", 0}, {"RS384", 0},   {"RS512", 0},   {"PS256", 0},  {"PS384", 0},
-                  {"PS512", 0}, {"ES256", 256}, {"ES384", 384}, {"ES512", 521}};
+    bool has_pss_padding;
+} algorithms[] = {
+    {"RS256", "SHA256", 0, false},   {"RS384", "SHA384", 0, false},
+    {"RS512", "SHA512", 0, false},   {"PS256", "SHA256", 0, true},
+    {"PS384", "SHA384", 0, true},    {"PS512", "SHA512", 0, true},
+    {"ES256", "SHA256", 256, false}, {"ES384", "SHA384", 384, false},
+    {"ES512", "SHA512", 521, false},
+};
 
 /* Return the string @name of @object, or "" if it has none. */
 static const char *text_of(const cJSON *object, const char *name)
@@ -42,30 +58,98 @@ static const char *text_of(const cJSON *object, const char *name)
     return text ? text : "";
 }
 
-/* -- Keys -- */
-
-/* Return whether the number @name of the key @item is safe to decode. cjose aborts if the padding
- * of base64 follows the first digit of a group. */
-static bool has_number(const cJSON *item, const char *name)
+/* Decode @text, which is base64url without padding, into @out. Return the size of the result, or 0
+ * if @text is invalid or too long. */
+static size_t decode_base64url(struct bytes text, struct bytes_mut out)
 {
-    size_t digits = strcspn(text_of(item, name), "=");
-    return digits > 0 && digits % 4 != 1;
+    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+
+    enum { DIGIT_BITS = 6 };
+
+    uint32_t bits = 0;
+    size_t count = 0;
+
+    if (text.count % 4 == 1 || text.count * DIGIT_BITS / 8 > out.count) {
+        return 0;
+    }
+    for (size_t at = 0, bit_count = 0; at < text.count; at++) {
+        const char *digit = memchr(digits, text.data[at], sizeof digits - 1);
+        if (!digit) {
+            return 0;
+        }
+        bits = bits << DIGIT_BITS | (uint32_t)(digit - digits);
+        bit_count += DIGIT_BITS;
+        if (bit_count >= 8) {
+            bit_count -= 8;
+            out.data[count++] = (uint8_t)(bits >> bit_count);
+        }
+    }
+    return count;
 }
 
-/* Give cjose only the fields of a public key, because it decodes those of a private key too. */
-static cjose_jwk_t *import_key(const cJSON *item)
-{
-    static const char *const names[] = {"kty", "n", "e", "crv", "x", "y"};
-    cJSON *copy = cJSON_CreateObject();
+/* -- Keys -- */
 
-    for (size_t index = 0; index < COUNT_OF(names); index++) {
-        (void)cJSON_AddStringToObject(copy, names[index], text_of(item, names[index]));
+/* Return the number @name of the key @item, or NULL. Some issuers pad their numbers with '='. */
+static BIGNUM *number_of(const cJSON *item, const char *name)
+{
+    uint8_t data[(RSA_BITS_MAX / 8) + 1];
+    const char *text = text_of(item, name);
+    size_t bytes = decode_base64url((struct bytes){(const uint8_t *)text, strcspn(text, "=")},
+                                    (struct bytes_mut){data, sizeof data});
+
+    return bytes > 0 ? BN_bin2bn(data, (int)bytes, NULL) : NULL;
+}
+
+/* Return the public key of @type that has the parameters in @builder, or NULL. */
+static EVP_PKEY *create_key(const char *type, OSSL_PARAM_BLD *builder)
+{
+    OSSL_PARAM *parameters = OSSL_PARAM_BLD_to_param(builder);
+    EVP_PKEY_CTX *context = EVP_PKEY_CTX_new_from_name(NULL, type, NULL);
+    EVP_PKEY *key = NULL;
+
+    if (parameters && context && EVP_PKEY_fromdata_init(context) == 1) {
+        (void)EVP_PKEY_fromdata(context, &key, EVP_PKEY_PUBLIC_KEY, parameters);
     }
-    char *text = cJSON_PrintUnformatted(copy);
-    cjose_jwk_t *jwk = text ? cjose_jwk_import(text, strlen(text), NULL) : NULL;
-    cJSON_free(text);
-    cJSON_Delete(copy);
-    return jwk;
+    EVP_PKEY_CTX_free(context);
+    OSSL_PARAM_free(parameters);
+    return key;
+}
+
+static EVP_PKEY *import_rsa_key(const cJSON *item, OSSL_PARAM_BLD *builder)
+{
+    BIGNUM *modulus = number_of(item, "n");
+    BIGNUM *exponent = number_of(item, "e");
+    bool is_valid = modulus && exponent && BN_num_bits(modulus) >= RSA_BITS_MIN &&
+                    OSSL_PARAM_BLD_push_BN(builder, OSSL_PKEY_PARAM_RSA_N, modulus) &&
+                    OSSL_PARAM_BLD_push_BN(builder, OSSL_PKEY_PARAM_RSA_E, exponent);
+    EVP_PKEY *key = is_valid ? create_key("RSA", builder) : NULL;
+
+    BN_free(modulus);
+    BN_free(exponent);
+    return key;
+}
+
+/* OpenSSL refuses a point that is not on the curve. */
+static EVP_PKEY *import_ec_key(const cJSON *item, OSSL_PARAM_BLD *builder)
+{
+    const char *curve = text_of(item, "crv");
+    int bytes = strcmp(curve, "P-256") == 0   ? 32
+                : strcmp(curve, "P-384") == 0 ? 48
+                : strcmp(curve, "P-521") == 0 ? CURVE_BYTES_MAX
+                                              : 0;
+    uint8_t point[1 + (2 * CURVE_BYTES_MAX)] = {POINT_CONVERSION_UNCOMPRESSED};
+    BIGNUM *x = number_of(item, "x");
+    BIGNUM *y = number_of(item, "y");
+    bool is_valid =
+        x && y && BN_bn2binpad(x, point + 1, bytes) > 0 &&
+        BN_bn2binpad(y, point + 1 + bytes, bytes) > 0 &&
+        OSSL_PARAM_BLD_push_utf8_string(builder, OSSL_PKEY_PARAM_GROUP_NAME, curve, 0) &&
+        OSSL_PARAM_BLD_push_octet_string(builder, OSSL_PKEY_PARAM_PUB_KEY, point,
+                                         1 + (2 * (size_t)bytes));
+
+    BN_free(x);
+    BN_free(y);
+    return is_valid ? create_key("EC", builder) : NULL;
 }
 
 static void add_key(struct jwt_keys *keys, const cJSON *item)
@@ -73,20 +157,19 @@ static void add_key(struct jwt_keys *keys, const cJSON *item)
     struct key key = {.id = text_of(item, "kid"),
                       .algorithm = text_of(item, "alg"),
                       .is_rsa = strcmp(text_of(item, "kty"), "RSA") == 0};
-    bool is_complete = key.is_rsa ? has_number(item, "n") && has_number(item, "e")
-                                  : strcmp(text_of(item, "kty"), "EC") == 0 &&
-                                        has_number(item, "x") && has_number(item, "y");
+    bool is_usable = (key.is_rsa || strcmp(text_of(item, "kty"), "EC") == 0) &&
+                     strcmp(text_of(item, "use"), "enc") != 0;
+    OSSL_PARAM_BLD *builder = is_usable ? OSSL_PARAM_BLD_new() : NULL;
 
-    key.jwk = is_complete && strcmp(text_of(item, "use"), "enc") != 0 ? import_key(item) : NULL;
-    if (!key.jwk) {
-        return;
+    if (builder) {
+        key.public_key = key.is_rsa ? import_rsa_key(item, builder) : import_ec_key(item, builder);
     }
-    key.bits = cjose_jwk_get_keysize(key.jwk, NULL);
-    if (key.is_rsa && key.bits < RSA_BITS_MIN) {
-        (void)cjose_jwk_release(key.jwk);
-    } else {
+    if (key.public_key) {
+        key.bits = (size_t)EVP_PKEY_get_bits(key.public_key);
         keys->keys[keys->count++] = key;
     }
+    OSSL_PARAM_BLD_free(builder);
+    ERR_clear_error();
 }
 
 enum pyr_err jwt_keys_parse(struct bytes text, struct jwt_keys **ret_keys, struct pyr_error *reterr)
@@ -120,7 +203,7 @@ size_t jwt_keys_count(const struct jwt_keys *keys)
 void jwt_keys_free(struct jwt_keys *keys)
 {
     for (size_t index = 0; index < jwt_keys_count(keys); index++) {
-        (void)cjose_jwk_release(keys->keys[index].jwk);
+        EVP_PKEY_free(keys->keys[index].public_key);
     }
     cJSON_Delete(keys ? keys->document : NULL);
     OPENSSL_free(keys);
@@ -144,42 +227,54 @@ static const struct key *find_key(const struct jwt_keys *keys,
 
 /* -- Tokens -- */
 
-/* Return the size of the signature of @token, or 0 unless it has three parts in base64url. */
-static size_t signature_bytes_of(struct bytes token)
+/* A token whose parts have been decoded, but not checked. */
+struct token {
+    struct bytes signed_text; /* The encoded header and claims. */
+    cJSON *header;
+    cJSON *claims;
+    uint8_t signature[RSA_BITS_MAX / 8];
+    size_t signature_bytes;
+};
+
+/* Return the JSON that @part encodes, or NULL. cJSON would cut a string short at a NUL. */
+static cJSON *parse_part(struct bytes part)
 {
-    size_t dots = 0;
-    size_t digits = 0;
-    for (size_t at = 0; at < token.count; at++) {
-        uint8_t byte = token.data[at];
-        if (byte == '.' ? digits == 0
-                        : byte > 'z' || (!isalnum(byte) && byte != '-' && byte != '_')) {
-            return 0;
-        }
-        dots += byte == '.';
-        digits = byte == '.' ? 0 : digits + 1;
-    }
-    return dots == 2 && token.count <= JWT_BYTES_MAX ? digits * 3 / 4 : 0;
+    uint8_t *text = OPENSSL_malloc(part.count);
+    size_t bytes = text ? decode_base64url(part, (struct bytes_mut){text, part.count}) : 0;
+    bool is_valid =
+        bytes > 0 && !memchr(text, 0, bytes) && !memmem(text, bytes, "\\u0000", strlen("\\u0000"));
+    cJSON *json = is_valid ? cJSON_ParseWithLength((const char *)text, bytes) : NULL;
+
+    OPENSSL_free(text);
+    return json;
 }
 
-static const struct algorithm *algorithm_of(cjose_header_t *header)
+/* Decode the three parts of @text into the zeroed @token, and return whether they are well-formed. */
+static bool parse_token(struct bytes text, struct token *token)
 {
-    const char *name = cjose_header_get(header, "alg", NULL);
-    for (size_t index = 0; name && index < COUNT_OF(algorithms); index++) {
-        if (strcmp(name, algorithms[index].name) == 0) {
+    const uint8_t *first = text.count > 0 ? memchr(text.data, '.', text.count) : NULL;
+    const uint8_t *last = first ? memrchr(text.data, '.', text.count) : NULL;
+
+    if (first == last || text.count > JWT_BYTES_MAX) {
+        return false;
+    }
+    token->signed_text = (struct bytes){text.data, (size_t)(last - text.data)};
+    token->header = parse_part((struct bytes){text.data, (size_t)(first - text.data)});
+    token->claims = parse_part((struct bytes){first + 1, (size_t)(last - first) - 1});
+    token->signature_bytes =
+        decode_base64url(bytes_after(text, token->signed_text.count + 1),
+                         (struct bytes_mut){token->signature, sizeof token->signature});
+    return cJSON_IsObject(token->header) && token->claims && token->signature_bytes > 0;
+}
+
+static const struct algorithm *algorithm_of(const cJSON *header)
+{
+    for (size_t index = 0; index < COUNT_OF(algorithms); index++) {
+        if (strcmp(text_of(header, "alg"), algorithms[index].name) == 0) {
             return &algorithms[index];
         }
     }
     return NULL;
-}
-
-/* Return the claims of @jws, or NULL. cJSON would cut a string short at a NUL. */
-static cJSON *parse_claims(const cjose_jws_t *jws)
-{
-    uint8_t *text = NULL;
-    size_t bytes = 0;
-    bool is_valid = cjose_jws_get_plaintext(jws, &text, &bytes, NULL) && !memchr(text, 0, bytes) &&
-                    !memmem(text, bytes, "\\u0000", strlen("\\u0000"));
-    return is_valid ? cJSON_ParseWithLength((const char *)text, bytes) : NULL;
 }
 
 static bool has_audience(const cJSON *claims, const char *audience)
@@ -220,29 +315,71 @@ static struct jwt_verdict check_claims(const cJSON *claims,
     return verdict;
 }
 
+/* Convert the ECDSA signature of @token, which is two numbers of equal size, to the DER form that
+ * OpenSSL expects. Return false if memory runs out. */
+static bool convert_signature(struct token *token)
+{
+    int half = (int)(token->signature_bytes / 2);
+    ECDSA_SIG *signature = ECDSA_SIG_new();
+    BIGNUM *r = BN_bin2bn(token->signature, half, NULL);
+    BIGNUM *s = BN_bin2bn(token->signature + half, half, NULL);
+    uint8_t *out = token->signature;
+    int bytes = 0;
+    ASSERT(half <= CURVE_BYTES_MAX);
+
+    if (signature && ECDSA_SIG_set0(signature, r, s)) {
+        bytes = i2d_ECDSA_SIG(signature, &out);
+    } else {
+        BN_free(r);
+        BN_free(s);
+    }
+    ECDSA_SIG_free(signature);
+    token->signature_bytes = (size_t)MAX(bytes, 0);
+    return bytes > 0;
+}
+
+static bool is_signed_by(struct token *token,
+                         const struct key *key,
+                         const struct algorithm *algorithm)
+{
+    if (token->signature_bytes != (key->bits + 7) / 8 * (key->is_rsa ? 1 : 2) ||
+        (!key->is_rsa && !convert_signature(token))) {
+        return false;
+    }
+    EVP_MD_CTX *context = EVP_MD_CTX_new();
+    EVP_PKEY_CTX *options = NULL;
+    bool is_ready = context && EVP_DigestVerifyInit_ex(context, &options, algorithm->digest, NULL,
+                                                       NULL, key->public_key, NULL) == 1;
+
+    if (is_ready && algorithm->has_pss_padding) {
+        is_ready = EVP_PKEY_CTX_set_rsa_padding(options, RSA_PKCS1_PSS_PADDING) == 1 &&
+                   EVP_PKEY_CTX_set_rsa_pss_saltlen(options, RSA_PSS_SALTLEN_DIGEST) == 1;
+    }
+    bool is_signed =
+        is_ready && EVP_DigestVerify(context, token->signature, token->signature_bytes,
+                                     token->signed_text.data, token->signed_text.count) == 1;
+    EVP_MD_CTX_free(context);
+    return is_signed;
+}
+
 static void check_signature(const struct jwt_keys *keys,
-                            cjose_jws_t *jws,
-                            size_t signature_bytes,
+                            struct token *token,
                             struct jwt_verdict *verdict)
 {
-    cjose_header_t *header = cjose_jws_get_protected(jws);
-    const struct algorithm *algorithm = algorithm_of(header);
-    const struct key *key =
-        algorithm ? find_key(keys, cjose_header_get(header, "kid", NULL), algorithm) : NULL;
-    char *extensions = cjose_header_get_raw(header, "crit", NULL);
+    const struct algorithm *algorithm = algorithm_of(token->header);
+    const char *key_id =
+        cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(token->header, "kid"));
+    const struct key *key = algorithm ? find_key(keys, key_id, algorithm) : NULL;
 
-    if (!algorithm || extensions) {
+    if (!algorithm || cJSON_GetObjectItemCaseSensitive(token->header, "crit")) {
         verdict->problem =
             "the token must be signed with RSA or ECDSA, and have no critical extensions";
     } else if (!key) {
         verdict->problem = "the issuer has no key with the token's key id and algorithm";
         verdict->lacks_key = true;
-    } else if (signature_bytes != (key->bits + 7) / 8 * (key->is_rsa ? 1 : 2) ||
-               !cjose_jws_verify(jws, key->jwk, NULL)) {
-        /* The size comes first, because not every version of cjose checks it. */
+    } else if (!is_signed_by(token, key, algorithm)) {
         verdict->problem = "the token's signature is wrong";
     }
-    cjose_get_dealloc()(extensions);
 }
 
 struct jwt_verdict jwt_verify(const struct jwt_keys *keys,
@@ -251,24 +388,21 @@ struct jwt_verdict jwt_verify(const struct jwt_keys *keys,
                               int64_t now_ms,
                               char *ret_user)
 {
-    size_t signature_bytes = signature_bytes_of(token);
-    cjose_jws_t *jws =
-        signature_bytes > 0 ? cjose_jws_import((const char *)token.data, token.count, NULL) : NULL;
-    cJSON *claims = jws ? parse_claims(jws) : NULL;
+    struct token parts = {0};
     struct jwt_verdict verdict = {.problem = MALFORMED};
 
     /* The claims come first, so that another issuer's token does not look like a new key. */
-    if (claims) {
-        verdict = check_claims(claims, rules, (double)now_ms);
+    if (parse_token(token, &parts)) {
+        verdict = check_claims(parts.claims, rules, (double)now_ms);
     }
     if (!verdict.problem) {
-        check_signature(keys, jws, signature_bytes, &verdict);
+        check_signature(keys, &parts, &verdict);
     }
     if (!verdict.problem) {
-        (void)snprintf(ret_user, JWT_USER_BYTES, "%s", text_of(claims, rules->user_claim));
+        (void)snprintf(ret_user, JWT_USER_BYTES, "%s", text_of(parts.claims, rules->user_claim));
     }
-    cJSON_Delete(claims);
-    cjose_jws_release(jws);
+    cJSON_Delete(parts.header);
+    cJSON_Delete(parts.claims);
     ERR_clear_error(); /* This thread also runs TLS handshakes. */
     return verdict;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Verifies JSON Web Tokens (RFC 7519) against an issuer's public keys, with the library cjose. It
+ * Verifies JSON Web Tokens (RFC 7519) against an issuer's public keys, with OpenSSL. It
  * is not part of libpyralog.
  *
  * Only RSA and ECDSA signatures are accepted. A token cannot supply a key or the location of one.
