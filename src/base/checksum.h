@@ -38,7 +38,7 @@ uint64_t checksum_digest64(uint64_t previous, struct bytes data);
 
 /* -- Individual implementations, exposed for tests -- */
 
-/** Return whether the CPU has the SSE 4.2 crc32 instruction. */
+/** Return whether the CPU has an instruction for CRC32C. */
 bool checksum_has_instruction(void);
 
 /** Compute checksum_crc32c() with lookup tables, on any CPU. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * CRC32C on CPUs other than x86-64: every variant uses the lookup tables.
+ * CRC32C on CPUs other than x86-64 and 64-bit Arm: every variant uses the lookup tables.
  */
 #include "base/checksum.h"
 

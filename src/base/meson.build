@@ -10,7 +10,7 @@ base_sources = files(
   'strbuf.c',
   'timer_heap.c',
   'varint.c')
-base_sources += host_machine.cpu_family() == 'x86_64' ? files('checksum_x86.c') : files('checksum_other.c')
+base_sources += files({'x86_64': 'checksum_x86.c', 'aarch64': 'checksum_arm64.c'}.get(host_machine.cpu_family(), 'checksum_other.c'))
 if get_option('mutants')
   base_sources += files('mutant.c')
 endif
