@@ -63,6 +63,9 @@ endif
 if has_slow_assertions
   add_project_arguments('-DPYR_ASSERT_SLOW', language: 'c')
 endif
+if get_option('static')
+  add_project_arguments('-DPYR_STATIC', '-ffunction-sections', '-fdata-sections', language: 'c')
+endif
 if get_option('mutants')
   add_project_arguments('-DPYR_MUTANTS', language: 'c')
 endif
@@ -85,10 +88,12 @@ dep_math = cc.find_library('m', required: false)
 dep_snappy = cc.find_library('snappy', has_headers: 'snappy-c.h', required: get_option('snappy'))
 
 dep_microhttpd = dependency('libmicrohttpd', version: '>=0.9.75', include_type: 'system')
-# Headers only: transport/http_client.c loads the library on first use.
-dep_curl = [dependency('libcurl', version: '>=7.76', include_type: 'system').partial_dependency(compile_args: true),
-  dependency('dl')]
+dep_curl = dependency('libcurl', version: '>=7.76', include_type: 'system')
 dep_rdkafka = dependency('rdkafka', version: '>=2.0.2', required: get_option('rdkafka'), include_type: 'system')
+# Few processes need these two libraries, so they are loaded on first use. A static program has them built in.
+is_static = get_option('static')
+dep_curl_on_demand = is_static ? dep_curl : [dep_curl.partial_dependency(compile_args: true), dependency('dl')]
+dep_rdkafka_on_demand = is_static ? dep_rdkafka : [dep_rdkafka.partial_dependency(compile_args: true), dependency('dl')]
 
 dep_cmocka = dependency('cmocka', required: get_option('tests'), method: 'pkg-config', include_type: 'system')
 

@@ -54,8 +54,12 @@ cli_lib = static_library('cli',
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_deps)
 
 # All three programs are linked here, so that one directory of the build holds them.
-program_pyralog = executable('pyralog', 'pyralog.c', dependencies: cli_dep, install: true)
-program_load = executable('pyralog-load', load_main, dependencies: load_dep, install: true)
+static_dep = []
+if is_static
+  static_dep = declare_dependency(sources: 'static_start.c', link_args: ['-static-pie', '-Wl,--gc-sections'])
+endif
+program_pyralog = executable('pyralog', 'pyralog.c', dependencies: [cli_dep, static_dep], install: true)
+program_load = executable('pyralog-load', load_main, dependencies: [load_dep, static_dep], install: true)
 program_sim = executable('pyralog-sim', sim_runner_main, dependencies: sim_runner_dep, install: true)
 alias_target('simulator', program_sim)
 

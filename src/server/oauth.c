@@ -139,7 +139,7 @@ enum pyr_err oauth_open(struct io *io,
                         struct pyr_error *reterr)
 {
     struct tls_context *tls = NULL;
-    if (strncmp(config->oauth_jwks_url, "https://", 8) == 0) {
+    if (strncmp(config->oauth_jwks_url, "https://", 8) == 0 && config->oauth_ca_file[0]) {
         const struct tls_options options = {.files.ca = config->oauth_ca_file};
         TRY_WRAP(tls_context_open(&options, &tls, reterr), reterr, "auth.oauth.ca_file");
     }

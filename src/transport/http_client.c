@@ -28,7 +28,6 @@
     X(multi_init)    \
     X(multi_add_handle) X(multi_perform) X(multi_poll) X(multi_info_read) X(multi_cleanup)
 #define DECLARE(name) __typeof__(curl_##name) *(name);
-#define RESOLVE(name) is_complete &= resolve(library, "curl_" #name, &curl.name);
 
 enum { POLL_MS = 100, STATUS_FINAL_MIN = 200, RECEIVE_BYTES = 256 << 10 };
 
@@ -52,6 +51,14 @@ struct transfer {
     char error[CURL_ERROR_SIZE];
 };
 
+#ifdef PYR_STATIC
+static bool find_functions(void)
+{
+#define ASSIGN(name) curl.name = curl_##name;
+    FUNCTIONS(ASSIGN)
+    return true;
+}
+#else
 static bool resolve(void *library, const char *name, void *ret_function)
 {
     void *function = dlsym(library, name);
@@ -59,12 +66,20 @@ static bool resolve(void *library, const char *name, void *ret_function)
     return function != NULL;
 }
 
-static void load_libcurl(void)
+static bool find_functions(void)
 {
     void *library = dlopen(LIBCURL, RTLD_NOW);
     bool is_complete = library != NULL;
+
+#define RESOLVE(name) is_complete &= resolve(library, "curl_" #name, &curl.name);
     FUNCTIONS(RESOLVE)
-    curl.is_loaded = is_complete &&
+    return is_complete;
+}
+#endif
+
+static void load_libcurl(void)
+{
+    curl.is_loaded = find_functions() &&
                      curl.global_sslset(CURLSSLBACKEND_OPENSSL, NULL, NULL) == CURLSSLSET_OK &&
                      curl.global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK;
 }

@@ -20,7 +20,7 @@ transport_lib = static_library('transport',
 # A separate library, so that libpyralog can link nng_stub.c instead.
 transport_nng_lib = static_library('transport_nng', 'http_client.c', 'nng_stream.c',
   implicit_include_directories: false, include_directories: includes,
-  dependencies: [base_dep, io_dep, security_dep, dep_nng, dep_curl],
+  dependencies: [base_dep, io_dep, security_dep, dep_nng, dep_curl_on_demand],
   link_with: transport_lib, kwargs: module)
 transport_no_nng_lib = static_library('transport_no_nng', 'nng_stub.c',
   implicit_include_directories: false, include_directories: includes,

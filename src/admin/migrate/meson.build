@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Only the headers of librdkafka are needed: source.c loads the library on first use.
-migrate_deps = [engine_dep, import_dep, dep_rdkafka.partial_dependency(compile_args: true), dependency('dl')]
+migrate_deps = [engine_dep, import_dep, dep_rdkafka_on_demand]
 migrate_dep = []
 if dep_rdkafka.found()
   migrate_dep = declare_dependency(dependencies: migrate_deps, link_with: static_library('migrate',

@@ -33,6 +33,16 @@ static const char *const required[][2] = {
     {"log_level", "6"},
 };
 
+#ifdef PYR_STATIC
+static enum pyr_err load_library(struct librdkafka *rd, struct pyr_error *reterr)
+{
+    (void)reterr;
+#define FUNCTION(name) rd->name = rd_kafka_##name;
+#include "admin/migrate/librdkafka.def"
+#undef FUNCTION
+    return PYR_OK;
+}
+#else
 static enum pyr_err load_library(struct librdkafka *rd, struct pyr_error *reterr)
 {
     static const struct {
@@ -56,6 +66,7 @@ static enum pyr_err load_library(struct librdkafka *rd, struct pyr_error *reterr
     }
     return PYR_OK;
 }
+#endif
 
 static char *trim_spaces(char *text)
 {
