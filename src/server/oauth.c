@@ -23,7 +23,8 @@ struct oauth {
     struct io *io;
     const struct config_node *config;
     struct logger *logger;
-    struct tls_context *tls; /* NULL unless the URL starts with https. */
+    struct tls_context
+        *tls; /* NULL unless the URL starts with https and auth.oauth.ca_file is set. */
     pthread_t thread;
     atomic_bool is_stopping;
     atomic_bool has_keys;
