@@ -84,7 +84,7 @@ echo "$next_steps"
 if [ -t 0 ] && [ -t 1 ]; then
     trap 'stop 0' INT
     # The retention limit keeps the disk from filling up.
-    "$build/src/cli/pyralog" topic create demo --partitions=6 --segment-size=4MiB --retention-size=16MiB \
+    "$build/src/cli/pyralog" topic create demo --partitions=6 --segment-bytes=4MiB --retention-bytes=16MiB \
         --server="$addresses" </dev/null >/dev/null || stop 1
     "$build/src/cli/pyralog-load" --cluster="$addresses" --topic=demo --rate=200 --keys=1000 --duration=24h \
         </dev/null >/dev/null 2>&1 &

@@ -107,6 +107,11 @@ static void put_value_schema(const struct config_key *key, struct json *json)
     case CONFIG_TYPE_MILLISECONDS:
         put_number_schema(key, json);
         break;
+    case CONFIG_TYPE_RATIO:
+        json_put_text(json, "type", "number");
+        json_put_double(json, "minimum", (double)key->range.min / 100, 2);
+        json_put_double(json, "maximum", (double)key->range.max / 100, 2);
+        break;
     case CONFIG_TYPE_FLAG:
         json_put_text(json, "type", "boolean");
         break;
@@ -183,6 +188,7 @@ static void put_default(const struct config_key *key, struct strbuf *text)
     case CONFIG_TYPE_NUMBER:
     case CONFIG_TYPE_BYTES:
     case CONFIG_TYPE_MILLISECONDS:
+    case CONFIG_TYPE_RATIO:
         config_put_value(&(struct config_key){.type = key->type}, &key->default_number, text);
         break;
     case CONFIG_TYPE_FLAG:
@@ -211,7 +217,12 @@ void config_put_markdown(const struct config_table *table, struct strbuf *text)
         put_default(key, text);
         strbuf_put(text, "` | ");
         config_put_allowed(key, text);
-        strbuf_format(text, " | %s |\n", key->help);
+        strbuf_format(text, " | %s", key->help);
+        if (key->former_path) {
+            strbuf_format(text, " The name `%s` works too%s.", key->former_path,
+                          key->type == CONFIG_TYPE_RATIO ? ", with a percentage" : "");
+        }
+        strbuf_put(text, " |\n");
     }
 }
 

@@ -64,10 +64,30 @@ void config_defaults(struct config_target *target)
     }
 }
 
+static bool is_former_path(const struct config_key *key, struct bytes path)
+{
+    return key->former_path && bytes_equal(bytes_of_text(key->former_path), path);
+}
+
+struct config_key config_former_key(const struct config_key *key)
+{
+    struct config_key former = *key;
+
+    former.path = key->former_path ? key->former_path : key->path;
+    former.type = key->type == CONFIG_TYPE_RATIO ? CONFIG_TYPE_NUMBER : key->type;
+    return former;
+}
+
+struct config_key config_key_named(const struct config_key *key, struct bytes path)
+{
+    return is_former_path(key, path) ? config_former_key(key) : *key;
+}
+
 bool config_find(const struct config_table *table, struct bytes path, size_t *ret_index)
 {
     for (size_t index = 0; index < table->count; index++) {
-        if (bytes_equal(bytes_of_text(table->keys[index].path), path)) {
+        const struct config_key *key = &table->keys[index];
+        if (bytes_equal(bytes_of_text(key->path), path) || is_former_path(key, path)) {
             *ret_index = index;
             return true;
         }

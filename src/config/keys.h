@@ -29,6 +29,7 @@ enum config_type {
     CONFIG_TYPE_NUMBER,       /* Integer; int64_t. */
     CONFIG_TYPE_BYTES,        /* Byte count, or a string such as "64MiB"; int64_t. */
     CONFIG_TYPE_MILLISECONDS, /* Milliseconds, or a string such as "10ms"; int64_t. */
+    CONFIG_TYPE_RATIO,        /* A fraction, such as 0.5; int64_t, in percent. */
     CONFIG_TYPE_FLAG,         /* Boolean; bool. */
     CONFIG_TYPE_CHOICE,       /* One of a list of words; uint32_t index. */
     CONFIG_TYPE_TEXT,         /* NUL-terminated char[CONFIG_TEXT_BYTES_MAX]. */
@@ -91,7 +92,8 @@ struct config_range {
 
 /* The definition of one configuration key. */
 struct config_key {
-    const char *path; /* Dotted name, such as "storage.wal.files_max". */
+    const char *path;        /* Dotted name, such as "storage.wal.files_max". */
+    const char *former_path; /* Another name that is still accepted, or NULL. */
     enum config_type type;
     enum config_scope scope;
     size_t offset; /* Offset of the field in the values struct. */
@@ -128,6 +130,7 @@ struct config_target {
 #define CONFIG_FIELD_NUMBER(field)       int64_t field;
 #define CONFIG_FIELD_BYTES(field)        int64_t field;
 #define CONFIG_FIELD_MILLISECONDS(field) int64_t field;
+#define CONFIG_FIELD_RATIO(field)        int64_t field;
 #define CONFIG_FIELD_FLAG(field)         bool field;
 #define CONFIG_FIELD_CHOICE(field)       uint32_t field;
 #define CONFIG_FIELD_TEXT(field)         char field[CONFIG_TEXT_BYTES_MAX];
@@ -142,6 +145,7 @@ struct config_target {
 #define CONFIG_ANY                      .choices = NULL
 #define CONFIG_IS(number)               .default_number = (int64_t)(number)
 #define CONFIG_IS_TEXT(words)           .default_text = (words)
+#define CONFIG_WAS(path)                , .former_path = (path) /* Follows the default. */
 
 /* CONFIG_<A>_<B>(declaration) expands to the declaration if the scopes A and B are the same, and
  * otherwise to nothing. Each struct below thus gets only the keys of its own scope. */
@@ -219,6 +223,12 @@ void config_defaults(struct config_target *target);
 /** Look up the configuration key @path and store its index in @table in *@ret_index. Return false
  * if there is no such key. */
 bool config_find(const struct config_table *table, struct bytes path, size_t *ret_index);
+
+/** Return @key as its former name has it. That name gives a ratio in percent. */
+struct config_key config_former_key(const struct config_key *key);
+
+/** Return @key, or config_former_key if @path is its former name. */
+struct config_key config_key_named(const struct config_key *key, struct bytes path);
 
 /** Return the index of the key @path, which must exist, in config_table(). */
 size_t config_index(const char *path);

@@ -28,25 +28,25 @@ void config_put_variable(const struct config_key *key, struct strbuf *text)
     put_uppercase(bytes_of_text(key->path), text);
 }
 
-/* Set key @index from @value, or add an error prefixed with @where. */
-static void apply_override(struct config_target *target,
-                           size_t index,
-                           const char *value,
-                           enum config_source source,
-                           struct strbuf *where,
-                           struct config_problems *problems)
+void config_assign(struct config_target *target,
+                   struct config_assignment assignment,
+                   struct strbuf *where,
+                   struct config_problems *problems)
 {
-    const struct config_key *key = &target->table->keys[index];
+    size_t index = 0;
+    bool is_known = config_find(target->table, assignment.path, &index);
+    ASSERT(is_known);
+    const struct config_key key = config_key_named(&target->table->keys[index], assignment.path);
 
-    if (config_parse_value(key, target->values, value)) {
-        target->origins[index] = (struct config_origin){.source = source};
+    if (config_parse_value(&key, target->values, assignment.value)) {
+        target->origins[index] = (struct config_origin){.source = assignment.source};
         return;
     }
     target->origins[index].is_rejected = true;
     strbuf_put(where, ": found '");
-    config_put_sanitized(where, bytes_of_text(value));
+    config_put_sanitized(where, bytes_of_text(assignment.value));
     strbuf_put(where, "'; allowed: ");
-    config_put_allowed_cli(key, where);
+    config_put_allowed_cli(&key, where);
     config_problem_add(problems, where);
 }
 
@@ -71,6 +71,17 @@ static bool has_section_prefix(const struct config_table *table, struct bytes na
     return false;
 }
 
+/* Return the edit distance between @name and the variable for @key. */
+static size_t distance_to(const struct config_key *key, struct bytes name)
+{
+    char buffer[CONFIG_PATH_BYTES_MAX * 2];
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
+
+    config_put_variable(key, &text);
+    const struct bytes own = {(const uint8_t *)text.data, text.count};
+    return bytes_equal(own, name) ? 0 : MAX(edit_distance(own, name), 1);
+}
+
 static void apply_variable(struct config_target *target,
                            const char *variable,
                            struct config_problems *problems)
@@ -85,15 +96,16 @@ static void apply_variable(struct config_target *target,
     size_t best = SIZE_MAX;
     size_t best_index = 0;
     for (size_t index = 0; index < target->table->count; index++) {
-        char buffer[CONFIG_PATH_BYTES_MAX * 2];
-        struct strbuf text = strbuf_of(buffer, sizeof buffer);
-        config_put_variable(&target->table->keys[index], &text);
-        struct bytes own = {(const uint8_t *)text.data, text.count};
-        if (bytes_equal(own, name)) {
-            apply_override(target, index, equals + 1, CONFIG_SOURCE_ENVIRONMENT, &where, problems);
+        const struct config_key *key = &target->table->keys[index];
+        const struct config_key former = config_former_key(key);
+        size_t distance = distance_to(key, name);
+        if (distance == 0 || (key->former_path && distance_to(&former, name) == 0)) {
+            const struct bytes path = bytes_of_text(distance == 0 ? key->path : former.path);
+            config_assign(target,
+                          (struct config_assignment){path, equals + 1, CONFIG_SOURCE_ENVIRONMENT},
+                          &where, problems);
             return;
         }
-        size_t distance = edit_distance(own, name);
         if (distance < best) {
             best = distance;
             best_index = index;
@@ -147,7 +159,9 @@ void config_override(struct config_target *target,
     strbuf_put(&where, "--set: ");
     config_put_sanitized(&where, path);
     if (config_find(target->table, path, &index)) {
-        apply_override(target, index, equals + 1, CONFIG_SOURCE_COMMAND_LINE, &where, problems);
+        config_assign(target,
+                      (struct config_assignment){path, equals + 1, CONFIG_SOURCE_COMMAND_LINE},
+                      &where, problems);
         return;
     }
     struct bytes nearest;

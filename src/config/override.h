@@ -14,6 +14,19 @@
 /** Append the name of the environment variable for @key. */
 void config_put_variable(const struct config_key *key, struct strbuf *text);
 
+/* A value for a key that exists. */
+struct config_assignment {
+    struct bytes path;
+    const char *value;
+    enum config_source source;
+};
+
+/** Apply @assignment, or else add a problem that starts with the text in @where. */
+void config_assign(struct config_target *target,
+                   struct config_assignment assignment,
+                   struct strbuf *where,
+                   struct config_problems *problems);
+
 /** Apply overrides from @environment, a NULL-terminated array of "NAME=value" strings. */
 void config_apply_environment(struct config_target *target,
                               const char *const *environment,

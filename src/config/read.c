@@ -103,6 +103,9 @@ static bool set_number(const struct config_key *key, void *values, struct bytes 
     ASSERT(digits.count < sizeof text);
 
     memcpy(text, digits.data, digits.count);
+    if (key->type == CONFIG_TYPE_RATIO) {
+        return config_parse_value(key, values, text);
+    }
     int64_t number = 0;
     return parse_number(text, any, &number, NULL) == PYR_OK &&
            config_set_number(key, values, number);
@@ -210,13 +213,13 @@ static void parse_member(struct reader *reader, const struct level *level, const
     if (check_duplicate(reader, level, item)) {
         config_mark_rejected(target, path);
     } else if (is_name && config_find(target->table, path, &index)) {
-        const struct config_key *key = &target->table->keys[index];
-        if (set_value(key, target->values, token, item)) {
+        const struct config_key key = config_key_named(&target->table->keys[index], path);
+        if (set_value(&key, target->values, token, item)) {
             target->origins[index] = (struct config_origin){.source = CONFIG_SOURCE_FILE,
                                                             .line = token->value.line,
                                                             .column = token->value.column};
         } else {
-            report_invalid_value(reader, token, key); /* CFG-5 */
+            report_invalid_value(reader, token, &key); /* CFG-5 */
         }
     } else if (is_name && config_is_section(target->table, path)) {
         if (token->kind == CONFIG_KIND_OBJECT) {

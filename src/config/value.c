@@ -2,6 +2,7 @@
 #include "config/value.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include "base/assert.h"
 #include "base/parse.h"
@@ -22,7 +23,7 @@ static void *field_of(const struct config_key *key, void *values)
 static bool is_numeric(const struct config_key *key)
 {
     return key->type == CONFIG_TYPE_NUMBER || key->type == CONFIG_TYPE_BYTES ||
-           key->type == CONFIG_TYPE_MILLISECONDS;
+           key->type == CONFIG_TYPE_MILLISECONDS || key->type == CONFIG_TYPE_RATIO;
 }
 
 static bool is_in_range(const struct config_range *range, int64_t number)
@@ -70,6 +71,15 @@ static bool set_text(const struct config_key *key, void *values, const char *tex
     memset(field_of(key, values), 0, CONFIG_TEXT_BYTES_MAX);
     memcpy(field_of(key, values), text, strlen(text) + 1);
     return true;
+}
+
+static bool set_ratio(const struct config_key *key, void *values, const char *text)
+{
+    char *end = NULL;
+    double ratio = strtod(text, &end);
+
+    return end != text && *end == '\0' && ratio >= 0 && ratio <= 1 &&
+           config_set_number(key, values, (int64_t)((ratio * 200) + 1) / 2);
 }
 
 /* -- Setting -- */
@@ -124,6 +134,7 @@ bool config_set_string(const struct config_key *key, void *values, const char *t
     case CONFIG_TYPE_TEXT:
         return set_text(key, values, text);
     case CONFIG_TYPE_NUMBER:
+    case CONFIG_TYPE_RATIO:
     case CONFIG_TYPE_FLAG:
     case CONFIG_TYPE_LISTENERS:
     case CONFIG_TYPE_NODES:
@@ -144,6 +155,9 @@ bool config_parse_value(const struct config_key *key, void *values, const char *
     }
     if (key->type == CONFIG_TYPE_LISTENERS) {
         return config_parse_listeners(key, values, text);
+    }
+    if (key->type == CONFIG_TYPE_RATIO) {
+        return set_ratio(key, values, text);
     }
     int64_t number = 0;
     if (is_numeric(key) && parse_number(text, any_number, &number, NULL) == PYR_OK) {
@@ -170,6 +184,10 @@ static void put_amount(const struct config_key *key, int64_t number, struct strb
     };
     ASSERT(is_numeric(key));
 
+    if (key->type == CONFIG_TYPE_RATIO) {
+        strbuf_format(text, "%g", (double)number / 100);
+        return;
+    }
     const struct unit *unit = units[key->type];
     for (; number > 0 && unit->factor > 0 && number % unit->factor == 0; unit++) {
         number /= unit->factor;
@@ -194,6 +212,10 @@ void config_put_json(const struct config_key *key,
     case CONFIG_TYPE_MILLISECONDS:
         put_amount(key, *(const int64_t *)field, &text);
         json_put_text(json, name, word);
+        break;
+    case CONFIG_TYPE_RATIO:
+        put_amount(key, *(const int64_t *)field, &text);
+        json_put_raw(json, name, word);
         break;
     case CONFIG_TYPE_FLAG:
         json_put_bool(json, name, *(const bool *)field);
@@ -260,6 +282,9 @@ void config_put_allowed(const struct config_key *key, struct strbuf *text)
         break;
     case CONFIG_TYPE_MILLISECONDS:
         put_range(key, "a time in milliseconds, such as 10 or \"10ms\",", text);
+        break;
+    case CONFIG_TYPE_RATIO:
+        put_range(key, "a fraction", text);
         break;
     case CONFIG_TYPE_FLAG:
         strbuf_put(text, "true or false");
@@ -331,7 +356,7 @@ bool config_put_scalar(const struct config_key *key,
                        bool with_unit,
                        struct strbuf *text)
 {
-    if (is_numeric(key) && with_unit && number > 0) {
+    if (is_numeric(key) && (with_unit || key->type == CONFIG_TYPE_RATIO) && number > 0) {
         put_amount(key, number, text);
         return true;
     }

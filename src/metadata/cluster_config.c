@@ -3,6 +3,8 @@
 
 #include <inttypes.h>
 
+#include "base/checksum.h"
+#include "config/validate.h"
 #include "config/value.h"
 #include "metadata/decommission.h"
 
@@ -56,8 +58,10 @@ enum topic_config_type cluster_config_type(enum cluster_config_key key)
         [CONFIG_TYPE_NUMBER] = TOPIC_CONFIG_TYPE_INT,
         [CONFIG_TYPE_BYTES] = TOPIC_CONFIG_TYPE_LONG,
         [CONFIG_TYPE_MILLISECONDS] = TOPIC_CONFIG_TYPE_LONG,
+        [CONFIG_TYPE_RATIO] = TOPIC_CONFIG_TYPE_DOUBLE,
         [CONFIG_TYPE_FLAG] = TOPIC_CONFIG_TYPE_BOOLEAN,
         [CONFIG_TYPE_CHOICE] = TOPIC_CONFIG_TYPE_STRING,
+        [CONFIG_TYPE_TEXT] = TOPIC_CONFIG_TYPE_STRING,
     };
 
     if (key >= CLUSTER_CONFIG_TOPIC) {
@@ -94,7 +98,9 @@ static enum pyr_err find_key(struct bytes name,
                              struct pyr_error *reterr)
 {
     for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
-        if (is_named(name, row_of(key).node_name) || is_named(name, row_of(key).kafka_name)) {
+        const struct setting_row row = row_of(key);
+        if (is_named(name, row.node_name) || is_named(name, row.kafka_name) ||
+            (row.node_name && is_named(name, node_key(row.node_name)->former_path))) {
             *ret_key = key;
             return PYR_OK;
         }
@@ -119,10 +125,20 @@ static enum pyr_err parse_into(struct cluster_config *config,
     const struct setting_row row = row_of(key);
     int64_t number = 0;
 
-    if (key >= CLUSTER_CONFIG_TOPIC && (setting->has_kafka_syntax || !row.node_name)) {
+    if (key == CLUSTER_CONFIG_KAFKA_ADDRESS) {
+        if (!config_is_host_port(setting->value, 1) || config_is_wildcard(setting->value)) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "found '%s'; allowed: a host and a port that clients can reach, such as "
+                           "localhost:32771",
+                           setting->value);
+        }
+        memcpy(config->kafka_address, setting->value, sizeof config->kafka_address);
+        number = checksum_crc32c(0, bytes_of_text(setting->value));
+    } else if (key >= CLUSTER_CONFIG_TOPIC && (setting->has_kafka_syntax || !row.node_name)) {
         TRY(topic_config_parse(topic_key(key), setting->value, &number, reterr));
     } else {
-        TRY(config_parse_scalar(node_key(row.node_name), setting->value, &number, reterr));
+        const struct config_key stored = config_former_key(node_key(row.node_name));
+        TRY(config_parse_scalar(&stored, setting->value, &number, reterr));
         number += first_choice(key);
     }
     if (setting->value[0] == '\0') {
@@ -137,12 +153,33 @@ static enum pyr_err parse_into(struct cluster_config *config,
     return PYR_OK;
 }
 
+enum pyr_err cluster_config_translate(const char *name,
+                                      const char *value,
+                                      struct cluster_config_translation *ret_result,
+                                      struct pyr_error *reterr)
+{
+    struct cluster_setting setting = {.has_kafka_syntax = true};
+    struct cluster_config config = {0};
+    enum cluster_config_key key = 0;
+
+    if (find_key(bytes_of_text(name), &key, NULL) != PYR_OK || !row_of(key).node_name ||
+        !is_named(bytes_of_text(name), row_of(key).kafka_name)) {
+        return PYR_ERR_NOT_FOUND;
+    }
+    struct strbuf text = strbuf_of(setting.value, sizeof setting.value);
+    strbuf_put(&text, value);
+    TRY(parse_into(&config, key, &setting, reterr));
+    ret_result->key = row_of(key).node_name;
+    ret_result->value = cluster_config_format(key, config.numbers[key], false);
+    return PYR_OK;
+}
+
 struct cluster_config cluster_config_of_node(const struct config *node)
 {
     struct cluster_config config = {0};
 
     for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
-        if (row_of(key).node_name) {
+        if (row_of(key).node_name && key != CLUSTER_CONFIG_KAFKA_ADDRESS) {
             config.is_set[key] = true;
             config.numbers[key] =
                 config_number(node_key(row_of(key).node_name), node) + first_choice(key);
@@ -220,7 +257,10 @@ static enum pyr_err apply_cluster_change(struct cluster_config *config,
                        topic_config_text(change->name).text, CLUSTER_SETTING_BYTES_MAX);
     }
     record.is_tombstone = false;
-    setting->has_kafka_syntax = is_named(change->name, row_of(key).kafka_name);
+    /* Stored in the node's syntax, a ratio is a percentage, as in release 0.2.0. */
+    setting->has_kafka_syntax = is_named(change->name, row_of(key).kafka_name) ||
+                                (is_named(change->name, row_of(key).node_name) &&
+                                 node_key(row_of(key).node_name)->type == CONFIG_TYPE_RATIO);
     struct strbuf text = strbuf_of(setting->value, sizeof setting->value);
     strbuf_put(&text, topic_config_text(change->value).text);
     if (parse_into(config, key, setting, reterr) != PYR_OK) {
@@ -254,6 +294,7 @@ enum pyr_err cluster_config_alter(const struct controller_ctx *ctx,
                                   struct pyr_error *reterr)
 {
     struct cluster_config config = cluster_config_load(ctx->meta);
+    int64_t old_address = cluster_config_or(&config, CLUSTER_CONFIG_KAFKA_ADDRESS, -1);
     TRY(cluster_begin_alteration(ctx, id, ret_result, reterr));
     if (ret_result->is_retry) {
         return PYR_OK;
@@ -267,6 +308,12 @@ enum pyr_err cluster_config_alter(const struct controller_ctx *ctx,
     }
     for (uint32_t index = 0; index < changes.count; index++) {
         TRY(apply_cluster_change(&config, &changes.items[index], ret_result, reterr));
+    }
+    if (cluster_config_or(&config, CLUSTER_CONFIG_KAFKA_ADDRESS, old_address) != old_address &&
+        metadata_image_counts(ctx->meta).nodes > 1) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "network.kafka_advertised_address can be changed only in a cluster of one "
+                       "node; edit each node's configuration and restart the node");
     }
     TRY(check_topic_defaults(ctx, &config, reterr));
     TRY(cluster_expire_requests(ctx, ret_result, reterr));

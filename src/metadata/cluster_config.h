@@ -26,6 +26,9 @@ enum cluster_config_key {
 struct cluster_config {
     bool is_set[CLUSTER_CONFIG_COUNT];
     int64_t numbers[CLUSTER_CONFIG_COUNT];
+    /* The only value that is a text. A container learns its published port only after its start.
+     * Its number is a checksum, so that a change of the text changes the number too. */
+    char kafka_address[CLUSTER_SETTING_BYTES_MAX + 1];
 };
 
 /** Return the value of @key in @config, or @otherwise if it is not set. */
@@ -47,6 +50,19 @@ enum topic_config_type cluster_config_type(enum cluster_config_key key);
 struct topic_config_value cluster_config_format(enum cluster_config_key key,
                                                 int64_t number,
                                                 bool for_kafka);
+
+/* A key of the node's configuration, and a value in its syntax. */
+struct cluster_config_translation {
+    const char *key;
+    struct topic_config_value value;
+};
+
+/** Translate @value of Kafka's broker setting @name. Fails with PYR_ERR_NOT_FOUND, and no message,
+ * if no key of the node corresponds to it. */
+MUST_CHECK enum pyr_err cluster_config_translate(const char *name,
+                                                 const char *value,
+                                                 struct cluster_config_translation *ret_result,
+                                                 struct pyr_error *reterr);
 
 /** Return the values that the node configuration @node has for the cluster settings. */
 struct cluster_config cluster_config_of_node(const struct config *node);

@@ -43,7 +43,8 @@ static enum pyr_err check_replication_factors(const struct metadata_image *meta,
         if (is_too_wide) {
             return err_set(reterr, PYR_ERR_CONDITION,
                            "%s would remain, but partition '%s-%" PRId32 "' has %" PRId32
-                           " replicas; run 'pyralog topic alter --replicas=%" PRId32 " %s'",
+                           " replicas; run 'pyralog topic alter --replication-factor=%" PRId32
+                           " %s'",
                            plural(count, "node").text, topic.name, partition.number,
                            partition.replica_count, needed, topic.name);
         }
@@ -250,7 +251,7 @@ enum pyr_err cluster_topic_check_replica_count(const struct cluster_topic *topic
         return err_set(
             reterr, PYR_ERR_INVALID,
             "the write quorum %" PRId32 " applies only to partitions with %s, not %" PRId32
-            "; use 'pyralog topic alter' with --replicas and --write-quorum",
+            "; use 'pyralog topic alter' with --replication-factor and --write-quorum",
             rules->write_quorum, plural((uint64_t)rules->voter_count, "replica").text, count);
     }
     return PYR_OK;

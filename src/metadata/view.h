@@ -154,6 +154,16 @@ uint32_t view_group_config_after(const struct metadata_view *view, struct bytes 
 /** Return node @id, or NULL. */
 const struct cluster_node *view_node(const struct metadata_view *view, struct node_id id);
 
+/** Return where the Kafka clients of a node must connect, if the node has @registered this address.
+ * In a cluster of one node, a cluster setting can replace it. */
+static inline const char *view_kafka_address(const struct metadata_view *view,
+                                             const char *registered)
+{
+    bool is_replaced = view->config.is_set[CLUSTER_CONFIG_KAFKA_ADDRESS] && view->node_count == 1;
+
+    return is_replaced && registered[0] ? view->config.kafka_address : registered;
+}
+
 /** Return whether @id is this node or a node that it has recently heard from. */
 bool view_node_is_alive(const struct metadata_view *view, struct node_id id);
 

@@ -531,8 +531,7 @@ static void apply_settings(struct server *server, struct broker_shard *broker)
     for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
         if (cluster_config_or(config, key, INT64_MIN) !=
             cluster_config_or(&server->applied, key, INT64_MIN)) {
-            const struct topic_config_value value =
-                cluster_config_format(key, service_setting(broker, key), false);
+            const struct topic_config_value value = service_setting_text(broker, key, false);
             LOG(server->options.logger, LOGGER_INFO, "setting_changed",
                 LOGGER_STRING("name", cluster_config_name(key, false)),
                 LOGGER_STRING("value", value.text),

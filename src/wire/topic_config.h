@@ -40,7 +40,7 @@ enum topic_config_unit {
     TOPIC_CONFIG_UNIT_N,
     TOPIC_CONFIG_UNIT_TIME, /* The value is in milliseconds. */
     TOPIC_CONFIG_UNIT_BYTES,
-    TOPIC_CONFIG_UNIT_PERCENT,
+    TOPIC_CONFIG_UNIT_RATIO,
 };
 
 /* The heading under which the console and the reference page list a setting. */

@@ -228,8 +228,8 @@ TEST(topic, create_alter_delete_restore)
     check_prints(PROGRAM("pyralog", "topic", "alter", "--compact", "orders", server),
                  "per partition, compacted\n");
     check_warns(PROGRAM("pyralog", "topic", "alter", "--cleanup-policy=compact",
-                        "--dirty-percent=20", "--min-compaction-lag=1s", "--max-compaction-lag=2h",
-                        "--tombstone-retention=3d", "orders", server),
+                        "--min-cleanable-dirty-ratio=0.2", "--min-compaction-lag=1s",
+                        "--max-compaction-lag=2h", "--tombstone-retention=3d", "orders", server),
                 "retention     compacted (latest record per key)\n"
                 "  compaction    when 20% of a partition is uncompacted or after 2 h, "
                 "but not before 1 s\n"

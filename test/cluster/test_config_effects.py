@@ -399,7 +399,7 @@ def paces_handshakes(cluster):
 key("storage.backend", "posix", beside={"storage.backend": "uring"})(says("backend=posix"))
 key("storage.must_exist", True)(says("pyralog: serve: .*data"))
 key("storage.shards", 2, beside={"storage.shards": 1})(has_files("data/wal/*", 2))
-key("storage.segment_config.max_size", 16 * KIB)(has_files("data/t-0/*.log", 3, kib=10, times=5))
+key("topics.defaults.segment_bytes", 16 * KIB)(has_files("data/t-0/*.log", 3, kib=10, times=5))
 key("topics.defaults.write_through", True, beside={"topics.defaults.sync": "os"})(says("write_through.*: only an embedded store "))
 
 
@@ -582,25 +582,27 @@ def compacts(cluster):
     return lambda: any(int(path.stem) > 100 for path in directory.glob("*.log")) and log_bytes() < 60 * KIB
 
 
-def reaches_topic(setting, value):
+def reaches_topic(setting, value, field, reported):
     """Register a probe for a compaction setting. test/unit/partition/test_compaction.c tests what it does to a log."""
     @key(f"topics.defaults.{setting}", value)
     def probe(cluster):
         begin(cluster)
-        return lambda: typed(cluster, "topic", "describe", "t")[setting] == value
+        return lambda: typed(cluster, "topic", "describe", "t")[field] == reported
 
 
-for each in ("min_compaction_lag_ms", "max_compaction_lag_ms", "tombstone_retention_ms", "dirty_percent"):
-    reaches_topic(each, 77)
+for each in ("min_compaction_lag_ms", "max_compaction_lag_ms"):
+    reaches_topic(each, 77, each, 77)
+reaches_topic("delete_retention_ms", 77, "tombstone_retention_ms", 77)
+reaches_topic("min_cleanable_dirty_ratio", 0.77, "dirty_percent", 77)
 
 
-@key("topics.defaults.compression", "gzip", beside=SEGMENTS)
+@key("topics.defaults.compression_type", "gzip", beside=SEGMENTS)
 def compresses(cluster):
     node = begin(cluster)
     return lambda: any(b"\x1f\x8b\x08" in path.read_bytes() for path in node.data.glob("t-0/*.log"))
 
 
-@key("topics.defaults.segment_max_age_ms", 100)
+@key("topics.defaults.segment_ms", 100)
 def rolls(cluster):
     node = begin(cluster)
     return lambda: append(cluster) and len(list(node.data.glob("t-0/*.log"))) > 1

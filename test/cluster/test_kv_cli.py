@@ -80,7 +80,7 @@ class Tables(unittest.TestCase):
         """kv: a table keeps its settings through other changes, and refuses changes that would lose keys"""
         self.create("-p2", "--indexes=age:number", "--table-memory=8MiB", "--partitioner=crc32")
         self.ok("topic", "create", "plain")
-        self.ok("topic", "alter", "--dirty-percent=10", self.table)
+        self.ok("topic", "alter", "--min-cleanable-dirty-ratio=0.1", self.table)
         self.kv("put", "a", "1")
         described, = self.objects("describe")
         self.assertEqual(described["table"], {"partitioner": "crc32", "memory_bytes": 8 << 20, "indexes": "age:number"})

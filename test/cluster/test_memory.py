@@ -243,7 +243,7 @@ class Memory(unittest.TestCase):
                 harness.wait_for("the batch is written", lambda: connection.call(
                     "produce", 7, acks=-1, timeout_ms=60000,
                     topic_data=[{"name": "states", "partition_data": rows}])["responses"][0]["partition_responses"][0]["error_code"] == 0)
-        workloads.command(self.cluster, "topic alter states --cleanup-policy=compact --dirty-percent=1")  # Both partitions are due at once.
+        workloads.command(self.cluster, "topic alter states --cleanup-policy=compact --min-cleanable-dirty-ratio=0.01")  # Both partitions are due at once.
 
         def is_compacted():
             """Only the last three batches of each partition may still have the shared key. A consumer would compete for memory."""

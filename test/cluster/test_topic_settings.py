@@ -94,7 +94,7 @@ class TopicSettings(unittest.TestCase):
         """topic settings: the CLI refuses an option that contradicts --config, and accepts one that agrees"""
         self.cli("topic", "create", "both")
         for option, name, other, same in (("--retention=1s", "retention.ms", "1", "1000"),
-                                          ("--dirty-percent=50", "min.cleanable.dirty.ratio", "0.4", "0.5"),
+                                          ("--min-cleanable-dirty-ratio=0.5", "min.cleanable.dirty.ratio", "0.4", "0.5"),
                                           ("--compact", "cleanup.policy", "delete", "compact"),
                                           ("--table", "pyralog.table", "false", "true"),
                                           ("--indexes=a:text", "pyralog.table.indexes", "b:text", "a:text")):

@@ -42,18 +42,18 @@ static enum pyr_err take_flag(struct client_topic_change *change,
     const struct parse_range range = {MAX(least, info->range.min), info->range.max};
     int64_t number = 0;
 
-    if (info->unit == TOPIC_CONFIG_UNIT_TEXT || (is_limit && strcmp(text, "-1") == 0)) {
+    if (info->unit == TOPIC_CONFIG_UNIT_TEXT || info->unit == TOPIC_CONFIG_UNIT_RATIO ||
+        (is_limit && strcmp(text, "-1") == 0)) {
         client_topic_set(change, key, text);
         return PYR_OK;
     }
-    if (info->unit == TOPIC_CONFIG_UNIT_TIME) {
+    bool has_unit = text[strspn(text, "0123456789")] != '\0';
+    if (info->unit == TOPIC_CONFIG_UNIT_TIME && has_unit) {
         TRY(parse_duration_ns(text, (struct parse_range){least * (int64_t)NS_PER_MS, INT64_MAX},
                               &number, reterr));
         number /= (int64_t)NS_PER_MS;
     } else if (info->unit == TOPIC_CONFIG_UNIT_BYTES) {
         TRY(parse_bytes(text, range, &number, reterr));
-    } else if (info->unit == TOPIC_CONFIG_UNIT_PERCENT) {
-        TRY(parse_number(text, (struct parse_range){least, 100}, &number, reterr));
     } else {
         TRY(parse_number(text, range, &number, reterr));
     }
@@ -325,16 +325,16 @@ static enum pyr_err restore_run(struct cli_session *session, struct pyr_error *r
 #define FIELD(name) .field = offsetof(struct topic_options, name)
 
 /* clang-format off */
-/* These turn a row of topic_config.def into an option row. For example, the column FLAG("sync")
- * becomes ROW_FLAG("sync")(KEY, unit, help), in which ROW_END takes the second argument list. */
+/* These turn a row of topic_config.def into an option row. For example, the column FLAG(names)
+ * becomes ROW_FLAG(names)(KEY, unit, help), in which ROW_END takes the second argument list. */
 #define ROW_NO_FLAG(...)
-#define ROW_FLAG(flag) {.name = (flag), ROW_END
-#define ROW_CHOICE_FLAG(flag, ...) \
-    {.name = (flag), NAMES(((const char *const[]){__VA_ARGS__})), ROW_END
+#define ROW_FLAG(flag, former) {.name = (flag), .former_name = (former), ROW_END
+#define ROW_CHOICE_FLAG(flag, former, ...) \
+    {.name = (flag), .former_name = (former), NAMES(((const char *const[]){__VA_ARGS__})), ROW_END
 #define ROW_END(key, unit, text, ...) \
     .value = #unit, .help = (text), .kind = ARGS_TEXT, FIELD(flags[TOPIC_CONFIG_##key])},
 #define TOPIC_CONFIG(key, name, type, unit, allowed, standard, group, flag, ...) \
-    ROW_##flag(key, unit, name ": " __VA_ARGS__, 0)
+    ROW_##flag(key, unit, __VA_ARGS__, 0)
 
 /* clang-format on */
 
@@ -353,15 +353,14 @@ static const struct args_option change_table[] = {
      "number of partitions, 1 for a new topic; it can only be increased, which maps some keys to "
      "another partition",
      ARGS_NUMBER, FIELD(partitions), .range = {1, WIRE_PARTITIONS_MAX}, .short_name = 'p'},
-    {"replicas", "N", NULL,
+    {"replication-factor", "N", NULL,
      "number of replicas of each partition; the quorums become majorities unless you give them too",
-     ARGS_NUMBER, FIELD(replicas), .range = {1, REPLICATION_FACTOR_MAX},
-     .aliases = {"replication-factor"}, .short_name = 'r'},
+     ARGS_NUMBER, FIELD(replicas), .range = {1, REPLICATION_FACTOR_MAX}, .former_name = "replicas",
+     .short_name = 'r'},
     {"config", "NAME=VALUE", NULL, "set any setting, with Kafka's name and syntax; may be repeated",
      ARGS_LIST, FIELD(configs), .short_name = 'c'},
 #include "wire/topic_config.def"
-    {"table", NULL, NULL,
-     "serve the topic as a table; implied by --partitioner, --table-memory and --indexes",
+    {"table", NULL, NULL, "serve the topic as a table; implied by the other --table-* options",
      ARGS_FLAG, FIELD(is_table)},
     {"compact", NULL, NULL,
      "set --cleanup-policy to compact, or to compact,delete if retention is limited", ARGS_FLAG,
@@ -390,7 +389,7 @@ const struct args_command topic_create_command = {
     CHANGE_OPTIONS(0, ALTER_ONLY_ROWS),
     .operand = "TOPIC",
     .examples = LINES("pyralog topic create orders",
-                      "pyralog topic create --partitions=12 --replicas=3 --write-quorum=2 orders"),
+                      "pyralog topic create -p 12 --retention-ms=7d --write-quorum=2 orders"),
     .run = create_run,
 };
 
@@ -403,8 +402,9 @@ const struct args_command kv_create_command = {
               "pyralog topic create --table. Change or delete a table with pyralog topic."),
     CHANGE_OPTIONS(0, ALTER_ONLY_ROWS),
     .operand = "TABLE",
-    .examples = LINES("pyralog kv create settings",
-                      "pyralog kv create --partitions=4 --indexes=city:text,born:number users"),
+    .examples =
+        LINES("pyralog kv create settings",
+              "pyralog kv create --partitions=4 --table-indexes=city:text,born:number users"),
     .run = create_run,
 };
 
@@ -418,10 +418,10 @@ const struct args_command topic_alter_command = {
               "seconds."),
     CHANGE_OPTIONS(CREATE_ONLY_ROWS, CREATE_ONLY_ROWS),
     .operand = "TOPIC",
-    .examples = LINES("pyralog topic alter --segment-size=64MiB orders",
+    .examples = LINES("pyralog topic alter --segment-bytes=64MiB orders",
                       "pyralog topic alter --partitions=12 orders",
                       "pyralog topic alter --write-quorum=3 orders",
-                      "pyralog topic alter --retention=7d orders",
+                      "pyralog topic alter --retention-ms=7d orders",
                       "pyralog topic alter --config max.message.bytes=1048576 orders",
                       "pyralog topic alter --reset retention.ms orders"),
     .run = alter_run,

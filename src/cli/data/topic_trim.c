@@ -72,7 +72,7 @@ const struct args_command topic_trim_command = {
     .about = LINES(
         "Permanently deletes the oldest records of a topic or partition. The remaining records",
         "keep their offsets. Disk space is freed one whole segment at a time. For automatic",
-        "deletion, see pyralog topic alter --retention."),
+        "deletion, see pyralog topic alter --retention-ms."),
     OPTIONS(trim_table, struct trim_options),
     .operand = "TOPIC",
     .examples = LINES("pyralog topic trim --before=24h orders",

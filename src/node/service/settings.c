@@ -26,6 +26,20 @@ int64_t service_setting(struct broker_shard *broker, enum cluster_config_key key
     return cluster_config_or(&service_metadata(broker)->config, key, own);
 }
 
+const char *service_kafka_address(struct broker_shard *broker)
+{
+    return view_kafka_address(service_metadata(broker), broker->node->kafka_address);
+}
+
+struct topic_config_value service_setting_text(struct broker_shard *broker,
+                                               enum cluster_config_key key,
+                                               bool for_kafka)
+{
+    return key == CLUSTER_CONFIG_KAFKA_ADDRESS
+               ? topic_config_text(bytes_of_text(service_kafka_address(broker)))
+               : cluster_config_format(key, service_setting(broker, key), for_kafka);
+}
+
 struct group_config service_group_config(struct broker_shard *broker, struct bytes group)
 {
     const struct metadata_view *view = service_metadata(broker);
@@ -77,8 +91,7 @@ void settings_list_start(struct broker_shard *broker, struct op *op)
         if (!cluster_config_name(key, false)) {
             continue;
         }
-        const struct topic_config_value value =
-            cluster_config_format(key, service_setting(broker, key), false);
+        const struct topic_config_value value = service_setting_text(broker, key, false);
         rows[result->setting_count++] = (struct wire_cluster_setting){
             .name = bytes_of_text(cluster_config_name(key, false)),
             .kafka_name = bytes_of_text(cluster_config_name(key, true)),

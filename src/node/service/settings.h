@@ -12,6 +12,14 @@
 /** Return the value of @key: the cluster's if it is set, and otherwise this node's own. */
 int64_t service_setting(struct broker_shard *broker, enum cluster_config_key key);
 
+/** Return service_setting as text, in the syntax of cluster_config_format. */
+struct topic_config_value service_setting_text(struct broker_shard *broker,
+                                               enum cluster_config_key key,
+                                               bool for_kafka);
+
+/** Return the address that this node gives its Kafka clients, or "" if it has none. */
+const char *service_kafka_address(struct broker_shard *broker);
+
 /** Return the settings in effect for the untrusted @group, which need not exist. */
 struct group_config service_group_config(struct broker_shard *broker, struct bytes group);
 

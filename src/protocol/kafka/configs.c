@@ -163,8 +163,7 @@ static void describe_settings(const struct description *description, bool with_u
         if (!is_set && (!with_unset || key >= CLUSTER_CONFIG_TOPIC)) {
             continue;
         }
-        const struct topic_config_value value =
-            cluster_config_format(key, service_setting(call->broker, key), true);
+        const struct topic_config_value value = service_setting_text(call->broker, key, true);
         struct kafka_describe_configs_config *config =
             add_config(description, cluster_config_name(key, true), bytes_of_text(value.text),
                        cluster_config_type(key));
@@ -178,12 +177,13 @@ static void describe_settings(const struct description *description, bool with_u
 static struct bytes advertised_listeners(struct kafka_call *call, const struct broker_node *node)
 {
     struct bytes named = bytes_of_text(node->listeners ? node->listeners : "");
-    size_t bytes = sizeof "SASL_PLAINTEXT://," + strlen(node->kafka_address) + named.count;
+    const char *address = service_kafka_address(call->broker);
+    size_t bytes = sizeof "SASL_PLAINTEXT://," + strlen(address) + named.count;
     struct strbuf text = strbuf_of(KAFKA_NEW(call, char, bytes), bytes);
-    if (node->kafka_address[0]) {
+    if (address[0]) {
         strbuf_format(&text, "%s%s://%s%s", node->access && node->access->is_enabled ? "SASL_" : "",
-                      node->access && node->access->has_tls ? "SSL" : "PLAINTEXT",
-                      node->kafka_address, named.count > 0 ? "," : "");
+                      node->access && node->access->has_tls ? "SSL" : "PLAINTEXT", address,
+                      named.count > 0 ? "," : "");
     }
     strbuf_put_bytes(&text, named);
     return bytes_of_text(text.data);

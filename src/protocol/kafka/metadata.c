@@ -62,7 +62,8 @@ static struct bytes cluster_id_of(struct kafka_call *call, const struct metadata
 static struct bytes address_of(struct kafka_call *call, const struct cluster_node *node)
 {
     if (!call->session->listener) {
-        return bytes_of_text(node->kafka_address);
+        return bytes_of_text(
+            view_kafka_address(service_metadata(call->broker), node->kafka_address));
     }
     const char *name = call->session->listener->name;
     const struct metadata_view *view = service_metadata(call->broker);

@@ -60,7 +60,7 @@ enum pyr_err table_fail_full(const struct table_host *table,
 {
     const struct table_memory *memory = &table->memory;
     bool is_own = memory->topic_bytes_max > 0 && memory->topic_bytes_max <= memory->bytes_max;
-    const char *limit = is_own ? "the limit with 'pyralog topic alter --table-memory'"
+    const char *limit = is_own ? "the limit with 'pyralog topic alter --table-memory-bytes'"
                                : "limits.memory on the node that has the least";
 
     if (kv_pending_bytes(&table->engine) > table_memory_pending_max(memory)) {
