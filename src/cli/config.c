@@ -38,8 +38,10 @@ static enum pyr_err run_config_check(struct cli_session *session, struct pyr_err
 {
     const struct config_options *options = session->options;
     struct settings *settings = NULL;
-    TRY(config_args_load(session->command, session->args.operands[0], &options->assignments,
-                         &settings, reterr));
+    TRY(config_args_load(
+        session->command,
+        (struct config_args){session->args.operands[0], &options->assignments, false}, &settings,
+        reterr));
     const struct config *config = &settings->loaded.config;
     enum pyr_err err = config->node.remote_url[0] ? check_store(&config->node, reterr) : PYR_OK;
     if (err != PYR_OK) {
@@ -75,8 +77,10 @@ static enum pyr_err print_run(struct cli_session *session, struct pyr_error *ret
 {
     const struct config_options *options = session->options;
     struct settings *settings = NULL;
-    TRY(config_args_load(session->command, session->args.operands[0], &options->assignments,
-                         &settings, reterr));
+    TRY(config_args_load(
+        session->command,
+        (struct config_args){session->args.operands[0], &options->assignments, false}, &settings,
+        reterr));
     page_print(&settings->target);
     settings_free(settings);
     return PYR_OK;

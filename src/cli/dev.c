@@ -213,7 +213,8 @@ static enum pyr_err choose_node_count(const struct args_command *command,
         return PYR_OK;
     }
     struct settings *settings = NULL;
-    TRY(config_args_load(command, options->file, &options->assignments, &settings, reterr));
+    TRY(config_args_load(command, (struct config_args){options->file, &options->assignments, false},
+                         &settings, reterr));
     const struct config *config = &settings->loaded.config;
     int64_t listed = (int64_t)config->node.cluster_nodes.count;
     int64_t replicas = config->topic.replication_factor;

@@ -24,7 +24,13 @@
 struct serve_options {
     const char *file;
     struct args_list assignments;
+    bool has_kafka_variables;
 };
+
+static struct config_args config_args_of(const struct serve_options *options)
+{
+    return (struct config_args){options->file, &options->assignments, options->has_kafka_variables};
+}
 
 /* Process-wide state outside the node. */
 struct serving {
@@ -71,15 +77,26 @@ static enum pyr_err log_open(struct serving *serving, struct pyr_error *reterr)
 static void warn_if_insecure(const struct serving *serving)
 {
     const struct config_node *config = &serving->settings->loaded.config.node;
-    if (config->tls_require_client_cert) {
+    if (config->tls_require_client_cert || (config->auth_enabled && !config->allow_insecure)) {
         return;
     }
     if (!config_is_local(config->client_address) || !config_is_local(config->peer_address) ||
         !config_is_local(config->http_address) ||
         (config_has_kafka(config) && !config_is_local(config->kafka_address))) {
         LOG(serving->logger, LOGGER_WARNING, "insecure_listener",
-            LOGGER_STRING("text", "network.allow_insecure: any client that can reach this node can "
-                                  "read, write and delete all data"));
+            LOGGER_STRING(
+                "text", config->auth_enabled
+                            ? "network.allow_insecure: listeners may run without TLS or logins"
+                            : "this node has no logins, so any client that can reach it can read, "
+                              "write and delete all data; see docs/guides/security.md"));
+    }
+}
+
+static void report_ignored_variables(const struct serving *serving)
+{
+    if (serving->settings->ignored_variables[0]) {
+        LOG(serving->logger, LOGGER_WARNING, "kafka_variables_ignored",
+            LOGGER_STRING("names", serving->settings->ignored_variables));
     }
 }
 
@@ -102,8 +119,8 @@ static void reload(struct serving *serving, const struct server *server)
     logger_reopen(serving->logger);
     server_reload(server);
     struct pyr_error error;
-    if (config_args_load(serving->session->command, serving->options->file,
-                         &serving->options->assignments, &settings, &error) == PYR_OK) {
+    if (config_args_load(serving->session->command, config_args_of(serving->options), &settings,
+                         &error) == PYR_OK) {
         logger_set_level(serving->logger,
                          (enum logger_level)settings->loaded.config.node.log_level);
     } else {
@@ -175,6 +192,7 @@ static enum pyr_err serve(struct serving *serving, struct pyr_error *reterr)
     TRY(signals_open(&serving->signals, reterr));
     TRY(log_open(serving, reterr));
     warn_if_insecure(serving);
+    report_ignored_variables(serving);
     const struct server_options options = {.config = &serving->settings->loaded.config,
                                            .logger = serving->logger,
                                            .host = host,
@@ -202,8 +220,7 @@ static enum pyr_err serve_run(struct cli_session *session, struct pyr_error *ret
     struct serving serving = {.session = session,
                               .options = options,
                               .signals = {.signals = -1, .wake = -1}};
-    TRY(config_args_load(session->command, options->file, &options->assignments, &serving.settings,
-                         reterr));
+    TRY(config_args_load(session->command, config_args_of(options), &serving.settings, reterr));
     enum pyr_err err = serve(&serving, reterr);
     logger_close(serving.logger);
     io_destroy(serving.io);
@@ -219,6 +236,9 @@ static const struct args_option serve_table[] = {
      FIELD(file)},
     {"set", "KEY=VALUE", NULL, "override a configuration key; may be repeated", ARGS_LIST,
      FIELD(assignments)},
+    {"kafka-variables", NULL, NULL,
+     "also read the KAFKA_* variables of Apache Kafka's container image", ARGS_FLAG,
+     FIELD(has_kafka_variables)},
 };
 
 const struct args_command serve_command = {

@@ -10,6 +10,7 @@
 #include "config/read.h"
 #include "config/validate.h"
 #include "metadata/cluster_config.h"
+#include "server/kafka_variables.h"
 
 /* Scratch memory for reading the file. */
 struct reading {
@@ -73,6 +74,12 @@ enum pyr_err settings_load(const struct settings_sources *sources,
     if (err != PYR_OK) {
         settings_free(settings);
         return err;
+    }
+    if (sources->has_kafka_variables) {
+        struct strbuf ignored =
+            strbuf_of(settings->ignored_variables, sizeof settings->ignored_variables);
+        kafka_variables_apply(&settings->target, sources->environment, &settings->problems,
+                              &ignored);
     }
     if (sources->environment) {
         config_apply_environment(&settings->target, sources->environment, &settings->problems);

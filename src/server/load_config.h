@@ -15,6 +15,7 @@ struct settings_sources {
     const char *const *environment; /* NULL-terminated array of "NAME=value". */
     const char *const *assignments; /* "key=value" strings from --set. */
     size_t assignment_count;
+    bool has_kafka_variables; /* Apply the KAFKA_* variables too, before the PYRALOG_* ones. */
 };
 
 /* A loaded configuration and its validation errors. */
@@ -23,6 +24,7 @@ struct settings {
     struct config_target target;
     struct config_problems problems;
     char file_name[PATH_BYTES_MAX];
+    char ignored_variables[2048]; /* The KAFKA_* variables that have no effect. */
 };
 
 /**

@@ -12,6 +12,7 @@ server_lib = static_library('server', files(
   'resources.c',
   'host_facts.c',
   'http.c',
+  'kafka_variables.c',
   'named_listeners.c',
   'oauth.c',
   'pages.c',

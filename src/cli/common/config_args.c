@@ -24,16 +24,16 @@ static enum pyr_err report_problems(const struct args_command *command,
 }
 
 enum pyr_err config_args_load(const struct args_command *command,
-                              const char *file,
-                              const struct args_list *assignments,
+                              struct config_args args,
                               struct settings **ret_settings,
                               struct pyr_error *reterr)
 {
     struct settings *settings = NULL;
-    struct settings_sources sources = {.file = file,
+    struct settings_sources sources = {.file = args.file,
                                        .environment = (const char *const *)environ,
-                                       .assignments = assignments->texts,
-                                       .assignment_count = assignments->count};
+                                       .assignments = args.assignments->texts,
+                                       .assignment_count = args.assignments->count,
+                                       .has_kafka_variables = args.has_kafka_variables};
     enum pyr_err err = settings_load(&sources, &settings, reterr);
     if (err == PYR_OK) {
         *ret_settings = settings;

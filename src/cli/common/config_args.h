@@ -7,15 +7,21 @@
 #include "cli/common/args.h"
 #include "server/load_config.h"
 
+/* The options with which a command names a node's configuration. */
+struct config_args {
+    const char *file; /* May be NULL. */
+    const struct args_list *assignments;
+    bool has_kafka_variables;
+};
+
 /**
- * Load the configuration from @file (may be NULL), the environment and @assignments ("key=value").
+ * Load the configuration from @args and the environment.
  *
  * The caller must free *@ret_settings with settings_free. If there are several errors, returns the
  * last one and prints the others.
  */
 MUST_CHECK enum pyr_err config_args_load(const struct args_command *command,
-                                         const char *file,
-                                         const struct args_list *assignments,
+                                         struct config_args args,
                                          struct settings **ret_settings,
                                          struct pyr_error *reterr);
 

@@ -42,6 +42,26 @@ TEST(settings, follow_source_precedence)
     settings_free(settings);
 }
 
+TEST(settings, accept_former_names_from_every_source)
+{
+    static const char *const environment[] = {"PYRALOG_TOPICS_DEFAULTS_DIRTY_PERCENT=1", NULL};
+    static const char *const assignments[] = {"topics.defaults.segment_max_age_ms=2s"};
+    char name[512];
+    struct settings_sources sources = {
+        .file = file_with("{\"storage\": {\"segment_config\": {\"max_size\": 65536}}}", name),
+        .environment = environment,
+        .assignments = assignments,
+        .assignment_count = 1};
+    struct settings *settings = NULL;
+
+    CHECK_INT(settings_load(&sources, &settings, NULL), PYR_OK);
+
+    CHECK_INT(settings->loaded.config.topic.segment_max_size, 65536);
+    CHECK_INT(settings->loaded.config.topic.dirty_percent, 1); /* A ratio of 1 would be 100. */
+    CHECK_INT(settings->loaded.config.topic.segment_max_age_ms, 2000);
+    settings_free(settings);
+}
+
 /* One run reports the errors from all sources. */
 TEST(settings, report_all_errors)
 {
@@ -75,4 +95,86 @@ TEST(settings, name_the_file_that_is_missing)
     CHECK_TEXT(error.message,
                "open the configuration '/nowhere/node.json': No such file or directory");
     CHECK(settings == NULL);
+}
+
+/* -- The variables of Kafka's image (server/kafka_variables.c) -- */
+
+static struct settings *load_kafka(const char *const *environment, enum pyr_err expected)
+{
+    static const char *const image[] = {"network.allow_insecure=true", NULL};
+    const struct settings_sources sources = {.defaults = image,
+                                             .environment = environment,
+                                             .has_kafka_variables = true};
+    struct settings *settings = NULL;
+
+    CHECK_INT(settings_load(&sources, &settings, NULL), expected);
+    return settings;
+}
+
+TEST(kafka_variables, describe_one_node_of_a_cluster)
+{
+    static const char *const environment[] = {
+        "KAFKA_NODE_ID=2",
+        "KAFKA_PROCESS_ROLES=broker,controller",
+        "KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093, 3@c:9093",
+        "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
+        "KAFKA_LISTENERS=CONTROLLER://:9093,PLAINTEXT://:19092,HOST://0.0.0.0:9092",
+        "KAFKA_ADVERTISED_LISTENERS=HOST://localhost:39092,PLAINTEXT://b:19092",
+        "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,HOST:PLAINTEXT",
+        "KAFKA_HEAP_OPTS=-Xmx1G",
+        "KAFKA_LOG_LEVEL=TRACE",
+        NULL};
+
+    struct settings *settings = load_kafka(environment, PYR_OK);
+
+    const struct config_node *node = &settings->loaded.config.node;
+    CHECK(node->node_id == 2 && node->cluster_nodes.count == 3 && node->kafka_listeners.count == 1);
+    CHECK_TEXT(node->cluster_nodes.nodes[2].address, "c:9093");
+    CHECK_TEXT(node->peer_address, "0.0.0.0:9093");
+    CHECK_TEXT(node->advertised_address, "b:9192");
+    CHECK_TEXT(node->kafka_address, "0.0.0.0:19092");
+    CHECK_TEXT(node->kafka_advertised_address, "b:19092");
+    CHECK_TEXT(node->kafka_listeners.listeners[0].advertised_address, "localhost:39092");
+    CHECK_TEXT(settings->ignored_variables, "KAFKA_HEAP_OPTS, KAFKA_LOG_LEVEL");
+    settings_free(settings);
+}
+
+TEST(kafka_variables, keep_the_units_and_the_precedence_of_kafka)
+{
+    static const char *const environment[] = {"KAFKA_LOG_RETENTION_MS=5000",
+                                              "KAFKA_LOG_RETENTION_HOURS=2",
+                                              "KAFKA_LOG_RETENTION_BYTES=-1",
+                                              "KAFKA_LOG_CLEANER_MIN_CLEANABLE_RATIO=0.25",
+                                              "KAFKA_NUM_PARTITIONS=3",
+                                              "PYRALOG_KAFKA_DEFAULT_PARTITIONS=4",
+                                              "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:1234",
+                                              NULL};
+
+    struct settings *all = load_kafka(environment, PYR_OK);
+    struct settings *hours = load_kafka(environment + 1, PYR_OK);
+
+    const struct config *config = &all->loaded.config;
+    CHECK_INT(config->topic.retention_ms, 5000);
+    CHECK_INT(hours->loaded.config.topic.retention_ms, 7200000);
+    CHECK(config->topic.retention_bytes == 0 && config->topic.dirty_percent == 25);
+    CHECK_INT(config->node.topic_partitions, 4);
+    CHECK_TEXT(config->node.kafka_address, "0.0.0.0:1234");
+    settings_free(all);
+    settings_free(hours);
+}
+
+TEST(kafka_variables, refuse_what_cannot_be_translated)
+{
+    static const char *const refused[] = {
+        "KAFKA_LISTENERS=SASL_SSL://:9092", "KAFKA_LISTENERS=,://",
+        "KAFKA_PROCESS_ROLES=controller",   "KAFKA_CONTROLLER_QUORUM_VOTERS=,@",
+        "KAFKA_NUM_PARTITIONS=many",        "KAFKA_LOG_RETENTION_HOURS=x"};
+
+    for (size_t index = 0; index < COUNT_OF(refused); index++) {
+        struct settings *settings =
+            load_kafka((const char *[]){refused[index], NULL}, PYR_ERR_INVALID);
+        CHECK(strncmp(settings->problems.list[0].message, refused[index],
+                      strcspn(refused[index], "=")) == 0);
+        settings_free(settings);
+    }
 }
