@@ -26,6 +26,7 @@ enum { SAVED_OPTIONS = 6, SAVED_BYTES = 32768, NAME_BYTES_MAX = 64 };
 struct init {
     struct setup setup;
     bool is_update;
+    bool if_not_exists;
     struct args_found found;
     size_t old_count; /* The hosts that the directory had already. */
     char arguments_path[PATH_BYTES_MAX];
@@ -239,6 +240,10 @@ static enum pyr_err init_run(struct cli_session *session, struct pyr_error *rete
     struct setup *setup = &init->setup;
     init->found = session->args;
     (void)snprintf(init->arguments_path, sizeof init->arguments_path, "%s/arguments", setup->dir);
+    if (init->if_not_exists && access(init->arguments_path, F_OK) == 0) {
+        (void)printf("%s has the files of a cluster already\n", setup->dir);
+        return PYR_OK;
+    }
     if (init->is_update) {
         TRY(load_arguments(init, session->argv, reterr));
     }
@@ -264,6 +269,8 @@ static const struct args_option init_table[] = {
     {"update", NULL, NULL,
      "add each HOST as a new node to an existing directory, and write any deleted files again",
      ARGS_FLAG, FIELD(is_update)},
+    {"if-not-exists", NULL, NULL, "do nothing if the directory has the files of a cluster",
+     ARGS_FLAG, FIELD(if_not_exists)},
     {"name", "NAME", "pyralog", "name of the cluster", ARGS_TEXT, FIELD(setup.name)},
     {"config-dir", "DIR", NULL,
      "where a node finds its files; %n is its id (default: /etc/pyralog)", ARGS_TEXT,
