@@ -1,0 +1,128 @@
+# SPDX-License-Identifier: Apache-2.0
+{{- $host := include "pyralog.host" . }}
+{{- $own := replace "%n" "$(NODE)" $host }}
+{{- $secure := .Values.security.enabled }}
+{{- if lt (int .Values.replicas) 1 }}{{ fail "replicas must be at least 1" }}{{ end }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "pyralog.labels" . | nindent 4 }}
+spec:
+  serviceName: {{ .Release.Name }}
+  replicas: {{ .Values.replicas }}
+  # The ordinal is the node id, and node ids start at 1.
+  ordinals: {start: 1}
+  # All nodes must be up for the first start. An update still replaces one pod at a time.
+  podManagementPolicy: Parallel
+  updateStrategy: {type: RollingUpdate}
+  selector:
+    matchLabels: {{- include "pyralog.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "pyralog.labels" . | nindent 8 }}
+    spec:
+      automountServiceAccountToken: false
+      # The variables of a service named pyralog-log, for example, would be read as configuration keys.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 900
+      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+      nodeSelector: {{ toJson .Values.nodeSelector }}
+      tolerations: {{ toJson .Values.tolerations }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      {{- if .Values.spreadOverMachines }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "pyralog.selector" . | nindent 18 }}
+      {{- end }}
+      containers:
+        - name: pyralog
+          image: "{{ required "set image.repository to where you have pushed the image" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          args:
+            - serve
+            - --config=/etc/pyralog/node.json
+            {{- if not $secure }}
+            - --set=node.node_id=$(NODE)
+            - --set=node.cluster_nodes={{ include "pyralog.forEachNode" (dict "root" . "pattern" (printf "%%n=%s:9193" $host) "separator" ",") }}
+            - --set=network.peer_address=0.0.0.0:9193
+            - --set=network.advertised_address={{ $own }}:9192
+            - --set=network.kafka_advertised_address={{ $own }}:9092
+            {{- end }}
+            {{- if .Values.outside.enabled }}
+            {{- $outside := required "set outside.host, such as kafka-%n.example.com" .Values.outside.host | replace "%n" "$(NODE)" }}
+            {{- $listener := dict "name" "outside" "address" "0.0.0.0:9094" "advertised_address" (printf "%s:%d" $outside (int .Values.outside.port)) }}
+            - {{ printf "--set=network.kafka_listeners=%s" (toJson (list $listener)) | quote }}
+            {{- end }}
+            {{- range $key, $value := .Values.settings }}
+            - {{ printf "--set=%s=%s" $key (ternary (toString $value) (toJson $value) (kindIs "string" $value)) | quote }}
+            {{- end }}
+          env:
+            - name: NODE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            {{- if $secure }}
+            - {name: PYRALOG_PROFILE, value: /etc/pyralog/profile.json}
+            {{- end }}
+          ports:
+            - {name: kafka, containerPort: 9092}
+            - {name: outside, containerPort: 9094}
+            - {name: native, containerPort: 9192}
+            - {name: peer, containerPort: 9193}
+            - {name: http, containerPort: 9194}
+          {{- if and .Values.waitUntilSafe (ge (int .Values.replicas) 3) }}
+          # Catching up can take hours, and a restart would not help, so this probe never gives up.
+          startupProbe:
+            exec: {command: [pyralog, cluster, check, --timeout=10s]}
+            periodSeconds: 5
+            timeoutSeconds: 30
+            failureThreshold: 100000000
+          {{- end }}
+          # There is no liveness probe: /health also fails under overload, which a restart makes worse.
+          readinessProbe:
+            httpGet: {path: /ready, port: http, scheme: {{ ternary "HTTPS" "HTTP" $secure }}}
+            periodSeconds: 5
+          resources: {{ toJson .Values.resources }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/pyralog}
+            {{- if $secure }}
+            # All pods have the same volumes, but a node sees only its own files.
+            - {name: secrets, mountPath: /etc/pyralog, subPathExpr: node$(NODE), readOnly: true}
+            {{- end }}
+      {{- if $secure }}
+      volumes:
+        - name: secrets
+          projected:
+            # A node refuses a key or a password that other users can read.
+            defaultMode: 0440
+            sources:
+              {{- range $id := splitList " " (include "pyralog.ids" .) }}
+              - secret:
+                  name: {{ $.Release.Name }}-{{ $id }}
+                  items:
+                    {{- range list "node.json" "node.crt" "node.key" "ca.crt" "admin.password" "profile.json" }}
+                    - {key: {{ . }}, path: node{{ $id }}/{{ . }}}
+                    {{- end }}
+              {{- end }}
+      {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size }}}
