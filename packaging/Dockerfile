@@ -1,22 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# Build the image in the root of the repository: docker build -f packaging/Dockerfile -t localhost/pyralog .
-FROM debian:12-slim AS build
-COPY . /src
-RUN apt-get update && /src/tools/package.sh
-
-FROM debian:12-slim
-COPY --from=build /src/build/deb/pyralog_*.deb /tmp/
+# The image has one static program, and no shell. `tools/package.sh image` compiles the program, and
+# then builds this file with the context build/static. See docs/guides/containers.md.
+FROM scratch
+ARG TARGETARCH
+LABEL org.opencontainers.image.title=Pyralog \
+      org.opencontainers.image.description="A replicated log that speaks Kafka's protocol" \
+      org.opencontainers.image.licenses=Apache-2.0
 # The user has a fixed id, so that volumes keep their owner from one image to the next.
-RUN groupadd --gid 10001 pyralog \
-    && useradd --uid 10001 --gid pyralog --home-dir /var/lib/pyralog --shell /usr/sbin/nologin pyralog \
-    && apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates librdkafka1 /tmp/pyralog_*.deb \
-    && rm -rf /tmp/pyralog_*.deb /var/lib/apt/lists/*
+COPY --chown=10001:10001 ${TARGETARCH}/image/data/ /
+COPY ${TARGETARCH}/image/root/ /
+ENV PATH=/usr/bin
 USER 10001:10001
 WORKDIR /var/lib/pyralog
 VOLUME /var/lib/pyralog
-# Kafka clients, native clients, peers and HTTP.
-EXPOSE 9092 9192 9193 9194
+# Kafka clients, native clients and HTTP.
+EXPOSE 9092 9192 9194
+HEALTHCHECK --interval=5s --timeout=5s --start-period=5m CMD ["pyralog", "topic", "list", "--timeout=3s"]
 ENTRYPOINT ["pyralog"]
-CMD ["serve", "--config=/etc/pyralog/node.json"]
+CMD ["serve", "--config=/etc/pyralog/node.json", "--kafka-variables"]

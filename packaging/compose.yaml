@@ -1,14 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# Three nodes on one machine, with TLS and authentication: docker compose -f packaging/compose.yaml up --build
+# Three nodes on one machine, with TLS and authentication: docker compose -f packaging/compose.yaml up
 # Kafka clients connect to 127.0.0.1:9092 on the host, and to node1:9092 in other containers.
-# The ports are published on the host's loopback interface only. See docs/guides/install.md.
+# The ports are published on the host's loopback interface only. See docs/guides/containers.md.
 name: pyralog
 
 x-container: &container
-  build:
-    context: ..
-    dockerfile: packaging/Dockerfile
+  image: localhost/pyralog:0.2.0
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -27,8 +25,7 @@ services:
   # Each node mounts only its own directory of this volume.
   init:
     <<: *container
-    entrypoint: [sh, -ec]
-    command: ["test -e kcat.conf || pyralog cluster init --dir=. --config-dir=/cluster/node%n node1 node2 node3"]
+    command: [cluster, init, --if-not-exists, --dir=., --config-dir=/cluster/node%n, node1, node2, node3]
     volumes: [{type: volume, source: cluster, target: /var/lib/pyralog}]
   node1:
     <<: *node

@@ -8,7 +8,7 @@
 #
 # The levels are:
 #   run     build and run Pyralog
-#   package run, plus the tools that build the Debian packages
+#   package run, plus the tools with which `tools/package.sh` builds a release
 #   test    run, plus what the default tests need
 #   deep    test, plus the linters, fuzzer, model checker, browser and Prometheus for `tools/test.sh --ci`
 #   ci      test, plus ccache and the tools that install the Kafka clients that `tools/test.sh --ci` runs
@@ -31,7 +31,11 @@ packages_run=(
     libsnappy-dev libmicrohttpd-dev libcurl4-openssl-dev libjs-dygraphs libsqlite3-dev libssl-dev openssl
     libpcre2-dev librdkafka-dev
 )
-packages_package=(debhelper dpkg-dev)
+packages_package=(
+    debhelper dpkg-dev make patch cmake nasm buildah python3-venv python3-dev ca-certificates
+)
+# Only the compiler for the other architecture is a separate package.
+[ "$(uname -m)" = aarch64 ] && packages_package+=(gcc-x86-64-linux-gnu) || packages_package+=(gcc-aarch64-linux-gnu)
 packages_test=(
     g++ binutils mold libcmocka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
     curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4 valgrind
@@ -40,12 +44,12 @@ packages_deep=(clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin 
 packages_ci=(ca-certificates ccache make patch dpkg-dev python3-venv)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server mmdebstrap)
 packages_interop=(rapidjson-dev openjdk-17-jdk-headless maven zstd)
-packages_interop+=(debhelper lintian debootstrap systemd python3-yaml mypy)
+packages_interop+=("${packages_package[@]}" lintian debootstrap systemd python3-yaml mypy runc qemu-user-static)
 # Go and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
 command -v go >/dev/null || packages_interop+=(golang-go)
 command -v npm >/dev/null || packages_ci+=(npm)
 packages_long=(
-    xfsprogs btrfs-progs gcc-aarch64-linux-gnu gcc-s390x-linux-gnu qemu-user-static
+    xfsprogs btrfs-progs gcc-s390x-linux-gnu
 )
 
 # How to recognize a package without dpkg. The default is a program with the package's name.

@@ -18,13 +18,13 @@ import build
 
 PACKAGES = ["libc6-dev", "liburing-dev", "liblz4-dev", "libcjson-dev", "libisal-dev", "libxxhash-dev",
             "zlib1g-dev", "libzstd-dev", "libsnappy-dev", "libmicrohttpd-dev", "libssl-dev",
-            "libcurl4-openssl-dev", "libcmocka-dev", "libpcre2-dev", "libcjose-dev", "libjansson-dev"]
+            "libcurl4-openssl-dev", "libcmocka-dev", "libpcre2-dev"]
 FALLBACK = ("deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] "
             "http://deb.debian.org/debian bookworm main\n")
 
 
 def write_sources(directory, etc=Path("/etc/apt")):
-    """Copy the system's Debian apt sources into @directory, without architecture restrictions."""
+    """Copy the system's Debian apt sources into @directory, for all architectures and for source packages."""
     directory.mkdir(parents=True)
     for path in [etc / "sources.list", *sorted(etc.glob("sources.list.d/*"))]:
         if path.suffix not in (".list", ".sources") or not path.is_file():
@@ -35,6 +35,9 @@ def write_sources(directory, etc=Path("/etc/apt")):
             (directory / path.name).write_text(text)
     if not any(directory.iterdir()):
         (directory / "debian.list").write_text(FALLBACK)
+    for path in list(directory.iterdir()):
+        text = re.sub(r"^Types:.*", "Types: deb deb-src", path.read_text(), flags=re.M)
+        path.write_text(re.sub(r"^deb(\s.*)", r"deb\1\ndeb-src\1", re.sub(r"^deb-src.*\n", "", text, flags=re.M), flags=re.M))
 
 
 def make_relative(root):
@@ -48,6 +51,34 @@ def make_relative(root):
                 link.symlink_to(os.path.relpath(target, directory))
 
 
+def configure_apt(arch, directory):
+    """Download the lists of Debian's packages for @arch and of their sources into @directory. Return the apt-get command for them."""
+    for name in ("lists/partial", "cache/archives/partial"):
+        (directory / name).mkdir(parents=True)
+    (directory / "status").touch()
+    write_sources(directory / "sources")
+    # Use a configuration file, because the paths may contain spaces.
+    (directory / "apt.conf").write_text("".join(f'{name} "{value}";\n' for name, value in {
+        "APT::Architecture": arch, "APT::Architectures": arch, "APT::Sandbox::User": "",
+        "Acquire::Languages": "none", "Acquire::Retries": 3, "Dir::State": directory,
+        "Dir::State::Lists": directory / "lists", "Dir::State::status": directory / "status",
+        "Dir::Cache": directory / "cache", "Dir::Etc::SourceList": "/dev/null",
+        "Dir::Etc::SourceParts": directory / "sources"}.items()))
+    apt = ["apt-get", "-c", directory / "apt.conf", "-q"]
+    build.prepare(*apt, "update")
+    return apt
+
+
+def unpack(apt, packages, directory, root):
+    """Unpack @packages and their dependencies into @root, and return their files. @apt is from configure_apt() for @directory."""
+    build.prepare(*apt, "install", "-y", "--download-only", "--no-install-recommends", *packages)
+    files = sorted((directory / "cache/archives").glob("*.deb"))
+    for file in files:
+        build.prepare("dpkg-deb", "-x", file, root)
+    make_relative(root)
+    return files
+
+
 def make(arch):
     """Return the path of the sysroot for @arch, downloading it first if necessary."""
     sysroot_path = build.sysroot_of(arch)
@@ -57,24 +88,7 @@ def make(arch):
     scratch = sysroot_path.with_suffix(".part")
     shutil.rmtree(scratch, ignore_errors=True)
     shutil.rmtree(sysroot_path, ignore_errors=True)
-    for name in ("lists/partial", "cache/archives/partial", "root"):
-        (scratch / name).mkdir(parents=True)
-    (scratch / "status").touch()
-    write_sources(scratch / "sources")
-    # Use a configuration file, because the paths may contain spaces.
-    (scratch / "apt.conf").write_text("".join(f'{name} "{value}";\n' for name, value in {
-        "APT::Architecture": arch, "APT::Architectures": arch, "APT::Sandbox::User": "",
-        "Acquire::Languages": "none", "Acquire::Retries": 3, "Dir::State": scratch,
-        "Dir::State::Lists": scratch / "lists", "Dir::State::status": scratch / "status",
-        "Dir::Cache": scratch / "cache", "Dir::Etc::SourceList": "/dev/null",
-        "Dir::Etc::SourceParts": scratch / "sources"}.items()))
-    apt = ["apt-get", "-c", scratch / "apt.conf", "-q"]
-    build.prepare(*apt, "update")
-    build.prepare(*apt, "install", "-y", "--download-only", "--no-install-recommends", *PACKAGES)
-    for package in sorted((scratch / "cache/archives").glob("*.deb")):
-        build.prepare("dpkg-deb", "-x", package, scratch / "root")
-    make_relative(scratch / "root")
-    (scratch / "root").rename(sysroot_path)
+    unpack(configure_apt(arch, scratch), PACKAGES, scratch, sysroot_path)
     shutil.rmtree(scratch)
     # Written last: its presence marks the sysroot as complete.
     cross_file.write_text(f"[constants]\nsysroot = '{sysroot_path}'\n")

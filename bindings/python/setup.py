@@ -5,11 +5,13 @@ The declarations come from the C headers, and libpyralog is linked statically. T
 the module therefore always match its library, also after the clone is updated or deleted.
 
 The library is compiled in build/python. To link an existing one instead, set PYRALOG_BUILD to the
-absolute path of its meson build directory.
+absolute path of its meson build directory. tools/package.sh also sets PYRALOG_BUNDLE to a directory
+with the static server program and its licenses, which then become part of the wheel.
 """
 import os
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -52,6 +54,8 @@ def build_library():
         sys.exit(f"pyralog: {archive} does not exist. Build it, or unset PYRALOG_BUILD to have it built.")
     libraries = shlex.split(run("pkg-config", "--static", "--libs-only-l", "--libs-only-other", "--with-path",
                                 build / "meson-private", "pyralog"))
+    if os.environ.get("PYRALOG_BUNDLE"):
+        libraries.append("-lstdc++")  # For Snappy, whose static library does not name it.
     return [str(archive), "-Wl,--exclude-libs,ALL", *(word for word in libraries if word != "-lpyralog")]
 
 
@@ -64,6 +68,16 @@ def read_declarations():
         elif is_ours:
             lines.append(line)
     return "\n".join(lines + [f"static const int64_t {name};" for name in MACROS])
+
+
+def bundled_files():
+    """Return the files that are installed next to Python's own, by their directory."""
+    if not os.environ.get("PYRALOG_BUNDLE"):
+        return []
+    bundle = Path(os.path.relpath(os.environ["PYRALOG_BUNDLE"]))
+    return [("bin", [str(bundle / "pyralog")]),
+            ("share/doc/pyralog", [str(bundle / "LICENSE"), str(bundle / "components.json")]),
+            ("share/doc/pyralog/licenses", sorted(map(str, bundle.glob("licenses/*"))))]
 
 
 class BuildExtension(build_ext):
@@ -83,7 +97,10 @@ if not (INCLUDE / "pyralog.h").exists():
     sys.exit(f"pyralog: {INCLUDE}/pyralog.h does not exist. This package must be built inside a clone of "
              "Pyralog: run `pip install ./bindings/python` there, with pip 21.3 or later.")
 WORK.mkdir(parents=True, exist_ok=True)
+shutil.rmtree(WORK / "build", ignore_errors=True)  # It may have files for another architecture.
 setup(version=re.search(r"\bversion: '(.*?)'", (ROOT / "meson.build").read_text())[1],
-      ext_modules=[Extension("pyralog._native", [], include_dirs=[str(INCLUDE)], extra_compile_args=["-O1", "-g0"])],
+      ext_modules=[Extension("pyralog._native", [], include_dirs=[str(INCLUDE)], extra_compile_args=["-O1", "-g0"], py_limited_api=True)],
+      data_files=bundled_files(),
       cmdclass={"build_ext": BuildExtension},
-      options={"build": {"build_base": str(WORK), "force": True}, "egg_info": {"egg_base": str(WORK)}})
+      options={"build": {"build_base": str(WORK / "build"), "force": True}, "egg_info": {"egg_base": str(WORK)},
+               "bdist_wheel": {"py_limited_api": "cp311"}})

@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import subprocess
+import sysconfig
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import NamedTuple
@@ -22,10 +23,12 @@ class Node(NamedTuple):
 def temporary_node(settings: Mapping[str, str | int | bool] | None = None) -> Iterator[Node]:
     """Run an empty node with the configuration keys `settings`, and delete it afterward.
 
-    The program is $PYRALOG_PROGRAM, or else `pyralog` on the PATH.
+    The program is $PYRALOG_PROGRAM, or else the `pyralog` that came with this package or is on the PATH.
     """
     name = os.environ.get("PYRALOG_PROGRAM", "pyralog")
-    if not (program := shutil.which(name)):
+    # The environment that has this package need not be activated.
+    installed = [sysconfig.get_path("scripts"), sysconfig.get_path("scripts", "posix_user")]
+    if not (program := shutil.which(name, path=os.pathsep.join([*installed, *os.get_exec_path()]))):
         raise FileNotFoundError(f"cannot find the program '{name}'; install Pyralog, or set PYRALOG_PROGRAM to its path")
     options = [f"--set={key}={value if isinstance(value, str) else json.dumps(value)}" for key, value in (settings or {}).items()]
     # The shell stops the node when its input ends, which also happens if this process is killed.

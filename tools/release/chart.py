@@ -1,0 +1,15 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Pack the Helm chart. A chart is a plain archive, so this needs no helm."""
+import shutil
+import tempfile
+from pathlib import Path
+
+from .archive import write_tar
+from .target import OUTPUT, ROOT, VERSION
+
+
+def pack():
+    with tempfile.TemporaryDirectory() as scratch:
+        chart = shutil.copytree(ROOT / "packaging" / "chart", Path(scratch, "chart"))
+        shutil.copy(ROOT / "LICENSE", chart)
+        write_tar(OUTPUT / f"pyralog-{VERSION}-chart.tgz", chart, "pyralog")

@@ -1,0 +1,36 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Build the Python wheel, which contains the static server program, and have auditwheel check and tag it."""
+import shlex
+import sys
+import tempfile
+from pathlib import Path
+
+from .target import OUTPUT, ROOT, VERSION, WORK, run
+
+TOOLS = ["setuptools==80.9.0", "cffi==1.17.1", "auditwheel==6.4.2", "patchelf==0.17.2.4"]
+# The extension module is linked against the C library of Debian 12, and uses nothing newer than this version.
+POLICY = "manylinux_2_34"
+
+
+def install_tools():
+    """Return the directory with the programs of a virtual environment that has TOOLS."""
+    environment = WORK / "python"
+    if not environment.exists():
+        run(sys.executable, "-m", "venv", environment)
+    run(environment / "bin" / "pip", "install", *TOOLS)
+    return environment / "bin"
+
+
+def pack(target):
+    programs = install_tools()
+    compiler = shlex.join(target.compiler)
+    (python_headers,) = target.sysroot.glob("usr/include/python3.*")
+    variables = {"PYRALOG_BUILD": target.build, "PYRALOG_BUNDLE": target.tree, "CC": compiler, "LDSHARED": f"{compiler} -shared -s",
+                 "CPPFLAGS": f"-I{python_headers}", "PKG_CONFIG_LIBDIR": f"{target.libdir}/pkgconfig:{target.build}/meson-private",
+                 "_PYTHON_HOST_PLATFORM": f"linux-{target.cpu}"}
+    for old in OUTPUT.glob(f"pyralog-{VERSION}-*_{target.cpu}.whl"):
+        old.unlink()
+    with tempfile.TemporaryDirectory() as scratch:
+        run(programs / "pip", "wheel", "--no-deps", "--no-build-isolation", f"--wheel-dir={scratch}", ROOT / "bindings" / "python", env=variables)
+        run(programs / "auditwheel", "repair", f"--plat={POLICY}_{target.cpu}", "--only-plat", f"--wheel-dir={OUTPUT}",
+            *Path(scratch).glob("*.whl"), env={"PATH": f"{programs}:/usr/bin", "AUDITWHEEL_LD_LIBRARY_PATH": target.libdir})
