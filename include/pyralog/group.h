@@ -71,6 +71,7 @@ struct pyr_group_member {
     const char *id;       /* Random ID chosen by the member's client. */
     const char *instance; /* Static membership ID; may be empty. */
     const char *client;   /* Client name from pyr_client_options. */
+    const char *host;     /* Its IP address, as the coordinator sees it; may be empty. */
 };
 
 /* A partition that is assigned in the group or has a committed offset. */

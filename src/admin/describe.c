@@ -239,15 +239,11 @@ void view_put_topics(struct json *json, const struct view *view)
 void view_list_nodes(FILE *out, struct json *json, const struct view *view)
 {
     static const struct listing_column columns[] = {
-        {"node", "NODE", 5, CELL_NUMBER},
-        {"address", " ADDRESS", -24, CELL_TEXT},
-        {"http_address", NULL, 0, CELL_TEXT},
-        {"rack", NULL, 0, CELL_TEXT},
-        {"is_up", "STATE", -10, CELL_FLAG},
-        {"leads", "LEADERS", 8, CELL_NUMBER},
-        {"replicas", "REPLICAS", 8, CELL_NUMBER},
-        {"quarantine", NULL, 0, CELL_OPTIONAL},
-        {0},
+        {"node", "NODE", 5, CELL_NUMBER},       {"address", " ADDRESS", -24, CELL_TEXT},
+        {"http_address", NULL, 0, CELL_TEXT},   {"kafka_address", NULL, 0, CELL_TEXT},
+        {"rack", NULL, 0, CELL_TEXT},           {"is_up", "STATE", -10, CELL_FLAG},
+        {"leads", "LEADERS", 8, CELL_NUMBER},   {"replicas", "REPLICAS", 8, CELL_NUMBER},
+        {"quarantine", NULL, 0, CELL_OPTIONAL}, {0},
     };
     const struct listing listing = listing_begin(out, json, "nodes", columns);
     for (uint32_t index = 0; index < view->response->node_count; index++) {
@@ -255,7 +251,8 @@ void view_list_nodes(FILE *out, struct json *json, const struct view *view)
         int64_t quarantined = (int64_t)node->counters.storage.quarantined;
         const char *state = node->row->is_leaving ? "leaving" : "up";
         LISTING_ROW(&listing, {.number = node->row->node.value}, {.bytes = node->row->address},
-                    {.text = node->status.http_address}, {.bytes = node->row->rack},
+                    {.text = node->status.http_address}, {.text = node->status.kafka_address},
+                    {.bytes = node->row->rack},
                     {.number = node->is_up, .text = node->is_up ? state : "down"},
                     {.number = node->leads}, {.number = node->replicas},
                     {.number = quarantined > 0 ? quarantined : -1});
@@ -323,17 +320,15 @@ void group_put_entry(struct listing listing, const struct pyr_group_entry *group
 static void list_members(FILE *out, struct json *json, const struct pyr_group *group)
 {
     static const struct listing_column columns[] = {
-        {NULL, "MEMBER", 6, CELL_NUMBER},
-        {"member", " ID", -40, CELL_TEXT},
-        {"instance", NULL, 0, CELL_TEXT},
-        {"client", "CLIENT", 0, CELL_TEXT},
-        {0},
+        {NULL, "MEMBER", 6, CELL_NUMBER},   {"member", " ID", -40, CELL_TEXT},
+        {"instance", NULL, 0, CELL_TEXT},   {"host", "HOST", -16, CELL_TEXT},
+        {"client", "CLIENT", 0, CELL_TEXT}, {0},
     };
     const struct listing listing = listing_begin(out, json, "members", columns);
     for (size_t index = 0; index < group->member_count; index++) {
         const struct pyr_group_member *member = &group->members[index];
         LISTING_ROW(&listing, {.number = (int64_t)index + 1}, {.text = member->id},
-                    {.text = member->instance}, {.text = member->client});
+                    {.text = member->instance}, {.text = member->host}, {.text = member->client});
     }
     listing_end(&listing);
 }

@@ -3,7 +3,7 @@
 import { send } from "./api.js";
 import { badge, button, h, link, meter, patch, path, stat, toast } from "./dom.js";
 import { ask, confirmDeletion, field, input, select, showChosen } from "./form.js";
-import { integer, label, max, sum, total } from "./format.js";
+import { integer, label, max, plural, sum, total } from "./format.js";
 import { go } from "./page.js";
 import { partitionInput } from "./records.js";
 import { column, numeric, Table } from "./table.js";
@@ -23,18 +23,31 @@ function withLagShares(rows) {
 const lagColumn =
   column("Lag in records", (row) => known(row.lag), (lag, row) => meter(row.share, integer(lag)));
 
-function list(page) {
-  const table = new Table([
-    column("Group", (row) => row.group, (name) => link(name, "groups", name)),
-    column("Type", (row) => TYPES[row.type]),
-    column("State", (row) => row.state, (state) => badge(label(state), toneOf(state))),
-    numeric("Members", (row) => row.members),
-    lagColumn,
-  ], {
-    filter: "Filter groups", open: (row) => go("groups", row.group),
-    none: ["No consumer groups yet",
-      "A group appears when a consumer joins it or commits an offset."],
+const groupsTable = (none) => new Table([
+  column("Group", (row) => row.group, (name) => link(name, "groups", name)),
+  column("Type", (row) => TYPES[row.type]),
+  column("State", (row) => row.state, (state) => badge(label(state), toneOf(state))),
+  numeric("Members", (row) => row.members),
+  lagColumn,
+], {
+  filter: "Filter groups", open: (row) => go("groups", row.group),
+  none: [none, "A group appears when a consumer joins it or commits an offset."],
+});
+
+/** A view of a topic's page: the groups that read `topic`, with their lag in it. */
+export function consumers(page, content, topic) {
+  const table = groupsTable("No group reads this topic");
+  content.append(table.element);
+  page.poll(async () => {
+    const { groups: rows, unchecked } = await page.get("groups", { topic });
+    table.update(withLagShares(rows));
+    if (unchecked) throw new Error(`There was no time to check ${plural(unchecked, "more group")}.`);
   });
+  return () => {};
+}
+
+function list(page) {
+  const table = groupsTable("No consumer groups yet");
   const stats = h(".stats");
   page.show({ title: "Consumer groups" }, stats, table.element);
   page.poll(async () => {
@@ -72,6 +85,7 @@ function showGroup(page, name) {
   const members = new Table([
     column("Member", (row) => row.member, (id) => h("code", id)),
     column("Client", (row) => row.client),
+    column("Host", (row) => row.host, (host) => host || "–"),
     column("Instance", (row) => row.instance, (id) => id || "–"),
   ], { title: "Members", none: ["No consumer is running"] });
   const stats = h(".stats");

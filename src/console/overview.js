@@ -11,10 +11,11 @@ import { healthOf } from "./topics.js";
 export function overview(page) {
   const state = h("span");
   const stats = h(".stats.with-notes");
+  const connect = h("p.muted.connect");
   const charts = new HistoryCharts(page.signal);
   let cluster = null;
   let report = null;
-  page.show({ title: "Overview", actions: state }, stats,
+  page.show({ title: "Overview", actions: state }, connect, stats,
     may("describe") ? charts.element : needsDescribe("the charts"));
 
   function showStats() {
@@ -23,6 +24,9 @@ export function overview(page) {
     // Only the leaders of __offsets measure lag, against what the other leaders report.
     const lacksLeader = report?.findings.some(({ kind }) => kind === "no_leader");
     const lag = lacksLeader ? null : charts.latest("group_lag_records");
+    const bootstrap = cluster.nodes.map((node) => node.kafka_address).filter(Boolean).slice(0, 3);
+    patch(connect, bootstrap.length > 0 &&
+      ["Kafka clients connect to ", h("code.address", bootstrap.join(","))]);
     patch(state, h("small", `Cluster ${cluster.cluster.slice(0, 8)} · last 15 minutes\u2003`),
       link(badge(...verdictOf(report)), "health"));
     patch(stats,

@@ -3,9 +3,10 @@
 import { tryNode } from "./api.js";
 import { badge, dialog, facts, h, meter, patch, stat, tabs } from "./dom.js";
 import { bytes, integer, label, max, nanoseconds, percent, sum, time } from "./format.js";
+import { slowQueries } from "./sql.js";
 import { column, numeric, Table } from "./table.js";
 
-const VIEWS = { latest: "Latest", top: "Top by total time" };
+const VIEWS = { latest: "Latest", top: "Top by total time", sql: "SQL" };
 const STAGE_COLORS = {
   decode: "#94a3b8", queue: "#eab308", checksum: "#84cc16", append: "#10b981", wal_write: "#f9a86b",
   fsync: "#f26b1d", replication: "#3b82f6", commit: "#a855f7", read: "#06b6d4", execute: "#ec4899",
@@ -44,7 +45,11 @@ function showEntry(row) {
     stageBar(row), stages.element, row.followers?.length > 0 && followers.element);
 }
 
-export function slow(page, view) {
+export const slow = (page, view) => (view === "sql"
+  ? page.show({ title: "Slow log" }, tabs(VIEWS, view, "slow"), slowQueries(page))
+  : slowRequests(page, view));
+
+function slowRequests(page, view) {
   const isTop = view === "top";
   const table = new Table([
     isTop ? numeric("Requests", (row) => row.count) : column("Time", (row) => row.time_ms, time),
@@ -63,7 +68,7 @@ export function slow(page, view) {
       "The setting tracing.slow_request_ms says which requests count as slow."],
   });
   const stats = h(".stats");
-  page.show({ title: "Slow log" }, stats, tabs(VIEWS, isTop ? "top" : "latest", "slow"),
+  page.show({ title: "Slow log" }, tabs(VIEWS, isTop ? "top" : "latest", "slow"), stats,
     table.element);
   page.poll(async () => {
     const { nodes } = await page.get("cluster");

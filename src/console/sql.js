@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// Runs SQL statements, and lists the slow ones.
+// Runs SQL statements. Also lists the slow ones, for the page of the slow log.
 import { query } from "./api.js";
-import { badge, button, card, dialog, facts, fill, h, tabs } from "./dom.js";
+import { badge, button, card, dialog, facts, fill, h } from "./dom.js";
 import { integer, nanoseconds, plural, time } from "./format.js";
 import { preview } from "./payload.js";
 import { column, numeric, Table } from "./table.js";
 
-const VIEWS = { query: "Query", slow: "Slow queries" };
+const CATALOG_ROWS = 200;
 const totalOf = (profile) => profile.planning_ns + profile.execution_ns;
 let draft = ""; // The statement survives a visit to another page.
 
@@ -43,6 +43,35 @@ function resultTable(result) {
   return table.element;
 }
 
+const quoted = (name) => (/^[a-z_]\w*$/i.test(name) ? name : `"${name.replaceAll('"', '""')}"`);
+
+/** The tables and topics, which unfold to their columns. A click passes a name to `insert`. */
+function catalog(page, insert) {
+  async function loadColumns(name, list) {
+    const { columns, rows } = await query(`PRAGMA table_xinfo(${quoted(name)})`, [], page.signal);
+    fill(list, rows.map((row) => row[columns.indexOf("name")])
+      .map((field) => button(field, () => insert(quoted(field)), "quiet")));
+  }
+  function entry({ topic: name, table }) {
+    const list = h("", h("span.muted", "Loading"));
+    const ontoggle = ({ target }) => target.open && page.attempt(() => loadColumns(name, list));
+    return h("details", { ontoggle, ariaLabel: name },
+      h("summary", name, table && badge("table")),
+      button("SELECT *", () => insert(`SELECT * FROM ${quoted(name)} LIMIT 100`), "quiet"), list);
+  }
+  const entries = h(".entries");
+  let topics = [];
+  const show = () => fill(entries, topics.length === 0 && h("span.muted", "No topics yet"),
+    topics.filter(({ topic }) => topic.includes(filter.value)).slice(0, CATALOG_ROWS).map(entry));
+  const filter =
+    h("input", { type: "search", placeholder: "Filter", ariaLabel: "Filter tables", oninput: show });
+  page.attempt(async () => {
+    ({ topics } = await page.get("topics"));
+    show();
+  }, "catalog");
+  return h("section.card.catalog", h("h2", "Tables and topics"), filter, entries);
+}
+
 function editor(page) {
   const output = h(".stack.result");
   const text = h("textarea", { name: "statement", ariaLabel: "Statement", rows: 5, value: draft,
@@ -65,13 +94,19 @@ function editor(page) {
     fill(output, result.note && card(null, h("strong.warn", `Note: ${result.note}`)),
       resultTable(result), card("Plan", planOf(result.profile)));
   });
-  return [card(null, text, h("footer",
+  function insert(words) {
+    text.setRangeText(words, text.selectionStart, text.selectionEnd, "end");
+    draft = text.value;
+    text.focus();
+  }
+  const form = card(null, text, h("footer",
     h("span.muted", "Tables and topics are SQL tables, and JSON fields are columns. ",
       h("kbd", "Ctrl Enter"), " runs the statement."),
-    button("Explain", () => run("EXPLAIN ")), button("Run", () => run(""), "primary"))), output];
+    button("Explain", () => run("EXPLAIN ")), button("Run", () => run(""), "primary")));
+  return h(".with-catalog", h(".stack", form, output), catalog(page, insert));
 }
 
-function slowQueries(page) {
+export function slowQueries(page) {
   const table = new Table([
     { ...column("Statement", (row) => row.statement, (text) => h("code", text)), kind: "wide" },
     numeric("Total time", totalOf, nanoseconds), numeric("Runs", (row) => row.runs),
@@ -93,5 +128,4 @@ function slowQueries(page) {
   return table.element;
 }
 
-export const sql = (page, view = "query") => page.show({ title: "SQL" }, tabs(VIEWS, view, "sql"),
-  view === "slow" ? slowQueries(page) : editor(page));
+export const sql = (page) => page.show({ title: "SQL" }, editor(page));

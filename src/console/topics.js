@@ -4,12 +4,15 @@ import { badge, button, card, facts, h, link, patch, path, stat, tabs, toast } f
 import { send } from "./api.js";
 import { confirmDeletion, input } from "./form.js";
 import { bytes, integer, max, milliseconds, sum, total } from "./format.js";
+import { consumers } from "./groups.js";
 import { go } from "./page.js";
 import { produce, records } from "./records.js";
 import { describeSettings, editSettings, loadSettings } from "./settings.js";
 import { column, numeric, Table } from "./table.js";
 
-const VIEWS = { records: "Records", partitions: "Partitions", settings: "Settings" };
+const VIEWS = {
+  records: "Records", partitions: "Partitions", consumers: "Consumers", settings: "Settings",
+};
 
 export const topics = (page, name, view = "records") =>
   (name ? showTopic(page, name, view) : list(page));
@@ -74,7 +77,7 @@ function showTopic(page, name, view) {
   actions.forEach((action) => (action.disabled = true));
   page.show({ title: name, parent: ["Topics", "topics"], actions },
     stats, tabs(VIEWS, view, "topics", name), content);
-  const update = ({ partitions, settings }[view] ?? records)(page, content, name);
+  const update = ({ partitions, consumers, settings }[view] ?? records)(page, content, name);
   page.poll(async () => {
     if (view === "settings") await loadSettings();
     topic = await page.get(route);

@@ -101,6 +101,7 @@ class Console(unittest.TestCase):
         browser.evaluate("""window.firstTimes = []; { const draw = Dygraph.prototype.drawGraph_;
             Dygraph.prototype.drawGraph_ = function () { firstTimes.push(this.getValue(0, 0)); draw.call(this); } }""")
         browser.wait_text(".stat", "3 of 3")
+        browser.wait_text(".connect", self.node.kafka_address)
         self.assertEqual(browser.wait("a chart", lambda: browser.evaluate("firstTimes[0]")), first_ms)
         with self.load():
             browser.wait("throughput", lambda: browser.texts(".legend b")[0] not in ("0 B/s", "–"))
@@ -194,7 +195,7 @@ class Console(unittest.TestCase):
         expect([235, 237, 239])
 
     def test_sql(self):
-        """the SQL page shows results, plans, errors and slow queries, and exports CSV"""
+        """the SQL page shows columns, results, plans and errors, and exports CSV; the slow log has the slow queries"""
         def run(statement, action="Run"):
             browser.fill("main", statement=statement)
             browser.click("button", action)
@@ -214,7 +215,12 @@ class Console(unittest.TestCase):
         run("SELECT FROM")
         browser.wait_text(".problem", "syntax error")
         self.cluster.type("sql", "--slow=0s", "SELECT count(*) FROM orders WHERE status = 'paid'")
-        browser.click(".tabs a", "Slow queries")
+        browser.fill("main", statement="SELECT ")
+        browser.click(".catalog summary", "orders")
+        browser.click(".catalog button", "status")
+        self.assertEqual(browser.evaluate("document.querySelector('textarea').value"), "SELECT status")
+        self.capture("sql-catalog")
+        browser = self.open("slow/sql")
         browser.click("td", "SELECT count(*) FROM orders WHERE status = ?")
         browser.wait_text("dialog pre", "240 rows")
         self.capture("sql-slow")
@@ -305,6 +311,10 @@ class Console(unittest.TestCase):
         browser = self.open("groups")
         self.wait_column(5, ["40"])
         self.capture("groups")
+        self.assertEqual(api(self.node, "groups?topic=other"), {"groups": [], "unchecked": 0})
+        browser = self.open("topics/orders/consumers")
+        self.wait_column(5, ["40"])
+        self.capture("topic-consumers")
         browser.click("td a", name)
         self.wait_column(5, ["20", "20"])
         self.capture("group")

@@ -480,7 +480,7 @@ static size_t group_bytes(const struct description *description)
     for (uint32_t index = 0; index < group->member_count; index++) {
         const struct wire_group_member *member = &group->members[index];
         bytes += sizeof(struct pyr_group_member) + member->member.count + member->instance.count +
-                 member->client.count + 3;
+                 member->client.count + member->host.count + 4;
     }
     for (uint32_t index = 0; index < description->row_count; index++) {
         const struct row *row = &description->rows[index];
@@ -514,7 +514,8 @@ static struct pyr_group *group_of(const struct description *description)
         members[index] =
             (struct pyr_group_member){.id = result_arena_string(&arena, member->member),
                                       .instance = result_arena_string(&arena, member->instance),
-                                      .client = result_arena_string(&arena, member->client)};
+                                      .client = result_arena_string(&arena, member->client),
+                                      .host = result_arena_string(&arena, member->host)};
     }
     for (uint32_t index = 0; index < description->row_count; index++) {
         const struct row *row = &description->rows[index];

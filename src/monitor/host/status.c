@@ -20,6 +20,7 @@
 #include "monitor/host/memory_holders.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
+#include "node/service/settings.h"
 #include "stats/metrics.h"
 
 /* -- The shard -- */
@@ -59,6 +60,8 @@ static void put_shard(struct broker_shard *broker, bool may_describe, struct jso
                 sizeof shard.http_address);
     string_copy(bytes_of_text(peer_address ? peer_address : ""), shard.peer_address,
                 sizeof shard.peer_address);
+    string_copy(bytes_of_text(service_kafka_address(broker)), shard.kafka_address,
+                sizeof shard.kafka_address);
     if (may_describe) {
         features_describe_shard(broker, &shard);
     }

@@ -28,7 +28,9 @@ int64_t service_setting(struct broker_shard *broker, enum cluster_config_key key
 
 const char *service_kafka_address(struct broker_shard *broker)
 {
-    return view_kafka_address(service_metadata(broker), broker->node->kafka_address);
+    const char *own = broker->node->kafka_address;
+
+    return view_kafka_address(service_metadata(broker), own ? own : "");
 }
 
 struct topic_config_value service_setting_text(struct broker_shard *broker,

@@ -327,31 +327,54 @@ static enum pyr_err delete_topic(struct http_request *request, struct pyr_error 
 
 /* -- Groups -- */
 
-/* Return the total lag of the group @name, or -1 if the lag of a committed offset is unknown. */
-static int64_t group_lag(struct pyr_client *client, const char *name)
+/* Store the lag of the group @name in *@ret_lag, or -1 if that of a committed offset is unknown.
+ * With a @topic, count only its partitions, and return whether the group reads any of them. */
+static bool read_lag(struct pyr_client *client,
+                     const char *name,
+                     const char *topic,
+                     int64_t *ret_lag)
 {
     struct pyr_group *group = NULL;
     int64_t lag = pyr_group_read(client, name, &group, NULL) == PYR_OK ? 0 : -1;
-    for (size_t index = 0; lag >= 0 && index < group->partition_count; index++) {
+    bool is_reading = !topic;
+
+    for (size_t index = 0; group && index < group->partition_count; index++) {
         const struct pyr_group_partition *row = &group->partitions[index];
-        lag = row->offset < 0 ? lag : row->lag < 0 ? -1 : lag + row->lag;
+        if (topic && strcmp(row->topic, topic) != 0) {
+            continue;
+        }
+        is_reading = true;
+        if (lag >= 0 && row->offset >= 0) {
+            lag = row->lag < 0 ? -1 : lag + row->lag;
+        }
     }
     pyr_group_free(group);
-    return lag;
+    *ret_lag = lag;
+    return is_reading;
 }
 
 static enum pyr_err get_groups(struct http_request *request, struct pyr_error *reterr)
 {
     struct client *client = request->client->client;
+    const char *topic = http_query(request, "topic");
     struct pyr_groups *groups = NULL;
+    uint64_t unchecked_count = 0;
     TRY(pyr_groups_read(request->client, &groups, reterr));
     uint64_t deadline_ns = client_deadline_ns(client, LAG_MS);
     struct json json = json_start(request->out);
     const struct listing listing = groups_begin(request->out, &json);
     for (size_t index = 0; index < groups->group_count; index++) {
+        const struct pyr_group_entry *group = &groups->groups[index];
         bool has_time = io_now_mono_ns(client_io(client)) < deadline_ns;
-        int64_t lag = has_time ? group_lag(request->client, groups->groups[index].name) : -1;
-        group_put_entry(listing, &groups->groups[index], lag);
+        int64_t lag = -1;
+        unchecked_count += !has_time;
+        if (has_time ? read_lag(request->client, group->name, topic, &lag) : !topic) {
+            group_put_entry(listing, group, lag);
+        }
+    }
+    listing_end(&listing);
+    if (topic) {
+        json_put_uint(&json, "unchecked", unchecked_count);
     }
     json_finish(&json);
     pyr_groups_free(groups);

@@ -105,6 +105,9 @@ static const struct wire_group_member *members_out(const struct group_op *group)
                                                  .client = member->client,
                                                  .metadata = member->metadata,
                                                  .assignment = member->assignment};
+        if (group->op.kind == OP_GROUP_DESCRIBE) {
+            rows[index].host = member->host;
+        }
     }
     return rows;
 }
