@@ -48,6 +48,7 @@ struct profile_options {
     int64_t hz;
     const char *format;
     const char *output;
+    const char *http_address;
 };
 
 /* Return the page for @kind in the format that is given, or that the output's suffix implies. */
@@ -134,6 +135,9 @@ static enum pyr_err profile_run(struct cli_session *session, struct pyr_error *r
         return reterr->code;
     }
     TRY(cli_connect(session, reterr));
+    if (options->http_address) {
+        return fetch(options->http_address, session, page, options, reterr);
+    }
     TRY(view_find_http_address(session->client, (struct node_id){(int32_t)options->node}, address,
                                reterr));
     return fetch(address, session, page, options, reterr);
@@ -144,6 +148,9 @@ static enum pyr_err profile_run(struct cli_session *session, struct pyr_error *r
 static const struct args_option profile_table[] = {
     {"node", "NODE", "1", "the node to profile", ARGS_NUMBER, FIELD(node),
      .range = {1, EPOCH_NODES - 1}},
+    {"http", "ADDRESS", NULL,
+     "profile the node at this HTTP address instead, such as a mapped port", ARGS_TEXT,
+     FIELD(http_address)},
     {"duration", "TIME", NULL,
      "how long to record (default: 10s for cpu and for a cache trace, otherwise the time since "
      "startup)",

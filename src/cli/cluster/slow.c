@@ -17,6 +17,7 @@ enum { TOP_MAX = 10 };
 struct slow_options {
     int64_t count;
     bool is_sql_only;
+    const char *http_address;
 };
 
 static uint64_t number_of(const cJSON *row, const char *name)
@@ -51,7 +52,9 @@ static void merge(cJSON *list, cJSON *page, const char *name, const char *key, i
 /* Return the slow log of @node, or NULL after printing a warning. */
 static cJSON *fetch_page(const struct view_node *node, const struct cli_session *session)
 {
-    const struct http_port port = http_port_of(session->client, node->status.http_address);
+    const char *given = ((const struct slow_options *)session->options)->http_address;
+    const struct http_port port =
+        http_port_of(session->client, given ? given : node->status.http_address);
     struct pyr_error error = {.message = "the response is not a slow log"};
     struct http_page body;
     cJSON *page = NULL;
@@ -186,6 +189,9 @@ static enum pyr_err read_requests(struct cli_session *session,
     bool has_page = false;
 
     TRY(cli_open_view(session, NULL, reterr));
+    if (options->http_address && session->view->response->node_count > 1) {
+        return err_set(reterr, PYR_ERR_INVALID, "--http works only for a cluster of one node");
+    }
     for (uint32_t index = 0; latest && top && index < session->view->response->node_count;
          index++) {
         cJSON *page = fetch_page(&session->view->nodes[index], session);
@@ -194,7 +200,10 @@ static enum pyr_err read_requests(struct cli_session *session,
         has_page = has_page || page;
         cJSON_Delete(page);
     }
-    return has_page ? PYR_OK : err_set(reterr, PYR_ERR_IO, "no slow log could be read");
+    return has_page ? PYR_OK
+                    : err_set(reterr, PYR_ERR_IO,
+                              "no slow log could be read; if the HTTP port is mapped, give its "
+                              "address with --http");
 }
 
 /* Write the lists of @requests, and @queries, into the open object of @json. */
@@ -258,6 +267,8 @@ static const struct args_option slow_table[] = {
     {"sql", NULL, NULL,
      "show only SQL statements; a user who may not describe the cluster sees only its own",
      ARGS_FLAG, FIELD(is_sql_only)},
+    {"http", "ADDRESS", NULL, "the HTTP address of a single node, if it is behind a mapped port",
+     ARGS_TEXT, FIELD(http_address)},
     CONNECT_ROWS("print one JSON object"),
 };
 
