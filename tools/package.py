@@ -30,7 +30,7 @@ def write_checksums():
     files = sorted(path for path in OUTPUT.iterdir() if path.name != "SHA256SUMS")
     (OUTPUT / "SHA256SUMS").write_text("".join(f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n" for path in files))
     for path in files:
-        print(f"{path.stat().st_size / 1e6:6.1f} MB  {path.relative_to(ROOT)}")
+        print(f"{path.stat().st_size / 1e6:6.2f} MB  {path.relative_to(ROOT)}")
 
 
 def pack(kinds, targets):

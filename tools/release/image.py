@@ -1,9 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Build the container image from packaging/Dockerfile with buildah, which needs no daemon."""
-import gzip
 import shutil
 import tempfile
-from pathlib import Path
 
 from .target import OUTPUT, ROOT, VERSION, run, source_time
 
@@ -36,5 +34,7 @@ def pack(target):
         run(*buildah, "build", "--format=docker", "--isolation=chroot", f"--platform=linux/{target.arch}", f"--timestamp={source_time()}",
             f"--build-arg=TARGETARCH={target.arch}", f"--label=org.opencontainers.image.version={VERSION}", f"--tag={name}",
             f"--file={ROOT}/packaging/Dockerfile", target.directory.parent)
-        run(*buildah, "push", name, f"docker-archive:{scratch}/image.tar:{name}")
-        (OUTPUT / f"pyralog-{VERSION}-image-{target.arch}.tar.gz").write_bytes(gzip.compress(Path(scratch, "image.tar").read_bytes(), mtime=0))
+        # The file is not compressed, because the Podman of Debian 12 could not load it then.
+        output = OUTPUT / f"pyralog-{VERSION}-image-{target.arch}.tar"
+        output.unlink(missing_ok=True)
+        run(*buildah, "push", name, f"docker-archive:{output}:{name}")

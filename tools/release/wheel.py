@@ -7,7 +7,7 @@ from pathlib import Path
 
 from .target import OUTPUT, ROOT, VERSION, WORK, run
 
-TOOLS = ["setuptools==80.9.0", "cffi==1.17.1", "auditwheel==6.4.2", "patchelf==0.17.2.4"]
+TOOLS = ["setuptools==80.9.0", "cffi==1.17.1", "auditwheel==6.5.0", "patchelf==0.17.2.4"]
 # The extension module is linked against the C library of Debian 12, and uses nothing newer than this version.
 POLICY = "manylinux_2_34"
 
@@ -25,12 +25,13 @@ def pack(target):
     programs = install_tools()
     compiler = shlex.join(target.compiler)
     (python_headers,) = target.sysroot.glob("usr/include/python3.*")
-    variables = {"PYRALOG_BUILD": target.build, "PYRALOG_BUNDLE": target.tree, "CC": compiler, "LDSHARED": f"{compiler} -shared -s",
+    variables = {"PYRALOG_BUILD": target.build, "PYRALOG_BUNDLE": target.tree, "CC": compiler, "LDSHARED": f"{compiler} -shared -s -Wl,--gc-sections",
                  "CPPFLAGS": f"-I{python_headers}", "PKG_CONFIG_LIBDIR": f"{target.libdir}/pkgconfig:{target.build}/meson-private",
                  "_PYTHON_HOST_PLATFORM": f"linux-{target.cpu}"}
     for old in OUTPUT.glob(f"pyralog-{VERSION}-*_{target.cpu}.whl"):
         old.unlink()
     with tempfile.TemporaryDirectory() as scratch:
         run(programs / "pip", "wheel", "--no-deps", "--no-build-isolation", f"--wheel-dir={scratch}", ROOT / "bindings" / "python", env=variables)
-        run(programs / "auditwheel", "repair", f"--plat={POLICY}_{target.cpu}", "--only-plat", f"--wheel-dir={OUTPUT}",
-            *Path(scratch).glob("*.whl"), env={"PATH": f"{programs}:/usr/bin", "AUDITWHEEL_LD_LIBRARY_PATH": target.libdir})
+        run(programs / "auditwheel", "repair", f"--wheel-dir={OUTPUT}", *Path(scratch).glob("*.whl"), env={"PATH": f"{programs}:/usr/bin"})
+    if not any(OUTPUT.glob(f"pyralog-{VERSION}-*{POLICY}_{target.cpu}*.whl")):
+        sys.exit(f"package: the wheel for {target.arch} needs a newer C library than {POLICY}; see auditwheel show")
