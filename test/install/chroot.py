@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A clean Debian 12 in a directory, and network namespaces. Together they stand in for containers.
+"""The built packages, a clean Debian in a directory, and network namespaces.
 
 Every mount is made in a private mount namespace of one command, so none outlives that command or
 is visible when the directory is deleted.
 """
 import functools
+import hashlib
 import os
 import shlex
 import shutil
@@ -23,6 +24,7 @@ from harness import wait_for  # noqa: E402
 
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 SECONDS_MAX = 1800
+NATIVE_ARCH = "arm64" if os.uname().machine == "aarch64" else "amd64"
 
 
 def run(*words, **options):
@@ -34,14 +36,22 @@ def run(*words, **options):
 
 
 @functools.cache
-def build_packages():
-    subprocess.run([ROOT / "tools" / "package.sh"], stdin=subprocess.DEVNULL, stdout=sys.stderr, check=True)
+def build_packages(*arguments):
+    subprocess.run([ROOT / "tools" / "package.sh", *arguments], stdin=subprocess.DEVNULL, stdout=sys.stderr, check=True)
 
 
 def package(name):
-    """Return the path of a package, built from the current sources."""
-    build_packages()
+    """Return the path of a Debian package, built from the current sources."""
+    build_packages("deb")
     (path,) = (ROOT / "build" / "deb").glob(f"{name}_*.deb")
+    return path
+
+
+def released(kind, pattern, arch=NATIVE_ARCH):
+    """Return the one file in build/dist that matches @pattern, after building the @kind for @arch and checking its checksum."""
+    build_packages(kind, f"--arch={arch}")
+    (path,) = (ROOT / "build" / "dist").glob(pattern)
+    assert f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n" in path.with_name("SHA256SUMS").read_text()
     return path
 
 
@@ -61,12 +71,12 @@ class Network:
 
 
 class Chroot:
-    """A copy of a minimal Debian 12. It exists until the test's @cleanup."""
+    """A copy of a minimal Debian, by default Debian 12. It exists until the test's @cleanup."""
 
-    def __init__(self, cleanup):
+    def __init__(self, cleanup, release="bookworm"):
         if os.geteuid() != 0:
             raise unittest.SkipTest("a chroot needs root")
-        base = interop.cached("debian-12", lambda path: run("debootstrap", "--variant=minbase", "bookworm", path))
+        base = interop.cached(f"debian-{release}", lambda path: run("debootstrap", "--variant=minbase", release, path))
         self.directory = Path(tempfile.mkdtemp(prefix="pyralog-chroot-"))
         cleanup(shutil.rmtree, self.directory)
         self.root = self.directory / "root"

@@ -24,7 +24,12 @@ def main(address, pid, target):
     assert ctypes.CDLL(None).setns(os.open(f"/proc/{pid}/ns/net", os.O_RDONLY), 0) == 0
     print(flush=True)
     while True:
-        ends = listener.accept()[0], socket.create_connection(target.split(":"))
+        client = listener.accept()[0]
+        try:
+            ends = client, socket.create_connection(target.split(":"))
+        except OSError:
+            client.close()
+            continue
         for pair in (ends, ends[::-1]):
             threading.Thread(target=copy, args=pair).start()
 
