@@ -54,6 +54,7 @@ static enum pyr_err fetch_keys(struct oauth *oauth,
         return err_set_errno(reterr, errno, "open '%s'", url);
     }
     struct http_call call = {.tls = oauth->tls,
+                             .ca_file = "",
                              .url = url,
                              .timeout_ms = OAUTH_TIMEOUT_MS,
                              .out = file,
