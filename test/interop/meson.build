@@ -33,6 +33,6 @@ test('s3_chaos', python, args: [files('../chaos/chaos.py'), '--store=s3', '--top
 
 # The packages. The chroot tests need root, and download a minimal Debian 12.
 test('pip', python, args: [python_runner, 'pip'], suite: 'interop', kwargs: interop_test)
-foreach name : ['packages', 'containers']
+foreach name : ['packages', 'archive', 'containers', 'chart', 'wheel']
   test(name, python, args: [python_runner, name], kwargs: exclusive_test)
 endforeach
