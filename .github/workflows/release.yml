@@ -1,0 +1,53 @@
+# SPDX-License-Identifier: Apache-2.0
+# For a tag such as v0.2.0: build and test the packages, and attach them to a draft release. A maintainer publishes the draft.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  package:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: debian:12
+      # The tests use chroots, namespaces and runc.
+      options: --privileged --init --volume /dev:/dev
+    steps:
+      - name: Install git, so that the checkout is a repository
+        run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
+      - uses: actions/checkout@v4
+      - name: Check that the tag is the version
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          grep -qx "  version: '${GITHUB_REF_NAME#v}'," meson.build
+      - name: Test the packages
+        run: |
+          tools/setup.sh interop
+          for name in archive containers wheel packages; do tools/test.sh --test "$name"; done
+      - name: Build the packages
+        run: tools/package.sh
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist
+          path: build/dist
+
+  draft:
+    needs: package
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: dist
+      - name: Create the draft release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          sha256sum --check SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag --notes "See CHANGELOG.md." ./*
