@@ -13,7 +13,7 @@ from rows import ROWS, THOUSANDS
 
 MARK = "<!-- headline -->"
 RUNS, BULK_SECONDS, TAIL_SECONDS = 3, 15, 30
-# The README's first table: the title of each line, the field that it shows, and its case in each column.
+# The figures of the native protocol: the title of each line, the field that it shows, and its case in each column.
 NATIVE = [
     ("One producer, p50 latency, us", "p50", "always, 1 appender, 100 B", "one node, 1 producer, p50", "three nodes, W = 2, 1 producer, p50"),
     ("64 producers, records/s", "value", "always, 64 blocking appenders, 100 B", "one node, 64 producers", "three nodes, W = 2, 64 producers"),
@@ -21,7 +21,7 @@ NATIVE = [
      f"three nodes, W = 2, {THOUSANDS}"),
     ("Sequential read, records/s", "value", "sequential read, records of 100 B", "one node, sequential read, each record", None),
 ]
-# The README's comparison with Kafka: the title of each line, and its case on one node.
+# The main comparison with Kafka: the title of each line, and its case on one node.
 COMPARISON = [
     ("Memory when idle", "resident memory, idle"),
     ("Start to the first acknowledged write", "start to first acknowledged write"),
@@ -35,6 +35,9 @@ COMPARISON = [
     ("20,000 writes/s of 1 KB: p50 latency", "p50 at 20,000 records/s of 1 KB"),
     ("20,000 writes/s of 1 KB: p99 latency", "p99 at 20,000 records/s of 1 KB"),
 ]
+# The README shows five of them, including one in which Kafka has been ahead.
+README_ROWS = ["Memory when idle", "Start to the first acknowledged write", "Pipeline at 5,000 records/s: CPU time", "Bulk writes of 1 KB",
+               "20,000 writes/s of 1 KB: p99 latency"]
 # The workloads of all comparisons with Kafka.
 COMPARED = [f"one node, {case}" for _, case in COMPARISON] + [
     "one node, consume the newest records", "one node, consume the newest records, server CPU", "one node, server CPU, 20,000 records/s",
@@ -88,21 +91,15 @@ def origin(lines):
 
 def readme(lines):
     by_case, head = {line["case"]: line for line in lines}, "Workload ([details](docs/benchmarks.md#headline-results))"
-
-    def cell(line, field):
-        return shorten(line["value" if line["unit"] == "us" else field]) if line else ""
-    native = [[title, *(cell(by_case.get(case), field) for case in cases)] for title, field, *cases in NATIVE]
     compared = []
-    for title, case in COMPARISON:
+    for title, case in (row for row in COMPARISON if row[0] in README_ROWS):
         theirs, posix = (by_case.get(f"one node, {case}, against {side}") for side in (kafka.UNSYNCED, kafka.POSIX))
         if theirs and posix:
             compared.append([title, amount(theirs, "", False), amount(posix, "against_", False), amount(theirs, "against_", False)])
             compared[-1][3 if is_lost(theirs) else 1] = f"**{compared[-1][3 if is_lost(theirs) else 1]}**"
     return [f"One node against one broker of Apache Kafka {kafka.KAFKA_RELEASE}, with the same Kafka clients. Pyralog syncs each write "
             "before it acknowledges it, and Kafka does not. Containers get the POSIX backend, because they block io_uring.",
-            table([head, "Pyralog", "With the POSIX backend", "Kafka"], compared),
-            "With the native protocol and 100-byte records, also acknowledged after fsync:",
-            table(["Workload", "Embedded", "One node", "Three nodes"], native), origin(lines)]
+            table([head, "Pyralog", "With the POSIX backend", "Kafka"], compared), origin(lines)]
 
 
 def target(line):
@@ -113,7 +110,7 @@ def target(line):
 
 
 def p50(line):
-    """Return the latency that the README quotes from @line, unless it is the line's main result."""
+    """Return the latency that the report quotes from @line, unless it is the line's main result."""
     return f", p50 {shorten(line['p50'])} us" if line["case"] in NATIVE[0] and line["unit"] != "us" else ""
 
 

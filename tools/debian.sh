@@ -7,7 +7,7 @@
 #
 # The script installs RELEASE in DIRECTORY unless it is already there, copies the working tree to
 # /src in it, and runs the shell command COMMAND in that chroot. The default command runs
-# tools/run.sh, the build stage of the Dockerfile and tools/test.sh. A second run keeps /src/build.
+# tools/run.sh, tools/package.sh deb and tools/test.sh. A second run keeps /src/build.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 if [ $# -lt 2 ] || [ $# -gt 3 ]; then
@@ -15,8 +15,7 @@ if [ $# -lt 2 ] || [ $# -gt 3 ]; then
     exit 2
 fi
 chroot=$(realpath -m "$2")
-docker_build=$(sed -n '/^RUN /{s///p;q}' "$root/packaging/Dockerfile")
-command=${3:-"tools/run.sh && $docker_build && tools/test.sh"}
+command=${3:-"tools/run.sh && tools/package.sh deb && tools/test.sh"}
 
 [ -x "$chroot/usr/bin/apt-get" ] || debootstrap --variant=minbase "$1" "$chroot"
 cp /etc/resolv.conf /etc/hosts "$chroot/etc"

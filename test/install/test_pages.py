@@ -50,9 +50,9 @@ class Pages(Case):
             self.assertEqual([option for option in options if option not in pages], [])
 
     def test_readme_shows_code_that_runs(self):
-        """pages: each C block in README.md is an exact excerpt of an example"""
+        """pages: each C block in examples/README.md is an exact excerpt of an example"""
         examples = [dedented(path.read_text()) for path in (ROOT / "examples").glob("*.c")]
-        pieces = re.findall(r"^```c\n(.*?)^```", (ROOT / "README.md").read_text(), re.M | re.S)
+        pieces = re.findall(r"^```c\n(.*?)^```", (ROOT / "examples" / "README.md").read_text(), re.M | re.S)
         self.assertTrue(pieces)
         for piece in pieces:
             self.assertTrue(any(contains(lines, dedented(piece)) for lines in examples), piece)

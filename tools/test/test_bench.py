@@ -184,7 +184,7 @@ class TestBench(unittest.TestCase):
         with tempfile.TemporaryDirectory() as directory:
             bench.headline.write(lines, Path(directory))
             readme, report = (Path(directory, name).read_text(encoding="utf-8") for name in ("README.md", "docs/benchmarks.md"))
-        self.assertEqual(readme.count("| 400 | 400 | 400 |"), 3)
+        self.assertEqual(len(re.findall(r"(?m)^\| ", readme)), 2 + 5)
         self.assertIn("| Bulk writes of 1 KB | 400 records/s | 900 records/s | **900 records/s** |", readme)
         self.assertEqual(report.count("400 records/s (300 to 500)"), sum(line["against"] != bench.kafka.POSIX for line in lines))
         self.assertEqual(re.findall(r"(?m)^- (K\d+)", report), ["K2", "K2"])
