@@ -43,7 +43,8 @@ function resultTable(result) {
   return table.element;
 }
 
-const quoted = (name) => (/^[a-z_]\w*$/i.test(name) ? name : `"${name.replaceAll('"', '""')}"`);
+/** Any name may be a keyword of SQL, such as order. */
+const quoted = (name) => `"${name.replaceAll('"', '""')}"`;
 
 /** The tables and topics, which unfold to their columns. A click passes a name to `insert`. */
 function catalog(page, insert) {

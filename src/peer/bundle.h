@@ -22,6 +22,6 @@ size_t bundle_message_bytes(const struct wire_message *message, uint8_t version)
 void bundle_put(const struct wire_message *message, uint8_t *out);
 
 /** Remove the first message from *@rest, the untrusted payload of a bundle, and store it in
- * @message. The version and sender of @message must be those of the bundle. Return false if no valid
- * message is left. */
+ * @message. The version and sender of @message must be those of the bundle. Return false if no
+ * valid message is left. */
 bool bundle_take(struct bytes *rest, struct wire_message *message);

@@ -249,7 +249,7 @@ static cJSON *parse_part(struct bytes part)
     return json;
 }
 
-/* Decode the three parts of @text into the zeroed @token, and return whether they are well-formed. */
+/* Decode the three parts of @text into the zeroed @token. Return false if they are malformed. */
 static bool parse_token(struct bytes text, struct token *token)
 {
     const uint8_t *first = text.count > 0 ? memchr(text.data, '.', text.count) : NULL;

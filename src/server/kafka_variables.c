@@ -131,7 +131,7 @@ static struct endpoint endpoint_of(struct bytes url, const char *host, bool repl
 {
     struct bytes address = bytes_after(url, MIN(url.count, strlen("//")));
     const uint8_t *colon = address.count > 0 ? memrchr(address.data, ':', address.count) : NULL;
-    struct endpoint endpoint;
+    struct endpoint endpoint = {""};
     struct strbuf text = strbuf_of(endpoint.text, sizeof endpoint.text);
 
     if (colon && (replaces_host || colon == address.data)) {
@@ -268,15 +268,15 @@ static void apply_plain(struct translation *translation,
 /* Apply the variable @name if it stands for a cluster setting, and return whether it does. */
 static bool apply_setting(struct translation *translation, const char *name, const char *value)
 {
-    struct endpoint property = {""};
+    char property[CONFIG_TEXT_BYTES_MAX] = "";
     struct cluster_config_translation result;
     struct pyr_error error;
 
     for (size_t at = strlen(PREFIX); name[at]; at++) {
-        property.text[at - strlen(PREFIX)] =
-            (char)(name[at] == '_' ? '.' : tolower((uint8_t)name[at]));
+        int letter = tolower((uint8_t)name[at]);
+        property[at - strlen(PREFIX)] = (char)(letter == '_' ? '.' : letter);
     }
-    enum pyr_err err = cluster_config_translate(property.text, value, &result, &error);
+    enum pyr_err err = cluster_config_translate(property, value, &result, &error);
     if (err == PYR_OK) {
         set_key(translation, name, result.key, result.value.text);
     } else if (err != PYR_ERR_NOT_FOUND) {

@@ -218,7 +218,7 @@ class Console(unittest.TestCase):
         browser.fill("main", statement="SELECT ")
         browser.click(".catalog summary", "orders")
         browser.click(".catalog button", "status")
-        self.assertEqual(browser.evaluate("document.querySelector('textarea').value"), "SELECT status")
+        self.assertEqual(browser.evaluate("document.querySelector('textarea').value"), 'SELECT "status"')
         self.capture("sql-catalog")
         browser = self.open("slow/sql")
         browser.click("td", "SELECT count(*) FROM orders WHERE status = ?")

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Test the static programs of the archive: in an empty chroot, on other releases of Debian, and for ARM64 under QEMU."""
+"""Test the static programs of the archive: in an empty chroot, on other releases of Debian, and for ARM64 under QEMU.
+
+The tests on other releases cover cli/static_start.c.
+"""
 import contextlib
 import json
 import os

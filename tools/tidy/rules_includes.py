@@ -89,7 +89,7 @@ PURE_HEADERS = {
 # A driven module also reads the errno values that io returns, and formats text.
 DRIVEN_HEADERS = PURE_HEADERS | {"errno.h", "stdio.h", "stdatomic.h"}
 # base implements what the others build on; still nothing of the operating system.
-BASE_HEADERS = DRIVEN_HEADERS | {"cpuid.h", "immintrin.h", "nmmintrin.h", "x86intrin.h"}
+BASE_HEADERS = DRIVEN_HEADERS | {"arm_acle.h", "sys/auxv.h", "cpuid.h", "immintrin.h", "nmmintrin.h", "x86intrin.h"}
 HEADERS_OF_MODULE = {
     "record": PURE_HEADERS | {"stdio.h"}, "quorum": PURE_HEADERS, "replication": PURE_HEADERS,
     "assign": PURE_HEADERS, "wire": PURE_HEADERS | {"stdio.h"},

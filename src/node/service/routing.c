@@ -416,6 +416,9 @@ static void account_for(struct op *op)
 {
     const struct op_handler *handler = op_handler_of(op->origin, op);
 
+    if (op_is_watch(op)) { /* See service_adopt. */
+        return;
+    }
     if (handler->finish) {
         handler->finish(op);
     } else if (op->kind == OP_FETCH && !op->session->is_internal) {
@@ -451,9 +454,7 @@ void routing_step(struct broker_shard *broker)
             service->long_poll_count -= op->is_long_poll;
             op->session->long_poll_count -= op->is_long_poll;
             service->pending_count--;
-            if (!op_is_watch(op)) {
-                account_for(op);
-            }
+            account_for(op);
             op->done(op); /* SVC-1 */
         }
     }

@@ -580,7 +580,7 @@ static struct kafka_fetch_response_partition *create_row(struct kafka_call *call
     return kafka_alloc_rows(call, KAFKA_STRUCT_fetch_response_partition, 1);
 }
 
-/* Take the size of the records of @watch from the budget of @call, if they belong in its response. */
+/* If the records of @watch belong in the response to @call, take their size from its budget. */
 static bool admit_watch(struct kafka_call *call, const struct fetch_op *watch)
 {
     struct fetch_budget *budget = &((struct fetch *)call->state)->budget;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests CRC32C against published vectors and a bitwise reference, and the hashes. Covers
- * base/checksum_x86.c or base/checksum_other.c, depending on the CPU.
+ * base/checksum_x86.c, base/checksum_arm64.c or base/checksum_other.c, depending on the CPU.
  */
 #ifdef __x86_64__
 #include <cpuid.h>

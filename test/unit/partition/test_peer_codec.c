@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests of peer/codec.c: replica messages survive wire encoding with all their fields.
+ * Tests of peer/codec.c and peer/bundle.c: replica messages survive wire encoding with all their
+ * fields, alone and in bundles.
  */
 #include "lib/case.h"
 #include "peer/bundle.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests server/load_config.c with a file, the environment and --set.
+ * Tests server/load_config.c and server/kafka_variables.c with a file, the environment and --set.
  */
 #include <stdio.h>
 
