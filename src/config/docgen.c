@@ -159,6 +159,43 @@ static void begin_key(struct json *json, const char *path, size_t kept)
     json_begin_object(json, name);
 }
 
+/* Describe @key, which follows the key @previous, in the open schema of the configuration. */
+static void put_key_schema(const struct config_key *key, const char *previous, struct json *json)
+{
+    size_t kept = shared_sections(previous, key->path);
+
+    /* The root and each section take two levels: the schema and its properties. */
+    json_end_to(json, 2 * (uint32_t)kept + 2);
+    json->indented_levels = JSON_DEPTH_MAX;
+    begin_key(json, key->path, kept);
+    json->indented_levels = json->depth;
+    json_put_text(json, "description", key->help);
+    put_value_schema(key, json);
+}
+
+/* Return whether the two key paths are directly in the same section. */
+static bool are_siblings(const char *left, const char *right)
+{
+    size_t shared = shared_sections(left, right);
+
+    return shared == shared_sections(left, left) && shared == shared_sections(right, right);
+}
+
+/* Describe the former names that are in the same section as the key @path. */
+static void put_former_keys(const struct config_table *table, const char *path, struct json *json)
+{
+    for (size_t index = 0; index < table->count; index++) {
+        const struct config_key *key = &table->keys[index];
+        if (key->former_path && are_siblings(key->former_path, path)) {
+            char help[CONFIG_TEXT_BYTES_MAX];
+            struct config_key former = config_former_key(key);
+            (void)snprintf(help, sizeof help, "Another name for %s.", key->path);
+            former.help = help;
+            put_key_schema(&former, path, json);
+        }
+    }
+}
+
 void config_put_schema(const struct config_table *table, struct strbuf *text)
 {
     struct json json = {.text = text, .indented_levels = JSON_DEPTH_MAX};
@@ -168,14 +205,10 @@ void config_put_schema(const struct config_table *table, struct strbuf *text)
     begin_properties(&json);
     for (size_t index = 0; index < table->count; index++) {
         const struct config_key *key = &table->keys[index];
-        size_t kept = index > 0 ? shared_sections(key[-1].path, key->path) : 0;
-        /* The root and each section take two levels: the schema and its properties. */
-        json_end_to(&json, 2 * (uint32_t)kept + 2);
-        json.indented_levels = JSON_DEPTH_MAX;
-        begin_key(&json, key->path, kept);
-        json.indented_levels = json.depth;
-        json_put_text(&json, "description", key->help);
-        put_value_schema(key, &json);
+        put_key_schema(key, index > 0 ? key[-1].path : "", &json);
+        if (index + 1 == table->count || !are_siblings(key->path, key[1].path)) {
+            put_former_keys(table, key->path, &json);
+        }
     }
     json_finish(&json);
 }

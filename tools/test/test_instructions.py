@@ -10,7 +10,7 @@ from cluster import instructions  # noqa: E402
 
 PARTITIONS, DURATION_MS = 100, 250
 # After a change that is meant to move the count, enter the new one, and give the reason in the commit message.
-EXPECTED = 76500
+EXPECTED = 71000
 # The C library and the checksums choose their code by the CPU, and compilers differ.
 TOLERANCE = 1.15
 
