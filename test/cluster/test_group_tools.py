@@ -113,6 +113,7 @@ class Tools(unittest.TestCase):
         self.assertEqual(self.described(), ("classic", 0, [(4, 6, "")]))
         harness.wait_for("the assignment", lambda: self.join("consumer") or self.described() == ("consumer", 1, [(4, 6, "one")]))
         self.assertRegex(self.cli("group", "list"), rf"{self.name} +stable +1  consumer")
+        self.assertRegex(self.cli("group", "describe", self.name), r"one +127\.0\.0\.1 ")
         self.wait_metric("group_members", 1, self.name)
         self.wait_metric("group_type", 1, self.name)
 

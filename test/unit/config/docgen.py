@@ -134,7 +134,8 @@ def cases(program, table, schema_text):
     yield "page_is_current", PAGE.read_text() == page_with(table) or f"{PAGE} is stale{again}"
     yield "schema_is_current", SCHEMA.read_text() == schema_text or f"{SCHEMA} is stale{again}"
     keys = re.findall(r"^\| `([a-z_.]+)`", table, re.M)
-    yield "schema_names_each_key", (len(keys) > 0 and paths(schema) == keys) or str(paths(schema))
+    former = re.findall(r"The name `([a-z_.]+)` works too", table)
+    yield "schema_names_each_key", (len(keys) > 0 and sorted(paths(schema)) == sorted(keys + former)) or str(paths(schema))
     shipped = [path for path in sorted(SCHEMA.parent.glob("*.json")) if path != SCHEMA]
     yield "files_are_shipped", len(shipped) > 0 or "none"
     for path in shipped:
