@@ -269,8 +269,9 @@ class Experiments:
                 loads, seconds = [("produce", "bulk, 1 KB")], min(seconds, 10)
             for name, case in loads if seconds else []:
                 getattr(self, name)(side, case, max(seconds // len(loads) - 1, 1))
-            if side == OURS and seconds and ("pipeline", "full speed") in self.loads:  # The Java client compiles for over a minute.
-                self.pipeline(side, "full speed", max(self.options.warm_up // 3, 1))
+            for case in ("full speed", *MANY_PARTITIONS) if side == OURS and seconds else []:
+                if ("pipeline", case) in self.loads:  # The Java client compiles for over a minute.
+                    self.pipeline(side, case, max(self.options.warm_up // 3, 1))
             with servers.topic(megabytes=TAIL_MB if seconds else 0) as topic:
                 for _ in range(seconds // 10):
                     self.client(servers, topic, "consume", 1)
