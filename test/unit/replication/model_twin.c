@@ -5,6 +5,7 @@
  * Before each step, a copy of the replica processes the same event on the general path. Afterward
  * the two are compared byte by byte, except for pointers, and effect by effect.
  */
+#include <stddef.h>
 #include <string.h>
 
 #include "model.h"
@@ -75,6 +76,17 @@ static bool memory_equal(const void *left, const void *right, size_t count)
     return memcmp(left, right, count) == 0;
 }
 
+/* A new configuration is the exception: its quorum sizes are copied from the stack, together with
+ * whatever their padding held there. */
+static void copy_padding_of_set(struct quorum_set *to, const struct quorum_set *from)
+{
+    size_t used = offsetof(struct quorum_half, members) + sizeof from->halves[0].members;
+    for (int32_t index = 0; index < QUORUM_CONFIGURATIONS_MAX; index++) {
+        memcpy((uint8_t *)&to->halves[index] + used, (const uint8_t *)&from->halves[index] + used,
+               sizeof from->halves[0] - used);
+    }
+}
+
 bool model_twin_matches(struct model_twin *twin, const struct model_node *node)
 {
     const struct consensus *consensus = &node->consensus;
@@ -88,6 +100,7 @@ bool model_twin_matches(struct model_twin *twin, const struct model_node *node)
     twin->consensus.epochs.rows = consensus->epochs.rows;
     twin->consensus.progress = consensus->progress;
     twin->consensus.effects = consensus->effects;
+    copy_padding_of_set(&twin->consensus.set, &consensus->set);
     return is_equal && memory_equal(&twin->consensus, consensus, sizeof *consensus) &&
            memory_equal(twin->rows, node->rows, consensus->epochs.count * sizeof twin->rows[0]) &&
            memory_equal(twin->progress, node->progress, sizeof twin->progress);
