@@ -418,6 +418,10 @@ enum pyr_err client_topics_open(struct client *client,
     while (err != PYR_OK && held > 0) {
         topic_release(client, ret_topics[--held]);
     }
+    /* The pause between refreshes is for retries. It must not delay opening the next topic. */
+    if (err == PYR_OK && client->last_refresh_ns >= since_ns) {
+        client->refresh_ns = 0;
+    }
     client_unlock(client);
     return err;
 }
