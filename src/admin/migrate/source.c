@@ -262,6 +262,10 @@ enum pyr_err source_check(struct source *source,
         err = PYR_ERR_UNSUPPORTED;
     }
     bool has_reason = code == RD_KAFKA_RESP_ERR__TRANSPORT && source->last_failure[0];
+    if (code == RD_KAFKA_RESP_ERR__TIMED_OUT && source->last_failure[0]) {
+        return err_set(reterr, err, "cannot read %s from the source in time; the last failure: %s",
+                       what, source->last_failure);
+    }
     return err_set(reterr, err, "cannot read %s from the source: %s", what,
                    has_reason ? source->last_failure : source->rd.err2str(code));
 }

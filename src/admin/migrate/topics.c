@@ -364,7 +364,8 @@ static enum pyr_err skip_foreign(struct migration *migration,
     if (strcmp(own_id, cluster_id) == 0) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--from and --server name the same cluster; give the source as --from, and "
-                       "the target as --server");
+                       "the target as --server, and check that the source does not advertise the "
+                       "target's address, such as localhost:9092");
     }
     for (struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
         if (topic->original && topic->row &&
