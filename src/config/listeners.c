@@ -179,7 +179,7 @@ static const char *address_problem(const struct config_listener *all, size_t ind
         return "address must be a host and a port, such as 0.0.0.0:9094";
     }
     if (!config_is_host_port(advertised, listener->advertised_address[0] ? 1 : 0) ||
-        strpbrk(advertised, ",/ ") || config_is_wildcard(advertised)) {
+        config_is_wildcard(advertised)) {
         return "advertised_address must be a host and a port that clients can reach, such as "
                "a.example:9094";
     }

@@ -27,7 +27,8 @@ bool config_is_local(const char *address);
 /** Return whether @address stands for all network interfaces. A client cannot connect to it. */
 bool config_is_wildcard(const char *address);
 
-/** Return whether @address is "host:port", with a port of at least @port_min. */
+/** Return whether @address is one "host:port" without a scheme, and has a port of at least
+ * @port_min. */
 bool config_is_host_port(const char *address, int64_t port_min);
 
 /** Report that the value of key @path is invalid; @what describes the allowed values. Reports

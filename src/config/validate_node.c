@@ -112,7 +112,8 @@ bool config_is_host_port(const char *address, int64_t port_min)
     const char *colon = strrchr(address, ':');
     const struct parse_range ports = {.min = port_min, .max = UINT16_MAX};
     int64_t port = 0;
-    return colon && colon != address && parse_number(colon + 1, ports, &port, NULL) == PYR_OK;
+    return colon && colon != address && !strpbrk(address, ",/ ") &&
+           parse_number(colon + 1, ports, &port, NULL) == PYR_OK;
 }
 
 bool config_is_wildcard(const char *address)
