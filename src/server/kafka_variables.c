@@ -2,15 +2,21 @@
 #include "server/kafka_variables.h"
 
 #include <ctype.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <strings.h>
+#include <sys/stat.h>
 
 #include "base/json.h"
 #include "base/parse.h"
 #include "config/override.h"
 #include "metadata/cluster_config.h"
 
-#define PREFIX "KAFKA_"
+#define PREFIX         "KAFKA_"
+#define BITNAMI_PREFIX "KAFKA_CFG_"
+#define IMAGE_DATA_DIR "/var/lib/pyralog/data"
+#define KAFKA_DATA_DIR "/var/lib/kafka/data"
 
 enum { LIST_BYTES_MAX = 4096, NATIVE_PORT = 9192, MS_PER_MINUTE = 60000 };
 
@@ -243,7 +249,41 @@ static void check_roles(struct translation *translation)
     }
 }
 
+/* Kafka has other ways to find the rest of its cluster. Ignoring them would silently turn each node
+ * into a cluster of its own. */
+static void check_discovery(struct translation *translation, const char *const *environment)
+{
+    const char *controllers = "KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS";
+    const char *zookeeper = "KAFKA_ZOOKEEPER_CONNECT";
+    const char *advice = "Pyralog cannot find the other nodes this way; list all nodes in "
+                         "KAFKA_CONTROLLER_QUORUM_VOTERS, or remove this variable if there is one";
+    int64_t own_id = ((const struct config *)translation->target->values)->node.node_id;
+
+    if (translation->network[VOTERS].count > 0) {
+        return;
+    }
+    if (strchr(value_of(environment, controllers), ',')) {
+        refuse(translation, controllers, advice);
+    } else if (value_of(environment, zookeeper)[0] && own_id > 1) {
+        refuse(translation, zookeeper, advice);
+    }
+}
+
 /* -- Other settings -- */
+
+/* Some Kafka images keep their data in KAFKA_DATA_DIR by default, so a compose file may mount its
+ * volume there without naming it in a variable. */
+static void apply_mounted_volume(struct translation *translation)
+{
+    const struct config_node *node = &((const struct config *)translation->target->values)->node;
+    struct statx status;
+
+    if (strcmp(node->data_dir, IMAGE_DATA_DIR) == 0 &&
+        statx(AT_FDCWD, KAFKA_DATA_DIR, 0, 0, &status) == 0 &&
+        (status.stx_attributes & STATX_ATTR_MOUNT_ROOT)) {
+        set_key(translation, "the mounted volume", "node.data_dir", KAFKA_DATA_DIR);
+    }
+}
 
 static void apply_plain(struct translation *translation,
                         const struct plain_variable *row,
@@ -257,7 +297,11 @@ static void apply_plain(struct translation *translation,
     if (!value[0] || (strcmp(row->key, "node.node_id") == 0 && strcmp(value, "0") == 0)) {
         return;
     }
-    if (row->unit_ms > 0 && parse_number(value, range, &amount, NULL) == PYR_OK) {
+    if (row->unit_ms > 0) {
+        if (parse_number(value, range, &amount, NULL) != PYR_OK) {
+            refuse(translation, row->name, "expected a whole number, or -1 for no limit");
+            return;
+        }
         (void)snprintf(number, sizeof number, "%" PRId64,
                        amount < 0 ? 0 : MAX(amount * row->unit_ms, 1));
         value = number;
@@ -276,6 +320,8 @@ static bool apply_setting(struct translation *translation, const char *name, con
         int letter = tolower((uint8_t)name[at]);
         property[at - strlen(PREFIX)] = (char)(letter == '_' ? '.' : letter);
     }
+    value = strcasecmp(value, "true") == 0 ? "true" : value;
+    value = strcasecmp(value, "false") == 0 ? "false" : value;
     enum pyr_err err = cluster_config_translate(property, value, &result, &error);
     if (err == PYR_OK) {
         set_key(translation, name, result.key, result.value.text);
@@ -305,6 +351,7 @@ void kafka_variables_apply(struct config_target *target,
 {
     struct translation translation = {.target = target, .problems = problems};
 
+    apply_mounted_volume(&translation);
     for (size_t index = 0; index < COUNT_OF(plain_variables); index++) {
         apply_plain(&translation, &plain_variables[index],
                     value_of(environment, plain_variables[index].name));
@@ -313,6 +360,7 @@ void kafka_variables_apply(struct config_target *target,
         translation.network[index] = bytes_of_text(value_of(environment, network_names[index]));
     }
     check_roles(&translation);
+    check_discovery(&translation, environment);
     apply_listeners(&translation);
     apply_voters(&translation);
 
@@ -323,7 +371,9 @@ void kafka_variables_apply(struct config_target *target,
             continue;
         }
         (void)snprintf(name, sizeof name, "%.*s", (int)(equals - *at), *at);
-        if (!is_listed(name) && !apply_setting(&translation, name, equals + 1)) {
+        if (strncmp(name, BITNAMI_PREFIX, strlen(BITNAMI_PREFIX)) == 0) {
+            refuse(&translation, name, "only Bitnami's image has this name; remove CFG_ from it");
+        } else if (!is_listed(name) && !apply_setting(&translation, name, equals + 1)) {
             strbuf_format(ignored, "%s%s", ignored->count > 0 ? ", " : "", name);
         }
     }

@@ -4,7 +4,7 @@
  * that a compose file needs only another image name. See docs/guides/containers.md.
  *
  * A variable without a meaning here is ignored, and its name is reported. One that would leave the
- * node less secure than its author intended is an error.
+ * node less secure than its author intended, or outside its cluster, is an error.
  */
 #pragma once
 

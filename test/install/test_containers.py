@@ -18,7 +18,7 @@ def kafka_environment(number):
             "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@kafka-1:9093,2@kafka-2:9093,3@kafka-3:9093",
             "KAFKA_LISTENERS": "PLAINTEXT://:19092,CONTROLLER://:9093,PLAINTEXT_HOST://:9092",
             "KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://kafka-{number}:19092,PLAINTEXT_HOST://127.0.0.1:{number + 1}9092",
-            "KAFKA_INTER_BROKER_LISTENER_NAME": "PLAINTEXT", "KAFKA_NUM_PARTITIONS": 3, "KAFKA_LOG_DIRS": "/var/lib/kafka/data"}
+            "KAFKA_INTER_BROKER_LISTENER_NAME": "PLAINTEXT", "KAFKA_NUM_PARTITIONS": 3}
 
 
 class Containers(EngineCase):
@@ -66,7 +66,7 @@ class Containers(EngineCase):
         self.assertIn("hello", run(*curl, "http://localhost:30004/api/v1/sql", "--json", '{"statement": "SELECT value FROM orders"}'))
 
     def test_kafka_variables(self):
-        """containers: three nodes form a cluster from the variables of Apache's image, and name those that they ignore"""
+        """containers: three nodes form a cluster from the variables of Apache's image, find their volumes, and name the variables that they ignore"""
         for number in (1, 2, 3):
             self.launch(f"kafka-{number}", environment=kafka_environment(number), mounts={"/var/lib/kafka/data": self.volume(f"kafka{number}")})
         self.wait_healthy()

@@ -18,6 +18,7 @@ def write_context(target):
         (root / directory).mkdir(parents=True)
     for directory in DATA_DIRECTORIES:
         (context / "data" / directory).mkdir(parents=True)
+    (context / "data" / "tmp").chmod(0o1777)  # A tmpfs that is mounted here takes this mode, but belongs to root.
     shutil.copy(target.tree / "pyralog", root / "usr/bin")
     shutil.copytree(target.tree, root / "usr/share/doc/pyralog", ignore=shutil.ignore_patterns("pyralog*"))
     shutil.copy(ROOT / "packaging" / "image.json", root / "etc/pyralog/node.json")

@@ -163,12 +163,32 @@ TEST(kafka_variables, keep_the_units_and_the_precedence_of_kafka)
     settings_free(hours);
 }
 
+TEST(kafka_variables, accept_zookeeper_only_for_a_single_node)
+{
+    static const char *const environment[] = {"KAFKA_BROKER_ID=2", "KAFKA_ZOOKEEPER_CONNECT=z:2181",
+                                              "KAFKA_AUTO_CREATE_TOPICS_ENABLE=FALSE", NULL};
+
+    settings_free(load_kafka(environment, PYR_ERR_INVALID));
+    settings_free(load_kafka(environment + 1, PYR_OK));
+}
+
+TEST(kafka_variables, refuse_a_scheme_in_an_advertised_address)
+{
+    const char *variable = "PYRALOG_NETWORK_KAFKA_ADVERTISED_ADDRESS=PLAINTEXT://a:1";
+
+    settings_free(load_kafka((const char *[]){variable, NULL}, PYR_ERR_INVALID));
+}
+
 TEST(kafka_variables, refuse_what_cannot_be_translated)
 {
-    static const char *const refused[] = {
-        "KAFKA_LISTENERS=SASL_SSL://:9092", "KAFKA_LISTENERS=,://",
-        "KAFKA_PROCESS_ROLES=controller",   "KAFKA_CONTROLLER_QUORUM_VOTERS=,@",
-        "KAFKA_NUM_PARTITIONS=many",        "KAFKA_LOG_RETENTION_HOURS=x"};
+    static const char *const refused[] = {"KAFKA_LISTENERS=SASL_SSL://:9092",
+                                          "KAFKA_LISTENERS=,://",
+                                          "KAFKA_PROCESS_ROLES=controller",
+                                          "KAFKA_CONTROLLER_QUORUM_VOTERS=,@",
+                                          "KAFKA_NUM_PARTITIONS=many",
+                                          "KAFKA_LOG_RETENTION_HOURS=x",
+                                          "KAFKA_CFG_LISTENERS=SASL_SSL://:9092",
+                                          "KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=a:1,b:1"};
 
     for (size_t index = 0; index < COUNT_OF(refused); index++) {
         struct settings *settings =
