@@ -6,6 +6,7 @@ image:
   repository: ""
   # The default is the chart's version.
   tag: ""
+  # Such as [{name: registry-login}].
   pullSecrets: []
 
 # The number of nodes. To change it later, follow the guide.
@@ -21,15 +22,15 @@ storage:
   # The default is the cluster's default storage class.
   className: ""
 
-# A node keeps within its memory limit.
+# A node keeps within its memory limit. Kubernetes reserves that much, unless you request less.
 resources:
-  requests: {cpu: 500m, memory: 1Gi}
+  requests: {cpu: 500m}
   limits: {memory: 1Gi}
 
 # Configuration keys for every node; see docs/reference/configuration.md. Give sizes and times as strings, such as 7d.
 settings:
   # Without a CPU limit, the default would follow the cores of the host.
-  storage.shards: 1
+  storage: {shards: 1}
 
 # Lets Kafka clients outside Kubernetes connect. A client must be able to choose its node, so each node gets a service.
 outside:
@@ -37,6 +38,7 @@ outside:
   # The name under which clients reach a node. %n stands for the node's id. The node's certificate must have this name.
   host: ""
   port: 9094
+  # LoadBalancer, or ClusterIP behind a gateway of your own.
   serviceType: LoadBalancer
   annotations: {}
 

@@ -150,7 +150,7 @@ class Chart(EngineCase):
 
         self.pyralog(first, "topic", "create", "fragile", "-r1")
         old = set(self.running)
-        self.helm(*settings, r"settings.log\.level=debug")
+        self.helm(*settings, "settings.log.level=debug")
         wait_for("the first new pod", lambda: self.sync_pods() or old - self.running.keys(), 120)
         for _ in range(5):
             self.assertFalse(self.sync_pods())
@@ -177,6 +177,12 @@ class Chart(EngineCase):
         token = self.pyralog(node, "user", "token", "create", "prometheus", "scrape").split()[0]
         self.assertIn("pyralog_", self.tool("curl", "-fsS", "--cacert", files / "ca.crt", "--resolve",
                                             f"{name}:9194:{self.addresses[node]}", "--oauth2-bearer", token, f"{endpoint['scheme']}://{name}:9194/metrics"))
+
+    def test_wrong_values(self):
+        """chart: values that would give a broken deployment are refused"""
+        for setting in ("replicaCount=1", "storage.size=20GB", "image.pullSecrets={login}", "outside.enabled=true,outside.host=one.example"):
+            with self.assertRaisesRegex(AssertionError, r"specifications of the schema|must contain %n"):
+                self.tool("helm", "template", "log", self.chart, "--set=image.repository=localhost/pyralog", f"--set={setting}")
 
     def test_growth(self):
         """chart: one node without logins starts with no further step, and a second one can be added"""

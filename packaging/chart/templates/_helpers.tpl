@@ -29,3 +29,14 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- join .separator $items }}
 {{- end }}
+
+{{/* A list item with a --set option for each key in .section, which may have sections of its own. */}}
+{{- define "pyralog.settings" -}}
+{{- range $key, $value := .section }}
+{{- if kindIs "map" $value }}
+{{- include "pyralog.settings" (dict "prefix" (printf "%s%s." $.prefix $key) "section" $value) }}
+{{- else }}
+- {{ printf "--set=%s%s=%s" $.prefix $key (ternary (toString $value) (toJson $value) (kindIs "string" $value)) | quote }}
+{{- end }}
+{{- end }}
+{{- end }}

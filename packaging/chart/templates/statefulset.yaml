@@ -2,7 +2,6 @@
 {{- $host := include "pyralog.host" . }}
 {{- $own := replace "%n" "$(NODE)" $host }}
 {{- $secure := .Values.security.enabled }}
-{{- if lt (int .Values.replicas) 1 }}{{ fail "replicas must be at least 1" }}{{ end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -59,12 +58,13 @@ spec:
             {{- end }}
             {{- if .Values.outside.enabled }}
             {{- $outside := required "set outside.host, such as kafka-%n.example.com" .Values.outside.host | replace "%n" "$(NODE)" }}
+            {{- if and (gt (int .Values.replicas) 1) (not (contains "%n" .Values.outside.host)) }}
+            {{- fail "outside.host must contain %n, because each node needs its own name" }}
+            {{- end }}
             {{- $listener := dict "name" "outside" "address" "0.0.0.0:9094" "advertised_address" (printf "%s:%d" $outside (int .Values.outside.port)) }}
             - {{ printf "--set=network.kafka_listeners=%s" (toJson (list $listener)) | quote }}
             {{- end }}
-            {{- range $key, $value := .Values.settings }}
-            - {{ printf "--set=%s=%s" $key (ternary (toString $value) (toJson $value) (kindIs "string" $value)) | quote }}
-            {{- end }}
+            {{- include "pyralog.settings" (dict "prefix" "" "section" .Values.settings) | trim | nindent 12 }}
           env:
             - name: NODE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
