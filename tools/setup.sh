@@ -35,7 +35,7 @@ packages_package=(
     debhelper dpkg-dev make patch cmake nasm buildah python3-venv python3-dev ca-certificates
 )
 # Only the compiler for the other architecture is a separate package.
-[ "$(uname -m)" = aarch64 ] && packages_package+=(gcc-x86-64-linux-gnu) || packages_package+=(gcc-aarch64-linux-gnu)
+[ "$HOSTTYPE" = aarch64 ] && packages_package+=(gcc-x86-64-linux-gnu) || packages_package+=(gcc-aarch64-linux-gnu)
 packages_test=(
     g++ binutils mold libcmocka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
     curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4 valgrind
