@@ -624,7 +624,8 @@ def after_config_set(probe, name, value):
     def wrapped(cluster):
         def start():
             harness.Cluster.start(cluster)
-            typed(cluster, "config", "set", f"{name}={str(value).lower() if isinstance(value, bool) else value}")
+            given = value(cluster.nodes[1]) if callable(value) else value
+            typed(cluster, "config", "set", f"{name}={str(given).lower() if isinstance(given, bool) else given}")
             harness.wait_for("the setting is applied", lambda: "setting_changed" in cluster.nodes[1].log.read_text())
         cluster.start = start
         return probe(cluster)

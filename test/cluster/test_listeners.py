@@ -255,9 +255,10 @@ class Logins(test_auth.Case):
             return f"{oauth.encode({'alg': algorithm, 'kid': self.key.name})}.{claims}{ending}"
         digest = hmac.digest(self.key.public["n"].encode(), signed_as("HS256", "").encode(), "sha256")
         cases = {
-            "not a signed JWT": ["", "..", "a.b.c", "é.é.é", signed_as("none", "."), signed_as(5, ".AAAA"), token(sub="ann\0x"),
+            "not a signed JWT": ["", "..", "a.b.c", "é.é.é", signed_as("none", "."), token(sub="ann\0x"),
                                  token(groups="x" * 12500), f"{header}.{oauth.encode(b'[' * 9000)}.AAAA"],
-            "RSA or ECDSA": [signed_as("none", ".AAAA"), signed_as("HS256", "." + oauth.encode(digest)), token({"crit": ["x"]})],
+            "RSA or ECDSA": [signed_as("none", ".AAAA"), signed_as(5, ".AAAA"), signed_as("HS256", "." + oauth.encode(digest)),
+                             token({"crit": ["x"]})],
             "signature is wrong": [forger.token({"kid": "key256", "jwk": forger.public}), signed_as("PS256", ".AAAA"),
                                    f"{header}.{token(sub='bob').split('.')[1]}.{signature}"],
             "has no key": [forger.token(), forger.token({"kid": self.key.name}), self.keys[1024].token(), token({"kid": None})],

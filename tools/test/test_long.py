@@ -21,7 +21,7 @@ class TempDirCase(unittest.TestCase):
 
 class Sysroot(TempDirCase):
     def test_sources(self):
-        """only Debian's apt sources are copied, without their architecture lists"""
+        """only Debian's apt sources are copied, also for source packages, and for any architecture"""
         etc = self.directory / "apt"
         (etc / "sources.list.d").mkdir(parents=True)
         (etc / "sources.list").write_text("deb [arch=amd64] http://a.example/debian x main\n")
@@ -30,8 +30,9 @@ class Sysroot(TempDirCase):
         (etc / "sources.list.d/c.list").write_text("deb http://c.example/node x main\n")
         sysroot.write_sources(self.directory / "out", etc)
         self.assertEqual({path.name: path.read_text() for path in (self.directory / "out").iterdir()},
-                         {"sources.list": "deb [] http://a.example/debian x main\n",
-                          "b.sources": "Types: deb\nURIs: http://b.example/debian-security\n"})
+                         {"sources.list": "deb [] http://a.example/debian x main\n"
+                                          "deb-src [] http://a.example/debian x main\n",
+                          "b.sources": "Types: deb deb-src\nURIs: http://b.example/debian-security\n"})
 
     def test_no_sources(self):
         """a system without Debian sources gets a default one"""
