@@ -309,6 +309,14 @@ static void apply_plain(struct translation *translation,
     set_key(translation, row->name, row->key, value);
 }
 
+static char property_character(char character)
+{
+    if (character >= 'A' && character <= 'Z') {
+        return (char)(character - 'A' + 'a');
+    }
+    return (char)(character == '_' ? '.' : character);
+}
+
 /* Apply the variable @name if it stands for a cluster setting, and return whether it does. */
 static bool apply_setting(struct translation *translation, const char *name, const char *value)
 {
@@ -317,8 +325,7 @@ static bool apply_setting(struct translation *translation, const char *name, con
     struct pyr_error error;
 
     for (size_t at = strlen(PREFIX); name[at]; at++) {
-        int letter = tolower((uint8_t)name[at]);
-        property[at - strlen(PREFIX)] = (char)(letter == '_' ? '.' : letter);
+        property[at - strlen(PREFIX)] = property_character(name[at]);
     }
     value = strcasecmp(value, "true") == 0 ? "true" : value;
     value = strcasecmp(value, "false") == 0 ? "false" : value;

@@ -7,6 +7,7 @@
  * With cluster/test_doctor.py, covers admin/health/findings.c, admin/health/readings.c and
  * cli/cluster/bundle.c.
  *
+ * install/test_archive.py covers cli/static_start.c.
  * cluster/test_backup.py covers cli/backup/backup.c, admin/backup/create.c, admin/backup/runs.c,
  * admin/backup/directory.c, admin/backup/restore.c, admin/backup/access.c and admin/engine.c.
  * It also covers admin/backup/backup.c, admin/import/import.c and admin/import/topics.c.
