@@ -89,7 +89,7 @@ static size_t decode_base64url(struct bytes text, struct bytes_mut out)
 
 /* -- Keys -- */
 
-/* Return the number @name of the key @item, or NULL. Some issuers pad their numbers with '='. */
+/* Decode the big integer in field @name of the JWK @item, or return NULL. '=' may pad it. */
 static BIGNUM *number_of(const cJSON *item, const char *name)
 {
     uint8_t data[(RSA_BITS_MAX / 8) + 1];

@@ -626,7 +626,7 @@ bool produce_poll(struct hosted_partition *hosted)
     append_queued(hosted);
     respond_to_committed_appends(hosted);
     respond_to_trims(hosted);
-    /* A commit wakes the partition, but space and the heartbeats for a barrier are the shard's. */
+    /* A commit wakes this partition. Free space and heartbeat responses wake the whole shard. */
     const struct produce_op *oldest = (struct produce_op *)hosted->writes.awaiting_commit.first;
     return hosted->writes.awaiting_space.first || (oldest && oldest->response.needs_barrier);
 }
