@@ -227,7 +227,9 @@ static const char *error_text(int error)
     if (error == NNG_ECONNSHUT || error == NNG_ECONNRESET || error == NNG_ECLOSED) {
         return "closed by the other end";
     }
-    return nng_strerror(error);
+    /* nng's own text, "Address invalid", misleads: a stopped container has no DNS name. */
+    return error == NNG_EADDRINVAL ? "the host name does not resolve, or the address is invalid"
+                                   : nng_strerror(error);
 }
 
 static bool error_is_refusal(int error)
