@@ -2,6 +2,7 @@
 """Run the container image, alone and as the compose files describe it."""
 import json
 import re
+import shutil
 
 import yaml
 from chroot import released, run
@@ -46,6 +47,19 @@ class Containers(EngineCase):
         run(*self.runc, "kill", self.ids["single"], "STOP")
         self.assertFalse(self.is_healthy("single"))
 
+    def test_temporary_data(self):
+        """containers: a data directory under /tmp works, and one that the user may not create is explained"""
+        scratch = self.directory / "scratch"
+        scratch.mkdir()
+        shutil.copymode(self.root / "tmp", scratch)  # Engines give a tmpfs the mode of the directory that it covers.
+        self.launch("single", environment={"PYRALOG_NODE_DATA_DIR": "/tmp/data"}, mounts={"/tmp": scratch})
+        self.wait_healthy()
+        self.write_hello("single")
+        self.assertTrue((scratch / "data" / "wal").is_dir())
+        scratch.chmod(0o755)
+        refused = self.execute("single", "pyralog", "serve", "--set=node.data_dir=/tmp/other")
+        self.assertIn(f"Permission denied; this process runs as user {self.image['User'].split(':')[0]}", refused.stderr)
+
     def test_mapped_ports(self):
         """containers: behind mapped ports, a variable or one command sets the address, and the console and the CLI work"""
         self.launch("single", environment={"PYRALOG_NETWORK_KAFKA_ADVERTISED_ADDRESS": "localhost:30001"})
@@ -55,6 +69,7 @@ class Containers(EngineCase):
         self.check_kafka_client(host, ["localhost:30001"])
         self.pyralog("single", "config", "set", "network.kafka_advertised_address=localhost:30002")
         self.check_kafka_client(host, ["localhost:30002"])
+        self.assertIn("advertised_address_overridden", self.servers["single"].output())
 
         for words in (["consume", "orders"], ["sql", "SELECT value FROM orders"]):
             self.assertIn("hello", run(*host.enter, self.root / "usr/bin/pyralog", *words, "-b", "localhost:30003"))

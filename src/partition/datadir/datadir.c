@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/checksum.h"
@@ -124,10 +125,10 @@ static enum pyr_err dir_check(struct dir *dir, bool must_exist, struct pyr_error
         return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a directory", dir->path);
     }
     if (!stat.is_own) {
-        return err_set(
-            reterr, PYR_ERR_FOREIGN,
-            "directory '%s' belongs to another user; run as that user or choose another directory",
-            dir->path);
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "directory '%s' belongs to another user; run as that user, or give it to "
+                       "this one: chown -R %u %s",
+                       dir->path, (unsigned)geteuid(), dir->path);
     }
     return PYR_OK;
 }
