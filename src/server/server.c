@@ -516,6 +516,21 @@ static bool workers_set_state(struct server *server, enum worker_state state, ui
     return workers_await(server, deadline_ns);
 }
 
+/* A stored address outlives the container that it was meant for, and then misdirects clients. */
+static void warn_of_replaced_address(const struct server *server, struct broker_shard *broker)
+{
+    const char *configured = server->options.config->node.kafka_advertised_address;
+    const char *stored = service_kafka_address(broker);
+
+    if (service_metadata(broker)->config.is_set[CLUSTER_CONFIG_KAFKA_ADDRESS] && configured[0] &&
+        strcmp(stored, configured) != 0 && strcmp(stored, server->applied.kafka_address) != 0) {
+        LOG(server->options.logger, LOGGER_WARNING, "advertised_address_overridden",
+            LOGGER_STRING("configured", configured), LOGGER_STRING("advertised", stored),
+            LOGGER_STRING("advice", "to advertise the configured address, run pyralog config "
+                                    "unset network.kafka_advertised_address"));
+    }
+}
+
 /* Apply the cluster settings that concern the whole process, and log those that have changed. */
 static void apply_settings(struct server *server, struct broker_shard *broker)
 {
@@ -538,6 +553,7 @@ static void apply_settings(struct server *server, struct broker_shard *broker)
                 LOGGER_STRING("source", config->is_set[key] ? "cluster" : "node"));
         }
     }
+    warn_of_replaced_address(server, broker);
     server->applied = *config;
 }
 
