@@ -222,13 +222,17 @@ enum pyr_err migrate_groups(struct migration *migration, struct pyr_error *reter
     TRY(source_await(source, source->responses, "the groups", &event, reterr));
     const rd_kafka_ConsumerGroupListing_t **groups =
         source->rd.ListConsumerGroups_result_valid(event, &count);
+    migration->group_count = count;
     for (size_t index = 0; index < count && err == PYR_OK; index++) {
+        migration->copied_group_count = index;
+        migrate_progress(migration);
         err = copy_group(migration, groups[index], reterr);
         /* After a timeout, each further group would probably take as long. */
         err = err == PYR_ERR_IO || err == PYR_ERR_TIMEOUT
                   ? err
                   : migrate_tolerate(migration, err, reterr);
     }
+    migration->group_count = 0;
     const rd_kafka_error_t **errors = source->rd.ListConsumerGroups_result_errors(event, &count);
     if (err == PYR_OK && count > 0) {
         err = source_check(source, source->rd.error_code(errors[0]), "all groups", reterr);

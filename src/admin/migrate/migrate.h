@@ -37,6 +37,8 @@ struct migrate_progress {
     uint64_t records;
     uint64_t bytes;
     uint64_t verified_records;
+    uint64_t copied_group_count;
+    uint64_t group_count; /* 0 unless the offsets of groups are being copied. */
     uint64_t lag;
     bool is_lag_known;
 };

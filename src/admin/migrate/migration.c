@@ -68,7 +68,10 @@ void migrate_progress(struct migration *migration)
     struct migrate_progress progress = {.records = copied.records,
                                         .bytes = copied.bytes,
                                         .verified_records = migration->verified_records,
-                                        .is_lag_known = migration->is_refreshed};
+                                        .copied_group_count = migration->copied_group_count,
+                                        .group_count = migration->group_count,
+                                        .is_lag_known =
+                                            migration->is_refreshed && migration->group_count == 0};
     COPY_FOREACH (part, migration) {
         int64_t start = 0;
         int64_t end = 0; /* From the latest fetch. */

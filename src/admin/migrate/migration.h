@@ -97,6 +97,8 @@ struct migration {
     bool is_stopped;   /* The source's clients must have stopped by now. */
 
     uint64_t verified_records;
+    uint64_t copied_group_count;
+    uint64_t group_count; /* 0 outside migrate_groups. */
     uint64_t deadline_ns; /* When the cutover gives up. Progress extends it. */
     uint64_t refresh_due_ns;
     uint64_t progress_due_ns;

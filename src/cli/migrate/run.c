@@ -52,6 +52,7 @@ static void print_migrate_progress(void *ctx, const void *report)
 {
     const struct migrate_printer *printer = ctx;
     const struct migrate_progress *progress = report;
+    const char *line_end = terminal_can_redraw(stdout) ? "\x1b[K\r" : "\n";
 
     if (printer->session->is_json) {
         struct json json = json_start(stdout);
@@ -60,14 +61,22 @@ static void print_migrate_progress(void *ctx, const void *report)
         json_put_uint(&json, "bytes", progress->bytes);
         json_put_uint(&json, "verified", progress->verified_records);
         json_put_known(&json, "lag", progress->is_lag_known, progress->lag);
+        if (progress->group_count > 0) {
+            json_put_uint(&json, "groups_copied", progress->copied_group_count);
+            json_put_uint(&json, "groups", progress->group_count);
+        }
         json_finish(&json);
+    } else if (progress->group_count > 0) {
+        (void)printf("copied the offsets of %s of %s%s",
+                     format_count(progress->copied_group_count).text,
+                     plural(progress->group_count, "group").text, line_end);
     } else {
         (void)printf("%s: copied %s (%s), verified %s, lag %s%s",
                      plural(progress->partition_count, "partition").text,
                      plural(progress->records, "record").text, format_bytes(progress->bytes).text,
                      format_count(progress->verified_records).text,
                      progress->is_lag_known ? format_count(progress->lag).text : "unknown",
-                     terminal_can_redraw(stdout) ? "\x1b[K\r" : "\n");
+                     line_end);
     }
     (void)fflush(stdout);
 }
