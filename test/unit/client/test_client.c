@@ -456,6 +456,20 @@ TEST(client, partition_count_shrinks_only_for_recreated_topic)
     fixture_close(&fixture);
 }
 
+/* Each call to a group's coordinator opens a topic, so a pause would slow all of them down. */
+TEST(client, does_not_pause_between_opening_topics)
+{
+    struct fixture fixture = fixture_open();
+
+    client_lock(fixture.client);
+    uint64_t next_refresh_ns = fixture.client->refresh_ns;
+    uint64_t last_refresh_ns = fixture.client->last_refresh_ns;
+    client_unlock(fixture.client);
+
+    CHECK(next_refresh_ns <= last_refresh_ns);
+    fixture_close(&fixture);
+}
+
 TEST(client, reports_missing_topic_without_waiting)
 {
     struct fixture fixture = fixture_open();
