@@ -167,7 +167,7 @@ def option(change, default, measurement, case, figure):
 
 FILLED = "sync=os batch=100 fill=64MiB"
 SMALL_WAL = "batch=1000 fill=256MiB wal_file_bytes=8MiB"
-SMALL_SEGMENTS = f"paced: {FILLED} wal_file_bytes=1MiB max_buffer_time_ms=10 segment_max_size=4MiB"
+SMALL_SEGMENTS = f"paced: {FILLED} wal_file_bytes=1MiB max_buffer_time_ms=10 segment_bytes=4MiB"
 SCRUB = f"scrub: {FILLED} scrub_interval_ms=0"
 THREADS = (LOAD, "--threads=64", "rate")
 # The effect of each option, for the table in docs/guides/tuning.md.
@@ -201,8 +201,8 @@ ROWS += [
     option("compression = lz4", "none", "log size after writing 64 MiB of text", f"paced: {FILLED} is_text=true", "log size"),
     option("compression = lz4", "none", "append rate of text, sync policy os", "append: sync=os batch=100 is_text=true", "rate"),
     option("compression = lz4", "none", "rate of reading a whole log of text records", f"read records: {FILLED} is_text=true", "rate"),
-    option("segment_max_size = 4 MiB", "1 GiB", "segment count after writing 64 MiB", f"burst: {FILLED}", "segments"),
-    option("segment_max_age_ms = 100", "0", "segment count after 2 s of appends", "paced: sync=os max_buffer_time_ms=10", "segments"),
+    option("segment_bytes = 4 MiB", "1 GiB", "segment count after writing 64 MiB", f"burst: {FILLED}", "segments"),
+    option("segment_ms = 100", "0", "segment count after 2 s of appends", "paced: sync=os max_buffer_time_ms=10", "segments"),
     option("retention_ms = 100", "0", "log size 2 s after writing 64 MiB, 4 MiB segments", SMALL_SEGMENTS, "log size"),
     option("retention_bytes = 16 MiB", "0", "log size 2 s after writing 64 MiB, 4 MiB segments", SMALL_SEGMENTS, "log size"),
 ]

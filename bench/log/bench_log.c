@@ -69,8 +69,8 @@ static const struct setting {
     {"use_mmap", FIELD(wanted.log.use_mmap)},
     {"is_compacted", FIELD(wanted.log.is_compacted)},
     {"compression", FIELD(wanted.log.compression)},
-    {"segment_max_size", FIELD(wanted.log.segment_max_size)},
-    {"segment_max_age_ms", FIELD(wanted.log.segment_max_age_ms)},
+    {"segment_bytes", FIELD(wanted.log.segment_bytes)},
+    {"segment_ms", FIELD(wanted.log.segment_ms)},
     {"retention_ms", FIELD(wanted.log.retention_ms)},
     {"retention_bytes", FIELD(wanted.log.retention_bytes)},
 };

@@ -64,7 +64,7 @@ static void side_open(struct side *side,
     side->wanted = embedded_defaults(sync);
     side->wanted.name = name;
     side->wanted.record_count = BATCH_RECORDS;
-    side->wanted.log.segment_max_size = segment_bytes;
+    side->wanted.log.segment_bytes = segment_bytes;
     side->wanted.store.max_buffer_time_ms = BUFFER_TIME_MS;
     side->wanted.log.retention_bytes = 0;
     embedded_open(&side->embedded, options, &side->wanted);

@@ -158,12 +158,14 @@ enum pyr_cleanup {
 
 /* Settings that decide when a log is compacted. In each field, 0 selects the default. */
 struct pyr_compaction {
-    uint64_t min_lag_ms; /* Leave younger records uncompacted. Default: no minimum. */
-    uint64_t max_lag_ms; /* Compact once a record is this old. Default: no maximum. */
+    uint64_t min_compaction_lag_ms; /* Leave younger records uncompacted. Default: no minimum. */
+    uint64_t max_compaction_lag_ms; /* Compact once a record is this old. Default: no maximum. */
     /* How long to keep a tombstone after compaction first processes it, or PYR_FOREVER. Default:
      * one day. */
-    uint64_t tombstone_retention_ms;
-    uint32_t dirty_percent; /* Compact once this share of the log is new. Default: 50. */
+    uint64_t delete_retention_ms;
+    /* Compact once this fraction of the log is new. It is rounded to a whole percentage, and is at
+     * least 0.01. Default: 0.5. */
+    double min_cleanable_dirty_ratio;
 };
 
 /* Compression codec for the batches that a handle writes. */

@@ -79,7 +79,7 @@ struct pyr_kv_options {
     uint8_t cache_hit_percent;
     uint64_t memory_max_size;   /* Memory limit for keys, values and indexes, in bytes. */
     uint64_t memory_warm_bytes; /* Memory to allocate and prefault at open, to speed up writes. */
-    uint64_t segment_max_size;  /* Maximum segment size in bytes; at most 4 GiB - 1. */
+    uint64_t segment_bytes;     /* Maximum segment size in bytes; at most 4 GiB - 1. */
     enum pyr_compression compression;
     /* Secondary indexes, at most 8. Built when the table is opened. */
     const struct pyr_kv_index *indexes;

@@ -82,10 +82,10 @@ struct pyr_log_options {
     bool use_mmap;     /* Read with mmap. Risks SIGBUS if another process truncates the files. */
     bool is_compacted; /* Compact the log: keep only the latest record for each key. */
     enum pyr_compression compression;
-    uint64_t segment_max_size;   /* Maximum segment size in bytes; at most 4 GiB - 1. */
-    uint64_t segment_max_age_ms; /* Roll the active segment at this age, even if idle; 0: never. */
-    uint64_t retention_ms;       /* Delete segments this long after their last append; 0: never. */
-    uint64_t retention_bytes;    /* Delete the oldest segments above this total size; 0: never. */
+    uint64_t segment_bytes;   /* Maximum segment size in bytes; at most 4 GiB - 1. */
+    uint64_t segment_ms;      /* Roll the active segment at this age, even if idle; 0: never. */
+    uint64_t retention_ms;    /* Delete segments this long after their last append; 0: never. */
+    uint64_t retention_bytes; /* Delete the oldest segments above this total size; 0: never. */
     struct pyr_compaction compaction;      /* Applies if is_compacted is set. */
     const struct pyr_store_options *store; /* Store options for pyr_log_open, or NULL. */
 };

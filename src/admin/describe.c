@@ -35,15 +35,19 @@ void topic_put_json(struct json *json, const struct wire_topic *topic)
     json_put_string(json, "topic", topic->name);
     json_put_hex(json, "id", (struct bytes){topic->topic.value, sizeof topic->topic.value});
     json_put_text(json, "sync", topic_sync(topic));
-    json_put_text(json, "compression", batch_codec_name(topic_codec(settings)));
+    json_put_text(json, "compression_type", batch_codec_name(topic_codec(settings)));
     json_put_uint(json, "version", topic->version);
     json_put_uint(json, "partition_count", topic->partition_count);
     json_put_uint(json, "replication_factor", settings->replication_factor);
     json_put_text(json, "cleanup_policy",
                   topic_config_format(TOPIC_CONFIG_CLEANUP, settings->cleanup_policy).text);
     for (enum topic_config key = 0; key < TOPIC_CONFIG_TABLE; key++) {
-        if (topic_field_name(key) && !topic_config_info(key)->choices) {
-            json_put_uint(json, topic_field_name(key), topic_field_get(settings, key));
+        const struct topic_config_info *info = topic_config_info(key);
+        const char *name = topic_field_json_name(key);
+        if (name && info->unit == TOPIC_CONFIG_UNIT_RATIO) {
+            json_put_raw(json, name, topic_setting_of(topic, key).value.text);
+        } else if (name && !info->choices) {
+            json_put_uint(json, name, topic_field_get(settings, key));
         }
     }
     topic_put_configs(json, topic);

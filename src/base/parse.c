@@ -193,3 +193,12 @@ size_t edit_distance(struct bytes from, struct bytes to)
     }
     return rows[from_count % 3][to_count];
 }
+
+uint32_t percent_of_ratio(double ratio)
+{
+    if (!(ratio >= 0 && ratio <= 1)) {
+        return UINT32_MAX;
+    }
+    uint32_t rounded = (uint32_t)(ratio * 200 + 1) / 2;
+    return rounded == 0 && ratio > 0 ? 1 : rounded;
+}

@@ -23,6 +23,10 @@ struct parse_range {
     int64_t max;
 };
 
+/** Return @ratio as a whole percentage, which is 0 only if @ratio is. Return a number above 100 if
+ * @ratio is not from 0 to 1. */
+uint32_t percent_of_ratio(double ratio);
+
 /** Parse a decimal integer within @range. */
 MUST_CHECK enum pyr_err parse_number(const char *text,
                                      struct parse_range range,

@@ -50,9 +50,9 @@ static void put_number_schema(const struct config_key *key, struct json *json)
 {
     json_begin_array(json, "anyOf");
     put_integer(json, NULL, &key->range);
-    if (key->range.has_zero) {
+    if (key->range.has_zero || key->range.has_unlimited) {
         json_begin_object(json, NULL);
-        json_put_int(json, "const", 0);
+        json_put_int(json, "const", key->range.has_zero ? 0 : -1);
         json_end(json);
     }
     if (key->type != CONFIG_TYPE_NUMBER) {
@@ -119,6 +119,9 @@ static void put_value_schema(const struct config_key *key, struct json *json)
         json_begin_array(json, "enum");
         for (struct bytes rest = bytes_of_text(key->choices); config_next_choice(&rest, &word);) {
             json_put_string(json, NULL, word);
+        }
+        if (key->first_choice_alias) {
+            json_put_text(json, NULL, key->first_choice_alias);
         }
         break;
     case CONFIG_TYPE_TEXT:

@@ -86,8 +86,9 @@ struct config_listeners {
 struct config_range {
     int64_t min;
     int64_t max;
-    int64_t step;  /* The value must be a multiple of this; 0 for any. */
-    bool has_zero; /* Zero is also allowed. */
+    int64_t step;       /* The value must be a multiple of this; 0 for any. */
+    bool has_zero;      /* Zero is also allowed. */
+    bool has_unlimited; /* Zero means no limit, and may also be written as -1, as in Kafka. */
 };
 
 /* The definition of one configuration key. */
@@ -98,7 +99,8 @@ struct config_key {
     enum config_scope scope;
     size_t offset; /* Offset of the field in the values struct. */
     struct config_range range;
-    const char *choices; /* "one|two" for a choice, else NULL. */
+    const char *choices;            /* "one|two" for a choice, else NULL. */
+    const char *first_choice_alias; /* Another word for the first choice, or NULL. */
     int64_t default_number;
     const char *default_text; /* Default for a choice or string. */
     const char *help;         /* User-facing description. */
@@ -140,8 +142,10 @@ struct config_target {
 /* Allowed values and defaults, for use in keys.def. */
 #define CONFIG_FROM(least, most)        .range = {.min = (least), .max = (most)}
 #define CONFIG_ZERO_OR(least, most)     .range = {.min = (least), .max = (most), .has_zero = true}
+#define CONFIG_LIMIT                    .range = {.max = INT64_MAX, .has_unlimited = true}
 #define CONFIG_STEPS(least, most, each) .range = {.min = (least), .max = (most), .step = (each)}
 #define CONFIG_OF(words)                .choices = (words)
+#define CONFIG_ALSO(word)               , .first_choice_alias = (word) /* Follows CONFIG_OF. */
 #define CONFIG_ANY                      .choices = NULL
 #define CONFIG_IS(number)               .default_number = (int64_t)(number)
 #define CONFIG_IS_TEXT(words)           .default_text = (words)

@@ -52,8 +52,10 @@ static bool set_choice(const struct config_key *key, void *values, const char *t
 {
     struct bytes rest = bytes_of_text(key->choices);
     struct bytes word;
+    bool is_alias = key->first_choice_alias && strcmp(text, key->first_choice_alias) == 0;
+
     for (uint32_t number = 0; config_next_choice(&rest, &word); number++) {
-        if (bytes_equal(word, bytes_of_text(text))) {
+        if (is_alias || bytes_equal(word, bytes_of_text(text))) {
             *(uint32_t *)field_of(key, values) = number;
             return true;
         }
@@ -79,7 +81,7 @@ static bool set_ratio(const struct config_key *key, void *values, const char *te
     double ratio = strtod(text, &end);
 
     return end != text && *end == '\0' && ratio >= 0 && ratio <= 1 &&
-           config_set_number(key, values, (int64_t)((ratio * 200) + 1) / 2);
+           config_set_number(key, values, percent_of_ratio(ratio));
 }
 
 /* -- Setting -- */
@@ -103,6 +105,9 @@ void config_value_default(const struct config_key *key, void *values)
 
 bool config_set_number(const struct config_key *key, void *values, int64_t number)
 {
+    if (key->range.has_unlimited && number == -1) {
+        number = 0;
+    }
     if (!is_numeric(key) || !is_in_range(&key->range, number)) {
         return false; /* CFG-1 */
     }
@@ -247,6 +252,7 @@ static void put_range(const struct config_key *key, const char *what, struct str
 {
     const struct config_range *range = &key->range;
 
+    strbuf_put(text, range->has_unlimited ? "-1, or " : "");
     strbuf_format(text, "%s%s %s ", range->has_zero ? "0, or " : "", what,
                   range->max < INT64_MAX ? "from" : "at least");
     put_amount(key, range->min, text);

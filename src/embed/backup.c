@@ -179,7 +179,7 @@ static enum pyr_err open_and_copy(struct pyr_log *log,
 
     pyr_log_options_init(&options);
     options.sync = PYR_SYNC_BATCH;
-    options.segment_max_size = log->options.segment_max_size;
+    options.segment_bytes = log->options.segment_bytes;
     (void)snprintf(topic, sizeof topic, "%.*s", (int)(strrchr(name, '-') - name), name);
     TRY(store_check_fork(log->store, reterr));
     TRY(pyr_store_open(path, NULL, store, reterr));

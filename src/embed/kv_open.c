@@ -12,7 +12,7 @@ void pyr_kv_options_init(struct pyr_kv_options *options)
         .sync = PYR_SYNC_ALWAYS,
         .sync_interval_ms = SYNC_INTERVAL_MS_DEFAULT,
         .memory_max_size = KV_TABLE_BYTES_DEFAULT,
-        .segment_max_size = SEGMENT_BYTES_DEFAULT,
+        .segment_bytes = SEGMENT_BYTES_DEFAULT,
     };
 }
 
@@ -86,11 +86,11 @@ static enum pyr_err open_log(struct pyr_store *store,
     pyr_log_options_init(&log_options);
     log_options.sync = options->sync;
     log_options.sync_interval_ms = options->sync_interval_ms;
-    log_options.segment_max_size = options->segment_max_size;
+    log_options.segment_bytes = options->segment_bytes;
     log_options.compression = options->compression;
     log_options.is_compacted = true;
     /* A table's tombstones are purged once a snapshot covers them, never by age. */
-    log_options.compaction.tombstone_retention_ms = PYR_FOREVER;
+    log_options.compaction.delete_retention_ms = PYR_FOREVER;
     TRY(pyr_store_log(store, name, 0, &log_options, ret_log, reterr));
     (*ret_log)->allows_keyless = true;
     (*ret_log)->gather_bytes_max = options->is_larger_than_memory ? KV_BATCH_BYTES_TARGET : 0;

@@ -38,7 +38,7 @@ void pyr_log_options_init(struct pyr_log_options *options)
     *options = (struct pyr_log_options){
         .sync = PYR_SYNC_ALWAYS,
         .sync_interval_ms = SYNC_INTERVAL_MS_DEFAULT,
-        .segment_max_size = SEGMENT_BYTES_DEFAULT,
+        .segment_bytes = SEGMENT_BYTES_DEFAULT,
     };
 }
 
@@ -120,10 +120,10 @@ static enum pyr_err log_options_check(const struct pyr_store *store,
                        "compression: %d is not a valid enum pyr_compression value",
                        (int)options->compression);
     }
-    if (options->segment_max_size < SEGMENT_BYTES_MIN) {
+    if (options->segment_bytes < SEGMENT_BYTES_MIN) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "segment_max_size: %" PRIu64 " is below the minimum of %" PRIu64,
-                       options->segment_max_size, SEGMENT_BYTES_MIN);
+                       "segment_bytes: %" PRIu64 " is below the minimum of %" PRIu64,
+                       options->segment_bytes, SEGMENT_BYTES_MIN);
     }
     return PYR_OK;
 }
@@ -316,8 +316,8 @@ static struct partition_options partition_options_of(const struct pyr_store *sto
         .use_mmap = options->use_mmap,
         .is_compacted = options->is_compacted,
         .compaction = options->compaction,
-        .segment_bytes = options->segment_max_size,
-        .segment_age_ms = options->segment_max_age_ms,
+        .segment_bytes = options->segment_bytes,
+        .segment_age_ms = options->segment_ms,
         .retention_ms = options->retention_ms,
         .retention_bytes = options->retention_bytes,
     };

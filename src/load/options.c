@@ -571,7 +571,7 @@ struct pyr_log_options load_log_options(const struct load_options *options)
     log.use_mmap = options->use_mmap;
     log.compression = (enum pyr_compression)options->compression;
     if (options->segment_bytes > 0) {
-        log.segment_max_size = (uint64_t)options->segment_bytes;
+        log.segment_bytes = (uint64_t)options->segment_bytes;
     }
     return log;
 }

@@ -38,7 +38,7 @@ static const struct {
     {"table", "is_cache", KIND_FLAG, offsetof(struct preset, table.is_cache)},
     {"table", "memory_max_size", KIND_BYTES, offsetof(struct preset, table.memory_max_size)},
     {"table", "memory_warm_bytes", KIND_BYTES, offsetof(struct preset, table.memory_warm_bytes)},
-    {"table", "segment_max_size", KIND_BYTES, offsetof(struct preset, table.segment_max_size)},
+    {"table", "segment_bytes", KIND_BYTES, offsetof(struct preset, table.segment_bytes)},
     {"table", "compression", KIND_COMPRESSION, offsetof(struct preset, table.compression)},
 };
 

@@ -5,7 +5,7 @@
  * The metadata log stores them, and they take precedence over each node's configuration. They are
  * the rows of cluster_config.def, followed by the defaults of the topic settings. A setting has a
  * name in the node's configuration, a name in Kafka's, or both. The name selects the syntax of the
- * value: unlimited retention is topics.defaults.retention_ms=0, or log.retention.ms=-1.
+ * value: an hour is topics.defaults.retention_ms=1h, or log.retention.ms=3600000.
  *
  * Threads: pure functions.
  */

@@ -218,7 +218,7 @@ struct pyr_compaction topic_config_compaction(const struct cluster_topic *topic)
         (uint64_t)topic_config_number(topic, TOPIC_CONFIG_MIN_COMPACTION_LAG_MS),
         (uint64_t)topic_config_number(topic, TOPIC_CONFIG_MAX_COMPACTION_LAG_MS),
         (uint64_t)topic_config_number(topic, TOPIC_CONFIG_DELETE_RETENTION_MS),
-        (uint32_t)topic_config_number(topic, TOPIC_CONFIG_DIRTY_RATIO)};
+        (double)topic_config_number(topic, TOPIC_CONFIG_DIRTY_RATIO) / 100};
 }
 
 /* -- Defaults -- */

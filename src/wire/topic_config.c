@@ -159,7 +159,7 @@ static enum pyr_err parse_ratio(const char *text, int64_t *ret_percent, struct p
     if (end == text || *end != '\0' || !(ratio >= 0 && ratio <= 1)) {
         return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a number from 0 to 1", text);
     }
-    *ret_percent = (int64_t)(ratio * 200 + 1) / 2;
+    *ret_percent = percent_of_ratio(ratio);
     return PYR_OK;
 }
 

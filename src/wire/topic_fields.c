@@ -9,8 +9,9 @@ static const struct field {
     const char *name;
     size_t offset;
     size_t bytes;
-    uint64_t bias;    /* The field holds the setting's number plus this. */
-    bool is_optional; /* In TOPIC_ALTER, 0 leaves the setting unchanged. */
+    const char *json_name; /* The setting's name in JSON, if it differs from `name`. */
+    uint64_t bias;         /* The field holds the setting's number plus this. */
+    bool is_optional;      /* In TOPIC_ALTER, 0 leaves the setting unchanged. */
 } rows[TOPIC_CONFIG_COUNT] = {
     [TOPIC_CONFIG_CLEANUP] = {FIELD(cleanup_policy), .is_optional = true},
     [TOPIC_CONFIG_RETENTION_MS] = {FIELD(retention_ms)},
@@ -18,9 +19,11 @@ static const struct field {
     [TOPIC_CONFIG_SEGMENT_BYTES] = {FIELD(segment_bytes)},
     [TOPIC_CONFIG_MIN_COMPACTION_LAG_MS] = {FIELD(min_compaction_lag_ms)},
     [TOPIC_CONFIG_MAX_COMPACTION_LAG_MS] = {FIELD(max_compaction_lag_ms)},
-    [TOPIC_CONFIG_DELETE_RETENTION_MS] = {FIELD(tombstone_retention_ms)},
-    [TOPIC_CONFIG_DIRTY_RATIO] = {FIELD(dirty_percent)},
-    [TOPIC_CONFIG_COMPRESSION] = {FIELD(compression), .bias = 1, .is_optional = true},
+    [TOPIC_CONFIG_DELETE_RETENTION_MS] = {FIELD(tombstone_retention_ms),
+                                          .json_name = "delete_retention_ms"},
+    [TOPIC_CONFIG_DIRTY_RATIO] = {FIELD(dirty_percent), .json_name = "min_cleanable_dirty_ratio"},
+    [TOPIC_CONFIG_COMPRESSION] = {FIELD(compression), .json_name = "compression_type", .bias = 1,
+                                  .is_optional = true},
     [TOPIC_CONFIG_WRITE_QUORUM] = {FIELD(write_quorum), .is_optional = true},
     [TOPIC_CONFIG_READ_QUORUM] = {FIELD(read_quorum), .is_optional = true},
     [TOPIC_CONFIG_SYNC] = {FIELD(sync)},
@@ -39,6 +42,11 @@ static bool is_retention(enum topic_config key)
 const char *topic_field_name(enum topic_config key)
 {
     return rows[key].name;
+}
+
+const char *topic_field_json_name(enum topic_config key)
+{
+    return rows[key].json_name ? rows[key].json_name : rows[key].name;
 }
 
 uint64_t topic_field_get(const struct wire_settings *fields, enum topic_config key)

@@ -12,9 +12,11 @@
 
 #include "wire/topic_config.h"
 
-/** Return the name of the field for @key, which JSON and backups also use, or NULL if it has
- * none. */
+/** Return the name of the field for @key, which backups also use, or NULL if it has none. */
 const char *topic_field_name(enum topic_config key);
+
+/** Return the name of the JSON field for @key, or NULL. It has the words of the setting's name. */
+const char *topic_field_json_name(enum topic_config key);
 
 /** Return the numeric field for @key as it is encoded. */
 uint64_t topic_field_get(const struct wire_settings *fields, enum topic_config key);

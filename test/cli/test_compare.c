@@ -53,7 +53,7 @@ static void log_fill(const char *dir, const char *word, bool is_compacted)
     options.sync = PYR_SYNC_OS;
     options.write_through =
         true; /* One batch per record, so that timing does not shape segments. */
-    options.segment_max_size = 4 << 10;
+    options.segment_bytes = 4 << 10;
     options.is_compacted = is_compacted;
     options.store = &store;
     CHECK_INT(pyr_log_open(dir, &options, &log, NULL), PYR_OK);

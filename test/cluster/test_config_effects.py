@@ -582,18 +582,17 @@ def compacts(cluster):
     return lambda: any(int(path.stem) > 100 for path in directory.glob("*.log")) and log_bytes() < 60 * KIB
 
 
-def reaches_topic(setting, value, field, reported):
+def reaches_topic(setting, value):
     """Register a probe for a compaction setting. test/unit/partition/test_compaction.c tests what it does to a log."""
     @key(f"topics.defaults.{setting}", value)
     def probe(cluster):
         begin(cluster)
-        return lambda: typed(cluster, "topic", "describe", "t")[field] == reported
+        return lambda: typed(cluster, "topic", "describe", "t")[setting] == value
 
 
-for each in ("min_compaction_lag_ms", "max_compaction_lag_ms"):
-    reaches_topic(each, 77, each, 77)
-reaches_topic("delete_retention_ms", 77, "tombstone_retention_ms", 77)
-reaches_topic("min_cleanable_dirty_ratio", 0.77, "dirty_percent", 77)
+for each in ("min_compaction_lag_ms", "max_compaction_lag_ms", "delete_retention_ms"):
+    reaches_topic(each, 77)
+reaches_topic("min_cleanable_dirty_ratio", 0.77)
 
 
 @key("topics.defaults.compression_type", "gzip", beside=SEGMENTS)

@@ -155,14 +155,17 @@ class HttpApi(unittest.TestCase):
     def test_topics(self):
         """http: topics are created, altered, listed and deleted, and look as in the CLI"""
         settings = {"partition_count": 2, "replication_factor": 2, "write_quorum": 2, "read_quorum": 1, "sync": "batch",
-                    "sync_interval_ms": 70, "compression": "lz4", "segment_bytes": 1 << 21, "retention_ms": 1 << 40,
+                    "sync_interval_ms": 70, "compression_type": "lz4", "segment_bytes": 1 << 21, "retention_ms": 1 << 40,
                     "retention_bytes": 1 << 33, "cleanup_policy": "compact,delete", "min_compaction_lag_ms": 5,
-                    "max_compaction_lag_ms": 600000, "tombstone_retention_ms": 9000, "dirty_percent": 30}
+                    "max_compaction_lag_ms": 600000, "delete_retention_ms": 9000, "min_cleanable_dirty_ratio": 0.3}
         self.assertEqual(settings.keys() | {"table", "configs"}, SPEC["components"]["schemas"]["TopicSettings"]["properties"].keys())
         self.assertLessEqual(settings.items(), self.create("admin", **settings).items())
         self.assertEqual(self.api("POST", "/topics", {"topic": "admin"}, 409)["error"]["code"], "exists")
         change = {"partition_count": 3, "retention_ms": 0, "sync": "always"}
         self.assertLessEqual({**settings, **change}.items(), self.api("PATCH", "/topics/admin", change, node=3).items())
+        former = self.api("PATCH", "/topics/admin", {"compression": "zstd", "tombstone_retention_ms": 8, "dirty_percent": 7, "retention_bytes": -1})
+        self.assertLessEqual({"compression_type": "zstd", "delete_retention_ms": 8, "min_cleanable_dirty_ratio": 0.07, "retention_bytes": 0}.items(),
+                             former.items())
         topic = self.api("GET", "/topics/admin")
         self.assertEqual((topic["online"], len(topic["partitions"])), (3, 3))
         self.assertEqual(topic.keys(), json.loads(self.cluster.type("topic", "describe", "--json", "admin").stdout).keys())

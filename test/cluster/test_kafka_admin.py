@@ -184,7 +184,7 @@ class KafkaAdmin(unittest.TestCase):
         self.admin.create("shared", {"retention.ms": 60000, "min.insync.replicas": 3, "pyralog.sync": "batch",
                                      "compression.type": "lz4", "preallocate": "true"})
         shown = json.loads(self.native("topic", "describe", "--json", "shared"))
-        self.assertEqual([shown[key] for key in ("retention_ms", "write_quorum", "sync", "compression")], [60000, 2, "batch", "lz4"])
+        self.assertEqual([shown[key] for key in ("retention_ms", "write_quorum", "sync", "compression_type")], [60000, 2, "batch", "lz4"])
         self.native("topic", "alter", "--retention=2h", "--write-quorum=3", "shared")
         expected = {"retention.ms": ("7200000", OVERRIDE), "min.insync.replicas": ("3", OVERRIDE), "preallocate": ("true", OVERRIDE),
                     "pyralog.write.quorum": ("3", OVERRIDE),

@@ -554,7 +554,7 @@ TEST(table_api, works_on_an_embedded_table)
     check_scenarios(fixture);
     pyr_kv_reader_close(fixture->reader);
     pyr_kv_close(fixture->kv);
-    options.segment_max_size = SEGMENT_BYTES_MIN;
+    options.segment_bytes = SEGMENT_BYTES_MIN;
     OK(pyr_kv_open(store, "small", &options, &fixture->kv, &fixture->error));
     check_compaction(fixture);
     pyr_kv_close(fixture->kv);
@@ -694,7 +694,7 @@ static void check_served_compaction(const struct fixture *users)
     pyr_topic_options_init(&topic);
     topic.table.is_enabled = true;
     topic.segment_bytes = SEGMENT_BYTES_MIN;
-    topic.compaction.tombstone_retention_ms = 1;
+    topic.compaction.delete_retention_ms = 1;
     OK(pyr_topic_create(fixture->client, "small", &topic, &fixture->error));
     OK(pyr_kv_connect(fixture->client, "small", NULL, &fixture->kv, &fixture->error));
     check_compaction(fixture);

@@ -51,7 +51,7 @@ static struct pyr_log *log_open(struct pyr_store *store, int log)
     struct pyr_log_options options;
     struct pyr_log *opened = NULL;
     pyr_log_options_init(&options);
-    options.segment_max_size = 8 << 10;
+    options.segment_bytes = 8 << 10;
     options.is_compacted = log == 1;
     options.compression = PYR_COMPRESSION_LZ4;
     assert_int_equal(pyr_store_log(store, topics[log], 0, &options, &opened, NULL), PYR_OK);

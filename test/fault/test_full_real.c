@@ -74,7 +74,7 @@ static struct pyr_log *log_open(const char *path)
     store.wal_files_max = 4;
     store.cache_max_size = 1 << 20;
     store.max_buffer_time_ms = 20;
-    options.segment_max_size = 1 << 20;
+    options.segment_bytes = 1 << 20;
     options.store = &store;
     if (pyr_log_open(path, &options, &log, &error) != PYR_OK) {
         (void)printf("# %s\n", error.message);

@@ -62,7 +62,8 @@ static void tick(void)
         if (node_of(number)->replica) {
             node_of(number)->fixture.shard->check_due_ns = 0;
             node_of(number)->log->options.compaction =
-                (struct pyr_compaction){.tombstone_retention_ms = 1, .dirty_percent = 1};
+                (struct pyr_compaction){.delete_retention_ms = 1,
+                                        .min_cleanable_dirty_ratio = 0.01};
         }
     }
     trio_tick();

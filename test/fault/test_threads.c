@@ -159,7 +159,7 @@ static void shared_open(struct shared *shared)
         pyr_log_options_init(&log_options);
         log_options.sync = policies[index];
         log_options.write_through = index == 3;
-        log_options.segment_max_size = 128 << 10;
+        log_options.segment_bytes = 128 << 10;
         assert_int_equal(pyr_store_log(shared->store, topics[index], 0, &log_options,
                                        &shared->logs[index], NULL),
                          PYR_OK);

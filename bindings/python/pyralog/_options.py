@@ -7,7 +7,7 @@ from typing import Any, TypeAlias
 from ._native import ffi, lib
 from .errors import InvalidError
 
-Option: TypeAlias = "int | str | os.PathLike[str] | Mapping[str, Option]"
+Option: TypeAlias = "int | float | str | os.PathLike[str] | Mapping[str, Option]"
 
 
 def encode_name(name: "str | os.PathLike[str]") -> bytes:
@@ -46,6 +46,8 @@ def _convert(name: str, ctype: Any, value: Option, keep: list[object]) -> Any:
             raise InvalidError(f"option {name} is {value!r}; allowed: {', '.join(sorted(choices))}")
         return choices[value]
     if ctype.kind == "primitive" and isinstance(value, int):
+        return value
+    if ctype.cname == "double" and isinstance(value, float):
         return value
     if ctype.kind in ("pointer", "array") and ctype.item.cname == "char" and isinstance(value, (str, os.PathLike)):
         text = encode_name(value) + b"\0"

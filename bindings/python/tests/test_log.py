@@ -24,7 +24,7 @@ def test_records_survive_reopening(tmp_path):
 
 
 def test_reader_continues_after_the_end(store):
-    log = store.log("events", sync="batch", compression="lz4", compaction={"dirty_percent": 20})
+    log = store.log("events", sync="batch", compression="lz4", compaction={"min_cleanable_dirty_ratio": 0.2})
     log.append("old")
     log.sync()
     reader = log.read(pyralog.END, timeout=0.01)

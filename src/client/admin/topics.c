@@ -65,14 +65,14 @@ static struct pyr_topic_options options_of(const struct wire_topic *topic)
         .retention_bytes = settings->retention_bytes,
         .cleanup_policy = (enum pyr_cleanup)settings->cleanup_policy,
         .compaction = {settings->min_compaction_lag_ms, settings->max_compaction_lag_ms,
-                       settings->tombstone_retention_ms, settings->dirty_percent},
+                       settings->tombstone_retention_ms, settings->dirty_percent / 100.0},
         .table = {settings->table == WIRE_TABLE_ON,
                   (enum pyr_table_partitioner)settings->table_partitioner,
                   settings->table_memory_bytes, ""},
         .version = topic->version};
 
     if (settings->tombstone_retention_ms == INT64_MAX) {
-        options.compaction.tombstone_retention_ms = PYR_FOREVER;
+        options.compaction.delete_retention_ms = PYR_FOREVER;
     }
     if (settings->table_indexes.count > 0) { /* The decoder has checked the length. */
         memcpy(options.table.indexes, settings->table_indexes.data, settings->table_indexes.count);
@@ -186,10 +186,10 @@ static struct wire_settings settings_of(const struct pyr_topic_options *options)
         .retention_ms = options->retention_ms,
         .retention_bytes = options->retention_bytes,
         .cleanup_policy = (uint8_t)options->cleanup_policy,
-        .min_compaction_lag_ms = options->compaction.min_lag_ms,
-        .max_compaction_lag_ms = options->compaction.max_lag_ms,
-        .tombstone_retention_ms = options->compaction.tombstone_retention_ms,
-        .dirty_percent = options->compaction.dirty_percent,
+        .min_compaction_lag_ms = options->compaction.min_compaction_lag_ms,
+        .max_compaction_lag_ms = options->compaction.max_compaction_lag_ms,
+        .tombstone_retention_ms = options->compaction.delete_retention_ms,
+        .dirty_percent = percent_of_ratio(options->compaction.min_cleanable_dirty_ratio),
         .table = table->is_enabled ? WIRE_TABLE_ON : WIRE_TABLE_OFF,
         .table_partitioner = (uint8_t)table->partitioner,
         .table_memory_bytes = table->memory_bytes,

@@ -33,6 +33,7 @@
  */
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "base/parse.h"
 #include "base/time_units.h"
 #include "config/config_limits.h"
 #include "io/budget.h"
@@ -65,7 +66,7 @@ void shard_hurry_compaction(struct shard *shard)
 /* Return the offset up to which the log is stable and at least as old as the minimum lag. */
 static int64_t cleanable_end(struct partition *partition)
 {
-    uint64_t lag_ms = partition->options.compaction.min_lag_ms;
+    uint64_t lag_ms = partition->options.compaction.min_compaction_lag_ms;
     int64_t end = atomic_load_explicit(&partition->compaction_end, memory_order_relaxed);
     end = end > 0 && end < partition->offset_committed ? end : partition->offset_committed;
     /* While the last stable offset is unknown, replica_compaction_limit() allows nothing. */
@@ -112,8 +113,8 @@ static bool compaction_is_worth_it(struct partition *partition, int64_t limit)
     const struct pyr_compaction *settings = &partition->options.compaction;
     struct segment_dirty dirty =
         segment_compact_dirty(partition->segments, partition->cleaned.end, limit);
-    uint64_t percent =
-        settings->dirty_percent > 0 ? settings->dirty_percent : DIRTY_PERCENT_DEFAULT;
+    double ratio = settings->min_cleanable_dirty_ratio;
+    uint64_t percent = ratio > 0 ? percent_of_ratio(ratio) : DIRTY_PERCENT_DEFAULT;
     if (dirty.bytes == 0) {
         return false;
     }
@@ -122,8 +123,8 @@ static bool compaction_is_worth_it(struct partition *partition, int64_t limit)
         return true;
     }
     return 100 * dirty.bytes >= percent * (dirty.clean_bytes + dirty.bytes) ||
-           (settings->max_lag_ms > 0 &&
-            has_passed(partition, dirty.since_ms, settings->max_lag_ms));
+           (settings->max_compaction_lag_ms > 0 &&
+            has_passed(partition, dirty.since_ms, settings->max_compaction_lag_ms));
 }
 
 /* Allow tombstones to be purged once their retention time has passed. One timer covers all
@@ -131,7 +132,7 @@ static bool compaction_is_worth_it(struct partition *partition, int64_t limit)
  * stays for between one and two retention times. */
 static void tombstones_age(struct partition *partition)
 {
-    uint64_t retention_ms = partition->options.compaction.tombstone_retention_ms;
+    uint64_t retention_ms = partition->options.compaction.delete_retention_ms;
     retention_ms = retention_ms > 0 ? retention_ms : TOMBSTONE_RETENTION_MS_DEFAULT;
     if (retention_ms == PYR_FOREVER) {
         return;
@@ -178,7 +179,7 @@ static void tombstones_age(struct partition *partition)
  * tombstones removable, and compacting after every snapshot would be too frequent. */
 static bool purge_is_worth_it(const struct partition *partition, int64_t horizon)
 {
-    return partition->options.compaction.tombstone_retention_ms != PYR_FOREVER &&
+    return partition->options.compaction.delete_retention_ms != PYR_FOREVER &&
            horizon > partition->cleaned.purged_to;
 }
 
@@ -378,7 +379,7 @@ static void limit_active_segment(struct partition *partition, uint64_t clean_byt
         MUTANT(compaction_never_rolls)) {
         bytes = options->segment_bytes;
     }
-    uint64_t age_ms = options->compaction.max_lag_ms;
+    uint64_t age_ms = options->compaction.max_compaction_lag_ms;
     if (age_ms == 0 || (options->segment_age_ms > 0 && options->segment_age_ms < age_ms)) {
         age_ms = options->segment_age_ms;
     }
@@ -391,7 +392,7 @@ static void limit_active_segment(struct partition *partition, uint64_t clean_byt
     if (is_hurried(partition->shard)) {
         /* Roll at each clock record, as the other replicas do, unless the segments would pile up
          * waiting for a minimum lag. */
-        uint64_t roll_ms = CLOCK_RECORD_INTERVAL_MS + options->compaction.min_lag_ms / 4;
+        uint64_t roll_ms = CLOCK_RECORD_INTERVAL_MS + options->compaction.min_compaction_lag_ms / 4;
         age_ms = age_ms > 0 && age_ms < roll_ms ? age_ms : roll_ms;
     }
     segment_log_configure(partition->segments, retention_limit(bytes), retention_limit(age_ms),
@@ -420,7 +421,7 @@ static bool compaction_is_due(struct partition *partition)
         partition->shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
         checkpoint_request_paced(partition->shard);
     }
-    uint64_t lag_ms = partition->options.compaction.min_lag_ms;
+    uint64_t lag_ms = partition->options.compaction.min_compaction_lag_ms;
     if (lag_ms > 0) { /* Check again when the next segment reaches the minimum lag. */
         int64_t due_ms = segment_retention_due_ms(
             partition->segments, end, retention_age_ms(lag_ms), partition_now_ms(partition));

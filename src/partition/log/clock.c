@@ -106,7 +106,8 @@ int64_t partition_now_ms(struct partition *partition)
 bool clock_is_due(struct partition *partition)
 {
     const struct partition_options *options = &partition->options;
-    bool has_lag = options->compaction.min_lag_ms > 0 || options->compaction.max_lag_ms > 0;
+    bool has_lag = options->compaction.min_compaction_lag_ms > 0 ||
+                   options->compaction.max_compaction_lag_ms > 0;
     bool has_use = (options->is_compacted && has_lag) || options->retention_ms > 0 ||
                    options->is_tiered || options->segment_age_ms > 0 ||
                    partition->clock.newest_ms > 0;

@@ -412,16 +412,18 @@ void shard_wake_replica(const struct partition *partition)
 enum pyr_err compaction_settings_check(const struct pyr_compaction *settings,
                                        struct pyr_error *reterr)
 {
-    if (settings->dirty_percent > 100) {
+    double ratio = settings->min_cleanable_dirty_ratio;
+
+    if (!(ratio >= 0 && ratio <= 1)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "the dirty percentage for compaction is %" PRIu32 ", but cannot exceed 100",
-                       settings->dirty_percent);
+                       "min_cleanable_dirty_ratio is %g, but must be from 0 to 1", ratio);
     }
-    if (settings->max_lag_ms > 0 && settings->max_lag_ms < settings->min_lag_ms) {
+    if (settings->max_compaction_lag_ms > 0 &&
+        settings->max_compaction_lag_ms < settings->min_compaction_lag_ms) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "the maximum compaction lag (%" PRIu64
                        " ms) must not be less than the minimum (%" PRIu64 " ms)",
-                       settings->max_lag_ms, settings->min_lag_ms);
+                       settings->max_compaction_lag_ms, settings->min_compaction_lag_ms);
     }
     return PYR_OK;
 }

@@ -233,11 +233,32 @@ static void take_field(cJSON *object,
         }
         return;
     }
+    if (info->zero == TOPIC_CONFIG_ZERO_UNLIMITED &&
+        cJSON_GetNumberValue(cJSON_GetObjectItemCaseSensitive(object, name)) == -1) {
+        (void)body_take(object, name, cJSON_Number, error);
+        client_topic_set_number(change, key, 0);
+        return;
+    }
     int64_t number = body_take_int(object, name, BODY_NATURAL, error);
     if (number == 0 && info->zero == TOPIC_CONFIG_ZERO_DEFAULT) {
         client_topic_set(change, key, NULL);
     } else if (number >= 0) {
         client_topic_set_number(change, key, number);
+    }
+}
+
+/* Like take_field, for a setting that is a fraction. */
+static void take_ratio(cJSON *object,
+                       const char *name,
+                       enum topic_config key,
+                       struct client_topic_change *change,
+                       struct pyr_error *error)
+{
+    const cJSON *ratio = body_take(object, name, cJSON_Number, error);
+
+    if (ratio) {
+        (void)snprintf(change->numbers[key], sizeof change->numbers[key], "%g", ratio->valuedouble);
+        client_topic_set(change, key, change->numbers[key]);
     }
 }
 
@@ -256,8 +277,15 @@ static enum pyr_err take_topic_change(cJSON *body,
     change->partition_count = (uint32_t)MAX(partitions, 0);
     change->replication_factor = (uint32_t)MAX(replicas, 0);
     for (enum topic_config key = 0; key < TOPIC_CONFIG_TABLE; key++) {
-        if (topic_field_name(key)) {
-            take_field(body, topic_field_name(key), key, change, reterr);
+        if (!topic_field_name(key)) {
+            continue;
+        }
+        /* Version 0.2.0 used the names of the message's fields, with ratios in percent. */
+        take_field(body, topic_field_name(key), key, change, reterr);
+        if (topic_config_info(key)->unit == TOPIC_CONFIG_UNIT_RATIO) {
+            take_ratio(body, topic_field_json_name(key), key, change, reterr);
+        } else {
+            take_field(body, topic_field_json_name(key), key, change, reterr);
         }
     }
     if (cJSON_IsObject(table)) {

@@ -162,20 +162,20 @@ static const struct expected_key expected_keys[] = {
      "9223372036854775807", INT64_MAX, "-1", "9223372036854775808"},
     {"topics.defaults.max_compaction_lag_ms", AT(topic.max_compaction_lag_ms), "\"0ms\"", "0",
      "9223372036854775807", INT64_MAX, "-1", "9223372036854775808"},
-    {"topics.defaults.delete_retention_ms", AT(topic.tombstone_retention_ms), "\"24h\"", "1",
+    {"topics.defaults.delete_retention_ms", AT(topic.delete_retention_ms), "\"24h\"", "1",
      "9223372036854775807", INT64_MAX, "0", "9223372036854775808"},
     {"topics.defaults.min_cleanable_dirty_ratio", AT(topic.dirty_percent), "0.5", "0.01", "1", 100,
      "0", "1.01"},
-    {"topics.defaults.compression_type", AT(topic.compression), "\"none\"", "none", "zstd", 4,
+    {"topics.defaults.compression_type", AT(topic.compression), "\"none\"", "producer", "zstd", 4,
      "brotli", "LZ4"},
-    {"topics.defaults.segment_bytes", AT(topic.segment_max_size), "\"1GiB\"", "4KiB", "4GiB",
-     4 * GIB, "4095", "4294967297"},
-    {"topics.defaults.segment_ms", AT(topic.segment_max_age_ms), "\"0ms\"", "0",
-     "9223372036854775807", INT64_MAX, "-1", "9223372036854775808"},
-    {"topics.defaults.retention_ms", AT(topic.retention_ms), "\"0ms\"", "0", "9223372036854775807",
+    {"topics.defaults.segment_bytes", AT(topic.segment_bytes), "\"1GiB\"", "4KiB", "4GiB", 4 * GIB,
+     "4095", "4294967297"},
+    {"topics.defaults.segment_ms", AT(topic.segment_ms), "\"0ms\"", "0", "9223372036854775807",
      INT64_MAX, "-1", "9223372036854775808"},
-    {"topics.defaults.retention_bytes", AT(topic.retention_bytes), "\"0B\"", "0",
-     "9223372036854775807", INT64_MAX, "-1", "9223372036854775808"},
+    {"topics.defaults.retention_ms", AT(topic.retention_ms), "\"0ms\"", "-1", "9223372036854775807",
+     INT64_MAX, "-2", "9223372036854775808"},
+    {"topics.defaults.retention_bytes", AT(topic.retention_bytes), "\"0B\"", "-1",
+     "9223372036854775807", INT64_MAX, "-2", "9223372036854775808"},
 };
 
 static struct config_case one;
@@ -247,7 +247,7 @@ TEST(config_keys, have_the_defaults_of_the_embedded_log)
     CHECK_INT(config->node.max_buffer_time_ms, store.max_buffer_time_ms);
     CHECK_INT(config->node.scrub_bytes_per_s, store.scrub_bytes_per_s);
     CHECK_INT(config->node.scrub_interval_ms, store.scrub_interval_ms);
-    CHECK_INT(config->topic.segment_max_size, log.segment_max_size);
+    CHECK_INT(config->topic.segment_bytes, log.segment_bytes);
     CHECK_INT(config->node.use_mmap, log.use_mmap);
     CHECK_INT(config->topic.sync_on_write, log.sync_on_write);
     CHECK_INT(config->topic.sync, log.sync);
@@ -255,7 +255,7 @@ TEST(config_keys, have_the_defaults_of_the_embedded_log)
     CHECK_INT(config->topic.write_through, log.write_through);
     CHECK_INT(config->topic.cleanup_policy > 0, log.is_compacted);
     CHECK_INT(config->topic.compression, log.compression);
-    CHECK_INT(config->topic.segment_max_age_ms, log.segment_max_age_ms);
+    CHECK_INT(config->topic.segment_ms, log.segment_ms);
     CHECK_INT(config->topic.retention_ms, log.retention_ms);
     CHECK_INT(config->topic.retention_bytes, log.retention_bytes);
 }

@@ -156,7 +156,8 @@ static const struct bad_file bad_files[] = {
      "c.json:1:46: topics.defaults.sync_interval_ms: found \"5\"; allowed: a time in "
      "milliseconds, such as 10 or \"10ms\", from 1ms to 4294967295ms"},
     {"{\"topics\": {\"defaults\": {\"retention_ms\": -5}}}",
-     "c.json:1:42: topics.defaults.retention_ms: found -5; allowed: a time in milliseconds, such "
+     "c.json:1:42: topics.defaults.retention_ms: found -5; allowed: -1, or a time in milliseconds, "
+     "such "
      "as 10 or \"10ms\", at least 0ms"},
 };
 

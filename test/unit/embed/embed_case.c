@@ -225,7 +225,7 @@ struct pyr_log *embed_open_numbered(const char *dir, int64_t count)
 {
     struct pyr_log_options options;
     pyr_log_options_init(&options);
-    options.segment_max_size = 64 << 10;
+    options.segment_bytes = 64 << 10;
     struct pyr_log *log = embed_open(dir, &options);
     embed_append_numbered(log, 0, count);
     return log;

@@ -529,7 +529,7 @@ TEST(write_through, works_with_retention_by_time)
     struct pyr_log_options options;
     embed_log_options(&options, PYR_SYNC_OS);
     options.write_through = true;
-    options.segment_max_age_ms = 50;
+    options.segment_ms = 50;
     options.retention_ms = 100;
     struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
 

@@ -14,7 +14,7 @@ static struct pyr_log *open_small(const char *dir)
 {
     struct pyr_log_options options;
     embed_log_options(&options, PYR_SYNC_OS);
-    options.segment_max_size = 64 << 10;
+    options.segment_bytes = 64 << 10;
     return embed_open(dir, &options);
 }
 
@@ -93,7 +93,7 @@ TEST(backup, keeps_the_versions_of_a_compacted_table)
     struct pyr_error error;
     pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
-    options.segment_max_size = 64 << 10;
+    options.segment_bytes = 64 << 10;
     CHECK_OK(pyr_kv_open(store, "users", &options, &kv, &error), error);
     CHECK_OK(pyr_kv_put(kv, "cold", 4, "1", 1, &error), error);
     for (int round = 0; round < ROUNDS; round++) {

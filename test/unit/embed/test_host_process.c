@@ -29,7 +29,7 @@ static void exercise_store(const char *dir)
 {
     struct pyr_log_options options;
     pyr_log_options_init(&options);
-    options.segment_max_size = 64 << 10;
+    options.segment_bytes = 64 << 10;
     struct pyr_log *log = embed_open(dir, &options);
     struct pyr_log_stat stat;
     pyr_log_stat(log, &stat);

@@ -37,7 +37,7 @@ static void open_table(struct fixture *fixture, enum pyr_sync sync)
     options.sync = sync;
     options.is_ordered = true;
     options.memory_max_size = 8 << 20;
-    options.segment_max_size = 256 << 10;
+    options.segment_bytes = 256 << 10;
     fixture->store = embed_open_store(fixture->dir);
     CHECK_OK(pyr_kv_open(fixture->store, "table", &options, &fixture->kv, &fixture->error),
              fixture->error);

@@ -417,7 +417,7 @@ static size_t run_steps(struct pyr_store *store,
     pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
     options.is_ordered = true;
-    options.segment_max_size = 256 << 10;
+    options.segment_bytes = 256 << 10;
     const struct pyr_kv_index by_value = {.name = "first", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
     options.indexes = &by_value;
     options.index_count = 1;

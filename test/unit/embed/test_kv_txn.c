@@ -311,7 +311,7 @@ TEST(kv_txn, compacts_away_released_events)
     struct pyr_kv_options options;
     pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
-    options.segment_max_size = 64 << 10;
+    options.segment_bytes = 64 << 10;
     struct fixture fixture = {.store = embed_open_store(embed_path(case_dir(), "data"))};
     CHECK_OK(pyr_kv_open(fixture.store, "jobs", &options, &fixture.kv, &fixture.error),
              fixture.error);

@@ -34,7 +34,7 @@ static void open_table(struct fixture *fixture)
     options.is_ordered = true;
     options.is_larger_than_memory = true;
     options.memory_max_size = LIMIT;
-    options.segment_max_size = 1 << 20;
+    options.segment_bytes = 1 << 20;
     options.compression = fixture->compression;
     options.indexes = &index;
     options.index_count = 1;
@@ -179,7 +179,7 @@ static void await_compaction(struct fixture *fixture, int64_t offset)
     for (int64_t waited_ms = 0, cleaned_to = 0; cleaned_to < offset; waited_ms++) {
         CHECK(waited_ms < HANG_TIMEOUT_MS);
         store_lock(fixture->store);
-        partition->options.compaction.dirty_percent = 1;
+        partition->options.compaction.min_cleanable_dirty_ratio = 0.01;
         partition->shard->check_due_ns = 0;
         shard_checkpoint_request(partition->shard);
         shard_kick(partition->shard);

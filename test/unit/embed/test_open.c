@@ -383,7 +383,7 @@ static void spoil_compression(struct pyr_log_options *options)
 
 static void spoil_segment_small(struct pyr_log_options *options)
 {
-    options->segment_max_size = 10;
+    options->segment_bytes = 10;
 }
 
 TEST(open, reports_which_log_option_is_invalid)
@@ -394,7 +394,7 @@ TEST(open, reports_which_log_option_is_invalid)
         {"write_through", spoil_hand_over},
         {"sync_on_write", spoil_sync_on_write},
         {"compression", spoil_compression},
-        {"segment_max_size", spoil_segment_small},
+        {"segment_bytes", spoil_segment_small},
     };
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
 
@@ -417,7 +417,7 @@ TEST(open, clamps_the_segment_limit)
 {
     struct pyr_log_options options;
     pyr_log_options_init(&options);
-    options.segment_max_size = UINT64_C(4) << 30;
+    options.segment_bytes = UINT64_C(4) << 30;
 
     struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
 
@@ -429,8 +429,8 @@ TEST(open, accepts_uint64_max_as_a_limit)
 {
     struct pyr_log_options options;
     pyr_log_options_init(&options);
-    options.segment_max_size = UINT64_MAX;
-    options.segment_max_age_ms = UINT64_MAX;
+    options.segment_bytes = UINT64_MAX;
+    options.segment_ms = UINT64_MAX;
     options.retention_ms = UINT64_MAX;
     options.retention_bytes = UINT64_MAX;
     const char *dir = embed_path(case_dir(), "data");

@@ -254,7 +254,7 @@ TEST(reader, reads_across_segments)
         struct pyr_log_options options;
         pyr_log_options_init(&options);
         options.use_mmap = use_mmap == 1;
-        options.segment_max_size = 64 << 10;
+        options.segment_bytes = 64 << 10;
         log = embed_open(dir, &options);
 
         struct pyr_reader *reader = embed_reader(log, PYR_READ_FIRST);

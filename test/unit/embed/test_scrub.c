@@ -61,7 +61,7 @@ TEST(scrub, reports_corrupt_segments)
     struct pyr_log *log = NULL;
     struct pyr_error error;
     embed_log_options(&options, PYR_SYNC_OS);
-    options.segment_max_size = 32 << 10;
+    options.segment_bytes = 32 << 10;
     CHECK_OK(pyr_store_log(store, "events", 0, &options, &log, &error), error);
     embed_append_numbered(log, 0, 8000);
     pyr_log_close(log);

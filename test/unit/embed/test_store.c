@@ -216,7 +216,7 @@ static struct pyr_kv *put_many(struct pyr_store *store, int count)
     struct pyr_error error;
     pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
-    options.segment_max_size = 32 << 10;
+    options.segment_bytes = 32 << 10;
     CHECK_OK(pyr_kv_open(store, "keys", &options, &kv, &error), error);
     for (int number = 0; number < count; number++) {
         CHECK_OK(pyr_kv_put(kv, "k", 1, "the only key has a value of forty bytes.", 40, &error),
@@ -257,8 +257,8 @@ TEST(store, runs_retention_and_compaction_while_idle)
     CHECK_OK(pyr_store_open(dir, &store_options, &store, &error), error);
     struct pyr_log *old = NULL;
     embed_log_options(&options, PYR_SYNC_OS);
-    options.segment_max_size = 32 << 10;
-    options.segment_max_age_ms = 200;
+    options.segment_bytes = 32 << 10;
+    options.segment_ms = 200;
     options.retention_ms = 500;
     CHECK_OK(pyr_store_log(store, "old", 0, &options, &old, &error), error);
     append_many(old, 4000);

@@ -50,7 +50,7 @@ static void read_segments(const char *dir)
     struct pyr_log_options options;
     embed_log_options(&options, PYR_SYNC_OS);
     options.write_through = true; /* One batch per record, and so one record per segment. */
-    options.segment_max_size = 4096;
+    options.segment_bytes = 4096;
     options.use_mmap = true;
     struct pyr_log *log = embed_open(dir, &options);
     const struct pyr_record record = {.value = value, .value_bytes = sizeof value};

@@ -124,7 +124,8 @@ TEST(compaction, waits_for_the_dirty_ratio)
 {
     for (uint32_t percent = 0; percent <= 20; percent += 20) {
         struct shard_fixture life;
-        struct partition *log = setup(&life, (struct pyr_compaction){.dirty_percent = percent});
+        struct partition *log =
+            setup(&life, (struct pyr_compaction){.min_cleanable_dirty_ratio = percent / 100.0});
         const struct shard_counters *counters = &life.shard->counters;
         int64_t first = put_keys(&life, log, 0, 120);
         (void)shard_case_idle(&life, 10);
@@ -146,7 +147,7 @@ TEST(compaction, waits_for_the_dirty_ratio)
 TEST(compaction, waits_for_the_minimum_lag)
 {
     struct shard_fixture life;
-    struct partition *log = setup(&life, (struct pyr_compaction){.min_lag_ms = HOUR_MS});
+    struct partition *log = setup(&life, (struct pyr_compaction){.min_compaction_lag_ms = HOUR_MS});
     int64_t first = put_keys(&life, log, 0, 20);
     (void)put_keys(&life, log, 0, 40);
 
@@ -163,7 +164,7 @@ TEST(compaction, waits_for_the_minimum_lag)
 TEST(compaction, starts_at_the_maximum_lag)
 {
     struct shard_fixture life;
-    struct partition *log = setup(&life, (struct pyr_compaction){.max_lag_ms = HOUR_MS});
+    struct partition *log = setup(&life, (struct pyr_compaction){.max_compaction_lag_ms = HOUR_MS});
     int64_t first = put_keys(&life, log, 0, 100);
     (void)shard_case_idle(&life, 10);
     int64_t second = put(&life, log, 0, false);
@@ -186,7 +187,7 @@ TEST(compaction, retains_tombstones)
     const uint64_t retentions[] = {HOUR_MS, PYR_FOREVER};
     for (size_t index = 0; index < 2; index++) {
         struct shard_fixture life;
-        const struct pyr_compaction settings = {.tombstone_retention_ms = retentions[index]};
+        const struct pyr_compaction settings = {.delete_retention_ms = retentions[index]};
         struct partition *log = setup(&life, settings);
         int64_t value = put(&life, log, 0, false);
         int64_t tombstone = put(&life, log, 0, true);
@@ -208,7 +209,7 @@ TEST(compaction, retains_tombstones)
 TEST(compaction, times_tombstones_across_a_restart)
 {
     struct shard_fixture life;
-    const struct pyr_compaction settings = {.tombstone_retention_ms = HOUR_MS / 2};
+    const struct pyr_compaction settings = {.delete_retention_ms = HOUR_MS / 2};
     struct partition *log = setup(&life, settings);
     int64_t tombstone = put(&life, log, 0, true);
     (void)put_keys(&life, log, 1, 40);

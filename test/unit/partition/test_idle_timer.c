@@ -274,7 +274,7 @@ TEST(idle, compacts)
     setup(&life, 1U << KEYS);
     fill(&life, KEYS, 12, 0);
     struct partition *log = life.logs[KEYS];
-    log->options.compaction.tombstone_retention_ms = PYR_FOREVER;
+    log->options.compaction.delete_retention_ms = PYR_FOREVER;
     CHECK(segment_log_segments(log->segments) > 2);
     CHECK_INT(log->compaction.records_dropped, 0);
     CHECK_INT(life.shard->checkpoint.count, 0);

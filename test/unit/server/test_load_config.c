@@ -56,9 +56,9 @@ TEST(settings, accept_former_names_from_every_source)
 
     CHECK_INT(settings_load(&sources, &settings, NULL), PYR_OK);
 
-    CHECK_INT(settings->loaded.config.topic.segment_max_size, 65536);
+    CHECK_INT(settings->loaded.config.topic.segment_bytes, 65536);
     CHECK_INT(settings->loaded.config.topic.dirty_percent, 1); /* A ratio of 1 would be 100. */
-    CHECK_INT(settings->loaded.config.topic.segment_max_age_ms, 2000);
+    CHECK_INT(settings->loaded.config.topic.segment_ms, 2000);
     settings_free(settings);
 }
 

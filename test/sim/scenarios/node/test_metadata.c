@@ -127,8 +127,7 @@ TEST(metadata, is_compacted_and_reloaded)
     }
     struct partition *log = manager_at(cluster, 0)->log->partition;
     for (int32_t number = 0; number < NODES; number++) {
-        manager_at(cluster, number)->log->partition->options.compaction.tombstone_retention_ms =
-            1000;
+        manager_at(cluster, number)->log->partition->options.compaction.delete_retention_ms = 1000;
     }
     cluster_sim_run(cluster, 30 * S);
 
