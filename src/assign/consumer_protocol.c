@@ -5,8 +5,12 @@
 
 #include "base/assert.h"
 #include "base/endian.h"
+#include "base/macros.h"
 
 enum { SUBSCRIPTION_VERSION = 2, ASSIGNMENT_VERSION = 0 };
+
+/* Assignments have the same fields up to this version. */
+enum { ASSIGNMENT_VERSION_MAX = 3 };
 
 /* -- Writing -- */
 
@@ -93,11 +97,20 @@ size_t assignment_put(const struct subscription_part *parts, uint32_t count, uin
     return writer.count;
 }
 
+void assignment_match_version(uint8_t *data, struct bytes subscription)
+{
+    struct subscription_walk walk;
+
+    subscription_begin(&walk, subscription);
+    put_be16(data, (uint16_t)MIN(walk.version, ASSIGNMENT_VERSION_MAX));
+}
+
 /* -- Reading -- */
 
-/* Stop the iteration, at the end of the data or on malformed input. */
+/* Stop the iteration on malformed input. */
 static void walk_end(struct subscription_walk *walk)
 {
+    walk->is_malformed = true;
     walk->rest.count = 0;
     walk->topics = 0;
     walk->parts = 0;
@@ -125,6 +138,7 @@ static int32_t take_i32(struct subscription_walk *walk, int32_t otherwise)
 static uint32_t take_count(struct subscription_walk *walk)
 {
     int32_t count = take_i32(walk, 0);
+    walk->is_malformed |= count > 0 && (size_t)count > walk->rest.count;
     return count > 0 && (size_t)count <= walk->rest.count ? (uint32_t)count : 0;
 }
 
@@ -196,4 +210,10 @@ bool subscription_part(struct subscription_walk *walk, struct subscription_part 
     }
     *ret_part = (struct subscription_part){.topic = walk->topic, .number = (uint32_t)number};
     return true;
+}
+
+bool assignment_has_user_data(struct subscription_walk *walk)
+{
+    ASSERT(walk->topics == 0);
+    return take_i32(walk, -1) > 0;
 }

@@ -42,6 +42,9 @@ size_t subscription_put(const struct subscription *subscription, uint8_t *data);
  * @data is NULL, only compute the size. */
 size_t assignment_put(const struct subscription_part *parts, uint32_t count, uint8_t *data);
 
+/** Give the encoded assignment @data the version of @subscription, as a group leader does. */
+void assignment_match_version(uint8_t *data, struct bytes subscription);
+
 /* An iterator over untrusted encoded data. It stops at malformed input. */
 struct subscription_walk {
     struct bytes rest;
@@ -49,6 +52,7 @@ struct subscription_walk {
     uint32_t parts;  /* Partitions remaining in the current topic. */
     struct bytes topic;
     uint16_t version;
+    bool is_malformed;
 };
 
 /** Start iterating over the encoded subscription @data. Read its topics first, with
@@ -71,3 +75,7 @@ void assignment_begin(struct subscription_walk *walk, struct bytes data);
 
 /** Read the next partition. Return false at the end. */
 bool subscription_part(struct subscription_walk *walk, struct subscription_part *ret_part);
+
+/** Return whether the assignment carries data of its assignor. Call this only after
+ * subscription_part() has returned false. */
+bool assignment_has_user_data(struct subscription_walk *walk);

@@ -125,6 +125,17 @@ bool coordinator_unload(struct coordinator *coordinator, struct bytes name)
     return !group;
 }
 
+void coordinator_hand_over(struct coordinator *coordinator, struct bytes name)
+{
+    struct group *group = group_find(coordinator, name);
+    ASSERT(group && !group->is_saving);
+
+    LIST_FOREACH (node, &group->members) {
+        group_member_remove(container_of(node, struct group_member, node), GROUP_REBALANCING);
+    }
+    group_destroy(group);
+}
+
 void coordinator_destroy(struct coordinator *coordinator)
 {
     if (coordinator) {
@@ -199,15 +210,17 @@ static enum group_result caller_find(const struct group *group,
         return GROUP_STALE_GENERATION;
     }
     const struct group_view view = group_get_description(group);
-    bool agrees = (!caller->type.data || bytes_equal(caller->type, view.type)) &&
-                  (!caller->protocol.data || bytes_equal(caller->protocol, view.protocol));
+    /* The members of a former KIP-848 group have been told different protocols. */
+    bool is_choosing = group->state == GROUP_STATE_PREPARING_REBALANCE;
+    bool agrees =
+        (!caller->type.data || bytes_equal(caller->type, view.type)) &&
+        (!caller->protocol.data || is_choosing || bytes_equal(caller->protocol, view.protocol));
     return agrees ? GROUP_OK : GROUP_NO_COMMON_PROTOCOL;
 }
 
 /* -- Joining -- */
 
-/* Validate the fields of a join request. Returns GROUP_OK if they are valid. */
-static enum group_result validate_join(const struct group_join_request *request)
+enum group_result group_check_join(const struct group_join_request *request)
 {
     if (request->session_ms < GROUP_SESSION_MS_MIN || request->session_ms > GROUP_SESSION_MS_MAX ||
         request->rebalance_ms > GROUP_REBALANCE_MS_MAX) {
@@ -349,7 +362,7 @@ bool coordinator_join(struct coordinator *coordinator,
 {
     const struct group_caller *caller = &request->caller;
     struct group *group = group_find(coordinator, caller->group);
-    *wait = (struct group_wait){.result = validate_join(request)};
+    *wait = (struct group_wait){.result = group_check_join(request)};
     if (wait->result != GROUP_OK) {
         return true;
     }
@@ -648,24 +661,28 @@ struct group_view group_get_description(const struct group *group)
                                .is_saving = group->is_saving};
 }
 
-static struct group_member_view member_describe(const struct group_member *member)
+struct group_member_view group_member_describe(const struct group_member *member)
 {
     const struct group *group = member->group;
     struct bytes metadata = {0};
-    (void)protocol_find(member, (struct bytes){group->protocol, group->protocol_bytes}, &metadata);
+    (void)protocol_find(member->protocols, (struct bytes){group->protocol, group->protocol_bytes},
+                        &metadata);
     return (struct group_member_view){.member = member->id,
                                       .instance = member->instance,
                                       .client = member->client,
                                       .host = member->host,
                                       .metadata = metadata,
-                                      .assignment = member->assignment};
+                                      .assignment = member->assignment,
+                                      .protocols = member->protocols,
+                                      .session_ms = member->session_ms,
+                                      .rebalance_ms = member->rebalance_ms};
 }
 
 void group_members(const struct group *group, struct group_member_view *ret_members)
 {
     uint32_t count = 0;
     LIST_FOREACH (node, &group->members) {
-        ret_members[count++] = member_describe(container_of(node, struct group_member, node));
+        ret_members[count++] = group_member_describe(container_of(node, struct group_member, node));
     }
     ASSERT(count == group->member_count);
 }
@@ -676,7 +693,7 @@ bool group_member_find(const struct group *group,
 {
     const struct group_member *member = member_find(group, id);
     if (member) {
-        *ret_member = member_describe(member);
+        *ret_member = group_member_describe(member);
     }
     return member != NULL;
 }

@@ -4,8 +4,8 @@
  *
  * This is Kafka's classic group protocol. One member, the group leader, computes the assignments,
  * so eager and cooperative rebalancing differ only in the clients. Assignments and member metadata
- * are opaque bytes, except that the coordinator reads which topics a consumer subscribes to. The
- * states are:
+ * are opaque bytes, except that the coordinator reads which topics a consumer subscribes to, and
+ * the assignments when it upgrades a group (mixed.h). The states are:
  *
  *     EMPTY                 no members; the first join starts a rebalance
  *     PREPARING_REBALANCE   waiting for all members to join, or for the rebalance timeout
@@ -151,6 +151,13 @@ void coordinator_clear(struct coordinator *coordinator);
  * unloaded, because its stored record is not yet that of an empty group. */
 bool coordinator_unload(struct coordinator *coordinator, struct bytes name);
 
+/** Unload the group @name, whose members have moved to a KIP-848 group (mixed.h). Their pending
+ * requests are told to rejoin. The group must not be saving. */
+void coordinator_hand_over(struct coordinator *coordinator, struct bytes name);
+
+/** Return GROUP_OK if the fields of @request are valid, or else the result for its sender. */
+enum group_result group_check_join(const struct group_join_request *request);
+
 /* -- Member requests. Only @wait is retained. They return false if the call must be repeated later.
  * -- */
 
@@ -204,6 +211,21 @@ uint64_t coordinator_step(struct coordinator *coordinator, uint64_t now_ns);
  * coordinator_step, which can be up to GROUP_POLL_NS late. */
 void coordinator_expire(struct coordinator *coordinator, struct bytes name, uint64_t now_ns);
 
+/* -- A member's protocols, as they are stored -- */
+
+/** Encode the protocols of @request into @data and return the size. @data may be NULL. */
+size_t protocols_put(const struct group_join_request *request, uint8_t *data);
+
+/** Consume the next protocol from @rest. Returns false at the end, or if the data is malformed, in
+ * which case @rest is not empty. */
+bool protocol_next(struct bytes *rest, struct wire_group_protocol *ret_protocol);
+
+/** Find the metadata for the protocol @name in @protocols. Returns false if there is none. */
+bool protocol_find(struct bytes protocols, struct bytes name, struct bytes *ret_data);
+
+/** Return the first of @protocols, which the member prefers. */
+struct wire_group_protocol protocol_first(struct bytes protocols);
+
 /* -- Records -- */
 
 /** Dequeue the next group whose membership must be written to `__offsets`, or return NULL. The
@@ -256,6 +278,11 @@ struct group_member_view {
     struct bytes host;
     struct bytes metadata; /* For the protocol that the group has chosen. */
     struct bytes assignment;
+
+    /* The rest of the member's stored state. Descriptions leave it out. */
+    struct bytes protocols;
+    uint32_t session_ms;
+    uint32_t rebalance_ms;
 };
 
 /** Return the group @name, or NULL if it is not loaded. A group with members always is. */

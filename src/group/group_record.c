@@ -5,7 +5,7 @@
  * The record holds everything except pending requests and timers, so the next coordinator can
  * continue where this one stopped, including the metadata of members that are temporarily away. A
  * rebalance in its join phase is not recorded. After a failover, it starts again when the members
- * retry their joins.
+ * retry their joins. Only a former KIP-848 group (mixed.h) is stored in that phase.
  */
 #include "group/group_record.h"
 
@@ -40,7 +40,6 @@ size_t group_record_overhead_bytes(uint32_t member_count)
 size_t group_record_bytes(const struct group *group)
 {
     size_t bytes = HEAD_BYTES + (2 * sizeof(uint32_t)) + group->type_bytes + group->protocol_bytes;
-    ASSERT(group->state != GROUP_STATE_PREPARING_REBALANCE);
     bytes += group->member_count * (MEMBER_HEAD_BYTES + (STRINGS_PER_MEMBER * sizeof(uint32_t)));
     return bytes + group->bytes;
 }
@@ -55,33 +54,74 @@ static void put_string(uint8_t **cursor, struct bytes text)
     *cursor += text.count;
 }
 
-void group_record_put(const struct group *group, uint8_t *data)
+/* Encode everything before the members of a classic group, and return the end. */
+static uint8_t *put_classic_head(const struct group_view *view, uint32_t leader, uint8_t *data)
 {
     uint8_t *cursor = data + HEAD_BYTES;
-    uint32_t leader = 0;
+
+    data[0] = VERSION;
+    data[AT_STATE] = (uint8_t)view->state;
+    put_le32(data + AT_GENERATION, (uint32_t)view->generation);
+    put_le32(data + AT_MEMBERS, view->member_count);
+    put_le32(data + AT_LEADER, leader);
+    put_string(&cursor, view->type);
+    put_string(&cursor, view->protocol);
+    return cursor;
+}
+
+static void put_member(uint8_t **cursor, const struct group_member_view *member)
+{
+    put_le32(*cursor, member->session_ms);
+    put_le32(*cursor + sizeof(uint32_t), member->rebalance_ms);
+    *cursor += MEMBER_HEAD_BYTES;
+    put_string(cursor, member->member);
+    put_string(cursor, member->instance);
+    put_string(cursor, member->client);
+    put_string(cursor, member->host);
+    put_string(cursor, member->protocols);
+    put_string(cursor, member->assignment);
+}
+
+void group_record_put(const struct group *group, uint8_t *data)
+{
+    const struct group_view view = group_get_description(group);
+    uint8_t *cursor = put_classic_head(&view, 0, data);
     uint32_t index = 0;
-    put_string(&cursor, (struct bytes){group->type, group->type_bytes});
-    put_string(&cursor, (struct bytes){group->protocol, group->protocol_bytes});
+
     LIST_FOREACH (node, &group->members) {
         const struct group_member *member = container_of(node, struct group_member, node);
-        leader = member == group->leader ? index : leader;
+        const struct group_member_view described = group_member_describe(member);
+        if (member == group->leader) {
+            put_le32(data + AT_LEADER, index);
+        }
         index++;
-        put_le32(cursor, member->session_ms);
-        put_le32(cursor + sizeof(uint32_t), member->rebalance_ms);
-        cursor += MEMBER_HEAD_BYTES;
-        put_string(&cursor, member->id);
-        put_string(&cursor, member->instance);
-        put_string(&cursor, member->client);
-        put_string(&cursor, member->host);
-        put_string(&cursor, member->protocols);
-        put_string(&cursor, member->assignment);
+        put_member(&cursor, &described);
     }
-    data[0] = VERSION;
-    data[AT_STATE] = (uint8_t)group->state;
-    put_le32(data + AT_GENERATION, (uint32_t)group->generation);
-    put_le32(data + AT_MEMBERS, group->member_count);
-    put_le32(data + AT_LEADER, leader);
     ASSERT(cursor == data + group_record_bytes(group));
+}
+
+struct bytes group_record_compose(const struct group_view *view,
+                                  const struct group_member_view *members,
+                                  struct region *region)
+{
+    size_t bytes_max = group_record_overhead_bytes(view->member_count);
+    uint32_t leader = 0;
+
+    for (uint32_t index = 0; index < view->member_count; index++) {
+        const struct group_member_view *member = &members[index];
+        leader = bytes_equal(member->member, view->leader) ? index : leader;
+        bytes_max += member->member.count + member->instance.count + member->client.count +
+                     member->host.count + member->protocols.count + member->assignment.count;
+    }
+    uint8_t *data = region_alloc(region, bytes_max, 1);
+    if (!data) {
+        return (struct bytes){0};
+    }
+    uint8_t *cursor = put_classic_head(view, leader, data);
+    for (uint32_t index = 0; index < view->member_count; index++) {
+        put_member(&cursor, &members[index]);
+    }
+    return (struct bytes){data, (size_t)(cursor - data)};
 }
 
 struct bytes group_kind_name(enum group_kind kind)
@@ -149,8 +189,7 @@ enum pyr_err group_record_head(struct bytes record,
         is_valid &= head.leader == head.kind && rest.count == sizeof(uint32_t);
         head.target_epoch = is_valid ? (int32_t)get_le32(rest.data) : 0;
     } else {
-        is_valid &= head.state != GROUP_STATE_PREPARING_REBALANCE &&
-                    (is_empty || head.leader < head.members);
+        is_valid &= is_empty || head.leader < head.members;
     }
     if (!is_valid || head.state > GROUP_STATE_STABLE || head.generation < 0 ||
         head.members > GROUP_MEMBERS_MAX || is_empty != (head.members == 0)) {
@@ -284,5 +323,8 @@ enum pyr_err coordinator_load(struct coordinator *coordinator,
     }
     group_note_stored(group);
     group->rebalance_deadline_ns = now_ns + group_rebalance_timeout_ns(group);
+    if (group->state == GROUP_STATE_PREPARING_REBALANCE) {
+        group_schedule(group, group->rebalance_deadline_ns);
+    }
     return PYR_OK;
 }

@@ -10,6 +10,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "group/coordinator.h"
+#include "io/region.h"
 
 /* Size of the fixed part of a group record's header, which precedes the protocol type. */
 #define GROUP_RECORD_HEAD_BYTES 14
@@ -36,6 +37,12 @@ MUST_CHECK enum pyr_err group_record_head(struct bytes record,
 /** Encode the whole record of a group that is not classic into @data, and return its size. The
  * version and the type follow from @head->kind. */
 size_t group_record_put_short(const struct group_record_head *head, uint8_t *data);
+
+/** Encode, in @region, the record of a classic group that is not loaded and has @view and @members.
+ * Check @region->has_failed. */
+struct bytes group_record_compose(const struct group_view *view,
+                                  const struct group_member_view *members,
+                                  struct region *region);
 
 /** Return Kafka's name for @kind. A NUL follows it. */
 struct bytes group_kind_name(enum group_kind kind);

@@ -96,6 +96,9 @@ struct group *group_create(struct coordinator *coordinator,
 /** Free @group and its members. */
 void group_destroy(struct group *group);
 
+/** Return the state of @member. */
+struct group_member_view group_member_describe(const struct group_member *member);
+
 /* -- members.c -- */
 
 /** Return the bytes needed to store the ids and protocols of @request. */
@@ -154,14 +157,6 @@ struct reserved_id *group_find_reserved_id(const struct group *group, struct byt
 void group_release_id(struct group *group, struct reserved_id *reserved);
 
 /* -- Protocols -- */
-
-/** Consume the next protocol from @rest. Returns false at the end, or if the data is malformed, in
- * which case @rest is not empty. */
-bool protocol_next(struct bytes *rest, struct wire_group_protocol *ret_protocol);
-
-/** Find the metadata of @member for the protocol @name. Returns false if the member does not
- * support it. */
-bool protocol_find(const struct group_member *member, struct bytes name, struct bytes *ret_data);
 
 /** Return whether all members of @group other than @except support the protocol @name. */
 bool protocol_is_supported(const struct group *group,

@@ -4,9 +4,11 @@
 #include <stdlib.h>
 
 #include "base/macros.h"
+#include "kv/entry.h"
 
 enum {
     MEMBER_VERSION = 1,
+    MEMBER_VERSION_CLASSIC = 2, /* Adds the session timeout and the protocols. */
     AT_AWAY = 1,
     AT_ASSIGNOR = 2,
     AT_EPOCH = 3,
@@ -33,6 +35,16 @@ size_t member_names_put(const struct bytes *names, size_t count, uint8_t *data)
     return at;
 }
 
+static int compare_names(const void *left, const void *right)
+{
+    return kv_compare(*(const struct bytes *)left, *(const struct bytes *)right);
+}
+
+void member_names_sort(struct bytes *names, size_t count)
+{
+    qsort(names, count, sizeof *names, compare_names);
+}
+
 bool member_name_next(struct bytes *names, struct bytes *ret_name)
 {
     if (names->count < sizeof(uint32_t) ||
@@ -46,12 +58,26 @@ bool member_name_next(struct bytes *names, struct bytes *ret_name)
 
 size_t member_record_put(const struct member_record *record, uint8_t *data)
 {
-    const struct bytes texts[] = {record->instance, record->rack,    record->client, record->host,
-                                  record->regex,    record->names,   record->topics, record->target,
-                                  record->assigned, record->revoking};
+    enum { CLASSIC_TEXTS = 2 };
 
+    uint8_t session[sizeof record->session_ms];
+    const struct bytes texts[] = {record->instance,
+                                  record->rack,
+                                  record->client,
+                                  record->host,
+                                  record->regex,
+                                  record->names,
+                                  record->topics,
+                                  record->target,
+                                  record->assigned,
+                                  record->revoking,
+                                  {session, sizeof session},
+                                  record->protocols};
+    size_t text_count = COUNT_OF(texts) - (member_is_classic(record) ? 0 : CLASSIC_TEXTS);
+
+    put_le32(session, record->session_ms);
     if (data) {
-        data[0] = MEMBER_VERSION;
+        data[0] = member_is_classic(record) ? MEMBER_VERSION_CLASSIC : MEMBER_VERSION;
         data[AT_AWAY] = record->is_away;
         data[AT_ASSIGNOR] = (uint8_t)record->assignor;
         put_le32(data + AT_EPOCH, (uint32_t)record->epoch);
@@ -60,7 +86,7 @@ size_t member_record_put(const struct member_record *record, uint8_t *data)
         put_le64(data + AT_METADATA_END, (uint64_t)record->metadata_end);
     }
     return MEMBER_RECORD_HEAD_BYTES +
-           member_names_put(texts, COUNT_OF(texts), data ? data + MEMBER_RECORD_HEAD_BYTES : NULL);
+           member_names_put(texts, text_count, data ? data + MEMBER_RECORD_HEAD_BYTES : NULL);
 }
 
 static int compare_partitions(const void *left, const void *right)
@@ -88,18 +114,29 @@ static bool take_set(struct bytes *rest,
     return is_valid;
 }
 
+static bool take_classic_fields(struct bytes *rest, struct member_record *record)
+{
+    struct bytes session;
+
+    if (!member_name_next(rest, &session) || session.count != sizeof record->session_ms) {
+        return false;
+    }
+    record->session_ms = get_le32(session.data);
+    return member_name_next(rest, &record->protocols) && member_is_classic(record);
+}
+
 enum pyr_err member_record_get(struct bytes value,
                                struct member_record *ret_record,
                                struct pyr_error *reterr)
 {
-    if (value.count > 0 && value.data[0] > MEMBER_VERSION) {
+    if (value.count > 0 && value.data[0] > MEMBER_VERSION_CLASSIC) {
         return err_set(reterr, PYR_ERR_VERSION,
                        "group member record has version %d, but this build supports only up to %d; "
                        "upgrade this node",
-                       value.data[0], MEMBER_VERSION);
+                       value.data[0], MEMBER_VERSION_CLASSIC);
     }
     struct member_record record = {0};
-    bool is_valid = value.count >= MEMBER_RECORD_HEAD_BYTES && value.data[0] == MEMBER_VERSION &&
+    bool is_valid = value.count >= MEMBER_RECORD_HEAD_BYTES && value.data[0] >= MEMBER_VERSION &&
                     value.data[AT_ASSIGNOR] <= ASSIGNOR_RANGE;
     struct bytes rest = is_valid ? bytes_after(value, MEMBER_RECORD_HEAD_BYTES) : value;
 
@@ -110,7 +147,9 @@ enum pyr_err member_record_get(struct bytes value,
     if (!is_valid || !take_set(&rest, compare_recorded_topics, &record.topics) ||
         !take_set(&rest, compare_partitions, &record.target) ||
         !take_set(&rest, compare_partitions, &record.assigned) ||
-        !take_set(&rest, compare_partitions, &record.revoking) || rest.count > 0) {
+        !take_set(&rest, compare_partitions, &record.revoking) ||
+        (value.data[0] == MEMBER_VERSION_CLASSIC && !take_classic_fields(&rest, &record)) ||
+        rest.count > 0) {
         return err_set(reterr, PYR_ERR_CORRUPT, "malformed group member record of %zu bytes",
                        value.count);
     }

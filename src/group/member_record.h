@@ -37,12 +37,22 @@ struct member_record {
     struct bytes regex;
     struct bytes names; /* The subscribed topic names; see member_name_next. */
 
+    /* Only a member that uses the classic protocol has these (mixed.h). */
+    uint32_t session_ms;
+    struct bytes protocols; /* See protocol_next. */
+
     /* Partition sets. */
     struct bytes topics; /* The last partition of each topic that `names` or `regex` selects. */
     struct bytes target;
     struct bytes assigned; /* This and `revoking` are empty in a share group. */
     struct bytes revoking;
 };
+
+/** Return whether the member with @record uses the classic protocol. */
+static inline bool member_is_classic(const struct member_record *record)
+{
+    return record->protocols.count > 0;
+}
 
 /** Encode @record into @data and return its size. If @data is NULL, only compute the size. */
 size_t member_record_put(const struct member_record *record, uint8_t *data);
@@ -55,6 +65,9 @@ MUST_CHECK enum pyr_err member_record_get(struct bytes value,
 
 /** Encode the @count @names into @data and return the size. @data may be NULL. */
 size_t member_names_put(const struct bytes *names, size_t count, uint8_t *data);
+
+/** Sort the @count @names, because a client may repeat its subscription in another order. */
+void member_names_sort(struct bytes *names, size_t count);
 
 /** Consume the next name from @names. Returns false at the end. */
 bool member_name_next(struct bytes *names, struct bytes *ret_name);

@@ -64,17 +64,24 @@ bool protocol_next(struct bytes *rest, struct wire_group_protocol *ret_protocol)
     return true;
 }
 
-bool protocol_find(const struct group_member *member, struct bytes name, struct bytes *ret_data)
+bool protocol_find(struct bytes protocols, struct bytes name, struct bytes *ret_data)
 {
-    struct bytes rest = member->protocols;
     struct wire_group_protocol protocol;
-    while (protocol_next(&rest, &protocol)) {
+    while (protocol_next(&protocols, &protocol)) {
         if (bytes_equal(protocol.name, name)) {
             *ret_data = protocol.metadata;
             return true;
         }
     }
     return false;
+}
+
+struct wire_group_protocol protocol_first(struct bytes protocols)
+{
+    struct wire_group_protocol first = {0};
+
+    (void)protocol_next(&protocols, &first);
+    return first;
 }
 
 bool protocol_is_supported(const struct group *group,
@@ -84,7 +91,7 @@ bool protocol_is_supported(const struct group *group,
     LIST_FOREACH (node, &group->members) {
         const struct group_member *member = container_of(node, struct group_member, node);
         struct bytes metadata;
-        if (member != except && !protocol_find(member, name, &metadata)) {
+        if (member != except && !protocol_find(member->protocols, name, &metadata)) {
             return false;
         }
     }
@@ -113,9 +120,11 @@ static struct bytes put_bytes(uint8_t **cursor, struct bytes data)
     return copy;
 }
 
-static void protocols_put(const struct group_join_request *request, uint8_t *cursor)
+size_t protocols_put(const struct group_join_request *request, uint8_t *data)
 {
-    for (uint32_t index = 0; index < request->protocol_count; index++) {
+    uint8_t *cursor = data;
+
+    for (uint32_t index = 0; data && index < request->protocol_count; index++) {
         const struct wire_group_protocol *protocol = &request->protocols[index];
         put_le16(cursor, (uint16_t)protocol->name.count);
         cursor += sizeof(uint16_t);
@@ -124,6 +133,7 @@ static void protocols_put(const struct group_join_request *request, uint8_t *cur
         cursor += sizeof(uint32_t);
         (void)put_bytes(&cursor, protocol->metadata);
     }
+    return protocols_bytes(request);
 }
 
 bool group_member_has_same_protocols(const struct group_member *member,
@@ -152,13 +162,9 @@ bool group_has_consumers(const struct group *group)
  * JoinGroup request lists the same topics, so only the first list is read. */
 static void subscription_open(const struct group_member *member, struct subscription_walk *ret_walk)
 {
-    struct bytes rest = member->protocols;
-    struct wire_group_protocol first = {0};
-
-    if (group_has_consumers(member->group)) {
-        (void)protocol_next(&rest, &first);
-    }
-    subscription_begin(ret_walk, first.metadata);
+    subscription_begin(ret_walk, group_has_consumers(member->group)
+                                     ? protocol_first(member->protocols).metadata
+                                     : (struct bytes){0});
 }
 
 uint64_t group_member_topics_hash(const struct group_member *member)
@@ -326,8 +332,7 @@ bool group_member_update(struct group_member *member, const struct group_join_re
     member->instance = put_bytes(&cursor, request->caller.instance);
     member->client = put_bytes(&cursor, request->client);
     member->host = put_bytes(&cursor, request->host);
-    protocols_put(request, cursor);
-    member->protocols = (struct bytes){cursor, bytes - (size_t)(cursor - data)};
+    member->protocols = (struct bytes){cursor, protocols_put(request, cursor)};
     member->session_ms = request->session_ms;
     member->rebalance_ms = request->rebalance_ms;
     io_free(member->group->coordinator->io, member->join_data);

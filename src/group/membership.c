@@ -114,31 +114,80 @@ void membership_raise_epoch(struct membership *group)
     membership_mark_dirty(group);
 }
 
+bool membership_try_downgrade(struct membership *group)
+{
+    /* The batch has a tombstone and an entry in the classic record for each member. */
+    if (group->member_count == 0 || group->bytes > group->all->batch_bytes_max / 2) {
+        return false;
+    }
+    LIST_FOREACH (node, &group->members) {
+        const struct member_record *record =
+            &container_of(node, struct membership_member, node)->record;
+        if (!member_is_classic(record) || record->epoch != group->epoch) { /* MBR-6 */
+            return false;
+        }
+    }
+    group->is_downgrading = true;
+    membership_mark_dirty(group);
+    return true;
+}
+
+void membership_after_removal(struct membership *group)
+{
+    group->needs_target = true;
+    if (!membership_try_downgrade(group)) {
+        membership_raise_epoch(group);
+    }
+}
+
 /* -- Timers -- */
 
 static uint64_t deadline_ns(const struct membership_member *member)
 {
-    return MIN(member->session_ns,
-               member->record.revoking.count > 0 ? member->revoke_ns : UINT64_MAX);
+    bool is_rebalancing = member->record.revoking.count > 0 || member->is_awaited;
+
+    return MIN(member->session_ns, is_rebalancing ? member->revoke_ns : UINT64_MAX);
 }
 
-void membership_schedule(struct membership *group, const struct membership_member *member)
+static void schedule_member(struct membership *group, const struct membership_member *member)
 {
     group->due_ns = MIN(group->due_ns, deadline_ns(member));
     group->all->due_ns = MIN(group->all->due_ns, group->due_ns);
 }
 
+void membership_touch(struct membership *group,
+                      struct membership_member *member,
+                      uint32_t session_ms,
+                      uint64_t now_ns)
+{
+    session_ms = member_is_classic(&member->record) ? member->record.session_ms : session_ms;
+    member->session_ns = now_ns + (uint64_t)(session_ms * NS_PER_MS);
+    schedule_member(group, member);
+}
+
+void member_start_rebalance(struct membership_member *member, uint64_t now_ns)
+{
+    member->revoke_ns = now_ns + (uint64_t)(member->record.rebalance_ms * NS_PER_MS);
+}
+
 static void expire_members(struct membership *group, uint64_t now_ns)
 {
+    uint32_t member_count = group->member_count;
+
     group->due_ns = UINT64_MAX;
+    if (group->is_downgrading) {
+        return;
+    }
     LIST_FOREACH (node, &group->members) {
         struct membership_member *member = container_of(node, struct membership_member, node);
         if (deadline_ns(member) > now_ns) {
-            membership_schedule(group, member);
+            schedule_member(group, member);
         } else {
             membership_remove(group, member);
-            membership_raise_epoch(group);
         }
+    }
+    if (group->member_count < member_count) {
+        membership_after_removal(group);
     }
 }
 
@@ -244,9 +293,8 @@ static bool load_members(struct membership *group,
         if (!member) {
             return false;
         }
-        member->session_ns = now_ns + (uint64_t)(session_ms * NS_PER_MS);
-        member->revoke_ns = now_ns + (uint64_t)(record.rebalance_ms * NS_PER_MS);
-        membership_schedule(group, member);
+        member_start_rebalance(member, now_ns);
+        membership_touch(group, member, session_ms, now_ns);
     }
     size_t bytes = group->bytes;
     enum group_result result = target_measure(group, NULL, (struct bytes){0}, &bytes);
@@ -360,6 +408,7 @@ struct group_view membership_view(const struct membership *group)
 /* -- Saving -- */
 
 static enum pyr_err add_records(const struct membership *group,
+                                struct bytes classic_record,
                                 int64_t now_ms,
                                 struct builder *builder)
 {
@@ -379,21 +428,25 @@ static enum pyr_err add_records(const struct membership *group,
     }
     LIST_FOREACH (node, &group->members) {
         const struct membership_member *member = container_of(node, struct membership_member, node);
-        if (member->is_dirty) {
+        if (group->is_downgrading) {
+            TRY(offsets_add_member(builder, &commit, member->id, (struct bytes){0}, NULL));
+        } else if (member->is_dirty) {
             TRY(offsets_add_member(builder, &commit, member->id, member->value, NULL));
         }
     }
-    return offsets_add_head(builder, &commit, &head, NULL);
+    return group->is_downgrading ? offsets_add_group(builder, &commit, classic_record, NULL)
+                                 : offsets_add_head(builder, &commit, &head, NULL);
 }
 
 struct bytes_mut membership_build_batch(const struct membership *group,
+                                        struct bytes classic_record,
                                         int64_t now_ms,
                                         struct bytes_mut memory)
 {
     struct builder builder;
 
     builder_init(&builder, memory);
-    enum pyr_err err = add_records(group, now_ms, &builder);
+    enum pyr_err err = add_records(group, classic_record, now_ms, &builder);
     ASSERT(err == PYR_OK);
     return builder_seal(&builder, &BATCH_IDENTITY_NONE);
 }
@@ -410,7 +463,7 @@ void membership_appended(struct membership *group, int64_t end)
     }
     group->is_dirty = false;
     group->saved_end = end;
-    if (group->member_count > 0) {
+    if (group->member_count > 0 && !group->is_downgrading) {
         list_remove(&group->active);
     }
 }

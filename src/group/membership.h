@@ -8,6 +8,8 @@
  * its target. It then moves to the new epoch, and receives the rest of its target as the previous
  * holders give it back. A member of a share group takes its whole target at once.
  *
+ * A consumer group can also have members that use the classic protocol; see mixed.h.
+ *
  * Calls change the memory immediately. The caller then appends membership_build_batch() for each
  * dirty group in `active`, and holds the group's responses until that batch is committed.
  *
@@ -46,6 +48,7 @@ struct membership_member {
     int64_t resolved_end; /* `record.topics` is right at this metadata offset; -1 if unknown. */
     uint64_t session_ns;  /* The member is removed at this time, */
     uint64_t revoke_ns;   /* or at this time if it still has partitions to give back. */
+    bool is_awaited;      /* `revoke_ns` also applies until this classic member has synced. */
     bool is_dirty;
     bool is_unconfirmed; /* The member has not reported its latest assignment as owned. */
     bool is_stored;      /* The log has a record of the member. */
@@ -81,6 +84,7 @@ struct membership {
     int64_t awaited_end;
     uint64_t awaited_ns;
 
+    bool is_downgrading; /* The group no longer changes, and is saved as a classic group. */
     bool is_dirty;
     int64_t saved_end;     /* The end of the group's last batch in the log. */
     int64_t logged_end;    /* The metadata offset of the caller's last warning. */
@@ -93,12 +97,21 @@ struct memberships {
     struct kv_map names;
     size_t batch_bytes_max;
     struct list groups;
-    struct list active; /* The groups that are dirty or have no members. */
+    struct list active; /* The groups that are dirty, downgrading or without members. */
     uint64_t due_ns;
 };
 
-/* A well-formed heartbeat. */
+enum member_call {
+    MEMBER_HEARTBEAT,
+    MEMBER_CLASSIC_JOIN,
+    MEMBER_CLASSIC_SYNC,
+    MEMBER_CLASSIC_HEARTBEAT,
+};
+
+/* A well-formed heartbeat, or a request of a classic member in that form. */
 struct member_request {
+    enum member_call call;
+    bool is_new; /* As in struct group_join_request. */
     struct bytes id;
     /* The epoch and the member's settings. Null, ASSIGNOR_ANY and a negative timeout mean "as
      * before". The caller adds `topics` and `metadata_end` if it has resolved the subscription. */
@@ -139,9 +152,11 @@ struct membership *membership_load(struct memberships *all,
 /** Free @group. */
 void membership_unload(struct membership *group);
 
-/** Build the batch that stores the changes of the dirty @group in @memory, which must hold
+/** Build the batch that stores the changes of the dirty @group. A group that is downgrading is
+ * replaced by @classic_record, which is otherwise empty. @memory must hold that record and
  * @group->bytes. */
 struct bytes_mut membership_build_batch(const struct membership *group,
+                                        struct bytes classic_record,
                                         int64_t now_ms,
                                         struct bytes_mut memory);
 
@@ -172,14 +187,27 @@ bool membership_update(struct membership *group,
 /** Remove @member, without raising the group epoch. */
 void membership_remove(struct membership *group, struct membership_member *member);
 
+/** Redistribute the partitions of the members that have been removed. */
+void membership_after_removal(struct membership *group);
+
+/** Start to downgrade @group (mixed.h) if that is possible now, and return whether it is. */
+bool membership_try_downgrade(struct membership *group);
+
 /** Note that the group's own record must be written. */
 void membership_mark_dirty(struct membership *group);
 
 /** Raise the group epoch, so that a new target is computed. */
 void membership_raise_epoch(struct membership *group);
 
-/** Make memberships_expire() observe the current deadlines of @member. */
-void membership_schedule(struct membership *group, const struct membership_member *member);
+/** Restart the session of @member at @now_ns, and make memberships_expire() observe its deadlines.
+ * A classic member has its own timeout instead of @session_ms. */
+void membership_touch(struct membership *group,
+                      struct membership_member *member,
+                      uint32_t session_ms,
+                      uint64_t now_ns);
+
+/** Give @member its rebalance timeout from @now_ns on. Call membership_touch() afterwards. */
+void member_start_rebalance(struct membership_member *member, uint64_t now_ns);
 
 /** Raise @group->reserved_bytes to at least @bytes. If that takes more memory, @account becomes
  * the owner. Returns false if the budget refuses it. */
@@ -204,6 +232,12 @@ static inline struct bytes member_assignment(enum group_kind kind,
     return kind == GROUP_KIND_SHARE ? record->target : record->assigned;
 }
 
+/** Return the result for a request that has the wrong epoch for the member with @record. */
+static inline enum group_result member_stale_result(const struct member_record *record)
+{
+    return member_is_classic(record) ? GROUP_STALE_GENERATION : GROUP_STALE_EPOCH;
+}
+
 /* -- reconcile.c -- */
 
 /** Check that @request may be served. Set @ret_member to the member that it continues or replaces,
@@ -215,6 +249,14 @@ enum group_result membership_identify(const struct membership *group,
 /** Return the record of @member, which may be NULL, with the settings of @request. */
 struct member_record membership_merge(const struct membership_member *member,
                                       const struct member_request *request);
+
+/** Store the settings in @request. This creates or replaces *@member if the request is a join. */
+enum group_result membership_subscribe(struct membership *group,
+                                       struct membership_member **member,
+                                       const struct member_request *request);
+
+/** Return whether the target of @member has a partition that no member holds. */
+bool membership_can_acquire(const struct membership *group, const struct membership_member *member);
 
 /** Serve @request for the @member that membership_identify() has returned. GROUP_PENDING means
  * that memory ran out, and that the client should retry. */

@@ -5,6 +5,7 @@ group_lib = static_library('group',
   'member_record.c',
   'members.c',
   'membership.c',
+  'mixed.c',
   'offsets.c',
   'offsets_key.c',
   'pending.c',
@@ -19,6 +20,7 @@ group_dep = declare_dependency(link_with: group_lib, include_directories: includ
   dependencies: [base_dep, record_dep, assign_dep, io_dep, kv_dep, metadata_dep])
 
 group_feature_lib = static_library('group_feature',
-  'host/config_expiry.c', 'host/coordinator.c', 'host/feature.c', 'host/lag.c', 'host/members.c', 'host/requests.c',
+  'host/config_expiry.c', 'host/coordinator.c', 'host/feature.c', 'host/lag.c', 'host/members.c',
+  'host/mixed.c', 'host/requests.c',
   include_directories: includes, implicit_include_directories: false, dependencies: [group_dep, txn_feature_dep], kwargs: module)
 group_feature_dep = declare_dependency(link_with: group_feature_lib, dependencies: [group_dep, txn_feature_dep])

@@ -758,11 +758,7 @@ enum pyr_err offsets_store_members(const struct group_commit *commit,
     ASSERT(is_group_name(commit->group));
     struct builder builder;
     builder_init(&builder, memory);
-    struct row_key key = offsets_members_key(commit->group);
-    const struct record stored = {.timestamp = commit->now_ms,
-                                  .key = row_key_bytes(&key),
-                                  .value = record};
-    TRY(add_with_owner(&builder, stored, commit->owner, reterr));
+    TRY(offsets_add_group(&builder, commit, record, reterr));
     *ret_batch = (struct offsets_batch){.batch = builder_seal(&builder, &BATCH_IDENTITY_NONE),
                                         .expected_end = -1};
     return PYR_OK;
@@ -930,16 +926,24 @@ enum pyr_err offsets_add_member(struct builder *builder,
     return add_with_owner(builder, record, commit->owner, reterr);
 }
 
+enum pyr_err offsets_add_group(struct builder *builder,
+                               const struct group_commit *commit,
+                               struct bytes value,
+                               struct pyr_error *reterr)
+{
+    struct row_key key = offsets_members_key(commit->group);
+    const struct record record = {commit->now_ms, row_key_bytes(&key), .value = value};
+    return add_with_owner(builder, record, commit->owner, reterr);
+}
+
 enum pyr_err offsets_add_head(struct builder *builder,
                               const struct group_commit *commit,
                               const struct group_record_head *head,
                               struct pyr_error *reterr)
 {
     uint8_t value[GROUP_RECORD_SHORT_BYTES_MAX];
-    struct row_key key = offsets_members_key(commit->group);
-    const struct record record = {commit->now_ms, row_key_bytes(&key),
-                                  .value = {value, group_record_put_short(head, value)}};
-    return add_with_owner(builder, record, commit->owner, reterr);
+    return offsets_add_group(builder, commit,
+                             (struct bytes){value, group_record_put_short(head, value)}, reterr);
 }
 
 enum pyr_err offsets_add_share_head(struct builder *builder,

@@ -246,6 +246,12 @@ MUST_CHECK enum pyr_err offsets_add_member(struct builder *builder,
                                            struct bytes value,
                                            struct pyr_error *reterr);
 
+/** Add @value as the record of the group. */
+MUST_CHECK enum pyr_err offsets_add_group(struct builder *builder,
+                                          const struct group_commit *commit,
+                                          struct bytes value,
+                                          struct pyr_error *reterr);
+
 /** Add the record of a group that is not classic. */
 MUST_CHECK enum pyr_err offsets_add_head(struct builder *builder,
                                          const struct group_commit *commit,

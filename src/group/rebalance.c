@@ -25,6 +25,7 @@ void group_schedule(struct group *group, uint64_t due_ns)
 void group_save(struct group *group)
 {
     ASSERT(!group->is_saving);
+    ASSERT(group->state != GROUP_STATE_PREPARING_REBALANCE);
     group->is_saving = true;
     list_push_back(&group->coordinator->unsaved, &group->unsaved);
 }

@@ -47,11 +47,16 @@ enum group_result membership_identify(const struct membership *group,
 
     *ret_member = member ? member : by_id;
     if (request->given.epoch == MEMBER_EPOCH_JOIN) {
-        bool is_free = !member || member == by_id || (member->record.is_away && !by_id);
+        /* A classic static member does not announce that it stops. */
+        bool is_free = !member || member == by_id ||
+                       ((member->record.is_away || member_is_classic(&member->record)) && !by_id);
         return is_free ? GROUP_OK : GROUP_UNRELEASED_INSTANCE;
     }
     if (!member || member != by_id) {
         return member ? GROUP_FENCED : GROUP_UNKNOWN_MEMBER;
+    }
+    if (member_is_classic(&member->record)) {
+        return GROUP_UNKNOWN_MEMBER;
     }
     bool is_valid = request->given.epoch < 0 ||
                     (!member->record.is_away && has_valid_epoch(group, &member->record, request));
@@ -79,7 +84,7 @@ enum group_result membership_check_commit(const struct membership *group,
         held = held ? held : member_set_find(record->revoking, &wanted);
         is_valid = held && caller->generation >= (int32_t)get_le32(held->epoch); /* MBR-4 */
     }
-    return is_valid || MUTANT(member_stale_commit) ? GROUP_OK : GROUP_STALE_EPOCH;
+    return is_valid || MUTANT(member_stale_commit) ? GROUP_OK : member_stale_result(record);
 }
 
 /* -- Subscriptions -- */
@@ -96,6 +101,8 @@ struct member_record membership_merge(const struct membership_member *member,
         record.instance = given->instance;
         record.client = given->client;
         record.host = given->host;
+        record.session_ms = given->session_ms;
+        record.protocols = given->protocols;
     }
     record.rack = is_join || given->rack.data ? given->rack : record.rack;
     record.regex = is_join || given->regex.data ? given->regex : record.regex;
@@ -156,10 +163,9 @@ static struct membership_member *store_member(struct membership *group,
     return added;
 }
 
-/* Store the settings in @request. This creates or replaces *@member if the request is a join. */
-static enum group_result subscribe(struct membership *group,
-                                   struct membership_member **member,
-                                   const struct member_request *request)
+enum group_result membership_subscribe(struct membership *group,
+                                       struct membership_member **member,
+                                       const struct member_request *request)
 {
     struct member_record record = membership_merge(*member, request);
     const struct member_record *old = *member ? &(*member)->record : NULL;
@@ -258,6 +264,17 @@ static struct bytes acquire(const struct membership *group,
     return member_set_of(space, count);
 }
 
+bool membership_can_acquire(const struct membership *group, const struct membership_member *member)
+{
+    const struct member_record *record = &member->record;
+    struct region scratch = {.io = group->all->io, .bytes_max = SIZE_MAX};
+    bool can_acquire = record->assigned.count < record->target.count &&
+                       record->assigned.count < acquire(group, member, 0, &scratch).count;
+
+    region_clear(&scratch);
+    return can_acquire;
+}
+
 static bool may_still_own(const struct member_request *request, struct bytes set)
 {
     return set.count > 0 && (!request->owned.data || count_owned(request->owned, set) > 0);
@@ -281,7 +298,7 @@ static struct member_record reconcile(const struct membership *group,
     if (may_still_own(request, lost)) {
         record.revoking = MUTANT(member_revokes_all) ? record.assigned : lost;
         record.assigned = !MUTANT(member_revokes_all) ? kept : (struct bytes){0};
-        member->revoke_ns = request->now_ns + (uint64_t)(record.rebalance_ms * NS_PER_MS);
+        member_start_rebalance(member, request->now_ns);
         return record;
     }
     if (record.epoch < group->target_epoch) {
@@ -302,7 +319,7 @@ static enum group_result leave(struct membership *group,
 
     if (request->given.epoch == MEMBER_EPOCH_LEAVE) {
         membership_remove(group, member);
-        membership_raise_epoch(group);
+        membership_after_removal(group);
         return GROUP_OK;
     }
     record.is_away = true;
@@ -331,7 +348,7 @@ enum group_result membership_heartbeat(struct membership *group,
         *ret_response = (struct member_response){.epoch = given->epoch};
         return leave(group, member, request);
     }
-    enum group_result result = subscribe(group, &member, request);
+    enum group_result result = membership_subscribe(group, &member, request);
     if (result != GROUP_OK || !member) {
         return result;
     }
@@ -352,8 +369,11 @@ enum group_result membership_heartbeat(struct membership *group,
     bool is_stored = !group->is_target_partial && !scratch.has_failed &&
                      membership_update(group, member, &record);
     region_clear(&scratch);
-    member->session_ns = request->now_ns + (uint64_t)(request->session_ms * NS_PER_MS);
-    membership_schedule(group, member);
+    member->is_awaited = member_is_classic(&member->record);
+    if (member->is_awaited) { /* It has this long to sync. */
+        member_start_rebalance(member, request->now_ns);
+    }
+    membership_touch(group, member, request->session_ms, request->now_ns);
     *ret_response = (struct member_response){.epoch = member->record.epoch,
                                              .interval_ms = next_interval_ms(group, request)};
     if (sends_assignment) {

@@ -292,7 +292,7 @@ static void poll_waiting(struct groups *groups)
         if (wait->result == GROUP_PENDING) {
             coordinator_cancel_wait(groups->coordinator, wait, now_ns);
         }
-        group_respond(groups, op);
+        group_respond_classic(groups, op);
     }
 }
 

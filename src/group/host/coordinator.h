@@ -112,7 +112,7 @@ void group_cancel(struct hosted_partition *hosted, struct op *op);
     "group"
 
 /** Load the group @name if it has members and is not classic. Returns false to be called again
- * later. */
+ * later, which includes the time of a downgrade. */
 bool members_load(struct groups *groups, struct bytes name);
 
 /** Expire members, save the changed groups, and respond. Returns whether work remains. */
@@ -121,11 +121,58 @@ bool members_step(struct groups *groups);
 /** Handle OP_MEMBER_HEARTBEAT. Returns false to be called again later. */
 bool members_heartbeat(struct groups *groups, struct group_op *op);
 
-/** Handle an administrator's OP_GROUP_LEAVE for a member of @group. Returns true. */
+/** Serve the @request of @op for the identified @member, which is NULL if it is new. This first
+ * resolves its subscription, if the subscription or the cluster's topics have changed. */
+enum group_result members_serve(struct groups *groups,
+                                struct membership *group,
+                                struct membership_member *member,
+                                struct op *op,
+                                struct member_request *request,
+                                struct member_response *ret_response);
+
+/** Respond with @result once the group is saved, and return true. As in membership.h, GROUP_PENDING
+ * means that memory ran out, and that the client should retry. */
+bool members_finish(struct groups *groups, struct group_op *op, enum group_result result);
+
+/** Handle an OP_GROUP_LEAVE for a member of @group. Returns true. */
 bool members_evict(struct groups *groups, struct membership *group, struct group_op *op);
 
 /** Set the results of the OP_GROUP_DESCRIBE @op. */
 void members_describe(struct groups *groups, const struct membership *group, struct group_op *op);
+
+/* -- mixed.c -- */
+
+/** Return whether this node's metadata has all topics that the members of @group were given. */
+bool members_knows_topics(const struct groups *groups, const struct membership *group);
+
+/** Encode @set in @region for the classic protocol, as a subscription or else as an assignment. */
+struct bytes members_encode_classic(const struct metadata_view *view,
+                                    struct bytes set,
+                                    bool is_subscription,
+                                    struct region *region);
+
+/** Handle the join @op of a classic member in the KIP-848 @group. Returns false to be called again
+ * later. */
+bool members_join_classic(struct groups *groups,
+                          struct membership *group,
+                          struct group_op *op,
+                          const struct group_join_request *joining);
+
+/** Like members_join_classic(), for a sync or a heartbeat. */
+bool members_serve_classic(struct groups *groups, struct membership *group, struct group_op *op);
+
+/** Copy the members of @classic to the empty @group, for the join @op of a KIP-848 member. After a
+ * failure, the caller must unload @group. */
+enum group_result members_upgrade(const struct groups *groups,
+                                  const struct group *classic,
+                                  struct membership *group,
+                                  struct op *op);
+
+/** Return the record of the classic group that replaces the downgrading @group. Check
+ * @region->has_failed. */
+struct bytes members_downgrade(const struct groups *groups,
+                               const struct membership *group,
+                               struct region *region);
 
 /* -- requests.c -- */
 
@@ -177,6 +224,10 @@ bool group_process(struct groups *groups, struct group_op *op);
 
 /** Complete @op with the coordinator's result. */
 void group_respond(struct groups *groups, struct group_op *op);
+
+/** Like group_respond(), for a request of a member of a classic group. The results of a successful
+ * join or sync are taken from that group. */
+void group_respond_classic(struct groups *groups, struct group_op *op);
 
 /* -- The handlers in feature.c. Each returns false to be called again later. -- */
 

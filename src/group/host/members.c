@@ -3,11 +3,11 @@
  * Hosts the members of KIP-848 consumer groups and share groups (group/membership.h): loads and
  * saves them, and resolves their subscriptions against the cluster's topics and the client's ACLs.
  */
-#include "assign/consumer_protocol.h"
 #include "base/mutant.h"
 #include "base/time_units.h"
 #include "group/group_limits.h"
 #include "group/host/coordinator.h"
+#include "group/mixed.h"
 #include "group/topic_regex.h"
 #include "kv/entry.h"
 #include "node/service/settings.h"
@@ -48,9 +48,12 @@ static struct membership *load_group(struct groups *groups,
 bool members_load(struct groups *groups, struct bytes name)
 {
     const struct group_record_head head = offsets_group_head(groups->offsets, name);
+    const struct membership *group = membership_find(&groups->memberships, name);
 
-    if (head.kind == GROUP_KIND_CLASSIC || head.members == 0 ||
-        membership_find(&groups->memberships, name)) {
+    if (group) {
+        return !group->is_downgrading;
+    }
+    if (head.kind == GROUP_KIND_CLASSIC || head.members == 0) {
         return true;
     }
     /* The session timeout may be in the group's configuration. */
@@ -68,20 +71,37 @@ bool members_load(struct groups *groups, struct bytes name)
 static void save_group(struct groups *groups, struct membership *group)
 {
     struct hosted_partition *hosted = groups->hosted;
-    struct bytes_mut memory = {io_alloc_raw(hosted->broker->io, group->bytes, 1), group->bytes};
+    struct region scratch = {.io = hosted->broker->io, .bytes_max = SIZE_MAX};
     struct replica_response response;
     ASSERT(group->is_dirty);
 
-    if (!memory.data) {
+    if (group->is_downgrading && !members_knows_topics(groups, group)) {
         return;
     }
-    struct bytes_mut batch =
-        membership_build_batch(group, partition_now_ms(hosted->partition), memory);
-    if (hosted_append(hosted, batch, -1, &response, NULL) == PYR_OK) {
-        ASSERT(response.proposal.offset_end > group->saved_end);
-        membership_appended(group, response.proposal.offset_end);
+    const struct bytes classic_record =
+        group->is_downgrading ? members_downgrade(groups, group, &scratch) : (struct bytes){0};
+    struct bytes_mut memory = {.count = group->bytes + classic_record.count};
+    memory.data = scratch.has_failed ? NULL : io_alloc_raw(hosted->broker->io, memory.count, 1);
+    if (memory.data) {
+        struct bytes_mut batch = membership_build_batch(
+            group, classic_record, partition_now_ms(hosted->partition), memory);
+        if (hosted_append(hosted, batch, -1, &response, NULL) == PYR_OK) {
+            ASSERT(response.proposal.offset_end > group->saved_end);
+            membership_appended(group, response.proposal.offset_end);
+        }
     }
     io_free(hosted->broker->io, memory.data);
+    region_clear(&scratch);
+}
+
+/* Return whether @op is the join that has downgraded its group without a rebalance. */
+static bool has_become_leader(const struct groups *groups, const struct group_op *op)
+{
+    const struct group *classic =
+        op->op.kind == OP_GROUP_JOIN ? coordinator_find(groups->coordinator, op->group) : NULL;
+
+    return classic && group_get_description(classic).state == GROUP_STATE_STABLE &&
+           bytes_equal(group_get_description(classic).leader, op->member);
 }
 
 /* Respond to @op if the state that it has seen is committed (MBR-2), or else keep it in
@@ -99,7 +119,9 @@ static void respond_when_saved(struct groups *groups, struct group_op *op)
         op->saved_end = group ? group->saved_end : 0;
     }
     bool is_saved = op->is_appended && offsets_end(groups->offsets) >= op->saved_end;
-    if (is_saved || MUTANT(member_responds_early)) {
+    if (is_saved && has_become_leader(groups, op)) {
+        group_respond_classic(groups, op);
+    } else if (is_saved || MUTANT(member_responds_early)) {
         group_respond(groups, op);
     } else if (op->op.deadline_ns > broker->now_ns) {
         queue_push(&groups->saving, &op->op);
@@ -109,9 +131,7 @@ static void respond_when_saved(struct groups *groups, struct group_op *op)
     }
 }
 
-/* Respond with @result once the group is saved, and return true. As in membership.h, GROUP_PENDING
- * means that memory ran out and nothing has changed. */
-static bool finish_group_op(struct groups *groups, struct group_op *op, enum group_result result)
+bool members_finish(struct groups *groups, struct group_op *op, enum group_result result)
 {
     if (result == GROUP_PENDING) {
         op_complete(groups->hosted->broker, &op->op, STATUS_NO_MEMORY);
@@ -135,6 +155,9 @@ bool members_step(struct groups *groups)
         if (group->is_dirty && (!groups->holds_members || group->member_count == 0)) {
             save_group(groups, group);
         } else if (!group->is_dirty && offsets_end(groups->offsets) >= group->saved_end) {
+            if (group->is_downgrading) {
+                group_load(groups, group->name, group->owner);
+            }
             membership_unload(group);
         }
     }
@@ -200,7 +223,8 @@ static uint32_t topic_after(const struct metadata_view *view, struct bytes name)
 struct resolution {
     struct broker_shard *broker;
     struct membership *group;
-    struct member_heartbeat_op *op;
+    const struct op *op;
+    struct member_request *request;
     struct member_record wanted;
     int64_t resolved_end; /* As in struct membership_member. */
     struct region scratch;
@@ -209,7 +233,7 @@ struct resolution {
 
 static bool may_describe(const struct resolution *work, const struct view_topic *topic)
 {
-    return session_may(work->op->base.op.session, work->broker,
+    return session_may(work->op->session, work->broker,
                        (struct acl_action){ACL_DESCRIBE, ACL_TOPIC, topic->name});
 }
 
@@ -253,7 +277,7 @@ static enum pyr_err match_regex(struct resolution *work, struct pyr_error *reter
     char rights[SESSION_NAME_BYTES] = "";
     struct strbuf text = strbuf_of(rights, sizeof rights);
 
-    session_name_rights(work->op->base.op.session, work->broker, &text);
+    session_name_rights(work->op->session, work->broker, &text);
     TRY(topic_regex_compile(pattern, &work->scratch, &regex, reterr));
     TRY(grow_scan(work->group, pattern.count, reterr));
     struct topic_scan *scan = scan_of(work->group);
@@ -310,8 +334,8 @@ static enum pyr_err resolve(struct resolution *work, struct pyr_error *reterr)
                 member_partition_of(&topic->topic.id, (uint32_t)topic->topic.partition_count - 1);
         }
     }
-    work->op->request.given.topics = member_set_sort(topics, count);
-    work->op->request.given.metadata_end = end;
+    work->request->given.topics = member_set_sort(topics, count);
+    work->request->given.metadata_end = end;
     return PYR_OK;
 }
 
@@ -337,21 +361,30 @@ static void warn_ignored(struct broker_shard *broker,
     }
 }
 
-static bool serve_heartbeat(struct groups *groups,
-                            struct membership *group,
-                            struct member_heartbeat_op *op)
+static enum group_result apply_request(struct membership *group,
+                                       struct membership_member *member,
+                                       const struct member_request *request,
+                                       struct member_response *ret_response)
+{
+    return request->call == MEMBER_HEARTBEAT
+               ? membership_heartbeat(group, member, request, ret_response)
+               : mixed_serve(group, member, request, ret_response);
+}
+
+enum group_result members_serve(struct groups *groups,
+                                struct membership *group,
+                                struct membership_member *member,
+                                struct op *op,
+                                struct member_request *request,
+                                struct member_response *ret_response)
 {
     struct broker_shard *broker = groups->hosted->broker;
     int64_t metadata_end = service_metadata(broker)->applied_end;
-    struct member_request *request = &op->request;
-    struct membership_member *member = NULL;
-    enum group_result result = membership_identify(group, request, &member);
-    if (result != GROUP_OK) {
-        return finish_group_op(groups, &op->base, result);
-    }
+    enum group_result result = GROUP_OK;
     struct resolution work = {.broker = broker,
                               .group = group,
                               .op = op,
+                              .request = request,
                               .wanted = membership_merge(member, request),
                               .resolved_end = -1,
                               .scratch = {.io = broker->io, .bytes_max = OP_RESULTS_BYTES_MAX}};
@@ -365,7 +398,7 @@ static bool serve_heartbeat(struct groups *groups,
 
     set_timing(groups, group->name, group->kind, request);
     if (err == PYR_OK) {
-        result = membership_heartbeat(group, member, request, &op->response);
+        result = apply_request(group, member, request, ret_response);
     } else {
         result = err == PYR_ERR_INVALID ? GROUP_INVALID_REGEX : GROUP_PENDING;
     }
@@ -377,25 +410,58 @@ static bool serve_heartbeat(struct groups *groups,
                      request->interval_ms);
         request->given.topics = (struct bytes){0};
         is_stale = false;
-        result = membership_heartbeat(group, member, request, &op->response);
+        result = apply_request(group, member, request, ret_response);
     } else if (err != PYR_OK) {
-        op_set_message(&op->base.op, error.message);
+        op_set_message(op, error.message);
     }
-    op->response.assigned = region_copy(&op->base.op.results, op->response.assigned);
+    ret_response->assigned = region_copy(&op->results, ret_response->assigned);
     if (is_stale && request->given.metadata_end != metadata_end) {
-        op->response.interval_ms = MIN(op->response.interval_ms, MEMBER_HURRY_MS);
+        ret_response->interval_ms = MIN(ret_response->interval_ms, MEMBER_HURRY_MS);
     }
     region_clear(&work.scratch);
-    return finish_group_op(groups, &op->base, result);
+    return result;
 }
 
-static bool refuse_heartbeat(struct groups *groups,
-                             struct group_op *op,
-                             enum group_result result,
-                             const char *message)
+static enum group_result serve_heartbeat(struct groups *groups,
+                                         struct membership *group,
+                                         struct member_heartbeat_op *op)
 {
-    op->op.message = message;
-    return finish_group_op(groups, op, result);
+    struct membership_member *member = NULL;
+    enum group_result result = membership_identify(group, &op->request, &member);
+
+    return result != GROUP_OK
+               ? result
+               : members_serve(groups, group, member, &op->base.op, &op->request, &op->response);
+}
+
+/* Serve the join @op in a classic group that has members. The group stays as it is unless the join
+ * succeeds. */
+static bool serve_upgrade(struct groups *groups, struct member_heartbeat_op *op)
+{
+    struct group_op *base = &op->base;
+    const struct group_commit commit = groups_commit_of(groups, base);
+    const struct metadata_view *view = service_metadata(groups->hosted->broker);
+
+    /* A partition of a topic that this node does not know yet would seem to have no holder. */
+    if (!view->is_current || view->applied_end < view->received_end) {
+        return false;
+    }
+    group_load(groups, base->group, offsets_owner(groups->offsets, base->group));
+    const struct group *classic = coordinator_find(groups->coordinator, base->group);
+    struct membership *group = classic ? load_group(groups, &commit, op->kind) : NULL;
+    if (!group) {
+        return members_finish(groups, base, GROUP_PENDING);
+    }
+    enum group_result result = members_upgrade(groups, classic, group, &base->op);
+    if (result == GROUP_OK) {
+        result = serve_heartbeat(groups, group, op);
+    }
+    if (result == GROUP_OK) {
+        coordinator_hand_over(groups->coordinator, base->group);
+    } else {
+        membership_unload(group);
+    }
+    return members_finish(groups, base, result);
 }
 
 /* Serve a heartbeat for a group that is not loaded, and so has no members of this protocol. */
@@ -407,20 +473,26 @@ static bool serve_first(struct groups *groups, struct member_heartbeat_op *op)
     int64_t applied_end = offsets_end(groups->offsets);
 
     if (op->request.given.epoch != MEMBER_EPOCH_JOIN) {
-        return finish_group_op(groups, base,
-                               presence.kind == op->kind ? GROUP_UNKNOWN_MEMBER : GROUP_NOT_FOUND);
+        /* The group may have been downgraded after it removed the sender, which must join again.
+         * Kafka's GROUP_ID_NOT_FOUND would stop the consumer. */
+        bool may_join = presence.kind == op->kind || presence.member_count > 0;
+        return members_finish(groups, base, may_join ? GROUP_UNKNOWN_MEMBER : GROUP_NOT_FOUND);
     }
     if (!presence.exists && op->kind == GROUP_KIND_SHARE && applied_end < groups->growth_end) {
         groups->holds_commits = true; /* A commit in flight may create a classic group. */
         return false;
     }
-    if (presence.is_saving || applied_end < groups->barrier_end ||
-        !coordinator_unload(groups->coordinator, base->group)) {
+    if (presence.is_saving || applied_end < groups->barrier_end) {
+        return false;
+    }
+    if (presence.member_count > 0) {
+        return serve_upgrade(groups, op);
+    }
+    if (!coordinator_unload(groups->coordinator, base->group)) {
         return false;
     }
     struct membership *group = load_group(groups, &commit, op->kind);
-    return group ? serve_heartbeat(groups, group, op)
-                 : finish_group_op(groups, base, GROUP_PENDING);
+    return members_finish(groups, base, group ? serve_heartbeat(groups, group, op) : GROUP_PENDING);
 }
 
 bool members_heartbeat(struct groups *groups, struct group_op *op)
@@ -437,13 +509,8 @@ bool members_heartbeat(struct groups *groups, struct group_op *op)
     }
     if (presence.exists &&
         (presence.kind == GROUP_KIND_SHARE) != (heartbeat->kind == GROUP_KIND_SHARE)) {
-        return refuse_heartbeat(groups, op, GROUP_WRONG_KIND, GROUP_ID_TAKEN);
-    }
-    if (presence.kind == GROUP_KIND_CLASSIC && presence.member_count > 0) {
-        return refuse_heartbeat(
-            groups, op, GROUP_WRONG_KIND,
-            "the group has members that use the classic protocol; stop them all before "
-            "you change group.protocol");
+        op->op.message = GROUP_ID_TAKEN;
+        return members_finish(groups, op, GROUP_WRONG_KIND);
     }
     request->given.client = group_shorten(request->given.client, GROUP_ID_BYTES_MAX);
     request->given.host = group_shorten(session_host(op->op.session), GROUP_ID_BYTES_MAX);
@@ -454,9 +521,10 @@ bool members_heartbeat(struct groups *groups, struct group_op *op)
     request->id = op->member;
     request->account = op->op.account;
     if (op->op.results.has_failed) {
-        return finish_group_op(groups, op, GROUP_PENDING);
+        return members_finish(groups, op, GROUP_PENDING);
     }
-    return group ? serve_heartbeat(groups, group, heartbeat) : serve_first(groups, heartbeat);
+    return group ? members_finish(groups, op, serve_heartbeat(groups, group, heartbeat))
+                 : serve_first(groups, heartbeat);
 }
 
 bool members_evict(struct groups *groups, struct membership *group, struct group_op *op)
@@ -464,45 +532,14 @@ bool members_evict(struct groups *groups, struct membership *group, struct group
     struct membership_member *member = membership_member(group, op->member, op->instance);
 
     if (!member || (op->member.count > 0 && !bytes_equal(member->id, op->member))) {
-        return finish_group_op(groups, op, member ? GROUP_FENCED : GROUP_UNKNOWN_MEMBER);
+        return members_finish(groups, op, member ? GROUP_FENCED : GROUP_UNKNOWN_MEMBER);
     }
     membership_remove(group, member);
-    membership_raise_epoch(group);
-    return finish_group_op(groups, op, GROUP_OK);
+    membership_after_removal(group);
+    return members_finish(groups, op, GROUP_OK);
 }
 
 /* -- Describing -- */
-
-/* Encode @set for the classic protocol, as a subscription or else as an assignment. */
-static struct bytes encode_classic(const struct metadata_view *view,
-                                   struct bytes set,
-                                   bool is_subscription,
-                                   struct region *region)
-{
-    struct bytes *names = region_alloc(region, member_set_count(set), sizeof *names);
-    struct subscription_part *parts = region_alloc(region, member_set_count(set), sizeof *parts);
-    uint32_t count = 0;
-
-    for (uint32_t index = 0; names && parts && index < member_set_count(set); index++) {
-        const struct member_partition *partition = member_set_at(set, index);
-        const struct view_topic *topic = view_topic_by_id(view, &partition->topic);
-        if (topic) {
-            names[count] = topic->name;
-            parts[count++] = (struct subscription_part){topic->name, get_be32(partition->number)};
-        }
-    }
-    const struct subscription subscription = {.topics = names,
-                                              .topic_count = count,
-                                              .generation = -1};
-    size_t bytes = is_subscription ? subscription_put(&subscription, NULL)
-                                   : assignment_put(parts, count, NULL);
-    uint8_t *data = region_alloc(region, bytes, 1);
-    if (!data) {
-        return (struct bytes){0};
-    }
-    return (struct bytes){data, is_subscription ? subscription_put(&subscription, data)
-                                                : assignment_put(parts, count, data)};
-}
 
 /* Return the partitions of @record, including those that the member has yet to give up. */
 static struct bytes list_held(enum group_kind kind,
@@ -545,8 +582,8 @@ void members_describe(struct groups *groups, const struct membership *group, str
         row->instance = region_copy(results, record->instance);
         row->client = region_copy(results, record->client);
         row->host = region_copy(results, record->host);
-        row->metadata = encode_classic(view, record->topics, true, results);
+        row->metadata = members_encode_classic(view, record->topics, true, results);
         row->assignment =
-            encode_classic(view, list_held(group->kind, record, results), false, results);
+            members_encode_classic(view, list_held(group->kind, record, results), false, results);
     }
 }

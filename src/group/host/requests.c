@@ -93,6 +93,7 @@ static void copy_members(struct group_op *op, const struct group *group)
         row->host = region_copy(results, row->host);
         row->metadata = region_copy(results, row->metadata);
         row->assignment = region_copy(results, row->assignment);
+        row->protocols = (struct bytes){0};
     }
     op->members = rows;
     op->member_count = op->view.member_count;
@@ -100,9 +101,7 @@ static void copy_members(struct group_op *op, const struct group *group)
 
 void group_respond(struct groups *groups, struct group_op *op)
 {
-    bool is_ok = op->wait.result == GROUP_OK;
-
-    if (is_ok && op->skipped) {
+    if (op->wait.result == GROUP_OK && op->skipped) {
         struct pyr_error error;
         (void)err_set(&error, PYR_ERR_NOT_FOUND,
                       "the offset for partition %" PRId32
@@ -112,6 +111,19 @@ void group_respond(struct groups *groups, struct group_op *op)
         op_fail(groups->hosted->broker, &op->op, &error, (struct node_id){0});
         return;
     }
+    if (op->wait.result == GROUP_NO_SPACE) {
+        coordinator_explain_refusal(&op->op, "groups or offsets");
+    }
+    bool is_canceled =
+        op->wait.result == GROUP_PENDING && op->op.is_canceled && op->op.is_long_poll;
+    op_complete(groups->hosted->broker, &op->op,
+                is_canceled ? STATUS_CANCELED : status_of_result(op->wait.result));
+}
+
+void group_respond_classic(struct groups *groups, struct group_op *op)
+{
+    bool is_ok = op->wait.result == GROUP_OK;
+
     if (is_ok && op->op.kind == OP_GROUP_JOIN) {
         const struct group *group = coordinator_find(groups->coordinator, op->group);
         ASSERT(group); /* A group with members stays loaded. */
@@ -126,13 +138,7 @@ void group_respond(struct groups *groups, struct group_op *op)
         ASSERT(is_found);
         op->result.group_sync_response.assignment = region_copy(&op->op.results, member.assignment);
     }
-    if (op->wait.result == GROUP_NO_SPACE) {
-        coordinator_explain_refusal(&op->op, "groups or offsets");
-    }
-    bool is_canceled =
-        op->wait.result == GROUP_PENDING && op->op.is_canceled && op->op.is_long_poll;
-    op_complete(groups->hosted->broker, &op->op,
-                is_canceled ? STATUS_CANCELED : status_of_result(op->wait.result));
+    group_respond(groups, op);
 }
 
 /* Complete @op with the failure @result, and return true. @message is a constant or NULL. */
@@ -433,7 +439,9 @@ bool groups_fetch_offsets(struct groups *groups, struct group_op *op)
         const struct membership_member *member =
             group ? membership_member(group, op->member, (struct bytes){0}) : NULL;
         if (!member || member->record.epoch != op->generation) {
-            return refuse(groups, op, member ? GROUP_STALE_EPOCH : GROUP_UNKNOWN_MEMBER, NULL);
+            return refuse(groups, op,
+                          member ? member_stale_result(&member->record) : GROUP_UNKNOWN_MEMBER,
+                          NULL);
         }
     }
     groups_find_offsets(groups, op);
@@ -624,28 +632,15 @@ void group_generate_member_id(struct group_op *op, struct prng *prng)
     op->member = region_copy(&op->op.results, bytes_of_text(id));
 }
 
-static bool handle_join(struct groups *groups, struct group_op *op)
+/* Return the join @op as a request, after giving a new member its id. */
+static struct group_join_request join_request_of(struct groups *groups, struct group_op *op)
 {
     const struct wire_group_join *args = &op->args.group_join;
-    const struct group_presence group = groups_presence(groups, op->group);
 
-    if (group.kind == GROUP_KIND_SHARE ||
-        (group.kind == GROUP_KIND_CONSUMER && group.member_count > 0)) {
-        op->wait.result = GROUP_NO_COMMON_PROTOCOL;
-        op->op.message = group.kind == GROUP_KIND_SHARE
-                             ? GROUP_ID_TAKEN
-                             : "the group's members use group.protocol=consumer; stop them all "
-                               "before a classic or native consumer joins";
-        return true;
-    }
-    if (membership_find(&groups->memberships, op->group) ||
-        offsets_end(groups->offsets) < groups->barrier_end) {
-        return false;
-    }
     if (args->is_new && op->member.count == 0) {
         group_generate_member_id(op, &groups->hosted->broker->prng);
     }
-    const struct group_join_request joining = {
+    return (struct group_join_request){
         .caller = caller_of(groups, op),
         .is_new = args->is_new,
         .only_reserves_id = op->only_reserves_id,
@@ -656,6 +651,20 @@ static bool handle_join(struct groups *groups, struct group_op *op)
         .type = args->type,
         .protocols = args->protocols,
         .protocol_count = args->protocol_count};
+}
+
+static bool handle_join(struct groups *groups, struct group_op *op)
+{
+    if (groups_presence(groups, op->group).kind == GROUP_KIND_SHARE) {
+        op->wait.result = GROUP_NO_COMMON_PROTOCOL;
+        op->op.message = GROUP_ID_TAKEN;
+        return true;
+    }
+    if (membership_find(&groups->memberships, op->group) ||
+        offsets_end(groups->offsets) < groups->barrier_end) {
+        return false;
+    }
+    const struct group_join_request joining = join_request_of(groups, op);
 
     group_load(groups, op->group, joining.caller.account); /* GRP-3 */
     return coordinator_join(groups->coordinator, &joining, &op->wait);
@@ -669,6 +678,13 @@ bool groups_serve_member(struct groups *groups, struct group_op *op)
 
     if (membership && op->op.kind == OP_GROUP_LEAVE) {
         return members_evict(groups, membership, op);
+    }
+    if (membership && membership->kind == GROUP_KIND_CONSUMER && membership->member_count > 0) {
+        if (op->op.kind != OP_GROUP_JOIN) {
+            return members_serve_classic(groups, membership, op);
+        }
+        const struct group_join_request joining = join_request_of(groups, op);
+        return members_join_classic(groups, membership, op, &joining);
     }
     if (op->op.kind == OP_GROUP_JOIN) {
         is_handled = handle_join(groups, op);
@@ -685,7 +701,7 @@ bool groups_serve_member(struct groups *groups, struct group_op *op)
         op->op.deadline_ns = is_unlimited ? UINT64_MAX : op_timeout_ns(&op->op);
         groups_wait(groups, op);
     } else if (is_handled) {
-        group_respond(groups, op);
+        group_respond_classic(groups, op);
     }
     return is_handled;
 }
@@ -790,9 +806,13 @@ static enum group_result check_commit(const struct membership *group,
     if (caller->member.count == 0 && caller->instance.count == 0 && caller->generation <= 0) {
         return caller->is_transactional ? GROUP_OK : GROUP_NOT_EMPTY;
     }
-    enum group_result result = membership_check_commit(group, caller, op->args.offsets.offsets,
-                                                       op->args.offsets.offset_count);
-    return result == GROUP_UNKNOWN_MEMBER || op->has_member_epoch ? result : GROUP_UNSUPPORTED;
+    const struct membership_member *member =
+        membership_member(group, caller->member, (struct bytes){0});
+    if (member && !member_is_classic(&member->record) && !op->has_member_epoch) {
+        return GROUP_UNSUPPORTED;
+    }
+    return membership_check_commit(group, caller, op->args.offsets.offsets,
+                                   op->args.offsets.offset_count);
 }
 
 bool groups_commit_offsets(struct groups *groups, struct group_op *op)

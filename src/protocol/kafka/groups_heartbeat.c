@@ -3,10 +3,7 @@
  * ConsumerGroupHeartbeat and ConsumerGroupDescribe (KIP-848). ShareGroupHeartbeat and
  * ShareGroupDescribe (KIP-932) have a subset of their fields, and are served by the same code.
  */
-#include <stdlib.h>
-
 #include "group/group_limits.h"
-#include "kv/entry.h"
 #include "protocol/kafka/groups.h"
 
 /* Return the partitions of @set, grouped by topic. */
@@ -75,12 +72,6 @@ static bool is_partial_join(const struct kafka_consumer_group_heartbeat_request 
            !request->topic_partitions;
 }
 
-static int compare_names(const void *left, const void *right)
-{
-    return kv_compare(*(const struct bytes *)left, *(const struct bytes *)right);
-}
-
-/* The names are sorted, because a client may repeat its subscription in another order. */
 static struct bytes encode_names(struct kafka_call *call, const struct bytes *names, uint32_t count)
 {
     if (!names) {
@@ -90,7 +81,7 @@ static struct bytes encode_names(struct kafka_call *call, const struct bytes *na
         memcpy(KAFKA_NEW(call, struct bytes, count), names, count * sizeof *names);
     uint8_t *data = KAFKA_NEW(call, uint8_t, member_names_put(names, count, NULL));
 
-    qsort(sorted, count, sizeof *sorted, compare_names);
+    member_names_sort(sorted, count);
     return (struct bytes){data, member_names_put(sorted, count, data)};
 }
 
@@ -222,6 +213,8 @@ void kafka_handle_share_group_heartbeat(struct kafka_call *call)
 
 /* -- Describing -- */
 
+enum { MEMBER_TYPE_CLASSIC, MEMBER_TYPE_CONSUMER };
+
 /* The state of one request. */
 struct group_description {
     enum group_kind kind;
@@ -277,7 +270,7 @@ static void describe_member(struct kafka_call *call,
         .client_host = kafka_format(call, "/%.*s", (int)record.host.count, record.host.data),
         .subscribed_topic_names = names,
         .subscribed_topic_regex = record.regex,
-        .member_type = 1};
+        .member_type = member_is_classic(&record) ? MEMBER_TYPE_CLASSIC : MEMBER_TYPE_CONSUMER};
     while (member_name_next(&record.names, &names[row->subscribed_topic_names_count])) {
         row->subscribed_topic_names_count++;
     }

@@ -20,6 +20,8 @@ static void on_joined(struct kafka_call *call, struct op *op, void *ctx)
     response->error_code = kafka_group_error(op);
     if (op->status == STATUS_OK || op->status == STATUS_GROUP_ID_RESERVED) {
         response->member_id = join->member;
+    } else if (join->view.kind == GROUP_KIND_CONSUMER) { /* Kafka repeats no id in this case. */
+        response->member_id = bytes_of_text("");
     }
     if (op->status != STATUS_OK) {
         return;

@@ -4,12 +4,16 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "assign/consumer_protocol.h"
 #include "base/endian.h"
 #include "base/time_units.h"
 #include "group/offsets.h"
 #include "record/iterator.h"
 
 enum { ADMIN_TIMEOUT_MS = 1000, RESOURCE_GROUP = 32, TEXT_BYTES = 24, FETCH_BYTES = 16 << 10 };
+
+/* Enough for any subscription or assignment. */
+enum { CLASSIC_BYTES = 256 };
 
 #define ATTEMPT_TIMEOUT_NS (3 * NS_PER_S)
 
@@ -51,7 +55,9 @@ static uint32_t topic_by_name(struct bytes name)
 
 static struct bytes group_of(int16_t api)
 {
-    bool is_consumer = api == KAFKA_API_ConsumerGroupHeartbeat || api == KAFKA_API_OffsetCommit;
+    bool is_consumer = api == KAFKA_API_ConsumerGroupHeartbeat || api == KAFKA_API_OffsetCommit ||
+                       api == KAFKA_API_OffsetFetch ||
+                       (api >= KAFKA_API_JoinGroup && api <= KAFKA_API_SyncGroup);
     return bytes_of_text(is_consumer ? SIM_CONSUMER_GROUP : SIM_SHARE_GROUP);
 }
 
@@ -94,6 +100,17 @@ const struct view_partition *member_client_route(struct member_client *client,
                           offsets_partition(group_of(request->api), OFFSETS_PARTITIONS));
 }
 
+uint32_t member_client_partitions(struct member_client *client)
+{
+    const struct metadata_view *view = draw_view(client);
+    uint32_t partitions = 0;
+    for (uint32_t partition = 0; view && partition < SIM_MEMBER_PARTITIONS; partition++) {
+        const struct view_topic *topic = view_topic_by_name(view, topic_name(partition));
+        partitions |= view_partition(topic, index_in_topic(partition)) ? 1U << partition : 0;
+    }
+    return partitions;
+}
+
 /* -- Requests -- */
 
 #define SEND(client, Name, name, version, ...)                     \
@@ -108,9 +125,14 @@ static struct bytes text_of(struct member_client *client, uint32_t number)
     return number > 0 ? region_copy(&client->kafka.region, bytes_of_text(text)) : (struct bytes){0};
 }
 
-#define MEMBER_OF(client)                        \
-    .group_id = group_of((client)->request.api), \
-    .member_id = text_of(client, (client)->request.member)
+static struct bytes member_id_of(struct member_client *client)
+{
+    return client->request.is_classic ? bytes_of_text(client->request.id.text)
+                                      : text_of(client, client->request.member);
+}
+
+#define MEMBER_OF(client) \
+    .group_id = group_of((client)->request.api), .member_id = member_id_of(client)
 
 static void send_heartbeat(struct member_client *client)
 {
@@ -154,6 +176,82 @@ static void send_heartbeat(struct member_client *client)
              .server_assignor = bytes_of_text(request->wants_range ? "range" : "uniform"),
              .topic_partitions = owned,
              .topic_partitions_count = request->owned ? SIM_MEMBER_TOPICS : 0);
+    }
+}
+
+/* Fill @parts with @partitions, and return their number. */
+static uint32_t list_parts(uint32_t partitions, struct subscription_part *parts)
+{
+    uint32_t count = 0;
+    for (uint32_t partition = 0; partition < SIM_MEMBER_PARTITIONS; partition++) {
+        parts[count] =
+            (struct subscription_part){topic_name(partition), (uint32_t)index_in_topic(partition)};
+        count += partitions >> partition & 1;
+    }
+    return count;
+}
+
+static void send_join(struct member_client *client)
+{
+    const struct sim_member_request *request = &client->request;
+    struct bytes names[SIM_MEMBER_TOPICS];
+    struct subscription_part parts[SIM_MEMBER_PARTITIONS];
+    struct subscription subscription = {.topics = names,
+                                        .parts = parts,
+                                        .part_count = list_parts(request->owned, parts),
+                                        .generation = -1};
+    uint8_t data[CLASSIC_BYTES];
+    for (uint32_t topic = 0; topic < SIM_MEMBER_TOPICS; topic++) {
+        names[subscription.topic_count] = topic_name(topic);
+        subscription.topic_count += request->topics >> topic & 1;
+    }
+    struct kafka_join_group_request_protocol protocol = {
+        bytes_of_text("simulated"),
+        {data, subscription_put(&subscription, data)}};
+    SEND(client, JoinGroup, join_group, 9, MEMBER_OF(client),
+         .group_instance_id = text_of(client, request->instance),
+         .session_timeout_ms = SIM_SESSION_MS, .rebalance_timeout_ms = SIM_SESSION_MS,
+         .protocol_type = bytes_of_text(request->type ? request->type : "consumer"),
+         .protocols = &protocol, .protocols_count = 1);
+}
+
+static void send_sync(struct member_client *client)
+{
+    const struct sim_member_request *request = &client->request;
+    const struct sim_member_id *owners = request->plan.owners;
+    struct kafka_sync_group_request_assignment rows[SIM_MEMBER_PARTITIONS];
+    uint8_t data[SIM_MEMBER_PARTITIONS][CLASSIC_BYTES] = {0};
+    for (uint32_t row = 0; row < SIM_MEMBER_PARTITIONS; row++) { /* Some rows are the same. */
+        struct subscription_part parts[SIM_MEMBER_PARTITIONS];
+        uint32_t partitions = 0;
+        for (uint32_t other = 0; other < SIM_MEMBER_PARTITIONS; other++) {
+            partitions |= strcmp(owners[row].text, owners[other].text) == 0 ? 1U << other : 0;
+        }
+        size_t bytes = assignment_put(parts, list_parts(partitions, parts), data[row]);
+        put_be32(data[row] + bytes - sizeof(uint32_t), request->has_user_data);
+        rows[row] = (struct kafka_sync_group_request_assignment){
+            bytes_of_text(owners[row].text),
+            {data[row], bytes + request->has_user_data}};
+    }
+    SEND(client, SyncGroup, sync_group, 5, MEMBER_OF(client), .generation_id = request->epoch,
+         .group_instance_id = text_of(client, request->instance),
+         .protocol_type = bytes_of_text(request->type ? request->type : "consumer"),
+         .protocol_name = bytes_of_text("simulated"), .assignments = rows,
+         .assignments_count = request->plan.is_leader ? SIM_MEMBER_PARTITIONS : 0);
+}
+
+static void send_classic(struct member_client *client)
+{
+    const struct sim_member_request *request = &client->request;
+    if (request->api == KAFKA_API_JoinGroup) {
+        send_join(client);
+    } else if (request->api == KAFKA_API_SyncGroup) {
+        send_sync(client);
+    } else if (request->api == KAFKA_API_Heartbeat) {
+        SEND(client, Heartbeat, heartbeat, 4, MEMBER_OF(client), .generation_id = request->epoch,
+             .group_instance_id = text_of(client, request->instance));
+    } else {
+        SEND(client, LeaveGroup, leave_group, 2, MEMBER_OF(client));
     }
 }
 
@@ -279,8 +377,15 @@ static void send_for_offsets(struct member_client *client)
         struct kafka_offset_commit_request_topic topic = {.name = name,
                                                           .partitions = &row,
                                                           .partitions_count = 1};
-        SEND(client, OffsetCommit, offset_commit, 9, MEMBER_OF(client),
+        SEND(client, OffsetCommit, offset_commit, request->is_classic ? 8 : 9, MEMBER_OF(client),
              .generation_id_or_member_epoch = request->epoch, .topics = &topic, .topics_count = 1);
+    } else if (request->api == KAFKA_API_OffsetFetch) {
+        int32_t index = index_in_topic(request->partition);
+        struct kafka_offset_fetch_request_topic topic = {.name = name,
+                                                         .partition_indexes = &index,
+                                                         .partition_indexes_count = 1};
+        SEND(client, OffsetFetch, offset_fetch, 7, .group_id = group_of(request->api),
+             .topics = &topic, .topics_count = 1);
     } else if (request->api == KAFKA_API_AlterShareGroupOffsets) {
         struct kafka_share_reset_request_partition row = {.start_offset = request->offset};
         struct kafka_share_reset_request_topic topic = {.topic_name = name,
@@ -305,6 +410,12 @@ static void send_request(struct member_client *client)
     case KAFKA_API_ConsumerGroupHeartbeat:
     case KAFKA_API_ShareGroupHeartbeat:
         send_heartbeat(client);
+        break;
+    case KAFKA_API_JoinGroup:
+    case KAFKA_API_SyncGroup:
+    case KAFKA_API_Heartbeat:
+    case KAFKA_API_LeaveGroup:
+        send_classic(client);
         break;
     case KAFKA_API_ShareFetch:
     case KAFKA_API_ShareAcknowledge:
@@ -339,6 +450,82 @@ static void take_assignment(struct member_client *client,
             client->response.assigned |= 1U << topic << row->partitions[place];
         }
     }
+}
+
+static struct sim_member_id id_of(struct bytes text)
+{
+    struct sim_member_id id = {0};
+    ASSERT(text.count < sizeof id.text);
+    memcpy(id.text, text.data, text.count);
+    return id;
+}
+
+static uint32_t read_parts(struct subscription_walk *walk)
+{
+    uint32_t partitions = 0;
+    for (struct subscription_part part; subscription_part(walk, &part);) {
+        partitions |= 1U << topic_by_name(part.topic) << part.number;
+    }
+    return partitions;
+}
+
+/* Return the member that gets @partition: its subscribers take turns. As with a cooperative
+ * assignor, it stays unassigned while another member owns it. */
+static struct sim_member_id choose_owner(const struct kafka_join_group_response *from,
+                                         uint32_t partition)
+{
+    const struct kafka_join_group_response_member *chosen = NULL;
+    for (uint32_t turn = 0; turn < from->members_count; turn++) {
+        const struct kafka_join_group_response_member *member =
+            &from->members[(partition + turn) % from->members_count];
+        struct subscription_walk walk;
+        subscription_begin(&walk, member->metadata);
+        for (struct bytes name; subscription_topic(&walk, &name);) {
+            chosen = !chosen && bytes_equal(name, topic_name(partition)) ? member : chosen;
+        }
+        subscription_parts(&walk);
+        if ((read_parts(&walk) >> partition & 1) && member != chosen) {
+            return (struct sim_member_id){0};
+        }
+    }
+    return chosen ? id_of(chosen->member_id) : (struct sim_member_id){0};
+}
+
+static int16_t take_joined(struct member_client *client,
+                           const struct kafka_join_group_response *from)
+{
+    struct sim_member_response *response = &client->response;
+    response->id = id_of(from->member_id);
+    response->epoch = from->generation_id;
+    response->has_leader = from->leader.count > 0;
+    response->plan.is_leader = from->members_count > 0;
+    response->plan.partitions = response->plan.is_leader ? member_client_partitions(client) : 0;
+    for (uint32_t partition = 0; partition < SIM_MEMBER_PARTITIONS; partition++) {
+        if (response->plan.partitions >> partition & 1) {
+            response->plan.owners[partition] = choose_owner(from, partition);
+        }
+    }
+    return from->error_code;
+}
+
+static int16_t take_synced(struct sim_member_response *response,
+                           const struct kafka_sync_group_response *from)
+{
+    struct subscription_walk walk;
+    assignment_begin(&walk, from->assignment);
+    response->has_assignment = true;
+    response->assigned = read_parts(&walk);
+    return from->error_code;
+}
+
+static int16_t take_offset(struct sim_member_response *response,
+                           const struct kafka_offset_fetch_response *from)
+{
+    if (from->error_code != KAFKA_NONE) {
+        return from->error_code;
+    }
+    response->offset = from->topics->partitions->committed_offset;
+    return from->topics->partitions->error_code;
 }
 
 static void add_delivery(struct sim_member_response *response,
@@ -472,6 +659,16 @@ static int16_t take_response(struct member_client *client,
         take_assignment(client, from->share_group_heartbeat.member_epoch,
                         from->share_group_heartbeat.assignment);
         return from->share_group_heartbeat.error_code;
+    case KAFKA_API_JoinGroup:
+        return take_joined(client, &from->join_group);
+    case KAFKA_API_SyncGroup:
+        return take_synced(&client->response, &from->sync_group);
+    case KAFKA_API_Heartbeat:
+        return from->heartbeat.error_code;
+    case KAFKA_API_LeaveGroup:
+        return from->leave_group.error_code;
+    case KAFKA_API_OffsetFetch:
+        return take_offset(&client->response, &from->offset_fetch);
     case KAFKA_API_ShareFetch:
         return take_fetched(client, &from->share_fetch);
     case KAFKA_API_ShareAcknowledge:

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A Kafka client for one KIP-848 group and one share group, shared by the fuzzer and by directed
- * tests. Like txn_client.h, it makes one attempt and never retries.
+ * A Kafka client for one consumer group, in either protocol, and one share group, shared by the
+ * fuzzer and by directed tests. Like txn_client.h, it makes one attempt and never retries.
  *
  * The groups read the first three topics of txn_client.h and the dead-letter topic. Topics and
  * partitions are numbered in that order, so that a set of either is a bitmask. Only the dead-letter
@@ -37,6 +37,18 @@ struct sim_delivery {
     int8_t ack; /* SHARE_GAP or SHARE_ACCEPT, until the caller changes it. */
 };
 
+/* A member id that the coordinator has generated. */
+struct sim_member_id {
+    char text[64];
+};
+
+/* What the leader of a classic group has computed. */
+struct sim_plan {
+    bool is_leader;
+    uint32_t partitions; /* Those that the leader knows. */
+    struct sim_member_id owners[SIM_MEMBER_PARTITIONS];
+};
+
 struct sim_member_request {
     int16_t api;
     uint32_t member;   /* Stands for the member id. */
@@ -47,8 +59,13 @@ struct sim_member_request {
     bool is_unchanged; /* The heartbeat leaves out `topics` and `owned`. */
     bool has_regex;    /* The heartbeat gives `topics` as a regular expression. */
     bool wants_range;
+    bool is_classic; /* The member has `id` instead of `member`. */
+    struct sim_member_id id;
+    struct sim_plan plan; /* For SyncGroup. */
+    const char *type;     /* For JoinGroup: the protocol type; NULL: consumer. */
+    bool has_user_data;   /* For SyncGroup: the assignments have some. */
     const char *reset;  /* For IncrementalAlterConfigs: share.auto.offset.reset; NULL: earliest. */
-    uint32_t partition; /* To commit or reset. A share session opens on its leader. */
+    uint32_t partition; /* To commit, look up or reset. A share session opens on its leader. */
     int64_t offset;     /* To commit, reset to, or fetch dead letters from. */
     int32_t wait_ms;
     int32_t records_max;
@@ -62,11 +79,14 @@ struct sim_member_response {
     int32_t epoch;
     bool has_assignment;
     uint32_t assigned;
+    struct sim_member_id id; /* This and the next two are from JoinGroup. */
+    bool has_leader;         /* The group is classic. */
+    struct sim_plan plan;
     int16_t fetch_errors[SIM_DLQ];
     int16_t ack_errors[SIM_DLQ]; /* SIM_TXN_NO_RESPONSE if the partition is left out. */
     int64_t starts[SIM_DLQ];
     int64_t lags[SIM_DLQ];
-    int64_t offset; /* Of the next dead letter. */
+    int64_t offset; /* The committed one, or that of the next dead letter. */
     int64_t high_watermark;
     uint32_t delivery_count;
     struct sim_delivery deliveries[SIM_DELIVERIES_MAX];
@@ -94,6 +114,9 @@ struct member_client {
  * valid until the simulation runs. */
 const struct view_partition *member_client_route(struct member_client *client,
                                                  const struct sim_member_request *request);
+
+/** Return the set of partitions that exist according to a random node. */
+uint32_t member_client_partitions(struct member_client *client);
 
 /** Send @request. The client must not be busy. An open share session stays on its connection. */
 void member_client_send(struct member_client *client, const struct sim_member_request *request);

@@ -122,6 +122,9 @@ enum fuzz_fault {
     X(member_revocations)                                                                       \
     X(member_commits)                                                                           \
     X(member_stale_commits)                                                                     \
+    X(member_upgrades)                                                                          \
+    X(member_downgrades)                                                                        \
+    X(member_offset_checks)                                                                     \
     X(member_expulsions)                                                                        \
     X(share_finished)                                                                           \
     X(share_renewals)                                                                           \

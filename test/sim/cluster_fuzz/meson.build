@@ -20,7 +20,7 @@ cluster_fuzz_lib = static_library('cluster_fuzz',
   'model_txn.c',
   'check_txn.c',
   'fault_txn.c',
-  'workload_members.c',
+  'workload_classic.c', 'workload_members.c',
   'workload_share.c',
   'workload_tier.c',
   implicit_include_directories: false, dependencies: [cluster_sim_dep, history_dep], override_options: off_data_path)

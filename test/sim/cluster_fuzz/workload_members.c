@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Members of a KIP-848 group and of a share group. They join, leave, crash, stall, lose responses,
- * change their subscriptions and are slow to give partitions back, while a topic grows.
+ * change their subscriptions and are slow to give partitions back, while a topic grows. In some
+ * runs, the consumers also change between the KIP-848 and the classic protocol. No confirmed offset
+ * may be lost.
  *
  * A member has a lease: neither its session nor its rebalance timeout can end until SIM_SESSION_MS
  * after it sent a successful heartbeat that left it nothing to give back. Only members with a lease
@@ -14,7 +16,7 @@
 
 #include "node/service/settings.h"
 
-enum { HEARTBEAT_MS = 500, ADMIN_MS = 300, GROW_MS = 15000 };
+enum { HEARTBEAT_MS = 500, ADMIN_MS = 300, GROW_MS = 15000, ROLL_MS = 12000 };
 
 /* A member may stall for two sessions, and then has to wait for the session of another. */
 enum { PROGRESS_MS = 3 * SIM_SESSION_MS };
@@ -36,8 +38,9 @@ static bool must_leave(const struct fuzz_member *member)
 
 /* -- Requests of members -- */
 
-static void subscribe(struct fuzz_groups *groups, struct fuzz_member *member)
+void member_workload_subscribe(struct fuzz_member *member)
 {
+    struct fuzz_groups *groups = member->groups;
     uint32_t topics = groups_below(groups, 1U << SIM_MEMBER_TOPICS) & ~(1U << SIM_TXN_RIGHT);
     member->state.topics = topics != 0 ? topics : 1U << SIM_DLQ;
     member->state.has_regex = !is_share(member) && groups_below(groups, 3) == 0;
@@ -45,16 +48,22 @@ static void subscribe(struct fuzz_groups *groups, struct fuzz_member *member)
     member->state.is_unchanged = false;
 }
 
-/* Replace @member with a new process. The first member is static. */
-static void restart(struct fuzz_groups *groups, struct fuzz_member *member)
+/* The first member is static. */
+void member_workload_restart(struct fuzz_member *member)
 {
+    struct fuzz_groups *groups = member->groups;
     member->state = (struct sim_member_request){
         .api = is_share(member) ? KAFKA_API_ShareGroupHeartbeat : KAFKA_API_ConsumerGroupHeartbeat,
         .member = ++groups->id_count,
         .instance = member == groups->members};
+    if (groups->wants_classic && !is_share(member)) {
+        member->state.api = KAFKA_API_JoinGroup;
+        member->state.is_classic = true;
+        member->is_cooperative = groups_below(groups, 2) == 0;
+    }
     member->assigned = 0;
     member->lease_ns = 0;
-    subscribe(groups, member);
+    member_workload_subscribe(member);
 }
 
 /* Return a commit by @member for the first of @partitions. */
@@ -62,6 +71,8 @@ static struct sim_member_request commit_of(const struct fuzz_member *member, uin
 {
     return (struct sim_member_request){.api = KAFKA_API_OffsetCommit,
                                        .member = member->state.member,
+                                       .is_classic = member->state.is_classic,
+                                       .id = member->state.id,
                                        .epoch = member->state.epoch,
                                        .partition = (uint32_t)__builtin_ctz(partitions)};
 }
@@ -78,13 +89,29 @@ static void prepare_heartbeat(struct fuzz_groups *groups, struct fuzz_member *me
         state->epoch = -1;
         member->lease_ns = 0;
     } else if (groups_misbehave(groups, 150)) {
-        restart(groups, member);
+        member_workload_restart(member);
     } else if (groups_misbehave(groups, 30)) {
-        subscribe(groups, member);
-    } else if (state->epoch > 0 && groups_misbehave(groups, 30)) {
+        member_workload_subscribe(member);
+    } else if (state->epoch > 0 && groups_misbehave(groups, member_is_outdated(member) ? 4 : 30)) {
         state->epoch = state->instance > 0 ? -2 : -1;
         state->owned = 0;
     }
+}
+
+/* Commit or look up the offset of one of the partitions that @member owns. */
+static void send_for_offset(struct fuzz_groups *groups, struct fuzz_member *member)
+{
+    uint32_t some =
+        member->state.owned & (UINT32_MAX << groups_below(groups, SIM_MEMBER_PARTITIONS));
+    struct sim_member_request request = commit_of(member, some ? some : member->state.owned);
+    if (groups_below(groups, 2) == 0 && groups->commit_count + 1 < FUZZ_COMMITS_MAX) {
+        request.offset = ++groups->commit_count;
+        groups->is_commit_unsure[request.offset] = true;
+    } else {
+        request.api = KAFKA_API_OffsetFetch;
+        member->confirmed_offset = groups->confirmed_offsets[request.partition];
+    }
+    member_client_send(&member->client, &request);
 }
 
 static void member_step(struct fuzz_groups *groups, struct fuzz_member *member)
@@ -99,19 +126,21 @@ static void member_step(struct fuzz_groups *groups, struct fuzz_member *member)
                              member->former.epoch < state->epoch && groups_misbehave(groups, 6);
     if (member->is_former_sent) {
         member_client_send(&member->client, &member->former);
-    } else if (!is_share(member) && state->owned != 0 && groups_misbehave(groups, 6)) {
-        const struct sim_member_request commit = commit_of(member, state->owned);
-        member_client_send(&member->client, &commit);
+    } else if (!is_share(member) && state->owned != 0 && groups_misbehave(groups, 4)) {
+        send_for_offset(groups, member);
     } else {
-        prepare_heartbeat(groups, member);
+        if (state->is_classic) {
+            classic_workload_prepare(member);
+        } else {
+            prepare_heartbeat(groups, member);
+        }
         member_client_send(&member->client, state);
     }
 }
 
 /* -- Responses to members -- */
 
-/* MBR-1 */
-static void check_holders(struct fuzz_groups *groups)
+void member_workload_check_holders(struct fuzz_groups *groups)
 {
     uint32_t held = 0;
     for (uint32_t index = 0; index < FUZZ_CONSUMER_MEMBERS; index++) {
@@ -149,7 +178,7 @@ static void take_assignment(struct fuzz_groups *groups, struct fuzz_member *memb
         member->lease_ns = member->client.sent_ns + SIM_SESSION_MS * NS_PER_MS;
     }
     member->has_lost_response = false;
-    check_holders(groups);
+    member_workload_check_holders(groups);
 }
 
 /* Return whether the request of @member may fail with @error (MBR-2). */
@@ -163,7 +192,11 @@ static bool may_fail(const struct fuzz_member *member, int16_t error)
     case KAFKA_GROUP_ID_NOT_FOUND:
         return !has_lease(member) || member->is_former_sent;
     case KAFKA_FENCED_MEMBER_EPOCH: /* The coordinator remembers only one earlier epoch. */
+    case KAFKA_ILLEGAL_GENERATION:  /* MBR-6 */
         return !has_lease(member) || member->has_lost_response;
+    case KAFKA_REBALANCE_IN_PROGRESS:
+    case KAFKA_MEMBER_ID_REQUIRED:
+        return member->state.is_classic;
     default:
         return txn_client_is_retriable(error);
     }
@@ -178,7 +211,39 @@ static void on_heartbeat(struct fuzz_groups *groups, struct fuzz_member *member,
         member->state.is_unchanged = false;
     } else { /* A join is not repeated, because a late one would give up the partitions. */
         groups->fuzz->result->counts[FUZZ_COUNT_member_expulsions] += member->state.epoch > 0;
-        restart(groups, member);
+        member_workload_restart(member);
+    }
+}
+
+static void on_committed(struct fuzz_groups *groups, const struct fuzz_member *member)
+{
+    const struct sim_member_request *request = &member->client.request;
+    int16_t error = member->client.response.error;
+    int64_t *confirmed = &groups->confirmed_offsets[request->partition];
+    if (member->is_former_sent && error == KAFKA_NONE) { /* MBR-4 */
+        fuzz_violate(groups->fuzz,
+                     "member %u committed an offset of partition %u, which it had given back",
+                     request->member, request->partition);
+    } else if (!txn_client_is_retriable(error)) {
+        groups->is_commit_unsure[request->offset] = false;
+        *confirmed = MAX(*confirmed, error == KAFKA_NONE ? request->offset : 0);
+        fuzz_count(groups->fuzz, error == KAFKA_NONE ? FUZZ_COUNT_member_commits
+                                                     : FUZZ_COUNT_member_stale_commits);
+    }
+}
+
+static void check_offset(struct fuzz_groups *groups, const struct fuzz_member *member)
+{
+    const struct sim_member_response *response = &member->client.response;
+    int64_t offset = MAX(response->offset, 0);
+    if (response->error != KAFKA_NONE || member->confirmed_offset == 0) {
+        return;
+    }
+    fuzz_count(groups->fuzz, FUZZ_COUNT_member_offset_checks);
+    if (offset < member->confirmed_offset && !groups->is_commit_unsure[offset]) {
+        fuzz_violate(groups->fuzz, "partition %u has the offset %lld, but %lld was committed",
+                     member->client.request.partition, (long long)response->offset,
+                     (long long)member->confirmed_offset);
     }
 }
 
@@ -198,15 +263,14 @@ static void on_member_done(void *ctx)
     if (response->error != KAFKA_NONE && !may_fail(member, response->error)) {
         fuzz_violate(groups->fuzz, "member %u: %s failed with Kafka's error %d", request->member,
                      api, response->error);
-    } else if (request->api != KAFKA_API_OffsetCommit) {
+    } else if (request->api == KAFKA_API_OffsetCommit) {
+        on_committed(groups, member);
+    } else if (request->api == KAFKA_API_OffsetFetch) {
+        check_offset(groups, member);
+    } else if (request->is_classic) {
+        classic_workload_on_done(member);
+    } else {
         on_heartbeat(groups, member, response->error);
-    } else if (member->is_former_sent && response->error == KAFKA_NONE) { /* MBR-4 */
-        fuzz_violate(groups->fuzz,
-                     "member %u committed an offset of partition %u, which it had given back",
-                     request->member, request->partition);
-    } else if (!txn_client_is_retriable(response->error)) {
-        fuzz_count(groups->fuzz, response->error == KAFKA_NONE ? FUZZ_COUNT_member_commits
-                                                               : FUZZ_COUNT_member_stale_commits);
     }
     member->next_ns =
         groups_within(groups, groups_misbehave(groups, 80) ? 2 * SIM_SESSION_MS : HEARTBEAT_MS);
@@ -414,12 +478,13 @@ void member_workload_init(struct fuzz *fuzz)
                                       KAFKA_API_DeleteGroups};
     groups->rewind.api = rewinds[fuzz->options->seed % COUNT_OF(rewinds)];
     groups->rewind.partition = groups_below(groups, SIM_DLQ);
+    groups->changes_protocol = groups_below(groups, 2) == 0;
     client_init(groups, &groups->admin, on_admin_done, groups);
     for (uint32_t index = 0; index < FUZZ_MEMBERS; index++) {
         struct fuzz_member *member = &groups->members[index];
         member->groups = groups;
         client_init(groups, &member->client, on_member_done, member);
-        restart(groups, member);
+        member_workload_restart(member);
     }
     for (uint32_t index = 0; index < FUZZ_SHARE_CONSUMERS; index++) {
         struct fuzz_share_consumer *consumer = &groups->consumers[index];
@@ -452,6 +517,11 @@ void member_workload_step(struct fuzz *fuzz)
     }
     check_progress(groups);
     admin_step(groups);
+    if (groups->changes_protocol && groups->change_ns <= cluster_sim_now_ns(fuzz->cluster) &&
+        !fuzz->is_draining) {
+        groups->wants_classic = !groups->wants_classic;
+        groups->change_ns = groups_within(groups, ROLL_MS);
+    }
     for (uint32_t index = 0; groups->stage >= GROUPS_GROW && index < FUZZ_MEMBERS; index++) {
         member_step(groups, &groups->members[index]);
     }

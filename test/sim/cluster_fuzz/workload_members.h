@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The fuzzer's KIP-848 group and share group: their members and their operator
- * (workload_members.c), and the share consumers (workload_share.c). They read what the
- * transactional producers write.
+ * The fuzzer's KIP-848 group and share group: their members and their operator (workload_members.c,
+ * workload_classic.c), and the share consumers (workload_share.c). They read what the transactional
+ * producers write.
  */
 #pragma once
 
@@ -13,6 +13,7 @@ enum {
     FUZZ_CONSUMER_MEMBERS = 4,
     FUZZ_MEMBERS = FUZZ_CONSUMER_MEMBERS + 2, /* The last ones are in the share group. */
     FUZZ_SHARE_CONSUMERS = 4,
+    FUZZ_COMMITS_MAX = 1 << 14,
 };
 
 struct fuzz_member {
@@ -25,6 +26,12 @@ struct fuzz_member {
     bool has_lost_response; /* Since the last successful heartbeat. */
     struct sim_member_request former; /* A commit for a partition that was revoked, or zero. */
     bool is_former_sent;              /* The pending request is that commit. */
+    int64_t confirmed_offset;         /* Of its partition, when the pending OffsetFetch was sent. */
+
+    /* For a classic member. */
+    bool is_cooperative;
+    bool has_leader;  /* As in the response to its last join. */
+    uint64_t join_ns; /* When it sent that join. */
 };
 
 struct fuzz_share_consumer {
@@ -81,6 +88,14 @@ struct fuzz_groups {
     int64_t dlq_offset;
     struct fuzz_progress progress;
     struct sim_member_request rewind; /* Zero if this run has none. */
+    /* In half of the runs, the consumers keep being rolled from one protocol to the other. */
+    bool changes_protocol;
+    bool wants_classic;
+    uint64_t change_ns;
+    /* Each commit has the next offset. One without a response may take effect at any time. */
+    int64_t commit_count;
+    int64_t confirmed_offsets[SIM_MEMBER_PARTITIONS];
+    bool is_commit_unsure[FUZZ_COMMITS_MAX];
     struct fuzz_member members[FUZZ_MEMBERS];
     struct fuzz_share_consumer consumers[FUZZ_SHARE_CONSUMERS];
     struct fuzz_share_offset offsets[SIM_DLQ][MODEL_TXN_RECORDS_MAX];
@@ -102,6 +117,28 @@ static inline uint64_t groups_within(struct fuzz_groups *groups, uint32_t ms)
 {
     return cluster_sim_now_ns(groups->fuzz->cluster) + groups_below(groups, ms) * NS_PER_MS;
 }
+
+/** Return whether @member is due to be restarted with the other protocol. */
+static inline bool member_is_outdated(const struct fuzz_member *member)
+{
+    return member - member->groups->members < FUZZ_CONSUMER_MEMBERS &&
+           member->state.is_classic != member->groups->wants_classic;
+}
+
+/** Replace @member with a new process. */
+void member_workload_restart(struct fuzz_member *member);
+
+/** Give @member a random subscription. */
+void member_workload_subscribe(struct fuzz_member *member);
+
+/** Check that no two members with a lease own the same partition (MBR-1, MBR-5). */
+void member_workload_check_holders(struct fuzz_groups *groups);
+
+/** Set the next request of the classic @member. */
+void classic_workload_prepare(struct fuzz_member *member);
+
+/** Handle the response to the request that classic_workload_prepare() has set. */
+void classic_workload_on_done(struct fuzz_member *member);
 
 /** Send the request of @consumer if it is due. */
 void share_workload_step(struct fuzz_share_consumer *consumer);

@@ -3,20 +3,26 @@
  * Tests of KIP-848 consumer groups and share groups. Every change goes through an offsets table,
  * from which a failover loads the group again.
  *
- * Covers group/membership.c, group/reconcile.c, group/target.c, group/member_record.c and
- * group/topic_regex.c.
+ * Covers group/membership.c, group/reconcile.c, group/target.c, group/mixed.c,
+ * group/member_record.c and group/topic_regex.c.
  */
 #include <stdio.h>
 
 #include "base/prng.h"
 #include "base/time_units.h"
 #include "group/group_limits.h"
-#include "group/membership.h"
+#include "group/mixed.h"
 #include "group/topic_regex.h"
 #include "io/testing.h"
 #include "lib/io_case.h"
 
-enum { SESSION_MS = 45000, REBALANCE_MS = 20000, BITS = 32, CLIENTS = 7 };
+enum {
+    SESSION_MS = 45000,
+    CLASSIC_SESSION_MS = 30000,
+    REBALANCE_MS = 20000,
+    BITS = 32,
+    CLIENTS = 7
+};
 
 #define GROUP bytes_of_text("app")
 
@@ -27,6 +33,8 @@ struct client {
     enum member_assignor assignor;
     int32_t epoch;
     uint32_t owned;
+    enum member_call call;
+    struct bytes protocols; /* Of a classic member. */
 };
 
 static struct {
@@ -84,8 +92,8 @@ static void pass(int64_t duration_ms)
     world.now_ns += (uint64_t)(duration_ms * NS_PER_MS);
     (void)memberships_expire(&world.all, world.now_ns);
     CHECK(world.group->member_count == 0 || world.group->bytes <= world.group->reserved_bytes);
-    if (world.group->is_dirty) {
-        apply(membership_build_batch(world.group, 0,
+    if (world.group->is_dirty && !world.group->is_downgrading) {
+        apply(membership_build_batch(world.group, (struct bytes){0}, 0,
                                      (struct bytes_mut){batch_space, world.group->bytes}));
         membership_appended(world.group, offsets_end(world.offsets));
     }
@@ -124,8 +132,11 @@ static enum group_result beat_as(struct client *client, bool is_full)
         count += (client->owned >> bit) & 1;
     }
     const struct member_request request = {
+        .call = client->call,
         .id = id_of(client),
-        .given = {.epoch = client->epoch,
+        .given = {.epoch = client->call == MEMBER_CLASSIC_JOIN ? 0 : client->epoch,
+                  .session_ms = CLASSIC_SESSION_MS,
+                  .protocols = client->protocols,
                   .assignor = client->assignor,
                   .rebalance_ms = REBALANCE_MS,
                   .instance = bytes_of_text(client->instance ? client->instance : ""),
@@ -138,13 +149,21 @@ static enum group_result beat_as(struct client *client, bool is_full)
         .now_ns = world.now_ns};
     struct membership_member *member = NULL;
     struct member_response response = {0};
-    enum group_result result = membership_identify(world.group, &request, &member);
+    bool is_classic = client->call != MEMBER_HEARTBEAT;
+    enum group_result result =
+        (is_classic ? mixed_identify : membership_identify)(world.group, &request, &member);
 
     io_testing_fail_allocation(world.all.io, world.failing_allocation);
-    result = result == GROUP_OK ? membership_heartbeat(world.group, member, &request, &response)
-                                : result;
-    io_testing_fail_allocation(world.all.io, 0);
     if (result == GROUP_OK) {
+        result = (is_classic ? mixed_serve : membership_heartbeat)(world.group, member, &request,
+                                                                   &response);
+    }
+    io_testing_fail_allocation(world.all.io, 0);
+    if (result == GROUP_OK && client->call == MEMBER_CLASSIC_SYNC) {
+        client->owned = mask_of(member->record.assigned);
+    } else if (result == GROUP_OK && client->call == MEMBER_CLASSIC_JOIN) {
+        client->epoch = response.epoch;
+    } else if (result == GROUP_OK && !is_classic) {
         uint32_t mask = response.assigned.data ? mask_of(response.assigned) : client->owned;
         world.revoked_count += (uint32_t)__builtin_popcount(client->owned & ~mask);
         client->owned = mask;
@@ -377,6 +396,87 @@ TEST(membership, serves_the_largest_group_and_refuses_more)
     stop();
 }
 
+/* -- Mixed groups -- */
+
+/* Encoded protocols with names of one character and no metadata. */
+#define PROTOCOL(name)     "\1\0" name "\0\0\0\0"
+#define PROTOCOLS(encoded) ((struct bytes){(const uint8_t *)(encoded), sizeof(encoded) - 1})
+
+static enum group_result send_classic(struct client *client, enum member_call call)
+{
+    client->call = call;
+    client->protocols = client->protocols.data ? client->protocols : PROTOCOLS(PROTOCOL("x"));
+    return beat(client);
+}
+
+static uint32_t rejoin(struct client *client)
+{
+    CHECK_INT(send_classic(client, MEMBER_CLASSIC_JOIN), GROUP_OK);
+    CHECK_INT(send_classic(client, MEMBER_CLASSIC_SYNC), GROUP_OK);
+    return client->owned;
+}
+
+TEST(mixed, tells_a_classic_member_to_rejoin_only_when_that_helps)
+{
+    struct client *a = start(GROUP_KIND_CONSUMER, 1, 2);
+    struct client *b = a + 1;
+
+    CHECK(beat(a) == GROUP_OK && rejoin(b) == 0);
+    CHECK(beat(a) == GROUP_OK && a->owned == 2);
+    fail_over(GROUP_KIND_CONSUMER);
+    CHECK_INT(send_classic(b, MEMBER_CLASSIC_HEARTBEAT), GROUP_OK);
+    CHECK_INT(beat(a), GROUP_OK);
+    CHECK_INT(send_classic(b, MEMBER_CLASSIC_HEARTBEAT), GROUP_REBALANCING);
+    CHECK_INT(rejoin(b), 1);
+    CHECK_INT(send_classic(b, MEMBER_CLASSIC_HEARTBEAT), GROUP_OK);
+    CHECK_INT(commit(b, b->epoch + 1, 0), GROUP_STALE_GENERATION);
+
+    CHECK_INT(send_classic(&(struct client){.epoch = a->epoch}, MEMBER_CLASSIC_HEARTBEAT),
+              GROUP_UNKNOWN_MEMBER);
+    CHECK_INT(beat(&(struct client){.id = b->id, .epoch = b->epoch}), GROUP_UNKNOWN_MEMBER);
+    stop();
+}
+
+TEST(mixed, removes_a_classic_member_that_is_silent_or_does_not_rejoin)
+{
+    struct client *a = start(GROUP_KIND_CONSUMER, 1, 1);
+
+    CHECK(beat(a) == GROUP_OK && rejoin(a + 1) == 0 && rejoin(a + 2) == 0);
+    CHECK_INT(send_classic(a + 1, MEMBER_CLASSIC_HEARTBEAT), GROUP_REBALANCING);
+    pass(REBALANCE_MS - 100);
+    CHECK_INT(send_classic(a + 1, MEMBER_CLASSIC_HEARTBEAT), GROUP_REBALANCING);
+    pass(200);
+    CHECK_INT(world.group->member_count, 2);
+    pass(CLASSIC_SESSION_MS - REBALANCE_MS);
+    CHECK_INT(world.group->member_count, 1);
+
+    a[1].owned = 1; /* It must learn that it has lost its partitions. */
+    CHECK_INT(send_classic(a + 1, MEMBER_CLASSIC_JOIN), GROUP_UNKNOWN_MEMBER);
+    stop();
+}
+
+/* Checks MBR-6. */
+TEST(mixed, downgrades_once_all_members_have_the_group_epoch)
+{
+    struct client *a = start(GROUP_KIND_CONSUMER, 1, 1);
+    a[1].protocols = PROTOCOLS(PROTOCOL("y"));
+    a[2].protocols = PROTOCOLS(PROTOCOL("x") PROTOCOL("y"));
+    CHECK(beat(a) == GROUP_OK && rejoin(a + 1) == 0 && rejoin(a + 2) == 0);
+
+    leave(a, MEMBER_EPOCH_LEAVE);
+    (void)rejoin(a + 1);
+    CHECK(!world.group->is_downgrading);
+    CHECK_INT(send_classic(a + 2, MEMBER_CLASSIC_JOIN), GROUP_OK);
+
+    const struct group_view view = mixed_classic_view(world.group);
+    CHECK(view.generation == a[1].epoch && view.generation == a[2].epoch);
+    CHECK_INT(view.state, GROUP_STATE_PREPARING_REBALANCE);
+    CHECK(bytes_equal(view.protocol, bytes_of_text("y")));
+    pass(SESSION_MS);
+    CHECK_INT(world.group->member_count, 2);
+    stop();
+}
+
 TEST(member_record, rejects_damage)
 {
     const struct member_partition twice[2] = {0};
@@ -386,6 +486,7 @@ TEST(member_record, rejects_damage)
     CHECK_INT(member_record_get((struct bytes){batch_space, bytes}, &record, NULL),
               PYR_ERR_CORRUPT);
     record.target = member_set_of(twice, 1);
+    record.protocols = PROTOCOLS(PROTOCOL("x"));
     bytes = member_record_put(&record, batch_space);
     for (size_t count = 0; count <= bytes + 1; count++) {
         CHECK_INT(member_record_get((struct bytes){batch_space, count}, &record, NULL),

@@ -2,6 +2,8 @@
 /*
  * The invariants of KIP-848 groups, as Kafka's clients see them on a simulated cluster: one
  * scenario for each, and the random workload of workload_members.h, which also has a share group.
+ *
+ * Covers group/host/mixed.c.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -143,6 +145,146 @@ TEST(members, follow_a_topic_that_is_created_again)
     CHECK_INT(ASK(CreateTopics, )->error, KAFKA_NONE);
     fixture_run_ms(1000);
     CHECK_INT(heartbeat(&member), ALL_PARTITIONS);
+    fixture_stop();
+}
+
+/* -- Mixed groups -- */
+
+static int send_classic(struct sim_member_request *member, int16_t api)
+{
+    fixture_run_ms(10);
+    member->api = api;
+    return fixture_ask(member)->error;
+}
+
+/* Join and sync, and return the assignment. The next join reports it as owned. */
+static uint32_t rejoin(struct sim_member_request *member)
+{
+    const struct sim_member_response *response = &fixture.clients[ADMIN].response;
+    if (send_classic(member, KAFKA_API_JoinGroup) == KAFKA_MEMBER_ID_REQUIRED) {
+        member->id = response->id;
+        (void)send_classic(member, KAFKA_API_JoinGroup);
+    }
+    CHECK_INT(response->error, KAFKA_NONE);
+    member->id = response->id;
+    member->epoch = response->epoch;
+    member->plan = response->plan;
+    CHECK_INT(send_classic(member, KAFKA_API_SyncGroup), KAFKA_NONE);
+    member->owned = response->assigned;
+    return member->owned;
+}
+
+#define CLASSIC_MEMBER(...)                                     \
+    {                                                           \
+        .is_classic = true, .topics = 1 << SIM_DLQ, __VA_ARGS__ \
+    }
+
+static int commit_classic(struct sim_member_request member, int64_t offset)
+{
+    member.partition = SIM_DLQ;
+    member.offset = offset;
+    return send_classic(&member, KAFKA_API_OffsetCommit);
+}
+
+/* Checks MBR-6. */
+TEST(mixed_group, is_upgraded_and_downgraded_through_power_cuts)
+{
+    fixture_start();
+    fixture_slow_down_disks();
+    struct sim_member_request old = CLASSIC_MEMBER();
+    CHECK_INT(rejoin(&old), ALL_PARTITIONS);
+    struct sim_member_request new = join(1);
+    CHECK_INT(new.owned, 0);
+    fixture_restart_all();
+
+    CHECK_INT(send_classic(&old, KAFKA_API_Heartbeat), KAFKA_REBALANCE_IN_PROGRESS);
+    CHECK_INT(commit_classic(old, 7), KAFKA_NONE);
+    uint32_t kept = rejoin(&old);
+    CHECK(!old.plan.is_leader && __builtin_popcount(kept) == 2);
+    CHECK_INT(heartbeat(&new), 0);
+    CHECK_INT(rejoin(&old), kept);
+    CHECK_INT(heartbeat(&new), ALL_PARTITIONS & ~kept);
+    CHECK_INT(send_classic(&old, KAFKA_API_Heartbeat), KAFKA_NONE);
+
+    struct sim_member_request gone = new;
+    new.epoch = -1;
+    (void)heartbeat(&new);
+    fixture_restart_all();
+
+    CHECK_INT(fixture_ask(&gone)->error, KAFKA_UNKNOWN_MEMBER_ID);
+    CHECK_INT(send_classic(&old, KAFKA_API_Heartbeat), KAFKA_REBALANCE_IN_PROGRESS);
+    CHECK_INT(ASK(OffsetFetch, .partition = SIM_DLQ)->offset, 7);
+    CHECK_INT(commit_classic(old, 8), KAFKA_NONE);
+    CHECK(rejoin(&old) == ALL_PARTITIONS && old.plan.is_leader);
+    fixture_stop();
+}
+
+/* Checks MBR-5. */
+TEST(mixed_group, waits_for_a_partition_that_was_being_revoked_at_the_upgrade)
+{
+    fixture_start();
+    struct sim_member_request old = CLASSIC_MEMBER();
+    CHECK_INT(rejoin(&old), ALL_PARTITIONS);
+    old.topics = 1 << QUEUE;
+    CHECK_INT(rejoin(&old), 1 << QUEUE);
+
+    struct sim_member_request new = join(1);
+
+    CHECK_INT(heartbeat(&new), 0);
+    CHECK_INT(rejoin(&old), 1 << QUEUE);
+    CHECK_INT(heartbeat(&new), ALL_PARTITIONS);
+    fixture_stop();
+}
+
+TEST(mixed_group, lets_a_static_member_change_its_protocol_without_a_rebalance)
+{
+    fixture_start();
+    struct sim_member_request old = CLASSIC_MEMBER(.instance = 5);
+    CHECK_INT(rejoin(&old), ALL_PARTITIONS);
+    struct sim_member_request new = {.api = KAFKA_API_ConsumerGroupHeartbeat,
+                                     .member = 1,
+                                     .instance = 5,
+                                     .topics = 1 << SIM_DLQ};
+    CHECK_INT(heartbeat(&new), ALL_PARTITIONS);
+    CHECK_INT(send_classic(&old, KAFKA_API_Heartbeat), KAFKA_FENCED_INSTANCE_ID);
+
+    struct sim_member_request back = CLASSIC_MEMBER(.instance = 5);
+    CHECK(rejoin(&back) == ALL_PARTITIONS && back.plan.is_leader);
+    CHECK_INT(send_classic(&back, KAFKA_API_Heartbeat), KAFKA_NONE);
+    fixture_stop();
+}
+
+TEST(mixed_group, is_downgraded_when_the_last_consumer_member_expires)
+{
+    fixture_start();
+    (void)join(1);
+    struct sim_member_request old = CLASSIC_MEMBER();
+    CHECK_INT(rejoin(&old), 0);
+    fixture_run_ms(SIM_SESSION_MS / 2);
+    CHECK_INT(send_classic(&old, KAFKA_API_Heartbeat), KAFKA_NONE);
+    fixture_run_ms(SIM_SESSION_MS * 2 / 3);
+
+    CHECK_INT(send_classic(&old, KAFKA_API_Heartbeat), KAFKA_REBALANCE_IN_PROGRESS);
+    CHECK(rejoin(&old) == ALL_PARTITIONS && old.plan.is_leader);
+    fixture_stop();
+}
+
+TEST(mixed_group, refuses_other_protocol_types_and_custom_user_data)
+{
+    const struct sim_member_request new = {.api = KAFKA_API_ConsumerGroupHeartbeat,
+                                           .member = 1,
+                                           .topics = 1 << SIM_DLQ};
+    struct sim_member_request olds[] = {CLASSIC_MEMBER(.has_user_data = true),
+                                        CLASSIC_MEMBER(.type = "connect")};
+    fixture_start();
+    for (size_t index = 0; index < COUNT_OF(olds); index++) {
+        CHECK_INT(rejoin(&olds[index]), ALL_PARTITIONS);
+        CHECK_INT(fixture_ask(&new)->error, KAFKA_GROUP_ID_NOT_FOUND);
+        CHECK_INT(send_classic(&olds[index], KAFKA_API_Heartbeat), KAFKA_NONE);
+        CHECK_INT(send_classic(&olds[index], KAFKA_API_LeaveGroup), KAFKA_NONE);
+    }
+    CHECK_INT(join(1).owned, ALL_PARTITIONS);
+    CHECK_INT(send_classic(&olds[1], KAFKA_API_JoinGroup), KAFKA_INCONSISTENT_GROUP_PROTOCOL);
     fixture_stop();
 }
 
