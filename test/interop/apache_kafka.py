@@ -57,13 +57,17 @@ def jars_sha256():
     return digest.hexdigest()
 
 
+def install_java():
+    if not shutil.which("javac") or not shutil.which("mvn"):
+        subprocess.run([harness.ROOT / "tools" / "setup.sh", "interop"], check=True)
+
+
 def install():
     """Install a JDK, Maven and Kafka's jars, unless they are present."""
     HOME.mkdir(parents=True, exist_ok=True)
     with open(HOME / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not shutil.which("javac") or not shutil.which("mvn"):
-            subprocess.run([harness.ROOT / "tools" / "setup.sh", "interop"], check=True)
+        install_java()
         if jars_sha256() == JARS_SHA256[RELEASE]:
             return
         shutil.rmtree(LIBS, ignore_errors=True)

@@ -1,0 +1,353 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Runs Apache Kafka's own integration tests, with `pyralog serve` in place of each broker.
+
+kafka_tests/README.md describes the shim that makes this possible. A test must pass, unless kafka_tests/expected_failures.txt
+lists it; then it must fail as listed. The result and the log of each test stay in the results directory.
+"""
+import argparse
+import collections
+import dataclasses
+import hashlib
+import json
+import os
+import queue
+import re
+import subprocess
+import sys
+import tempfile
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import apache_kafka
+import interop
+from interop import harness
+
+HOME = interop.HERE / "kafka_tests"
+JARS_SHA256 = {"4.2.0": "2ecd78145278023bfa74fb0037ddce21112fb16dd10f8f316f44041610733b21",
+               "4.4.0": "33aa27baa602f742f882785ae797bd29947d5537c8296d14858e93c69f792a14"}
+# Tests of features that Pyralog leaves out are not run.
+LEFT_OUT = re.compile("Streams|DelegationToken|ClientInstanceId|ClientMetrics|Telemetry|TwoPhase|2PC")
+REASONS = ("internals", "wording", "difference")
+DIFFERENCE_PERCENT_MAX = 5
+METHODS_PER_JOB = 16
+TEST_SECONDS_MAX = 400
+JVM = [*apache_kafka.JVM_FOR_TESTS, "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote",
+       "--add-opens=java.base/java.lang=ALL-UNNAMED", "--add-opens=java.base/java.util=ALL-UNNAMED",
+       f"-Dlog4j2.configurationFile={HOME / 'log4j2.properties'}", "-Djunit.jupiter.execution.timeout.default=300s",
+       "-Djunit.jupiter.extensions.autodetection.enabled=true"]
+MARK = "@shim "
+
+
+@dataclasses.dataclass(frozen=True)
+class TestClass:
+    area: str
+    release: str
+    java_name: str
+
+    def test_name(self, method):
+        return f"{self.java_name.rpartition('.')[2]}.{method}"
+
+
+@dataclasses.dataclass
+class Result:
+    """@outcome is passed, failed, crashed (a node or the JVM did), disabled (by Kafka), or `no broker` for a unit test."""
+    name: str
+    outcome: str
+    message: str = ""
+    seconds: float = 0
+
+
+def content_lines(name):
+    return [line for line in (HOME / name).read_text().splitlines() if line.strip() and not line.startswith("#")]
+
+
+def digest(paths):
+    return hashlib.sha256(b"".join(path.read_bytes() for path in sorted(paths))).hexdigest()
+
+
+def install_jars(release):
+    def download(directory):
+        interop.run("mvn", "--batch-mode", "--quiet", "--strict-checksums", "--file", HOME / "pom.xml", f"-Dkafka={release}",
+                    f"-Dmaven.repo.local={apache_kafka.HOME / 'maven'}", f"-DoutputDirectory={directory}", apache_kafka.COPY_GOAL)
+        if (found := digest(directory.glob("*.jar"))) != JARS_SHA256[release]:
+            raise interop.CommandError(f"the jars in {directory} have the digest {found}, not {JARS_SHA256[release]}; "
+                                       "if you changed pom.xml, update JARS_SHA256")
+
+    apache_kafka.install_java()
+    return interop.cached(f"kafka-tests-{release}-{JARS_SHA256[release][:12]}", download)
+
+
+def install_release(release, classes):
+    """Download a release, build the shim for it, and list the tests of its @classes. Return the class path, and
+    {class: methods}."""
+    jars, sources = install_jars(release), list(HOME.glob("shim/*.java"))
+
+    def class_path(directory):
+        return f"{directory / 'patched'}:{directory / 'shim'}:{jars}/*"
+
+    def build(directory):
+        interop.run("javac", *(f"-J{option}" for option in apache_kafka.JVM_FOR_TESTS), "-proc:none", "-cp", f"{jars}/*",
+                    "-d", directory / "shim", *sources)
+        interop.run("java", *JVM, "-cp", class_path(directory), "shim.Patcher", directory / "patched")
+        listing = interop.run("java", *JVM, "-cp", class_path(directory), "shim.Runner", *(one.java_name for one in classes))
+        (directory / "methods").write_text(listing)
+
+    directory = interop.cached(f"{jars.name}-shim-{digest([*sources, HOME / 'classes.txt'])[:12]}", build)
+    events = list(filter(None, map(parse_event, (directory / "methods").read_text().splitlines())))
+    methods = {one: sorted({event["method"] for event in events if event["class"] == one.java_name}) for one in classes}
+    return class_path(directory), methods
+
+
+def parse_event(line):
+    return json.loads(line.removeprefix(MARK)) if line.startswith(MARK) else None
+
+
+class Expectations:
+    """The contents of expected_failures.txt. Against Kafka, only the tests that look inside it may fail."""
+
+    def __init__(self, is_kafka):
+        self.is_kafka, self.entries = is_kafka, {}
+        reason = None
+        for line in content_lines("expected_failures.txt"):
+            if line.startswith(" "):
+                name, text = line.split(None, 1)
+                self.entries[name] = (reason, text)
+            elif line.partition(":")[0] in REASONS:  # Any other line continues an explanation.
+                reason = line.partition(":")[0]
+
+    def find(self, name):
+        """Return the reason and the expected text for a test, which are both None if it is not listed."""
+        return self.entries.get(name) or self.entries.get(name.partition("[")[0]) or (None, None)
+
+    def problem(self, result):
+        """Return why @result fails the run, or an empty string."""
+        reason, text = self.find(result.name)
+        if result.outcome == "crashed":
+            return result.message
+        if self.is_kafka:
+            return result.message if result.outcome == "failed" and reason != "internals" else ""
+        if result.outcome != "failed":
+            return "The test did not fail. Remove it from expected_failures.txt." if reason else ""
+        if reason and text not in result.message:
+            return f"The test is expected to fail with '{text}', but failed with:\n{result.message}"
+        return "" if reason else result.message
+
+
+class Results:
+    """The latest results of each method, as CLASS.METHOD.json in a directory, next to the log of each test."""
+
+    def __init__(self, directory):
+        self.directory = directory
+        directory.mkdir(parents=True, exist_ok=True)
+
+    def load(self, name):
+        path = self.directory / f"{name}.json"
+        return [Result(**fields) for fields in json.loads(path.read_text())] if path.exists() else []
+
+    def save(self, name, results):
+        (self.directory / f"{name}.json").write_text(json.dumps(list(map(dataclasses.asdict, results)), indent=1))
+
+    def log_path(self, name):
+        return self.directory / f"{name}.log"
+
+
+class Jvm:
+    """A shim.Runner process. Its output, which includes that of its nodes, arrives in `lines`, followed by None."""
+
+    def __init__(self, class_path, properties):
+        self.class_path, self.lines = class_path, queue.Queue()
+        self.scratch = tempfile.TemporaryDirectory(prefix="pyralog-kafka-tests-", ignore_cleanup_errors=True)
+        words = ["java", *JVM, *properties, f"-Djava.io.tmpdir={self.scratch.name}", "-cp", class_path, "shim.Runner"]
+        self.process = subprocess.Popen(words, cwd=self.scratch.name, text=True, errors="replace", stdin=subprocess.PIPE,
+                                        stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        threading.Thread(target=self.read, daemon=True).start()
+
+    def read(self):
+        for line in self.process.stdout:
+            self.lines.put(line)
+        self.lines.put(None)
+
+    def run(self, test_class, methods):
+        """Run the methods, and yield the method, the Result and the log of each test."""
+        print(test_class.java_name, *methods, file=self.process.stdin, flush=True)
+        while True:
+            event, log = self.next_event()
+            if event is None:
+                yield "", Result(test_class.test_name(""), "crashed", f"The JVM exited or hung:\n{interop.tail(log)}"), log
+            if event is None or event["event"] == "done":
+                return
+            name = test_class.test_name(event["method"] + event["variant"])
+            yield event["method"], Result(name, event["outcome"], event["message"], event["seconds"]), log
+
+    def next_event(self):
+        """Return the next event, or None if the JVM exits or hangs, and the output before it."""
+        watchdog = threading.Timer(TEST_SECONDS_MAX, interop.kill_tree, [self.process.pid])
+        watchdog.start()
+        log, event = [], None
+        while event is None and (line := self.lines.get()) is not None:
+            event = parse_event(line)
+            log.append(line)
+        watchdog.cancel()
+        return event, "".join(log)
+
+    def close(self):
+        interop.kill_tree(self.process.pid)
+        self.process.wait()
+        self.scratch.cleanup()
+
+
+class Suite:
+    def __init__(self, options):
+        self.options, self.report, self.report_lock = options, interop.Report(options.case), threading.Lock()
+        self.expectations = Expectations(options.kafka)
+        default_directory = harness.program().parents[2] / ("kafka-tests-on-kafka" if options.kafka else "kafka-tests")
+        self.results = Results(options.results or default_directory)
+        self.properties = [f"-Dshim.keepGoing={options.keep_going}"] + ([] if options.kafka else [f"-Dshim.pyralog={harness.program()}"])
+        self.class_paths, self.methods = {}, {}
+        classes = [TestClass(*line.split()) for line in content_lines("classes.txt")]
+        for release in sorted(JARS_SHA256, reverse=True):
+            self.class_paths[release], methods = install_release(release, [one for one in classes if one.release == release])
+            self.methods |= methods
+
+    def selected(self, test_class):
+        return [method for method in self.methods[test_class] if not LEFT_OUT.search(method)
+                and (self.report.wants(test_class.test_name(method)) or test_class.area in self.options.case)]
+
+    def needs_run(self, name):
+        if self.options.report or self.options.resume:
+            results = self.results.load(name)
+            return self.options.resume and (not results or any(map(self.expectations.problem, results)))
+        return True
+
+    def run(self):
+        jobs = queue.SimpleQueue()
+        for test_class in self.methods:
+            pending = []
+            for method in self.selected(test_class)[::self.options.every]:
+                if self.needs_run(test_class.test_name(method)):
+                    pending.append(method)
+                else:
+                    self.report_results(self.results.load(test_class.test_name(method)))
+            for start in range(0, len(pending), METHODS_PER_JOB):
+                jobs.put((test_class, pending[start:start + METHODS_PER_JOB]))
+        with ThreadPoolExecutor(self.options.jobs) as pool:
+            for worker in [pool.submit(self.work, jobs) for _ in range(self.options.jobs)]:
+                worker.result()
+
+    def work(self, jobs):
+        """Run jobs until none is left. A JVM is reused until a test fails in it, because that can leave clients running."""
+        jvm = None
+        while job := take(jobs):
+            class_path = self.class_paths[job[0].release]
+            if jvm and jvm.class_path != class_path:
+                jvm = jvm.close()
+            jvm = jvm or Jvm(class_path, self.properties)
+            if not self.run_job(jvm, *job):
+                jvm = jvm.close()
+        if jvm:
+            jvm.close()
+
+    def run_job(self, jvm, test_class, methods):
+        """Run and report some methods of a class. Return whether all of them passed."""
+        results = collections.defaultdict(list)
+        for method, result, log in jvm.run(test_class, methods):
+            self.results.log_path(result.name).write_text(log)
+            results[method].append(result)
+            if method:
+                self.results.save(test_class.test_name(method), results[method])
+                self.report_results([result])
+        has_failed = any(result.outcome in ("failed", "crashed") for method in methods for result in results[method])
+        # If the class's setup or the JVM has failed, that is the result of the methods that did not run. The teardown complains
+        # about the threads of a failed test, which matters only if no test has failed.
+        for cause in results[""]:
+            for method in [method for method in methods if not results[method]]:
+                results[method] = [dataclasses.replace(cause, name=test_class.test_name(method))]
+                self.results.save(test_class.test_name(method), results[method])
+                self.report_results(results[method])
+                has_failed = True
+            if cause.outcome == "crashed" or not has_failed:
+                self.report_results([cause])
+        return not has_failed and not results[""]
+
+    def report_results(self, results):
+        with self.report_lock:
+            for result in results:
+                if problem := self.expectations.problem(result):
+                    self.report.result(result.name, f"{problem}\nlog: {self.results.log_path(result.name)}", result.seconds)
+                elif result.outcome == "passed":
+                    self.report.result(result.name)
+                elif result.outcome == "failed":
+                    self.report.skip(result.name, f"fails as expected: {self.expectations.find(result.name)[0]}")
+
+    def count(self):
+        """Return {area: Counter} of the tests that used a broker, by `passed`, their reason, or `unexpected`."""
+        counts = collections.defaultdict(collections.Counter)
+        for test_class in self.methods:
+            for method in self.selected(test_class):
+                for result in self.results.load(test_class.test_name(method)):
+                    if self.expectations.problem(result):
+                        counts[test_class.area]["unexpected"] += 1
+                    elif result.outcome in ("passed", "failed"):
+                        counts[test_class.area]["passed" if result.outcome == "passed" else self.expectations.find(result.name)[0]] += 1
+        return counts
+
+    def check_totals(self):
+        counts = self.count()
+        total = sum(counts.values(), collections.Counter())
+        rows = [f"| {area} | {row.total():,} | " + " | ".join(f"{row[column]:,}" for column in ("passed", *REASONS)) + " |"
+                for area, row in [*counts.items(), ("all", total)]]
+        print("# | area | tests | passed |", " | ".join(REASONS), "|", *(f"\n# {row}" for row in rows))
+        if self.options.case or self.options.kafka or self.options.every > 1:
+            return
+        with self.report.case("expected_failures.txt lists only tests that exist"):
+            names = {result.name for one in self.methods for method in self.selected(one)
+                     for result in self.results.load(one.test_name(method))}
+            unknown = set(self.expectations.entries) - names - {name.partition("[")[0] for name in names}
+            assert not unknown, unknown
+        with self.report.case(f"at most {DIFFERENCE_PERCENT_MAX}% of the tests meet a difference"):
+            assert 100 * total["difference"] <= DIFFERENCE_PERCENT_MAX * total.total(), total
+        with self.report.case("the documentation states these counts"):
+            page = (interop.ROOT / "docs" / "internals" / "kafka-tests.md").read_text()
+            assert all(row in page for row in rows), "update the table in docs/internals/kafka-tests.md, and README.md"
+            assert f"{total['passed']:,} of {total.total():,}" in (interop.ROOT / "README.md").read_text(), "update README.md"
+
+
+def take(jobs):
+    try:
+        return jobs.get_nowait()
+    except queue.Empty:
+        return None
+
+
+def parse_options():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("case", nargs="*", help="run only the tests of this area of classes.txt, or whose CLASS.METHOD contains this text")
+    parser.add_argument("--install", action="store_true", help="only download Kafka and build the shim")
+    parser.add_argument("--kafka", action="store_true", help="check the shim: run Apache Kafka behind it instead of Pyralog")
+    parser.add_argument("--resume", action="store_true", help="run only the tests whose stored result is missing or unexpected")
+    parser.add_argument("--report", action="store_true", help="run nothing, and report the stored results")
+    parser.add_argument("--keep-going", action="store_true", help="continue a test after a failed comparison, to see what it hides")
+    parser.add_argument("--every", type=int, default=1, metavar="N", help="run only every N-th method of each class")
+    parser.add_argument("--jobs", type=int, default=2 * len(os.sched_getaffinity(0)), help="JVMs to run at once (default: %(default)s)")
+    parser.add_argument("--build", metavar="DIRECTORY", help="the build to test (default: $PYRALOG_BUILD, or build)")
+    parser.add_argument("--results", type=Path, metavar="DIRECTORY", help="where to store results and logs (default: BUILD/kafka-tests)")
+    return parser.parse_args()
+
+
+def main():
+    options = parse_options()
+    if options.build:
+        os.environ["PYRALOG_BUILD"] = str(Path(options.build).resolve())
+    suite = Suite(options)
+    if options.install:
+        return
+    suite.run()
+    suite.check_totals()
+    print(f"1..{suite.report.count}")
+    sys.exit(1 if suite.report.has_failed else 0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+package shim;
+
+import com.fasterxml.jackson.databind.ObjectMapper;
+import java.io.IOException;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.nio.file.attribute.PosixFilePermissions;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.TreeMap;
+import java.util.concurrent.TimeUnit;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.message.AlterUserScramCredentialsRequestData;
+import org.apache.kafka.common.protocol.Errors;
+import org.apache.kafka.common.requests.AbstractResponse;
+import org.apache.kafka.common.requests.AlterUserScramCredentialsRequest;
+import org.apache.kafka.common.requests.IncrementalAlterConfigsRequest;
+import org.apache.kafka.common.security.scram.internals.ScramFormatter;
+import org.apache.kafka.common.security.scram.internals.ScramMechanism;
+
+/** Runs each node as a `pyralog serve` process, with the counterparts of the test's broker settings. */
+final class PyralogServer implements Server {
+    /** Kafka's settings that have a key in a node's configuration. */
+    private static final Map<String, String> NODE_KEYS = Map.ofEntries(
+        Map.entry("auto.create.topics.enable", "kafka.auto_create_topics"),
+        Map.entry("broker.rack", "node.rack"),
+        Map.entry("default.replication.factor", "replication.quorum.replication_factor"),
+        Map.entry("group.consumer.heartbeat.interval.ms", "groups.consumer_heartbeat_ms"),
+        Map.entry("group.consumer.session.timeout.ms", "groups.consumer_session_ms"),
+        Map.entry("group.share.heartbeat.interval.ms", "groups.share_heartbeat_ms"),
+        Map.entry("group.share.record.lock.duration.ms", "groups.share_lock_ms"),
+        Map.entry("group.share.session.timeout.ms", "groups.share_session_ms"),
+        Map.entry("log.cleanup.policy", "topics.defaults.cleanup_policy"),
+        Map.entry("num.partitions", "kafka.default_partitions"));
+    /** Kafka's settings that are offered to the running cluster, as kafka-configs.sh would. It refuses those that it lacks. */
+    private static final String CLUSTER_SETTINGS = "(group|transaction|transactional|producer|fetch|message|min|max|compression|delete)\\..*"
+        + "|log\\.(retention|message|segment\\.bytes).*";
+    private static final int STOP_SECONDS_MAX = 30;
+    private static final ObjectMapper JSON = new ObjectMapper();
+
+    private final Cluster cluster;
+
+    PyralogServer(Cluster cluster) {
+        this.cluster = cluster;
+    }
+
+    @Override
+    public AutoCloseable launch(Node node) throws Exception {
+        // A list of nodes cannot be given on the command line. A single node starts sooner without one.
+        var peers = cluster.nodes().stream().filter(peer -> cluster.nodes().size() > 1)
+            .map(peer -> Map.of("id", peer.serverId(), "address", address(peer.port("peer")))).toList();
+        Path file = writeFile(node, "json", JSON.writeValueAsString(Map.of("node", Map.of("cluster_nodes", peers))));
+
+        List<String> command = new ArrayList<>(List.of(System.getProperty("shim.pyralog"), "serve", "--config=" + file));
+        settings(node).forEach((key, value) -> command.add("--set=" + key + "=" + value));
+        Process process = new ProcessBuilder(command).inheritIO().redirectInput(ProcessBuilder.Redirect.PIPE).start();
+        return () -> stop(node, process);
+    }
+
+    private Map<String, Object> settings(Node node) throws Exception {
+        Map<String, Object> settings = new TreeMap<>();
+        settings.put("node.node_id", node.serverId());
+        settings.put("node.cluster_name", cluster.id);
+        settings.put("node.data_dir", cluster.directory.resolve("data" + node.id));
+        settings.put("network.client_address", address(node.port("native")));
+        settings.put("network.http_address", address(node.port("http")));
+        settings.put("network.kafka_address", "off");
+        settings.put("network.kafka_listeners", JSON.writeValueAsString(listeners(node)));
+        settings.put("storage.shards", 1);
+        settings.put("replication.quorum.replication_factor", 1);  // Kafka's default.
+        if (Security.needsLogins(node)) {
+            settings.put("auth.enabled", true);
+            settings.put("auth.admin_password_file", writeFile(node, "password", Security.password(Security.ADMIN)));
+            settings.put("auth.super_users", String.join(";", Security.superusers(node)));
+        }
+        NODE_KEYS.forEach((name, key) -> {
+            if (!node.setting(name).isEmpty()) {
+                settings.put(key, node.setting(name));
+            }
+        });
+        return settings;
+    }
+
+    private List<Map<String, String>> listeners(Node node) {
+        List<Map<String, String>> listeners = new ArrayList<>();
+        for (Node.Listener listener : node.listeners()) {
+            Map<String, String> fields = new TreeMap<>();
+            fields.put("name", listener.name());
+            fields.put("address", address(listener.port()));
+            fields.put("advertised_address", "localhost:" + listener.advertisedPort());
+            fields.put("security_protocol", listener.protocol());
+            if (listener.protocol().startsWith("SASL")) {
+                fields.put("mechanisms", node.mechanisms(listener));
+            }
+            listeners.add(fields);
+        }
+        return listeners;
+    }
+
+    private static String address(int port) {
+        return "127.0.0.1:" + port;
+    }
+
+    private Path writeFile(Node node, String extension, String text) throws IOException {
+        Path file = Files.writeString(cluster.directory.resolve(node.id + "." + extension), text);
+        return Files.setPosixFilePermissions(file, PosixFilePermissions.fromString("rw-------"));
+    }
+
+    private static void stop(Node node, Process process) throws InterruptedException {
+        process.destroy();
+        if (!process.waitFor(STOP_SECONDS_MAX, TimeUnit.SECONDS)) {
+            Runner.reportCrash("node " + node.serverId() + " did not stop within " + STOP_SECONDS_MAX + " s");
+            process.destroyForcibly().waitFor();
+        } else if (process.exitValue() != 0) {
+            Runner.reportCrash("node " + node.serverId() + " exited with status " + process.exitValue());
+        }
+    }
+
+    @Override
+    public void prepare(Map<String, String> users) throws Exception {
+        Node node = cluster.anyNode();
+        for (var user : users.entrySet()) {
+            createUser(node, user.getKey(), user.getValue());
+        }
+        for (String name : new TreeMap<>(node.config.originals()).keySet()) {
+            if (name.matches(CLUSTER_SETTINGS) && !NODE_KEYS.containsKey(name) && !setForAllBrokers(node, name)) {
+                System.err.println("shim: the cluster runs without " + name + "=" + node.setting(name));
+            }
+        }
+    }
+
+    private static void createUser(Node node, String user, String password) throws Exception {
+        ScramMechanism mechanism = ScramMechanism.SCRAM_SHA_256;
+        byte[] salt = ("the salt of " + user).getBytes(StandardCharsets.UTF_8);
+        var credential = new AlterUserScramCredentialsRequestData.ScramCredentialUpsertion().setName(user)
+            .setMechanism(mechanism.type()).setIterations(mechanism.minIterations()).setSalt(salt)
+            .setSaltedPassword(new ScramFormatter(mechanism).saltedPassword(password, salt, mechanism.minIterations()));
+        var request = new AlterUserScramCredentialsRequestData().setUpsertions(List.of(credential));
+        node.call(new AlterUserScramCredentialsRequest.Builder(request).build()).errorCounts().keySet().forEach(Errors::maybeThrow);
+    }
+
+    private static boolean setForAllBrokers(Node node, String name) throws IOException {
+        ConfigResource allBrokers = new ConfigResource(ConfigResource.Type.BROKER, "");
+        AlterConfigOp change = new AlterConfigOp(new ConfigEntry(name, node.setting(name)), AlterConfigOp.OpType.SET);
+        AbstractResponse response = node.call(
+            new IncrementalAlterConfigsRequest.Builder(List.of(allBrokers), Map.of(allBrokers, List.of(change)), false).build());
+        return response.errorCounts().containsKey(Errors.NONE);
+    }
+
+    /** Pyralog has no separate controllers, so such a client gets whatever a node answers. */
+    @Override
+    public int controllerPort() {
+        return cluster.anyNode().listeners().get(1).advertisedPort();
+    }
+
+    @Override
+    public void close() { }
+}
