@@ -81,6 +81,7 @@ public final class Patcher {
         replace(utils, "verifyTopicDeletion", "shim.Helpers.awaitDeletion($1)");
         replace(utils, "createOffsetsTopicWithAdmin", "shim.Helpers.awaitGroupCoordinators()");
         replace(utils, "createTransactionStateTopicWithAdmin", "shim.Helpers.awaitTransactionCoordinators()");
+        replace("kafka.server.GroupCoordinatorBaseRequestTest", "createTransactionStateTopic", "shim.Helpers.awaitTransactionCoordinators()");
         replace(utils, "waitUntilLeaderIsKnown", "shim.Helpers.awaitLeader($2, scala.Option.empty(), scala.Option.empty())");
         replace(utils, "awaitLeaderChange", "shim.Helpers.awaitLeader($2, $3, $4)");
         replace(utils, "findLeaderEpoch", "shim.Helpers.leaderEpoch($2)");

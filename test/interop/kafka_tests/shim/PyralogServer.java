@@ -67,6 +67,7 @@ final class PyralogServer implements Server {
         settings.put("node.node_id", node.serverId());
         settings.put("node.cluster_name", cluster.id);
         settings.put("node.data_dir", cluster.directory.resolve("data" + node.id));
+        settings.put("network.peer_address", address(node.port("peer")));
         settings.put("network.client_address", address(node.port("native")));
         settings.put("network.http_address", address(node.port("http")));
         settings.put("network.kafka_address", "off");
