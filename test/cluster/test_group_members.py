@@ -153,10 +153,16 @@ class Members(test_auth.Case):
         self.assertEqual(commit(6, old, ""), [5])
 
     def test_unknown_topic_id(self):
-        """group members: a commit for an unknown topic id gets the error that lets Java's consumer finish a revocation"""
-        response = self.ask("offset_commit", 10, generation_id_or_member_epoch=-1,
-                            topics=[{"topic_id": self.ids[""][::-1], "partitions": [{"committed_offset": 7}]}])
-        self.assertEqual(response["topics"][0]["partitions"][0]["error_code"], UNKNOWN_TOPIC)
+        """group members: a commit for a deleted topic gets the error that lets Java's consumer finish a revocation"""
+        def commit():
+            response = self.ask("offset_commit", 10, member_id="member", generation_id_or_member_epoch=member.fields["member_epoch"],
+                                topics=[{"topic_id": self.ids[""], "partitions": [{"committed_offset": 7}]}])
+            return response["topics"][0]["partitions"][0]["error_code"]
+        member = Member(self).expect("")
+        self.admin.call("delete_topics", topics=[{"name": self.name}], timeout_ms=60000)
+        self.assertEqual(commit(), UNKNOWN_TOPIC)
+        member.expect().beat(topic_partitions=[])
+        self.assertEqual(commit(), UNKNOWN_TOPIC_ID)
 
     def test_regex(self):
         """group members: a regular expression follows the topics that its user may describe"""

@@ -56,6 +56,8 @@ struct group_op {
     /* Set by OP_OFFSETS_COMMIT, even if the commit is rejected: true if the group already
      * existed. */
     bool group_exists;
+    /* Set by an accepted OP_OFFSETS_COMMIT: its KIP-848 member holds a deleted topic. */
+    bool holds_deleted_topic;
 
     /* The result of OP_OFFSETS_DELETE, one element per requested partition: true if its offset was
      * not deleted because a group member subscribes to its topic. */

@@ -767,6 +767,7 @@ bool groups_commit_existing(struct groups *groups,
     bool is_handled = true;
 
     op->skipped = NULL;
+    op->holds_deleted_topic = outdated != NULL;
     for (uint32_t index = 0; rows && index < args->offset_count; index++) {
         const struct wire_group_offset *row = &args->offsets[index];
         const struct view_topic *topic = view_topic_by_id(view, &row->topic);

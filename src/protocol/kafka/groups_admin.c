@@ -99,6 +99,15 @@ void kafka_handle_describe_groups(struct kafka_call *call)
 
 /* -- DeleteGroups -- */
 
+static void on_group_deleted(struct kafka_call *call, struct op *op, void *ctx)
+{
+    struct kafka_delete_groups_result *result = ctx;
+    (void)call;
+
+    result->error_code = kafka_group_error(op);
+    result->error_message = kafka_message_of(op);
+}
+
 void kafka_handle_delete_groups(struct kafka_call *call)
 {
     uint32_t count = call->request.delete_groups.groups_names_count;
@@ -111,7 +120,7 @@ void kafka_handle_delete_groups(struct kafka_call *call)
         struct group_op *deletion =
             kafka_group_op(call, OP_GROUP_DELETE, result->group_id, &result->error_code);
         if (deletion) {
-            kafka_submit(call, &deletion->op, kafka_store_group_error, &result->error_code);
+            kafka_submit(call, &deletion->op, on_group_deleted, result);
         } else if (result->error_code == KAFKA_INVALID_GROUP_ID) {
             result->error_code = KAFKA_GROUP_ID_NOT_FOUND;
         }

@@ -13,14 +13,18 @@
 /* How long OffsetFetch waits for the controller to confirm this node's metadata. */
 enum { CONFIRM_MS = 2000 };
 
-enum { OFFSETS_VERSION_TXN_V2 = 5, OFFSETS_VERSION_TOPIC_IDS = 10 };
+enum {
+    OFFSETS_VERSION_MEMBER_EPOCH = 9,
+    OFFSETS_VERSION_TOPIC_IDS = 10,
+    TXN_OFFSETS_VERSION_TXN_V2 = 5,
+    TXN_OFFSETS_VERSION_TOPIC_IDS = 6, /* This version also has the errors of KIP-848. */
+};
 
 /* -- OffsetCommit, TxnOffsetCommit and OffsetDelete -- */
 
 /* Initialize @row, a group's offset entry, for partition @number of the topic @name. Return
  * KAFKA_NONE, or an error code if the client may not read the topic or there is no such
- * partition. @name is null for an unknown topic id. Kafka then returns UNKNOWN_TOPIC_ID, which
- * makes Java's consumer retry the commit before a revocation until the rebalance times out. */
+ * partition. @name is null for an unknown topic id. */
 static int16_t row_init(struct kafka_call *call,
                         struct wire_group_offset *row,
                         struct bytes name,
@@ -53,22 +57,43 @@ static void fail_commit(struct kafka_call *call, int16_t error, int16_t kept)
     }
 }
 
+/* Report UNKNOWN_TOPIC_ID for the topics whose ids were not found. */
+static void report_unknown_ids(const struct kafka_offset_commit_response *response)
+{
+    for (uint32_t at = 0; at < response->topics_count; at++) {
+        const struct kafka_topic_errors *topic = &response->topics[at];
+        for (uint32_t index = 0; !topic->name.data && index < topic->partitions_count; index++) {
+            if (topic->partitions[index].error_code == KAFKA_UNKNOWN_TOPIC_OR_PARTITION) {
+                topic->partitions[index].error_code = KAFKA_UNKNOWN_TOPIC_ID;
+            }
+        }
+    }
+}
+
 static void on_committed(struct kafka_call *call, struct op *op, void *ctx)
 {
     const struct group_op *commit = ctx;
     int16_t error = kafka_txn_error(call, op);
+    bool has_newer_errors =
+        call->version >=
+        (commit->txn.id.count > 0 ? TXN_OFFSETS_VERSION_TOPIC_IDS : OFFSETS_VERSION_MEMBER_EPOCH);
 
     if (op->status == STATUS_GROUP_NOT_EMPTY) {
         error = KAFKA_UNKNOWN_MEMBER_ID;
-    } else if (op->status == STATUS_GROUP_STALE_EPOCH && commit->txn.id.count > 0) {
+    } else if (op->status == STATUS_GROUP_STALE_EPOCH && !has_newer_errors) {
         error = KAFKA_ILLEGAL_GENERATION;
     } else if (op->status == STATUS_GROUP_UNKNOWN_MEMBER && !commit->group_exists) {
-        error = call->version >= 9 ? KAFKA_GROUP_ID_NOT_FOUND : KAFKA_ILLEGAL_GENERATION;
+        error = has_newer_errors ? KAFKA_GROUP_ID_NOT_FOUND : KAFKA_ILLEGAL_GENERATION;
     }
     if (error != KAFKA_NONE) {
         fail_commit(call, error,
                     error == KAFKA_GROUP_AUTHORIZATION_FAILED ? KAFKA_GROUP_AUTHORIZATION_FAILED
                                                               : KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
+    }
+    /* Java's consumer commits before it gives up a deleted topic. After UNKNOWN_TOPIC_ID, it would
+     * retry until the rebalance times out. */
+    if (!commit->holds_deleted_topic) {
+        report_unknown_ids(call->state);
     }
 }
 
@@ -76,6 +101,7 @@ static void on_committed(struct kafka_call *call, struct op *op, void *ctx)
  * @result and the valid offsets in @rows. Return the number of valid offsets. */
 static uint32_t add_commits(struct kafka_call *call,
                             const struct kafka_offset_commit_request_topic *wanted,
+                            bool has_topic_ids,
                             struct kafka_topic_errors *result,
                             struct wire_group_offset *rows)
 {
@@ -83,9 +109,7 @@ static uint32_t add_commits(struct kafka_call *call,
         KAFKA_ROWS(call, result, partitions, wanted->partitions_count);
     uint32_t count = 0;
 
-    result->name = call->version >= OFFSETS_VERSION_TOPIC_IDS
-                       ? kafka_name_of_id(call, wanted->topic_id)
-                       : wanted->name;
+    result->name = has_topic_ids ? kafka_name_of_id(call, wanted->topic_id) : wanted->name;
     result->topic_id = wanted->topic_id;
     for (uint32_t index = 0; index < wanted->partitions_count; index++) {
         const struct kafka_offset_commit_request_partition *given = &wanted->partitions[index];
@@ -111,6 +135,8 @@ static void commit_offsets(struct kafka_call *call,
                            struct kafka_offset_commit_response *response)
 {
     struct kafka_topic_errors *results = KAFKA_ROWS(call, response, topics, request->topics_count);
+    bool has_topic_ids =
+        call->version >= (txn ? TXN_OFFSETS_VERSION_TOPIC_IDS : OFFSETS_VERSION_TOPIC_IDS);
     size_t count_max = 0;
     uint32_t count = 0;
 
@@ -119,7 +145,8 @@ static void commit_offsets(struct kafka_call *call,
     }
     struct wire_group_offset *rows = KAFKA_NEW(call, struct wire_group_offset, count_max);
     for (uint32_t index = 0; index < request->topics_count; index++) {
-        count += add_commits(call, &request->topics[index], &results[index], &rows[count]);
+        count += add_commits(call, &request->topics[index], has_topic_ids, &results[index],
+                             &rows[count]);
     }
     int16_t error = KAFKA_NONE;
     struct group_op *commit = kafka_group_op(call, OP_OFFSETS_COMMIT, request->group_id, &error);
@@ -136,7 +163,7 @@ static void commit_offsets(struct kafka_call *call,
     commit->member = request->member_id;
     commit->instance = request->group_instance_id;
     commit->generation = request->generation_id_or_member_epoch;
-    commit->has_member_epoch = txn || call->version >= 9;
+    commit->has_member_epoch = txn || call->version >= OFFSETS_VERSION_MEMBER_EPOCH;
     commit->args.offsets.offsets = rows;
     commit->args.offsets.offset_count = count;
     kafka_submit(call, &commit->op, on_committed, commit);
@@ -153,10 +180,10 @@ void kafka_handle_txn_offset_commit(struct kafka_call *call)
     const struct txn_write txn = {.id = request->transactional_id,
                                   .producer_id = request->producer_id,
                                   .producer_epoch = request->producer_epoch,
-                                  .adds_partition = call->version >= OFFSETS_VERSION_TXN_V2};
+                                  .adds_partition = call->version >= TXN_OFFSETS_VERSION_TXN_V2};
     struct kafka_offset_commit_request plain = {.group_id = request->group_id,
                                                 .generation_id_or_member_epoch =
-                                                    request->generation_id,
+                                                    request->generation_id_or_member_epoch,
                                                 .member_id = request->member_id,
                                                 .group_instance_id = request->group_instance_id};
     struct kafka_offset_commit_response *response =
@@ -168,6 +195,7 @@ void kafka_handle_txn_offset_commit(struct kafka_call *call)
         struct kafka_offset_commit_request_partition *rows =
             KAFKA_ROWS(call, &plain.topics[at], partitions, topic->partitions_count);
         plain.topics[at].name = topic->name;
+        plain.topics[at].topic_id = topic->topic_id;
         for (uint32_t index = 0; index < topic->partitions_count; index++) {
             rows[index].partition_index = topic->partitions[index].partition_index;
             rows[index].committed_offset = topic->partitions[index].committed_offset;
@@ -176,8 +204,15 @@ void kafka_handle_txn_offset_commit(struct kafka_call *call)
         }
     }
     commit_offsets(call, &plain, &txn, response);
-    call->response.txn_offset_commit.topics = response->topics;
-    call->response.txn_offset_commit.topics_count = response->topics_count;
+    /* The two responses share their partitions, which get their final errors later. */
+    struct kafka_txn_offset_commit_response_topic *results =
+        KAFKA_ROWS(call, &call->response.txn_offset_commit, topics, response->topics_count);
+    for (uint32_t at = 0; at < response->topics_count; at++) {
+        results[at].name = request->topics[at].name;
+        results[at].topic_id = request->topics[at].topic_id;
+        results[at].partitions = response->topics[at].partitions;
+        results[at].partitions_count = response->topics[at].partitions_count;
+    }
 }
 
 /* Set the error GROUP_SUBSCRIBED_TO_TOPIC on each partition of @topic whose offset was kept because

@@ -255,7 +255,7 @@ void kafka_fuzz_generate(struct kafka_fuzz_client *client,
         request->fetch.session_epoch = client->session_epoch;
     }
     if (api->key == KAFKA_API_TxnOffsetCommit && below(fuzzer, 4) > 0) {
-        request->txn_offset_commit.generation_id = -1;
+        request->txn_offset_commit.generation_id_or_member_epoch = -1;
         request->txn_offset_commit.member_id.count = 0;
         request->txn_offset_commit.group_instance_id.count = 0;
     }

@@ -223,8 +223,8 @@ static void send_to_coordinator(struct txn_client *client, struct bytes name)
         break;
     case KAFKA_API_TxnOffsetCommit:
         SEND(client, TxnOffsetCommit, txn_offset_commit, protocol_version(client, 5),
-             PRODUCER_OF(request), .group_id = group, .generation_id = -1, .topics = &offsets,
-             .topics_count = 1);
+             PRODUCER_OF(request), .group_id = group, .generation_id_or_member_epoch = -1,
+             .topics = &offsets, .topics_count = 1);
         break;
     case KAFKA_API_EndTxn:
         SEND(client, EndTxn, end_txn, protocol_version(client, 5), PRODUCER_OF(request),

@@ -207,10 +207,12 @@ static int16_t send_offset(struct producer producer,
                            int64_t offset)
 {
     struct kafka_txn_offset_commit_request_partition row = {.committed_offset = offset};
-    struct kafka_txn_offset_commit_request_topic topic = {ask_text(ASK_TOPIC), {&row}, 1};
+    struct kafka_txn_offset_commit_request_topic topic = {.name = ask_text(ASK_TOPIC),
+                                                          .partitions = &row,
+                                                          .partitions_count = 1};
     return ASK(TxnOffsetCommit, txn_offset_commit, version, AS(producer),
-               .group_id = ask_text(GROUP), .generation_id = generation, .topics = &topic,
-               .topics_count = 1)
+               .group_id = ask_text(GROUP), .generation_id_or_member_epoch = generation,
+               .topics = &topic, .topics_count = 1)
         ->topics->partitions->error_code;
 }
 
