@@ -411,6 +411,16 @@ def tool_share(kafka):
     assert "successful" in kafka("share-groups --delete --group workers")
 
 
+def protocol_change(kafka):
+    """a rolling restart takes Java's consumers to KIP-848 and back under load: eager or cooperative, and dynamic or static"""
+    for assignor in "Range", "CooperativeSticky":
+        for membership in "dynamic", "static":
+            name = f"rolled-{assignor}-{membership}"
+            kafka.create(name, 6)
+            assert "each once" in interop.run(*apache_kafka.java(SOURCES / "RollingRestart.java", kafka.bootstrap, name,
+                                                                 f"org.apache.kafka.clients.consumer.{assignor}Assignor", membership))
+
+
 def streams(kafka):
     """Kafka Streams restores its state from the changelog"""
     kafka.create("lines", 3)
@@ -542,7 +552,7 @@ def mirror_maker(kafka):
 def run(target, report):
     with contextlib.closing(Tools(target)) as kafka:
         report.functions([tool_cluster, tool_offsets_topic, tool_quorum, tool_security, tool_oauth, tool_topics, tool_console, tool_groups, tool_verifiable, tool_reassign,
-                          tool_share, tool_transactions, tool_consumer_protocol, streams, streams_table, connect, mirror_maker], kafka)
+                          tool_share, tool_transactions, tool_consumer_protocol, protocol_change, streams, streams_table, connect, mirror_maker], kafka)
 
 
 if __name__ == "__main__":
