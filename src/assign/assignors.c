@@ -143,8 +143,9 @@ static bool topic_balance(struct assign *assign, uint32_t topic, uint32_t kept)
     uint32_t least = least_loaded(assign, topic, assign->member_count, 0);
     bool has_moved = false;
     ASSERT(one->first + one->count <= assign->partition_count);
-    for (uint32_t index = one->first; least != ASSIGN_UNOWNED && index < one->first + one->count;
-         index++) {
+    for (uint32_t step = 0; least != ASSIGN_UNOWNED && step < one->count; step++) {
+        /* As with Kafka's assignors, an owner gives up its highest partitions. */
+        uint32_t index = one->first + (kept == UINT32_MAX ? step : one->count - 1 - step);
         uint32_t owner = assign->owners[index];
         uint32_t load = assign->members[least].load;
         if (owner == ASSIGN_UNOWNED ||

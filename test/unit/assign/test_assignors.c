@@ -92,10 +92,10 @@ TEST(assign, sticky_minimizes_movement)
     table.assign.member_count = 3;
     table.members[2].subscribes = table.subscribes[0];
     assign_sticky(&table.assign);
-    CHECK_TEXT(format_owners(&table, text), "CCABAB");
+    CHECK_TEXT(format_owners(&table, text), "ABABCC");
     table.subscribes[1][0] = false;
     assign_sticky(&table.assign);
-    CHECK_TEXT(format_owners(&table, text), "CCAAAC");
+    CHECK_TEXT(format_owners(&table, text), "AAACCC");
 }
 
 /* Check ASG-1 and, if @is_even, that loads differ by at most one. */
