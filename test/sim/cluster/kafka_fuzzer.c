@@ -265,6 +265,10 @@ void kafka_fuzz_generate(struct kafka_fuzz_client *client,
     }
     if (fuzzer->is_plausible && api->key == KAFKA_API_CreateTopics) {
         request->create_topics.topics[0].assignments_count = 0;
+        if (below(fuzzer, 4) == 0) { /* The usual names soon exist. */
+            request->create_topics.topics[0].name = bytes_of_text("unused");
+            request->create_topics.validate_only = true;
+        }
     }
     if (below(fuzzer, 4) > 0) {
         adjust_member(fuzzer, api->key, request);
