@@ -310,7 +310,8 @@ struct group_topic {
 };
 
 /** For each of the @count @topics, set *is_subscribed to true if a consumer in @group subscribes to
- * that topic. Sorts @topics, so that each subscription is read only once. */
+ * that topic, or if a subscription is malformed. Sorts @topics, so that each subscription is read
+ * only once. */
 void group_find_subscribed(const struct group *group, struct group_topic *topics, uint32_t count);
 
 /** Return the number of loaded groups. */

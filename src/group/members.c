@@ -195,7 +195,8 @@ static const struct group_topic *topic_find(const struct group_topic *topics,
     return bsearch(&key, topics, count, sizeof *topics, compare_topics);
 }
 
-static void mark_subscribed(const struct group_member *member,
+/* Returns false if the subscription of @member cannot be read. */
+static bool mark_subscribed(const struct group_member *member,
                             const struct group_topic *topics,
                             uint32_t count)
 {
@@ -209,18 +210,21 @@ static void mark_subscribed(const struct group_member *member,
             *found->is_subscribed = true;
         }
     }
+    return !walk.is_malformed;
 }
 
 void group_find_subscribed(const struct group *group, struct group_topic *topics, uint32_t count)
 {
+    bool is_known = true;
+
     qsort(topics, count, sizeof *topics, compare_topics);
     LIST_FOREACH (node, &group->members) {
-        mark_subscribed(container_of(node, struct group_member, node), topics, count);
+        is_known &= mark_subscribed(container_of(node, struct group_member, node), topics, count);
     }
     /* A topic may be listed more than once. Give all its entries the same `is_subscribed` value. */
     for (uint32_t index = 0; index < count; index++) {
         const struct group_topic *found = topic_find(topics, count, topics[index].name);
-        *topics[index].is_subscribed = found && *found->is_subscribed;
+        *topics[index].is_subscribed = !is_known || (found && *found->is_subscribed);
     }
 }
 

@@ -7,6 +7,9 @@
 #include "io/budget.h"
 #include "io/grow.h"
 
+/* As in Kafka 4.4, a new group has this epoch before its first member joins. */
+enum { GROUP_EPOCH_EMPTY = 1 };
+
 /* The value stored in `names` for each group. */
 struct name_entry {
     struct membership *group;
@@ -138,6 +141,21 @@ void membership_after_removal(struct membership *group)
     if (!membership_try_downgrade(group)) {
         membership_raise_epoch(group);
     }
+}
+
+struct bytes member_list_held(enum group_kind kind,
+                              const struct member_record *record,
+                              struct member_partition *space)
+{
+    const struct bytes assigned = member_assignment(kind, record);
+    uint32_t kept = member_set_count(assigned);
+    uint32_t count = member_held_count(kind, record);
+
+    for (uint32_t index = 0; index < count; index++) {
+        space[index] = index < kept ? *member_set_at(assigned, index)
+                                    : *member_set_at(record->revoking, index - kept);
+    }
+    return member_set_sort(space, count);
 }
 
 /* -- Timers -- */
@@ -327,7 +345,7 @@ struct membership *membership_load(struct memberships *all,
                                  .name = {memcpy(group + 1, name.data, name.count), name.count},
                                  .kind = kind,
                                  .owner = commit->owner,
-                                 .epoch = head.generation, /* GRP-3 */
+                                 .epoch = MAX(head.generation, GROUP_EPOCH_EMPTY), /* GRP-3 */
                                  .target_epoch = head.target_epoch,
                                  .needs_target = head.target_epoch != head.generation,
                                  /* The previous coordinator may have stored only a part. */

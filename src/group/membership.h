@@ -232,6 +232,18 @@ static inline struct bytes member_assignment(enum group_kind kind,
     return kind == GROUP_KIND_SHARE ? record->target : record->assigned;
 }
 
+/** Return the number of partitions that member_list_held() returns at most. */
+static inline uint32_t member_held_count(enum group_kind kind, const struct member_record *record)
+{
+    return member_set_count(member_assignment(kind, record)) + member_set_count(record->revoking);
+}
+
+/** Like member_assignment(), but include the partitions that the member has yet to give back. The
+ * set is stored in @space. */
+struct bytes member_list_held(enum group_kind kind,
+                              const struct member_record *record,
+                              struct member_partition *space);
+
 /** Return the result for a request that has the wrong epoch for the member with @record. */
 static inline enum group_result member_stale_result(const struct member_record *record)
 {

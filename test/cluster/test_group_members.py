@@ -10,7 +10,7 @@ from test_auth import GROUP, READ, TOPIC, allow
 
 NOT_COORDINATOR, OTHER_PROTOCOL, UNKNOWN_MEMBER, TOPIC_DENIED, OLD_VERSION, INVALID = 16, 23, 25, 29, 35, 42
 NOT_EMPTY, NOT_FOUND, SUBSCRIBED, UNKNOWN_ASSIGNOR, STALE_EPOCH, INVALID_REGEX = 68, 69, 86, 112, 113, 128
-UNKNOWN_TOPIC = 3
+UNKNOWN_TOPIC, UNKNOWN_TOPIC_ID = 3, 100
 LONG_MS = 1800000  # Longer than the test may take.
 
 
@@ -100,10 +100,12 @@ class Members(test_auth.Case):
         self.assertEqual(self.write(), 0)
         generation, member = self.join_classic()["generation_id"], Member(self, instance_id="new")
         self.assertEqual([member.beat(), self.describe()["error_code"]], [NOT_FOUND] * 2)
+        self.assertEqual(self.write("offset_delete", 0), SUBSCRIBED)  # Its subscription is unreadable, which also prevents an upgrade.
         self.remove("old")
         epoch = member.expect("").fields["member_epoch"]
         self.assertGreater(epoch, generation)
         self.assertEqual([self.fetch(member_id="member", member_epoch=one) for one in (epoch, epoch - 1)], [[7], STALE_EPOCH])
+        self.assertEqual([self.fetch(member_id=one, member_epoch=-1) for one in (None, "")], [[7], UNKNOWN_MEMBER])
         self.assertEqual([self.write(version=version, member="member", epoch=epoch) for version in (8, 9)], [OLD_VERSION, 0])
         self.assertEqual([self.write(), self.write("offset_delete", 0), self.delete(), self.join_classic()["error_code"]],
                          [UNKNOWN_MEMBER, SUBSCRIBED, NOT_EMPTY, OTHER_PROTOCOL])
@@ -209,9 +211,10 @@ class Members(test_auth.Case):
 
     def test_describe(self):
         """group members: old and new tools see a group that is moving a partition"""
-        Member(self, instance_id="b", rack_id="east", server_assignor="range").expect("")
+        first = Member(self, instance_id="b", rack_id="east", server_assignor="range").expect("")
         second = Member(self, member_id="other", instance_id="a")
         harness.wait_for("a new target", lambda: second.beat() == 0 and self.listed(states_filter=["reconciling"]))
+        first.expect()  # It has been told to give the partition back, but has not confirmed that.
         group = self.describe()
         self.assertEqual([group["assignor_name"], self.listed(types_filter=["classic", "share"])], ["range", []])
         self.assertEqual([(one["rack_id"], *(len(one[key]["topic_partitions"]) for key in ("assignment", "target_assignment")))

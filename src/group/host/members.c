@@ -541,23 +541,6 @@ bool members_evict(struct groups *groups, struct membership *group, struct group
 
 /* -- Describing -- */
 
-/* Return the partitions of @record, including those that the member has yet to give up. */
-static struct bytes list_held(enum group_kind kind,
-                              const struct member_record *record,
-                              struct region *region)
-{
-    const struct bytes assigned = member_assignment(kind, record);
-    uint32_t kept = member_set_count(assigned);
-    uint32_t count = kept + member_set_count(record->revoking);
-    struct member_partition *held = count > kept ? region_alloc(region, count, sizeof *held) : NULL;
-
-    for (uint32_t index = 0; held && index < count; index++) {
-        held[index] = index < kept ? *member_set_at(assigned, index)
-                                   : *member_set_at(record->revoking, index - kept);
-    }
-    return held ? member_set_sort(held, count) : assigned;
-}
-
 void members_describe(struct groups *groups, const struct membership *group, struct group_op *op)
 {
     const struct metadata_view *view = service_metadata(groups->hosted->broker);
@@ -583,7 +566,11 @@ void members_describe(struct groups *groups, const struct membership *group, str
         row->client = region_copy(results, record->client);
         row->host = region_copy(results, record->host);
         row->metadata = members_encode_classic(view, record->topics, true, results);
-        row->assignment =
-            members_encode_classic(view, list_held(group->kind, record, results), false, results);
+        struct member_partition *space =
+            region_alloc(results, member_held_count(group->kind, record), sizeof *space);
+        if (space) {
+            const struct bytes held = member_list_held(group->kind, record, space);
+            row->assignment = members_encode_classic(view, held, false, results);
+        }
     }
 }

@@ -42,3 +42,6 @@ void kafka_store_group_error(struct kafka_call *call, struct op *op, void *ctx);
 
 /** Return Kafka's name for @state in a group of @kind. */
 struct bytes kafka_group_state_name(enum group_kind kind, enum group_state state);
+
+/** Return the message for the description of a @group that does not exist. */
+struct bytes kafka_group_not_found(struct kafka_call *call, struct bytes group);

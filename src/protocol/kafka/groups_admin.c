@@ -15,6 +15,11 @@ struct bytes kafka_group_state_name(enum group_kind kind, enum group_state state
     return bytes_of_text(kind == GROUP_KIND_CLASSIC ? names[state] : newer_names[state]);
 }
 
+struct bytes kafka_group_not_found(struct kafka_call *call, struct bytes group)
+{
+    return kafka_format(call, "Group %.*s not found.", (int)group.count, group.data);
+}
+
 /* -- DescribeGroups -- */
 
 static void describe_failed(struct kafka_call *call,
@@ -24,8 +29,7 @@ static void describe_failed(struct kafka_call *call,
     result->error_code = error;
     if (error == KAFKA_GROUP_ID_NOT_FOUND || error == KAFKA_INVALID_GROUP_ID) {
         result->error_code = call->version >= 6 ? KAFKA_GROUP_ID_NOT_FOUND : KAFKA_NONE;
-        result->error_message = kafka_format(call, "Group %.*s not found.",
-                                             (int)result->group_id.count, result->group_id.data);
+        result->error_message = kafka_group_not_found(call, result->group_id);
         result->group_state = bytes_of_text("Dead");
     }
 }
@@ -99,15 +103,6 @@ void kafka_handle_describe_groups(struct kafka_call *call)
 
 /* -- DeleteGroups -- */
 
-static void on_group_deleted(struct kafka_call *call, struct op *op, void *ctx)
-{
-    struct kafka_delete_groups_result *result = ctx;
-    (void)call;
-
-    result->error_code = kafka_group_error(op);
-    result->error_message = kafka_message_of(op);
-}
-
 void kafka_handle_delete_groups(struct kafka_call *call)
 {
     uint32_t count = call->request.delete_groups.groups_names_count;
@@ -120,7 +115,7 @@ void kafka_handle_delete_groups(struct kafka_call *call)
         struct group_op *deletion =
             kafka_group_op(call, OP_GROUP_DELETE, result->group_id, &result->error_code);
         if (deletion) {
-            kafka_submit(call, &deletion->op, on_group_deleted, result);
+            kafka_submit(call, &deletion->op, kafka_store_group_error, &result->error_code);
         } else if (result->error_code == KAFKA_INVALID_GROUP_ID) {
             result->error_code = KAFKA_GROUP_ID_NOT_FOUND;
         }

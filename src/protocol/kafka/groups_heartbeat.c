@@ -150,8 +150,9 @@ static void submit_heartbeat(struct kafka_call *call,
         : bytes_equal(request->server_assignor, bytes_of_text("range")) ? ASSIGNOR_RANGE
                                                                         : ASSIGNOR_ANY;
 
-    for (uint32_t index = 0; !problem && response->error_code == KAFKA_NONE &&
-                             index < request->subscribed_topic_names_count;
+    for (uint32_t index = 0;
+         response->error_code == KAFKA_NONE &&
+         index < MIN(request->subscribed_topic_names_count, TARGET_PARTITIONS_MAX);
          index++) {
         response->error_code = authorize_topic(call, request->subscribed_topic_names[index]);
     }
@@ -274,7 +275,9 @@ static void describe_member(struct kafka_call *call,
     while (member_name_next(&record.names, &names[row->subscribed_topic_names_count])) {
         row->subscribed_topic_names_count++;
     }
-    describe_set(call, member_assignment(description->kind, &record),
+    struct member_partition *held =
+        KAFKA_NEW(call, struct member_partition, member_held_count(description->kind, &record));
+    describe_set(call, member_list_held(description->kind, &record, held),
                  KAFKA_ROWS(call, row, assignment, 1), error);
     describe_set(call, record.target, KAFKA_ROWS(call, row, target_assignment, 1), error);
 }
@@ -287,7 +290,9 @@ static void on_members_described(struct kafka_call *call, struct op *op, void *c
 
     result->error_code = kafka_group_error(op);
     result->error_message = kafka_copy(call, kafka_message_of(op));
-    if (op->status == STATUS_OK && describe->view.kind != description->kind) {
+    if (op->status == STATUS_GROUP_NOT_FOUND) {
+        result->error_message = kafka_group_not_found(call, result->group_id);
+    } else if (op->status == STATUS_OK && describe->view.kind != description->kind) {
         result->error_code = KAFKA_GROUP_ID_NOT_FOUND;
         result->error_message = kafka_format(call, "Group %.*s is not a %s group.",
                                              (int)result->group_id.count, result->group_id.data,

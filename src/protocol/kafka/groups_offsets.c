@@ -331,6 +331,27 @@ static void list_requested(struct kafka_call *call,
     }
 }
 
+/* As in Kafka, list the topics that are unknown or forbidden after the others. */
+static void move_refused_last(struct kafka_call *call,
+                              struct kafka_offset_fetch_response_group *result)
+{
+    struct kafka_offset_fetch_response_topic *refused =
+        KAFKA_NEW(call, struct kafka_offset_fetch_response_topic, result->topics_count);
+    uint32_t refused_count = 0;
+
+    for (uint32_t index = 0; index < result->topics_count; index++) {
+        const struct kafka_offset_fetch_response_topic *topic = &result->topics[index];
+        int error = topic->partitions_count > 0 ? topic->partitions->error_code : KAFKA_NONE;
+        if (error == KAFKA_UNKNOWN_TOPIC_ID || error == KAFKA_TOPIC_AUTHORIZATION_FAILED) {
+            refused[refused_count++] = *topic;
+        } else {
+            result->topics[index - refused_count] = *topic;
+        }
+    }
+    memcpy(result->topics + result->topics_count - refused_count, refused,
+           refused_count * sizeof *refused);
+}
+
 /* List all offsets in the result of @fetch, which are sorted by topic, except those of deleted
  * topics. */
 static void list_all(struct kafka_call *call,
@@ -375,6 +396,7 @@ static void finish_fetch(struct kafka_call *call,
     } else if (result->error_code == KAFKA_NONE || call->version < 2) {
         /* Version 1 has no field for the group's error, and reports it for each partition. */
         list_requested(call, wanted, result, fetch ? fetch->result.offsets_response.offsets : NULL);
+        move_refused_last(call, result);
     }
     if (call->version < 8) {
         response->error_code = result->error_code;
@@ -478,7 +500,7 @@ static void submit_fetch(struct kafka_call *call, struct group_fetch *group)
     }
     fetch->member = group->wanted->member_id;
     fetch->generation = group->wanted->member_epoch;
-    fetch->has_member_epoch = fetch->member.count > 0;
+    fetch->has_member_epoch = fetch->member.data || fetch->generation >= 0;
     fetch->requires_stable = call->request.offset_fetch.require_stable;
     fetch->args.offsets.offsets = group->rows;
     fetch->args.offsets.offset_count = group->row_count;

@@ -211,26 +211,26 @@ TEST(membership, moves_a_partition_after_its_holder_has_given_it_back)
     struct client *a = start(GROUP_KIND_CONSUMER, 1, 3);
     struct client *b = a + 1;
 
-    CHECK(beat(a) == GROUP_OK && a->epoch == 1 && a->owned == 7);
-    CHECK(beat(b) == GROUP_OK && b->epoch == 2 && b->owned == 0);
-    CHECK(beat(a) == GROUP_OK && a->epoch == 1 && a->owned == 6); /* MBR-3 */
+    CHECK(beat(a) == GROUP_OK && a->epoch == 2 && a->owned == 7);
+    CHECK(beat(b) == GROUP_OK && b->epoch == 3 && b->owned == 0);
+    CHECK(beat(a) == GROUP_OK && a->epoch == 2 && a->owned == 3); /* MBR-3 */
     fail_over(GROUP_KIND_CONSUMER);
     CHECK(beat(b) == GROUP_OK && b->owned == 0); /* MBR-1 */
     CHECK_INT(membership_view(world.group).state, GROUP_STATE_RECONCILING);
-    CHECK_INT(commit(a, 1, 0), GROUP_OK);
-    CHECK(beat(a) == GROUP_OK && a->epoch == 2);
-    CHECK(beat(b) == GROUP_OK && b->owned == 1);
-    CHECK_INT(commit(a, 1, 0), GROUP_STALE_EPOCH); /* MBR-4 */
-    CHECK_INT(commit(a, 3, 1), GROUP_STALE_EPOCH);
-    CHECK_INT(commit(a, 1, 1), GROUP_OK);
-    CHECK_INT(beat(&(struct client){.epoch = 1, .owned = 7}), GROUP_FENCED_EPOCH);
-    CHECK_INT(beat(&(struct client){.epoch = 1, .owned = 6}), GROUP_OK);
+    CHECK_INT(commit(a, 2, 2), GROUP_OK);
+    CHECK(beat(a) == GROUP_OK && a->epoch == 3);
+    CHECK(beat(b) == GROUP_OK && b->owned == 4);
+    CHECK_INT(commit(a, 2, 2), GROUP_STALE_EPOCH); /* MBR-4 */
+    CHECK_INT(commit(a, 4, 1), GROUP_STALE_EPOCH);
+    CHECK_INT(commit(a, 2, 1), GROUP_OK);
+    CHECK_INT(beat(&(struct client){.epoch = 2, .owned = 7}), GROUP_FENCED_EPOCH);
+    CHECK_INT(beat(&(struct client){.epoch = 2, .owned = 3}), GROUP_OK);
 
     int64_t end = offsets_end(world.offsets);
     CHECK(settle(2) == 7 && offsets_end(world.offsets) == end);
     leave(b, MEMBER_EPOCH_LEAVE);
     CHECK_INT(settle(1), 7);
-    CHECK_INT(commit(a, 1, 0), GROUP_STALE_EPOCH);
+    CHECK_INT(commit(a, 2, 2), GROUP_STALE_EPOCH);
     stop();
 }
 
@@ -422,12 +422,12 @@ TEST(mixed, tells_a_classic_member_to_rejoin_only_when_that_helps)
     struct client *b = a + 1;
 
     CHECK(beat(a) == GROUP_OK && rejoin(b) == 0);
-    CHECK(beat(a) == GROUP_OK && a->owned == 2);
+    CHECK(beat(a) == GROUP_OK && a->owned == 1);
     fail_over(GROUP_KIND_CONSUMER);
     CHECK_INT(send_classic(b, MEMBER_CLASSIC_HEARTBEAT), GROUP_OK);
     CHECK_INT(beat(a), GROUP_OK);
     CHECK_INT(send_classic(b, MEMBER_CLASSIC_HEARTBEAT), GROUP_REBALANCING);
-    CHECK_INT(rejoin(b), 1);
+    CHECK_INT(rejoin(b), 2);
     CHECK_INT(send_classic(b, MEMBER_CLASSIC_HEARTBEAT), GROUP_OK);
     CHECK_INT(commit(b, b->epoch + 1, 0), GROUP_STALE_GENERATION);
 

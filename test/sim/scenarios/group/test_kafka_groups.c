@@ -485,7 +485,7 @@ TEST(kafka_groups, expire_a_silent_consumer_after_all_nodes_have_restarted)
     struct member *member = start(0);
     send_consumer_heartbeat(member);
     member->generation = await(member)->consumer_group_heartbeat.member_epoch;
-    CHECK_INT(member->generation, 1);
+    CHECK_INT(member->generation, 2);
 
     for (int32_t number = 0; number < NODES; number++) {
         cluster_sim_crash(fixture.cluster, number);
