@@ -3,7 +3,9 @@
  * The handler for ApiVersions.
  */
 #include "base/strbuf.h"
+#include "node/broker_shard.h"
 #include "protocol/kafka/admin.h"
+#include "protocol/kafka/cluster_id.h"
 #include "protocol/kafka/session.h"
 
 /* Kafka's rule: alphanumeric characters, with dots and hyphens between them. */
@@ -26,6 +28,25 @@ bool kafka_is_librdkafka(const struct kafka_session *session)
     return strstr(session->software, "rdkafka") || strstr(session->software, "confluent-kafka");
 }
 
+/* Check that the client has reached the node that it means to reach (KIP-1242). Its address may
+ * since have passed to another node or another cluster. */
+static int16_t check_destination(struct kafka_call *call)
+{
+    const struct kafka_api_versions_request *request = &call->request.api_versions;
+    uint8_t cluster[KAFKA_CLUSTER_ID_BYTES];
+
+    if ((request->cluster_id.data != NULL) != (request->node_id != -1)) {
+        return KAFKA_INVALID_REQUEST;
+    }
+    if (!request->cluster_id.data) {
+        return KAFKA_NONE;
+    }
+    kafka_put_cluster_id(service_metadata(call->broker)->cluster.value, cluster);
+    bool is_meant = request->node_id == broker_node_of(call->broker)->self.node.value &&
+                    bytes_equal(request->cluster_id, (struct bytes){cluster, sizeof cluster});
+    return is_meant ? KAFKA_NONE : KAFKA_REBOOTSTRAP_REQUIRED;
+}
+
 void kafka_handle_api_versions(struct kafka_call *call)
 {
     const struct kafka_api_versions_request *request = &call->request.api_versions;
@@ -41,6 +62,12 @@ void kafka_handle_api_versions(struct kafka_call *call)
         strbuf_put_bytes(&text, request->client_software_name);
         strbuf_put(&text, " ");
         strbuf_put_bytes(&text, request->client_software_version);
+    }
+    if (call->version >= 5) {
+        response->error_code = check_destination(call);
+        if (response->error_code != KAFKA_NONE) {
+            return;
+        }
     }
     kafka_list_features(call);
     /* After UNSUPPORTED_VERSION, list only ApiVersions itself. Otherwise franz-go does not

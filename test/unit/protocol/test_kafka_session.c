@@ -739,7 +739,7 @@ TEST(kafka_api_versions, lists_the_apis_or_tells_the_client_which_version_to_use
     deliver(api_versions("apache-kafka-java"));
     deliver(api_versions("trailing-"));
     struct bytes_mut newer = api_versions("kcat");
-    put_be16(newer.data + 6, 5);
+    put_be16(newer.data + 6, 6);
     world.headers[2].version = 0;
     deliver(newer);
 
@@ -752,7 +752,7 @@ TEST(kafka_api_versions, lists_the_apis_or_tells_the_client_which_version_to_use
     CHECK_INT(take_response(1, 1).api_versions.error_code, KAFKA_INVALID_REQUEST);
     CHECK_INT(one.error_code, KAFKA_UNSUPPORTED_VERSION);
     CHECK_INT(one.api_keys_count, 1);
-    CHECK_BYTES(one.api_keys, (&(struct kafka_api_version){18, 0, 4}), sizeof *one.api_keys);
+    CHECK_BYTES(one.api_keys, (&(struct kafka_api_version){18, 0, 5}), sizeof *one.api_keys);
     end();
 }
 
