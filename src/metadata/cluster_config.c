@@ -8,6 +8,8 @@
 #include "config/value.h"
 #include "metadata/decommission.h"
 
+enum { LISTED_SETTINGS_MAX = UINT8_MAX }; /* What a CONFIG_LIST_RESPONSE can hold. */
+
 struct setting_row {
     const char *node_name;
     const char *kafka_name;
@@ -52,6 +54,11 @@ const char *cluster_config_name(enum cluster_config_key key, bool for_kafka)
     return (for_kafka && row.kafka_name) || !row.node_name ? row.kafka_name : row.node_name;
 }
 
+bool cluster_config_has_default(enum cluster_config_key key)
+{
+    return key >= CLUSTER_CONFIG_TOPIC || row_of(key).node_name;
+}
+
 enum topic_config_type cluster_config_type(enum cluster_config_key key)
 {
     static const enum topic_config_type types[] = {
@@ -67,7 +74,8 @@ enum topic_config_type cluster_config_type(enum cluster_config_key key)
     if (key >= CLUSTER_CONFIG_TOPIC) {
         return topic_config_info(topic_key(key))->type;
     }
-    return types[node_key(row_of(key).node_name)->type];
+    const char *node_name = row_of(key).node_name;
+    return node_name ? types[node_key(node_name)->type] : TOPIC_CONFIG_TYPE_LONG;
 }
 
 struct topic_config_value cluster_config_format(enum cluster_config_key key,
@@ -84,6 +92,9 @@ struct topic_config_value cluster_config_format(enum cluster_config_key key,
         config_put_scalar(node_key(node_name), number - first_choice(key), !for_kafka, &text);
     if (key >= CLUSTER_CONFIG_TOPIC && (for_kafka || !has_node_syntax)) {
         return topic_config_format(topic_key(key), number);
+    }
+    if (!node_name) {
+        strbuf_format(&text, "%" PRId64, number);
     }
     return value;
 }
@@ -136,6 +147,8 @@ static enum pyr_err parse_into(struct cluster_config *config,
         number = checksum_crc32c(0, bytes_of_text(setting->value));
     } else if (key >= CLUSTER_CONFIG_TOPIC && (setting->has_kafka_syntax || !row.node_name)) {
         TRY(topic_config_parse(topic_key(key), setting->value, &number, reterr));
+    } else if (!row.node_name) {
+        TRY(parse_number(setting->value, (struct parse_range){0, INT64_MAX}, &number, reterr));
     } else {
         const struct config_key stored = config_former_key(node_key(row.node_name));
         TRY(config_parse_scalar(&stored, setting->value, &number, reterr));
@@ -188,31 +201,116 @@ struct cluster_config cluster_config_of_node(const struct config *node)
     return config;
 }
 
-/* Return the record that deletes @key. */
-static struct metadata_record tombstone_of(enum cluster_config_key key)
+/* Return the record that deletes @key for @node, or for all nodes if that is 0. */
+static struct metadata_record tombstone_of(enum cluster_config_key key, struct node_id node)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_SETTING,
                                      .is_tombstone = true,
                                      .as.setting = {.name = ""}};
-    const char *name = key < CLUSTER_CONFIG_TOPIC ? row_of(key).node_name
-                                                  : topic_config_info(topic_key(key))->name;
     struct strbuf text = strbuf_of(record.as.setting.name, sizeof record.as.setting.name);
-    strbuf_put(&text, name);
+
+    strbuf_put(&text, key < CLUSTER_CONFIG_TOPIC ? cluster_config_name(key, false)
+                                                 : topic_config_info(topic_key(key))->name);
+    if (node.value != 0) {
+        strbuf_format(&text, "@%" PRId32, node.value);
+    }
+    ASSERT(!text.is_truncated);
     return record;
 }
 
-struct cluster_config cluster_config_load(const struct metadata_image *meta)
+/* Store the value of the record for @key and @node in @config, and return whether there is one. A
+ * value that only a newer version understands is ignored. */
+static bool load_record(const struct metadata_image *meta,
+                        enum cluster_config_key key,
+                        struct node_id node,
+                        struct cluster_config *config)
+{
+    struct cluster_setting setting = tombstone_of(key, node).as.setting;
+
+    return metadata_image_setting(meta, &setting) &&
+           parse_into(config, key, &setting, NULL) == PYR_OK;
+}
+
+static void load_key(const struct metadata_image *meta,
+                     enum cluster_config_key key,
+                     struct node_id node,
+                     struct cluster_config *config)
+{
+    config->is_for_node[key] =
+        node.value != 0 && cluster_config_is_per_node(key) && load_record(meta, key, node, config);
+    if (!config->is_for_node[key] && cluster_config_name(key, false)) {
+        (void)load_record(meta, key, (struct node_id){0}, config);
+    }
+}
+
+struct cluster_config cluster_config_load(const struct metadata_image *meta, struct node_id node)
 {
     struct cluster_config config = {0};
 
     for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
-        struct cluster_setting setting = tombstone_of(key).as.setting;
-        if (cluster_config_name(key, false) && metadata_image_setting(meta, &setting)) {
-            /* A value that only a newer version understands is ignored. */
-            (void)parse_into(&config, key, &setting, NULL);
-        }
+        load_key(meta, key, node, &config);
     }
     return config;
+}
+
+int64_t cluster_config_lookup(const struct metadata_image *meta,
+                              struct node_id node,
+                              enum cluster_config_key key,
+                              int64_t otherwise)
+{
+    struct cluster_config config = {0};
+
+    load_key(meta, key, node, &config);
+    return cluster_config_or(&config, key, otherwise);
+}
+
+static struct bytes copy_name(struct region *region,
+                              enum cluster_config_key key,
+                              bool for_kafka,
+                              struct node_id node)
+{
+    char name[CLUSTER_SETTING_BYTES_MAX + 1];
+    struct strbuf text = strbuf_of(name, sizeof name);
+
+    strbuf_put(&text, cluster_config_name(key, for_kafka));
+    if (node.value != 0) {
+        strbuf_format(&text, "@%" PRId32, node.value);
+    }
+    return region_copy(region, bytes_of_text(name));
+}
+
+struct wire_config_response cluster_config_list(const struct metadata_image *meta,
+                                                const struct cluster_config *defaults,
+                                                const char *kafka_address,
+                                                struct region *region)
+{
+    struct wire_cluster_setting *rows = region_alloc(region, LISTED_SETTINGS_MAX, sizeof *rows);
+    struct wire_config_response list = {.settings = rows};
+    struct cluster_node node = {0}; /* Node 0 stands for all nodes. */
+
+    for (bool has_node = rows != NULL; has_node; has_node = metadata_image_next_node(meta, &node)) {
+        const struct cluster_config config = cluster_config_load(meta, node.id);
+        for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
+            bool has_value = cluster_config_name(key, false) &&
+                             (config.is_set[key] || cluster_config_has_default(key));
+            if (!(node.id.value == 0 ? has_value : config.is_for_node[key]) ||
+                list.setting_count == LISTED_SETTINGS_MAX) {
+                continue;
+            }
+            int64_t number = cluster_config_or(&config, key, defaults->numbers[key]);
+            const struct topic_config_value value =
+                key == CLUSTER_CONFIG_KAFKA_ADDRESS
+                    ? topic_config_text(bytes_of_text(kafka_address))
+                    : cluster_config_format(key, number, false);
+            rows[list.setting_count++] = (struct wire_cluster_setting){
+                .name = copy_name(region, key, false, node.id),
+                .kafka_name = copy_name(region, key, true, node.id),
+                .value = region_copy(region, bytes_of_text(value.text)),
+                .is_set = config.is_set[key],
+                .is_topic_default = key >= CLUSTER_CONFIG_TOPIC};
+        }
+    }
+    return list;
 }
 
 struct topic_defaults cluster_config_topic_defaults(const struct cluster_config *config,
@@ -229,21 +327,58 @@ struct topic_defaults cluster_config_topic_defaults(const struct cluster_config 
 
 struct cluster_topic cluster_default_topic(const struct controller_ctx *ctx)
 {
-    const struct cluster_config config = cluster_config_load(ctx->meta);
+    const struct cluster_config config = cluster_config_load(ctx->meta, (struct node_id){0});
     const struct topic_defaults defaults = cluster_config_topic_defaults(&config, ctx->defaults);
     return topic_from_defaults(&defaults, cluster_active_node_count(ctx->meta));
 }
 
-/* Apply @change to @config, and add its record to @result. */
-static enum pyr_err apply_cluster_change(struct cluster_config *config,
+/* Find the setting that @change names, and the node that it is for, which is 0 for all nodes. */
+static enum pyr_err find_target(const struct metadata_image *meta,
+                                const struct wire_config_change *change,
+                                enum cluster_config_key *ret_key,
+                                struct node_id *ret_node,
+                                struct pyr_error *reterr)
+{
+    struct topic_config_value name = topic_config_text(change->name);
+    char *suffix = strrchr(name.text, '@');
+    int64_t node = 0;
+
+    if (!suffix) {
+        *ret_node = (struct node_id){0};
+        return find_key(change->name, ret_key, reterr);
+    }
+    *suffix++ = '\0';
+    TRY(find_key(bytes_of_text(name.text), ret_key, reterr));
+    TRY_WRAP(parse_number(suffix, (struct parse_range){1, EPOCH_NODES - 1}, &node, reterr), reterr,
+             "invalid node id for %s", name.text);
+    if (!cluster_config_is_per_node(*ret_key)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "%s cannot be set for one node; set it for all nodes (--entity-default)",
+                       name.text);
+    }
+    *ret_node = (struct node_id){(int32_t)node};
+    /* The setting of a node that has left the cluster can still be deleted. */
+    if (change->action != TOPIC_CONFIG_ACTION_DELETE &&
+        !metadata_image_node(meta, *ret_node, &(struct cluster_node){0})) {
+        return err_set(reterr, PYR_ERR_INVALID, "cannot set %s: the cluster has no node %" PRId64,
+                       name.text, node);
+    }
+    return PYR_OK;
+}
+
+/* Add the record for @change to @result. If it is for all nodes, also apply it to @shared. */
+static enum pyr_err apply_cluster_change(const struct metadata_image *meta,
+                                         struct cluster_config *shared,
                                          const struct wire_config_change *change,
                                          struct controller_result *result,
                                          struct pyr_error *reterr)
 {
     enum cluster_config_key key = 0;
-    TRY(find_key(change->name, &key, reterr));
-    struct metadata_record record = tombstone_of(key);
+    struct node_id node = {0};
+    TRY(find_target(meta, change, &key, &node, reterr));
+    struct metadata_record record = tombstone_of(key, node);
     struct cluster_setting *setting = &record.as.setting;
+    struct cluster_config *config = node.value == 0 ? shared : &(struct cluster_config){0};
 
     config->is_set[key] = false;
     if (change->action == TOPIC_CONFIG_ACTION_DELETE) {
@@ -293,7 +428,7 @@ enum pyr_err cluster_config_alter(const struct controller_ctx *ctx,
                                   struct controller_result *ret_result,
                                   struct pyr_error *reterr)
 {
-    struct cluster_config config = cluster_config_load(ctx->meta);
+    struct cluster_config config = cluster_config_load(ctx->meta, (struct node_id){0});
     int64_t old_address = cluster_config_or(&config, CLUSTER_CONFIG_KAFKA_ADDRESS, -1);
     TRY(cluster_begin_alteration(ctx, id, ret_result, reterr));
     if (ret_result->is_retry) {
@@ -303,11 +438,11 @@ enum pyr_err cluster_config_alter(const struct controller_ctx *ctx,
         if (changes.replaces_all && config.is_set[key]) {
             const struct wire_config_change reset =
                 topic_config_pair(cluster_config_name(key, false), NULL);
-            TRY(apply_cluster_change(&config, &reset, ret_result, reterr));
+            TRY(apply_cluster_change(ctx->meta, &config, &reset, ret_result, reterr));
         }
     }
     for (uint32_t index = 0; index < changes.count; index++) {
-        TRY(apply_cluster_change(&config, &changes.items[index], ret_result, reterr));
+        TRY(apply_cluster_change(ctx->meta, &config, &changes.items[index], ret_result, reterr));
     }
     if (cluster_config_or(&config, CLUSTER_CONFIG_KAFKA_ADDRESS, old_address) != old_address &&
         metadata_image_counts(ctx->meta).nodes > 1) {

@@ -7,11 +7,15 @@
  * name in the node's configuration, a name in Kafka's, or both. The name selects the syntax of the
  * value: an hour is topics.defaults.retention_ms=1h, or log.retention.ms=3600000.
  *
+ * A name with a suffix, such as log.level@3, sets the value for that node alone, and takes
+ * precedence over the value for all nodes. A topic default cannot be set for one node.
+ *
  * Threads: pure functions.
  */
 #pragma once
 
 #include "config/keys.h"
+#include "io/region.h"
 #include "metadata/topics.h"
 
 enum cluster_config_key {
@@ -25,6 +29,7 @@ enum cluster_config_key {
 /* Values by key. Topic defaults have the numbers of wire/topic_config.h. */
 struct cluster_config {
     bool is_set[CLUSTER_CONFIG_COUNT];
+    bool is_for_node[CLUSTER_CONFIG_COUNT]; /* The value was set for one node alone. */
     int64_t numbers[CLUSTER_CONFIG_COUNT];
     /* The only value that is a text. A container learns its published port only after its start.
      * Its number is a checksum, so that a change of the text changes the number too. */
@@ -42,6 +47,15 @@ static inline int64_t cluster_config_or(const struct cluster_config *config,
 /** Return the name of @key, preferring Kafka's if @for_kafka. Return NULL for a topic setting whose
  * default cannot be changed. */
 const char *cluster_config_name(enum cluster_config_key key, bool for_kafka);
+
+/** Return whether @key has a value even if it is not set: that of the node's configuration. */
+bool cluster_config_has_default(enum cluster_config_key key);
+
+/** Return whether @key can be set for one node alone. */
+static inline bool cluster_config_is_per_node(enum cluster_config_key key)
+{
+    return key < CLUSTER_CONFIG_TOPIC && key != CLUSTER_CONFIG_KAFKA_ADDRESS;
+}
 
 /** Return the type under which Kafka's APIs report @key. */
 enum topic_config_type cluster_config_type(enum cluster_config_key key);
@@ -67,8 +81,22 @@ MUST_CHECK enum pyr_err cluster_config_translate(const char *name,
 /** Return the values that the node configuration @node has for the cluster settings. */
 struct cluster_config cluster_config_of_node(const struct config *node);
 
-/** Return the settings that are stored in @meta. */
-struct cluster_config cluster_config_load(const struct metadata_image *meta);
+/** Return the settings that @meta has for @node. With node 0, return those for all nodes. */
+struct cluster_config cluster_config_load(const struct metadata_image *meta, struct node_id node);
+
+/** Return the one value of @key that cluster_config_load would, or @otherwise if it is not set. */
+int64_t cluster_config_lookup(const struct metadata_image *meta,
+                              struct node_id node,
+                              enum cluster_config_key key,
+                              int64_t otherwise);
+
+/** Return the settings for all nodes, with the values of @defaults where @meta has none, and then
+ * those for single nodes. @kafka_address is the one in effect. The rows are allocated from @region,
+ * which notes a failure. */
+struct wire_config_response cluster_config_list(const struct metadata_image *meta,
+                                                const struct cluster_config *defaults,
+                                                const char *kafka_address,
+                                                struct region *region);
 
 /** Return @defaults, overridden by those that are set in @config. */
 struct topic_defaults cluster_config_topic_defaults(const struct cluster_config *config,

@@ -15,6 +15,16 @@
 
 enum { SHARE_RESET_LATEST = -1, SHARE_RESET_EARLIEST = -2 };
 
+/* Defaults and bounds of the settings. */
+enum {
+    GROUP_HEARTBEAT_MS_MIN = 50,
+    SHARE_LOCK_MS_MIN = 1000,
+    SHARE_DELIVERIES_DEFAULT = 5,
+    SHARE_DELIVERIES_LIMIT_MAX = 25,
+    SHARE_LOCKS_DEFAULT = 2000,
+    SHARE_LOCKS_LIMIT_MAX = 10000,
+};
+
 /* The number of settings. A setting's key is its position in the table in group_config.c. */
 enum { GROUP_CONFIG_COUNT = 12 };
 

@@ -183,6 +183,11 @@ bool metadata_image_has_access(const struct metadata_image *meta, const struct w
 /** Fill in the value of @setting, whose name is set. Return false if it has none. */
 bool metadata_image_setting(const struct metadata_image *meta, struct cluster_setting *setting);
 
+/** Return whether the latest reassignment of @partition has added @replica. */
+bool metadata_image_is_new_replica(const struct metadata_image *meta,
+                                   const struct cluster_partition *partition,
+                                   const struct replica_id *replica);
+
 /** Advance @entry to the next credential, quota or ACL, sorted by user. Start with a zeroed struct.
  * The entry points into @meta, and is valid until the next record is applied. */
 bool metadata_image_next_access(const struct metadata_image *meta, struct wire_access *entry);

@@ -222,6 +222,17 @@ bool metadata_image_setting(const struct metadata_image *meta, struct cluster_se
     return find(meta, record, setting, sizeof *setting);
 }
 
+bool metadata_image_is_new_replica(const struct metadata_image *meta,
+                                   const struct cluster_partition *partition,
+                                   const struct replica_id *replica)
+{
+    struct cluster_node node;
+
+    return metadata_image_node(meta, replica->node, &node) &&
+           storage_id_assignment_epoch(&replica->storage, &node.storage) ==
+               partition->reassignments;
+}
+
 int64_t metadata_image_store_binding(const struct metadata_image *meta)
 {
     struct cluster_setting setting = {.name = STORE_BOUND_SETTING};

@@ -326,16 +326,6 @@ void view_publisher_deinit(struct view_publisher *publisher, struct io *io)
 
 /* -- Topics -- */
 
-/* Return whether the reassignment in progress has added @replica to @partition. */
-static bool is_being_added(const struct draft *draft,
-                           const struct cluster_partition *partition,
-                           const struct replica_id *replica)
-{
-    const struct cluster_node *node = view_node(&draft->next->view, replica->node);
-    return node && storage_id_assignment_epoch(&replica->storage, &node->storage) ==
-                       partition->reassignments;
-}
-
 /* Fill in partition @number of @topic from the cluster metadata image. */
 static void partition_load(const struct draft *draft,
                            const struct view_topic *topic,
@@ -356,7 +346,8 @@ static void partition_load(const struct draft *draft,
                                        (uint8_t)(is_moving ? partition.removed_count : 0),
                                    .is_reassigning = is_moving};
     for (int index = 0; index < row->replica_count; index++) {
-        bool is_added = is_moving && is_being_added(draft, &partition, &partition.replicas[index]);
+        bool is_added = is_moving && metadata_image_is_new_replica(draft->meta, &partition,
+                                                                   &partition.replicas[index]);
         row->replicas[index] = partition.replicas[index].node;
         row->adding |= (uint8_t)(is_added << index);
     }
@@ -587,7 +578,8 @@ static void group_configs_update(struct draft *draft)
 
 static void config_rebuild(struct draft *draft)
 {
-    draft->next->view.config = cluster_config_load(draft->meta);
+    draft->next->view.config = cluster_config_load(draft->meta, draft->source->self);
+    draft->next->view.shared_config = cluster_config_load(draft->meta, (struct node_id){0});
     draft->next->view.config_version++;
     int64_t binding = metadata_image_store_binding(draft->meta);
     draft->next->view.is_bound_to_store = binding > 0;

@@ -108,9 +108,10 @@ struct metadata_view {
     const struct cluster_group_config *const *group_configs; /* Sorted by group. */
     uint32_t group_config_count;
 
-    struct cluster_config config;
-    uint32_t config_version;   /* Changes whenever `config` may have changed. */
-    bool is_bound_to_store;    /* See TIR-8 in tier/host/owner.h. */
+    struct cluster_config config;        /* The cluster settings that apply to this node. */
+    struct cluster_config shared_config; /* Only those that are set for all nodes. */
+    uint32_t config_version;             /* Changes whenever `config` may have changed. */
+    bool is_bound_to_store;              /* See TIR-8 in tier/host/owner.h. */
     uint32_t store_generation; /* The highest with which the cluster has owned a store, or 0. */
 };
 

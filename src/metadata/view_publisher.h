@@ -56,6 +56,7 @@ struct view_source {
     /** Return what is known about the leader of @log. */
     struct leader_report (*find_leader)(void *ctx, const struct log_id *log);
     void *ctx;
+    struct node_id self; /* The node that publishes the view. */
 };
 
 /** Return the newest view, never NULL (VIW-1). Any shard may call this. */

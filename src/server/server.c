@@ -357,6 +357,7 @@ static void node_fill(struct server *server)
         .peer_address = config->peer_address,
         .rack = config->rack,
         .config = cluster_config_of_node(server->options.config),
+        .configuration = config,
         .seeds = server->seeds,
         .can_grow = server->options.config->has_node_list,
         .prefers_seeds = config->prefer_configured_addresses,

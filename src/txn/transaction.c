@@ -153,7 +153,7 @@ static enum txn_result init_producer(struct txn_decision *decision,
     struct txn *txn = &decision->next;
     bool is_running = args->producer >= 0;
 
-    if (args->txn_timeout_ms <= 0 || args->txn_timeout_ms > TXN_TIMEOUT_MS_MAX) {
+    if (args->txn_timeout_ms <= 0 || args->txn_timeout_ms > request->timeout_ms_max) {
         return TXN_INVALID_TIMEOUT;
     }
     if (txn->producer < 0) {

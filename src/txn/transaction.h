@@ -79,6 +79,7 @@ struct txn_request {
     struct txn_connection connection; /* Zero unless the producer itself has sent the request. */
     int64_t now_ms;
     int64_t wall_ms;
+    int64_t timeout_ms_max; /* The longest transaction timeout that a producer may ask for. */
     int64_t spare_producer; /* An unused producer id, or -1. */
     /* For TXN_ACTION_ADD: space for the partitions of the transaction and of the request. */
     struct wire_txn_partition *scratch;

@@ -7,10 +7,6 @@
 #include "base/limits.h"
 #include "base/time_units.h"
 
-/* The longest transaction timeout that a producer may ask for. This is the default of Flink's sink,
- * which Kafka's default limit of 15 minutes rejects. */
-#define TXN_TIMEOUT_MS_MAX 3600000
-
 /* While a transaction is ongoing, its coordinator appends a record at least this often. A restart
  * sets the coordinator's clock back to the latest record, and so delays timeouts by up to this. */
 #define TXN_CLOCK_SAVE_MS 2000
@@ -20,7 +16,7 @@
 
 /* While its owner is out of memory, an id expires after this time instead. By then, no producer can
  * still be retrying the end of its last transaction. */
-#define TXN_IDLE_MS_MIN TXN_TIMEOUT_MS_MAX
+#define TXN_IDLE_MS_MIN INT64_C(3600000)
 
 /* How often a coordinator looks for such ids, and at how many. */
 #define TXN_SWEEP_NS  (10 * NS_PER_S)

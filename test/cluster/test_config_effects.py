@@ -351,6 +351,42 @@ def creates_more_partitions(cluster):
     return cluster.start() or (lambda: "with 3 partitions" in kafka_metadata(cluster, "-t", "new"))
 
 
+def kafka_call(cluster, api, **fields):
+    with kafka_raw.Connection(cluster.nodes[1].kafka_address) as kafka:
+        return kafka.call(api, **fields)
+
+
+@key("kafka.delete_topics", False)
+def keeps_topics(cluster):
+    begin(cluster)
+    return lambda: kafka_call(cluster, "delete_topics", topics=[{"name": "t"}], timeout_ms=5000)["responses"][0]["error_code"] == 73
+
+
+@key("kafka.fetch_bytes_max", 2 * KIB)
+def limits_fetches(cluster):
+    begin(cluster, times=4)
+    topics = [{"topic": "t", "partitions": [{"partition": 0, "current_leader_epoch": -1, "partition_max_bytes": MIB}]}]
+    return lambda: KIB < len(kafka_call(cluster, "fetch", version=11, replica_id=-1, max_bytes=MIB, session_epoch=-1, topics=topics)
+                             ["responses"][0]["partitions"][0]["records"]) <= 2 * KIB
+
+
+@key("transactions.timeout_max_ms", 1000)
+def limits_transactions(cluster):
+    def is_refused():
+        kafka_call(cluster, "find_coordinator", key_type=1, coordinator_keys=["id"])
+        response = kafka_call(cluster, "init_producer_id", transactional_id="id", transaction_timeout_ms=1001, producer_id=-1, producer_epoch=-1)
+        return response["error_code"] == 50
+    return cluster.start() or is_refused
+
+
+@key("replication.balance_leaders", True, nodes=3, beside={"replication.balance_leaders": False})
+def returns_leaders(cluster):
+    begin(cluster)
+    preferred = partition(cluster)["replicas"][0]["node"]
+    harness.wait_for("another node leads", lambda: cluster.type("cluster", "transfer", "t-0", f"--to={preferred % 3 + 1}").returncode == 0)
+    return lambda: partition(cluster)["leader"] == preferred
+
+
 def group_default(name):
     def has_value(cluster):
         with kafka_raw.Connection(cluster.kafka_bootstrap) as kafka:

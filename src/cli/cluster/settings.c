@@ -20,6 +20,14 @@ static bool is_changed(const struct wire_cluster_setting *row,
     return false;
 }
 
+static const char *scope_of(const struct wire_cluster_setting *row)
+{
+    if (memchr(row->name.data, '@', row->name.count)) {
+        return "one node";
+    }
+    return row->is_topic_default ? "new topics" : "all nodes";
+}
+
 /* Send the request @alter and print the settings that it changed, or print all if it is NULL. */
 static enum pyr_err alter_and_list(struct cli_session *session,
                                    struct wire_message *alter,
@@ -44,7 +52,7 @@ static enum pyr_err alter_and_list(struct cli_session *session,
         if (!alter || is_changed(row, &alter->as.config_alter)) {
             LISTING_ROW(&listing, {.bytes = row->name}, {.bytes = row->kafka_name},
                         {.bytes = row->value}, {.text = row->is_set ? "cluster" : "node"},
-                        {.text = row->is_topic_default ? "new topics" : "all nodes"});
+                        {.text = scope_of(row)});
         }
     }
     return PYR_OK;
@@ -99,7 +107,8 @@ const struct args_command config_set_command = {
     .summary = "change settings on all nodes, without a restart",
     .usage = LINES("pyralog config set SETTING=VALUE..."),
     .about = LINES("Makes all of the changes, or none. They survive restarts and override each",
-                   "node's configuration. A topic default does not change existing topics."),
+                   "node's configuration. A topic default does not change existing topics.",
+                   "SETTING@NODE changes a setting for one node only."),
     COMMON_OPTIONS(settings_table),
     .operand = "SETTING",
     .operands_max = ARGS_OPERANDS_MAX,

@@ -6,6 +6,7 @@
 
 #include "metadata/leader_balance.h"
 #include "node/internal.h"
+#include "node/service/settings.h"
 
 enum { LEADERSHIP_ROWS_MAX = 256 };
 
@@ -253,7 +254,9 @@ void leadership_step(struct broker_shard *broker)
             peer_is_alive(peer) && disk_space_state(broker, peer->member.node) != DISK_FULL;
         balance_set_node_alive(balance, peer->member.node, can_lead, broker->now_ns);
     }
-    for (struct hosted_partition *one = broker->all; one && count < LEADERSHIP_ROWS_MAX;
+    size_t count_max =
+        service_setting(broker, CLUSTER_CONFIG_BALANCE_LEADERS) ? LEADERSHIP_ROWS_MAX : 0;
+    for (struct hosted_partition *one = broker->all; one && count < count_max;
          one = one->all_next) {
         count += get_balance_candidate(one, &rows[count]);
     }

@@ -2,6 +2,7 @@
 #include "node/service/settings.h"
 
 #include "base/time_units.h"
+#include "node/controller/metadata_manager.h"
 #include "node/internal.h"
 #include "node/service/op.h"
 #include "node/shard/metadata_view.h"
@@ -80,27 +81,18 @@ static bool check_controller(struct broker_shard *broker, struct op *op)
 
 void settings_list_start(struct broker_shard *broker, struct op *op)
 {
-    const struct metadata_view *view = service_metadata(broker);
     struct wire_config_response *result = &((struct message_op *)op)->result.config_response;
 
     if (!check_controller(broker, op)) {
         return;
     }
-    struct wire_cluster_setting *rows =
-        region_alloc(&op->results, CLUSTER_CONFIG_COUNT, sizeof *rows);
-    *result = (struct wire_config_response){.settings = rows};
-    for (enum cluster_config_key key = 0; rows && key < CLUSTER_CONFIG_COUNT; key++) {
-        if (!cluster_config_name(key, false)) {
-            continue;
-        }
-        const struct topic_config_value value = service_setting_text(broker, key, false);
-        rows[result->setting_count++] = (struct wire_cluster_setting){
-            .name = bytes_of_text(cluster_config_name(key, false)),
-            .kafka_name = bytes_of_text(cluster_config_name(key, true)),
-            .value = region_copy(&op->results, bytes_of_text(value.text)),
-            .is_set = view->config.is_set[key],
-            .is_topic_default = key >= CLUSTER_CONFIG_TOPIC};
+    struct cluster_config defaults = broker->node->config;
+    const struct cluster_topic topic = service_default_topic(broker);
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        defaults.numbers[CLUSTER_CONFIG_TOPIC + key] = topic_config_number(&topic, key);
     }
+    *result = cluster_config_list(broker->manager->meta, &defaults, service_kafka_address(broker),
+                                  &op->results);
     op_complete(broker, op, STATUS_OK);
 }
 

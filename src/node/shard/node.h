@@ -139,7 +139,8 @@ struct broker_node {
 
     struct topic_defaults topic_defaults;
     struct cluster_config config; /* The node's own values; read them with service_setting(). */
-    bool use_mmap;                /* Read the segments of all topics through memory mappings. */
+    const struct config_node *configuration; /* Only for describing it; may be NULL. */
+    bool use_mmap; /* Read the segments of all topics through memory mappings. */
     struct remote_options remote;
 
     /* Metadata log limits. Zeros select those of node_limits.h; tests use small values to trigger

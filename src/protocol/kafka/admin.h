@@ -23,6 +23,7 @@ struct kafka_outcome {
 /* Where the value of a configuration comes from. */
 enum kafka_config_source {
     KAFKA_SOURCE_TOPIC = 1,
+    KAFKA_SOURCE_BROKER = 2, /* A cluster setting for one node. */
     KAFKA_SOURCE_CLUSTER = 3,
     KAFKA_SOURCE_NODE = 4,
     KAFKA_SOURCE_BUILT_IN = 5,

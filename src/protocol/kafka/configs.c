@@ -5,12 +5,10 @@
  */
 #include <inttypes.h>
 
-#include "base/time_units.h"
-#include "group/group_limits.h"
 #include "node/broker_shard.h"
 #include "node/service/settings.h"
 #include "protocol/kafka/admin.h"
-#include "protocol/protocol_limits.h"
+#include "protocol/kafka/broker_facts.h"
 
 enum {
     RESOURCE_TOPIC = 2,
@@ -18,7 +16,7 @@ enum {
     RESOURCE_BROKER_LOGGER = 8,
     RESOURCE_CLIENT_METRICS = 16,
     RESOURCE_GROUP = 32,
-    BROKER_CONFIGS_MAX = CLUSTER_CONFIG_COUNT + 24,
+    BROKER_CONFIGS_MAX = CLUSTER_CONFIG_COUNT + KAFKA_FACTS_MAX,
     ALTER_TIMEOUT_MS = 25000, /* AlterConfigs has no timeout field; Java clients wait 30 s. */
 };
 
@@ -127,7 +125,7 @@ static void describe_topic(const struct description *description, const struct c
         const char *name = is_broker ? info->broker_name : info->name;
         int8_t source = 0;
         if (is_broker && cluster->is_set[CLUSTER_CONFIG_TOPIC + key]) {
-            continue; /* describe_settings() adds it. */
+            continue; /* describe_broker adds it. */
         }
         if (!name || !kafka_config_source(topic, key, &source)) {
             continue;
@@ -152,84 +150,67 @@ static void describe_topic(const struct description *description, const struct c
     }
 }
 
-/* Add the cluster settings that are set. If @with_unset, also add those that describe_topic() does
- * not cover. */
-static void describe_settings(const struct description *description, bool with_unset)
+/* Add the cluster setting @key, which is @value. */
+static void describe_setting(const struct description *description,
+                             const struct cluster_config *stored,
+                             enum cluster_config_key key,
+                             const char *value)
 {
     struct kafka_call *call = description->call;
+    struct kafka_describe_configs_config *config =
+        add_config(description, cluster_config_name(key, true), bytes_of_text(value),
+                   cluster_config_type(key));
 
-    for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
-        bool is_set = service_metadata(call->broker)->config.is_set[key];
-        if (!is_set && (!with_unset || key >= CLUSTER_CONFIG_TOPIC)) {
-            continue;
-        }
-        const struct topic_config_value value = service_setting_text(call->broker, key, true);
-        struct kafka_describe_configs_config *config =
-            add_config(description, cluster_config_name(key, true), bytes_of_text(value.text),
-                       cluster_config_type(key));
-        if (config) {
-            config->read_only = false;
-            config->config_source = is_set ? KAFKA_SOURCE_CLUSTER : KAFKA_SOURCE_NODE;
-        }
+    if (!config) {
+        return;
+    }
+    config->read_only = false;
+    if (stored->is_set[key]) {
+        config->config_source =
+            stored->is_for_node[key] ? KAFKA_SOURCE_BROKER : KAFKA_SOURCE_CLUSTER;
+    }
+    if (call->request.describe_configs.include_synonyms) {
+        *KAFKA_ROWS(call, config, synonyms, 1) = (struct kafka_describe_configs_synonym){
+            config->name, config->value, config->config_source};
     }
 }
 
-static struct bytes advertised_listeners(struct kafka_call *call, const struct broker_node *node)
+/* Add the cluster settings that are set for all nodes. */
+static void describe_all_brokers(const struct description *description)
 {
-    struct bytes named = bytes_of_text(node->listeners ? node->listeners : "");
-    const char *address = service_kafka_address(call->broker);
-    size_t bytes = sizeof "SASL_PLAINTEXT://," + strlen(address) + named.count;
-    struct strbuf text = strbuf_of(KAFKA_NEW(call, char, bytes), bytes);
-    if (address[0]) {
-        strbuf_format(&text, "%s%s://%s%s", node->access && node->access->is_enabled ? "SASL_" : "",
-                      node->access && node->access->has_tls ? "SSL" : "PLAINTEXT", address,
-                      named.count > 0 ? "," : "");
+    const struct cluster_config *shared =
+        &service_metadata(description->call->broker)->shared_config;
+
+    for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
+        if (shared->is_set[key] && key == CLUSTER_CONFIG_KAFKA_ADDRESS) {
+            describe_setting(description, shared, key, shared->kafka_address);
+        } else if (shared->is_set[key]) {
+            describe_setting(description, shared, key,
+                             cluster_config_format(key, shared->numbers[key], true).text);
+        }
     }
-    strbuf_put_bytes(&text, named);
-    return bytes_of_text(text.data);
 }
 
 static void describe_broker(const struct description *description)
 {
     struct kafka_call *call = description->call;
-    const struct broker_node *node = broker_node_of(call->broker);
+    const struct cluster_config *stored = &service_metadata(call->broker)->config;
     const struct cluster_topic defaults = service_default_topic(call->broker);
-
-    const struct {
-        const char *name;
-        int64_t value;
-    } numbers[] = {
-        {"broker.id", node->self.node.value},
-        {"node.id", node->self.node.value},
-        {"default.replication.factor", defaults.rules.voter_count},
-        {"socket.request.max.bytes", KAFKA_REQUEST_BYTES_MAX},
-        {"connections.max.idle.ms", KAFKA_IDLE_MS},
-        {"connections.max.reauth.ms", node->access ? node->access->reauthenticate_ms : 0},
-        {"group.min.session.timeout.ms", GROUP_SESSION_MS_MIN},
-        {"group.max.session.timeout.ms", GROUP_SESSION_MS_MAX},
-        {"group.max.size", GROUP_MEMBERS_MAX},
-        {"group.initial.rebalance.delay.ms", GROUP_DELAY_NS / NS_PER_MS},
-        {"offset.metadata.max.bytes", WIRE_METADATA_BYTES_MAX},
-        {"producer.id.expiration.ms", PRODUCER_EXPIRY_MS},
-    };
+    const struct kafka_facts *facts = kafka_broker_facts(call, &defaults);
 
     describe_topic(description, &defaults);
-    for (size_t index = 0; index < COUNT_OF(numbers); index++) {
-        add_config(description, numbers[index].name,
-                   kafka_format(call, "%" PRId64, numbers[index].value), TOPIC_CONFIG_TYPE_INT);
+    for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
+        /* describe_topic has added the topic defaults that are not set. */
+        if (stored->is_set[key] ||
+            (key < CLUSTER_CONFIG_TOPIC && cluster_config_has_default(key))) {
+            describe_setting(description, stored, key,
+                             service_setting_text(call->broker, key, true).text);
+        }
     }
-    describe_settings(description, true);
-    add_config(description, "delete.topic.enable", bytes_of_text("true"),
-               TOPIC_CONFIG_TYPE_BOOLEAN);
-    add_config(description, "broker.rack",
-               node->rack[0] ? bytes_of_text(node->rack) : (struct bytes){0},
-               TOPIC_CONFIG_TYPE_STRING);
-    add_config(description, "advertised.listeners", advertised_listeners(call, node),
-               TOPIC_CONFIG_TYPE_LIST);
-    add_config(description, "log.dirs", bytes_of_text(node->dir->path), TOPIC_CONFIG_TYPE_LIST);
-    /* Web consoles read this to decide which requests they can send. */
-    add_config(description, "inter.broker.protocol.version", bytes_of_text("4.2-IV1"),
-               TOPIC_CONFIG_TYPE_STRING);
+    for (uint32_t index = 0; index < facts->count; index++) {
+        const struct kafka_fact *fact = &facts->rows[index];
+        add_config(description, fact->name, fact->value, fact->type);
+    }
 }
 
 static void describe_group(const struct description *description)
@@ -288,7 +269,7 @@ static void describe_resource(const struct description *description)
     if (topic) {
         describe_topic(description, &topic->topic);
     } else if (is_broker && name.count == 0) {
-        describe_settings(description, false);
+        describe_all_brokers(description);
     } else if (is_broker) {
         describe_broker(description);
     } else if (type == RESOURCE_TOPIC) {
@@ -417,26 +398,28 @@ static bool check_changes(struct kafka_call *call,
     return true;
 }
 
-/* For a single broker, accept and ignore the throttles that kafka-reassign-partitions sets. Reject
- * anything else. */
-static void alter_broker(struct kafka_call *call,
-                         const struct topic_config_changes *changes,
-                         struct kafka_outcome outcome)
+/* Return @changes to the settings of the one broker @id as changes to cluster settings. */
+static struct topic_config_changes changes_for_broker(struct kafka_call *call,
+                                                      const struct topic_config_changes *changes,
+                                                      struct bytes id)
 {
-    if (!kafka_check(call, OP_CONFIG_ALTER, (struct bytes){0}, outcome)) {
-        return;
-    }
-    for (uint32_t index = 0; index < changes->count; index++) {
-        struct bytes name = changes->items[index].name;
-        if (changes->items[index].action != TOPIC_CONFIG_ACTION_DELETE &&
-            !bytes_equal(name, bytes_of_text("leader.replication.throttled.rate")) &&
-            !bytes_equal(name, bytes_of_text("follower.replication.throttled.rate")) &&
-            !bytes_equal(name, bytes_of_text("replica.alter.log.dirs.io.max.bytes.per.second"))) {
-            kafka_reject(outcome, KAFKA_INVALID_REQUEST,
-                         "Pyralog changes a setting for all brokers at once; use "
-                         "--entity-default, or pyralog config set");
+    struct wire_config_change *items =
+        KAFKA_NEW(call, struct wire_config_change, CLUSTER_CONFIG_TOPIC + changes->count);
+    uint32_t count = 0;
+
+    for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_TOPIC; key++) {
+        if (changes->replaces_all && cluster_config_is_per_node(key)) {
+            items[count++] = topic_config_pair(cluster_config_name(key, true), NULL);
         }
     }
+    for (uint32_t index = 0; index < changes->count; index++) {
+        items[count++] = changes->items[index];
+    }
+    for (uint32_t index = 0; index < count; index++) {
+        items[index].name = kafka_format(call, "%s@%s", topic_config_text(items[index].name).text,
+                                         topic_config_text(id).text);
+    }
+    return (struct topic_config_changes){.items = items, .count = count};
 }
 
 static void on_altered(struct kafka_call *call, struct op *op, void *ctx)
@@ -445,11 +428,14 @@ static void on_altered(struct kafka_call *call, struct op *op, void *ctx)
 
     (void)call;
     kafka_report(KAFKA_OUTCOME(result), (const struct topic_op *)op);
+    if (result->resource_type == RESOURCE_BROKER && result->error_code == KAFKA_INVALID_CONFIG) {
+        result->error_code = KAFKA_INVALID_REQUEST; /* As in Kafka. */
+    }
 }
 
 static void alter_resource(struct kafka_call *call,
                            struct kafka_alter_configs_result *result,
-                           const struct topic_config_changes *changes,
+                           struct topic_config_changes changes,
                            bool is_dry_run)
 {
     struct kafka_outcome outcome = KAFKA_OUTCOME(result);
@@ -459,19 +445,18 @@ static void alter_resource(struct kafka_call *call,
     if (result->resource_type == RESOURCE_GROUP) {
         op = kafka_topic_op(call, OP_GROUP_CONFIG_ALTER, (struct bytes){0}, ALTER_TIMEOUT_MS);
         op->args.group = name;
-    } else if (result->resource_type == RESOURCE_BROKER && name.count > 0) {
-        alter_broker(call, changes, outcome);
     } else if (result->resource_type == RESOURCE_BROKER) {
-        op = kafka_topic_op(call, OP_CONFIG_ALTER, name, ALTER_TIMEOUT_MS);
+        changes = name.count > 0 ? changes_for_broker(call, &changes, name) : changes;
+        op = kafka_topic_op(call, OP_CONFIG_ALTER, (struct bytes){0}, ALTER_TIMEOUT_MS);
     } else if (result->resource_type != RESOURCE_TOPIC) {
         reject_resource_type(outcome);
     } else if (kafka_check_name(call, name, outcome)) {
         op = kafka_topic_op(call, OP_TOPIC_ALTER, name, ALTER_TIMEOUT_MS);
     }
     if (op) {
-        op->args.configs = changes->items;
-        op->args.config_count = changes->count;
-        op->args.replaces_configs = changes->replaces_all;
+        op->args.configs = changes.items;
+        op->args.config_count = changes.count;
+        op->args.replaces_configs = changes.replaces_all;
         op->args.is_dry_run = is_dry_run;
         kafka_submit(call, &op->op, on_altered, result);
     }
@@ -499,7 +484,7 @@ static void alter_resources(struct kafka_call *call,
             kafka_reject(outcome, KAFKA_INVALID_REQUEST,
                          "the request names the resource more than once");
         } else if (check_changes(call, &changes[index], outcome)) {
-            alter_resource(call, result, &changes[index], is_dry_run);
+            alter_resource(call, result, changes[index], is_dry_run);
         }
     }
 }

@@ -22,6 +22,7 @@
 #include "group/offsets.h"
 #include "node/broker_shard.h"
 #include "node/service/partition_ops.h"
+#include "node/service/settings.h"
 #include "node/shard/metadata_view.h"
 #include "protocol/kafka/consumer_offsets.h"
 #include "protocol/kafka/fetch_session.h"
@@ -399,11 +400,18 @@ static void keep_if_fitting(struct kafka_records *records, int64_t *bytes_left)
     }
 }
 
+static int64_t response_bytes_max(struct kafka_call *call)
+{
+    int64_t allowed = service_setting(call->broker, CLUSTER_CONFIG_FETCH_BYTES);
+
+    return MIN(call->request.fetch.max_bytes, allowed);
+}
+
 static void on_first_batch(struct kafka_call *call, struct op *op, void *ctx)
 {
     const struct partition_read *read = container_of(op, struct partition_read, fetch.op);
     const struct fetch *fetch = call->state;
-    int64_t bytes_left = call->request.fetch.max_bytes - (int64_t)read->fetch.bytes;
+    int64_t bytes_left = response_bytes_max(call) - (int64_t)read->fetch.bytes;
 
     if (op->status != STATUS_OK) {
         return; /* The client's next request will find the error. */
@@ -627,7 +635,8 @@ static void start_incremental_reads(struct kafka_call *call, const struct fetch_
     if (wait_ms > 0 && !list_is_empty(&session->idle)) {
         /* Only a read can redirect the client to a replica in its rack. */
         const struct kafka_fetch_request *request = &call->request.fetch;
-        int64_t bytes = request->rack_id.count > 0 ? 0 : MIN(request->max_bytes, WATCH_BYTES_MAX);
+        int64_t bytes =
+            request->rack_id.count > 0 ? 0 : MIN(response_bytes_max(call), WATCH_BYTES_MAX);
         fetch_session_allow_reads(call_state_of(call)->session, bytes);
         kafka_sleep(call, wait_ms, ensure_progress);
     }
@@ -685,7 +694,7 @@ void kafka_handle_fetch(struct kafka_call *call)
         return;
     }
     struct fetch *fetch = KAFKA_NEW(call, struct fetch, 1);
-    int64_t bytes_max = MIN(request->max_bytes, (int64_t)FETCH_BYTES_MAX);
+    int64_t bytes_max = MIN(response_bytes_max(call), (int64_t)FETCH_BYTES_MAX);
     /* Reads of this shard's partitions run as soon as they are submitted, before other shards
      * receive their reads. Hold back half of the budget until all are submitted, or the local
      * partitions could starve the others in every request. */

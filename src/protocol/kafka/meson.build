@@ -19,6 +19,7 @@ kafka_lib = static_library('kafka',
   'produce.c',
 
   # The cluster.
+  'broker_facts.c',
   'cluster.c',
   'metadata.c',
 

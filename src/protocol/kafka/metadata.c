@@ -30,7 +30,6 @@ enum {
     ENDPOINT_BROKER = 1,
     ENDPOINT_CONTROLLER = 2,
     CREATION_POLL_MS = 5,
-    PAGE_PARTITIONS_MAX = 2000, /* For DescribeTopicPartitions, as in Kafka. */
 };
 
 /* A topic that the request names. */
@@ -581,7 +580,7 @@ static void describe_page(struct kafka_call *call)
     struct lookup *lookup = call->state = KAFKA_NEW(call, struct lookup, 1);
     uint32_t left = (uint32_t)MAX(request->response_partition_limit, 1);
 
-    left = MIN(left, (uint32_t)PAGE_PARTITIONS_MAX);
+    left = MIN(left, (uint32_t)KAFKA_PAGE_PARTITIONS_MAX);
     lookup->is_all = request->topics_count == 0;
     if (!may_respond(call, view, lookup->is_all)) {
         return;

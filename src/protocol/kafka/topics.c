@@ -167,7 +167,12 @@ static void delete_topic(struct kafka_call *call, struct kafka_delete_topics_res
 {
     bool has_id = memcmp(&row->topic_id, &(struct kafka_uuid){0}, sizeof row->topic_id) != 0;
 
-    if (has_id == (row->name.data != NULL)) {
+    if (!service_setting(call->broker, CLUSTER_CONFIG_DELETE_TOPICS)) {
+        /* Versions before 3 do not know the specific code. */
+        kafka_reject(KAFKA_OUTCOME(row),
+                     call->version < 3 ? KAFKA_INVALID_REQUEST : KAFKA_TOPIC_DELETION_DISABLED,
+                     "topics cannot be deleted, because delete.topic.enable is false");
+    } else if (has_id == (row->name.data != NULL)) {
         kafka_reject(KAFKA_OUTCOME(row), KAFKA_INVALID_REQUEST,
                      "give either the name or the id of the topic");
     } else if (has_id || check_existing_name(row->name, KAFKA_OUTCOME(row))) {

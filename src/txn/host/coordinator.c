@@ -5,6 +5,7 @@
 
 #include "base/endian.h"
 #include "base/mutant.h"
+#include "node/service/settings.h"
 #include "record/partitioner.h"
 
 const struct view_partition *txn_coordinator_of(const struct metadata_view *view, struct bytes id)
@@ -190,6 +191,7 @@ static enum status run_request(struct txn_host *txns,
     }
     request->now_ms = txn_table_now_ms(&txns->table, broker->now_ns);
     request->wall_ms = partition_now_ms(txns->host.hosted->partition);
+    request->timeout_ms_max = service_setting(broker, CLUSTER_CONFIG_TXN_TIMEOUT_MS);
     request->spare_producer = txns->spare_producer;
 
     const struct txn_decision decision = txn_decide(&txn, request);

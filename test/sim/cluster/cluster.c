@@ -230,6 +230,10 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
         .metadata_segment_bytes = cluster->options.metadata_segment_bytes,
         .requests_max = cluster->options.requests_max};
     int64_t *settings = node->node.config.numbers;
+    settings[CLUSTER_CONFIG_DELETE_TOPICS] = true;
+    settings[CLUSTER_CONFIG_FETCH_BYTES] = INT32_MAX;
+    settings[CLUSTER_CONFIG_TXN_TIMEOUT_MS] = 3600000;
+    settings[CLUSTER_CONFIG_BALANCE_LEADERS] = true;
     settings[CLUSTER_CONFIG_DELETE_GRACE_MS] = (int64_t)(cluster->options.grace_ns / NS_PER_MS);
     settings[CLUSTER_CONFIG_REPLACE_AFTER_MS] =
         (int64_t)(cluster->options.replace_after_ns / NS_PER_MS);

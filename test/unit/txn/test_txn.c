@@ -101,7 +101,9 @@ static struct fixture *fixture_create(bool is_v2, int16_t epoch)
     test->io = case_io();
     txn_table_init(&test->leader, test->io, 1);
     txn_table_init(&test->follower, test->io, 2);
-    test->request = (struct txn_request){.spare_producer = FIRST, .scratch = test->scratch};
+    test->request = (struct txn_request){.timeout_ms_max = 3600000,
+                                         .spare_producer = FIRST,
+                                         .scratch = test->scratch};
     test->request.args = (struct wire_txn){.id = bytes_of_text("job"),
                                            .client = bytes_of_text("app@host"),
                                            .txn_timeout_ms = TIMEOUT_MS,
@@ -278,7 +280,7 @@ TEST(txn, limits_partitions_and_timeout)
     CHECK_INT(run(test, TXN_ACTION_VERIFY, FIRST, 0), TXN_OK);
     test->wanted[0].log.value[LOG_ID_BYTES - 1] = 1;
     CHECK_INT(run(test, TXN_ACTION_ADD, FIRST, 0), TXN_TOO_LARGE);
-    test->request.args.txn_timeout_ms = TXN_TIMEOUT_MS_MAX + 1;
+    test->request.args.txn_timeout_ms = (int32_t)test->request.timeout_ms_max + 1;
     CHECK_INT(run(test, TXN_ACTION_INIT, -1, -1), TXN_INVALID_TIMEOUT);
     CHECK_INT(end(test, true, 0), TXN_OK);
     fixture_destroy(test);

@@ -236,7 +236,7 @@ static enum status ask_txn(const char *client, enum op_kind kind, int serial)
                             .args.txn = {.id = name_of(serial),
                                          .producer = kind == OP_TXN_INIT ? -1 : world.txn.producer,
                                          .epoch = kind == OP_TXN_INIT ? -1 : world.txn.epoch,
-                                         .txn_timeout_ms = TXN_TIMEOUT_MS_MAX,
+                                         .txn_timeout_ms = TXN_IDLE_MS_MIN,
                                          .is_commit = true,
                                          .partitions = &partition,
                                          .partition_count = 1}};

@@ -4,7 +4,8 @@
  * protocol/kafka/admin.c, protocol/kafka/topics.c, protocol/kafka/configs.c and
  * protocol/kafka/replicas.c, and the cluster settings in metadata/cluster_config.c,
  * node/service/settings.c and cli/cluster/settings.c, together with
- * test/cluster/test_kafka_admin.py.
+ * test/cluster/test_kafka_admin.py. test/cluster/test_kafka_settings.py covers
+ * protocol/kafka/broker_facts.c and metadata/move_throttle.c.
  */
 #include <stdio.h>
 
@@ -212,13 +213,14 @@ TEST(kafka_admin, alters_configurations_incrementally)
         {ASK_TOPIC, "retention.ms", "1", -1, "error 42"},
         {"missing", "retention.ms", "1", 0, "error 3"},
         {"4", "leader.replication.throttled.rate", "1000", 0, ""},
-        {"4", "num.partitions", "2", 0, "error 42"},
+        {"4", "num.partitions", "2", 0, ""},
+        {"4", "log.retention.ms", "2", 0, "error 42"},
         {"", "num.partitions", "7", 0, ""},
-        {"", "num.partitions", "0", 0, "error 40"},
+        {"", "num.partitions", "0", 0, "error 42"},
         {"", "log.retention.ms", "5000", 0, ""},
         {"", "log.retention.ms", NULL, 1, ""},
-        {"", "log.cleanup.policy", "compact", 2, "error 40"},
-        {"", "node.data_dir", "elsewhere", 0, "error 40"},
+        {"", "log.cleanup.policy", "compact", 2, "error 42"},
+        {"", "node.data_dir", "elsewhere", 0, "error 42"},
     };
     struct cluster_sim *cluster = start_cluster();
 
@@ -241,7 +243,8 @@ TEST(kafka_admin, alters_configurations_incrementally)
     CHECK_INT(topic_config_number(&view_topic_by_name(view, ask_text(ASK_TOPIC))->topic,
                                   TOPIC_CONFIG_CLEANUP),
               PYR_CLEANUP_COMPACT_DELETE);
-    CHECK_INT(cluster_config_or(&view->config, CLUSTER_CONFIG_PARTITIONS, -1), 7);
+    CHECK_INT(cluster_config_or(&view->shared_config, CLUSTER_CONFIG_PARTITIONS, -1), 7);
+    CHECK_INT(cluster_config_or(&view->config, CLUSTER_CONFIG_PARTITIONS, -1), 2);
     CHECK(!view->config.is_set[CLUSTER_CONFIG_TOPIC + TOPIC_CONFIG_RETENTION_MS]);
     cluster_sim_destroy(cluster);
 }
