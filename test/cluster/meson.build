@@ -29,6 +29,7 @@ modules = {
   'init': ['Init.test_dev', 'Init.test_hosts'],
   'kafka': ['ThreeNodes.test_codecs', 'ThreeNodes.test_fields', 'ThreeNodes.test_native_clients'],
   'kafka_admin': ['KafkaAdmin.test_both_views', 'KafkaAdmin.test_topics'],
+  'kafka_settings': ['Settings.test_described', 'Settings.test_one_broker', 'Settings.test_wrong_destination'],
   'kafka_groups': ['Groups.test_eager', 'Groups.test_mixed_with_kafka_leader'],
   'kafka_limits': [],
   'kv_cli': ['Tables.test_conditions', 'Tables.test_counters_and_expiry', 'Tables.test_export_and_import', 'Tables.test_scan',

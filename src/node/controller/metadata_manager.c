@@ -251,7 +251,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
     bool has_changed = partition->initial_count > 0 || topic->initial_rules.voter_count > 0;
     msg->has_target = has_changed && manager->is_current;
     msg->move = cluster_partition_is_reassigning(partition) ? partition->reassignments : 0;
-    msg->copy_bytes_per_s = msg->move > 0 ? cluster_copy_rate(partition->rate_code) : 0;
+    msg->copy_bytes_per_s = move_copy_rate(&manager->moves, manager->meta, topic, partition);
     msg->is_current = manager->is_current; /* OFC-3 */
 }
 
@@ -325,7 +325,7 @@ static bool walk_next(struct metadata_manager *manager)
     if (manager->walk == MANAGER_WALK_TOPIC) {
         return metadata_image_next_partition(manager->meta, &manager->walked);
     }
-    return manager->walk == MANAGER_WALK_HELD &&
+    return manager->walk != MANAGER_WALK_NONE &&
            metadata_image_next_hosted(manager->meta, manager->broker->node->self.node,
                                       &manager->walked);
 }
@@ -334,6 +334,12 @@ bool manager_is_caught_up(const struct metadata_manager *manager)
 {
     return replica_is_caught_up(manager->log->replica) &&
            metadata_image_end(manager->meta) >= replica_status(manager->log->replica).committed;
+}
+
+static void start_walk(struct metadata_manager *manager, enum manager_walk walk)
+{
+    manager->walk = walk;
+    manager->walked = (struct cluster_partition){0};
 }
 
 /* Start notifying the shards of the next metadata change. Return false if there is none. */
@@ -349,19 +355,21 @@ static bool start_next_change(struct metadata_manager *manager)
         if (becomes_current) {
             manager->is_current = true;
             manager->known_end = 0;
-            manager->walk = MANAGER_WALK_HELD;
-            manager->walked = (struct cluster_partition){0};
+            start_walk(manager, MANAGER_WALK_HELD);
+        } else if (move_counts_refresh(&manager->moves, manager->meta)) {
+            start_walk(manager, MANAGER_WALK_MOVING);
         }
-        return becomes_current;
+        return manager->walk != MANAGER_WALK_NONE;
     }
     if (manager->seen < metadata_image_changes_first(manager->meta)) {
-        manager->walk = MANAGER_WALK_HELD;
-        manager->walked = (struct cluster_partition){0};
+        start_walk(manager, MANAGER_WALK_HELD);
+        manager->moves.is_current = false;
         manager->seen = end;
         return true;
     }
     struct cluster_change change = metadata_image_change(manager->meta, manager->seen);
     manager->seen++;
+    move_counts_note(&manager->moves, manager->meta, &change);
     if (change.kind == METADATA_RECORD_TOPIC) {
         manager->walk = MANAGER_WALK_TOPIC;
         manager->walked = (struct cluster_partition){.topic = change.topic, .number = -1};
@@ -381,7 +389,9 @@ static bool process_next_change(struct metadata_manager *manager)
     ASSERT(!manager->undelivered);
 
     if (walk_next(manager)) {
-        return notify_partition(manager, &manager->walked);
+        bool is_skipped = manager->walk == MANAGER_WALK_MOVING &&
+                          !cluster_partition_is_reassigning(&manager->walked);
+        return is_skipped || notify_partition(manager, &manager->walked);
     }
     manager->walk = MANAGER_WALK_NONE;
     return start_next_change(manager);
@@ -605,7 +615,8 @@ static struct leader_report find_leader(void *ctx, const struct log_id *log)
 static bool publish_view(struct metadata_manager *manager, bool is_complete)
 {
     struct broker_shard *broker = manager->broker;
-    const struct view_source source = {broker->io, manager->meta, find_leader, broker};
+    const struct view_source source = {broker->io, manager->meta, find_leader, broker,
+                                       broker->node->self.node};
     struct view_status status;
 
     read_view_status(broker, &status);

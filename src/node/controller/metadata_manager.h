@@ -19,6 +19,7 @@
 #pragma once
 
 #include "metadata/decommission.h"
+#include "metadata/move_throttle.h"
 #include "metadata/nodes.h"
 #include "node/controller/bootstrap.h"
 #include "node/controller/forwarder.h"
@@ -39,6 +40,7 @@ enum manager_walk {
     MANAGER_WALK_TOPIC, /* Scanning all partitions of a topic that has changed. */
     /* Scanning all of this node's partitions, after it missed some metadata changes. */
     MANAGER_WALK_HELD,
+    MANAGER_WALK_MOVING, /* Likewise, but only for the copy rates of reassignments. */
 };
 
 /* The producer ids that this node hands out; see producer_ids.c. */
@@ -66,6 +68,7 @@ struct metadata_manager {
     uint64_t seen;
     enum manager_walk walk; /* The scan in progress. */
     struct cluster_partition walked;
+    struct move_counts moves;
     struct shard_msg *undelivered; /* Message to resend because the shard's mailbox was full. */
     bool is_current; /* All metadata records committed before startup have been applied. */
     /* While the in-memory metadata is being rebuilt from the metadata log, this node serves no

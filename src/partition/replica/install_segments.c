@@ -621,6 +621,16 @@ bool install_is_copying(const struct replica *replica)
     return replica->install && replica->install->state < INSTALL_APPLIED;
 }
 
+void install_on_rate_change(struct replica *replica, uint64_t bytes_per_s)
+{
+    struct replica_install *install = replica->install;
+
+    if (install && install->request_ns > replica_now_ns(replica)) {
+        install->request_ns = replicator_rescale_ns(replica, install->request_ns, bytes_per_s);
+        install->due_ns = MIN(install->due_ns, install->request_ns);
+    }
+}
+
 uint64_t install_due_ns(const struct replica *replica)
 {
     const struct replica_install *install = replica->install;

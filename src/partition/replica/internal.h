@@ -380,6 +380,11 @@ void replicator_sample_latency(struct replica *replica);
 /** Return when a learner that has just been sent @bytes may get more, or 0 if it has no limit. */
 uint64_t replicator_next_copy_ns(const struct replica *replica, size_t bytes);
 
+/** Return the end of the pause until @due_ns if the copy rate rises to @bytes_per_s now. */
+uint64_t replicator_rescale_ns(const struct replica *replica,
+                               uint64_t due_ns,
+                               uint64_t bytes_per_s);
+
 /** Return when the next throttled follower may be sent more, or UINT64_MAX. */
 uint64_t replicator_due_ns(const struct replica *replica);
 
@@ -544,6 +549,9 @@ bool install_is_committing(const struct replica *replica);
 
 /** Advance the install, if there is one. */
 void install_step(struct replica *replica);
+
+/** Shorten the pause before the next request, because the copy rate becomes @bytes_per_s. */
+void install_on_rate_change(struct replica *replica, uint64_t bytes_per_s);
 
 /** Return when install_step() is next due. */
 uint64_t install_due_ns(const struct replica *replica);

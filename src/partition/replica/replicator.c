@@ -24,8 +24,30 @@ enum { SEND_BYTES_MAX = 1 << 20 }; /* Maximum message size, unless a single batc
 
 /* -- Throttling -- */
 
+uint64_t replicator_rescale_ns(const struct replica *replica, uint64_t due_ns, uint64_t bytes_per_s)
+{
+    uint64_t now_ns = replica_now_ns(replica);
+
+    if (due_ns <= now_ns || replica->copy_bytes_per_s == 0) {
+        return due_ns;
+    }
+    double factor = bytes_per_s > 0 ? (double)replica->copy_bytes_per_s / (double)bytes_per_s : 0;
+    return now_ns + (uint64_t)((double)(due_ns - now_ns) * MIN(factor, 1.0));
+}
+
 void replica_set_copy_rate(struct replica *replica, uint64_t bytes_per_s)
 {
+    if (bytes_per_s == replica->copy_bytes_per_s) {
+        return;
+    }
+    /* At a very low rate, a pause can last for days. A higher rate must shorten it. */
+    for (int32_t number = replica->consensus.set.member_count; number < replica->peers_max;
+         number++) {
+        struct follower_stream *stream = &replica->streams[number];
+        stream->throttled_until_ns =
+            replicator_rescale_ns(replica, stream->throttled_until_ns, bytes_per_s);
+    }
+    install_on_rate_change(replica, bytes_per_s);
     replica->copy_bytes_per_s = bytes_per_s;
 }
 

@@ -114,7 +114,7 @@ TEST(topic_config, accepts_the_values_that_it_reports)
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         CHECK_TEXT(topic_config_value(&test.topic, key).text, values[key].text);
         CHECK_INT(topic_config_override(&test.topic, key) != NULL,
-                  key <= TOPIC_CONFIG_MIGRATION_SOURCE);
+                  !topic_config_info(key)->is_internal);
     }
     CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_MS), 0);
     CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_SEGMENT_MS), 0);
