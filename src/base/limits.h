@@ -167,11 +167,12 @@
 #define GROUP_ID_BYTES_MAX  256
 #define GROUP_PROTOCOLS_MAX 16
 
-/* Bounds on a member's session timeout, and on its rebalance timeout, which Kafka's consumers set
- * to max.poll.interval.ms. */
-#define GROUP_SESSION_MS_MIN   1000
-#define GROUP_SESSION_MS_MAX   1800000
-#define GROUP_REBALANCE_MS_MAX INT32_MAX
+/* The default bounds on a member's session timeout, and the lowest that can be configured. The last
+ * is the bound on its rebalance timeout, which Kafka's consumers set to max.poll.interval.ms. */
+#define GROUP_SESSION_MS_MIN    1000
+#define GROUP_SESSION_MS_MAX    1800000
+#define GROUP_SESSION_MS_LOWEST 100
+#define GROUP_REBALANCE_MS_MAX  INT32_MAX
 
 /* Nodes in a cluster. Allocate per-node state by the actual count, not by this limit. */
 #define CONFIG_NODES_MAX 256

@@ -222,7 +222,8 @@ static enum group_result caller_find(const struct group *group,
 
 enum group_result group_check_join(const struct group_join_request *request)
 {
-    if (request->session_ms < GROUP_SESSION_MS_MIN || request->session_ms > GROUP_SESSION_MS_MAX ||
+    if (request->session_ms < request->bounds.session_ms_min ||
+        request->session_ms > request->bounds.session_ms_max ||
         request->rebalance_ms > GROUP_REBALANCE_MS_MAX) {
         return GROUP_INVALID_TIMEOUT;
     }
@@ -257,7 +258,7 @@ static enum group_result admit_join(struct group *group,
     if (!is_alone && !(bytes_equal(type, request->type) && is_common)) {
         return GROUP_NO_COMMON_PROTOCOL;
     }
-    if (!member && group->member_count == GROUP_MEMBERS_MAX) {
+    if (!member && group->member_count >= request->bounds.members_max) {
         return GROUP_FULL;
     }
     size_t freed = member ? group_member_join_bytes(member) : 0;
@@ -304,9 +305,10 @@ static void join_new_member(struct group *group,
         wait->result = GROUP_NO_SPACE;
         return;
     }
-    if (group->state == GROUP_STATE_PREPARING_REBALANCE && group->join_delay_ns > now_ns) {
+    if (group->state == GROUP_STATE_EMPTY ||
+        (group->state == GROUP_STATE_PREPARING_REBALANCE && group->join_delay_ns > now_ns)) {
         /* Delay the rebalance, because more members may be about to join. */
-        group->join_delay_ns = now_ns + GROUP_DELAY_NS;
+        group->join_delay_ns = now_ns + (request->delay_ms * NS_PER_MS);
     }
     join_rebalance(member, request, wait);
 }

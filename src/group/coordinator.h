@@ -46,6 +46,7 @@
 
 #include "base/limits.h"
 #include "io/io.h"
+#include "metadata/group_config.h"
 #include "wire/messages.h"
 
 struct coordinator;
@@ -119,6 +120,9 @@ struct group_join_request {
     struct bytes type;
     const struct wire_group_protocol *protocols; /* In order of preference. */
     uint32_t protocol_count;
+    struct group_bounds bounds;
+    /* An empty group waits this long, so that members that start together rebalance only once. */
+    uint32_t delay_ms;
 };
 
 /* The result of a request, which may arrive later. The caller must keep this struct valid until the

@@ -19,10 +19,8 @@
  * more, because its marker applies them all in one step. */
 #define OFFSETS_TXN_ROWS_MAX OFFSETS_GROUP_ROWS_MAX
 
-/* An empty consumer group waits GROUP_DELAY_NS before its first rebalance, so that members that
- * start together rebalance only once. Timeouts are checked every GROUP_POLL_NS. */
-#define GROUP_DELAY_NS UINT64_C(200000000)
-#define GROUP_POLL_NS  UINT64_C(50000000)
+/* How often timeouts are checked. */
+#define GROUP_POLL_NS UINT64_C(50000000)
 
 /* A consumer group without members expires GROUP_IDLE_MS after its last commit. Expiry is checked
  * every GROUP_EXPIRY_CHECK_NS. */

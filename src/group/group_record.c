@@ -253,8 +253,7 @@ static enum pyr_err member_get(struct group *group,
                    get_string(rest, GROUP_BYTES_MAX, &protocols) &&
                    get_string(rest, GROUP_BYTES_MAX, &assignment) &&
                    protocols_get(protocols, chosen, rows, &request);
-    if (!is_read || request.caller.member.count == 0 || request.session_ms < GROUP_SESSION_MS_MIN ||
-        request.session_ms > GROUP_SESSION_MS_MAX) {
+    if (!is_read || request.caller.member.count == 0 || request.session_ms == 0) {
         return PYR_ERR_CORRUPT;
     }
     struct group_member *member = group_member_add(group, &request);

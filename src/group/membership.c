@@ -120,7 +120,8 @@ void membership_raise_epoch(struct membership *group)
 bool membership_try_downgrade(struct membership *group)
 {
     /* The batch has a tombstone and an entry in the classic record for each member. */
-    if (group->member_count == 0 || group->bytes > group->all->batch_bytes_max / 2) {
+    if (group->forbids_downgrade || group->member_count == 0 ||
+        group->bytes > group->all->batch_bytes_max / 2) {
         return false;
     }
     LIST_FOREACH (node, &group->members) {

@@ -84,7 +84,8 @@ struct membership {
     int64_t awaited_end;
     uint64_t awaited_ns;
 
-    bool is_downgrading; /* The group no longer changes, and is saved as a classic group. */
+    bool forbids_downgrade; /* The caller sets this from the migration policy. */
+    bool is_downgrading;    /* The group no longer changes, and is saved as a classic group. */
     bool is_dirty;
     int64_t saved_end;     /* The end of the group's last batch in the log. */
     int64_t logged_end;    /* The metadata offset of the caller's last warning. */
@@ -120,6 +121,7 @@ struct member_request {
     uint32_t account;
     uint32_t session_ms;
     uint32_t interval_ms;
+    struct group_bounds bounds;
     uint64_t now_ns;
 };
 
@@ -269,6 +271,10 @@ enum group_result membership_subscribe(struct membership *group,
 
 /** Return whether the target of @member has a partition that no member holds. */
 bool membership_can_acquire(const struct membership *group, const struct membership_member *member);
+
+/** Return the heartbeat interval for a member that waits for a change of its assignment. */
+uint32_t membership_hurried_ms(const struct membership *group,
+                               const struct member_request *request);
 
 /** Serve @request for the @member that membership_identify() has returned. GROUP_PENDING means
  * that memory ran out, and that the client should retry. */

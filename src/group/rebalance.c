@@ -50,10 +50,10 @@ void group_rebalance_start(struct group *group, uint64_t now_ns)
         member->has_joined = false;
         member->has_synced = false;
     }
-    group->join_delay_ns = group->state == GROUP_STATE_EMPTY ? now_ns + GROUP_DELAY_NS : now_ns;
+    group->join_delay_ns = group->state == GROUP_STATE_EMPTY ? group->join_delay_ns : now_ns;
     group->rebalance_deadline_ns = now_ns + group_rebalance_timeout_ns(group);
     group->state = GROUP_STATE_PREPARING_REBALANCE;
-    group_schedule(group, group->join_delay_ns);
+    group_schedule(group, MIN(group->join_delay_ns, group->rebalance_deadline_ns));
 }
 
 /* Remove the dynamic members that have not rejoined. Returns whether any member has rejoined. */

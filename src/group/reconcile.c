@@ -140,7 +140,7 @@ static enum group_result reserve(struct membership *group,
         return result;
     }
     bytes = bytes + added - freed;
-    if ((!member && group->member_count >= GROUP_MEMBERS_MAX) ||
+    if ((!member && group->member_count >= request->bounds.members_max) ||
         bytes > group->all->batch_bytes_max) {
         return GROUP_FULL;
     }
@@ -327,14 +327,21 @@ static enum group_result leave(struct membership *group,
     return membership_update(group, member, &record) ? GROUP_OK : GROUP_PENDING;
 }
 
+uint32_t membership_hurried_ms(const struct membership *group, const struct member_request *request)
+{
+    int64_t hurried_ms =
+        MAX(MEMBER_HURRY_MS + group->member_count, request->bounds.heartbeat_ms_min);
+
+    return (uint32_t)MIN(hurried_ms, request->interval_ms);
+}
+
 /* Members learn of changes only from responses, so they ask more often while partitions move. */
 static uint32_t next_interval_ms(const struct membership *group,
                                  const struct member_request *request)
 {
     bool is_settled = !group->needs_target && membership_view(group).state == GROUP_STATE_STABLE;
 
-    return is_settled ? request->interval_ms
-                      : MIN(request->interval_ms, MEMBER_HURRY_MS + group->member_count);
+    return is_settled ? request->interval_ms : membership_hurried_ms(group, request);
 }
 
 enum group_result membership_heartbeat(struct membership *group,

@@ -27,24 +27,30 @@ struct group_setting_row {
     const char *words[2]; /* The names of range.min and of the next number, or NULL. */
     enum topic_config_type type;
     enum cluster_config_key default_key; /* Replaces `standard`, unless it is 0. */
+    /* The offsets of the fields that narrow `range`, unless they are 0. */
+    size_t min_at;
+    size_t max_at;
 };
 
 #define AT(field)           offsetof(struct group_config, field)
 #define NUMBER(least, most) .range = {least, most}, .type = TOPIC_CONFIG_TYPE_INT
 #define TIME(least, key)    NUMBER(least, GROUP_SESSION_MS_MAX), .default_key = CLUSTER_CONFIG_##key
-#define WORDS(...)          .words = {__VA_ARGS__}, .type = TOPIC_CONFIG_TYPE_STRING
-#define BOOLEAN             .words = {"false", "true"}, .type = TOPIC_CONFIG_TYPE_BOOLEAN
+#define SESSION(kind, key)                                                           \
+    NUMBER(GROUP_SESSION_MS_LOWEST, INT32_MAX), .default_key = CLUSTER_CONFIG_##key, \
+                                                .min_at = AT(kind.session_ms_min),   \
+                                                .max_at = AT(kind.session_ms_max)
+#define WORDS(...) .words = {__VA_ARGS__}, .type = TOPIC_CONFIG_TYPE_STRING
+#define BOOLEAN    .words = {"false", "true"}, .type = TOPIC_CONFIG_TYPE_BOOLEAN
 
 /* The metadata log stores the positions, so add new rows at the end. */
 static const struct group_setting_row rows[GROUP_CONFIG_COUNT] = {
     {"consumer.session.timeout.ms", AT(consumer_session_ms), 45000,
-     TIME(GROUP_SESSION_MS_MIN, CONSUMER_SESSION_MS)},
+     SESSION(consumer, CONSUMER_SESSION_MS)},
     {"consumer.heartbeat.interval.ms", AT(consumer_heartbeat_ms), 5000,
-     TIME(GROUP_HEARTBEAT_MS_MIN, CONSUMER_HEARTBEAT_MS)},
-    {"share.session.timeout.ms", AT(share_session_ms), 45000,
-     TIME(GROUP_SESSION_MS_MIN, SHARE_SESSION_MS)},
+     TIME(GROUP_HEARTBEAT_MS_MIN, CONSUMER_HEARTBEAT_MS), .min_at = AT(consumer.heartbeat_ms_min)},
+    {"share.session.timeout.ms", AT(share_session_ms), 45000, SESSION(share, SHARE_SESSION_MS)},
     {"share.heartbeat.interval.ms", AT(share_heartbeat_ms), 5000,
-     TIME(GROUP_HEARTBEAT_MS_MIN, SHARE_HEARTBEAT_MS)},
+     TIME(GROUP_HEARTBEAT_MS_MIN, SHARE_HEARTBEAT_MS), .min_at = AT(share.heartbeat_ms_min)},
     {"share.record.lock.duration.ms", AT(lock_ms), 30000, TIME(SHARE_LOCK_MS_MIN, SHARE_LOCK_MS)},
     {"share.delivery.count.limit", AT(delivery_limit), SHARE_DELIVERIES_DEFAULT,
      NUMBER(1, SHARE_DELIVERIES_LIMIT_MAX)},
@@ -56,6 +62,28 @@ static const struct group_setting_row rows[GROUP_CONFIG_COUNT] = {
     {"share.renew.acknowledge.enable", AT(may_renew), true, BOOLEAN},
     {GROUP_CONFIG_DEAD_LETTER_COPY, AT(copies_dead_letters), false, BOOLEAN},
     {GROUP_CONFIG_DEAD_LETTER_TOPIC, AT(dead_letter_topic), .type = TOPIC_CONFIG_TYPE_STRING},
+};
+
+/* The fields of struct group_config that only the cluster's settings decide. */
+static const struct {
+    size_t at;
+    enum cluster_config_key key;
+    int64_t standard;
+} cluster_fields[] = {
+    {AT(classic.session_ms_min), CLUSTER_CONFIG_CLASSIC_SESSION_MS_MIN, GROUP_SESSION_MS_MIN},
+    {AT(classic.session_ms_max), CLUSTER_CONFIG_CLASSIC_SESSION_MS_MAX, GROUP_SESSION_MS_MAX},
+    {AT(classic.members_max), CLUSTER_CONFIG_CLASSIC_MEMBERS_MAX, GROUP_MEMBERS_MAX},
+    {AT(consumer.session_ms_min), CLUSTER_CONFIG_CONSUMER_SESSION_MS_MIN, GROUP_SESSION_MS_MIN},
+    {AT(consumer.session_ms_max), CLUSTER_CONFIG_CONSUMER_SESSION_MS_MAX, GROUP_SESSION_MS_MAX},
+    {AT(consumer.heartbeat_ms_min), CLUSTER_CONFIG_CONSUMER_HEARTBEAT_MS_MIN,
+     GROUP_HEARTBEAT_MS_MIN},
+    {AT(consumer.members_max), CLUSTER_CONFIG_CONSUMER_MEMBERS_MAX, GROUP_MEMBERS_MAX},
+    {AT(share.session_ms_min), CLUSTER_CONFIG_SHARE_SESSION_MS_MIN, GROUP_SESSION_MS_MIN},
+    {AT(share.session_ms_max), CLUSTER_CONFIG_SHARE_SESSION_MS_MAX, GROUP_SESSION_MS_MAX},
+    {AT(share.heartbeat_ms_min), CLUSTER_CONFIG_SHARE_HEARTBEAT_MS_MIN, GROUP_HEARTBEAT_MS_MIN},
+    {AT(share.members_max), CLUSTER_CONFIG_SHARE_MEMBERS_MAX, GROUP_MEMBERS_MAX},
+    {AT(classic_delay_ms), CLUSTER_CONFIG_CLASSIC_DELAY_MS, GROUP_DELAY_MS_DEFAULT},
+    {AT(migration_policy), CLUSTER_CONFIG_MIGRATION_POLICY, MIGRATION_BIDIRECTIONAL},
 };
 
 /* -- Values -- */
@@ -88,9 +116,22 @@ static int64_t parse_iso_duration(const char *text)
     return !*text && ends_with_part && total_ms < 1e15 ? (int64_t)total_ms : -1;
 }
 
+static int64_t *number_at(struct group_config *config, size_t at)
+{
+    return (int64_t *)(void *)((char *)config + at);
+}
+
 static int64_t *number_of(struct group_config *config, const struct group_setting_row *row)
 {
-    return (int64_t *)(void *)((char *)config + row->at);
+    return number_at(config, row->at);
+}
+
+/* Return the values that the bounds in @config allow for the number @row. */
+static struct parse_range allowed_range(struct group_config *config,
+                                        const struct group_setting_row *row)
+{
+    return (struct parse_range){row->min_at ? *number_at(config, row->min_at) : row->range.min,
+                                row->max_at ? *number_at(config, row->max_at) : row->range.max};
 }
 
 /* Check @text as the value of @row, and store it in @config. */
@@ -145,6 +186,11 @@ struct group_config group_config_resolve(struct bytes overrides,
 {
     struct group_config config = {0};
 
+    for (size_t index = 0; index < COUNT_OF(cluster_fields); index++) {
+        enum cluster_config_key key = cluster_fields[index].key;
+        int64_t own = cluster_config_or(node, key, cluster_fields[index].standard);
+        *number_at(&config, cluster_fields[index].at) = cluster_config_or(cluster, key, own);
+    }
     for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
         const struct group_setting_row *row = &rows[key];
         const char *text = find_group_override(overrides, key);
@@ -156,6 +202,10 @@ struct group_config group_config_resolve(struct bytes overrides,
         }
         if (text) { /* A value that only a newer version understands is ignored. */
             (void)parse_group_setting(&config, row, text, NULL);
+        }
+        if (text && row->min_at) {
+            const struct parse_range range = allowed_range(&config, row);
+            *number_of(&config, row) = MAX(range.min, MIN(*number_of(&config, row), range.max));
         }
     }
     /* A timeout and its interval can come from different places, so no change can check both. */
@@ -228,8 +278,9 @@ static bool deletes_author(const struct wire_config_change *change)
            bytes_equal(change->name, bytes_of_text(GROUP_CONFIG_DEAD_LETTER_AUTHOR));
 }
 
-/* Apply @change to @values, which has each key's override, or null. */
+/* Apply @change to @values, which has each key's override, or null. @config has the bounds. */
 static enum pyr_err apply_group_change(struct bytes values[GROUP_CONFIG_COUNT],
+                                       struct group_config config,
                                        const struct wire_config_change *change,
                                        struct pyr_error *reterr)
 {
@@ -259,8 +310,10 @@ static enum pyr_err apply_group_change(struct bytes values[GROUP_CONFIG_COUNT],
                        bytes_max);
     }
     values[key] = change->value;
-    TRY_WRAP(parse_group_setting(&(struct group_config){0}, row, value.text, reterr), reterr,
-             "invalid %s", row->name);
+    struct group_setting_row bounded = *row;
+    bounded.range = allowed_range(&config, row);
+    TRY_WRAP(parse_group_setting(&config, &bounded, value.text, reterr), reterr, "invalid %s",
+             row->name);
     return PYR_OK;
 }
 
@@ -378,7 +431,8 @@ enum pyr_err group_config_alter(const struct controller_ctx *ctx,
             values.author = (struct bytes){0};
             continue;
         }
-        TRY(apply_group_change(values.settings, &changes->items[index], reterr));
+        TRY(apply_group_change(values.settings, alteration->config, &changes->items[index],
+                               reterr));
         if (sets_dead_letters(&changes->items[index])) {
             values.author = alteration->author;
         }

@@ -18,6 +18,7 @@ enum { SHARE_RESET_LATEST = -1, SHARE_RESET_EARLIEST = -2 };
 /* Defaults and bounds of the settings. */
 enum {
     GROUP_HEARTBEAT_MS_MIN = 50,
+    GROUP_DELAY_MS_DEFAULT = 200,
     SHARE_LOCK_MS_MIN = 1000,
     SHARE_DELIVERIES_DEFAULT = 5,
     SHARE_DELIVERIES_LIMIT_MAX = 25,
@@ -35,6 +36,17 @@ enum { GROUP_CONFIG_COUNT = 12 };
  * that settings which somebody else chose do not get the rights of the request's user. */
 #define GROUP_CONFIG_DEAD_LETTER_AUTHOR "errors.deadletterqueue.author"
 
+/* The choices of groups.migration_policy. */
+enum { MIGRATION_BIDIRECTIONAL, MIGRATION_UPGRADE, MIGRATION_DOWNGRADE, MIGRATION_DISABLED };
+
+/* What the cluster's settings allow in one kind of group. */
+struct group_bounds {
+    int64_t session_ms_min;
+    int64_t session_ms_max;
+    int64_t heartbeat_ms_min; /* Unused in a classic group. */
+    int64_t members_max;
+};
+
 /* The settings in effect for one group. */
 struct group_config {
     int64_t consumer_session_ms;
@@ -49,6 +61,13 @@ struct group_config {
     int64_t may_renew;
     int64_t copies_dead_letters;
     char dead_letter_topic[TOPIC_NAME_BYTES_MAX + 1]; /* Empty if there is none. */
+
+    /* A group cannot override these. */
+    struct group_bounds classic;
+    struct group_bounds consumer;
+    struct group_bounds share;
+    int64_t classic_delay_ms;
+    int64_t migration_policy;
 };
 
 /* A request to change the settings of one group. */
@@ -57,6 +76,7 @@ struct group_alteration {
     struct topic_config_changes changes;
     struct bytes author; /* As "user@host:port" or "superuser"; empty if unknown. */
     uint32_t account;
+    struct group_config config; /* As in effect now. The changes must keep within its bounds. */
 };
 
 /* One setting of one group, as the administrative APIs show it. */
@@ -68,7 +88,7 @@ struct group_setting {
 };
 
 /** Return the settings of a group with @overrides. The defaults come from @cluster, then from
- * @node, and then from Kafka. */
+ * @node, and then from Kafka. An override is limited to the bounds that are in effect now. */
 struct group_config group_config_resolve(struct bytes overrides,
                                          const struct cluster_config *cluster,
                                          const struct cluster_config *node);

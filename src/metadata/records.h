@@ -86,8 +86,9 @@ enum feature_level {
     FEATURE_LEVEL_BASE = 0,
     FEATURE_LEVEL_MIN = 3,      /* Those of version 0.2.0. */
     FEATURE_LEVEL_ACCOUNTS = 4, /* Stored state has accounts, and no fixed limits. */
-    /* `__offsets` has classic members of KIP-848 groups, and classic groups in a join phase. */
-    FEATURE_LEVEL_MIXED_GROUPS = FEATURE_LEVEL_ACCOUNTS,
+    /* `__offsets` has classic members of KIP-848 groups, classic groups in a join phase, and
+     * session timeouts outside the default bounds. */
+    FEATURE_LEVEL_GROUP_RECORDS = FEATURE_LEVEL_ACCOUNTS,
     FEATURE_LEVEL_MAX = FEATURE_LEVEL_ACCOUNTS
 };
 

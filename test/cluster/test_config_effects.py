@@ -401,6 +401,47 @@ for kind in "consumer", "share":
 key("groups.share_lock_ms", 7000)(group_default("share.record.lock.duration.ms"))
 
 
+def refuses_group_setting(name):
+    resource = {"resource_type": 32, "resource_name": "g", "configs": [{"name": name, "value": "7000"}]}
+    return lambda cluster: cluster.start() or (
+        lambda: kafka_call(cluster, "incremental_alter_configs", resources=[resource])["responses"][0]["error_code"] == 40)
+
+
+def join_group(cluster, kind, member):
+    """Let @member join the group g with the protocol @kind, and return the error code."""
+    kafka_call(cluster, "find_coordinator", coordinator_keys=["g"])
+    if kind == "classic":
+        return kafka_call(cluster, "join_group", group_id="g", group_instance_id=member, session_timeout_ms=7000, rebalance_timeout_ms=4000,
+                          protocol_type="consumer", protocols=[{"name": "range", "metadata": bytes(10)}])["error_code"]
+    return kafka_call(cluster, f"{kind}_group_heartbeat", group_id="g", member_id=member, rebalance_timeout_ms=7000,
+                      subscribed_topic_names=["t"], topic_partitions=[])["error_code"]
+
+
+def joins_give(errors, *kinds):
+    return lambda cluster: cluster.start() or (lambda: [join_group(cluster, kind, str(at)) for at, kind in enumerate(kinds)] == errors)
+
+
+for kind in "consumer", "share":
+    key(f"groups.{kind}_session_ms_min", 8000)(refuses_group_setting(f"{kind}.session.timeout.ms"))
+    key(f"groups.{kind}_session_ms_max", 6000)(refuses_group_setting(f"{kind}.session.timeout.ms"))
+    key(f"groups.{kind}_heartbeat_ms_min", 8000)(refuses_group_setting(f"{kind}.heartbeat.interval.ms"))
+for kind in "classic", "consumer", "share":
+    key(f"groups.{kind}_members_max", 1)(joins_give([0, 81], kind, kind))
+key("groups.classic_session_ms_min", 8000)(joins_give([26], "classic"))
+key("groups.classic_session_ms_max", 6000)(joins_give([26], "classic"))
+key("groups.migration_policy", "downgrade")(joins_give([0, 69], "classic", "consumer"))
+
+
+@key("groups.classic_delay_ms", 3000)
+def delays_the_first_rebalance(cluster):
+    def is_delayed():
+        begun = time.monotonic()
+        return join_group(cluster, "classic", "first") == 0 and time.monotonic() - begun > 2.9
+    cluster.start()
+    kafka_call(cluster, "find_coordinator", coordinator_keys=["g"])
+    return is_delayed
+
+
 @key("network.backend", "socket")
 def has_no_nng(cluster):
     tasks = Path(f"/proc/{begin(cluster).process.pid}/task")

@@ -15,34 +15,51 @@
 
 /* -- Loading -- */
 
-static void set_timing(struct groups *groups,
-                       struct bytes name,
-                       enum group_kind kind,
-                       struct member_request *request)
+static uint32_t session_ms_of(const struct group_config *config, enum group_kind kind)
 {
-    const struct group_config config = service_group_config(groups->hosted->broker, name);
-    bool is_share = kind == GROUP_KIND_SHARE;
+    return (uint32_t)(kind == GROUP_KIND_SHARE ? config->share_session_ms
+                                               : config->consumer_session_ms);
+}
 
-    request->session_ms =
-        (uint32_t)(is_share ? config.share_session_ms : config.consumer_session_ms);
+static bool forbids_downgrade(const struct group_config *config)
+{
+    return config->migration_policy == MIGRATION_UPGRADE ||
+           config->migration_policy == MIGRATION_DISABLED;
+}
+
+/* Copy the settings that are now in effect to @group and @request. */
+static void apply_settings(struct broker_shard *broker,
+                           struct membership *group,
+                           struct member_request *request)
+{
+    const struct group_config config = service_group_config(broker, group->name);
+    bool is_share = group->kind == GROUP_KIND_SHARE;
+
+    group->forbids_downgrade = forbids_downgrade(&config);
+    request->session_ms = session_ms_of(&config, group->kind);
     request->interval_ms =
         (uint32_t)(is_share ? config.share_heartbeat_ms : config.consumer_heartbeat_ms);
-    request->now_ns = groups->hosted->broker->now_ns;
+    request->bounds = is_share ? config.share : config.consumer;
+    request->now_ns = broker->now_ns;
 }
 
 static struct membership *load_group(struct groups *groups,
                                      const struct group_commit *commit,
                                      enum group_kind kind)
 {
-    struct member_request timing = {0};
+    struct broker_shard *broker = groups->hosted->broker;
+    const struct group_config config = service_group_config(broker, commit->group);
     ASSERT(kind != GROUP_KIND_CLASSIC);
     ASSERT(!membership_find(&groups->memberships, commit->group));
     /* A record before the barrier may delete the group or change its kind. */
     ASSERT(offsets_end(groups->offsets) >= groups->barrier_end);
 
-    set_timing(groups, commit->group, kind, &timing);
-    return membership_load(&groups->memberships, groups->offsets, commit, kind, timing.session_ms,
-                           timing.now_ns);
+    struct membership *group = membership_load(&groups->memberships, groups->offsets, commit, kind,
+                                               session_ms_of(&config, kind), broker->now_ns);
+    if (group) {
+        group->forbids_downgrade = forbids_downgrade(&config);
+    }
+    return group;
 }
 
 bool members_load(struct groups *groups, struct bytes name)
@@ -396,7 +413,7 @@ enum group_result members_serve(struct groups *groups,
     struct pyr_error error;
     enum pyr_err err = is_stale ? resolve(&work, &error) : PYR_OK;
 
-    set_timing(groups, group->name, group->kind, request);
+    apply_settings(broker, group, request);
     if (err == PYR_OK) {
         result = apply_request(group, member, request, ret_response);
     } else {
@@ -416,7 +433,8 @@ enum group_result members_serve(struct groups *groups,
     }
     ret_response->assigned = region_copy(&op->results, ret_response->assigned);
     if (is_stale && request->given.metadata_end != metadata_end) {
-        ret_response->interval_ms = MIN(ret_response->interval_ms, MEMBER_HURRY_MS);
+        ret_response->interval_ms =
+            MIN(ret_response->interval_ms, membership_hurried_ms(group, request));
     }
     region_clear(&work.scratch);
     return result;

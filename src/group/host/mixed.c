@@ -7,6 +7,7 @@
 
 #include "assign/consumer_protocol.h"
 #include "group/host/coordinator.h"
+#include "node/service/settings.h"
 #include "node/shard/feature_level.h"
 #include "node/shard/metadata_view.h"
 
@@ -170,8 +171,15 @@ static enum group_result admit_classic(const struct groups *groups,
         membership_member(group, joining->caller.member, joining->caller.instance);
     struct bytes common;
 
-    if (!service_has_feature(groups->hosted->broker, FEATURE_LEVEL_MIXED_GROUPS)) {
+    if (!service_has_feature(groups->hosted->broker, FEATURE_LEVEL_GROUP_RECORDS)) {
         op->message = MIXED_NEEDS_UPGRADE;
+        return GROUP_NO_COMMON_PROTOCOL;
+    }
+    if (service_setting(groups->hosted->broker, CLUSTER_CONFIG_MIGRATION_POLICY) ==
+            MIGRATION_DISABLED &&
+        !(replaced && member_is_classic(&replaced->record))) {
+        op->message = "the group's members use group.protocol=consumer, and "
+                      "groups.migration_policy is disabled";
         return GROUP_NO_COMMON_PROTOCOL;
     }
     /* The members need a protocol in common when the group is downgraded. */
@@ -356,14 +364,20 @@ enum group_result members_upgrade(const struct groups *groups,
                                   struct op *op)
 {
     const struct group_view view = group_get_description(classic);
+    int64_t policy = service_setting(groups->hosted->broker, CLUSTER_CONFIG_MIGRATION_POLICY);
     ASSERT(group->member_count == 0 && !view.is_saving);
 
     if (!group_has_consumers(classic)) {
         op->message = "the group's members are not consumers; use another group id";
         return GROUP_WRONG_KIND;
     }
-    if (!service_has_feature(groups->hosted->broker, FEATURE_LEVEL_MIXED_GROUPS)) {
+    if (!service_has_feature(groups->hosted->broker, FEATURE_LEVEL_GROUP_RECORDS)) {
         op->message = MIXED_NEEDS_UPGRADE;
+        return GROUP_WRONG_KIND;
+    }
+    if (policy == MIGRATION_DOWNGRADE || policy == MIGRATION_DISABLED) {
+        op->message = "the group's members use the classic protocol, and groups.migration_policy "
+                      "forbids an upgrade";
         return GROUP_WRONG_KIND;
     }
     struct group_member_view *members = io_alloc_raw(

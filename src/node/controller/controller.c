@@ -192,8 +192,9 @@ enum pyr_err controller_change_config(struct metadata_manager *manager,
                                                  args->replaces_configs};
     enum pyr_err err;
     if (op->kind == OP_GROUP_CONFIG_ALTER) {
-        const struct group_alteration alteration = {args->group, changes, args->author,
-                                                    args->account};
+        const struct group_alteration alteration = {
+            args->group, changes, args->author, args->account,
+            service_group_config(manager->broker, args->group)};
         TRY(group_name_check(args->group, reterr));
         err = group_config_alter(ctx, &request, &alteration, &manager->change, reterr);
     } else {

@@ -40,7 +40,11 @@ enum {
     SESSION_MS = 10000
 };
 
-#define MS    UINT64_C(1000000)
+#define MS UINT64_C(1000000)
+#define DEFAULT_SETTINGS                                                                      \
+    .bounds = {GROUP_SESSION_MS_MIN, GROUP_SESSION_MS_MAX, .members_max = GROUP_MEMBERS_MAX}, \
+    .delay_ms = GROUP_DELAY_MS_DEFAULT
+
 #define GROUP bytes_of_text("orders-app")
 
 enum pending { PENDING_NONE, PENDING_JOIN, PENDING_SYNC };
@@ -245,6 +249,7 @@ static void join(struct fixture *fixture, struct consumer *consumer, bool only_r
     const struct wire_group_protocol protocols[] = {{bytes_of_text("sticky"), metadata},
                                                     {bytes_of_text("range"), metadata}};
     const struct group_join_request joining = {
+        DEFAULT_SETTINGS,
         .caller = caller_of(fixture, consumer),
         .is_new = consumer->is_new,
         .only_reserves_id = only_reserves_id,
@@ -516,6 +521,7 @@ TEST(coordinator, rejects_oversized_names)
         names[index].count = sizeof text;
         const struct wire_group_protocol protocol = {.name = names[0]};
         const struct group_join_request joining = {
+            DEFAULT_SETTINGS,
             .caller = {.group = GROUP, .member = names[2], .instance = names[3]},
             .is_new = true,
             .session_ms = SESSION_MS,
@@ -558,6 +564,7 @@ TEST(coordinator, drops_the_oldest_reserved_id)
     const struct wire_group_protocol protocol = {.name = bytes_of_text("range")};
     for (uint32_t count = 2; count <= GROUP_MEMBERS_MAX; count++) {
         const struct group_join_request joining = {
+            DEFAULT_SETTINGS,
             .caller = {.group = GROUP,
                        .member = {(const uint8_t *)&count, sizeof count},
                        .now_ns = fixture.now_ns},
@@ -650,6 +657,7 @@ static enum group_result join_and_sync_alone(struct fixture *fixture,
     const struct wire_group_assignment share = {bytes_of_text("m"), assigned};
     struct group_wait wait;
     struct group_join_request joining = {
+        DEFAULT_SETTINGS,
         .caller = {.group = name, .member = bytes_of_text("m"), .now_ns = fixture->now_ns},
         .is_new = true,
         .session_ms = GROUP_SESSION_MS_MAX,
@@ -718,7 +726,8 @@ TEST(coordinator, limits_members_without_metadata)
 
     while (result == GROUP_PENDING && count < sizeof waits / sizeof *waits) {
         const struct bytes name = {(const uint8_t *)&count, sizeof count};
-        const struct group_join_request joining = {.caller = {.group = name,
+        const struct group_join_request joining = {DEFAULT_SETTINGS,
+                                                   .caller = {.group = name,
                                                               .member = bytes_of_text("m"),
                                                               .now_ns = fixture.now_ns,
                                                               .account = 2},
@@ -733,7 +742,8 @@ TEST(coordinator, limits_members_without_metadata)
 
     CHECK_INT(result, GROUP_NO_SPACE);
 
-    const struct group_join_request other = {.caller = {.group = GROUP,
+    const struct group_join_request other = {DEFAULT_SETTINGS,
+                                             .caller = {.group = GROUP,
                                                         .member = bytes_of_text("m"),
                                                         .now_ns = fixture.now_ns,
                                                         .account = 1},

@@ -146,6 +146,7 @@ static enum group_result beat_as(struct client *client, bool is_full)
         .owned = member_set_of(owned, count),
         .session_ms = SESSION_MS,
         .interval_ms = 5000,
+        .bounds.members_max = GROUP_MEMBERS_MAX,
         .now_ns = world.now_ns};
     struct membership_member *member = NULL;
     struct member_response response = {0};

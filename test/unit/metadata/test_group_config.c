@@ -25,9 +25,11 @@ static enum pyr_err set(struct fixture *cluster,
 {
     const struct controller_ctx ctx = fixture_controller_ctx(cluster);
     const struct wire_config_change change = topic_config_pair(name ? name : "", value);
-    const struct group_alteration alteration = {.group = bytes_of_text(group),
-                                                .changes = {&change, name != NULL, !name},
-                                                .account = ACCOUNT};
+    const struct group_alteration alteration = {
+        .group = bytes_of_text(group),
+        .changes = {&change, name != NULL, !name},
+        .account = ACCOUNT,
+        .config = group_config_resolve((struct bytes){0}, &unset, &unset)};
     const struct request_id id = {0};
     struct controller_result result;
 
@@ -61,6 +63,21 @@ TEST(group_config, changes_affect_one_setting_of_one_group)
     CHECK_TEXT(get(cluster, "g").dead_letter_topic, "failed");
     CHECK_INT(set(cluster, "g", NULL, NULL), PYR_OK);
     CHECK_INT(metadata_image_counts(cluster->meta).group_configs, 0);
+    fixture_destroy(cluster);
+}
+
+TEST(group_config, bounds_refuse_new_values_and_limit_stored_ones)
+{
+    struct fixture *cluster = fixture_create(1, 1, 0);
+    struct cluster_config narrowed = {0};
+
+    CHECK_INT(set(cluster, "g", "share.session.timeout.ms", "999"), PYR_ERR_INVALID);
+    CHECK_INT(set(cluster, "g", "share.session.timeout.ms", "9000"), PYR_OK);
+    narrowed.is_set[CLUSTER_CONFIG_SHARE_SESSION_MS_MAX] = true;
+    narrowed.numbers[CLUSTER_CONFIG_SHARE_SESSION_MS_MAX] = 8000;
+    const struct bytes overrides =
+        metadata_image_group_overrides(cluster->meta, bytes_of_text("g"));
+    CHECK_INT(group_config_resolve(overrides, &narrowed, &unset).share_session_ms, 8000);
     fixture_destroy(cluster);
 }
 
