@@ -99,28 +99,77 @@ static bool covers_operation(const struct wire_access *acl, enum acl_operation w
            (is_implied && acl->permission == ACL_ALLOW);
 }
 
+/* The ACLs of one user and those of all users, and what the user wants to do. */
+struct acl_query {
+    struct access_table own;
+    struct access_table common;
+    const char *address;
+    struct acl_action action;
+};
+
+/* Return ACL @index of @query if it concerns the query's action on any resource, or else NULL. */
+static const struct wire_access *relevant_acl(const struct acl_query *query, uint32_t index)
+{
+    const struct wire_access *acl = index < query->own.count
+                                        ? &query->own.entries[index]
+                                        : &query->common.entries[index - query->own.count];
+    bool is_relevant = acl->kind == ACCESS_ACL && acl->type == query->action.resource &&
+                       covers_operation(acl, query->action.operation);
+    return is_relevant ? acl : NULL;
+}
+
+/* Return whether one ACL of @query denies all resources that @grant allows. */
+static bool is_overridden(const struct acl_query *query, const struct wire_access *grant)
+{
+    for (uint32_t index = 0; index < query->own.count + query->common.count; index++) {
+        const struct wire_access *acl = relevant_acl(query, index);
+        if (!acl || acl->permission == ACL_ALLOW || !acl_covers(acl, grant->name)) {
+            continue;
+        }
+        bool is_for_one_name = acl->pattern == ACL_LITERAL && !is_any(acl->name);
+        if ((!is_for_one_name || grant->pattern == ACL_LITERAL) &&
+            covers_address(acl, query->address)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool allows_some_resource(const struct acl_query *query)
+{
+    for (uint32_t index = 0; index < query->own.count + query->common.count; index++) {
+        const struct wire_access *acl = relevant_acl(query, index);
+        if (acl && acl->permission == ACL_ALLOW && covers_address(acl, query->address) &&
+            !is_overridden(query, acl)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool access_allows(struct access_table table,
                    struct bytes user,
                    const char *address,
                    struct acl_action action,
                    struct bytes alias)
 {
-    const struct access_table own = access_of_user(table, user);
-    const struct access_table common = access_of_user(table, bytes_of_text(ACCESS_ANY));
+    const struct acl_query query = {access_of_user(table, user),
+                                    access_of_user(table, bytes_of_text(ACCESS_ANY)), address,
+                                    action};
     struct bytes name =
         action.resource == ACL_CLUSTER ? bytes_of_text(ACCESS_CLUSTER_NAME) : action.name;
     bool is_allowed = false;
 
-    for (uint32_t index = 0; index < own.count + common.count; index++) {
-        const struct wire_access *acl =
-            index < own.count ? &own.entries[index] : &common.entries[index - own.count];
-        bool is_allow = acl->permission == ACL_ALLOW;
-        bool applies = acl->kind == ACCESS_ACL && acl->type == action.resource &&
-                       covers_operation(acl, action.operation) &&
-                       (acl_covers(acl, name) ||
-                        (is_allow ? !name.data : alias.data && acl_covers(acl, alias))) &&
-                       covers_address(acl, address);
-        if (applies && !is_allow) {
+    if (!name.data) {
+        return allows_some_resource(&query);
+    }
+    for (uint32_t index = 0; index < query.own.count + query.common.count; index++) {
+        const struct wire_access *acl = relevant_acl(&query, index);
+        bool is_denial = acl && acl->permission != ACL_ALLOW;
+        bool applies =
+            acl && (acl_covers(acl, name) || (is_denial && alias.data && acl_covers(acl, alias))) &&
+            covers_address(acl, address);
+        if (applies && is_denial) {
             return false;
         }
         is_allowed |= applies;

@@ -22,10 +22,13 @@ static struct wire_access acl(const char *user, int permission, int operation, c
 TEST(acls, are_evaluated_as_in_kafka)
 {
     struct wire_access entries[] = {
-        acl("*", ACL_ALLOW, ACL_READ, "public"),   acl("*", ACL_DENY, ACL_ALL, "secret*"),
-        acl("ann", ACL_ALLOW, ACL_WRITE, "app.*"), acl("ann", ACL_DENY, ACL_WRITE, "app.log"),
-        acl("anna", ACL_ALLOW, ACL_ALL, "*"),      acl("bob", ACL_ALLOW, ACL_ALTER_CONFIGS, "a"),
-        acl("bob", ACL_ALLOW, ACL_CREATE, "b"),    acl("bob", ACL_ALLOW, ACL_READ, "near"),
+        acl("*", ACL_ALLOW, ACL_READ, "public"),     acl("*", ACL_DENY, ACL_ALL, "secret*"),
+        acl("ann", ACL_ALLOW, ACL_WRITE, "app.*"),   acl("ann", ACL_DENY, ACL_WRITE, "app.log"),
+        acl("anna", ACL_ALLOW, ACL_ALL, "*"),        acl("bob", ACL_ALLOW, ACL_ALTER_CONFIGS, "a"),
+        acl("bob", ACL_ALLOW, ACL_CREATE, "b"),      acl("bob", ACL_ALLOW, ACL_READ, "near"),
+        acl("cy", ACL_ALLOW, ACL_WRITE, "secret.*"), acl("cy", ACL_ALLOW, ACL_WRITE, "x"),
+        acl("cy", ACL_DENY, ACL_WRITE, "x"),         acl("di", ACL_ALLOW, ACL_WRITE, "x*"),
+        acl("di", ACL_DENY, ACL_WRITE, "x"),
     };
     entries[7].host = bytes_of_text("10.0.0.1");
 
@@ -52,6 +55,8 @@ TEST(acls, are_evaluated_as_in_kafka)
         {"bob", "a", "", ACL_DESCRIBE, false},
         {"bob", "b", "", ACL_DESCRIBE, false},
         {"bob", NULL, "", ACL_WRITE, false},
+        {"cy", NULL, "", ACL_WRITE, false}, /* Each grant is overridden by a denial. */
+        {"di", NULL, "", ACL_WRITE, true},
         {"bob", "near", "10.0.0.1:5", ACL_READ, true},
         {"bob", "near", "[::ffff:a00:1]:5", ACL_READ, true},
         {"bob", "near", "10.0.0.11:5", ACL_READ, false},
