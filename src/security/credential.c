@@ -25,29 +25,37 @@ bool credential_hash(enum credential_type type, struct bytes data, uint8_t *ret_
     return EVP_Digest(data.data, data.count, ret_hash, NULL, hash_of(type), NULL) == 1;
 }
 
+static bool hmac_with(enum credential_type type,
+                      struct bytes key,
+                      struct bytes data,
+                      uint8_t *ret_hash)
+{
+    return HMAC(hash_of(type), key.data, (int)key.count, data.data, data.count, ret_hash, NULL) !=
+           NULL;
+}
+
 bool credential_hmac(enum credential_type type,
                      const uint8_t *key,
                      struct bytes data,
                      uint8_t *ret_hash)
 {
-    return HMAC(hash_of(type), key, (int)credential_key_bytes(type), data.data, data.count,
-                ret_hash, NULL) != NULL;
+    return hmac_with(type, (struct bytes){key, credential_key_bytes(type)}, data, ret_hash);
 }
 
-static bool set_keys(struct credential *credential, const uint8_t *salted, uint8_t *ret_client_key)
+static bool set_keys(struct credential *credential, struct bytes salted, uint8_t *ret_client_key)
 {
     enum credential_type type = credential->type;
-    return credential_hmac(type, salted, bytes_of_text("Client Key"), ret_client_key) &&
+    return hmac_with(type, salted, bytes_of_text("Client Key"), ret_client_key) &&
            credential_hash(type, (struct bytes){ret_client_key, credential_key_bytes(type)},
                            credential->stored_key) &&
-           credential_hmac(type, salted, bytes_of_text("Server Key"), credential->server_key);
+           hmac_with(type, salted, bytes_of_text("Server Key"), credential->server_key);
 }
 
 bool credential_set_keys(struct credential *credential, struct bytes salted_password)
 {
     uint8_t client_key[WIRE_HASH_BYTES_MAX];
-    bool is_set = salted_password.count == credential_key_bytes(credential->type) &&
-                  set_keys(credential, salted_password.data, client_key);
+    bool is_set = salted_password.count > 0 && salted_password.count <= WIRE_HASH_BYTES_MAX &&
+                  set_keys(credential, salted_password, client_key);
     secret_erase(client_key, sizeof client_key);
     return is_set;
 }
@@ -57,11 +65,12 @@ bool credential_derive(struct credential *credential,
                        uint8_t *ret_client_key)
 {
     uint8_t salted[WIRE_HASH_BYTES_MAX];
-    bool is_derived = PKCS5_PBKDF2_HMAC((const char *)password.data, (int)password.count,
-                                        credential->salt, (int)credential->salt_bytes,
-                                        (int)credential->iterations, hash_of(credential->type),
-                                        (int)credential_key_bytes(credential->type), salted) == 1 &&
-                      set_keys(credential, salted, ret_client_key);
+    size_t key_bytes = credential_key_bytes(credential->type);
+    bool is_derived =
+        PKCS5_PBKDF2_HMAC((const char *)password.data, (int)password.count, credential->salt,
+                          (int)credential->salt_bytes, (int)credential->iterations,
+                          hash_of(credential->type), (int)key_bytes, salted) == 1 &&
+        set_keys(credential, (struct bytes){salted, key_bytes}, ret_client_key);
     secret_erase(salted, sizeof salted);
     return is_derived;
 }

@@ -295,6 +295,32 @@ static bool describe_user(struct kafka_call *call, struct bytes user, struct kaf
     return row->credential_infos_count > 0;
 }
 
+static void describe_named_users(struct kafka_call *call)
+{
+    const struct kafka_describe_scram_request *request = &call->request.describe_scram;
+    struct kafka_describe_scram_response *response = &call->response.describe_scram;
+    struct bytes *names = KAFKA_NEW(call, struct bytes, request->users_count);
+
+    for (uint32_t index = 0; index < request->users_count; index++) {
+        names[index] = request->users[index].name;
+    }
+    const uint32_t *counts = kafka_count_keys(call, names, request->users_count);
+    KAFKA_RESERVE(call, response, results, request->users_count);
+    for (uint32_t index = 0; index < request->users_count; index++) {
+        if (counts[index] == 0) {
+            continue;
+        }
+        struct kafka_scram_user *row = &response->results[response->results_count++];
+        row->user = names[index];
+        if (counts[index] > 1) {
+            kafka_reject(KAFKA_OUTCOME(row), KAFKA_DUPLICATE_RESOURCE,
+                         "the request names the user more than once");
+        } else if (!describe_user(call, names[index], row)) {
+            kafka_reject(KAFKA_OUTCOME(row), KAFKA_RESOURCE_NOT_FOUND, "the user has no password");
+        }
+    }
+}
+
 static void describe_users(struct kafka_call *call)
 {
     const struct kafka_describe_scram_request *request = &call->request.describe_scram;
@@ -304,17 +330,12 @@ static void describe_users(struct kafka_call *call)
                                  KAFKA_OUTCOME(response))) {
         return;
     }
-    bool is_all = request->users_count == 0;
-    struct kafka_scram_user *rows =
-        KAFKA_ROWS(call, response, results, is_all ? all.count : request->users_count);
-    response->results_count = request->users_count;
-    for (uint32_t index = 0; index < request->users_count; index++) {
-        if (!describe_user(call, request->users[index].name, &rows[index])) {
-            kafka_reject(KAFKA_OUTCOME(&rows[index]), KAFKA_RESOURCE_NOT_FOUND,
-                         "the user has no password");
-        }
+    if (request->users_count > 0) {
+        describe_named_users(call);
+        return;
     }
-    for (uint32_t index = 0; is_all && index < all.count; index++) {
+    struct kafka_scram_user *rows = KAFKA_RESERVE(call, response, results, all.count);
+    for (uint32_t index = 0; index < all.count; index++) {
         struct bytes user = all.entries[index].user;
         if (index == 0 || !bytes_equal(user, all.entries[index - 1].user)) {
             response->results_count += describe_user(call, user, &rows[response->results_count]);
@@ -328,7 +349,7 @@ void kafka_handle_describe_scram(struct kafka_call *call)
 }
 
 /* Find or add the result for @user, and check that the request may change the user's password of
- * @type. An error in any change for a user prevents all of them. */
+ * @type. The first error for a user is reported, and prevents all changes for that user. */
 static bool may_change(struct kafka_call *call,
                        const struct changes *changes,
                        struct wire_access entry,
@@ -347,8 +368,13 @@ static bool may_change(struct kafka_call *call,
     response->results[at].user = entry.user;
     *ret_outcome = KAFKA_OUTCOME(&response->results[at]);
 
-    if (!may_start_access_change(call, OP_ACCESS_ALTER, count, *ret_outcome)) {
+    if (*ret_outcome->code != KAFKA_NONE ||
+        !may_start_access_change(call, OP_ACCESS_ALTER, count, *ret_outcome)) {
         return false;
+    }
+    if (entry.user.count == 0) {
+        return kafka_reject(*ret_outcome, KAFKA_UNACCEPTABLE_CREDENTIAL,
+                            "the user name must not be empty");
     }
     for (uint32_t index = 0; index < changes->count; index++) {
         const struct wire_access *other = &changes->entries[index];
@@ -476,13 +502,35 @@ static void describe_entity(struct kafka_call *call,
     }
 }
 
+/* Return whether Kafka accepts the entity types of @filter. If not, set @outcome. A filter for IP
+ * addresses is valid, and matches nothing. */
+static bool check_quota_filter(const struct kafka_describe_quotas_request *filter,
+                               struct kafka_outcome outcome)
+{
+    uint32_t ip_count = 0;
+
+    for (uint32_t index = 0; index < filter->components_count; index++) {
+        struct bytes type = filter->components[index].entity_type;
+        bool is_ip = bytes_equal(type, bytes_of_text("ip"));
+        if (!is_ip && index_of(type, entity_types, ENTITY_COUNT) == ENTITY_COUNT) {
+            return kafka_reject(outcome, KAFKA_UNSUPPORTED_VERSION,
+                                "the entity type of a quota must be user or client-id");
+        }
+        ip_count += is_ip;
+    }
+    return ip_count == 0 || filter->components_count == 1 ||
+           kafka_reject(outcome, KAFKA_INVALID_REQUEST,
+                        "Invalid entity filter component combination: ip must be the only one");
+}
+
 static void describe_quotas(struct kafka_call *call)
 {
     const struct kafka_describe_quotas_request *request = &call->request.describe_quotas;
     struct kafka_describe_quotas_response *response = &call->response.describe_quotas;
     const struct access_table all = service_metadata(call->broker)->access;
     if (!may_start_access_change(call, OP_CONFIG_LIST, request->components_count,
-                                 KAFKA_OUTCOME(response))) {
+                                 KAFKA_OUTCOME(response)) ||
+        !check_quota_filter(request, KAFKA_OUTCOME(response))) {
         return;
     }
     const struct wire_access **found = KAFKA_NEW(call, const struct wire_access *, all.count);
@@ -510,6 +558,11 @@ void kafka_handle_describe_quotas(struct kafka_call *call)
     kafka_await_metadata(call, describe_quotas);
 }
 
+static bool is_whole_rate(double rate)
+{
+    return rate >= 1 && rate < (double)INT64_MAX && !((double)(int64_t)rate < rate);
+}
+
 static void add_quotas(struct kafka_call *call,
                        const struct kafka_quota_alteration *wanted,
                        struct changes *changes,
@@ -531,15 +584,14 @@ static void add_quotas(struct kafka_call *call,
                                     .user = names[ENTITY_USER],
                                     .name = names[ENTITY_CLIENT],
                                     .type = index_of(change->key, quota_keys, QUOTA_TYPE_COUNT)};
-        is_valid = quota.type < QUOTA_TYPE_COUNT &&
-                   (change->remove || (value.rate >= 1 && value.rate < (double)INT64_MAX));
+        is_valid = quota.type < QUOTA_TYPE_COUNT && (change->remove || is_whole_rate(value.rate));
         quota.number = is_valid && !change->remove ? (uint64_t)value.rate : 0;
         changes_add(call, changes, quota, outcome, KAFKA_INVALID_REQUEST);
     }
     if (!is_valid) {
         kafka_reject(outcome, KAFKA_INVALID_REQUEST,
                      "only users and client ids have quotas: producer_byte_rate, "
-                     "consumer_byte_rate and request_rate, each at least 1");
+                     "consumer_byte_rate and request_rate, each a whole number of at least 1");
     }
 }
 
