@@ -16,6 +16,7 @@
 #include "node/service/settings.h"
 #include "protocol/kafka/admin.h"
 #include "protocol/kafka/session.h"
+#include "record/batch.h"
 #include "share/host/ops.h"
 
 enum { MEMBER_ID_BYTES_MAX = 36, ACQUIRE_RECORD_LIMIT = 1 };
@@ -122,6 +123,66 @@ static void acknowledge(struct kafka_call *call, struct share_part *part)
 
 /* -- Reading -- */
 
+/* A position in records whose pieces may begin and end anywhere in a batch. */
+struct records_cursor {
+    struct kafka_records rest;
+    size_t position; /* From the start of the first piece of `rest`. It may be beyond that piece. */
+};
+
+/* Move @cursor over the next batch, and return the batch's last offset, or INT64_MAX at the end. */
+static int64_t skip_batch(struct records_cursor *cursor)
+{
+    uint8_t header[BATCH_BASE_TIMESTAMP_POSITION];
+
+    for (size_t at = 0; at < sizeof header; at++) {
+        while (cursor->rest.piece_count > 0 && cursor->position >= cursor->rest.pieces->count) {
+            cursor->position -= cursor->rest.pieces->count;
+            cursor->rest =
+                (struct kafka_records){cursor->rest.pieces + 1, cursor->rest.piece_count - 1};
+        }
+        if (cursor->rest.piece_count == 0) {
+            return INT64_MAX;
+        }
+        header[at] = cursor->rest.pieces->data[cursor->position++];
+    }
+    cursor->position += BATCH_LENGTH_END + get_be32(header + BATCH_LENGTH_POSITION) - sizeof header;
+    return (int64_t)get_be64(header + BATCH_OFFSET_POSITION) +
+           get_be32(header + BATCH_LAST_OFFSET_DELTA_POSITION);
+}
+
+/* List the ranges that @read has acquired in @row. As in Kafka, a range is cut at the first end of a
+ * batch at which it has the request's batch_size. */
+static void list_acquired(struct kafka_call *call,
+                          const struct share_fetch_op *read,
+                          struct kafka_share_fetch_response_partition *row)
+{
+    const struct kafka_share_fetch_request *request = ((struct share_call *)call->state)->request;
+    int64_t step = request->batch_size > 0 && !read->is_exact ? request->batch_size : INT32_MAX;
+    struct records_cursor cursor = {.rest = row->records};
+    int64_t batch_last = -1;
+    int64_t cuts_max = 0;
+
+    for (uint32_t index = 0; index < read->acquired_count; index++) {
+        cuts_max += (read->acquired[index].last - read->acquired[index].first) / step;
+    }
+    cuts_max = MIN(cuts_max, (int64_t)(read->fetch.bytes / BATCH_HEADER_BYTES));
+    KAFKA_RESERVE(call, row, acquired_records, read->acquired_count + (size_t)cuts_max);
+    for (uint32_t index = 0; index < read->acquired_count; index++) {
+        const struct share_range *range = &read->acquired[index];
+        for (int64_t first = range->first; first <= range->last;) {
+            bool may_cut = range->last - first >= step && cuts_max > 0;
+            while (may_cut && batch_last - first < step - 1) {
+                batch_last = skip_batch(&cursor);
+            }
+            int64_t last = may_cut ? MIN(batch_last, range->last) : range->last;
+            row->acquired_records[row->acquired_records_count++] =
+                (struct kafka_acquired_records){first, last, range->delivery_count};
+            cuts_max -= last < range->last;
+            first = last + 1;
+        }
+    }
+}
+
 static void on_share_read(struct kafka_call *call, struct op *op, void *ctx)
 {
     const struct share_fetch_op *read = (const struct share_fetch_op *)op;
@@ -132,7 +193,7 @@ static void on_share_read(struct kafka_call *call, struct op *op, void *ctx)
 
     if (op->status == STATUS_OK) {
         row->records = (struct kafka_records){read->fetch.pieces, read->fetch.piece_count};
-        KAFKA_ROWS(call, row, acquired_records, read->acquired_count);
+        list_acquired(call, read, row);
     } else if (op->status != STATUS_TIMEOUT && op->status != STATUS_CANCELED) {
         /* Clients pass most codes on to the application, so replace them with a retriable one. */
         bool is_kept =
@@ -140,11 +201,6 @@ static void on_share_read(struct kafka_call *call, struct op *op, void *ctx)
         row->error_code = (int16_t)(is_kept ? code : KAFKA_NOT_LEADER_OR_FOLLOWER);
         row->error_message = kafka_message_of(op);
         hint_leader(call, part, op, row->error_code);
-    }
-    for (uint32_t index = 0; index < row->acquired_records_count; index++) {
-        const struct share_range *range = &read->acquired[index];
-        row->acquired_records[index] =
-            (struct kafka_acquired_records){range->first, range->last, range->delivery_count};
     }
     /* Clients retry a storage error at once. To avoid a busy loop, the error does not end the
      * request before its long poll. */
@@ -167,6 +223,7 @@ static void start_share_read(struct kafka_call *call, struct share_part *part, u
         return;
     }
     struct share_fetch_op *read = KAFKA_NEW(call, struct share_fetch_op, 1);
+    read->fetch.op.kind = OP_SHARE_FETCH;
     part->row.error_message = (struct bytes){0};
     part->row.error_code = route_share_op(call, &read->fetch.op, &part->slot);
     if (part->row.error_code != KAFKA_NONE) {
@@ -174,7 +231,6 @@ static void start_share_read(struct kafka_call *call, struct share_part *part, u
             !share->is_last_round; /* There, on_share_read must still cancel the rest. */
         return;
     }
-    read->fetch.op.kind = OP_SHARE_FETCH;
     read->fetch.op.timeout_ms = wait_ms;
     read->fetch.has_strict_timeout = true;
     read->fetch.bytes_max = FETCH_BYTES_MAX;
