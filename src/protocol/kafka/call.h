@@ -124,7 +124,8 @@ void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, 
 void kafka_adopt(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, void *ctx);
 
 /** Address @op to partition @index of the topic called @topic, and return KAFKA_NONE. If this node
- * knows no such partition, or the client may not learn that, return the error code. */
+ * knows no such partition, or the client may not learn that, return the error code. The caller must
+ * have set the kind of @op. */
 int16_t kafka_route(struct kafka_call *call, struct op *op, struct bytes topic, int32_t index);
 
 /** Like kafka_route, for a caller that has looked up the @partition. It may be NULL. */

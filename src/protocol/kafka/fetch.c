@@ -556,12 +556,12 @@ static void start_read(struct kafka_call *call,
     struct partition_read *read = add_read(call, wanted->partition, entry, row);
     struct fetch_op *fetch = &read->fetch;
 
+    fetch->op.kind = OP_FETCH;
     row->error_code = route(call, &fetch->op, &topic, wanted->partition);
     if (row->error_code != KAFKA_NONE) {
         set_ready(call);
         return;
     }
-    fetch->op.kind = OP_FETCH;
     fetch->op.timeout_ms = wait_left_ms(call);
     fetch->op.leader_epoch = wanted->current_leader_epoch;
     fetch->op.has_leader_epoch = wanted->current_leader_epoch != -1;

@@ -52,6 +52,12 @@ void kafka_handle_api_versions(struct kafka_call *call)
     const struct kafka_api_versions_request *request = &call->request.api_versions;
     struct kafka_api_versions_response *response = &call->response.api_versions;
     struct kafka_session *session = call_state_of(call)->session;
+    if (session->mechanism && call->session->login != LOGIN_DONE) {
+        response->error_code = KAFKA_ILLEGAL_SASL_STATE;
+        kafka_disconnect(
+            call, "ApiVersions is not allowed between SaslHandshake and the end of the login");
+        return;
+    }
     if (call->version >= 3) {
         if (!is_software_name(request->client_software_name) ||
             !is_software_name(request->client_software_version)) {

@@ -183,12 +183,12 @@ static void delete_records(struct kafka_call *call,
 {
     struct produce_op *deletion = KAFKA_NEW(call, struct produce_op, 1);
 
+    deletion->op.kind = OP_DELETE_RECORDS;
     row->error_code = kafka_route(call, &deletion->op, topic, row->partition_index);
     if (row->error_code != KAFKA_NONE) {
         return;
     }
     int32_t timeout_ms = call->request.delete_records.timeout_ms;
-    deletion->op.kind = OP_DELETE_RECORDS;
     deletion->op.timeout_ms = kafka_remaining_ms(call, MAX(timeout_ms, DELETE_RECORDS_MS_MIN));
     deletion->delete_before.value = before;
     kafka_submit(call, &deletion->op, on_records_deleted, row);

@@ -289,6 +289,7 @@ static void produce_partition(struct kafka_call *call,
     const char *message = "this node knows no such topic or partition";
 
     write->topic = topic;
+    produce->op.kind = OP_PRODUCE;
     produce->batch = batch;
     row->error_code = check_request(call, batch, &message);
     if (row->error_code == KAFKA_NONE) {
@@ -307,7 +308,6 @@ static void produce_partition(struct kafka_call *call,
         fail_partition(call, write, row, bytes_of_text(message));
         return;
     }
-    produce->op.kind = OP_PRODUCE;
     /* Kafka applies the request's timeout only to the wait for other replicas. */
     produce->op.timeout_ms =
         request->acks == -1 ? kafka_remaining_ms(call, request->timeout_ms) : REQUEST_MS_MAX;

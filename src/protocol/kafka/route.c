@@ -29,7 +29,10 @@ int16_t kafka_route_to(struct kafka_call *call,
                        const struct view_partition *partition)
 {
     const struct metadata_view *view = service_metadata(call->broker);
-    int16_t refusal = kafka_authorize(call, OP_METADATA, topic);
+    /* As in Kafka, a missing permission is reported before a missing partition. If the partition
+     * exists, the service checks the operation itself. */
+    bool checks_op = !partition && op_permission(op->kind, topic).resource == ACL_TOPIC;
+    int16_t refusal = kafka_authorize(call, checks_op ? op->kind : OP_METADATA, topic);
     if (refusal != KAFKA_NONE) {
         return refusal;
     }

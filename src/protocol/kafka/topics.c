@@ -163,6 +163,13 @@ static bool check_existing_name(struct bytes name, struct kafka_outcome outcome)
            kafka_reject(outcome, KAFKA_UNKNOWN_TOPIC_OR_PARTITION, "the topic does not exist");
 }
 
+/* Return whether the client may learn that no topic is called @name, but may not delete one. */
+static bool may_only_see_absence(struct kafka_call *call, struct bytes name)
+{
+    return !kafka_may(call, OP_TOPIC_DELETE, name) && kafka_may(call, OP_METADATA, name) &&
+           !view_topic_by_name(service_metadata(call->broker), name);
+}
+
 static void delete_topic(struct kafka_call *call, struct kafka_delete_topics_result *row)
 {
     bool has_id = memcmp(&row->topic_id, &(struct kafka_uuid){0}, sizeof row->topic_id) != 0;
@@ -175,6 +182,8 @@ static void delete_topic(struct kafka_call *call, struct kafka_delete_topics_res
     } else if (has_id == (row->name.data != NULL)) {
         kafka_reject(KAFKA_OUTCOME(row), KAFKA_INVALID_REQUEST,
                      "give either the name or the id of the topic");
+    } else if (!has_id && may_only_see_absence(call, row->name)) {
+        kafka_report_missing(call, KAFKA_OUTCOME(row));
     } else if (has_id || check_existing_name(row->name, KAFKA_OUTCOME(row))) {
         struct topic_op *op = kafka_topic_op(call, OP_TOPIC_DELETE, row->name,
                                              call->request.delete_topics.timeout_ms);

@@ -173,19 +173,23 @@ static void add_partitions(struct kafka_call *call,
     int16_t error = KAFKA_NONE;
     struct message_op *add = kafka_txn_op(call, request->verify_only ? OP_TXN_VERIFY : OP_TXN_ADD,
                                           request->transactional_id, &error);
-    if (!add) {
+    /* As in Kafka, any node reports a bad partition, even before there is a coordinator. */
+    if (!add && (error != KAFKA_NOT_COORDINATOR || !service_metadata(call->broker)->is_current)) {
         fail_partitions(result, error);
         return;
     }
-    struct wire_txn *args = &add->args.txn;
     struct wire_txn_partition *logs = KAFKA_NEW(call, struct wire_txn_partition, count);
+    uint32_t found_count = 0;
     for (uint32_t at = 0; at < request->topics_count; at++) {
-        args->partition_count += find_logs(call, &topics[at], &logs[args->partition_count]);
+        found_count += find_logs(call, &topics[at], &logs[found_count]);
     }
-    if (args->partition_count < count) {
-        fail_partitions(result, KAFKA_OPERATION_NOT_ATTEMPTED);
+    if (found_count < count || !add) {
+        fail_partitions(result,
+                        (int16_t)(found_count < count ? KAFKA_OPERATION_NOT_ATTEMPTED : error));
         return;
     }
+    struct wire_txn *args = &add->args.txn;
+    args->partition_count = count;
     args->producer = request->producer_id;
     args->epoch = request->producer_epoch;
     args->partitions = logs;
