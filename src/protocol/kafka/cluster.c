@@ -75,11 +75,12 @@ static void on_quorum(struct kafka_call *call, struct op *op, void *ctx)
             .log_end_offset = row->end,
             .last_fetch_timestamp = row->heard_ms,
             .last_caught_up_timestamp = row->end >= quorum->committed ? row->heard_ms : -1};
-        memcpy(replica.replica_directory_id.value, row->storage.value, STORAGE_ID_BYTES);
+        /* As in Kafka, a voter has a directory id only if tools can add and remove voters. */
         if (row->is_voter) {
             log->current_voters[log->current_voters_count++] = replica;
             describe_voter(call, row->node, &response->nodes[response->nodes_count++]);
         } else {
+            memcpy(replica.replica_directory_id.value, row->storage.value, STORAGE_ID_BYTES);
             log->observers[log->observers_count++] = replica;
         }
     }
@@ -176,16 +177,16 @@ void kafka_list_features(struct kafka_call *call)
     response->finalized_features_epoch_count = 1;
 }
 
-/* Return whether @update asks for the version of a feature that is in effect. */
-static bool is_turned_on(const struct kafka_feature_update *update)
+/* Return whether @update asks for the version that is in effect. That is 0 for a feature which
+ * Pyralog does not have. */
+static bool changes_nothing(const struct kafka_feature_update *update)
 {
     for (size_t index = 0; index < COUNT_OF(features); index++) {
-        if (bytes_equal(update->feature, bytes_of_text(features[index].name)) &&
-            update->max_version_level == features[index].version) {
-            return true;
+        if (bytes_equal(update->feature, bytes_of_text(features[index].name))) {
+            return update->max_version_level == features[index].version;
         }
     }
-    return false;
+    return update->max_version_level == 0;
 }
 
 void kafka_handle_update_features(struct kafka_call *call)
@@ -199,7 +200,7 @@ void kafka_handle_update_features(struct kafka_call *call)
     KAFKA_RESERVE(call, response, results, request->feature_updates_count);
     for (uint32_t index = 0; index < request->feature_updates_count; index++) {
         const struct kafka_feature_update *update = &request->feature_updates[index];
-        if (!is_turned_on(update)) {
+        if (!changes_nothing(update)) {
             response->error_code = KAFKA_INVALID_UPDATE_VERSION;
             response->error_message = kafka_format(
                 call,

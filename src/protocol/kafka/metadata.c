@@ -42,7 +42,8 @@ struct wanted {
 
 struct lookup {
     bool is_all;
-    bool with_operations; /* Report what the client may do with each topic. */
+    bool with_operations;        /* Report what the client may do with each topic. */
+    bool hides_offline_replicas; /* Clients of Metadata 0 fail on a replica that is not listed. */
     struct wanted *topics;
     uint32_t topic_count;
     uint32_t awaited; /* The new topics before this index have leaders. */
@@ -222,6 +223,11 @@ static void partition_fill(struct kafka_call *call,
 
     for (size_t index = 0; index < count; index++) {
         struct node_id replica = partition->replicas[index];
+        if (((const struct lookup *)call->state)->hides_offline_replicas &&
+            !is_listed(call, view, view_node(view, replica))) {
+            row->error_code = KAFKA_REPLICA_NOT_AVAILABLE;
+            continue;
+        }
         replicas[row->replica_nodes_count++] = replica.value;
         if ((leader.in_sync >> index & 1) != 0) {
             in_sync[row->isr_nodes_count++] = replica.value;
@@ -463,6 +469,7 @@ static void resolve(struct kafka_call *call)
     struct wanted *topics = lookup->topics = KAFKA_NEW(call, struct wanted, request->topics_count);
 
     lookup->with_operations = request->include_topic_authorized_operations;
+    lookup->hides_offline_replicas = call->version == 0;
     lookup->is_all = !request->topics || (call->version == 0 && request->topics_count == 0);
     for (uint32_t index = 0; request->topics && index < request->topics_count; index++) {
         const struct kafka_metadata_request_topic *named = &request->topics[index];
@@ -662,13 +669,13 @@ void kafka_handle_describe_cluster(struct kafka_call *call)
     struct kafka_describe_cluster_response *response = &call->response.describe_cluster;
     int8_t type = call->request.describe_cluster.endpoint_type;
 
-    if (type == ENDPOINT_BROKER) {
+    /* Every node serves the controller's APIs, so it can stand for one in bootstrap.controllers. */
+    if (type == ENDPOINT_BROKER || type == ENDPOINT_CONTROLLER) {
+        response->endpoint_type = type;
         kafka_await_metadata(call, describe_cluster);
         return;
     }
-    response->error_code = type == ENDPOINT_CONTROLLER ? KAFKA_MISMATCHED_ENDPOINT_TYPE
-                                                       : KAFKA_UNSUPPORTED_ENDPOINT_TYPE;
+    response->error_code = KAFKA_UNSUPPORTED_ENDPOINT_TYPE;
     response->error_message = kafka_format(
-        call, "endpoint type %d is not supported: every node is a broker, so use bootstrap.servers",
-        type);
+        call, "endpoint type %d is unknown: ask for brokers (1) or controllers (2)", type);
 }
