@@ -25,15 +25,15 @@ import interop
 from interop import harness
 
 HOME = interop.HERE / "kafka_tests"
-JARS_SHA256 = {"4.2.0": "2ecd78145278023bfa74fb0037ddce21112fb16dd10f8f316f44041610733b21",
-               "4.4.0": "33aa27baa602f742f882785ae797bd29947d5537c8296d14858e93c69f792a14"}
+JARS_SHA256 = {"4.2.0": "6fe49fe9b248c62374e87beb67a463e4c171c10b7aaed9efe84f3833b9bc6012",
+               "4.4.0": "8eb23384808f327b7f422cd7c3a749de4c47e4204122fd612966e321e02ca16e"}
 # Tests of features that Pyralog leaves out are not run.
 LEFT_OUT = re.compile("Streams|DelegationToken|ClientInstanceId|ClientMetrics|Telemetry|TwoPhase|2PC")
 REASONS = ("internals", "wording", "difference")
 DIFFERENCE_PERCENT_MAX = 5
 METHODS_PER_JOB = 16
 TEST_SECONDS_MAX = 400
-JVM = [*apache_kafka.JVM_FOR_TESTS, "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote",
+JVM = [*apache_kafka.JVM_FOR_TESTS, "-Xmn128m", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote",
        "--add-opens=java.base/java.lang=ALL-UNNAMED", "--add-opens=java.base/java.util=ALL-UNNAMED",
        f"-Dlog4j2.configurationFile={HOME / 'log4j2.properties'}", "-Djunit.jupiter.execution.timeout.default=300s",
        "-Djunit.jupiter.extensions.autodetection.enabled=true"]
@@ -154,20 +154,14 @@ class Results:
 
 
 class Jvm:
-    """A shim.Runner process. Its output, which includes that of its nodes, arrives in `lines`, followed by None."""
+    """A shim.Runner process. Its output includes that of its nodes."""
 
     def __init__(self, class_path, properties):
-        self.class_path, self.lines = class_path, queue.Queue()
+        self.class_path, self.is_reusable = class_path, True
         self.scratch = tempfile.TemporaryDirectory(prefix="pyralog-kafka-tests-", ignore_cleanup_errors=True)
         words = ["java", *JVM, *properties, f"-Djava.io.tmpdir={self.scratch.name}", "-cp", class_path, "shim.Runner"]
         self.process = subprocess.Popen(words, cwd=self.scratch.name, text=True, errors="replace", stdin=subprocess.PIPE,
                                         stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-        threading.Thread(target=self.read, daemon=True).start()
-
-    def read(self):
-        for line in self.process.stdout:
-            self.lines.put(line)
-        self.lines.put(None)
 
     def run(self, test_class, methods):
         """Run the methods, and yield the method, the Result and the log of each test."""
@@ -177,6 +171,7 @@ class Jvm:
             if event is None:
                 yield "", Result(test_class.test_name(""), "crashed", f"The JVM exited or hung:\n{interop.tail(log)}"), log
             if event is None or event["event"] == "done":
+                self.is_reusable = event is not None and not event["has_leaks"]
                 return
             name = test_class.test_name(event["method"] + event["variant"])
             yield event["method"], Result(name, event["outcome"], event["message"], event["seconds"]), log
@@ -186,7 +181,7 @@ class Jvm:
         watchdog = threading.Timer(TEST_SECONDS_MAX, interop.kill_tree, [self.process.pid])
         watchdog.start()
         log, event = [], None
-        while event is None and (line := self.lines.get()) is not None:
+        while event is None and (line := self.process.stdout.readline()):
             event = parse_event(line)
             log.append(line)
         watchdog.cancel()
@@ -237,20 +232,19 @@ class Suite:
                 worker.result()
 
     def work(self, jobs):
-        """Run jobs until none is left. A JVM is reused until a test fails in it, because that can leave clients running."""
+        """Run jobs until none is left. A JVM is reused, unless a failed test has left clients running in it."""
         jvm = None
         while job := take(jobs):
             class_path = self.class_paths[job[0].release]
-            if jvm and jvm.class_path != class_path:
-                jvm = jvm.close()
+            if jvm and not (jvm.is_reusable and jvm.class_path == class_path):
+                jvm.close()
+                jvm = None
             jvm = jvm or Jvm(class_path, self.properties)
-            if not self.run_job(jvm, *job):
-                jvm = jvm.close()
+            self.run_job(jvm, *job)
         if jvm:
             jvm.close()
 
     def run_job(self, jvm, test_class, methods):
-        """Run and report some methods of a class. Return whether all of them passed."""
         results = collections.defaultdict(list)
         for method, result, log in jvm.run(test_class, methods):
             self.results.log_path(result.name).write_text(log)
@@ -269,7 +263,6 @@ class Suite:
                 has_failed = True
             if cause.outcome == "crashed" or not has_failed:
                 self.report_results([cause])
-        return not has_failed and not results[""]
 
     def report_results(self, results):
         with self.report_lock:

@@ -65,11 +65,21 @@ public final class BrokerIds {
     private static void shiftNested(Object value, int distance) throws ReflectiveOperationException {
         if (value instanceof Message) {
             shiftFields(value, distance);
-        } else if (value instanceof Collection<?> items) {
+        } else if (value instanceof List<?> items) {
             for (Object item : items) {
                 shiftNested(item, distance);
             }
+        } else if (value instanceof Collection<?> items) {
+            shiftKeyed(items, distance);
         }
+    }
+
+    /** The items of Kafka's hashed collections must be removed before their keys change. */
+    private static <T> void shiftKeyed(Collection<T> collection, int distance) throws ReflectiveOperationException {
+        List<T> items = new ArrayList<>(collection);
+        collection.removeIf(item -> true);
+        shiftNested(items, distance);
+        collection.addAll(items);
     }
 
     private static boolean namesBroker(Object resource, String name) throws ReflectiveOperationException {

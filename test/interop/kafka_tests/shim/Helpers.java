@@ -1,10 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 package shim;
 
-import java.security.KeyPair;
-import java.security.KeyPairGenerator;
-import java.security.NoSuchAlgorithmException;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -38,7 +34,6 @@ import scala.jdk.javaapi.CollectionConverters;
 /** Replacements for helpers of Kafka's tests. They ask the nodes for what the originals read from a broker's memory. */
 public final class Helpers {
     private static final int WAIT_SECONDS_MAX = 30;
-    private static final Map<String, KeyPair> KEY_PAIRS = new HashMap<>();
 
     static void await(String what, Callable<Boolean> condition) throws Exception {
         long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(WAIT_SECONDS_MAX);
@@ -136,14 +131,5 @@ public final class Helpers {
         List<MetadataResponsePartition> partitions = topic == null ? List.of() : topic.partitions();
         return partitions.stream().filter(state -> state.partitionIndex() == partition.partition()).findAny()
             .orElse(new MetadataResponsePartition().setLeaderId(-1));
-    }
-
-    public static synchronized KeyPair keyPair(String algorithm) throws NoSuchAlgorithmException {
-        if (!KEY_PAIRS.containsKey(algorithm)) {
-            KeyPairGenerator generator = KeyPairGenerator.getInstance(algorithm);
-            generator.initialize(algorithm.equals("EC") ? 256 : 2048);
-            KEY_PAIRS.put(algorithm, generator.generateKeyPair());
-        }
-        return KEY_PAIRS.get(algorithm);
     }
 }

@@ -47,6 +47,7 @@ public final class Patcher {
         forward("kafka.server.ControllerServer", "(?!(" + PASSIVE_METHODS + ")$).*", "controller");
         forward("kafka.server.KafkaApis", "(?!(" + PASSIVE_METHODS + ")$).*", "broker");
         forward("kafka.network.SocketServer", "(?!(logIdent|logger|loggerName|.*\\$.*)$).*", "socketServer");
+        forward("kafka.server.BrokerLifecycleManager", "initialUnfenceFuture", "broker");
         edit("kafka.integration.KafkaServerTestHarness", "configs", method -> method.insertAfter("shim.StandIns.planBrokers($_);"));
         // Tests derive the request versions that they send from this setting. No released broker serves unstable versions.
         replace("kafka.server.KafkaConfig", "unstableApiVersionsEnabled", "Boolean.FALSE");
@@ -86,17 +87,18 @@ public final class Patcher {
         replace(utils, "awaitLeaderChange", "shim.Helpers.awaitLeader($2, $3, $4)");
         replace(utils, "findLeaderEpoch", "shim.Helpers.leaderEpoch($2)");
         replace(utils, "findFollowerId", "shim.Helpers.follower($1)");
-        if (pool.getOrNull("kafka.api.TransactionsTest") != null) {
-            replace("kafka.api.TransactionsTest", "verifyLogStartOffsets", "shim.Helpers.awaitLogStartOffsets($1)");
-        }
+        replace("kafka.api.TransactionsTest", "verifyLogStartOffsets", "shim.Helpers.awaitLogStartOffsets($1)");
     }
 
     private void adaptFramework() throws Exception {
         // Most tests run twice, with separate and with combined controllers, which makes no difference to the shim.
+        // The combined ones come last, and are more like Pyralog.
         edit("org.apache.kafka.common.test.api.ClusterConfig", "clusterTypes",
-            method -> method.insertAfter("$_ = java.util.Collections.singleton(java.util.Collections.min($_));"));
-        // Each cluster generates RSA keys, even without TLS, and that takes longer than most tests.
-        replace("org.apache.kafka.test.TestSslUtils", "generateKeyPair", "shim.Helpers.keyPair($1)");
+            method -> method.insertAfter("$_ = java.util.Collections.singleton(java.util.Collections.max($_));"));
+        edit("org.apache.kafka.common.test.junit.ClusterTestExtensions", "processClusterTestInternal",
+            method -> method.insertAfter("$_ = $_.subList($_.size() - 1, $_.size());"));
+        // Each cluster generates certificates, even without TLS, and that takes longer than most tests.
+        replace("org.apache.kafka.common.test.SslManager", "createSslConfig", "java.util.Collections.emptyMap()");
         // So does the scan of the class path by each Connect worker, which only confirms what the plug-ins' manifests say.
         replace("org.apache.kafka.connect.runtime.WorkerConfig", "pluginDiscovery",
             "org.apache.kafka.connect.runtime.isolation.PluginDiscoveryMode.SERVICE_LOAD");
@@ -104,9 +106,12 @@ public final class Patcher {
             method -> method.insertBefore("if (shim.Runner.postpones(build())) return;"));
     }
 
-    /** Applies the edit to the methods whose names match. Some of the methods exist in only one release of Kafka. */
+    /** Applies the edit to the methods whose names match. Some classes and methods exist in only one release of Kafka. */
     private void edit(String className, String names, Edit edit) throws Exception {
-        CtClass type = pool.get(className);
+        CtClass type = pool.getOrNull(className);
+        if (type == null) {
+            return;
+        }
         for (CtMethod method : type.getDeclaredMethods()) {
             if (method.getName().matches(names) && !Modifier.isAbstract(method.getModifiers())) {
                 edit.apply(method);

@@ -12,14 +12,22 @@ import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.common.acl.AccessControlEntry;
+import org.apache.kafka.common.acl.AclBinding;
+import org.apache.kafka.common.acl.AclOperation;
+import org.apache.kafka.common.acl.AclPermissionType;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.message.AlterUserScramCredentialsRequestData;
 import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.common.requests.AbstractResponse;
 import org.apache.kafka.common.requests.AlterUserScramCredentialsRequest;
 import org.apache.kafka.common.requests.IncrementalAlterConfigsRequest;
+import org.apache.kafka.common.resource.PatternType;
+import org.apache.kafka.common.resource.ResourcePattern;
+import org.apache.kafka.common.resource.ResourceType;
 import org.apache.kafka.common.security.scram.internals.ScramFormatter;
 import org.apache.kafka.common.security.scram.internals.ScramMechanism;
 
@@ -39,7 +47,7 @@ final class PyralogServer implements Server {
         Map.entry("num.partitions", "kafka.default_partitions"));
     /** Kafka's settings that are offered to the running cluster, as kafka-configs.sh would. It refuses those that it lacks. */
     private static final String CLUSTER_SETTINGS = "(group|transaction|transactional|producer|fetch|message|min|max|compression|delete)\\..*"
-        + "|log\\.(retention|message|segment\\.bytes).*";
+        + "|auto\\.leader\\..*|log\\.(retention|message|segment\\.bytes).*";
     private static final int STOP_SECONDS_MAX = 30;
     private static final ObjectMapper JSON = new ObjectMapper();
 
@@ -78,6 +86,9 @@ final class PyralogServer implements Server {
             settings.put("auth.enabled", true);
             settings.put("auth.admin_password_file", writeFile(node, "password", Security.password(Security.ADMIN)));
             settings.put("auth.super_users", String.join(";", Security.superusers(node)));
+        }
+        if (node.setting("remote.log.storage.system.enable").equals("true")) {
+            settings.put("storage.remote.url", Files.createDirectories(cluster.directory.resolve("bucket")));
         }
         NODE_KEYS.forEach((name, key) -> {
             if (!node.setting(name).isEmpty()) {
@@ -128,6 +139,9 @@ final class PyralogServer implements Server {
         for (var user : users.entrySet()) {
             createUser(node, user.getKey(), user.getValue());
         }
+        if (node.setting("allow.everyone.if.no.acl.found").equals("true")) {
+            allowEveryone(node);
+        }
         for (String name : new TreeMap<>(node.config.originals()).keySet()) {
             if (name.matches(CLUSTER_SETTINGS) && !NODE_KEYS.containsKey(name) && !setForAllBrokers(node, name)) {
                 System.err.println("shim: the cluster runs without " + name + "=" + node.setting(name));
@@ -143,6 +157,13 @@ final class PyralogServer implements Server {
             .setSaltedPassword(new ScramFormatter(mechanism).saltedPassword(password, salt, mechanism.minIterations()));
         var request = new AlterUserScramCredentialsRequestData().setUpsertions(List.of(credential));
         node.call(new AlterUserScramCredentialsRequest.Builder(request).build()).errorCounts().keySet().forEach(Errors::maybeThrow);
+    }
+
+    /** This has the effect of Kafka's setting only as long as the test adds no ACLs of its own. */
+    private static void allowEveryone(Node node) throws IOException {
+        var everyone = new AccessControlEntry("User:*", "*", AclOperation.ALL, AclPermissionType.ALLOW);
+        RemoteAuthorizer.create(node, Stream.of(ResourceType.TOPIC, ResourceType.GROUP)
+            .map(type -> new AclBinding(new ResourcePattern(type, "*", PatternType.LITERAL), everyone)).toList());
     }
 
     private static boolean setForAllBrokers(Node node, String name) throws IOException {

@@ -46,7 +46,7 @@ final class RemoteAuthorizer {
         return DescribeAclsResponse.aclBindings(response.acls());
     }
 
-    private static List<CompletableFuture<AclCreateResult>> create(Node node, List<AclBinding> acls) throws IOException {
+    static List<CompletableFuture<AclCreateResult>> create(Node node, List<AclBinding> acls) throws IOException {
         var request = new CreateAclsRequestData().setCreations(acls.stream().map(CreateAclsRequest::aclCreation).toList());
         CreateAclsResponse response = node.call(new CreateAclsRequest.Builder(request).build());
         response.results().forEach(result -> Errors.forCode(result.errorCode()).maybeThrow());

@@ -53,9 +53,15 @@ public final class Runner implements TestExecutionListener {
             List<String> words = List.of(line.split(" "));
             run(words.get(0), words.subList(1, words.size()));
             Cluster.closeAll();
-            report(Map.of("event", "done"));
+            CRASHES.clear();  // Only a failed test leaves nodes behind.
+            report(Map.of("event", "done", "has_leaks", hasClientThreads()));
         }
         Runtime.getRuntime().halt(0);  // Failed tests leave threads behind.
+    }
+
+    private static boolean hasClientThreads() {
+        return Thread.getAllStackTraces().keySet().stream().map(Thread::getName)
+            .anyMatch(name -> name.matches("kafka-.*thread.*|consumer_background_thread.*|DistributedHerder.*"));
     }
 
     private static LauncherDiscoveryRequestBuilder select(String className) {

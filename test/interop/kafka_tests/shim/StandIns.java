@@ -8,6 +8,7 @@ import java.util.WeakHashMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Collectors;
 import kafka.network.SocketServer;
+import kafka.server.BrokerServer;
 import kafka.server.ControllerServer;
 import kafka.server.KafkaApis;
 import org.apache.kafka.common.config.AbstractConfig;
@@ -58,7 +59,7 @@ public final class StandIns {
         return null;
     }
 
-    private static Object brokerProperty(Node node, String method, Object[] arguments) {
+    private static Object brokerProperty(Node node, String method, Object[] arguments) throws Exception {
         return switch (method) {
             case "brokerId" -> node.id;
             case "isShutdown" -> !node.isRunning();
@@ -69,6 +70,8 @@ public final class StandIns {
             case "authorizerPlugin" -> RemoteAuthorizer.plugin(node.cluster);
             case "socketServer" -> emptyObject(SocketServer.class, node);
             case "dataPlaneRequestProcessor" -> emptyObject(KafkaApis.class, node);
+            case "lifecycleManager" -> emptyObject(BrokerServer.class.getMethod(method).getReturnType(), node);
+            case "initialUnfenceFuture" -> CompletableFuture.completedFuture(null);  // Cluster.start has waited for that.
             default -> throw new LooksInside("BrokerServer." + method);
         };
     }
@@ -102,7 +105,7 @@ public final class StandIns {
         };
     }
 
-    public static Object socketServer(Object socketServer, String method, Object[] arguments) {
+    public static Object socketServer(Object socketServer, String method, Object[] arguments) throws Exception {
         Object owner = OWNERS.get(socketServer);
         if (method.equals("boundPort")) {
             return owner instanceof Node node ? brokerProperty(node, method, arguments) : ((Cluster) owner).server.controllerPort();
