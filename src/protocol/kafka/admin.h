@@ -12,6 +12,9 @@
 #include "node/shard/metadata_view.h"
 #include "protocol/kafka/call.h"
 
+/* The name under which Kafka's APIs know the metadata log. */
+#define KAFKA_METADATA_TOPIC "__cluster_metadata"
+
 /* The result for one topic or partition. Both fields point into the response. */
 struct kafka_outcome {
     int16_t *code;

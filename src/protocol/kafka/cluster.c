@@ -6,8 +6,6 @@
 #include "protocol/kafka/admin.h"
 #include "quorum/epoch.h"
 
-#define METADATA_TOPIC "__cluster_metadata"
-
 enum { RELAY_TIMEOUT_MS = 10000 };
 
 static struct message_op *relayed_op(struct kafka_call *call, enum op_kind kind)
@@ -103,14 +101,14 @@ void kafka_handle_describe_quorum(struct kafka_call *call)
         topics[at].topic_name = wanted->topic_name;
         if (request->topics_count == 1 && wanted->partitions_count == 1 &&
             wanted->partitions->partition_index == 0 &&
-            bytes_equal(wanted->topic_name, bytes_of_text(METADATA_TOPIC))) {
+            bytes_equal(wanted->topic_name, bytes_of_text(KAFKA_METADATA_TOPIC))) {
             kafka_submit(call, &relayed_op(call, OP_QUORUM)->op, on_quorum, rows);
             return;
         }
         for (uint32_t index = 0; index < wanted->partitions_count; index++) {
             rows[index].partition_index = wanted->partitions[index].partition_index;
             kafka_reject(KAFKA_OUTCOME(&rows[index]), KAFKA_UNKNOWN_TOPIC_OR_PARTITION,
-                         "ask only for partition 0 of " METADATA_TOPIC);
+                         "ask only for partition 0 of " KAFKA_METADATA_TOPIC);
         }
     }
 }

@@ -150,8 +150,8 @@ static int64_t skip_batch(struct records_cursor *cursor)
            get_be32(header + BATCH_LAST_OFFSET_DELTA_POSITION);
 }
 
-/* List the ranges that @read has acquired in @row. As in Kafka, a range is cut at the first end of a
- * batch at which it has the request's batch_size. */
+/* List the ranges that @read has acquired in @row. As in Kafka, a range ends with the batch
+ * that brings it to the request's batch_size. */
 static void list_acquired(struct kafka_call *call,
                           const struct share_fetch_op *read,
                           struct kafka_share_fetch_response_partition *row)

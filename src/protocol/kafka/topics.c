@@ -42,6 +42,14 @@ static void on_created(struct kafka_call *call, struct op *op, void *ctx)
     }
 }
 
+/* Kafka has a different error for this reserved name than for an invalid one. */
+static bool check_not_metadata_log(struct bytes name, struct kafka_outcome outcome)
+{
+    return !bytes_equal(name, bytes_of_text(KAFKA_METADATA_TOPIC)) ||
+           kafka_reject(outcome, KAFKA_INVALID_REQUEST,
+                        "Creation of internal topic " KAFKA_METADATA_TOPIC " is prohibited.");
+}
+
 static bool take_assignments(struct kafka_call *call,
                              const struct kafka_create_topics_request_topic *wanted,
                              struct topic_op *op,
@@ -134,6 +142,7 @@ void kafka_handle_create_topics(struct kafka_call *call)
         KAFKA_ROWS(call, row, configs, 0);
         op->args.is_dry_run = request->validate_only;
         if (check_unique(counts[index], KAFKA_OUTCOME(row)) &&
+            check_not_metadata_log(row->name, KAFKA_OUTCOME(row)) &&
             kafka_check_name(call, row->name, KAFKA_OUTCOME(row)) &&
             take_creation(call, &request->topics[index], op, KAFKA_OUTCOME(row))) {
             kafka_submit(call, &op->op, on_created, row);
