@@ -328,24 +328,35 @@ static struct choice choose_copyset(struct placement *placement, struct prng *pr
     return new;
 }
 
-/* Return the node with the fewest replicas. Ties are broken by starting the scan at a random
- * node. */
+/* Return the node that should get the next partition: the one that leads the fewest, so that the
+ * leaders are even, unless another node clearly lacks replicas. Ties go to the node with fewer
+ * replicas, and are then broken by starting the scan at a random node. */
 static int32_t least_loaded(const struct placement *placement, struct prng *prng)
 {
     int32_t first = (int32_t)prng_below(prng, (uint64_t)placement->node_count);
-    int32_t best = first;
+    const struct placed_node *emptiest = &placement->nodes[first];
+    const struct placed_node *idlest = emptiest;
+
     for (int32_t step = 1; step < placement->node_count; step++) {
-        int32_t index = (first + step) % placement->node_count;
-        if (placement->nodes[index].load.replicas < placement->nodes[best].load.replicas) {
-            best = index;
+        const struct placed_node *node = &placement->nodes[(first + step) % placement->node_count];
+        if (node->load.replicas < emptiest->load.replicas) {
+            emptiest = node;
+        }
+        if (node->load.preferred < idlest->load.preferred ||
+            (node->load.preferred == idlest->load.preferred &&
+             node->load.replicas < idlest->load.replicas)) {
+            idlest = node;
         }
     }
-    return best;
+    bool is_lacking = emptiest->load.replicas + 2 < idlest->load.replicas;
+    return (int32_t)((is_lacking ? emptiest : idlest) - placement->nodes);
 }
 
-/* Shuffle @choice, then move the node with the fewest preferred leaderships to the front. */
+/* Shuffle @choice, then move the node with the fewest preferred leaderships to the front. The node
+ * @first wins a tie. */
 static void order_replicas(const struct placement *placement,
                            struct prng *prng,
+                           int32_t first,
                            struct choice *choice)
 {
     for (int32_t position = choice->count - 1; position > 0; position--) {
@@ -356,8 +367,9 @@ static void order_replicas(const struct placement *placement,
     }
     for (int32_t position = 1; position < choice->count; position++) {
         int32_t node = choice->nodes[position];
-        if (placement->nodes[node].load.preferred <
-            placement->nodes[choice->nodes[0]].load.preferred) {
+        uint32_t led = placement->nodes[node].load.preferred;
+        uint32_t least = placement->nodes[choice->nodes[0]].load.preferred;
+        if (led < least || (led == least && node == first)) {
             choice->nodes[position] = choice->nodes[0];
             choice->nodes[0] = node;
         }
@@ -380,7 +392,7 @@ enum pyr_err placement_choose(struct placement *placement,
     }
     int32_t first = least_loaded(placement, prng);
     struct choice choice = choose_copyset(placement, prng, first);
-    order_replicas(placement, prng, &choice);
+    order_replicas(placement, prng, first, &choice);
     placement->nodes[choice.nodes[0]].load.preferred++;
     for (int32_t position = 0; position < choice.count; position++) {
         struct placed_node *node = &placement->nodes[choice.nodes[position]];
