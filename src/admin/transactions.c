@@ -89,12 +89,17 @@ static enum pyr_err read_coordinator(struct client *client,
     return PYR_OK;
 }
 
+static int64_t open_ms(const struct wire_txn_row *row)
+{
+    return txn_state_is_open(row->state) ? row->age_ms : 0;
+}
+
 static int compare_rows(const void *left, const void *right)
 {
     const struct wire_txn_row *one = *(struct wire_txn_row *const *)left;
     const struct wire_txn_row *other = *(struct wire_txn_row *const *)right;
-    if (one->age_ms != other->age_ms) {
-        return one->age_ms > other->age_ms ? -1 : 1;
+    if (open_ms(one) != open_ms(other)) {
+        return open_ms(one) > open_ms(other) ? -1 : 1;
     }
     return strcmp((const char *)one->id.data, (const char *)other->id.data);
 }

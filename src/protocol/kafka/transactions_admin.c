@@ -35,7 +35,10 @@ static void list_row(struct kafka_call *call, const struct wire_txn_row *row)
     struct kafka_list_transactions_response *response = &call->response.list_transactions;
     struct listing *listing = call->state;
 
-    if (!(listing->states >> row->state & 1) || row->age_ms <= request->duration_filter ||
+    /* In Kafka, an id that has had no transaction passes every filter on the duration. */
+    bool is_too_young = row->state != TXN_EMPTY && row->age_ms <= request->duration_filter;
+
+    if (!(listing->states >> row->state & 1) || is_too_young ||
         (request->producer_id_filters_count > 0 &&
          !bsearch(&row->producer, request->producer_id_filters, request->producer_id_filters_count,
                   sizeof(int64_t), compare_producers))) {

@@ -406,8 +406,7 @@ static struct wire_txn_row make_row(const struct txn_host *txns,
                                  .timeout_ms = txn->timeout_ms,
                                  .number = txn->number,
                                  .start_ms = txn->state == TXN_EMPTY ? -1 : txn->start_wall_ms,
-                                 .age_ms =
-                                     txn_state_is_open(txn->state) ? now_ms - txn->start_ms : 0,
+                                 .age_ms = txn->state == TXN_EMPTY ? 0 : now_ms - txn->start_ms,
                                  .partition_total = txn->partition_count,
                                  .owner = owner_names_find(owners, txn->owner)};
 }

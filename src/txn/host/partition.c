@@ -724,7 +724,9 @@ void producer_list_start(struct hosted_partition *hosted, struct op *op)
     struct wire_producer_list_response *result =
         &((struct message_op *)op)->result.producer_list_response;
     const struct producers *producers = producers_of(hosted);
-    if (!is_leader(hosted) || !replica_partition_state(hosted->replica)->is_known) {
+
+    /* A follower responds too, so that an operator can compare the replicas, as in Kafka. */
+    if (hosted->is_closing || !replica_partition_state(hosted->replica)->is_known) {
         complete(hosted, op, is_leader(hosted) ? STATUS_BUSY : STATUS_NOT_LEADER);
         return;
     }
