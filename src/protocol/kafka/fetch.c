@@ -295,6 +295,9 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
                             (fetch->is_ready || call->is_interrupted);
         if (read->previous) { /* Return the data read so far; the next Fetch hits the error. */
             fill_row(call, read->previous, row);
+        } else if (read->fetch.has_diverged && read->fetch.divergence.epoch != EPOCH_NONE) {
+            *KAFKA_ROWS(call, row, diverging_epoch, 1) = (struct kafka_diverging_epoch){
+                read->fetch.divergence.epoch, read->fetch.divergence.offset.value};
         } else if (!is_cut_short) {
             row->error_code = fetch_error(call, op->status);
             row->current_leader =
@@ -566,6 +569,7 @@ static void start_read(struct kafka_call *call,
     fetch->op.leader_epoch = wanted->current_leader_epoch;
     fetch->op.has_leader_epoch = wanted->current_leader_epoch != -1;
     fetch->offset.value = wanted->fetch_offset;
+    fetch->last_epoch = MAX(wanted->last_fetched_epoch, 0);
     fetch->level = READ_LEADER;
     fetch->isolation = isolation_of(call);
     fetch->bytes_min = 1;

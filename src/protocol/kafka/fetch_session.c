@@ -132,7 +132,8 @@ bool fetch_session_record(struct fetch_entry *entry,
 {
     int32_t epoch = entry->connection->fetch_session->epoch;
     bool has_records = row->records.piece_count > 0;
-    bool is_refused = row->error_code != KAFKA_NONE || row->preferred_read_replica >= 0;
+    bool is_refused = row->error_code != KAFKA_NONE || row->preferred_read_replica >= 0 ||
+                      row->diverging_epoch_count > 0;
     bool has_moved = row->high_watermark != entry->high_watermark ||
                      row->last_stable_offset != entry->last_stable_offset ||
                      row->log_start_offset != entry->log_start_offset;
