@@ -222,6 +222,27 @@ static void visit_records(const struct batch_validation *validation, struct byte
     }
 }
 
+/* Check the sizes of the valid @records, which were compressed. */
+static enum pyr_err check_decompressed_sizes(const struct batch_validation *validation,
+                                             struct bytes records,
+                                             struct pyr_error *reterr)
+{
+    struct record_iter walk;
+    struct record_view view;
+
+    record_iter_init(&walk, &validation->header, records);
+    while (record_iter_next(&walk, &view)) {
+        if (view.encoded.count > validation->decompressed_bytes_max) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "record %" PRId32 " has %zu bytes when decompressed, but the topic's "
+                           "max.decompressed.message.bytes is %" PRIu32,
+                           view.offset_delta, view.encoded.count,
+                           validation->decompressed_bytes_max);
+        }
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err check_records(struct batch_validation *validation,
                                   struct bytes records,
                                   struct pyr_error *reterr)
@@ -235,6 +256,11 @@ static enum pyr_err check_records(struct batch_validation *validation,
     }
     if (validation->table.count > 0) {
         TRY(blame_producer(check_table_keys(validation, records, reterr), reterr));
+    }
+    if (validation->decompressed_bytes_max > 0 &&
+        records.count > validation->decompressed_bytes_max &&
+        batch_codec(&validation->header) != BATCH_CODEC_NONE) {
+        TRY(check_decompressed_sizes(validation, records, reterr));
     }
     if (validation->visit) {
         visit_records(validation, records);

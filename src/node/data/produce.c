@@ -530,6 +530,7 @@ static enum status check_batch(const struct hosted_partition *hosted,
     validation->is_compacted =
         replica_status(hosted->replica).options->is_compacted && !limits->is_migrating;
     validation->table = limits->table;
+    validation->decompressed_bytes_max = produce->is_restored ? 0 : limits->decompressed_bytes_max;
     validator_add_compression(hosted, produce);
     if (err == PYR_OK && batch_is_transactional(&validation->header) &&
         produce->txn.id.count == 0) {

@@ -25,7 +25,8 @@ struct timer;
 /* The topic configurations that apply to a batch from a producer. */
 struct produce_limits {
     uint32_t batch_bytes_max;
-    int32_t in_sync_min; /* min.insync.replicas */
+    uint32_t decompressed_bytes_max; /* Of each record in a compressed batch. */
+    int32_t in_sync_min;             /* min.insync.replicas */
     bool sets_append_time;
     bool is_migrating;     /* Only restored batches are accepted (MIG-2). */
     bool has_migrated;     /* No restored batch is accepted. */
