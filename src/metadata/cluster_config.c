@@ -127,6 +127,11 @@ static enum pyr_err find_key(struct bytes name,
                    topic_config_text(name).text);
 }
 
+bool cluster_config_exists(struct bytes name)
+{
+    return find_key(name, &(enum cluster_config_key){0}, NULL) == PYR_OK;
+}
+
 /* Check the value of @setting, whose key is @key, and store it in @config. */
 static enum pyr_err parse_into(struct cluster_config *config,
                                enum cluster_config_key key,

@@ -398,6 +398,27 @@ static bool check_changes(struct kafka_call *call,
     return true;
 }
 
+/* Return @changes to a resource of @type without the deletions of unknown settings. Those succeed in
+ * Kafka, and tools that remove settings from whole clusters rely on that. */
+static struct topic_config_changes without_unknown_deletions(struct kafka_call *call,
+                                                             int8_t type,
+                                                             struct topic_config_changes changes)
+{
+    struct wire_config_change *items = KAFKA_NEW(call, struct wire_config_change, changes.count);
+    uint32_t count = 0;
+
+    for (uint32_t index = 0; index < changes.count; index++) {
+        const struct wire_config_change *change = &changes.items[index];
+        bool is_unknown =
+            (type == RESOURCE_TOPIC && topic_config_find(change->name) == TOPIC_CONFIG_COUNT) ||
+            (type == RESOURCE_BROKER && !cluster_config_exists(change->name));
+        if (!is_unknown || change->action != TOPIC_CONFIG_ACTION_DELETE) {
+            items[count++] = *change;
+        }
+    }
+    return (struct topic_config_changes){items, count, changes.replaces_all};
+}
+
 /* Return @changes to the settings of the one broker @id as changes to cluster settings. */
 static struct topic_config_changes changes_for_broker(struct kafka_call *call,
                                                       const struct topic_config_changes *changes,
@@ -442,6 +463,7 @@ static void alter_resource(struct kafka_call *call,
     struct bytes name = result->resource_name;
     struct topic_op *op = NULL;
 
+    changes = without_unknown_deletions(call, result->resource_type, changes);
     if (result->resource_type == RESOURCE_GROUP) {
         op = kafka_topic_op(call, OP_GROUP_CONFIG_ALTER, (struct bytes){0}, ALTER_TIMEOUT_MS);
         op->args.group = name;
@@ -449,7 +471,9 @@ static void alter_resource(struct kafka_call *call,
         changes = name.count > 0 ? changes_for_broker(call, &changes, name) : changes;
         op = kafka_topic_op(call, OP_CONFIG_ALTER, (struct bytes){0}, ALTER_TIMEOUT_MS);
     } else if (result->resource_type != RESOURCE_TOPIC) {
-        reject_resource_type(outcome);
+        if (kafka_check(call, OP_CONFIG_ALTER, (struct bytes){0}, outcome)) {
+            reject_resource_type(outcome);
+        }
     } else if (kafka_check_name(call, name, outcome)) {
         op = kafka_topic_op(call, OP_TOPIC_ALTER, name, ALTER_TIMEOUT_MS);
     }

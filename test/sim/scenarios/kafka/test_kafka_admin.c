@@ -219,6 +219,8 @@ TEST(kafka_admin, alters_configurations_incrementally)
         {"", "num.partitions", "0", 0, "error 42"},
         {"", "log.retention.ms", "5000", 0, ""},
         {"", "log.retention.ms", NULL, 1, ""},
+        {"", "no.such.setting", NULL, 1, ""},
+        {ASK_TOPIC, "no.such.setting", NULL, 1, ""},
         {"", "log.cleanup.policy", "compact", 2, "error 42"},
         {"", "node.data_dir", "elsewhere", 0, "error 42"},
     };
