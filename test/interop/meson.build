@@ -20,7 +20,7 @@ endforeach
 
 # These measure time, or need the whole machine.
 exclusive_test = interop_test + {'suite': 'interop', 'is_parallel': false}
-foreach name : ['differential', 'franz_go', 'java', 'librdkafka', 'librdkafka_kip848', 'librdkafka_timing']
+foreach name : ['differential', 'franz_go', 'iceberg', 'java', 'librdkafka', 'librdkafka_kip848', 'librdkafka_timing']
   test(name, python, args: files(name + '.py'), kwargs: exclusive_test)
 endforeach
 test('librdkafka_share', python, args: files('librdkafka_share.py'), env: in_memory, kwargs: exclusive_test)
