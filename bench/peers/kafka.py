@@ -24,8 +24,7 @@ import proxy
 import wire
 from common import programs
 
-KAFKA_RELEASE = "4.4.0"
-apache_kafka.select(KAFKA_RELEASE)
+KAFKA_RELEASE = apache_kafka.RELEASE
 OURS, UNSYNCED, SYNCED, NATIVE, FEW = "Pyralog", "Kafka", "synced Kafka", "the native protocol", "10 partitions"
 HUNDRED, POSIX = "100 partitions", "the POSIX backend"
 # The cases of kafka.c that produce, and the partition counts of their topics.

@@ -32,7 +32,8 @@ import harness  # noqa: E402
 HOME = Path(os.environ.get("PYRALOG_INTEROP_CACHE", harness.ROOT / "build" / "interop")) / "kafka"
 JARS_SHA256 = {"4.2.0": "3dce350db1a7ba14165af2218eacdb09ed24083b3aa1e742ff998c425cfa16cd",
                "4.4.0": "19dc6afaa29a18ad7fd0c68a4cfa734cfa05217d602fbf386514ab97e1f2dba8"}
-RELEASE = "4.2.0"
+RELEASE = "4.4.0"
+CONNECTORS_RELEASE = "4.2.0"  # The latest for which Maven Central has the file connectors and MirrorMaker.
 LIBS = HOME / RELEASE
 COPY_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
 CLUSTER_ID = "cHlyYWxvZy1pbnRlcm9wIQ"
@@ -44,15 +45,9 @@ JVM_FOR_BENCHMARKS = ["-server", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCP
                       "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15"]
 
 
-def select(release):
-    """Use Kafka @release in this process from now on."""
-    global RELEASE, LIBS
-    RELEASE, LIBS = release, HOME / release
-
-
-def jars_sha256():
+def jars_sha256(release):
     digest = hashlib.sha256()
-    for jar in sorted(LIBS.glob("*.jar")):
+    for jar in sorted((HOME / release).glob("*.jar")):
         digest.update(jar.read_bytes())
     return digest.hexdigest()
 
@@ -62,27 +57,28 @@ def install_java():
         subprocess.run([harness.ROOT / "tools" / "setup.sh", "interop"], check=True)
 
 
-def install():
+def install(release=RELEASE):
     """Install a JDK, Maven and Kafka's jars, unless they are present."""
+    libs = HOME / release
     HOME.mkdir(parents=True, exist_ok=True)
     with open(HOME / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         install_java()
-        if jars_sha256() == JARS_SHA256[RELEASE]:
+        if jars_sha256(release) == JARS_SHA256[release]:
             return
-        shutil.rmtree(LIBS, ignore_errors=True)
+        shutil.rmtree(libs, ignore_errors=True)
         subprocess.run(["mvn", "--batch-mode", "--quiet", "--strict-checksums", "--file", HERE / "java" / "pom.xml",
-                        f"-Dkafka={RELEASE}", f"-Dmaven.repo.local={HOME / 'maven'}", f"-DoutputDirectory={LIBS}", COPY_GOAL],
+                        f"-Dkafka={release}", f"-Dmaven.repo.local={HOME / 'maven'}", f"-DoutputDirectory={libs}", COPY_GOAL],
                        env={**os.environ, "MAVEN_OPTS": " ".join(JVM_FOR_TESTS)}, stdout=sys.stderr, check=True)
-        if (found := jars_sha256()) != JARS_SHA256[RELEASE]:
-            raise harness.ClusterError(f"the jars in {LIBS} have the digest {found}, not {JARS_SHA256[RELEASE]}; "
+        if (found := jars_sha256(release)) != JARS_SHA256[release]:
+            raise harness.ClusterError(f"the jars in {libs} have the digest {found}, not {JARS_SHA256[release]}; "
                                        "if you changed pom.xml, update JARS_SHA256")
 
 
-def java(main_class, *arguments, jvm=JVM_FOR_TESTS):
+def java(main_class, *arguments, jvm=JVM_FOR_TESTS, release=RELEASE):
     """Return the command that runs a class or a source file with Kafka's jars. The process dies with the thread that starts it."""
     return ["setpriv", "--pdeathsig", "KILL", "java", *jvm, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-            "-Dorg.slf4j.simpleLogger.showDateTime=true", "-cp", f"{LIBS}/*", *map(str, [main_class, *arguments])]
+            "-Dorg.slf4j.simpleLogger.showDateTime=true", "-cp", f"{HOME / release}/*", *map(str, [main_class, *arguments])]
 
 
 def write_properties(path, properties):

@@ -31,7 +31,7 @@ CHOSEN_BY_SERVER = ("NodeId", "BrokerId", "LeaderId", "ControllerId", "Port", "L
 NODE_LISTS = ("ReplicaNodes", "IsrNodes")
 COORDINATOR_ERRORS = (14, 15, 16)
 # Features that Pyralog lacks, and the APIs of Kafka's share coordinator, which only brokers send.
-OMITTED_APIS = "DelegationToken|Telemetry|StreamsGroup|RaftVoter|ShareGroupState"
+OMITTED_APIS = "DelegationToken|Telemetry|StreamsGroup|RaftVoter|UnregisterController|ShareGroupState"
 HOUR_MS = 3_600_000
 DIFFERENCES_SHOWN_MAX = 200
 FAILURE = ("script", "exception")

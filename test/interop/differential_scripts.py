@@ -870,7 +870,7 @@ def transactional_offsets(c):
             for wanted in (None, topics(t.topic)):
                 c.ask(f"{label}, stable {is_stable}, all {not wanted}", "OffsetFetch", version=7, GroupId=group, Topics=wanted,
                       RequireStable=is_stable)
-    send("unknown group", GenerationId=3, MemberId="nobody")
+    send("unknown group", GenerationIdOrMemberEpoch=3, MemberId="nobody")
     send("not added")
     t.ask("wrong epoch", "AddOffsetsToTxn", GroupId=group, ProducerEpoch=9)
     for label, commits in (("commit", True), ("abort", False)):
@@ -883,7 +883,7 @@ def transactional_offsets(c):
     t.ask("for members", "AddOffsetsToTxn", GroupId=group)
     member = Member(c, group, 1)
     member.join()("member")
-    send("during a rebalance", MemberId=member.id, GenerationId=member.generation)
-    send("wrong generation", MemberId=member.id, GenerationId=9)
-    send("unknown member", MemberId="nobody", GenerationId=member.generation)
+    send("during a rebalance", MemberId=member.id, GenerationIdOrMemberEpoch=member.generation)
+    send("wrong generation", MemberId=member.id, GenerationIdOrMemberEpoch=9)
+    send("unknown member", MemberId="nobody", GenerationIdOrMemberEpoch=member.generation)
     send("no member")

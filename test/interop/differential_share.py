@@ -3,7 +3,7 @@
 import base64
 
 from differential_scripts import fill, pairs, records, script, topics, with_id
-from kafka_wire import batch
+from kafka_wire import batch, batches_in
 
 GROUP = 32  # A resource type.
 ACCEPT, RELEASE, REJECT, RENEW = range(1, 5)
@@ -13,12 +13,17 @@ def reset(name, *indexes, offset=0):
     return [topics(name, *indexes, StartOffset=offset)[0] | {"TopicName": name}]
 
 
-def sessions(c, name):
+def sessions(c, name, settings=None):
     """Create a share group on a topic with two batches of three records. Return a function that sends a member's request."""
     topic = c.topic(name)
     fill(c, topic, batch(records(0, 1, 2)), batch(records(3, 4, 5)))
     leader, group, epochs = c.node, c.group(name), {}
     c.wait("the group exists", lambda: c.call("AlterShareGroupOffsets", GroupId=group, Topics=reset(topic))["ErrorCode"] == 0)
+    if settings:
+        resource = {"ResourceType": GROUP, "ResourceName": group}
+        assert c.call("IncrementalAlterConfigs", Resources=[resource | {"Configs": pairs(settings)}])["Responses"][0]["ErrorCode"] == 0
+        c.wait("the leader has the settings", lambda: settings.items() <= {
+            one["Name"]: one["Value"] for one in c.call("DescribeConfigs", node=leader, Resources=[resource])["Results"][0]["Configs"]}.items())
 
     def ask(label, api, *acks, member=1, epoch=None, index=0, **fields):
         if epoch is None:
@@ -56,6 +61,27 @@ def share_sessions(c):
     ask("nothing left", "ShareFetch", (1, 1, ACCEPT), MaxWaitMs=100)
     ask("closing", "ShareAcknowledge", (3, 3, ACCEPT), member=2, epoch=-1)
     ask("one of the closed session's records", "ShareFetch", ShareAcquireMode=1, MaxRecords=1)
+
+
+@script()
+def dead_letters(c):
+    """dead letters"""
+    c.prefix = "dlq." + c.prefix  # Kafka requires this prefix by default.
+    for name, copies in ("plain", "false"), ("copied", "true"):
+        target = c.topic(f"{name}-failed", configs={"errors.deadletterqueue.group.enable": "true"})
+        ask = sessions(c, name, {"errors.deadletterqueue.topic.name": target, "errors.deadletterqueue.copy.record.enable": copies,
+                                 "share.delivery.count.limit": "2"})
+
+        def read(label, offset):
+            c.wait("the dead letter is written", lambda: c.end(target, c.partitions(target)[0]) > offset)
+            c.ask(f"{name}: {label}", "Fetch", node=1, Topics=topics(target, FetchOffset=offset, PartitionMaxBytes=1 << 20), keep=lambda response: {
+                "Body": [one["Body"] for one in batches_in(response["Responses"][0]["Partitions"][0]["Records"])]})
+        ask(f"{name}: first delivery", "ShareFetch")
+        ask(f"{name}: rejection", "ShareAcknowledge", (0, 2, REJECT, RELEASE, ACCEPT))
+        read("rejected", 0)
+        ask(f"{name}: last delivery", "ShareFetch", ShareAcquireMode=1, MaxRecords=1)
+        ask(f"{name}: last release", "ShareAcknowledge", (1, 1, RELEASE))
+        read("delivered too often", 1)
 
 
 @script("DescribeShareGroupOffsets")

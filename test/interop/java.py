@@ -85,11 +85,11 @@ class Tools:
         return path
 
     @contextlib.contextmanager
-    def application(self, main_class, *arguments):
+    def application(self, main_class, *arguments, **options):
         """Run a Java program until the end of the with statement, and then kill it. Yields the path of its log."""
         log = self.directory / "application.log"
         with open(log, "w") as file:
-            process = subprocess.Popen(apache_kafka.java(main_class, *arguments), stdin=subprocess.DEVNULL, stdout=file, stderr=file)
+            process = subprocess.Popen(apache_kafka.java(main_class, *arguments, **options), stdin=subprocess.DEVNULL, stdout=file, stderr=file)
         try:
             yield log
         except Exception as error:
@@ -148,8 +148,8 @@ def tool_quorum(kafka):
     count = len(kafka.bootstrap.split(","))
     assert re.search(r"LeaderId:\s+[1-9]", kafka("metadata-quorum describe --status"))
     assert len(re.findall("Leader|Follower|Observer", kafka("metadata-quorum describe --replication --human-readable"))) == count
-    assert re.search(r"metadata.version.*FinalizedVersionLevel: 4\.2", kafka("features describe"))
-    assert "was upgraded" in kafka("features upgrade --feature share.version=1")
+    assert re.search(r"metadata.version.*FinalizedVersionLevel: 4\.4", kafka("features describe"))
+    assert "was upgraded" in kafka("features upgrade --feature share.version=2")
     assert kafka("cluster list-endpoints --include-fenced-brokers").count("unfenced") == count
     kafka("topics --create --topic paged --partitions 5")
     kafka.expect("topics --describe --topic paged --partition-size-limit-per-response 2", r"Partition: (\d)", "01234")
@@ -512,7 +512,7 @@ def connect(kafka):
     for count in (1000, 2000):
         with open(source, "a") as file:
             file.writelines(f"line {number}\n" for number in range(count - 1000, count))
-        with kafka.application("org.apache.kafka.connect.cli.ConnectDistributed", properties):
+        with kafka.application("org.apache.kafka.connect.cli.ConnectDistributed", properties, release=apache_kafka.CONNECTORS_RELEASE):
             eventually(lambda: rest("health").get("status"), "healthy")
             if count == 1000:  # The second worker finds the connectors in the configuration topic.
                 assert rest("connectors", {"name": "source", "config": {"connector.class": "FileStreamSource", "file": str(source), "topic": "copied",
@@ -536,7 +536,7 @@ def mirror_maker(kafka):
             "kafka->pyralog.groups": group, "sync.topic.configs.interval.seconds": 2, "plugin.discovery": "service_load",
             "offset.flush.interval.ms": 1000})
         properties.write_text((SOURCES / properties.name).read_text() + properties.read_text())  # The last value of a key counts.
-        with kafka.application("org.apache.kafka.connect.mirror.MirrorMaker", properties):
+        with kafka.application("org.apache.kafka.connect.mirror.MirrorMaker", properties, release=apache_kafka.CONNECTORS_RELEASE):
             eventually(lambda: topic in kafka("topics --list").split(), True)
             eventually(lambda: sorted(contents(kafka.bootstrap, topic)), sorted(contents(source, topic)))
             with rdkafka.Consumer(kafka.bootstrap, {"group.id": group}) as consumer:
@@ -555,5 +555,10 @@ def run(target, report):
                           tool_share, tool_transactions, tool_consumer_protocol, protocol_change, streams, streams_table, connect, mirror_maker], kafka)
 
 
+def install():
+    apache_kafka.install()
+    apache_kafka.install(apache_kafka.CONNECTORS_RELEASE)
+
+
 if __name__ == "__main__":
-    interop.main(run, apache_kafka.install)
+    interop.main(run, install)

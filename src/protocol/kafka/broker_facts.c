@@ -72,6 +72,8 @@ static void add_constants(struct kafka_facts *facts)
         {"group.consumer.assignors", "uniform,range", TOPIC_CONFIG_TYPE_LIST},
         {"group.share.assignors", "simple", TOPIC_CONFIG_TYPE_LIST},
         {"controlled.shutdown.enable", "true", TOPIC_CONFIG_TYPE_BOOLEAN},
+        {"errors.deadletterqueue.topic.name.prefix", "", TOPIC_CONFIG_TYPE_STRING},
+        {"errors.deadletterqueue.auto.create.topics.enable", "false", TOPIC_CONFIG_TYPE_BOOLEAN},
         {"log.cleaner.enable", "true", TOPIC_CONFIG_TYPE_BOOLEAN},
         {"transaction.partition.verification.enable", "true", TOPIC_CONFIG_TYPE_BOOLEAN},
         {"transaction.two.phase.commit.enable", "false", TOPIC_CONFIG_TYPE_BOOLEAN},

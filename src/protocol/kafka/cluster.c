@@ -141,7 +141,7 @@ void kafka_handle_unregister_broker(struct kafka_call *call)
 /* -- Features -- */
 
 /* Rises whenever the list of features changes. */
-enum { FEATURES_EPOCH = 2 };
+enum { FEATURES_EPOCH = 3 };
 
 /* Kafka's features, which are always turned on. */
 static const struct kafka_feature {
@@ -151,8 +151,8 @@ static const struct kafka_feature {
 } features[] = {
     {"transaction.version", 1, 2},
     {"group.version", 1, 1},
-    {"share.version", 1, 1},
-    {"metadata.version", 29, 29}, /* Tools show this as the release, 4.2. */
+    {"share.version", 1, 2},      /* Version 2 adds dead letters. */
+    {"metadata.version", 33, 33}, /* Tools show this as the release, 4.4. */
 };
 
 void kafka_list_features(struct kafka_call *call)

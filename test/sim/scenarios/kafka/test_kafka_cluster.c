@@ -183,8 +183,8 @@ static const char *update_feature(int16_t version, bool is_dry_run)
 TEST(kafka_cluster, keeps_every_feature_turned_on)
 {
     start(1);
-    CHECK_TEXT(update_feature(1, true), "0");
-    CHECK_TEXT(update_feature(1, false), "0");
+    CHECK_TEXT(update_feature(2, true), "0");
+    CHECK_TEXT(update_feature(2, false), "0");
     CHECK_TEXT(update_feature(0, false), "95");
     cluster_sim_destroy(world.cluster);
 }
