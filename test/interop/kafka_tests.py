@@ -28,7 +28,9 @@ HOME = interop.HERE / "kafka_tests"
 JARS_SHA256 = {"4.2.0": "6fe49fe9b248c62374e87beb67a463e4c171c10b7aaed9efe84f3833b9bc6012",
                "4.4.0": "8eb23384808f327b7f422cd7c3a749de4c47e4204122fd612966e321e02ca16e"}
 # Tests of features that Pyralog leaves out are not run.
-LEFT_OUT = re.compile("Streams|DelegationToken|ClientInstanceId|ClientMetrics|Telemetry|TwoPhase|2PC")
+LEFT_OUT = re.compile("Streams|DelegationToken|ClientInstanceId|ClientMetrics|IntervalMsParser|Telemetry|TwoPhase|2PC")
+# With --kafka, there is one separate controller, whatever the test asks for. These tests count the controllers.
+QUORUM_TESTS = re.compile(r"MetadataQuorumCommandTest\.|DescribeQuorumRequestTest\.|ClusterToolTest\..*Controller")
 REASONS = ("internals", "wording", "difference")
 DIFFERENCE_PERCENT_MAX = 5
 METHODS_PER_JOB = 16
@@ -36,7 +38,8 @@ TEST_SECONDS_MAX = 400
 JVM = [*apache_kafka.JVM_FOR_TESTS, "-Xmn128m", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote",
        "--add-opens=java.base/java.lang=ALL-UNNAMED", "--add-opens=java.base/java.util=ALL-UNNAMED",
        f"-Dlog4j2.configurationFile={HOME / 'log4j2.properties'}", "-Djunit.jupiter.execution.timeout.default=300s",
-       "-Djunit.jupiter.extensions.autodetection.enabled=true"]
+       "-Djunit.jupiter.extensions.autodetection.enabled=true",
+       f"-Dshim.clusterSettings={interop.ROOT / 'src' / 'metadata' / 'cluster_config.def'}"]
 MARK = "@shim "
 
 
@@ -127,7 +130,8 @@ class Expectations:
         if result.outcome == "crashed":
             return result.message
         if self.is_kafka:
-            return result.message if result.outcome == "failed" and reason != "internals" else ""
+            may_fail = reason == "internals" or QUORUM_TESTS.match(result.name)
+            return result.message if result.outcome == "failed" and not may_fail else ""
         if result.outcome != "failed":
             return "The test did not fail. Remove it from expected_failures.txt." if reason else ""
         if reason and text not in result.message:

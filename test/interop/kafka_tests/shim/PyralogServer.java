@@ -3,6 +3,7 @@ package shim;
 
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -12,6 +13,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 import java.util.concurrent.TimeUnit;
+import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
@@ -33,18 +35,8 @@ import org.apache.kafka.common.security.scram.internals.ScramMechanism;
 
 /** Runs each node as a `pyralog serve` process, with the counterparts of the test's broker settings. */
 final class PyralogServer implements Server {
-    /** Kafka's settings that have a key in a node's configuration. */
-    private static final Map<String, String> NODE_KEYS = Map.ofEntries(
-        Map.entry("auto.create.topics.enable", "kafka.auto_create_topics"),
-        Map.entry("broker.rack", "node.rack"),
-        Map.entry("default.replication.factor", "replication.quorum.replication_factor"),
-        Map.entry("group.consumer.heartbeat.interval.ms", "groups.consumer_heartbeat_ms"),
-        Map.entry("group.consumer.session.timeout.ms", "groups.consumer_session_ms"),
-        Map.entry("group.share.heartbeat.interval.ms", "groups.share_heartbeat_ms"),
-        Map.entry("group.share.record.lock.duration.ms", "groups.share_lock_ms"),
-        Map.entry("group.share.session.timeout.ms", "groups.share_session_ms"),
-        Map.entry("log.cleanup.policy", "topics.defaults.cleanup_policy"),
-        Map.entry("num.partitions", "kafka.default_partitions"));
+    /** The key in a node's configuration for each of Kafka's settings that has one. */
+    private static final Map<String, String> NODE_KEYS = readNodeKeys();
     /** Kafka's settings that are offered to the running cluster, as kafka-configs.sh would. It refuses those that it lacks. */
     private static final String CLUSTER_SETTINGS = "(group|transaction|transactional|producer|fetch|message|min|max|compression|delete)\\..*"
         + "|auto\\.leader\\..*|log\\.(retention|message|segment\\.bytes).*";
@@ -55,6 +47,22 @@ final class PyralogServer implements Server {
 
     PyralogServer(Cluster cluster) {
         this.cluster = cluster;
+    }
+
+    private static Map<String, String> readNodeKeys() {
+        Map<String, String> keys = new TreeMap<>(Map.of(
+            "broker.rack", "node.rack",
+            "default.replication.factor", "replication.quorum.replication_factor",
+            "log.cleanup.policy", "topics.defaults.cleanup_policy",
+            "log.retention.ms", "topics.defaults.retention_ms"));
+        try {
+            String table = Files.readString(Path.of(System.getProperty("shim.clusterSettings")));
+            Pattern.compile("(?m)^CLUSTER_CONFIG\\(\\w+, \"(.*?)\", \"(.*?)\"").matcher(table).results()
+                .forEach(row -> keys.put(row.group(2), row.group(1)));
+        } catch (IOException error) {
+            throw new UncheckedIOException(error);
+        }
+        return keys;
     }
 
     @Override
@@ -92,6 +100,7 @@ final class PyralogServer implements Server {
         if (node.setting("remote.log.storage.system.enable").equals("true")) {
             settings.put("storage.remote.url", Files.createDirectories(cluster.directory.resolve("bucket")));
         }
+        settings.put("topics.defaults.retention_ms", "168h");  // Kafka's default.
         NODE_KEYS.forEach((name, key) -> {
             if (!node.setting(name).isEmpty()) {
                 settings.put(key, node.setting(name));

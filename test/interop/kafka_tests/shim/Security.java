@@ -7,6 +7,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
 import java.util.TreeSet;
+import java.util.regex.Pattern;
 import javax.security.auth.login.AppConfigurationEntry;
 import javax.security.auth.login.Configuration;
 import org.apache.kafka.common.security.auth.KafkaPrincipalBuilder;
@@ -17,6 +18,7 @@ import org.apache.kafka.common.utils.Utils;
 final class Security {
     static final String ADMIN = "admin";
     private static final String ANONYMOUS = "ANONYMOUS";
+    private static final Pattern JAAS_USER = Pattern.compile("\\buser_(\\S+)=\"(.*?)\"");
 
     static String password(String user) {
         return user + "-secret";
@@ -46,7 +48,7 @@ final class Security {
         }
     }
 
-    /** Returns the passwords of the relays' users, and of the PLAIN users in the broker's JAAS configuration. */
+    /** Returns the passwords of the relays' users, and of the PLAIN users in the broker's JAAS configurations. */
     static Map<String, String> users(Node node) {
         Map<String, String> users = new TreeMap<>();
         for (Node.Listener listener : node.listeners()) {
@@ -61,6 +63,10 @@ final class Security {
                     users.put(option.substring("user_".length()), value.toString());
                 }
             });
+        }
+        for (Node.Listener listener : node.listeners()) {
+            String jaas = node.setting("listener.name." + listener.name().toLowerCase() + ".plain.sasl.jaas.config");
+            JAAS_USER.matcher(jaas).results().forEach(user -> users.put(user.group(1), user.group(2)));
         }
         return users;
     }
