@@ -429,6 +429,7 @@ for kind in "classic", "consumer", "share":
     key(f"groups.{kind}_members_max", 1)(joins_give([0, 81], kind, kind))
 key("groups.classic_session_ms_min", 8000)(joins_give([26], "classic"))
 key("groups.classic_session_ms_max", 6000)(joins_give([26], "classic"))
+key("groups.protocols", "classic,share")(joins_give([35, 0], "consumer", "share"))
 key("groups.migration_policy", "downgrade")(joins_give([0, 69], "classic", "consumer"))
 
 

@@ -2,6 +2,7 @@
 #include "protocol/kafka/groups.h"
 
 #include "node/service/admin_ops.h"
+#include "node/service/settings.h"
 #include "protocol/kafka/session.h"
 #include "protocol/kafka/transactions.h"
 #include "record/partitioner.h"
@@ -17,6 +18,19 @@ enum {
 };
 
 /* -- Routing and errors -- */
+
+bool kafka_check_protocol(struct kafka_call *call, enum group_kind kind, int16_t *ret_error)
+{
+    /* The bits in the position of a value among the setting's choices. */
+    enum { WITHOUT_CONSUMER = 1, WITHOUT_SHARE = 2 };
+
+    int64_t choice = service_setting(call->broker, CLUSTER_CONFIG_GROUP_PROTOCOLS);
+    if (choice & (kind == GROUP_KIND_SHARE ? WITHOUT_SHARE : WITHOUT_CONSUMER)) {
+        *ret_error = KAFKA_UNSUPPORTED_VERSION;
+        return false;
+    }
+    return true;
+}
 
 const struct view_topic *kafka_offsets_topic(const struct metadata_view *view)
 {

@@ -12,6 +12,9 @@
 /* Kafka lets the empty group id have offsets, but no members. They are stored under this name. */
 #define KAFKA_EMPTY_GROUP "__empty_group_id"
 
+/** Return whether groups.protocols lets clients use groups of @kind. If not, set *@ret_error. */
+bool kafka_check_protocol(struct kafka_call *call, enum group_kind kind, int16_t *ret_error);
+
 /** Return the topic `__offsets` in @view, or NULL if it has not been created. */
 const struct view_topic *kafka_offsets_topic(const struct metadata_view *view);
 

@@ -142,6 +142,9 @@ static void submit_heartbeat(struct kafka_call *call,
     /* Both APIs have the same response, so either member of the union serves. */
     struct kafka_consumer_group_heartbeat_response *response =
         &call->response.consumer_group_heartbeat;
+    if (!kafka_check_protocol(call, kind, &response->error_code)) {
+        return;
+    }
     const struct group_op *base =
         kafka_group_op(call, OP_MEMBER_HEARTBEAT, request->group_id, &response->error_code);
     const char *problem = find_problem(request, call->version);
@@ -328,9 +331,12 @@ static struct group_description *submit_describes(struct kafka_call *call,
     call->state = description;
     for (uint32_t index = 0; index < count; index++) {
         struct kafka_consumer_group *result = &results[index];
+        result->group_id = names[index];
+        if (!kafka_check_protocol(call, kind, &result->error_code)) {
+            continue;
+        }
         struct group_op *describe =
             kafka_group_op(call, OP_GROUP_DESCRIBE, names[index], &result->error_code);
-        result->group_id = names[index];
         if (includes_operations) {
             result->authorized_operations =
                 (int32_t)session_operations(call->session, ACL_GROUP, names[index]);

@@ -15,6 +15,7 @@
 #include "config/config_limits.h"
 #include "node/service/settings.h"
 #include "protocol/kafka/admin.h"
+#include "protocol/kafka/groups.h"
 #include "protocol/kafka/session.h"
 #include "record/batch.h"
 #include "share/host/ops.h"
@@ -381,6 +382,9 @@ static bool begin(struct kafka_call *call, struct share_call *share)
 
     call->state = share;
     kafka_then(call, share->finish);
+    if (!kafka_check_protocol(call, GROUP_KIND_SHARE, &share->response->error_code)) {
+        return false;
+    }
     if (problem) {
         return kafka_reject(KAFKA_OUTCOME(share->response), KAFKA_INVALID_REQUEST, problem);
     }
@@ -523,6 +527,10 @@ void kafka_handle_share_acknowledge(struct kafka_call *call)
     share->request = request;
     share->response = KAFKA_NEW(call, struct kafka_share_fetch_response, 1);
     share->finish = finish_acknowledge;
+    if (!kafka_check_protocol(call, GROUP_KIND_SHARE,
+                              &call->response.share_acknowledge.error_code)) {
+        return;
+    }
     if (given->share_session_epoch == SHARE_EPOCH_OPEN) {
         kafka_reject(KAFKA_OUTCOME(&call->response.share_acknowledge),
                      KAFKA_INVALID_SHARE_SESSION_EPOCH,

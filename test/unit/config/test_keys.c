@@ -108,6 +108,8 @@ static const struct expected_key expected_keys[] = {
      "31m"},
     {"groups.migration_policy", AT(node.migration_policy), "\"bidirectional\"", "upgrade",
      "disabled", 3, "never", "3"},
+    {"groups.protocols", AT(node.group_protocols), "\"classic,consumer,share\"", "classic,share",
+     "classic", 3, "share", "3"},
     {"limits.memory", AT(node.memory_bytes_max), "\"0B\"", "48MiB", "1024TiB", INT64_C(1) << 50,
      "50331647", "1125899906842625"},
     {"limits.connections", AT(node.connections_max), "16384", "1", "1000000", 1000000, "0",
