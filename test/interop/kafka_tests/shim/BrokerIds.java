@@ -19,7 +19,7 @@ public final class BrokerIds {
 
     private static final Set<ApiKeys> REQUESTS_WITH_IDS = Set.of(ApiKeys.CREATE_TOPICS, ApiKeys.CREATE_PARTITIONS,
         ApiKeys.ALTER_PARTITION_REASSIGNMENTS, ApiKeys.DESCRIBE_CONFIGS, ApiKeys.ALTER_CONFIGS, ApiKeys.INCREMENTAL_ALTER_CONFIGS,
-        ApiKeys.UNREGISTER_BROKER);
+        ApiKeys.UNREGISTER_BROKER, ApiKeys.API_VERSIONS);
     private static final Set<String> ID_FIELDS = Set.of("nodeId", "brokerId", "brokerIds", "leaderId", "controllerId", "replicaId",
         "replicas", "replicaNodes", "isrNodes", "offlineReplicas", "eligibleLeaderReplicas", "lastKnownElr", "addingReplicas",
         "removingReplicas", "preferredReadReplica");

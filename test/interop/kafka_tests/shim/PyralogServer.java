@@ -101,12 +101,21 @@ final class PyralogServer implements Server {
             settings.put("storage.remote.url", Files.createDirectories(cluster.directory.resolve("bucket")));
         }
         settings.put("topics.defaults.retention_ms", "168h");  // Kafka's default.
+        settings.put("groups.protocols", groupProtocols(node));
         NODE_KEYS.forEach((name, key) -> {
             if (!node.setting(name).isEmpty()) {
                 settings.put(key, node.setting(name));
             }
         });
         return settings;
+    }
+
+    /** Kafka turns a group protocol off with a setting or with a feature level. */
+    private String groupProtocols(Node node) {
+        boolean hasConsumer = node.config.getList("group.coordinator.rebalance.protocols").contains("consumer")
+            && cluster.bootstrap.featureLevel("group.version") > 0;
+        boolean hasShare = cluster.bootstrap.featureLevel("share.version") > 0;
+        return "classic" + (hasConsumer ? ",consumer" : "") + (hasShare ? ",share" : "");
     }
 
     private List<Map<String, String>> listeners(Node node) {
