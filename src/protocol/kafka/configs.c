@@ -101,8 +101,10 @@ static void add_synonyms(struct kafka_call *call,
 {
     struct kafka_describe_configs_synonym *rows = KAFKA_ROWS(call, config, synonyms, 2);
     struct bytes broker_name = bytes_of_text(info->broker_name ? info->broker_name : info->name);
+    bool is_own =
+        config->config_source == KAFKA_SOURCE_TOPIC || config->config_source == KAFKA_SOURCE_GROUP;
 
-    rows[0].name = config->config_source == KAFKA_SOURCE_TOPIC ? config->name : broker_name;
+    rows[0].name = is_own ? config->name : broker_name;
     rows[0].value = config->value;
     rows[0].source = config->config_source;
     rows[1].name = broker_name;
@@ -213,6 +215,22 @@ static void describe_broker(const struct description *description)
     }
 }
 
+/* As in Kafka, a numeric group setting takes its default from the broker setting "group.NAME". */
+static void add_group_synonyms(struct kafka_call *call,
+                               struct kafka_describe_configs_config *config,
+                               uint32_t key)
+{
+    const struct group_config defaults = service_group_config(call->broker, bytes_of_text(""));
+    const struct group_setting setting = group_config_describe(&defaults, (struct bytes){0}, key);
+    struct topic_config_info info = {.name = setting.name};
+
+    if (setting.type == TOPIC_CONFIG_TYPE_INT) {
+        info.broker_name = (const char *)kafka_format(call, "group.%s", setting.name).data;
+        info.standard = (const char *)kafka_format(call, "%s", setting.value.text).data;
+    }
+    add_synonyms(call, config, &info);
+}
+
 static void describe_group(const struct description *description)
 {
     struct kafka_call *call = description->call;
@@ -243,7 +261,7 @@ static void describe_group(const struct description *description)
             row->config_source = setting.is_set ? KAFKA_SOURCE_GROUP : KAFKA_SOURCE_BUILT_IN;
         }
         if (row && call->request.describe_configs.include_synonyms) {
-            add_synonyms(call, row, &(struct topic_config_info){.name = setting.name});
+            add_group_synonyms(call, row, key);
         }
     }
 }

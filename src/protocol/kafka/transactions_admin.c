@@ -301,6 +301,8 @@ static void write_markers(struct kafka_call *call,
                           const struct kafka_topic_partitions *wanted,
                           struct kafka_topic_errors *result)
 {
+    int16_t refusal = kafka_authorize(call, OP_TXN_MARKER, (struct bytes){0});
+
     result->name = wanted->name;
     KAFKA_ROWS(call, result, partitions, wanted->partition_indexes_count);
     for (uint32_t index = 0; index < wanted->partition_indexes_count; index++) {
@@ -314,7 +316,10 @@ static void write_markers(struct kafka_call *call,
                                      .coordinator_epoch = marker->coordinator_epoch,
                                      .is_commit = marker->transaction_result};
         row->partition_index = wanted->partition_indexes[index];
-        row->error_code = kafka_route(call, &write->op, wanted->name, row->partition_index);
+        row->error_code = refusal;
+        if (refusal == KAFKA_NONE) {
+            row->error_code = kafka_route(call, &write->op, wanted->name, row->partition_index);
+        }
         if (row->error_code == KAFKA_NONE) {
             kafka_submit(call, &write->op, on_marker_written, &row->error_code);
         }
