@@ -27,8 +27,8 @@ from interop import harness
 HOME = interop.HERE / "kafka_tests"
 JARS_SHA256 = {"4.2.0": "6fe49fe9b248c62374e87beb67a463e4c171c10b7aaed9efe84f3833b9bc6012",
                "4.4.0": "8eb23384808f327b7f422cd7c3a749de4c47e4204122fd612966e321e02ca16e"}
-# Tests of features that Pyralog leaves out are not run.
-LEFT_OUT = re.compile("Streams|DelegationToken|ClientInstanceId|ClientMetrics|IntervalMsParser|Telemetry|TwoPhase|2PC")
+# Tests of features that Pyralog leaves out are not run, and neither is one that connects to an address outside of this machine.
+LEFT_OUT = re.compile("Streams|DelegationToken|ClientInstanceId|ClientMetrics|IntervalMsParser|Telemetry|TwoPhase|2PC|HandlingBadIP")
 # With --kafka, there is one separate controller, whatever the test asks for. These tests count the controllers.
 QUORUM_TESTS = re.compile(r"MetadataQuorumCommandTest\.|DescribeQuorumRequestTest\.|ClusterToolTest\..*Controller")
 REASONS = ("internals", "wording", "difference")

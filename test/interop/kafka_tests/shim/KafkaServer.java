@@ -73,6 +73,7 @@ final class KafkaServer implements Server {
         settings.put("unstable.api.versions.enable", "false");
         if (Security.needsLogins(node)) {
             settings.put("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+            settings.put("allow.everyone.if.no.acl.found", String.valueOf(Security.allowsEveryone(node)));
             settings.put("super.users", "User:" + String.join(";User:", Security.superusers(node)));
         }
         return settings;
@@ -97,6 +98,10 @@ final class KafkaServer implements Server {
     private AutoCloseable start(Properties settings) throws Exception {
         List<String> formatOptions = new ArrayList<>(List.of("--cluster-id=" + cluster.id));
         formatOptions.add("--release-version=" + cluster.bootstrap.metadataVersion());
+        if (cluster.anyNode().setting("sasl.enabled.mechanisms").contains("SCRAM")) {
+            Security.users(cluster.anyNode()).forEach(
+                (user, password) -> formatOptions.add("--add-scram=SCRAM-SHA-256=[name=%s,password=%s]".formatted(user, password)));
+        }
         for (var record : cluster.bootstrap.records()) {
             if (record.message() instanceof FeatureLevelRecord feature && !feature.name().equals("metadata.version")) {
                 formatOptions.add("--feature=" + feature.name() + "=" + feature.featureLevel());

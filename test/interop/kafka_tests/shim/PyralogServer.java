@@ -159,7 +159,7 @@ final class PyralogServer implements Server {
         for (var user : users.entrySet()) {
             createUser(node, user.getKey(), user.getValue());
         }
-        if (node.setting("allow.everyone.if.no.acl.found").equals("true")) {
+        if (Security.allowsEveryone(node)) {
             allowEveryone(node);
         }
         for (String name : new TreeMap<>(node.config.originals()).keySet()) {
@@ -179,11 +179,12 @@ final class PyralogServer implements Server {
         node.call(new AlterUserScramCredentialsRequest.Builder(request).build()).errorCounts().keySet().forEach(Errors::maybeThrow);
     }
 
-    /** This has the effect of Kafka's setting only as long as the test adds no ACLs of its own. */
+    /** This is the same as in Kafka only as long as the test adds no ACLs of its own. */
     private static void allowEveryone(Node node) throws IOException {
         var everyone = new AccessControlEntry("User:*", "*", AclOperation.ALL, AclPermissionType.ALLOW);
-        RemoteAuthorizer.create(node, Stream.of(ResourceType.TOPIC, ResourceType.GROUP)
-            .map(type -> new AclBinding(new ResourcePattern(type, "*", PatternType.LITERAL), everyone)).toList());
+        RemoteAuthorizer.create(node, Stream.of(ResourceType.TOPIC, ResourceType.GROUP, ResourceType.TRANSACTIONAL_ID, ResourceType.CLUSTER)
+            .map(type -> new ResourcePattern(type, type == ResourceType.CLUSTER ? "kafka-cluster" : "*", PatternType.LITERAL))
+            .map(resource -> new AclBinding(resource, everyone)).toList());
     }
 
     private static boolean setForAllBrokers(Node node, String name) throws IOException {

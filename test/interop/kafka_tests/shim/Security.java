@@ -29,13 +29,20 @@ final class Security {
         return !node.setting("authorizer.class.name").isEmpty() || hasSasl(node);
     }
 
+    /** Returns whether a client that has logged in needs no ACLs. */
+    static boolean allowsEveryone(Node node) {
+        return node.setting("allow.everyone.if.no.acl.found").equals("true")
+            || hasSasl(node) && node.setting("authorizer.class.name").isEmpty();
+    }
+
     private static boolean hasSasl(Node node) {
         return node.configuredProtocols().values().stream().anyMatch(protocol -> protocol.startsWith("SASL"));
     }
 
     /** Returns the user whom the test's principal builder sees on a PLAINTEXT listener, or null for an anonymous client. */
     static String relayUser(Node node, String listener) {
-        String builderClass = node.setting("principal.builder.class");
+        String own = node.setting("listener.name." + listener.toLowerCase() + ".principal.builder.class");
+        String builderClass = own.isEmpty() ? node.setting("principal.builder.class") : own;
         if (builderClass.isEmpty() || !needsLogins(node)) {
             return null;
         }
@@ -48,7 +55,7 @@ final class Security {
         }
     }
 
-    /** Returns the passwords of the relays' users, and of the PLAIN users in the broker's JAAS configurations. */
+    /** Returns the passwords of the relays' users, and of the users in the broker's JAAS configurations. */
     static Map<String, String> users(Node node) {
         Map<String, String> users = new TreeMap<>();
         for (Node.Listener listener : node.listeners()) {
@@ -58,6 +65,9 @@ final class Security {
         }
         AppConfigurationEntry[] entries = hasSasl(node) ? Configuration.getConfiguration().getAppConfigurationEntry("KafkaServer") : null;
         for (AppConfigurationEntry entry : entries == null ? List.<AppConfigurationEntry>of() : List.of(entries)) {
+            if (entry.getOptions().get("username") instanceof String broker) {
+                users.put(broker, entry.getOptions().get("password").toString());
+            }
             entry.getOptions().forEach((option, value) -> {
                 if (option.startsWith("user_")) {
                     users.put(option.substring("user_".length()), value.toString());
@@ -76,9 +86,6 @@ final class Security {
         superusers.remove("");
         superusers.add(ADMIN);
         String authorizer = node.setting("authorizer.class.name");
-        if (authorizer.isEmpty()) {
-            superusers.addAll(users(node).keySet());
-        }
         // The authorizers that tests bring along allow an anonymous client everything, and refuse a named one.
         if (!authorizer.endsWith(".StandardAuthorizer")) {
             superusers.add(ANONYMOUS);
