@@ -15,6 +15,8 @@ enum {
     ELECTION_POLL_MS = 20,
     ELECTION_POLLS_PER_REQUEST = 50, /* Resend a leadership transfer every this many polls. */
     ELECTION_WAIT_MS_MAX = 10000,
+    CANCEL_POLL_MS = 20,
+    CANCEL_WAIT_MS = 3000,
 };
 
 /* The topics and partitions that a request is about. */
@@ -179,6 +181,43 @@ static void reassign_topic(struct kafka_call *call,
     }
 }
 
+/* Return whether @wanted has canceled a reassignment that this node still sees in progress. */
+static bool is_canceling(struct kafka_call *call,
+                         const struct kafka_reassignable_topic *wanted,
+                         const struct kafka_reassignable_topic_response *response)
+{
+    const struct view_topic *topic =
+        view_topic_by_name(service_metadata(call->broker), wanted->name);
+
+    for (uint32_t at = 0; at < wanted->partitions_count; at++) {
+        const struct view_partition *partition =
+            view_partition(topic, wanted->partitions[at].partition_index);
+        if (!wanted->partitions[at].replicas && response->partitions[at].error_code == KAFKA_NONE &&
+            partition && partition->is_reassigning) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A cancellation is a short reassignment back to the previous replicas. In Kafka it takes effect at
+ * once, and tools expect that, so the response waits for it. */
+static void await_cancellations(struct kafka_call *call)
+{
+    const struct kafka_alter_partition_reassignments_request *request =
+        &call->request.alter_partition_reassignments;
+    const struct kafka_reassignable_topic_response *responses =
+        call->response.alter_partition_reassignments.responses;
+
+    for (uint32_t index = 0; index < request->topics_count; index++) {
+        if (is_canceling(call, &request->topics[index], &responses[index]) &&
+            kafka_remaining_ms(call, MIN(request->timeout_ms, CANCEL_WAIT_MS)) > 0) {
+            kafka_sleep(call, CANCEL_POLL_MS, await_cancellations);
+            return;
+        }
+    }
+}
+
 static void reassign_topics(struct kafka_call *call)
 {
     const struct kafka_alter_partition_reassignments_request *request =
@@ -189,6 +228,7 @@ static void reassign_topics(struct kafka_call *call)
     for (uint32_t index = 0; index < request->topics_count; index++) {
         reassign_topic(call, &request->topics[index], &responses[index]);
     }
+    kafka_then(call, await_cancellations);
 }
 
 void kafka_handle_alter_partition_reassignments(struct kafka_call *call)
