@@ -115,8 +115,8 @@ class Expectations:
         reason = None
         for line in content_lines("expected_failures.txt"):
             if line.startswith(" "):
-                name, text = line.split(None, 1)
-                self.entries[name] = (reason, text)
+                name, _, text = line.strip().partition(" ")
+                self.entries[name] = (reason, text.strip())
             elif line.partition(":")[0] in REASONS:  # Any other line continues an explanation.
                 reason = line.partition(":")[0]
 
