@@ -184,6 +184,7 @@ enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
         TRY(check_assignment(ctx, topic, topic->partition_count - first, assignment, reterr));
     }
     TRY(make_placement(ctx, most, &placement, reterr));
+    placement_find_even_start(placement, ctx->prng, topic->partition_count - first);
     for (int32_t number = first; number < topic->partition_count && err == PYR_OK; number++) {
         struct metadata_record record = {
             .kind = METADATA_RECORD_PARTITION,

@@ -9,6 +9,9 @@
  * than those of the best existing one. Smaller differences arise by chance. */
 #define SLACK_REPLICAS 8
 
+/* The search for an even placement is for small topics in small clusters. */
+enum { SEARCH_TRIES = 64, SEARCH_NODES_MAX = 16, SEARCH_PARTITIONS_MAX = 128 };
+
 /* Marks the end of a linked list of copysets (replica sets). */
 #define NO_COPYSET UINT32_MAX
 
@@ -400,6 +403,52 @@ enum pyr_err placement_choose(struct placement *placement,
         ret_nodes[position] = node->id;
     }
     return PYR_OK;
+}
+
+/* Return by how many replicas the most and the least loaded node differ after @count partitions
+ * have been placed with @prng. This changes nothing. */
+static uint32_t try_placing(struct placement *placement, struct prng prng, int32_t count)
+{
+    struct placed_node nodes[SEARCH_NODES_MAX];
+    uint64_t partners[SEARCH_NODES_MAX][EPOCH_NODES / 64];
+    uint32_t copyset_count = placement->copyset_count;
+    uint32_t least = UINT32_MAX;
+    uint32_t most = 0;
+
+    memcpy(nodes, placement->nodes, sizeof nodes);
+    memcpy(partners, placement->partners, sizeof partners);
+    for (int32_t partition = 0; partition < count; partition++) {
+        struct node_id chosen[REPLICATION_FACTOR_MAX];
+        enum pyr_err err = placement_choose(placement, &prng, chosen, NULL);
+        ASSERT(err == PYR_OK);
+    }
+    for (int32_t index = 0; index < placement->node_count; index++) {
+        least = MIN(least, placement->nodes[index].load.replicas);
+        most = MAX(most, placement->nodes[index].load.replicas);
+    }
+    memcpy(placement->nodes, nodes, sizeof nodes);
+    memcpy(placement->partners, partners, sizeof partners);
+    placement->copyset_count = copyset_count;
+    return most - least;
+}
+
+void placement_find_even_start(struct placement *placement, struct prng *prng, int32_t count)
+{
+    struct prng candidate = *prng;
+    uint32_t least = UINT32_MAX;
+
+    if (placement->node_count > SEARCH_NODES_MAX || count > SEARCH_PARTITIONS_MAX ||
+        placement->node_count <= placement->replica_count) {
+        return;
+    }
+    for (int tries = 0; tries < SEARCH_TRIES && least > 1; tries++) {
+        uint32_t spread = try_placing(placement, candidate, count);
+        if (spread < least) {
+            least = spread;
+            *prng = candidate;
+        }
+        candidate = prng_of(prng_next(&candidate), 0);
+    }
 }
 
 uint32_t placement_copyset_count(const struct placement *placement)

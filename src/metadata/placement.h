@@ -70,5 +70,10 @@ MUST_CHECK enum pyr_err placement_choose(struct placement *placement,
                                          struct node_id *ret_nodes,
                                          struct pyr_error *reterr);
 
+/** Advance @prng to a state from which the next @count calls of placement_choose leave the nodes
+ * evenly loaded, if a few tries find one. A single greedy pass can end a replica or two off, which
+ * matters in a small topic. */
+void placement_find_even_start(struct placement *placement, struct prng *prng, int32_t count);
+
 /** Return the number of copysets. */
 uint32_t placement_copyset_count(const struct placement *placement);

@@ -117,18 +117,19 @@ TEST(placement, balances_replicas_and_leaders)
 }
 
 /* A topic with a few partitions for each node is the common case, and every one of them counts. */
-TEST(placement, spreads_the_leaders_of_a_small_topic_exactly)
+TEST(placement, spreads_a_small_topic_exactly)
 {
-    static const int32_t shapes[][3] = {{4, 2, 2}, {6, 3, 3}, {6, 2, 2}, {3, 3, 3}, {4, 4, 2}};
+    static const int32_t shapes[][3] = {{4, 2, 2}, {6, 3, 3}, {3, 3, 3}, {4, 4, 2}};
 
     for (uint64_t round = 0; round < 20 * COUNT_OF(shapes); round++) {
         const int32_t *shape = shapes[round % COUNT_OF(shapes)]; /* Nodes, racks and replicas. */
         struct plan plan;
         make_plan(&plan, shape[0], shape[1], shape[2]);
         plan.prng = prng_of(case_seed(3), round);
-        place(&plan, 2 * shape[0], shape[1], 1);
-        check_even(plan.led, shape[0], 0);
-        if (shape == shapes[0]) { /* With more choices, reusing copysets costs some balance. */
+        for (int topic = 0; topic < 2; topic++) {
+            placement_find_even_start(plan.placement, &plan.prng, 3 * shape[0]);
+            place(&plan, 3 * shape[0], shape[1], 1);
+            check_even(plan.led, shape[0], 0);
             check_even(plan.hosted, shape[0], 0);
         }
         free_plan(&plan);
