@@ -12,6 +12,10 @@
 
 /* Kafka's defaults for delete.retention.ms and min.cleanable.dirty.ratio. */
 #define TOMBSTONE_RETENTION_MS_DEFAULT 86400000
+#define SHARE_DELIVERIES_DEFAULT       5
+#define SHARE_DELIVERIES_LIMIT_MAX     25
+#define SHARE_LOCKS_DEFAULT            2000
+#define SHARE_LOCKS_LIMIT_MAX          10000
 #define DIRTY_PERCENT_DEFAULT          50
 
 /* DELETE_GRACE_MS_DEFAULT is how long an embedded store can restore a deleted log. The log's files

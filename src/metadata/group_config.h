@@ -20,10 +20,6 @@ enum {
     GROUP_HEARTBEAT_MS_MIN = 50,
     GROUP_DELAY_MS_DEFAULT = 200,
     SHARE_LOCK_MS_MIN = 1000,
-    SHARE_DELIVERIES_DEFAULT = 5,
-    SHARE_DELIVERIES_LIMIT_MAX = 25,
-    SHARE_LOCKS_DEFAULT = 2000,
-    SHARE_LOCKS_LIMIT_MAX = 10000,
 };
 
 /* The number of settings. A setting's key is its position in the table in group_config.c. */

@@ -387,11 +387,11 @@ def returns_leaders(cluster):
     return lambda: partition(cluster)["leader"] == preferred
 
 
-def group_default(name):
+def group_default(name, value=7000):
     def has_value(cluster):
         with kafka_raw.Connection(cluster.kafka_bootstrap) as kafka:
             response = kafka.call("describe_configs", resources=[{"resource_type": 32, "resource_name": "g", "configuration_keys": [name]}])
-        return [one["value"] for one in response["results"][0]["configs"]] == ["7000"]
+        return [one["value"] for one in response["results"][0]["configs"]] == [str(value)]
     return lambda cluster: cluster.start() or (lambda: has_value(cluster))
 
 
@@ -399,6 +399,8 @@ for kind in "consumer", "share":
     key(f"groups.{kind}_session_ms", 7000)(group_default(f"{kind}.session.timeout.ms"))
     key(f"groups.{kind}_heartbeat_ms", 7000)(group_default(f"{kind}.heartbeat.interval.ms"))
 key("groups.share_lock_ms", 7000)(group_default("share.record.lock.duration.ms"))
+key("groups.share_locks_max", 7000)(group_default("share.partition.max.record.locks"))
+key("groups.share_deliveries_max", 7)(group_default("share.delivery.count.limit", 7))
 
 
 def refuses_group_setting(name):
