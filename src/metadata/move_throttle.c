@@ -3,12 +3,12 @@
 
 #include "metadata/cluster_config.h"
 
-/* The throttled ends of one reassignment. */
+/* The two ends of one reassignment. */
 struct move_ends {
     struct node_id sender; /* 0 if the topic has no leader throttle. */
     struct node_id receivers[REPLICATION_FACTOR_MAX];
-    uint32_t receiver_count; /* 0 if the topic has no follower throttle. */
-    uint32_t copy_count;     /* The number of new replicas. */
+    uint32_t receiver_count;
+    bool throttles_receivers;
 };
 
 static bool is_throttled(const struct cluster_topic *topic, enum topic_config list)
@@ -28,7 +28,7 @@ static struct move_ends ends_of(const struct metadata_image *meta,
     for (int32_t index = 0; index < partition->replica_count; index++) {
         const struct replica_id *replica = &partition->replicas[index];
         if (metadata_image_is_new_replica(meta, partition, replica)) {
-            ends.receivers[ends.copy_count++] = replica->node;
+            ends.receivers[ends.receiver_count++] = replica->node;
         } else if (sender.value == 0) {
             sender = replica->node;
         }
@@ -39,9 +39,7 @@ static struct move_ends ends_of(const struct metadata_image *meta,
     if (is_throttled(topic, TOPIC_CONFIG_LEADER_THROTTLE)) {
         ends.sender = sender;
     }
-    if (is_throttled(topic, TOPIC_CONFIG_FOLLOWER_THROTTLE)) {
-        ends.receiver_count = ends.copy_count;
-    }
+    ends.throttles_receivers = is_throttled(topic, TOPIC_CONFIG_FOLLOWER_THROTTLE);
     return ends;
 }
 
@@ -57,8 +55,8 @@ static void count_topic(struct move_counts *counts,
         }
         const struct move_ends ends = ends_of(meta, topic, &partition);
         counts->has_moves = true;
-        counts->sending[ends.sender.value] += ends.copy_count;
-        for (uint32_t index = 0; index < ends.receiver_count; index++) {
+        counts->sending[ends.sender.value] += ends.receiver_count;
+        for (uint32_t index = 0; ends.throttles_receivers && index < ends.receiver_count; index++) {
             counts->receiving[ends.receivers[index].value]++;
         }
     }
@@ -115,25 +113,31 @@ static uint64_t apply_share(uint64_t rate,
     return rate == 0 ? share : MIN(rate, share);
 }
 
-uint64_t move_copy_rate(const struct move_counts *counts,
-                        const struct metadata_image *meta,
-                        const struct cluster_topic *topic,
-                        const struct cluster_partition *partition)
+struct copy_rates move_copy_rates(const struct move_counts *counts,
+                                  const struct metadata_image *meta,
+                                  const struct cluster_topic *topic,
+                                  const struct cluster_partition *partition)
 {
+    struct copy_rates rates = {0};
+
     if (!cluster_partition_is_reassigning(partition)) {
-        return 0;
+        return rates;
     }
     const struct move_ends ends = ends_of(meta, topic, partition);
-    uint64_t rate = cluster_copy_rate(partition->rate_code);
+    uint64_t sent = cluster_copy_rate(partition->rate_code);
 
     if (ends.sender.value != 0) {
-        rate = apply_share(rate, meta, ends.sender, CLUSTER_CONFIG_LEADER_THROTTLE,
+        sent = apply_share(sent, meta, ends.sender, CLUSTER_CONFIG_LEADER_THROTTLE,
                            counts->sending[ends.sender.value]);
     }
     for (uint32_t index = 0; index < ends.receiver_count; index++) {
         struct node_id node = ends.receivers[index];
-        rate = apply_share(rate, meta, node, CLUSTER_CONFIG_FOLLOWER_THROTTLE,
-                           counts->receiving[node.value]);
+        uint64_t rate = sent;
+        if (ends.throttles_receivers) {
+            rate = apply_share(rate, meta, node, CLUSTER_CONFIG_FOLLOWER_THROTTLE,
+                               counts->receiving[node.value]);
+        }
+        rates.rows[index] = (struct copy_rate){node, (uint32_t)MIN(rate, UINT32_MAX)};
     }
-    return rate;
+    return rates;
 }

@@ -15,6 +15,7 @@
 #pragma once
 
 #include "metadata/image.h"
+#include "quorum/copy_rates.h"
 
 /* The throttled reassignments in progress. Zero-initialize it. */
 struct move_counts {
@@ -30,12 +31,12 @@ void move_counts_note(struct move_counts *counts,
                       const struct metadata_image *meta,
                       const struct cluster_change *change);
 
-/** Bring @counts up to date, and return whether any move_copy_rate may have changed. */
+/** Bring @counts up to date, and return whether any of the copy rates may have changed. */
 bool move_counts_refresh(struct move_counts *counts, const struct metadata_image *meta);
 
-/** Return the bytes per second at which each new replica of @partition of @topic may copy the log,
- * or 0 for no limit. This includes the limit that the reassignment itself was started with. */
-uint64_t move_copy_rate(const struct move_counts *counts,
-                        const struct metadata_image *meta,
-                        const struct cluster_topic *topic,
-                        const struct cluster_partition *partition);
+/** Return the rates at which the new replicas of @partition of @topic may copy the log. They include
+ * the limit that the reassignment itself was started with. */
+struct copy_rates move_copy_rates(const struct move_counts *counts,
+                                  const struct metadata_image *meta,
+                                  const struct cluster_topic *topic,
+                                  const struct cluster_partition *partition);

@@ -253,7 +253,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
     bool has_changed = partition->initial_count > 0 || topic->initial_rules.voter_count > 0;
     msg->has_target = has_changed && manager->is_current;
     msg->move = cluster_partition_is_reassigning(partition) ? partition->reassignments : 0;
-    msg->copy_bytes_per_s = move_copy_rate(&manager->moves, manager->meta, topic, partition);
+    msg->copy_rates = move_copy_rates(&manager->moves, manager->meta, topic, partition);
     msg->is_current = manager->is_current; /* OFC-3 */
 }
 

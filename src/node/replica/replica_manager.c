@@ -153,7 +153,7 @@ static enum pyr_err start_replica(struct broker_shard *broker,
         replica_set_epoch_floor(hosted->replica, epoch_of(msg->round_floor, hosted->self.node));
     }
     hosted->limits = msg->limits;
-    replica_set_copy_rate(hosted->replica, msg->copy_bytes_per_s);
+    replica_set_copy_rates(hosted->replica, &msg->copy_rates);
     hosted->is_closing = false;
     const struct start_replica_msg *start = (const struct start_replica_msg *)msg;
     TRY(features_configure(hosted, &start->topic, start->number, reterr));

@@ -42,9 +42,9 @@ struct shard_msg {
     struct produce_limits limits;
     struct quorum_config config; /* Initial configuration; the log may hold a newer one. */
     struct quorum_config wanted; /* Target replica set. */
-    uint64_t copy_bytes_per_s;   /* See replica_set_copy_rate(). */
-    int32_t round_floor;         /* A new replica campaigns above this election round. */
-    bool has_target;             /* `wanted` differs from the initial replica set in `config`. */
+    struct copy_rates copy_rates;
+    int32_t round_floor; /* A new replica campaigns above this election round. */
+    bool has_target;     /* `wanted` differs from the initial replica set in `config`. */
     /* The sender's cluster metadata is up to date, so the log may be created if it is missing. */
     bool is_current;
     struct log_load *creation;        /* Log creation in progress, or NULL. */

@@ -366,7 +366,8 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
     install->internal_count = response->internal_count;
     install->offset = response->offset_end;
     if (replica->consensus.number == QUORUM_NO_MEMBER) {
-        install->request_ns = replicator_next_copy_ns(replica, msg->batches.count);
+        install->request_ns =
+            replicator_next_copy_ns(replica, replica->consensus.self.from.node, msg->batches.count);
     }
     job_start(install, INSTALL_WRITING);
 }
@@ -621,12 +622,13 @@ bool install_is_copying(const struct replica *replica)
     return replica->install && replica->install->state < INSTALL_APPLIED;
 }
 
-void install_on_rate_change(struct replica *replica, uint64_t bytes_per_s)
+void install_on_rate_change(struct replica *replica, const struct copy_rates *rates)
 {
     struct replica_install *install = replica->install;
 
     if (install && install->request_ns > replica_now_ns(replica)) {
-        install->request_ns = replicator_rescale_ns(replica, install->request_ns, bytes_per_s);
+        install->request_ns = replicator_rescale_ns(replica, replica->consensus.self.from.node,
+                                                    install->request_ns, rates);
         install->due_ns = MIN(install->due_ns, install->request_ns);
     }
 }

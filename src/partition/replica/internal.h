@@ -108,7 +108,7 @@ struct replica {
     int64_t catch_up_end; /* The offset that learners must reach to become voters. */
     /* When the leader set `catch_up_end`; 0 if no learner is catching up. */
     uint64_t catch_up_ns;
-    uint64_t copy_bytes_per_s; /* See replica_set_copy_rate(). */
+    struct copy_rates copy_rates;
     struct io_timer timer;
     struct replica_id candidate; /* The last replica that asked for a vote or a pre-vote. */
     struct replica_turn turn;
@@ -377,13 +377,14 @@ bool replicator_send(struct replica *replica);
  * that are catching up. */
 void replicator_sample_latency(struct replica *replica);
 
-/** Return when a learner that has just been sent @bytes may get more, or 0 if it has no limit. */
-uint64_t replicator_next_copy_ns(const struct replica *replica, size_t bytes);
+/** Return when the learner on @node that has just been sent @bytes may get more, or 0 if it has no limit. */
+uint64_t replicator_next_copy_ns(const struct replica *replica, struct node_id node, size_t bytes);
 
-/** Return the end of the pause until @due_ns if the copy rate rises to @bytes_per_s now. */
+/** Return when the pause until @due_ns of the replica on @node ends if the rates become @rates now. */
 uint64_t replicator_rescale_ns(const struct replica *replica,
+                               struct node_id node,
                                uint64_t due_ns,
-                               uint64_t bytes_per_s);
+                               const struct copy_rates *rates);
 
 /** Return when the next throttled follower may be sent more, or UINT64_MAX. */
 uint64_t replicator_due_ns(const struct replica *replica);
@@ -550,8 +551,8 @@ bool install_is_committing(const struct replica *replica);
 /** Advance the install, if there is one. */
 void install_step(struct replica *replica);
 
-/** Shorten the pause before the next request, because the copy rate becomes @bytes_per_s. */
-void install_on_rate_change(struct replica *replica, uint64_t bytes_per_s);
+/** Shorten the pause before the next request, because the copy rates become @rates. */
+void install_on_rate_change(struct replica *replica, const struct copy_rates *rates);
 
 /** Return when install_step() is next due. */
 uint64_t install_due_ns(const struct replica *replica);

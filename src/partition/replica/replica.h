@@ -40,6 +40,7 @@
 #include "partition/log/partition.h"
 #include "partition/replica/status.h"
 #include "partition/state/conditions.h"
+#include "quorum/copy_rates.h"
 #include "replication/consensus.h"
 #include "replication/quorum_read.h"
 
@@ -522,9 +523,9 @@ void replica_config(const struct replica *replica, struct replica_config *ret_co
  * makes it unreadable. */
 bool replica_has_config(const struct replica *replica, const struct quorum_config *wanted);
 
-/** Limit the rate at which a replica that does not vote yet copies the log; 0 for no limit. The
+/** Limit the rates at which replicas that do not vote yet copy the log. A
  * limit is exceeded if that replica would otherwise not gain on the leader (PAC-2). */
-void replica_set_copy_rate(struct replica *replica, uint64_t bytes_per_s);
+void replica_set_copy_rates(struct replica *replica, const struct copy_rates *rates);
 
 /** Return whether @replica leads and is replicating to a lagging learner. Unresponsive learners,
  * which are only probed, do not count. */

@@ -24,36 +24,39 @@ enum { SEND_BYTES_MAX = 1 << 20 }; /* Maximum message size, unless a single batc
 
 /* -- Throttling -- */
 
-uint64_t replicator_rescale_ns(const struct replica *replica, uint64_t due_ns, uint64_t bytes_per_s)
+uint64_t replicator_rescale_ns(const struct replica *replica,
+                               struct node_id node,
+                               uint64_t due_ns,
+                               const struct copy_rates *rates)
 {
     uint64_t now_ns = replica_now_ns(replica);
+    uint32_t old_rate = copy_rate_of(&replica->copy_rates, node);
+    uint32_t new_rate = copy_rate_of(rates, node);
 
-    if (due_ns <= now_ns || replica->copy_bytes_per_s == 0) {
+    if (due_ns <= now_ns || old_rate == 0 || (new_rate > 0 && new_rate <= old_rate)) {
         return due_ns;
     }
-    double factor = bytes_per_s > 0 ? (double)replica->copy_bytes_per_s / (double)bytes_per_s : 0;
-    return now_ns + (uint64_t)((double)(due_ns - now_ns) * MIN(factor, 1.0));
+    return now_ns +
+           (new_rate > 0 ? (uint64_t)((double)(due_ns - now_ns) * old_rate / new_rate) : 0);
 }
 
-void replica_set_copy_rate(struct replica *replica, uint64_t bytes_per_s)
+void replica_set_copy_rates(struct replica *replica, const struct copy_rates *rates)
 {
-    if (bytes_per_s == replica->copy_bytes_per_s) {
-        return;
-    }
+    const struct consensus *consensus = &replica->consensus;
+
     /* At a very low rate, a pause can last for days. A higher rate must shorten it. */
-    for (int32_t number = replica->consensus.set.member_count; number < replica->peers_max;
-         number++) {
+    for (int32_t number = consensus->set.member_count; number < consensus->peer_count; number++) {
         struct follower_stream *stream = &replica->streams[number];
-        stream->throttled_until_ns =
-            replicator_rescale_ns(replica, stream->throttled_until_ns, bytes_per_s);
+        stream->throttled_until_ns = replicator_rescale_ns(
+            replica, consensus_peer(consensus, number)->node, stream->throttled_until_ns, rates);
     }
-    install_on_rate_change(replica, bytes_per_s);
-    replica->copy_bytes_per_s = bytes_per_s;
+    install_on_rate_change(replica, rates);
+    replica->copy_rates = *rates;
 }
 
-uint64_t replicator_next_copy_ns(const struct replica *replica, size_t bytes)
+uint64_t replicator_next_copy_ns(const struct replica *replica, struct node_id node, size_t bytes)
 {
-    uint64_t rate = replica->copy_bytes_per_s;
+    uint64_t rate = copy_rate_of(&replica->copy_rates, node);
     return rate > 0 ? replica_now_ns(replica) + bytes * NS_PER_S / rate : 0;
 }
 
@@ -103,8 +106,10 @@ static void charge_throttle(struct replica *replica,
         return;
     }
     uint64_t now_ns = replica_now_ns(replica);
-    bool is_learner = stream - replica->streams >= replica->consensus.set.member_count;
-    uint64_t next_ns = is_learner ? replicator_next_copy_ns(replica, bytes) : 0;
+    int32_t number = (int32_t)(stream - replica->streams);
+    bool is_learner = number >= replica->consensus.set.member_count;
+    struct node_id node = consensus_peer(&replica->consensus, number)->node;
+    uint64_t next_ns = is_learner ? replicator_next_copy_ns(replica, node, bytes) : 0;
     if (next_ns > 0 && stream->debt.paid == 0) {
         stream->debt.paid = INT64_MAX; /* An initial debt would exempt the first messages. */
     }
