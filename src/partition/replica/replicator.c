@@ -60,6 +60,18 @@ uint64_t replicator_next_copy_ns(const struct replica *replica, struct node_id n
     return rate > 0 ? replica_now_ns(replica) + bytes * NS_PER_S / rate : 0;
 }
 
+/* Return @bytes_max, or less if that would exceed a second's worth of the copy rate of the learner
+ * @number. A message still has at least one batch. */
+static size_t message_bytes_max(const struct replica *replica, int32_t number, size_t bytes_max)
+{
+    if (number < replica->consensus.set.member_count) {
+        return bytes_max;
+    }
+    size_t rate =
+        copy_rate_of(&replica->copy_rates, consensus_peer(&replica->consensus, number)->node);
+    return rate > 0 ? MIN(rate, bytes_max) : bytes_max;
+}
+
 void replicator_sample_latency(struct replica *replica)
 {
     const struct partition *partition = replica->partition;
@@ -202,7 +214,8 @@ static bool send_from_cache(struct replica *replica,
         return false;
     }
     int64_t offset_end = stream->cursor.offset;
-    size_t bytes_max = stream->throttled_until_ns > 0 ? THROTTLE_CHUNK_BYTES : SEND_BYTES_MAX;
+    size_t bytes_max = message_bytes_max(
+        replica, number, stream->throttled_until_ns > 0 ? THROTTLE_CHUNK_BYTES : SEND_BYTES_MAX);
     if (batches.count > bytes_max) {
         offset_end = batches_limit(&batches, bytes_max);
         stream->cursor = (struct cache_cursor){0};
@@ -248,7 +261,7 @@ static void send_or_read(struct replica *replica, int32_t number)
     }
     int64_t offset = message.as.batches.before.end;
     stream->read = peer_read_create(replica, &message, offset, message.as.batches.offset_end,
-                                    THROTTLE_CHUNK_BYTES);
+                                    message_bytes_max(replica, number, THROTTLE_CHUNK_BYTES));
     if (!stream->read) {
         replica->counts.segment_read_errors++;
         record_sent(replica, number, &message, offset, 0);
