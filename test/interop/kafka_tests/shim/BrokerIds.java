@@ -8,6 +8,7 @@ import java.util.Arrays;
 import java.util.Collection;
 import java.util.List;
 import java.util.Set;
+import java.util.regex.Pattern;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.protocol.ApiKeys;
 import org.apache.kafka.common.protocol.ApiMessage;
@@ -24,6 +25,8 @@ public final class BrokerIds {
         "replicas", "replicaNodes", "isrNodes", "offlineReplicas", "eligibleLeaderReplicas", "lastKnownElr", "addingReplicas",
         "removingReplicas", "preferredReadReplica");
     private static final Set<Object> BROKER_RESOURCES = Set.of(ConfigResource.Type.BROKER.id(), ConfigResource.Type.BROKER_LOGGER.id());
+    /** The broker in a list of PARTITION:BROKER. */
+    private static final Pattern REPLICA = Pattern.compile("(?<=:)\\d{1,9}");
     private static final ClassValue<List<Field>> FIELDS = new ClassValue<>() {
         @Override
         protected List<Field> computeValue(Class<?> type) {
@@ -56,6 +59,8 @@ public final class BrokerIds {
                 field.set(message, new ArrayList<>(ids.stream().map(id -> shift((Integer) id, distance)).toList()));
             } else if (field.getName().equals("resourceName") && value instanceof String name && namesBroker(message, name)) {
                 field.set(message, String.valueOf(shift(Integer.parseInt(name), distance)));
+            } else if (field.getName().equals("value") && value instanceof String list && listsThrottledReplicas(message)) {
+                field.set(message, REPLICA.matcher(list).replaceAll(id -> String.valueOf(shift(Integer.parseInt(id.group()), distance))));
             } else {
                 shiftNested(value, distance);
             }
@@ -85,6 +90,11 @@ public final class BrokerIds {
     private static boolean namesBroker(Object resource, String name) throws ReflectiveOperationException {
         return name.matches("\\d{1,9}") && resource.getClass().getName().contains("Config")
             && BROKER_RESOURCES.contains(resource.getClass().getMethod("resourceType").invoke(resource));
+    }
+
+    private static boolean listsThrottledReplicas(Object setting) throws ReflectiveOperationException {
+        return setting.getClass().getName().contains("Config")
+            && setting.getClass().getMethod("name").invoke(setting).toString().endsWith(".throttled.replicas");
     }
 
     /** A negative id means "none". So does the 0 in a field that the server has not filled in. */

@@ -19,7 +19,8 @@ import org.apache.kafka.common.metadata.FeatureLevelRecord;
  */
 final class KafkaServer implements Server {
     /** The test's settings that the shim replaces with its own. */
-    private static final String REPLACED_SETTINGS = ".*listener.*|.*\\.dirs?|(node|broker)\\.id|controller\\.quorum\\..*|sasl\\..*"
+    private static final String REPLACED_SETTINGS = "(advertised\\.)?listeners|listener\\..*|.*\\.dirs?|(node|broker)\\.id|controller\\.quorum\\..*|sasl\\..*"
+        + "|(inter\\.broker|controller)\\.listener.*"
         + "|security\\.inter\\.broker\\.protocol|principal\\.builder\\.class|authorizer\\.class\\.name";
     private static final int CONTROLLER_ID = 3000 + BrokerIds.SHIFT;
     private static ClassLoader unpatchedClasses;

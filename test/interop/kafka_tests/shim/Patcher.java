@@ -2,6 +2,7 @@
 package shim;
 
 import java.util.HashSet;
+import java.util.List;
 import java.util.Set;
 import javassist.CannotCompileException;
 import javassist.ClassPool;
@@ -47,6 +48,11 @@ public final class Patcher {
         forward("kafka.server.ControllerServer", "(?!(" + PASSIVE_METHODS + ")$).*", "controller");
         forward("kafka.server.KafkaApis", "(?!(" + PASSIVE_METHODS + ")$).*", "broker");
         forward("kafka.network.SocketServer", "(?!(logIdent|logger|loggerName|.*\\$.*)$).*", "socketServer");
+        // MetadataCaches fills in only brokers and topics.
+        for (String cache : List.of("kafka.server.metadata.KRaftMetadataCache", "org.apache.kafka.metadata.KRaftMetadataCache")) {
+            edit(cache, "config|features|describe(ClientQuotas|ScramCredentials)",
+                method -> method.setBody("throw new shim.LooksInside(\"MetadataCache." + method.getName() + "\");"));
+        }
         forward("kafka.server.BrokerLifecycleManager", "initialUnfenceFuture", "broker");
         edit("kafka.integration.KafkaServerTestHarness", "configs", method -> method.insertAfter("shim.StandIns.planBrokers($_);"));
         // Tests derive the request versions that they send from this setting. No released broker serves unstable versions.
