@@ -6,6 +6,7 @@ import unittest
 from ctypes import POINTER, byref, c_char_p, c_size_t, c_void_p
 
 import harness
+import kafka_raw
 import rdkafka
 from rdkafka import Pointer
 
@@ -126,6 +127,29 @@ class Groups(unittest.TestCase):
         self.assertEqual(len({row["member"] for row in self.settle(2)["partitions"]}), 2)
         process.terminate()
         self.settle(4)
+
+    def test_protocol_change(self):
+        """kafka groups: a cooperative consumer and a native one stay in a group that a KIP-848 member joins and leaves"""
+        def beat(**changes):
+            for node in self.cluster.nodes.values():
+                with kafka_raw.Connection(node.kafka_address) as connection:
+                    response = connection.call("consumer_group_heartbeat", **fields | changes)
+                if response["error_code"] != 16:
+                    self.assertEqual(response["error_code"], 0, response)
+                    fields.update(response["assignment"] or {}, member_epoch=response["member_epoch"])
+            return fields["topic_partitions"]
+        fields = {"group_id": self.name, "member_id": "new", "member_epoch": 0, "rebalance_timeout_ms": 300000,
+                  "subscribed_topic_names": [self.name], "topic_partitions": []}
+        self.join({"partition.assignment.strategy": "cooperative-sticky"})
+        self.settle(4)
+        self.join_native()
+        members = {row["member"] for row in self.settle(2)["partitions"]}
+        self.poll_until("the new member has a partition", beat)
+        self.poll_until("the group is stable", lambda: beat() and self.describe()["state"] == "stable")
+        self.assertEqual({row["member"] for row in self.describe()["partitions"]}, members | {"new"})
+        beat(member_epoch=-1)
+        group = self.settle(2)
+        self.assertEqual([group["type"], {row["member"] for row in group["partitions"]}], ["classic", members])
 
     def test_mixed_with_native_leader(self):
         """kafka groups: cooperative Kafka consumers join the group of a native consumer"""
