@@ -35,20 +35,18 @@ struct group_setting_row {
 #define AT(field)           offsetof(struct group_config, field)
 #define NUMBER(least, most) .range = {least, most}, .type = TOPIC_CONFIG_TYPE_INT
 #define TIME(least, key)    NUMBER(least, GROUP_SESSION_MS_MAX), .default_key = CLUSTER_CONFIG_##key
-#define SESSION(kind, key)                                                           \
-    NUMBER(GROUP_SESSION_MS_LOWEST, INT32_MAX), .default_key = CLUSTER_CONFIG_##key, \
-                                                .min_at = AT(kind.session_ms_min),   \
-                                                .max_at = AT(kind.session_ms_max)
-#define WORDS(...) .words = {__VA_ARGS__}, .type = TOPIC_CONFIG_TYPE_STRING
-#define BOOLEAN    .words = {"false", "true"}, .type = TOPIC_CONFIG_TYPE_BOOLEAN
+#define SESSION(key)        NUMBER(GROUP_SESSION_MS_LOWEST, INT32_MAX), .default_key = CLUSTER_CONFIG_##key
+#define WORDS(...)          .words = {__VA_ARGS__}, .type = TOPIC_CONFIG_TYPE_STRING
+#define BOOLEAN             .words = {"false", "true"}, .type = TOPIC_CONFIG_TYPE_BOOLEAN
 
 /* The metadata log stores the positions, so add new rows at the end. */
 static const struct group_setting_row rows[GROUP_CONFIG_COUNT] = {
-    {"consumer.session.timeout.ms", AT(consumer_session_ms), 45000,
-     SESSION(consumer, CONSUMER_SESSION_MS)},
+    {"consumer.session.timeout.ms", AT(consumer_session_ms), 45000, SESSION(CONSUMER_SESSION_MS),
+     .min_at = AT(consumer.session_ms_min), .max_at = AT(consumer.session_ms_max)},
     {"consumer.heartbeat.interval.ms", AT(consumer_heartbeat_ms), 5000,
      TIME(GROUP_HEARTBEAT_MS_MIN, CONSUMER_HEARTBEAT_MS), .min_at = AT(consumer.heartbeat_ms_min)},
-    {"share.session.timeout.ms", AT(share_session_ms), 45000, SESSION(share, SHARE_SESSION_MS)},
+    {"share.session.timeout.ms", AT(share_session_ms), 45000, SESSION(SHARE_SESSION_MS),
+     .min_at = AT(share.session_ms_min), .max_at = AT(share.session_ms_max)},
     {"share.heartbeat.interval.ms", AT(share_heartbeat_ms), 5000,
      TIME(GROUP_HEARTBEAT_MS_MIN, SHARE_HEARTBEAT_MS), .min_at = AT(share.heartbeat_ms_min)},
     {"share.record.lock.duration.ms", AT(lock_ms), 30000, TIME(SHARE_LOCK_MS_MIN, SHARE_LOCK_MS)},

@@ -160,6 +160,15 @@ bool members_finish(struct groups *groups, struct group_op *op, enum group_resul
     return true;
 }
 
+/* Unload @group, whose last batch is applied, and load the classic group that may replace it. */
+static void unload_saved(struct groups *groups, struct membership *group)
+{
+    if (group->is_downgrading) {
+        group_load(groups, group->name, group->owner);
+    }
+    membership_unload(group);
+}
+
 bool members_step(struct groups *groups)
 {
     struct op_queue queue = groups->saving;
@@ -172,10 +181,7 @@ bool members_step(struct groups *groups)
         if (group->is_dirty && (!groups->holds_members || group->member_count == 0)) {
             save_group(groups, group);
         } else if (!group->is_dirty && offsets_end(groups->offsets) >= group->saved_end) {
-            if (group->is_downgrading) {
-                group_load(groups, group->name, group->owner);
-            }
-            membership_unload(group);
+            unload_saved(groups, group);
         }
     }
     groups->saving = (struct op_queue){0};

@@ -63,9 +63,9 @@ static void report_unknown_ids(const struct kafka_offset_commit_response *respon
     for (uint32_t at = 0; at < response->topics_count; at++) {
         const struct kafka_topic_errors *topic = &response->topics[at];
         for (uint32_t index = 0; !topic->name.data && index < topic->partitions_count; index++) {
-            if (topic->partitions[index].error_code == KAFKA_UNKNOWN_TOPIC_OR_PARTITION) {
-                topic->partitions[index].error_code = KAFKA_UNKNOWN_TOPIC_ID;
-            }
+            int16_t *error = &topic->partitions[index].error_code;
+            *error = (int16_t)(*error == KAFKA_UNKNOWN_TOPIC_OR_PARTITION ? KAFKA_UNKNOWN_TOPIC_ID
+                                                                          : *error);
         }
     }
 }
