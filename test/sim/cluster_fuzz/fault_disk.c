@@ -18,6 +18,7 @@
 
 #include "base/checksum.h"
 #include "node/controller/metadata_manager.h"
+#include "partition/replica/internal.h"
 #include "sim/cluster_fuzz/fuzz_internal.h"
 #include "sim/io/damage.h"
 
@@ -40,6 +41,9 @@ bool disks_is_gone(struct fuzz *fuzz, const struct replica_id *member)
  * its disk. */
 static bool is_whole(struct fuzz *fuzz, const struct hosted_partition *hosted)
 {
+    if (!hosted->replica->membership.is_known) { /* Damage has made it unreadable. */
+        return false;
+    }
     struct replica_config now;
     replica_config(hosted->replica, &now);
     bool is_whole = !now.is_changing && now.is_committed;
