@@ -5,10 +5,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/assert.h"
-#include "base/strbuf.h"
 
 struct err_row {
     enum pyr_err err;
@@ -134,16 +132,12 @@ enum pyr_err err_from_errno(int errnum)
     }
 }
 
-static void put_errno_advice(struct strbuf *text, int errnum)
+static const char *errno_advice(int errnum)
 {
     if (errnum == EMFILE) {
-        strbuf_put(text, "; raise the limit (ulimit -n, or LimitNOFILE in systemd)");
-    } else if (errnum == ENFILE) {
-        strbuf_put(text, "; raise the limit (sysctl fs.file-max)");
-    } else if (errnum == EACCES) {
-        strbuf_format(text, "; this process runs as user %u, so give that user access",
-                      (unsigned)geteuid());
+        return "; raise the limit (ulimit -n, or LimitNOFILE in systemd)";
     }
+    return errnum == ENFILE ? "; raise the limit (sysctl fs.file-max)" : "";
 }
 
 enum pyr_err err_set_errno(struct pyr_error *reterr, int errnum, const char *format, ...)
@@ -161,9 +155,8 @@ enum pyr_err err_set_errno(struct pyr_error *reterr, int errnum, const char *for
         va_end(arguments);
         size_t used = written < 0 ? 0 : (size_t)written;
         if (used < sizeof reterr->message) {
-            struct strbuf rest = strbuf_of(reterr->message + used, sizeof reterr->message - used);
-            strbuf_format(&rest, ": %s", reason);
-            put_errno_advice(&rest, errnum);
+            (void)snprintf(reterr->message + used, sizeof reterr->message - used, ": %s%s", reason,
+                           errno_advice(errnum));
         }
         reterr->code = err;
     }

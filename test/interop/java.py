@@ -21,7 +21,8 @@ import rdkafka
 SOURCES = interop.HERE / "java"
 SECONDS_MAX = 240
 # By the name of the script in Kafka's bin directory.
-TOOLS = {"configs": "kafka.admin.ConfigCommand"} | {name: f"org.apache.kafka.tools.{main_class}" for name, main_class in {
+TOOLS = {name: f"org.apache.kafka.tools.{main_class}" for name, main_class in {
+    "configs": "ConfigCommand",
     "acls": "AclCommand", "broker-api-versions": "BrokerApiVersionsCommand", "cluster": "ClusterTool",
     "console-consumer": "consumer.ConsoleConsumer", "console-producer": "ConsoleProducer",
     "consumer-groups": "consumer.group.ConsumerGroupCommand", "consumer-perf-test": "ConsumerPerformance",
