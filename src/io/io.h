@@ -114,6 +114,9 @@ uint64_t io_suspended_ns(struct io *io);
 /** Return the wall clock in milliseconds since 1970. Use it only for times stored in a log. */
 int64_t io_now_wall_ms(struct io *io);
 
+/** Return the id of the user that the process runs as, for error messages. */
+uint32_t io_user_id(void);
+
 /** Return a fresh 64-bit seed for one subsystem's generator (base/prng). */
 uint64_t io_random_seed(struct io *io);
 

@@ -227,3 +227,8 @@ enum pyr_err io_create(const struct io_options *options,
     *ret_io = &kernel->base;
     return PYR_OK;
 }
+
+uint32_t io_user_id(void)
+{
+    return geteuid();
+}

@@ -13,7 +13,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/checksum.h"
@@ -105,6 +104,12 @@ static enum pyr_err content_read(struct dir *dir,
 static enum pyr_err dir_create(struct dir *dir, struct pyr_error *reterr)
 {
     int error = io_create_dir(dir->io, dir->path);
+    if (error == EACCES) {
+        return err_set(reterr, err_from_errno(error),
+                       "cannot create '%s': permission denied for user %u; create the directory "
+                       "and give it to that user",
+                       dir->path, io_user_id());
+    }
     TRY(err_check_errno(reterr, error, "create directory '%s'", dir->path));
     return io_dir_sync_parent(dir->io, dir->path, reterr);
 }
@@ -128,7 +133,7 @@ static enum pyr_err dir_check(struct dir *dir, bool must_exist, struct pyr_error
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "directory '%s' belongs to another user; run as that user, or give it to "
                        "this one: chown -R %u %s",
-                       dir->path, (unsigned)geteuid(), dir->path);
+                       dir->path, io_user_id(), dir->path);
     }
     return PYR_OK;
 }
