@@ -38,7 +38,7 @@ static const struct op_handler node_handlers[] = {
     {OP_CLUSTER_UPGRADE, .start = controller_enqueue, .evaluate = feature_level_raise},
     {OP_METADATA, .start = metadata_start},
     {OP_CONFIG_ALTER, .start = forwarder_start, .evaluate = controller_change_config},
-    {OP_CONFIG_LIST, .start = settings_list_start},
+    {OP_CONFIG_LIST, .start = controller_list_config},
     {OP_GROUP_CONFIG_ALTER, .start = forwarder_start, .evaluate = controller_change_config},
     {OP_GROUP_CONFIG_LIST, .start = group_settings_list_start},
     {OP_QUERY_LOG, .start = slow_queries_start},

@@ -206,6 +206,23 @@ enum pyr_err controller_change_config(struct metadata_manager *manager,
     return err;
 }
 
+void controller_list_config(struct broker_shard *broker, struct op *op)
+{
+    struct wire_config_response *result = &((struct message_op *)op)->result.config_response;
+
+    if (!settings_check_controller(broker, op)) {
+        return;
+    }
+    struct cluster_config defaults = broker->node->config;
+    const struct cluster_topic topic = service_default_topic(broker);
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        defaults.numbers[CLUSTER_CONFIG_TOPIC + key] = topic_config_number(&topic, key);
+    }
+    *result = cluster_config_list(broker->manager->meta, &defaults, service_kafka_address(broker),
+                                  &op->results);
+    op_complete(broker, op, STATUS_OK);
+}
+
 /* Return @op as a struct topic_op, or NULL if it is of another kind. */
 static struct topic_op *as_topic_op(struct op *op)
 {

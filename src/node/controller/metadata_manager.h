@@ -193,6 +193,9 @@ controller_op_fn controller_reassign;
 controller_op_fn controller_change_access;
 controller_op_fn controller_change_config;
 
+/** Run OP_CONFIG_LIST. */
+void controller_list_config(struct broker_shard *broker, struct op *op);
+
 /** Give @op a copy of @topic as its result. */
 void topic_op_set_result(struct topic_op *op, const struct cluster_topic *topic);
 

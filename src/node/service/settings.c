@@ -2,7 +2,6 @@
 #include "node/service/settings.h"
 
 #include "base/time_units.h"
-#include "node/controller/metadata_manager.h"
 #include "node/internal.h"
 #include "node/service/op.h"
 #include "node/shard/metadata_view.h"
@@ -68,8 +67,7 @@ void service_apply_settings(struct broker_shard *broker)
     tracing->sample_one_in = (uint32_t)service_setting(broker, CLUSTER_CONFIG_SAMPLE_ONE_IN);
 }
 
-/* Fail @op unless this node is the controller, which alone has every acknowledged change. */
-static bool check_controller(struct broker_shard *broker, struct op *op)
+bool settings_check_controller(struct broker_shard *broker, struct op *op)
 {
     if (service_controller_has_lease(broker)) {
         return true;
@@ -77,23 +75,6 @@ static bool check_controller(struct broker_shard *broker, struct op *op)
     op->leader = service_metadata(broker)->controller;
     op_fail_as(broker, op, STATUS_NOT_LEADER, "this node is not the controller");
     return false;
-}
-
-void settings_list_start(struct broker_shard *broker, struct op *op)
-{
-    struct wire_config_response *result = &((struct message_op *)op)->result.config_response;
-
-    if (!check_controller(broker, op)) {
-        return;
-    }
-    struct cluster_config defaults = broker->node->config;
-    const struct cluster_topic topic = service_default_topic(broker);
-    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
-        defaults.numbers[CLUSTER_CONFIG_TOPIC + key] = topic_config_number(&topic, key);
-    }
-    *result = cluster_config_list(broker->manager->meta, &defaults, service_kafka_address(broker),
-                                  &op->results);
-    op_complete(broker, op, STATUS_OK);
 }
 
 /* Clients of version 0.2.0 read only one page, and expect that it lists up to this many groups. */
@@ -131,7 +112,7 @@ void group_settings_list_start(struct broker_shard *broker, struct op *op)
     struct owner_names names = {.op = op, .broker = broker};
     enum status status = STATUS_OK;
 
-    if (!check_controller(broker, op)) {
+    if (!settings_check_controller(broker, op)) {
         return;
     }
     size_t row_count_max = (size_t)MIN(count, PAGE_GROUPS_MAX) * GROUP_CONFIG_COUNT;

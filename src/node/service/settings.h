@@ -29,8 +29,8 @@ struct cluster_topic service_default_topic(struct broker_shard *broker);
 /** Pass the settings to the storage engine and the tracer of @broker. */
 void service_apply_settings(struct broker_shard *broker);
 
-/** Run OP_CONFIG_LIST. */
-void settings_list_start(struct broker_shard *broker, struct op *op);
+/** Fail @op unless this node is the controller, which alone has every acknowledged change. */
+bool settings_check_controller(struct broker_shard *broker, struct op *op);
 
 /** Run OP_GROUP_CONFIG_LIST. */
 void group_settings_list_start(struct broker_shard *broker, struct op *op);
