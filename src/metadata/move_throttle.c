@@ -76,7 +76,8 @@ void move_counts_note(struct move_counts *counts,
         change->kind == METADATA_RECORD_TOPIC || change->kind == METADATA_RECORD_PARTITION;
     struct cluster_topic topic;
 
-    /* Counting visits every topic, so a cluster without throttles must not do it for each change. */
+    /* Counting visits every topic, so a cluster without throttles must not do it for each
+     * change. */
     if (counts->has_moves || (is_of_topic && metadata_image_topic(meta, &change->topic, &topic) &&
                               has_throttle(&topic))) {
         counts->is_current = false;

@@ -34,8 +34,8 @@ void move_counts_note(struct move_counts *counts,
 /** Bring @counts up to date, and return whether any of the copy rates may have changed. */
 bool move_counts_refresh(struct move_counts *counts, const struct metadata_image *meta);
 
-/** Return the rates at which the new replicas of @partition of @topic may copy the log. They include
- * the limit that the reassignment itself was started with. */
+/** Return the rates at which the new replicas of @partition of @topic may copy the log. They
+ * include the limit that the reassignment itself was started with. */
 struct copy_rates move_copy_rates(const struct move_counts *counts,
                                   const struct metadata_image *meta,
                                   const struct cluster_topic *topic,

@@ -13,9 +13,10 @@
  * partitions. For example, a node in the copysets {1, 2, 3} and {1, 4, 7} has four partners.
  * docs/internals/placement.md quantifies the trade-off.
  *
- * Each partition goes to the node that leads the fewest, or that clearly lacks replicas. If that node has fewer partners than the scatter
- * width, it forms a new copyset with new partners; otherwise its least loaded copyset is reused.
- * Copysets are not stored, but derived from the existing partitions.
+ * Each partition goes to the node that leads the fewest, or that clearly lacks replicas. If that
+ * node has fewer partners than the scatter width, it forms a new copyset with new partners;
+ * otherwise its least loaded copyset is reused. Copysets are not stored, but derived from the
+ * existing partitions.
  *
  * Invariants:
  *   PLC-1  The replicas of a partition are on distinct nodes and on as many racks as possible.

@@ -377,10 +377,12 @@ bool replicator_send(struct replica *replica);
  * that are catching up. */
 void replicator_sample_latency(struct replica *replica);
 
-/** Return when the learner on @node that has just been sent @bytes may get more, or 0 if it has no limit. */
+/** Return when the learner on @node that has just been sent @bytes may get more, or 0 if it has no
+ * limit. */
 uint64_t replicator_next_copy_ns(const struct replica *replica, struct node_id node, size_t bytes);
 
-/** Return when the pause until @due_ns of the replica on @node ends if the rates become @rates now. */
+/** Return when the pause until @due_ns of the replica on @node ends if the rates become @rates
+ * now. */
 uint64_t replicator_rescale_ns(const struct replica *replica,
                                struct node_id node,
                                uint64_t due_ns,

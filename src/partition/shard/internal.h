@@ -78,8 +78,8 @@ struct shard_cleaner {
     bool has_waiting;     /* True if some log may be due for a compaction that has not started. */
     uint64_t position;    /* The WAL position at the last check. */
     uint64_t checkpoints; /* The number of checkpoints at the last check. */
-    /* When compaction next needs a check, as when a log's max_compaction_lag_ms or tombstone retention
-     * expires; IO_TIME_NEVER if never. */
+    /* When compaction next needs a check, as when a log's max_compaction_lag_ms or tombstone
+     * retention expires; IO_TIME_NEVER if never. */
     uint64_t wake_ns;
     uint64_t resume_ns;     /* The compaction rate limit allows no more work before this time. */
     uint64_t hurry_end_ns;  /* When shard_hurry_compaction() expires, or 0. */

@@ -87,8 +87,8 @@ static void add_constants(struct kafka_facts *facts)
     }
 }
 
-/* Add @span_ms in units of @unit_ms, rounded up, or else @unlimited if it is 0. Some tools read only
- * these older names of Kafka. */
+/* Add @span_ms in units of @unit_ms, rounded up, or else @unlimited if it is 0. Some tools read
+ * only these older names of Kafka. */
 static void add_span(struct kafka_facts *facts,
                      const char *name,
                      int64_t span_ms,

@@ -416,8 +416,8 @@ static bool check_changes(struct kafka_call *call,
     return true;
 }
 
-/* Return @changes to a resource of @type without the deletions of unknown settings. Those succeed in
- * Kafka, and tools that remove settings from whole clusters rely on that. */
+/* Return @changes to a resource of @type without the deletions of unknown settings. Those succeed
+ * in Kafka, and tools that remove settings from whole clusters rely on that. */
 static struct topic_config_changes without_unknown_deletions(struct kafka_call *call,
                                                              int8_t type,
                                                              struct topic_config_changes changes)
