@@ -140,8 +140,18 @@ static void put_credentials(struct json *json, struct access_table user, bool wa
     json_end(json);
 }
 
-static const char *const quota_keys[QUOTA_TYPE_COUNT] = {"produce_bytes", "fetch_bytes",
-                                                         "requests"};
+static void put_quota(struct json *json, const struct wire_access *quota)
+{
+    const struct quota_info *info = &quota_infos[quota->type];
+    char text[32];
+
+    if (info->scale == 1) {
+        json_put_uint(json, info->json_name, quota->number);
+    } else {
+        (void)snprintf(text, sizeof text, "%.15g", access_quota_value(quota));
+        json_put_raw(json, info->json_name, text);
+    }
+}
 
 static void put_user(struct json *json, struct access_table user)
 {
@@ -154,7 +164,7 @@ static void put_user(struct json *json, struct access_table user)
     for (const struct wire_access *at = user.entries; at < user.entries + user.count; at++) {
         acl_count += at->kind == ACCESS_ACL;
         if (at->kind == ACCESS_QUOTA && !access_is_client_quota(at)) {
-            json_put_uint(json, quota_keys[at->type], at->number);
+            put_quota(json, at);
         }
     }
     json_end(json);
@@ -175,11 +185,12 @@ void users_put_json(struct json *json, struct access_table table)
     json_begin_array(json, "client_quotas");
     for (uint32_t index = 0; index < table.count; index++) {
         const struct wire_access *quota = &table.entries[index];
-        if (access_is_client_quota(quota)) {
+        if (quota->kind == ACCESS_QUOTA && quota->name.count > 0) {
             json_begin_object(json, NULL);
             json_put_string(json, "user", quota->user);
-            json_put_string(json, "client_id", quota->name);
-            json_put_uint(json, quota_keys[quota->type], quota->number);
+            json_put_string(json, access_is_client_quota(quota) ? "client_id" : "address",
+                            quota->name);
+            put_quota(json, quota);
             json_end(json);
         }
     }

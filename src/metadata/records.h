@@ -89,6 +89,7 @@ enum feature_level {
     /* `__offsets` has classic members of KIP-848 groups, classic groups in a join phase, and
      * session timeouts outside the default bounds. */
     FEATURE_LEVEL_GROUP_RECORDS = FEATURE_LEVEL_ACCOUNTS,
+    FEATURE_LEVEL_KAFKA_ACCESS = FEATURE_LEVEL_ACCOUNTS, /* See access_check_native. */
     FEATURE_LEVEL_MAX = FEATURE_LEVEL_ACCOUNTS
 };
 

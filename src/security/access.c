@@ -4,17 +4,33 @@
 #include <arpa/inet.h>
 #include <inttypes.h>
 
+#include "base/time_units.h"
 #include "security/credential.h"
 
-const char *const acl_resource_names[ACL_RESOURCE_END] = {[ACL_TOPIC] = "topic",
-                                                          "group",
-                                                          "cluster",
-                                                          "transactional-id"};
-const char *const acl_operation_names[ACL_OPERATION_END] = {
-    [ACL_ALL] = "all",  "read",          "write",           "create",
-    "delete",           "alter",         "describe",        "cluster-action",
-    "describe-configs", "alter-configs", "idempotent-write"};
-const char *const quota_names[QUOTA_TYPE_COUNT] = {"produce-bytes", "fetch-bytes", "requests"};
+const char *const acl_resource_names[ACL_STORED_RESOURCE_END] = {
+    [ACL_TOPIC] = "topic", "group", "cluster", "transactional-id", "delegation-token", "user"};
+const char *const acl_operation_names[ACL_STORED_OPERATION_END] = {[ACL_ALL] = "all",
+                                                                   "read",
+                                                                   "write",
+                                                                   "create",
+                                                                   "delete",
+                                                                   "alter",
+                                                                   "describe",
+                                                                   "cluster-action",
+                                                                   "describe-configs",
+                                                                   "alter-configs",
+                                                                   "idempotent-write",
+                                                                   "create-tokens",
+                                                                   "describe-tokens",
+                                                                   "two-phase-commit"};
+const struct quota_info quota_infos[QUOTA_TYPE_COUNT] = {
+    {"produce-bytes", "produce_bytes", "producer_byte_rate", 1},
+    {"fetch-bytes", "fetch_bytes", "consumer_byte_rate", 1},
+    {"requests", "requests", "request_rate", 1}, /* Kafka lacks this one. */
+    {"request-percentage", "request_percentage", "request_percentage", NS_PER_S / 100},
+    {"controller-mutation", "controller_mutation_rate", "controller_mutation_rate", 1000},
+    {"connection-creation", "connection_creation_rate", "connection_creation_rate", 1},
+};
 const char *const credential_names[CREDENTIAL_TOKEN + 1] = {NULL, "SCRAM-SHA-256", "SCRAM-SHA-512",
                                                             "TOKEN"};
 
@@ -65,18 +81,62 @@ static bool parse_host(struct bytes text, struct in6_addr *ret_host)
     return !copy.is_truncated && inet_pton(AF_INET6, data, ret_host) == 1;
 }
 
-static bool covers_address(const struct wire_access *acl, const char *address)
+static bool covers_address(struct bytes host, const char *address)
 {
-    if (is_any(acl->host)) {
+    if (is_any(host)) {
         return true;
     }
     const char *colon = strrchr(address, ':');
     struct in6_addr wanted;
     struct in6_addr actual;
-    return colon && parse_host(acl->host, &wanted) &&
+    return colon && parse_host(host, &wanted) &&
            parse_host((struct bytes){(const uint8_t *)address, (size_t)(colon - address)},
                       &actual) &&
            memcmp(&wanted, &actual, sizeof wanted) == 0;
+}
+
+const struct wire_access *access_find_quota(struct access_table table,
+                                            const char *user,
+                                            const char *client_id,
+                                            enum quota_type type)
+{
+    const struct wire_access *found = NULL;
+
+    table = access_of_user(table, bytes_of_text(user));
+    for (uint32_t index = 0; index < table.count; index++) {
+        const struct wire_access *entry = &table.entries[index];
+        if (entry->kind != ACCESS_QUOTA || entry->type != type) {
+            continue;
+        }
+        /* An empty name sorts first, so that ACCESS_ANY replaces it. */
+        if (entry->name.count == 0 || (client_id && is_any(entry->name))) {
+            found = entry;
+        } else if (client_id && bytes_equal(entry->name, bytes_of_text(client_id))) {
+            return entry;
+        }
+    }
+    return found;
+}
+
+const struct wire_access *access_find_connection_quota(struct access_table table,
+                                                       const char *address)
+{
+    const struct wire_access *found = NULL;
+
+    table = access_of_user(table, bytes_of_text(""));
+    for (uint32_t index = 0; index < table.count; index++) {
+        const struct wire_access *entry = &table.entries[index];
+        if (entry->kind == ACCESS_QUOTA && entry->type == QUOTA_CONNECTIONS &&
+            covers_address(entry->name, address) && (!found || !is_any(entry->name))) {
+            found = entry;
+        }
+    }
+    return found;
+}
+
+double access_quota_value(const struct wire_access *quota)
+{
+    return (double)quota->number / quota_infos[quota->type].scale;
 }
 
 bool acl_covers(const struct wire_access *acl, struct bytes name)
@@ -128,7 +188,7 @@ static bool is_overridden(const struct acl_query *query, const struct wire_acces
         }
         bool is_for_one_name = acl->pattern == ACL_LITERAL && !is_any(acl->name);
         if ((!is_for_one_name || grant->pattern == ACL_LITERAL) &&
-            covers_address(acl, query->address)) {
+            covers_address(acl->host, query->address)) {
             return true;
         }
     }
@@ -139,7 +199,7 @@ static bool allows_some_resource(const struct acl_query *query)
 {
     for (uint32_t index = 0; index < query->own.count + query->common.count; index++) {
         const struct wire_access *acl = relevant_acl(query, index);
-        if (acl && acl->permission == ACL_ALLOW && covers_address(acl, query->address) &&
+        if (acl && acl->permission == ACL_ALLOW && covers_address(acl->host, query->address) &&
             !is_overridden(query, acl)) {
             return true;
         }
@@ -168,7 +228,7 @@ bool access_allows(struct access_table table,
         bool is_denial = acl && acl->permission != ACL_ALLOW;
         bool applies =
             acl && (acl_covers(acl, name) || (is_denial && alias.data && acl_covers(acl, alias))) &&
-            covers_address(acl, address);
+            covers_address(acl->host, address);
         if (applies && is_denial) {
             return false;
         }
@@ -192,14 +252,13 @@ static bool is_name(struct bytes text)
 
 static const char *check_acl(const struct wire_access *acl)
 {
-    struct in6_addr host;
-    if (acl->type < ACL_TOPIC || acl->type >= ACL_RESOURCE_END) {
-        return "the resource of an ACL must be a topic, a group, the cluster or a transactional id";
+    if (acl->type < ACL_TOPIC || acl->type >= ACL_STORED_RESOURCE_END) {
+        return "the resource of an ACL must be of a known type";
     }
     if (acl->pattern != ACL_LITERAL && acl->pattern != ACL_PREFIXED) {
         return "the pattern of an ACL must be literal or prefixed";
     }
-    if (acl->operation < ACL_ALL || acl->operation >= ACL_OPERATION_END ||
+    if (acl->operation < ACL_ALL || acl->operation >= ACL_STORED_OPERATION_END ||
         (acl->permission != ACL_ALLOW && acl->permission != ACL_DENY)) {
         return "an ACL must allow or deny a known operation";
     }
@@ -209,10 +268,13 @@ static const char *check_acl(const struct wire_access *acl)
     if (acl->type == ACL_CLUSTER && !bytes_equal(acl->name, bytes_of_text(ACCESS_CLUSTER_NAME))) {
         return "the name of the cluster resource must be " ACCESS_CLUSTER_NAME;
     }
-    return is_any(acl->host) || (is_name(acl->host) && acl->host.count < INET6_ADDRSTRLEN &&
-                                 parse_host(acl->host, &host))
-               ? NULL
-               : "the host of an ACL must be an IP address, or * for any";
+    return is_name(acl->host) ? NULL : "the host of an ACL must be an IP address, or * for any";
+}
+
+static bool is_address(struct bytes host)
+{
+    return is_any(host) || (is_name(host) && host.count < INET6_ADDRSTRLEN &&
+                            parse_host(host, &(struct in6_addr){0}));
 }
 
 static const char *check_credential(const struct wire_access *entry)
@@ -236,9 +298,13 @@ enum pyr_err access_check(const struct wire_access *entry, struct pyr_error *ret
 {
     const char *problem = NULL;
     bool has_client = access_is_client_quota(entry);
-    if (has_client && !is_name(entry->name)) {
+    bool is_for_address = entry->kind == ACCESS_QUOTA && entry->type == QUOTA_CONNECTIONS;
+    if (is_for_address && (entry->user.count > 0 || !is_address(entry->name))) {
+        problem = "a quota of connections needs an IP address, and no user";
+    } else if (has_client && !is_name(entry->name)) {
         problem = "the client id of a quota must be 1 to 255 bytes of printable text";
-    } else if (!is_name(entry->user) && !(has_client && entry->user.count == 0)) {
+    } else if (!is_name(entry->user) &&
+               !((has_client || is_for_address) && entry->user.count == 0)) {
         problem = "a user name must be 1 to 255 bytes of printable text";
     } else if (entry->kind == ACCESS_ACL) {
         problem = check_acl(entry);
@@ -250,6 +316,22 @@ enum pyr_err access_check(const struct wire_access *entry, struct pyr_error *ret
     } else if (entry->kind != ACCESS_QUOTA || entry->type >= QUOTA_TYPE_COUNT ||
                (entry->number == 0 && !entry->is_deletion)) {
         problem = "expected a credential, an ACL, or a quota with a known type and a rate above 0";
+    }
+    return problem ? err_set(reterr, PYR_ERR_INVALID, "%s", problem) : PYR_OK;
+}
+
+enum pyr_err access_check_native(const struct wire_access *entry, struct pyr_error *reterr)
+{
+    const char *problem = NULL;
+    bool is_acl = entry->kind == ACCESS_ACL;
+
+    TRY(access_check(entry, reterr));
+    if (is_acl && (entry->type >= ACL_RESOURCE_END || entry->operation >= ACL_OPERATION_END)) {
+        problem = "Pyralog has neither delegation tokens nor two-phase commit";
+    } else if (is_acl && !is_address(entry->host)) {
+        problem = "the host of an ACL must be an IP address, or * for any";
+    } else if (entry->kind == ACCESS_QUOTA && entry->type >= QUOTA_NATIVE_COUNT) {
+        problem = "this kind of quota can be set only with Kafka's tools";
     }
     return problem ? err_set(reterr, PYR_ERR_INVALID, "%s", problem) : PYR_OK;
 }
@@ -272,14 +354,15 @@ void access_format(const struct wire_access *entry, struct strbuf *text)
             strbuf_format(text, " from %.*s", TEXT(entry->host));
         }
     } else if (entry->kind == ACCESS_QUOTA) {
-        strbuf_format(text, "%s quota of ", quota_names[entry->type]);
-        strbuf_put_bytes(text, entry->user);
+        strbuf_format(text, "%s quota of ", quota_infos[entry->type].name);
+        strbuf_put_bytes(text, entry->type == QUOTA_CONNECTIONS ? entry->name : entry->user);
         if (access_is_client_quota(entry)) {
             strbuf_format(text, "%sclient id '%.*s'", entry->user.count > 0 ? " with " : "",
                           TEXT(entry->name));
         }
         if (!entry->is_deletion) {
-            strbuf_format(text, ": %" PRIu64 " per second", entry->number);
+            strbuf_format(text, ": %.15g%s", access_quota_value(entry),
+                          entry->type == QUOTA_REQUEST_NS ? "%" : " per second");
         }
     } else if (entry->type == CREDENTIAL_TOKEN) {
         strbuf_format(text, "token '%.*s' of %.*s", TEXT(entry->name), TEXT(entry->user));

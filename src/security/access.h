@@ -7,7 +7,12 @@
  * below are Kafka's where Kafka has one, and they are stored in the metadata log.
  *
  * The `name` of a quota, if it has one, is a Kafka client id, or ACCESS_ANY for each id. Such
- * a quota may have an empty `user`, and all users then share it.
+ * a quota may have an empty `user`, and all users then share it. A quota of connections has no
+ * user, and its `name` is an IP address, or ACCESS_ANY for each address.
+ *
+ * Some entries can be made only with Kafka's tools: the quotas from QUOTA_NATIVE_COUNT on, and ACLs
+ * that never apply here, because they name a host by name or concern delegation tokens. Tools that
+ * manage all ACLs of a cluster need those to be stored.
  *
  * Threads: pure functions.
  */
@@ -36,7 +41,23 @@ enum access_kind { ACCESS_CREDENTIAL = 1, ACCESS_QUOTA = 2, ACCESS_ACL = 3 };
 enum credential_type { CREDENTIAL_SHA_256 = 1, CREDENTIAL_SHA_512 = 2, CREDENTIAL_TOKEN = 3 };
 
 /* The `type` of a quota. */
-enum quota_type { QUOTA_PRODUCE_BYTES, QUOTA_FETCH_BYTES, QUOTA_REQUESTS, QUOTA_TYPE_COUNT };
+enum quota_type {
+    QUOTA_PRODUCE_BYTES,
+    QUOTA_FETCH_BYTES,
+    QUOTA_REQUESTS,
+    QUOTA_REQUEST_NS,  /* The time that handling Kafka requests takes. */
+    QUOTA_MUTATIONS,   /* Partitions that are created or deleted, in thousandths. */
+    QUOTA_CONNECTIONS, /* New Kafka connections from an address. */
+    QUOTA_TYPE_COUNT,
+    QUOTA_NATIVE_COUNT = QUOTA_REQUEST_NS
+};
+
+struct quota_info {
+    const char *name;
+    const char *json_name;
+    const char *kafka_name;
+    uint32_t scale; /* The entry's `number` is the value under these names times this. */
+};
 
 /* The `type` of an ACL. A table is a topic. */
 enum acl_resource {
@@ -44,7 +65,8 @@ enum acl_resource {
     ACL_GROUP = 3,
     ACL_CLUSTER = 4,
     ACL_TRANSACTIONAL_ID = 5,
-    ACL_RESOURCE_END
+    ACL_RESOURCE_END,
+    ACL_STORED_RESOURCE_END = 8 /* Kafka also has delegation tokens and their users. */
 };
 
 enum acl_pattern { ACL_LITERAL = 3, ACL_PREFIXED = 4 };
@@ -63,14 +85,16 @@ enum acl_operation {
     ACL_DESCRIBE_CONFIGS,
     ACL_ALTER_CONFIGS,
     ACL_IDEMPOTENT_WRITE,
-    ACL_OPERATION_END
+    ACL_OPERATION_END,
+    ACL_STORED_OPERATION_END = 16 /* Likewise for tokens and two-phase commit. */
 };
 
-/* Names such as "topic", "describe-configs" and "produce-bytes". Unused numbers have NULL. */
-extern const char *const acl_resource_names[ACL_RESOURCE_END];
-extern const char *const acl_operation_names[ACL_OPERATION_END];
-extern const char *const quota_names[QUOTA_TYPE_COUNT];
+/* Names such as "topic" and "describe-configs". Unused numbers have NULL. */
+extern const char *const acl_resource_names[ACL_STORED_RESOURCE_END];
+extern const char *const acl_operation_names[ACL_STORED_OPERATION_END];
 extern const char *const credential_names[CREDENTIAL_TOKEN + 1];
+
+extern const struct quota_info quota_infos[QUOTA_TYPE_COUNT];
 
 /* Entries, sorted by user and then by kind. */
 struct access_table {
@@ -88,11 +112,25 @@ struct acl_action {
 /** Return whether @entry is a quota for a Kafka client id. */
 static inline bool access_is_client_quota(const struct wire_access *entry)
 {
-    return entry->kind == ACCESS_QUOTA && entry->name.count > 0;
+    return entry->kind == ACCESS_QUOTA && entry->type != QUOTA_CONNECTIONS && entry->name.count > 0;
 }
 
 /** Return the entries of @table that name @user. */
 struct access_table access_of_user(struct access_table table, struct bytes user);
+
+/** Return the most specific quota of @type that @user has for @client_id, or NULL. @client_id is
+ * NULL unless the client speaks Kafka's protocol. */
+const struct wire_access *access_find_quota(struct access_table table,
+                                            const char *user,
+                                            const char *client_id,
+                                            enum quota_type type);
+
+/** Return the quota of connections that applies to @address ("host:port"), or NULL. */
+const struct wire_access *access_find_connection_quota(struct access_table table,
+                                                       const char *address);
+
+/** Return the value of @quota in the unit of its names. */
+double access_quota_value(const struct wire_access *quota);
 
 /** Return whether the ACLs in @table let @user, connected from @address ("host:port"), perform
  * @action. As in Kafka, that takes an ACL that allows it and none that denies it. If the
@@ -108,6 +146,11 @@ bool acl_covers(const struct wire_access *acl, struct bytes name);
 
 /** Return PYR_ERR_INVALID, with the reason, if the untrusted @entry must not be stored. */
 MUST_CHECK enum pyr_err access_check(const struct wire_access *entry, struct pyr_error *reterr);
+
+/** Like access_check, but also refuse the entries that only Kafka's tools may make. Version 0.2.0
+ * cannot read those. */
+MUST_CHECK enum pyr_err access_check_native(const struct wire_access *entry,
+                                            struct pyr_error *reterr);
 
 /** Describe the valid @entry, without its secrets: "allow alice to read topic 'orders'". */
 void access_format(const struct wire_access *entry, struct strbuf *text);

@@ -876,6 +876,7 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
         if (!channel->stream.tls) {
             session_set_certificate(channel->service, NULL);
         }
+        apply_quota(channel);
     }
 }
 

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests of the broker settings that Kafka's tools read and change, and of reassignment throttles."""
+"""Tests of the broker settings that Kafka's tools read and change, of reassignment throttles, and of Kafka's own quotas."""
 import json
+import struct
 import time
 import unittest
 
@@ -106,6 +107,40 @@ class Settings(unittest.TestCase):
         self.assertEqual(self.leaders("stopped"), [1, 1])
         self.assertEqual(self.alter(BROKER, "2", {"follower.replication.throttled.rate": str(100 * MIB)}), 0)
         harness.wait_for("both partitions have moved", lambda: self.leaders("stopped") == [2, 2])
+
+    def set_quota(self, entity, key, value):
+        """Set a quota until the end of the test, and wait until node 1 describes it."""
+        def alter(**change):
+            entry = {"entity": [{"entity_type": entity[0], "entity_name": entity[1]}], "ops": [{"key": key, **change}]}
+            self.assertEqual(self.call("alter_quotas", entries=[entry])["entries"][0]["error_code"], 0)
+        bits = struct.unpack(">q", struct.pack(">d", value))[0]
+        alter(value=bits)
+        self.addCleanup(alter, remove=True)
+        wanted = [{"entity_type": entity[0], "match_type": 0, "match": entity[1]}]
+        harness.wait_for("the quota is set", lambda: [entry["values"] for entry in self.call("describe_quotas", components=wanted)["entries"]]
+                         == [[{"key": key, "value": bits}]])
+
+    def test_mutation_quota(self):
+        """quotas: creating more partitions than controller_mutation_rate allows delays the client"""
+        self.set_quota(("client-id", "test"), "controller_mutation_rate", 2.5)
+        topic = {"name": "many", "num_partitions": 5, "replication_factor": 1}
+        self.assertEqual(self.call("create_topics", timeout_ms=30000, topics=[topic], validate_only=True)["throttle_time_ms"], 0)
+        self.assertIn(self.call("create_topics", timeout_ms=30000, topics=[topic])["throttle_time_ms"], range(500, 1001))
+        self.assertIn("controller-mutation quota of client id 'test': 2.5 per second", self.native("user", "list"))
+
+    def test_time_quota(self):
+        """quotas: requests that take more time than request_percentage allows delay the client"""
+        self.set_quota(("client-id", "test"), "request_percentage", 0.01)
+        resources = [{"resource_type": BROKER, "resource_name": "1"}]
+        harness.wait_for("the client is throttled", lambda: self.call("describe_configs", resources=resources)["throttle_time_ms"] > 0)
+
+    def test_connection_quota(self):
+        """quotas: connections beyond the connection_creation_rate of an address are delayed"""
+        self.set_quota(("ip", harness.HOST), "connection_creation_rate", 10)
+        begun = time.monotonic()
+        for _ in range(25):
+            self.call("metadata", topics=[])
+        self.assertGreater(time.monotonic() - begun, 1)
 
     def test_wrong_destination(self):
         """ApiVersions: a client that expects another node or cluster is told to bootstrap again"""

@@ -48,7 +48,7 @@ static bool add_acl(struct migration *migration,
         migration->source.unknown_resources == 1U << ACL_TRANSACTIONAL_ID) {
         acl.type = ACL_TRANSACTIONAL_ID;
     }
-    if (access_check(&acl, &error) == PYR_OK) {
+    if (access_check_native(&acl, &error) == PYR_OK) {
         list->entries[list->count++] = acl;
         return true;
     }

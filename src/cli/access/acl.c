@@ -160,6 +160,9 @@ static enum pyr_err change_acls(struct client *client,
             reterr, PYR_ERR_NOT_FOUND,
             "no ACL matches; --prefix, --deny and --host must match too (see pyralog acl list)");
     }
+    for (uint32_t index = 0; is_add && index < selection->count; index++) {
+        TRY(access_check_native(&selection->acls[index], reterr));
+    }
     return client_access_alter(client, selection->acls, selection->count, reterr);
 }
 

@@ -15,7 +15,7 @@
 struct user_options {
     const char *new_password_file;
     const char *client_id;
-    int64_t quotas[QUOTA_TYPE_COUNT]; /* -1 if the option was not given. */
+    int64_t quotas[QUOTA_NATIVE_COUNT]; /* -1 if the option was not given. */
 };
 
 static const struct user_options initial_user_options = {.quotas = {-1, -1, -1}};
@@ -111,13 +111,13 @@ static void warn_without_logins(struct cli_session *session)
 static enum pyr_err quota_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct user_options *options = session->options;
-    struct wire_access entries[QUOTA_TYPE_COUNT];
+    struct wire_access entries[QUOTA_NATIVE_COUNT];
     uint32_t count = 0;
     const char *user = session->args.operands[0];
     if (!user[0] && !options->client_id) {
         return err_set(reterr, PYR_ERR_INVALID, "USER is empty; name a user, or add --client-id");
     }
-    for (uint32_t type = 0; type < QUOTA_TYPE_COUNT; type++) {
+    for (uint32_t type = 0; type < QUOTA_NATIVE_COUNT; type++) {
         if (options->quotas[type] >= 0) {
             entries[count++] = (struct wire_access){
                 .is_deletion = options->quotas[type] == 0,
@@ -228,15 +228,22 @@ static enum pyr_err token_run(struct cli_session *session, struct pyr_error *ret
     return err;
 }
 
+/* Return whether @entry is a quota that the table of users has a column for. */
+static bool has_column(const struct wire_access *entry)
+{
+    return entry->kind == ACCESS_QUOTA && entry->type < QUOTA_NATIVE_COUNT &&
+           !access_is_client_quota(entry);
+}
+
 static void print_user(struct access_table user)
 {
-    struct formatted quotas[QUOTA_TYPE_COUNT] = {{"-"}, {"-"}, {"-"}};
+    struct formatted quotas[QUOTA_NATIVE_COUNT] = {{"-"}, {"-"}, {"-"}};
     char data[1024];
     struct strbuf logins = strbuf_of(data, sizeof data);
     unsigned acl_count = 0;
     for (const struct wire_access *at = user.entries; at < user.entries + user.count; at++) {
         acl_count += at->kind == ACCESS_ACL;
-        if (at->kind == ACCESS_QUOTA && !access_is_client_quota(at)) {
+        if (has_column(at)) {
             quotas[at->type] =
                 at->type == QUOTA_REQUESTS ? format_count(at->number) : format_bytes(at->number);
         } else if (at->kind == ACCESS_CREDENTIAL) {
@@ -270,7 +277,7 @@ static enum pyr_err run_user_list(struct cli_session *session, struct pyr_error 
     for (uint32_t index = 0; index < table.count; index++) {
         char data[1024];
         struct strbuf text = strbuf_of(data, sizeof data);
-        if (access_is_client_quota(&table.entries[index])) {
+        if (table.entries[index].kind == ACCESS_QUOTA && !has_column(&table.entries[index])) {
             access_format(&table.entries[index], &text);
             (void)puts(data);
         }

@@ -183,5 +183,8 @@ void session_cancel_turns(struct session *session);
 /** Return whether any user of @session's node has a quota. */
 bool session_has_quotas(const struct session *session);
 
+/** Return whether a quota of @type applies to @session. */
+bool session_has_quota(const struct session *session, enum quota_type type);
+
 /** Return for how long the server must not read from the client of @session, or 0. */
 uint32_t session_throttle_ms(const struct session *session);

@@ -48,33 +48,6 @@ static uint64_t excess_ns(uint64_t value_ns, uint64_t limit_ns)
     return value_ns > limit_ns ? value_ns - limit_ns : 0;
 }
 
-/* Return the most specific quota of @type that @user has for the client id of @session, or NULL. */
-static const struct wire_access *find_quota_entry(const struct session *session,
-                                                  const char *user,
-                                                  enum quota_type type)
-{
-    const struct access_table table =
-        access_of_user(service_metadata(session->broker)->access, bytes_of_text(user));
-    const struct wire_access *found = NULL;
-
-    for (uint32_t index = 0; index < table.count; index++) {
-        const struct wire_access *entry = &table.entries[index];
-        if (entry->kind != ACCESS_QUOTA || entry->type != type) {
-            continue;
-        }
-        /* An empty name sorts first, so that ACCESS_ANY replaces it. */
-        if (entry->name.count == 0 ||
-            (session->client_id && bytes_equal(entry->name, bytes_of_text(ACCESS_ANY)))) {
-            found = entry;
-        } else if (session->client_id &&
-                   bytes_equal(entry->name, bytes_of_text(session->client_id))) {
-            /* cppcheck-suppress returnDanglingLifetime ; the entries belong to the view. */
-            return entry;
-        }
-    }
-    return found;
-}
-
 bool session_has_quotas(const struct session *session)
 {
     return service_metadata(session->broker)->has_quotas;
@@ -92,20 +65,38 @@ void session_set_client_id(struct session *session, struct bytes id)
     }
 }
 
+static struct quota connection_quota_of(const struct session *session)
+{
+    const struct wire_access *entry =
+        access_find_connection_quota(service_metadata(session->broker)->access, session->address);
+    uint64_t rate = entry ? entry->number : 0;
+
+    return (struct quota){rate, rate << 32 | checksum_crc32c(0, session_host(session)),
+                          session->broker->node->access->client_slots};
+}
+
 /* Return the quota of @type that applies to @session, by Kafka's order of precedence. */
 static struct quota quota_of(const struct session *session, enum quota_type type)
 {
     struct access_control *access = session->broker->node->access;
-    if (!session_has_quotas(session) || !access || (access->is_enabled && !session->user)) {
+    if (!session_has_quotas(session) || !access) {
         return (struct quota){0};
     }
+    if (type == QUOTA_CONNECTIONS) {
+        return connection_quota_of(session);
+    }
+    if (access->is_enabled && !session->user) {
+        return (struct quota){0};
+    }
+    const struct access_table table = service_metadata(session->broker)->access;
+    const char *id = session->client_id;
     bool has_defaults = !(access->is_enabled && session->is_trusted);
     const struct wire_access *entry =
-        session->user ? find_quota_entry(session, session->user, type) : NULL;
+        session->user ? access_find_quota(table, session->user, id, type) : NULL;
     if (!entry && has_defaults) {
-        entry = find_quota_entry(session, ACCESS_ANY, type);
+        entry = access_find_quota(table, ACCESS_ANY, id, type);
     }
-    entry = entry ? entry : find_quota_entry(session, "", type);
+    entry = entry ? entry : access_find_quota(table, "", id, type);
     if (!entry || (!has_defaults && entry->user.count == 0 &&
                    bytes_equal(entry->name, bytes_of_text(ACCESS_ANY)))) {
         return (struct quota){0};
@@ -183,6 +174,11 @@ static void pause_until(struct session *session, uint64_t resume_ns)
         session->resume_ns = resume_ns;
         report_pause(session);
     }
+}
+
+bool session_has_quota(const struct session *session, enum quota_type type)
+{
+    return quota_of(session, type).rate > 0;
 }
 
 void session_charge(struct session *session, enum quota_type type, uint64_t amount)

@@ -54,11 +54,11 @@ static enum pyr_err delete_user(struct http_request *request, struct pyr_error *
 
 static enum pyr_err alter_quotas(struct http_request *request, struct pyr_error *reterr)
 {
-    static const char *const names[QUOTA_TYPE_COUNT] = {"produce_bytes", "fetch_bytes", "requests"};
-    struct wire_access entries[QUOTA_TYPE_COUNT];
+    struct wire_access entries[QUOTA_NATIVE_COUNT];
     uint32_t count = 0;
-    for (size_t type = 0; type < QUOTA_TYPE_COUNT; type++) {
-        int64_t rate = body_take_int(request->state, names[type], BODY_NATURAL, reterr);
+    for (size_t type = 0; type < QUOTA_NATIVE_COUNT; type++) {
+        int64_t rate =
+            body_take_int(request->state, quota_infos[type].json_name, BODY_NATURAL, reterr);
         entries[count] = (struct wire_access){.is_deletion = rate == 0,
                                               .user = bytes_of_text(request->args[0]),
                                               .kind = ACCESS_QUOTA,
@@ -107,6 +107,7 @@ static enum pyr_err create_acl(struct http_request *request, struct pyr_error *r
 {
     const struct wire_access acl = take_acl(request->state, reterr);
     TRY(body_finish(request->state, reterr));
+    TRY(access_check_native(&acl, reterr));
     (void)fputs("{}\n", request->out);
     request->status = 201;
     return client_access_alter(request->client->client, &acl, 1, reterr);

@@ -435,13 +435,14 @@ void kafka_handle_alter_scram(struct kafka_call *call)
 
 enum { MATCH_NAME, MATCH_DEFAULT, MATCH_ALL };
 
-enum { ENTITY_USER, ENTITY_CLIENT, ENTITY_COUNT };
+enum { ENTITY_USER, ENTITY_CLIENT, ENTITY_IP, ENTITY_COUNT };
 
-static const char *const entity_types[ENTITY_COUNT] = {"user", "client-id"};
+static const char *const entity_types[ENTITY_COUNT] = {"user", "client-id", "ip"};
 
-/* Kafka has no rate of requests. It limits the time that they take instead. */
-static const char *const quota_keys[QUOTA_TYPE_COUNT] = {"producer_byte_rate", "consumer_byte_rate",
-                                                         "request_rate"};
+/* The names that make up the entity of a quota. An unknown type of entity has the last index. */
+struct entity {
+    struct bytes names[ENTITY_COUNT + 1];
+};
 
 union quota_bits {
     int64_t bits;
@@ -458,17 +459,25 @@ static uint8_t index_of(struct bytes name, const char *const *names, uint8_t cou
     return index;
 }
 
+static struct entity entity_of(const struct wire_access *quota)
+{
+    struct entity entity = {{quota->user}};
+
+    entity.names[quota->type == QUOTA_CONNECTIONS ? ENTITY_IP : ENTITY_CLIENT] = quota->name;
+    return entity;
+}
+
 static bool matches_quota(const struct kafka_describe_quotas_request *filter,
                           const struct wire_access *quota)
 {
-    const struct bytes names[ENTITY_COUNT + 1] = {quota->user, quota->name};
+    const struct entity entity = entity_of(quota);
     uint32_t part_count = quota->user.count > 0 && quota->name.count > 0 ? 2 : 1;
     bool is_match =
         quota->kind == ACCESS_QUOTA && (filter->strict ? filter->components_count == part_count
                                                        : filter->components_count <= part_count);
     for (uint32_t index = 0; index < filter->components_count && is_match; index++) {
         const struct kafka_quota_component *wanted = &filter->components[index];
-        struct bytes name = names[index_of(wanted->entity_type, entity_types, ENTITY_COUNT)];
+        struct bytes name = entity.names[index_of(wanted->entity_type, entity_types, ENTITY_COUNT)];
         struct bytes match =
             wanted->match_type == MATCH_DEFAULT ? bytes_of_text(ACCESS_ANY) : wanted->match;
         is_match = name.count > 0 && (wanted->match_type == MATCH_ALL || bytes_equal(match, name));
@@ -481,14 +490,17 @@ static int compare_entities(const void *left, const void *right)
     const struct wire_access *one = *(const struct wire_access *const *)left;
     const struct wire_access *other = *(const struct wire_access *const *)right;
     int order = kv_compare(one->user, other->user);
-    return order != 0 ? order : kv_compare(one->name, other->name);
+    order = order != 0 ? order : kv_compare(one->name, other->name);
+    return order != 0 ? order
+                      : (one->type == QUOTA_CONNECTIONS) - (other->type == QUOTA_CONNECTIONS);
 }
 
 static void describe_entity(struct kafka_call *call,
                             const struct wire_access *quota,
                             struct kafka_quota_entry *row)
 {
-    const struct bytes names[ENTITY_COUNT] = {quota->user, quota->name};
+    const struct entity entity = entity_of(quota);
+    const struct bytes *names = entity.names;
 
     KAFKA_RESERVE(call, row, values, QUOTA_TYPE_COUNT);
     KAFKA_RESERVE(call, row, entity, ENTITY_COUNT);
@@ -502,21 +514,19 @@ static void describe_entity(struct kafka_call *call,
     }
 }
 
-/* Return whether Kafka accepts the entity types of @filter. If not, set @outcome. A filter for IP
- * addresses is valid, and matches nothing. */
+/* Return whether Kafka accepts the entity types of @filter. If not, set @outcome. */
 static bool check_quota_filter(const struct kafka_describe_quotas_request *filter,
                                struct kafka_outcome outcome)
 {
     uint32_t ip_count = 0;
 
     for (uint32_t index = 0; index < filter->components_count; index++) {
-        struct bytes type = filter->components[index].entity_type;
-        bool is_ip = bytes_equal(type, bytes_of_text("ip"));
-        if (!is_ip && index_of(type, entity_types, ENTITY_COUNT) == ENTITY_COUNT) {
+        uint8_t type = index_of(filter->components[index].entity_type, entity_types, ENTITY_COUNT);
+        if (type == ENTITY_COUNT) {
             return kafka_reject(outcome, KAFKA_UNSUPPORTED_VERSION,
-                                "the entity type of a quota must be user or client-id");
+                                "the entity type of a quota must be user, client-id or ip");
         }
-        ip_count += is_ip;
+        ip_count += type == ENTITY_IP;
     }
     return ip_count == 0 || filter->components_count == 1 ||
            kafka_reject(outcome, KAFKA_INVALID_REQUEST,
@@ -547,9 +557,9 @@ static void describe_quotas(struct kafka_call *call)
             row = &response->entries[response->entries_count++];
             describe_entity(call, found[index], row);
         }
-        const union quota_bits value = {.rate = (double)found[index]->number};
-        row->values[row->values_count++] =
-            (struct kafka_quota_value){bytes_of_text(quota_keys[found[index]->type]), value.bits};
+        const union quota_bits value = {.rate = access_quota_value(found[index])};
+        row->values[row->values_count++] = (struct kafka_quota_value){
+            bytes_of_text(quota_infos[found[index]->type].kafka_name), value.bits};
     }
 }
 
@@ -558,9 +568,22 @@ void kafka_handle_describe_quotas(struct kafka_call *call)
     kafka_await_metadata(call, describe_quotas);
 }
 
-static bool is_whole_rate(double rate)
+/* Set the type and the number of @quota from @change, and return whether that is valid. */
+static bool take_quota(const struct kafka_quota_change *change, struct wire_access *quota)
 {
-    return rate >= 1 && rate < (double)INT64_MAX && !((double)(int64_t)rate < rate);
+    while (!bytes_equal(change->key, bytes_of_text(quota_infos[quota->type].kafka_name))) {
+        if (++quota->type == QUOTA_TYPE_COUNT) {
+            return false;
+        }
+    }
+    uint32_t scale = quota_infos[quota->type].scale;
+    double number = (union quota_bits){.bits = change->value}.rate * scale;
+
+    if (change->remove || !(number >= 1 && number < (double)INT64_MAX)) {
+        return change->remove;
+    }
+    quota->number = (uint64_t)(scale > 1 ? number + 0.5 : number);
+    return scale > 1 || !((double)quota->number < number);
 }
 
 static void add_quotas(struct kafka_call *call,
@@ -573,25 +596,27 @@ static void add_quotas(struct kafka_call *call,
     for (uint32_t index = 0; index < wanted->entity_count && is_valid; index++) {
         struct bytes name = wanted->entity[index].entity_name;
         uint8_t type = index_of(wanted->entity[index].entity_type, entity_types, ENTITY_COUNT);
-        is_valid = type < ENTITY_COUNT && !names[type].data && (!name.data || name.count > 0);
+        is_valid = type < ENTITY_COUNT && !names[type].data && (!name.data || name.count > 0) &&
+                   (type != ENTITY_IP || wanted->entity_count == 1);
         names[type] = name.data ? name : bytes_of_text(ACCESS_ANY);
     }
+    bool is_ip = names[ENTITY_IP].data != NULL;
     for (uint32_t index = 0; index < wanted->ops_count && is_valid; index++) {
-        const struct kafka_quota_change *change = &wanted->ops[index];
-        const union quota_bits value = {.bits = change->value};
         struct wire_access quota = {.kind = ACCESS_QUOTA,
-                                    .is_deletion = change->remove,
+                                    .is_deletion = wanted->ops[index].remove,
                                     .user = names[ENTITY_USER],
-                                    .name = names[ENTITY_CLIENT],
-                                    .type = index_of(change->key, quota_keys, QUOTA_TYPE_COUNT)};
-        is_valid = quota.type < QUOTA_TYPE_COUNT && (change->remove || is_whole_rate(value.rate));
-        quota.number = is_valid && !change->remove ? (uint64_t)value.rate : 0;
+                                    .name = names[is_ip ? ENTITY_IP : ENTITY_CLIENT]};
+        is_valid =
+            take_quota(&wanted->ops[index], &quota) && is_ip == (quota.type == QUOTA_CONNECTIONS);
         changes_add(call, changes, quota, outcome, KAFKA_INVALID_REQUEST);
     }
     if (!is_valid) {
-        kafka_reject(outcome, KAFKA_INVALID_REQUEST,
-                     "only users and client ids have quotas: producer_byte_rate, "
-                     "consumer_byte_rate and request_rate, each a whole number of at least 1");
+        kafka_reject(
+            outcome, KAFKA_INVALID_REQUEST,
+            "an ip alone can have a connection_creation_rate. Users and client ids can have "
+            "producer_byte_rate, consumer_byte_rate, request_rate, request_percentage and "
+            "controller_mutation_rate. Each must be positive, and only the last two may "
+            "have a fraction");
     }
 }
 

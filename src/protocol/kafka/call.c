@@ -48,6 +48,7 @@ static void run(struct call_state *state, const struct call_op *done)
 {
     jmp_buf on_no_memory;
     jmp_buf *outer = state->on_no_memory; /* Not NULL only inside kafka_run_large. */
+    const uint64_t start_ns = state->is_timed && !outer ? io_now_mono_ns(state->region.io) : 0;
     state->on_no_memory = &on_no_memory;
     if (setjmp(on_no_memory) != 0) {
         kafka_disconnect(
@@ -64,6 +65,10 @@ static void run(struct call_state *state, const struct call_op *done)
         step(&state->call);
     }
     state->on_no_memory = outer;
+    if (start_ns > 0) {
+        uint64_t spent_ns = io_now_mono_ns(state->region.io) - start_ns;
+        session_charge(state->call.session, QUOTA_REQUEST_NS, MIN(spent_ns, (uint64_t)NS_PER_S));
+    }
 }
 
 void call_run_steps(struct call_state *state)

@@ -430,6 +430,7 @@ static struct protocol_session *session_open(struct broker_shard *broker,
     session->service.can_reauthenticate = true;
     session->service.is_kafka = true;
     list_init(&session->calls);
+    session_charge(&session->service, QUOTA_CONNECTIONS, 1);
     return (struct protocol_session *)session;
 }
 
@@ -469,6 +470,7 @@ static void session_receive(struct protocol_session *opaque, const struct broker
         session_set_client_id(&session->service, state->header.client_id);
     }
     session_charge(&session->service, QUOTA_REQUESTS, 1);
+    state->is_timed = session_has_quota(&session->service, QUOTA_REQUEST_NS);
     state->session = session;
     state->frame = *frame;
     state->region = (struct region){.io = io};

@@ -73,6 +73,7 @@ struct call_state {
     size_t charged_bytes; /* The part of `region` and the results that is charged. */
 
     uint64_t start_ns;   /* Until the call starts: since when it has waited for memory, or 0. */
+    bool is_timed;       /* The time that its handler runs counts toward a quota. */
     bool has_waited;     /* The handler has waited for an operation or a timer. */
     struct call_op *ops; /* All operations that were submitted, newest first. */
     /* Operations that have not started, oldest first. They wait because a request may run only a

@@ -13,6 +13,13 @@ static bool check_unique(uint32_t occurrences, struct kafka_outcome outcome)
                                             "the request names the topic more than once");
 }
 
+/* Count @count created or deleted partitions toward the client's controller_mutation_rate. */
+static void charge_mutations(struct kafka_call *call, int64_t count)
+{
+    session_charge(call->session, QUOTA_MUTATIONS,
+                   (uint64_t)MAX(count, 0) * quota_infos[QUOTA_MUTATIONS].scale);
+}
+
 /* -- CreateTopics -- */
 
 static void on_created(struct kafka_call *call, struct op *op, void *ctx)
@@ -26,6 +33,7 @@ static void on_created(struct kafka_call *call, struct op *op, void *ctx)
         return;
     }
     if (!creation->args.is_dry_run) {
+        charge_mutations(call, topic->partition_count);
         memcpy(row->topic_id.value, topic->id.value, TOPIC_ID_BYTES);
     }
     row->num_partitions = topic->partition_count;
@@ -157,9 +165,9 @@ static void on_deleted(struct kafka_call *call, struct op *op, void *ctx)
     struct kafka_delete_topics_result *row = ctx;
     const struct topic_op *deletion = (const struct topic_op *)op;
 
-    (void)call;
     kafka_report(KAFKA_OUTCOME(row), deletion);
     if (deletion->result) {
+        charge_mutations(call, deletion->result->partition_count);
         row->name = bytes_of_text(deletion->result->name);
         memcpy(row->topic_id.value, deletion->result->id.value, TOPIC_ID_BYTES);
     }
@@ -265,6 +273,11 @@ static void grow_topic(struct kafka_call *call,
         const struct kafka_create_partitions_request_assignment *one = &wanted->assignments[index];
         is_valid = kafka_assign(call, op, index, one->broker_ids, one->broker_ids_count,
                                 KAFKA_OUTCOME(row));
+    }
+    const struct view_topic *topic =
+        view_topic_by_name(service_metadata(call->broker), wanted->name);
+    if (is_valid && topic && !request->validate_only && wanted->count <= TOPIC_PARTITIONS_MAX) {
+        charge_mutations(call, (int64_t)wanted->count - topic->topic.partition_count);
     }
     if (is_valid) {
         kafka_submit(call, &op->op, on_grown, row);

@@ -110,6 +110,13 @@ void session_set_client_id(struct session *session, struct bytes id)
     (void)id;
 }
 
+bool session_has_quota(const struct session *session, enum quota_type type)
+{
+    (void)session;
+    (void)type;
+    return false;
+}
+
 void session_charge(struct session *session, enum quota_type type, uint64_t amount)
 {
     (void)session;

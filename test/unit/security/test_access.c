@@ -93,6 +93,8 @@ TEST(access_entries, are_validated)
 
     CHECK_INT(access_check(&good, NULL), PYR_OK);
     for (size_t index = 0; index < 8; index++) {
-        CHECK_INT(access_check(&bad[index], NULL), PYR_ERR_INVALID);
+        bool is_kafka_only = index == 2 || index == 4;
+        CHECK_INT(access_check(&bad[index], NULL), is_kafka_only ? PYR_OK : PYR_ERR_INVALID);
+        CHECK_INT(access_check_native(&bad[index], NULL), PYR_ERR_INVALID);
     }
 }
