@@ -127,7 +127,7 @@ bool membership_try_downgrade(struct membership *group)
     LIST_FOREACH (node, &group->members) {
         const struct member_record *record =
             &container_of(node, struct membership_member, node)->record;
-        if (!member_is_classic(record) || record->epoch != group->epoch) { /* MBR-6 */
+        if (!member_is_classic(record) || record->epoch != group->target_epoch) { /* MBR-6 */
             return false;
         }
     }
@@ -347,7 +347,7 @@ struct membership *membership_load(struct memberships *all,
                                  .kind = kind,
                                  .owner = commit->owner,
                                  .epoch = MAX(head.generation, GROUP_EPOCH_EMPTY), /* GRP-3 */
-                                 .target_epoch = head.target_epoch,
+                                 .target_epoch = MAX(head.target_epoch, GROUP_EPOCH_EMPTY),
                                  .needs_target = head.target_epoch != head.generation,
                                  /* The previous coordinator may have stored only a part. */
                                  .is_target_partial = head.target_epoch != head.generation,

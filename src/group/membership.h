@@ -75,10 +75,11 @@ struct membership {
 
     bool needs_target;
     bool is_target_partial; /* Memory ran out while the target was being stored. */
-    /* A new member may have been told the group epoch without its target, which then needs another
-     * epoch. */
+    /* The previous coordinator left the target to do. Version 0.2.0 may have told a new member the
+     * group epoch all the same, so the target needs another epoch. */
     bool is_target_late;
-    uint64_t target_ns; /* The earliest time for the next target, which limits the CPU use. */
+    bool has_new_partitions; /* The present heartbeat has found some for a share group. */
+    uint64_t target_ns;      /* The earliest time for the next target. */
     /* Members notice a new or deleted topic one by one. To move partitions only once, the target
      * waits until all have seen the metadata up to `awaited_end`, or until `awaited_ns`. */
     int64_t awaited_end;
@@ -304,5 +305,6 @@ enum group_result target_measure(const struct membership *group,
                                  struct bytes topics,
                                  size_t *ret_bytes);
 
-/** Compute the members' targets for the group epoch, if that is needed and due at @now_ns. */
-void target_update(struct membership *group, uint64_t now_ns);
+/** Compute the members' targets for the group epoch, if that is needed and due at @now_ns. The
+ * next ones are then not due for at least @pause_ms. */
+void target_update(struct membership *group, uint64_t now_ns, int64_t pause_ms);

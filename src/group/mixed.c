@@ -119,7 +119,7 @@ enum group_result mixed_serve(struct membership *group,
     if (result != GROUP_OK) {
         return result;
     }
-    target_update(group, request->now_ns);
+    target_update(group, request->now_ns, request->bounds.assignment_ms);
     result = must_rejoin(group, member, request) ? GROUP_REBALANCING : GROUP_OK;
     if (result == GROUP_REBALANCING && !member->is_awaited) {
         member->is_awaited = true;
@@ -234,6 +234,7 @@ struct group_view mixed_classic_view(const struct membership *group)
         is_stable &= bytes_equal(protocol_first(member->record.protocols).name, view.protocol);
     }
     view.kind = GROUP_KIND_CLASSIC;
+    view.generation = group->target_epoch; /* MBR-6 */
     view.state = is_stable ? GROUP_STATE_STABLE : GROUP_STATE_PREPARING_REBALANCE;
     view.leader = leader->id;
     return view;

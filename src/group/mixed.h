@@ -17,8 +17,9 @@
  * Invariants:
  *   MBR-5  After an upgrade, a classic member holds its last assignment and the partitions that it
  *          last reported as owned, because a cooperative member may still be giving those back.
- *   MBR-6  A group is downgraded only when all members have the group epoch, which becomes the
- *          generation. So no member's commit is refused because of the downgrade.
+ *   MBR-6  A group is downgraded only when all members have the epoch of the target, which
+ *          becomes the generation. So no member's commit is refused because of the downgrade.
+ *          A later group epoch, for which there is no target yet, is dropped.
  *
  * Threads and memory: as in membership.h.
  */

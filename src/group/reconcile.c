@@ -163,19 +163,30 @@ static struct membership_member *store_member(struct membership *group,
     return added;
 }
 
+/* Return whether a member needs a new target for @record. @old is NULL if it has just joined. */
+static bool changes_subscription(const struct member_record *old,
+                                 const struct member_record *record)
+{
+    if (!old) { /* Its regular expression may not have been matched yet. */
+        return record->names.count > 0 || record->topics.count > 0;
+    }
+    return old->assignor != record->assignor || !bytes_equal(old->names, record->names) ||
+           !bytes_equal(old->regex, record->regex);
+}
+
 enum group_result membership_subscribe(struct membership *group,
                                        struct membership_member **member,
                                        const struct member_request *request)
 {
     struct member_record record = membership_merge(*member, request);
     const struct member_record *old = *member ? &(*member)->record : NULL;
-    bool is_changed = !old || old->assignor != record.assignor ||
-                      !bytes_equal(old->names, record.names) ||
-                      !bytes_equal(old->regex, record.regex);
+    bool is_changed = changes_subscription(old, &record);
     bool has_new_topics = old && !bytes_equal(old->topics, record.topics);
+    bool has_new_partitions =
+        has_new_topics && count_owned(record.topics, old->topics) < member_set_count(record.topics);
 
-    if (!old) { /* No earlier member with this id has had the next group epoch. */
-        record.epoch = group->epoch + (group->epoch < INT32_MAX);
+    if (!old) { /* An earlier member with this id had a lower epoch, as its removal raised it. */
+        record.epoch = group->epoch;
     }
     enum group_result result = reserve(group, *member, request, &record);
     if (result != GROUP_OK) {
@@ -198,6 +209,7 @@ enum group_result membership_subscribe(struct membership *group,
     if (is_changed || has_new_topics) {
         membership_raise_epoch(group);
     }
+    group->has_new_partitions = has_new_partitions && group->kind == GROUP_KIND_SHARE;
     *member = stored;
     return GROUP_OK;
 }
@@ -231,13 +243,13 @@ static void mark_held(struct bytes target, struct bytes held, bool *is_held)
     }
 }
 
-/* Return the part of the target of @member that no other member holds (MBR-1). */
+/* Return the part of @target that no member other than @member holds (MBR-1). */
 static struct bytes acquire(const struct membership *group,
                             const struct membership_member *member,
+                            struct bytes target,
                             int32_t epoch,
                             struct region *scratch)
 {
-    const struct bytes target = member->record.target;
     struct member_partition *space = region_alloc(scratch, target.count, 1);
     bool *is_held = region_alloc(scratch, member_set_count(target), sizeof *is_held);
     size_t count = 0;
@@ -268,8 +280,9 @@ bool membership_can_acquire(const struct membership *group, const struct members
 {
     const struct member_record *record = &member->record;
     struct region scratch = {.io = group->all->io, .bytes_max = SIZE_MAX};
-    bool can_acquire = record->assigned.count < record->target.count &&
-                       record->assigned.count < acquire(group, member, 0, &scratch).count;
+    bool can_acquire =
+        record->assigned.count < record->target.count &&
+        record->assigned.count < acquire(group, member, record->target, 0, &scratch).count;
 
     region_clear(&scratch);
     return can_acquire;
@@ -278,6 +291,21 @@ bool membership_can_acquire(const struct membership *group, const struct members
 static bool may_still_own(const struct member_request *request, struct bytes set)
 {
     return set.count > 0 && (!request->owned.data || count_owned(request->owned, set) > 0);
+}
+
+/* Return the part of the target in @record whose topics the member still subscribes to. */
+static struct bytes subscribed_target(const struct member_record *record, struct region *scratch)
+{
+    struct member_partition *space = region_alloc(scratch, record->target.count, 1);
+    size_t count = 0;
+
+    for (uint32_t index = 0; space && index < member_set_count(record->target); index++) {
+        const struct member_partition *partition = member_set_at(record->target, index);
+        if (member_set_find_topic(record->topics, &partition->topic)) {
+            space[count++] = *partition;
+        }
+    }
+    return member_set_of(space, count);
 }
 
 /* Return the record of @member after one step toward its target, unless @scratch fails. */
@@ -291,6 +319,9 @@ static struct member_record reconcile(const struct membership *group,
 
     if (!space || may_still_own(request, record.revoking)) {
         return record;
+    }
+    if (group->needs_target) { /* Giving up a topic need not wait for the next target. */
+        record.target = subscribed_target(&record, scratch);
     }
     const struct bytes kept = filter(record.assigned, record.target, true, space); /* MBR-3 */
     const struct bytes lost =
@@ -306,7 +337,8 @@ static struct member_record reconcile(const struct membership *group,
         record.epoch = group->target_epoch;
     }
     bool wants_more = group->kind == GROUP_KIND_CONSUMER && kept.count < record.target.count;
-    record.assigned = wants_more ? acquire(group, member, record.epoch, scratch) : kept;
+    record.assigned =
+        wants_more ? acquire(group, member, record.target, record.epoch, scratch) : kept;
     record.revoking = (struct bytes){0};
     return record;
 }
@@ -359,20 +391,23 @@ enum group_result membership_heartbeat(struct membership *group,
     if (result != GROUP_OK || !member) {
         return result;
     }
-    target_update(group, request->now_ns);
+    target_update(group, request->now_ns, request->bounds.assignment_ms);
 
     struct region scratch = {.io = group->all->io, .bytes_max = SIZE_MAX};
     const struct member_record record = reconcile(group, member, request, &scratch);
     /* librdkafka can drop an assignment that closely follows another one, so it is repeated until
-     * the member reports exactly those partitions. */
+     * the member reports exactly those partitions, except while the next one is pending. */
     bool is_reported =
         request->owned.data && request->owned.count == record.assigned.count &&
         count_owned(request->owned, record.assigned) == member_set_count(record.assigned);
+    bool is_changed = !bytes_equal(member_assignment(group->kind, &record),
+                                   member_assignment(group->kind, &member->record));
     member->is_unconfirmed = !bytes_equal(record.assigned, member->record.assigned) ||
                              (member->is_unconfirmed && !is_reported);
     /* A client repeats its subscription after any failure, when it may have missed a response. */
     bool sends_assignment = given->names.data || given->regex.data ||
-                            given->epoch != record.epoch || member->is_unconfirmed;
+                            given->epoch != record.epoch || is_changed ||
+                            (member->is_unconfirmed && !group->needs_target);
     bool is_stored = !group->is_target_partial && !scratch.has_failed &&
                      membership_update(group, member, &record);
     region_clear(&scratch);

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "assign/assignors.h"
+#include "base/time_units.h"
 #include "group/group_limits.h"
 #include "group/membership.h"
 #include "kv/entry.h"
@@ -285,13 +286,17 @@ static bool is_due(const struct membership *group, uint64_t now_ns)
     return now_ns >= group->target_ns;
 }
 
-void target_update(struct membership *group, uint64_t now_ns)
+void target_update(struct membership *group, uint64_t now_ns, int64_t pause_ms)
 {
-    if (!group->needs_target) {
+    bool has_new_partitions = group->has_new_partitions;
+
+    group->has_new_partitions = false;
+    if (!group->needs_target || (!group->is_target_partial && !is_due(group, now_ns))) {
         return;
     }
-    if (!group->is_target_partial && !is_due(group, now_ns)) {
-        group->is_target_late = true;
+    /* Kafka spends an epoch on initializing new share partitions, and assigns them afterwards. */
+    if (has_new_partitions && !group->is_target_partial) {
+        membership_raise_epoch(group);
         return;
     }
     struct plan plan = {.scratch = {.io = group->all->io, .bytes_max = SIZE_MAX}};
@@ -299,15 +304,17 @@ void target_update(struct membership *group, uint64_t now_ns)
                    assign_and_store(&plan, group);
 
     if (is_done) {
+        uint64_t work_pause_ns = (plan.assign.steps + plan.bytes) * TARGET_PAUSE_NS_PER_STEP;
         if (group->is_target_late) {
             membership_raise_epoch(group);
+            group->is_target_late = false;
         }
         group->target_epoch = group->epoch;
-        group->target_ns = now_ns + ((plan.assign.steps + plan.bytes) * TARGET_PAUSE_NS_PER_STEP);
+        group->target_ns = now_ns + MAX(work_pause_ns, (uint64_t)(pause_ms * NS_PER_MS));
         group->awaited_ns = 0;
         membership_trim(group, 2 * plan.bytes); /* Members that have left may come back. */
         membership_mark_dirty(group);
     }
-    group->needs_target = group->is_target_partial = group->is_target_late = !is_done;
+    group->needs_target = group->is_target_partial = !is_done;
     region_clear(&plan.scratch);
 }

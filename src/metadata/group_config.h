@@ -39,8 +39,11 @@ enum { MIGRATION_BIDIRECTIONAL, MIGRATION_UPGRADE, MIGRATION_DOWNGRADE, MIGRATIO
 struct group_bounds {
     int64_t session_ms_min;
     int64_t session_ms_max;
-    int64_t heartbeat_ms_min; /* Unused in a classic group. */
     int64_t members_max;
+
+    /* These are unused in a classic group. */
+    int64_t heartbeat_ms_min;
+    int64_t assignment_ms; /* The shortest time between two assignments. */
 };
 
 /* The settings in effect for one group. */

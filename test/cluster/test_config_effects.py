@@ -423,7 +423,18 @@ def joins_give(errors, *kinds):
     return lambda cluster: cluster.start() or (lambda: [join_group(cluster, kind, str(at)) for at, kind in enumerate(kinds)] == errors)
 
 
+def delays_the_second_assignment(kind):
+    def joins_at_the_same_epoch(cluster):
+        group = f"g{time.monotonic_ns()}"
+        kafka_call(cluster, "find_coordinator", coordinator_keys=[group])
+        first, second = (kafka_call(cluster, f"{kind}_group_heartbeat", group_id=group, member_id=member, rebalance_timeout_ms=7000,
+                                    subscribed_topic_names=["t"], topic_partitions=[])["member_epoch"] for member in "ab")
+        return first == second > 0
+    return lambda cluster: cluster.start() or (lambda: joins_at_the_same_epoch(cluster))
+
+
 for kind in "consumer", "share":
+    key(f"groups.{kind}_assignment_ms", 600000)(delays_the_second_assignment(kind))
     key(f"groups.{kind}_session_ms_min", 8000)(refuses_group_setting(f"{kind}.session.timeout.ms"))
     key(f"groups.{kind}_session_ms_max", 6000)(refuses_group_setting(f"{kind}.session.timeout.ms"))
     key(f"groups.{kind}_heartbeat_ms_min", 8000)(refuses_group_setting(f"{kind}.heartbeat.interval.ms"))

@@ -182,6 +182,13 @@ class Members(test_auth.Case):
         group = self.describe(connection=member.connection)
         self.assertEqual([group["error_code"], group["members"]], [TOPIC_DENIED, []])
 
+    def test_new_regex(self):
+        """group members: a join is given its named topics, and the matches of a new regular expression follow"""
+        self.create("a")
+        member = Member(self, subscribed_topic_regex=self.name + "a")
+        self.assertEqual([member.beat(), [one["topic_id"] for one in member.fields["topic_partitions"]]], [0, [self.ids[""]]])
+        member.expect("", "a")
+
     def test_slow_regex(self):
         """group members: several heartbeats share the work for an expensive regular expression"""
         suffixes = ["a" * count for count in range(200, 204)]

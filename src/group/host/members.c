@@ -249,6 +249,7 @@ struct resolution {
     const struct op *op;
     struct member_request *request;
     struct member_record wanted;
+    bool is_new_member;
     int64_t resolved_end; /* As in struct membership_member. */
     struct region scratch;
     struct topic_scan *scan; /* The complete scan for `wanted.regex`, or NULL. */
@@ -307,6 +308,9 @@ static enum pyr_err match_regex(struct resolution *work, struct pyr_error *reter
     bool is_same =
         strcmp(rights, scan->rights) == 0 &&
         bytes_equal(pattern, (struct bytes){(const uint8_t *)(scan + 1), scan->regex_bytes});
+    if (!is_same && work->is_new_member) {
+        return PYR_OK; /* As in Kafka, a join does not wait for a new expression to be matched. */
+    }
     if (!is_same && scan->is_running && scan->used_ns + NS_PER_S > work->broker->now_ns) {
         return PYR_OK; /* Another member's scan must finish first. */
     }
@@ -325,7 +329,8 @@ static enum pyr_err match_regex(struct resolution *work, struct pyr_error *reter
     return PYR_OK;
 }
 
-/* Add the topics of the member's subscription to the request, unless they are not known yet. */
+/* Add the topics of the member's subscription to the request, unless they are not known yet. A
+ * new member has nothing to lose, so it starts with the topics that it names. */
 static enum pyr_err resolve(struct resolution *work, struct pyr_error *reterr)
 {
     const struct metadata_view *view = service_metadata(work->broker);
@@ -335,8 +340,9 @@ static enum pyr_err resolve(struct resolution *work, struct pyr_error *reterr)
         TRY(match_regex(work, reterr));
     }
     int64_t end = work->scan ? work->scan->metadata_end : view->applied_end;
+    bool is_partial = has_regex && !work->scan;
     /* Metadata that is older than the previous coordinator's would take topics away. */
-    if ((has_regex && !work->scan) || end < work->wanted.metadata_end) {
+    if ((is_partial && !work->is_new_member) || end < work->wanted.metadata_end) {
         return PYR_OK;
     }
     size_t id_count = work->scan ? work->scan->id_count : 0;
@@ -358,7 +364,7 @@ static enum pyr_err resolve(struct resolution *work, struct pyr_error *reterr)
         }
     }
     work->request->given.topics = member_set_sort(topics, count);
-    work->request->given.metadata_end = end;
+    work->request->given.metadata_end = is_partial ? 0 : end;
     return PYR_OK;
 }
 
@@ -409,6 +415,7 @@ enum group_result members_serve(struct groups *groups,
                               .op = op,
                               .request = request,
                               .wanted = membership_merge(member, request),
+                              .is_new_member = !member,
                               .resolved_end = -1,
                               .scratch = {.io = broker->io, .bytes_max = OP_RESULTS_BYTES_MAX}};
     bool is_routine = member && request->given.epoch > 0 &&

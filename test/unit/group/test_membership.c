@@ -45,6 +45,7 @@ static struct {
     uint32_t topic_count;
     uint32_t partition_count; /* Per topic. */
     uint32_t revoked_count;
+    int64_t assignment_ms;
     uint64_t failing_allocation;
     struct client clients[CLIENTS];
 } world;
@@ -146,7 +147,7 @@ static enum group_result beat_as(struct client *client, bool is_full)
         .owned = member_set_of(owned, count),
         .session_ms = SESSION_MS,
         .interval_ms = 5000,
-        .bounds.members_max = GROUP_MEMBERS_MAX,
+        .bounds = {.members_max = GROUP_MEMBERS_MAX, .assignment_ms = world.assignment_ms},
         .now_ns = world.now_ns};
     struct membership_member *member = NULL;
     struct member_response response = {0};
@@ -257,6 +258,47 @@ TEST(membership, assigns_a_new_topic_when_all_members_have_seen_it)
     world.revoked_count = 0;
     world.topic_count = 2;
     CHECK(settle(3) == 0xfff && world.revoked_count == 0);
+    stop();
+}
+
+TEST(membership, assigns_the_changes_of_an_interval_together)
+{
+    struct client *a = start(GROUP_KIND_CONSUMER, 1, 3);
+
+    world.assignment_ms = 1000;
+    CHECK(beat(a) == GROUP_OK && a->epoch == 2);
+    CHECK(beat(a + 1) == GROUP_OK && a[1].epoch == 2);
+    const struct client earlier = a[1];
+    leave(a + 1, MEMBER_EPOCH_LEAVE);
+    CHECK(beat(a + 1) == GROUP_OK && beat(a + 2) == GROUP_OK);
+    CHECK_INT(commit(&earlier, earlier.epoch, 0), GROUP_STALE_EPOCH); /* MBR-4 */
+    pass(900);
+    CHECK(beat(a) == GROUP_OK && a->owned == 7);
+    pass(100);
+    CHECK(settle(3) == 7 && a->epoch == 6 && world.revoked_count == 2);
+    stop();
+}
+
+TEST(membership, takes_a_topic_away_before_the_interval_ends)
+{
+    for (enum group_kind kind = GROUP_KIND_CONSUMER; kind <= GROUP_KIND_SHARE; kind++) {
+        struct client *a = start(kind, 2, 1);
+        world.assignment_ms = 1000;
+        CHECK_INT(settle(1), 3);
+        world.topic_count = 1;
+        CHECK(beat(a) == GROUP_OK && a->epoch == 2 && a->owned == 1);
+        stop();
+    }
+}
+
+TEST(membership, assigns_new_share_partitions_in_the_next_heartbeat)
+{
+    struct client *a = start(GROUP_KIND_SHARE, 1, 1);
+
+    CHECK_INT(settle(1), 1);
+    world.topic_count = 2;
+    CHECK(beat(a) == GROUP_OK && a->owned == 1);
+    CHECK(beat(a) == GROUP_OK && a->epoch == 4 && a->owned == 3);
     stop();
 }
 
@@ -382,7 +424,7 @@ TEST(membership, serves_the_largest_group_and_refuses_more)
     }
     pass(1000);
     uint64_t start_ns = io_now_mono_ns(world.all.io);
-    target_update(world.group, world.now_ns);
+    target_update(world.group, world.now_ns, 0);
     print_message("# the target took %.1f ms\n",
                   (double)(io_now_mono_ns(world.all.io) - start_ns) / NS_PER_MS);
     CHECK_INT(member_set_count(
@@ -457,7 +499,7 @@ TEST(mixed, removes_a_classic_member_that_is_silent_or_does_not_rejoin)
 }
 
 /* Checks MBR-6. */
-TEST(mixed, downgrades_once_all_members_have_the_group_epoch)
+TEST(mixed, downgrades_once_all_members_have_the_target_epoch)
 {
     struct client *a = start(GROUP_KIND_CONSUMER, 1, 1);
     a[1].protocols = PROTOCOLS(PROTOCOL("y"));
@@ -475,6 +517,18 @@ TEST(mixed, downgrades_once_all_members_have_the_group_epoch)
     CHECK(bytes_equal(view.protocol, bytes_of_text("y")));
     pass(SESSION_MS);
     CHECK_INT(world.group->member_count, 2);
+    stop();
+}
+
+TEST(mixed, downgrades_without_waiting_for_the_next_target)
+{
+    struct client *a = start(GROUP_KIND_CONSUMER, 1, 1);
+
+    world.assignment_ms = 1000;
+    CHECK(beat(a) == GROUP_OK && rejoin(a + 1) == 0);
+    leave(a, MEMBER_EPOCH_LEAVE);
+    const struct group_view view = mixed_classic_view(world.group);
+    CHECK(view.generation == a[1].epoch && view.state == GROUP_STATE_PREPARING_REBALANCE);
     stop();
 }
 

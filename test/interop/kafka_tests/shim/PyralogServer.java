@@ -89,9 +89,11 @@ final class PyralogServer implements Server {
         settings.put("network.kafka_address", "off");
         settings.put("network.kafka_listeners", JSON.writeValueAsString(listeners(node)));
         settings.put("storage.shards", 1);
-        settings.put("replication.quorum.replication_factor", 1);  // Kafka's default, as are the next two.
+        settings.put("replication.quorum.replication_factor", 1);  // Kafka's default, as are the next four.
         settings.put("groups.consumer_heartbeat_ms_min", 5000);
         settings.put("groups.share_heartbeat_ms_min", 5000);
+        settings.put("groups.consumer_assignment_ms", 1000);
+        settings.put("groups.share_assignment_ms", 1000);
         if (Security.needsLogins(node)) {
             settings.put("auth.enabled", true);
             settings.put("auth.admin_password_file", writeFile(node, "password", Security.password(Security.ADMIN)));

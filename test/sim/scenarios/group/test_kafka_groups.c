@@ -472,6 +472,9 @@ TEST(kafka_groups, keep_a_consumer_that_joins_while_its_group_is_deleted)
     SEND(&members[1], DeleteGroups, delete_groups, 2, .groups_names = &name,
          .groups_names_count = 1);
     send_consumer_heartbeat(members);
+    members->generation = await(members)->consumer_group_heartbeat.member_epoch;
+    CHECK(members->generation > 0);
+    send_consumer_heartbeat(members); /* This one matches the regular expression. */
     const struct kafka_consumer_group_heartbeat_response *joined =
         &await(members)->consumer_group_heartbeat;
     CHECK_INT(joined->error_code, KAFKA_NONE);
@@ -485,7 +488,7 @@ TEST(kafka_groups, expire_a_silent_consumer_after_all_nodes_have_restarted)
     struct member *member = start(0);
     send_consumer_heartbeat(member);
     member->generation = await(member)->consumer_group_heartbeat.member_epoch;
-    CHECK_INT(member->generation, 2);
+    CHECK_INT(member->generation, 1);
 
     for (int32_t number = 0; number < NODES; number++) {
         cluster_sim_crash(fixture.cluster, number);
