@@ -229,7 +229,9 @@ static void partition_fill(struct kafka_call *call,
             continue;
         }
         replicas[row->replica_nodes_count++] = replica.value;
-        if ((leader.in_sync >> index & 1) != 0) {
+        /* As in Kafka, a node that has stopped is out of sync at once. Its leader notices later. */
+        bool has_stopped = view->is_current && !view_node_is_listed(view, replica);
+        if ((leader.in_sync >> index & 1) != 0 && !has_stopped) {
             in_sync[row->isr_nodes_count++] = replica.value;
         } else if (!view_node_is_alive(view, replica)) {
             offline[row->offline_replicas_count++] = replica.value;
