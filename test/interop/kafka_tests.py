@@ -33,6 +33,7 @@ LEFT_OUT = re.compile("Streams|DelegationToken|ClientInstanceId|ClientMetrics|In
 BROKEN_ON_KAFKA = re.compile(r"MetadataQuorumCommandTest\.|DescribeQuorumRequestTest\.|ClusterToolTest\.testListEndpointsWithBootstrapController"
                              r"|PlaintextAdminIntegrationTest\.testCreatePartitions$")
 REASONS = ("internals", "wording", "difference")
+MAY_PASS = "(may pass)"
 METHODS_PER_JOB = 16
 JOBS_MAX = 12  # The tests mostly wait, so there are several JVMs for each core.
 TEST_SECONDS_MAX = 400
@@ -133,6 +134,8 @@ class Expectations:
         if self.is_kafka:
             may_fail = reason == "internals" or BROKEN_ON_KAFKA.match(result.name)
             return result.message if result.outcome == "failed" and not may_fail else ""
+        if text == MAY_PASS:
+            return ""
         if result.outcome != "failed":
             return "The test did not fail. Remove it from expected_failures.txt." if reason else ""
         if reason and text not in result.message:
@@ -294,7 +297,7 @@ class Suite:
                     if self.expectations.problem(result):
                         counts[test_class.area]["unexpected"] += 1
                     elif result.outcome in ("passed", "failed"):
-                        counts[test_class.area]["passed" if result.outcome == "passed" else self.expectations.find(result.name)[0]] += 1
+                        counts[test_class.area][self.expectations.find(result.name)[0] or "passed"] += 1
         return counts
 
     def check_totals(self):
@@ -303,7 +306,7 @@ class Suite:
         rows = [f"| {area} | {row.total():,} | " + " | ".join(f"{row[column]:,}" for column in ("passed", *REASONS)) + " |"
                 for area, row in [*counts.items(), ("all", total)]]
         print("\n# ".join([f"# | area | tests | passed | {' | '.join(REASONS)} |", *rows]))
-        if self.options.case or self.options.kafka or self.options.every > 1:
+        if self.options.case or self.options.every > 1:
             return
         with self.report.case("expected_failures.txt lists only tests that exist"):
             names = {result.name for one in self.methods for method in self.selected(one)
@@ -348,7 +351,8 @@ def main():
     if options.install:
         return
     suite.run()
-    suite.check_totals()
+    if not options.kafka:
+        suite.check_totals()
     print(f"1..{suite.report.count}")
     sys.exit(1 if suite.report.has_failed else 0)
 

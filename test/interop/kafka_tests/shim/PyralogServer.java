@@ -109,6 +109,8 @@ final class PyralogServer implements Server {
                 settings.put(key, node.setting(name));
             }
         });
+        // One test lowers this bound further than Pyralog allows, but uses no session that short.
+        settings.computeIfPresent("groups.classic_session_ms_min", (key, ms) -> Math.max(Integer.parseInt(ms.toString()), 100));
         return settings;
     }
 
