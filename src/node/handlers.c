@@ -40,7 +40,6 @@ static const struct op_handler node_handlers[] = {
     {OP_CONFIG_ALTER, .start = forwarder_start, .evaluate = controller_change_config},
     {OP_CONFIG_LIST, .start = controller_list_config},
     {OP_GROUP_CONFIG_ALTER, .start = forwarder_start, .evaluate = controller_change_config},
-    {OP_GROUP_CONFIG_LIST, .start = group_settings_list_start},
     {OP_QUERY_LOG, .start = slow_queries_start},
     {OP_ACCESS_ALTER, .start = forwarder_start, .evaluate = controller_change_access},
     {OP_ACCESS_LIST, .start = access_list_start},

@@ -251,3 +251,8 @@ bool groups_describe(struct groups *groups, struct group_op *op);
 
 /** Delete a group that has no members, and its offsets. */
 bool groups_delete(struct groups *groups, struct group_op *op);
+
+/* -- config_list.c -- */
+
+/** Run OP_GROUP_CONFIG_LIST. */
+void group_settings_list_start(struct broker_shard *broker, struct op *op);

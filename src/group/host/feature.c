@@ -78,6 +78,7 @@ static const struct op_handler group_handlers[] = {
     {OP_GROUP_LIST, ON_COORDINATOR},
     {OP_GROUP_DESCRIBE, ON_COORDINATOR},
     {OP_GROUP_DELETE, ON_COORDINATOR},
+    {OP_GROUP_CONFIG_LIST, .start = group_settings_list_start},
 };
 
 /* -- State -- */

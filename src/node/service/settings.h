@@ -31,6 +31,3 @@ void service_apply_settings(struct broker_shard *broker);
 
 /** Fail @op unless this node is the controller, which alone has every acknowledged change. */
 bool settings_check_controller(struct broker_shard *broker, struct op *op);
-
-/** Run OP_GROUP_CONFIG_LIST. */
-void group_settings_list_start(struct broker_shard *broker, struct op *op);

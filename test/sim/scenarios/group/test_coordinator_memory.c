@@ -3,7 +3,8 @@
  * Tests how groups, offsets, transactional ids and share groups use the memory budget, and how they
  * expire. All names hash to partition 0 of their internal topic.
  *
- * Covers group/host/config_expiry.c, and the charges in group/offsets.c, group/members.c,
+ * Covers group/host/config_expiry.c and group/host/config_list.c,
+ * and the charges in group/offsets.c, group/members.c,
  * group/membership.c, txn/table.c, share/host/leader.c and share/host/sessions.c.
  */
 #include <stdio.h>
