@@ -354,7 +354,7 @@ TEST(kafka_cluster, commits_offsets_by_topic_id_for_the_empty_group)
     create("a", 1, 1);
     (void)ASK(FindCoordinator, "error_code", 0);
     run_seconds(3);
-    CHECK_TEXT(ask(KAFKA_API_OffsetCommit, " error_code ", &commit), "3");
+    CHECK_TEXT(ask(KAFKA_API_OffsetCommit, " error_code ", &commit), "100");
     CHECK_TEXT(ask(KAFKA_API_OffsetFetch, " error_code ", &fetch), "100 0");
     memcpy(&topic.topic_id, &topic_of("a")->topic.id, sizeof topic.topic_id);
     wanted.topic_id = topic.topic_id;

@@ -249,7 +249,9 @@ static bool matches_topic_for(const char *user)
                  .member = bytes_of_text(user)},
         .kind = GROUP_KIND_CONSUMER,
         .request.given = {.rebalance_ms = 5000, .regex = bytes_of_text(".*")}};
+    struct member_heartbeat_op again = join; /* A new expression is matched one heartbeat later. */
     CHECK_INT(run_on_leader(user, find_coordinator(), &join.base.op), STATUS_OK);
+    CHECK_INT(run_on_leader(user, find_coordinator(), &again.base.op), STATUS_OK);
     const struct membership *group = membership_find(
         &groups_of(leader_replica(find_coordinator()))->memberships, join.base.group);
     return memmem(group->scan.data, group->scan.count, &world.topic, TOPIC_ID_BYTES) != NULL;

@@ -456,7 +456,9 @@ TEST(kafka_transactions, are_listed_and_described)
     list = ASK(ListTransactions, list_transactions, 1, NULL, 0, ids, 3, -1, {0});
     CHECK_INT(list->transaction_states_count, 2);
     list = ASK(ListTransactions, list_transactions, 1, .duration_filter = 10);
-    CHECK_INT(list->transaction_states_count, 1);
+    CHECK_INT(list->transaction_states_count, 3);
+    list = ASK(ListTransactions, list_transactions, 1, .duration_filter = INT32_MAX);
+    CHECK_INT(list->transaction_states_count, 2); /* Those that have had no transaction. */
 
     const struct kafka_described_transaction *rows =
         ASK(DescribeTransactions, describe_transactions, 0, names, 2)->transaction_states;
