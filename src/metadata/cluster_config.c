@@ -14,6 +14,8 @@ struct setting_row {
     const char *node_name;
     const char *kafka_name;
     int64_t least;
+
+    enum { SHARED, PER_NODE } scope;
 };
 
 static const struct config_key *node_key(const char *name)
@@ -39,7 +41,7 @@ static struct setting_row row_of(enum cluster_config_key key)
     if (info->group == TOPIC_CONFIG_GROUP_NO_EFFECT) {
         return (struct setting_row){0};
     }
-    return (struct setting_row){info->node_key, info->broker_name, 0};
+    return (struct setting_row){info->node_key, info->broker_name, 0, SHARED};
 }
 
 /* The node's configuration counts cleanup policies from 0, and a topic from PYR_CLEANUP_DELETE. */
@@ -52,6 +54,11 @@ const char *cluster_config_name(enum cluster_config_key key, bool for_kafka)
 {
     const struct setting_row row = row_of(key);
     return (for_kafka && row.kafka_name) || !row.node_name ? row.kafka_name : row.node_name;
+}
+
+bool cluster_config_is_per_node(enum cluster_config_key key)
+{
+    return row_of(key).scope == PER_NODE;
 }
 
 bool cluster_config_has_default(enum cluster_config_key key)

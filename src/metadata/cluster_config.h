@@ -8,7 +8,7 @@
  * value: an hour is topics.defaults.retention_ms=1h, or log.retention.ms=3600000.
  *
  * A name with a suffix, such as log.level@3, sets the value for that node alone, and takes
- * precedence over the value for all nodes. A topic default cannot be set for one node.
+ * precedence over the value for all nodes. Only some settings allow that.
  *
  * Threads: pure functions.
  */
@@ -55,10 +55,7 @@ bool cluster_config_exists(struct bytes name);
 bool cluster_config_has_default(enum cluster_config_key key);
 
 /** Return whether @key can be set for one node alone. */
-static inline bool cluster_config_is_per_node(enum cluster_config_key key)
-{
-    return key < CLUSTER_CONFIG_TOPIC && key != CLUSTER_CONFIG_KAFKA_ADDRESS;
-}
+bool cluster_config_is_per_node(enum cluster_config_key key);
 
 /** Return the type under which Kafka's APIs report @key. */
 enum topic_config_type cluster_config_type(enum cluster_config_key key);

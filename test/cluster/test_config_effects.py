@@ -387,6 +387,14 @@ def returns_leaders(cluster):
     return lambda: partition(cluster)["leader"] == preferred
 
 
+@key("groups.share_sessions_max", 1, beside={"storage.shards": 1})
+def limits_share_sessions(cluster):
+    def refuses_the_second():
+        with kafka_raw.Connection(cluster.kafka_bootstrap) as one, kafka_raw.Connection(cluster.kafka_bootstrap) as other:
+            return [kafka.call("share_fetch", group_id="g", member_id=member * 22)["error_code"] for kafka, member in ((one, "A"), (other, "Q"))] == [0, 133]
+    return cluster.start() or refuses_the_second
+
+
 def group_default(name, value=7000):
     def has_value(cluster):
         with kafka_raw.Connection(cluster.kafka_bootstrap) as kafka:

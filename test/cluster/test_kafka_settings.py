@@ -65,11 +65,11 @@ class Settings(unittest.TestCase):
         for broker, configs in ("2", {"log.retention.ms": "1"}), ("9", {name: "200"}), ("2", {name: "1"}), ("x", {name: "200"}):
             self.assertEqual(self.alter(BROKER, broker, configs), INVALID_REQUEST, (broker, configs))
 
-        replacement = {"resource_type": BROKER, "resource_name": "2", "configs": [{"name": "num.partitions", "value": "4"}]}
+        replacement = {"resource_type": BROKER, "resource_name": "2", "configs": [{"name": "fetch.max.bytes", "value": "4096"}]}
         self.assertEqual(self.call("alter_configs", resources=[replacement])["responses"][0]["error_code"], 0)
         self.await_setting(2, name, ("500", FOR_ALL_BROKERS))
-        self.native("config", "unset", "kafka.default_partitions@2", name)
-        self.await_setting(2, "num.partitions", ("1", STATIC))
+        self.native("config", "unset", "kafka.fetch_bytes_max@2", name)
+        self.await_setting(2, "fetch.max.bytes", (str(8 * MIB), STATIC))
 
     def start_moves(self, topic, throttled_side):
         """Create @topic with two partitions of 4 MiB on node 1, and start moving them to node 2."""

@@ -49,8 +49,7 @@ struct group_config service_group_config(struct broker_shard *broker, struct byt
                                 &broker->node->config);
 }
 
-/* Return the part of the node's rate @key that one shard may use. */
-static uint64_t shard_share(struct broker_shard *broker, enum cluster_config_key key)
+uint64_t service_shard_share(struct broker_shard *broker, enum cluster_config_key key)
 {
     uint32_t shards = broker->node->dir->shards;
     return ((uint64_t)service_setting(broker, key) + shards - 1) / shards;
@@ -60,8 +59,8 @@ void service_apply_settings(struct broker_shard *broker)
 {
     struct broker_tracing *tracing = &broker->tracing.options;
 
-    shard_set_rates(broker->shard, shard_share(broker, CLUSTER_CONFIG_COMPACTION_RATE),
-                    shard_share(broker, CLUSTER_CONFIG_SCRUB_RATE));
+    shard_set_rates(broker->shard, service_shard_share(broker, CLUSTER_CONFIG_COMPACTION_RATE),
+                    service_shard_share(broker, CLUSTER_CONFIG_SCRUB_RATE));
     tracing->slow_ns =
         (uint64_t)service_setting(broker, CLUSTER_CONFIG_SLOW_REQUEST_MS) * NS_PER_MS;
     tracing->sample_one_in = (uint32_t)service_setting(broker, CLUSTER_CONFIG_SAMPLE_ONE_IN);

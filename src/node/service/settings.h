@@ -12,6 +12,9 @@
 /** Return the value of @key: the cluster's if it is set, and otherwise this node's own. */
 int64_t service_setting(struct broker_shard *broker, enum cluster_config_key key);
 
+/** Return the part of the node's limit @key that one shard may use, rounded up. */
+uint64_t service_shard_share(struct broker_shard *broker, enum cluster_config_key key);
+
 /** Return service_setting as text, in the syntax of cluster_config_format. */
 struct topic_config_value service_setting_text(struct broker_shard *broker,
                                                enum cluster_config_key key,

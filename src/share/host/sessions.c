@@ -6,6 +6,7 @@
 #include "base/checksum.h"
 #include "io/budget.h"
 #include "node/internal.h"
+#include "node/service/settings.h"
 #include "share/host/leader.h"
 
 /* A value in the map. The entry's version is the epoch that the next request must have. */
@@ -108,7 +109,10 @@ void share_sessions_clear(struct share_sessions *sessions)
     }
 }
 
-static enum status update_session(struct share_sessions *sessions, struct share_session_op *request)
+/* With a @count_max of 0, any number of sessions may be open. */
+static enum status update_session(struct share_sessions *sessions,
+                                  struct share_session_op *request,
+                                  uint64_t count_max)
 {
     const struct bytes key = {(const uint8_t *)&request->key, sizeof request->key};
     const struct session *caller = request->op.session;
@@ -117,6 +121,9 @@ static enum status update_session(struct share_sessions *sessions, struct share_
 
     if (request->epoch == SHARE_EPOCH_OPEN) {
         end_session(sessions, key);
+        if (count_max > 0 && sessions->map.count >= count_max) {
+            return STATUS_SHARE_SESSIONS_FULL;
+        }
     } else if (!kv_map_get(&sessions->map, key, &old)) {
         return STATUS_SHARE_NO_SESSION;
     } else if (request->epoch != SHARE_EPOCH_CLOSE && request->epoch != old.version) { /* SSN-1 */
@@ -158,7 +165,8 @@ void share_session_start(struct broker_shard *broker, struct op *op)
     struct share_session_op *request = (struct share_session_op *)op;
     struct share_sessions *sessions = &share_shard_of(broker)->sessions;
 
-    enum status status = update_session(sessions, request);
+    enum status status = update_session(sessions, request,
+                                        service_shard_share(broker, CLUSTER_CONFIG_SHARE_SESSIONS));
     request->first = (uint32_t)prng_below(&broker->prng, MAX(request->slots.count, 1));
     op_complete(broker, op, status);
 }

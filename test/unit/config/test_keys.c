@@ -110,6 +110,8 @@ static const struct expected_key expected_keys[] = {
      "-1", "31m"},
     {"groups.share_deliveries_max", AT(node.share_deliveries_max), "5", "1", "25", 25, "0", "26"},
     {"groups.share_locks_max", AT(node.share_locks_max), "2000", "1", "10000", 10000, "0", "10001"},
+    {"groups.share_sessions_max", AT(node.share_sessions_max), "0", "0", "2147483647", INT32_MAX,
+     "-1", "2147483648"},
     {"groups.classic_delay_ms", AT(node.classic_delay_ms), "\"200ms\"", "0", "30m", 1800000, "-1",
      "31m"},
     {"groups.migration_policy", AT(node.migration_policy), "\"bidirectional\"", "upgrade",

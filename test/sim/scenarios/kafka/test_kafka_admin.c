@@ -213,7 +213,7 @@ TEST(kafka_admin, alters_configurations_incrementally)
         {ASK_TOPIC, "retention.ms", "1", -1, "error 42"},
         {"missing", "retention.ms", "1", 0, "error 3"},
         {"4", "leader.replication.throttled.rate", "1000", 0, ""},
-        {"4", "num.partitions", "2", 0, ""},
+        {"4", "num.partitions", "2", 0, "error 42"},
         {"4", "log.retention.ms", "2", 0, "error 42"},
         {"", "num.partitions", "7", 0, ""},
         {"", "num.partitions", "0", 0, "error 42"},
@@ -246,7 +246,7 @@ TEST(kafka_admin, alters_configurations_incrementally)
                                   TOPIC_CONFIG_CLEANUP),
               PYR_CLEANUP_COMPACT_DELETE);
     CHECK_INT(cluster_config_or(&view->shared_config, CLUSTER_CONFIG_PARTITIONS, -1), 7);
-    CHECK_INT(cluster_config_or(&view->config, CLUSTER_CONFIG_PARTITIONS, -1), 2);
+    CHECK_INT(cluster_config_or(&view->config, CLUSTER_CONFIG_LEADER_THROTTLE, -1), 1000);
     CHECK(!view->config.is_set[CLUSTER_CONFIG_TOPIC + TOPIC_CONFIG_RETENTION_MS]);
     cluster_sim_destroy(cluster);
 }
