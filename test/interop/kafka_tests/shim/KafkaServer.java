@@ -21,7 +21,7 @@ final class KafkaServer implements Server {
     /** The test's settings that the shim replaces with its own. */
     private static final String REPLACED_SETTINGS = "(advertised\\.)?listeners|listener\\..*|.*\\.dirs?|(node|broker)\\.id|controller\\.quorum\\..*|sasl\\..*"
         + "|(inter\\.broker|controller)\\.listener.*"
-        + "|security\\.inter\\.broker\\.protocol|principal\\.builder\\.class|authorizer\\.class\\.name";
+        + "|security\\.inter\\.broker\\.protocol|principal\\.builder\\.class|authorizer\\.class\\.name|connections\\.max\\.reauth\\.ms";
     private static final int CONTROLLER_ID = 3000 + BrokerIds.SHIFT;
     private static ClassLoader unpatchedClasses;
 
