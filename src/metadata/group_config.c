@@ -35,7 +35,8 @@ struct group_setting_row {
 #define AT(field)           offsetof(struct group_config, field)
 #define NUMBER(least, most) .range = {least, most}, .type = TOPIC_CONFIG_TYPE_INT
 #define TIME(least, key)    NUMBER(least, GROUP_SESSION_MS_MAX), .default_key = CLUSTER_CONFIG_##key
-#define SESSION(key)        NUMBER(GROUP_SESSION_MS_LOWEST, INT32_MAX), .default_key = CLUSTER_CONFIG_##key
+#define SESSION_RANGE       NUMBER(GROUP_SESSION_MS_LOWEST, INT32_MAX)
+#define SESSION(key)        SESSION_RANGE, .default_key = CLUSTER_CONFIG_##key
 #define WORDS(...)          .words = {__VA_ARGS__}, .type = TOPIC_CONFIG_TYPE_STRING
 #define BOOLEAN             .words = {"false", "true"}, .type = TOPIC_CONFIG_TYPE_BOOLEAN
 
