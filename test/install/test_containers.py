@@ -58,7 +58,7 @@ class Containers(EngineCase):
         self.assertTrue((scratch / "data" / "wal").is_dir())
         scratch.chmod(0o755)
         refused = self.execute("single", "pyralog", "serve", "--set=node.data_dir=/tmp/other")
-        self.assertIn(f"permission denied for user {self.image['User'].split(':')[0]}", refused.stderr)
+        self.assertIn(f"permission denied for user {self.image['User'].split(':')[0]}", refused.stdout)
 
     def test_mapped_ports(self):
         """containers: behind mapped ports, a variable or one command sets the address, and the console and the CLI work"""
