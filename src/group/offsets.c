@@ -942,8 +942,9 @@ enum pyr_err offsets_add_head(struct builder *builder,
                               struct pyr_error *reterr)
 {
     uint8_t value[GROUP_RECORD_SHORT_BYTES_MAX];
-    return offsets_add_group(builder, commit,
-                             (struct bytes){value, group_record_put_short(head, value)}, reterr);
+    size_t value_bytes = group_record_put_short(head, value);
+
+    return offsets_add_group(builder, commit, (struct bytes){value, value_bytes}, reterr);
 }
 
 enum pyr_err offsets_add_share_head(struct builder *builder,

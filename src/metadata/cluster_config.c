@@ -291,38 +291,68 @@ static struct bytes copy_name(struct region *region,
     return region_copy(region, bytes_of_text(name));
 }
 
+/* Return true if the list of settings has a row for @key on @node, which is 0 for all nodes. */
+static bool is_listed(const struct cluster_config *config,
+                      enum cluster_config_key key,
+                      struct node_id node)
+{
+    if (node.value != 0) {
+        return config->is_for_node[key];
+    }
+    return cluster_config_name(key, false) &&
+           (config->is_set[key] || cluster_config_has_default(key));
+}
+
+/* What cluster_config_list() was given, and the rows that it has so far. */
+struct setting_list {
+    const struct metadata_image *meta;
+    const struct cluster_config *defaults;
+    const char *kafka_address;
+    struct region *region;
+    struct wire_cluster_setting *rows;
+    uint32_t count;
+};
+
+static void list_node(struct setting_list *list, struct node_id node)
+{
+    const struct cluster_config config = cluster_config_load(list->meta, node);
+
+    for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
+        if (!is_listed(&config, key, node) || list->count == LISTED_SETTINGS_MAX) {
+            continue;
+        }
+        int64_t number = cluster_config_or(&config, key, list->defaults->numbers[key]);
+        const struct topic_config_value value =
+            key == CLUSTER_CONFIG_KAFKA_ADDRESS
+                ? topic_config_text(bytes_of_text(list->kafka_address))
+                : cluster_config_format(key, number, false);
+        list->rows[list->count++] = (struct wire_cluster_setting){
+            .name = copy_name(list->region, key, false, node),
+            .kafka_name = copy_name(list->region, key, true, node),
+            .value = region_copy(list->region, bytes_of_text(value.text)),
+            .is_set = config.is_set[key],
+            .is_topic_default = key >= CLUSTER_CONFIG_TOPIC};
+    }
+}
+
 struct wire_config_response cluster_config_list(const struct metadata_image *meta,
                                                 const struct cluster_config *defaults,
                                                 const char *kafka_address,
                                                 struct region *region)
 {
-    struct wire_cluster_setting *rows = region_alloc(region, LISTED_SETTINGS_MAX, sizeof *rows);
-    struct wire_config_response list = {.settings = rows};
+    struct setting_list list = {.meta = meta,
+                                .defaults = defaults,
+                                .kafka_address = kafka_address,
+                                .region = region,
+                                .rows =
+                                    region_alloc(region, LISTED_SETTINGS_MAX, sizeof *list.rows)};
     struct cluster_node node = {0}; /* Node 0 stands for all nodes. */
 
-    for (bool has_node = rows != NULL; has_node; has_node = metadata_image_next_node(meta, &node)) {
-        const struct cluster_config config = cluster_config_load(meta, node.id);
-        for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
-            bool has_value = cluster_config_name(key, false) &&
-                             (config.is_set[key] || cluster_config_has_default(key));
-            if (!(node.id.value == 0 ? has_value : config.is_for_node[key]) ||
-                list.setting_count == LISTED_SETTINGS_MAX) {
-                continue;
-            }
-            int64_t number = cluster_config_or(&config, key, defaults->numbers[key]);
-            const struct topic_config_value value =
-                key == CLUSTER_CONFIG_KAFKA_ADDRESS
-                    ? topic_config_text(bytes_of_text(kafka_address))
-                    : cluster_config_format(key, number, false);
-            rows[list.setting_count++] = (struct wire_cluster_setting){
-                .name = copy_name(region, key, false, node.id),
-                .kafka_name = copy_name(region, key, true, node.id),
-                .value = region_copy(region, bytes_of_text(value.text)),
-                .is_set = config.is_set[key],
-                .is_topic_default = key >= CLUSTER_CONFIG_TOPIC};
-        }
+    for (bool has_node = list.rows != NULL; has_node;
+         has_node = metadata_image_next_node(meta, &node)) {
+        list_node(&list, node.id);
     }
-    return list;
+    return (struct wire_config_response){.settings = list.rows, .setting_count = list.count};
 }
 
 struct topic_defaults cluster_config_topic_defaults(const struct cluster_config *config,

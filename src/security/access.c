@@ -112,6 +112,7 @@ const struct wire_access *access_find_quota(struct access_table table,
         if (entry->name.count == 0 || (client_id && is_any(entry->name))) {
             found = entry;
         } else if (client_id && bytes_equal(entry->name, bytes_of_text(client_id))) {
+            /* cppcheck-suppress returnDanglingLifetime ; the entries outlive this view of them. */
             return entry;
         }
     }
@@ -340,30 +341,40 @@ enum pyr_err access_check_native(const struct wire_access *entry, struct pyr_err
 
 #define TEXT(bytes) (int)(bytes).count, (const char *)(bytes).data
 
+static void format_acl(const struct wire_access *entry, struct strbuf *text)
+{
+    strbuf_format(text, "%s %.*s to %s %s", entry->permission == ACL_ALLOW ? "allow" : "deny",
+                  TEXT(entry->user), acl_operation_names[entry->operation],
+                  acl_resource_names[entry->type]);
+    if (entry->type != ACL_CLUSTER) {
+        strbuf_format(text, "%s '%.*s'", entry->pattern == ACL_PREFIXED ? " prefix" : "",
+                      TEXT(entry->name));
+    }
+    if (!is_any(entry->host)) {
+        strbuf_format(text, " from %.*s", TEXT(entry->host));
+    }
+}
+
+static void format_quota(const struct wire_access *entry, struct strbuf *text)
+{
+    strbuf_format(text, "%s quota of ", quota_infos[entry->type].name);
+    strbuf_put_bytes(text, entry->type == QUOTA_CONNECTIONS ? entry->name : entry->user);
+    if (access_is_client_quota(entry)) {
+        strbuf_format(text, "%sclient id '%.*s'", entry->user.count > 0 ? " with " : "",
+                      TEXT(entry->name));
+    }
+    if (!entry->is_deletion) {
+        strbuf_format(text, ": %.15g%s", access_quota_value(entry),
+                      entry->type == QUOTA_REQUEST_NS ? "%" : " per second");
+    }
+}
+
 void access_format(const struct wire_access *entry, struct strbuf *text)
 {
     if (entry->kind == ACCESS_ACL) {
-        strbuf_format(text, "%s %.*s to %s %s", entry->permission == ACL_ALLOW ? "allow" : "deny",
-                      TEXT(entry->user), acl_operation_names[entry->operation],
-                      acl_resource_names[entry->type]);
-        if (entry->type != ACL_CLUSTER) {
-            strbuf_format(text, "%s '%.*s'", entry->pattern == ACL_PREFIXED ? " prefix" : "",
-                          TEXT(entry->name));
-        }
-        if (!is_any(entry->host)) {
-            strbuf_format(text, " from %.*s", TEXT(entry->host));
-        }
+        format_acl(entry, text);
     } else if (entry->kind == ACCESS_QUOTA) {
-        strbuf_format(text, "%s quota of ", quota_infos[entry->type].name);
-        strbuf_put_bytes(text, entry->type == QUOTA_CONNECTIONS ? entry->name : entry->user);
-        if (access_is_client_quota(entry)) {
-            strbuf_format(text, "%sclient id '%.*s'", entry->user.count > 0 ? " with " : "",
-                          TEXT(entry->name));
-        }
-        if (!entry->is_deletion) {
-            strbuf_format(text, ": %.15g%s", access_quota_value(entry),
-                          entry->type == QUOTA_REQUEST_NS ? "%" : " per second");
-        }
+        format_quota(entry, text);
     } else if (entry->type == CREDENTIAL_TOKEN) {
         strbuf_format(text, "token '%.*s' of %.*s", TEXT(entry->name), TEXT(entry->user));
     } else {

@@ -151,6 +151,16 @@ static int64_t skip_batch(struct records_cursor *cursor)
            get_be32(header + BATCH_LAST_OFFSET_DELTA_POSITION);
 }
 
+/* Skip the batches up to the one that holds @offset, and return the last offset of that one.
+ * @batch_last is the last offset of the batch before @cursor. */
+static int64_t skip_to_offset(struct records_cursor *cursor, int64_t batch_last, int64_t offset)
+{
+    while (batch_last < offset) {
+        batch_last = skip_batch(cursor);
+    }
+    return batch_last;
+}
+
 /* List the ranges that @read has acquired in @row. As in Kafka, a range ends with the batch
  * that brings it to the request's batch_size. */
 static void list_acquired(struct kafka_call *call,
@@ -172,9 +182,8 @@ static void list_acquired(struct kafka_call *call,
         const struct share_range *range = &read->acquired[index];
         for (int64_t first = range->first; first <= range->last;) {
             bool may_cut = range->last - first >= step && cuts_max > 0;
-            while (may_cut && batch_last - first < step - 1) {
-                batch_last = skip_batch(&cursor);
-            }
+            batch_last =
+                may_cut ? skip_to_offset(&cursor, batch_last, first + step - 1) : batch_last;
             int64_t last = may_cut ? MIN(batch_last, range->last) : range->last;
             row->acquired_records[row->acquired_records_count++] =
                 (struct kafka_acquired_records){first, last, range->delivery_count};

@@ -379,7 +379,8 @@ static void produce(int16_t acks)
 static struct bytes_mut api_versions(const char *software)
 {
     const union kafka_request request = {
-        .api_versions = {bytes_of_text(software), bytes_of_text("1.7.1")}};
+        .api_versions = {.client_software_name = bytes_of_text(software),
+                         .client_software_version = bytes_of_text("1.7.1")}};
     return encode(KAFKA_API_ApiVersions, 3, request);
 }
 

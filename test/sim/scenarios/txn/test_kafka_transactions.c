@@ -318,7 +318,8 @@ TEST(kafka_transactions, offer_version_2)
 {
     start();
     const struct kafka_api_versions_response *response =
-        ASK(ApiVersions, api_versions, 3, ask_text("test"), ask_text("1"));
+        ASK(ApiVersions, api_versions, 3, .client_software_name = ask_text("test"),
+            .client_software_version = ask_text("1"));
 
     CHECK(*response->finalized_features_epoch >= 0);
     CHECK(bytes_equal(response->finalized_features->name, ask_text("transaction.version")));
