@@ -144,7 +144,7 @@ static bool topic_balance(struct assign *assign, uint32_t topic, uint32_t kept)
     bool has_moved = false;
     ASSERT(one->first + one->count <= assign->partition_count);
     for (uint32_t step = 0; least != ASSIGN_UNOWNED && step < one->count; step++) {
-        /* As with Kafka's assignors, an owner gives up its highest partitions. */
+        /* As with Kafka's assignors, a member loses its highest-numbered partitions first. */
         uint32_t index = one->first + (kept == UINT32_MAX ? step : one->count - 1 - step);
         uint32_t owner = assign->owners[index];
         uint32_t load = assign->members[least].load;

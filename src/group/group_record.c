@@ -54,7 +54,7 @@ static void put_string(uint8_t **cursor, struct bytes text)
     *cursor += text.count;
 }
 
-/* Encode everything before the members of a classic group, and return the end. */
+/* Encode the fields that precede a classic group's members. Returns the position after them. */
 static uint8_t *put_classic_head(const struct group_view *view, uint32_t leader, uint8_t *data)
 {
     uint8_t *cursor = data + HEAD_BYTES;

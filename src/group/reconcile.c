@@ -320,7 +320,8 @@ static struct member_record reconcile(const struct membership *group,
     if (!space || may_still_own(request, record.revoking)) {
         return record;
     }
-    if (group->needs_target) { /* Giving up a topic need not wait for the next target. */
+    /* Revoke unsubscribed topics at once, without waiting for the next target assignment. */
+    if (group->needs_target) {
         record.target = subscribed_target(&record, scratch);
     }
     const struct bytes kept = filter(record.assigned, record.target, true, space); /* MBR-3 */

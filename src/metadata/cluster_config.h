@@ -48,7 +48,7 @@ static inline int64_t cluster_config_or(const struct cluster_config *config,
  * default cannot be changed. */
 const char *cluster_config_name(enum cluster_config_key key, bool for_kafka);
 
-/** Return whether the untrusted @name, without a node, is that of a cluster setting. */
+/** Return whether @name names a cluster setting. @name is untrusted, and has no node suffix. */
 bool cluster_config_exists(struct bytes name);
 
 /** Return whether @key has a value even if it is not set: that of the node's configuration. */

@@ -22,7 +22,7 @@
 /* Kafka's default for connections.max.idle.ms. */
 #define KAFKA_IDLE_MS 600000
 
-/* The partitions in one response to DescribeTopicPartitions, as in Kafka. */
+/* Maximum number of partitions in a DescribeTopicPartitions response, as in Kafka. */
 #define KAFKA_PAGE_PARTITIONS_MAX 2000
 
 /* Array elements in one request: enough to name every topic and partition of a cluster. */

@@ -40,7 +40,7 @@ enum manager_walk {
     MANAGER_WALK_TOPIC, /* Scanning all partitions of a topic that has changed. */
     /* Scanning all of this node's partitions, after it missed some metadata changes. */
     MANAGER_WALK_HELD,
-    MANAGER_WALK_MOVING, /* Likewise, but only for the copy rates of reassignments. */
+    MANAGER_WALK_MOVING, /* Scanning this node's partitions to update reassignment throttles. */
 };
 
 /* The producer ids that this node hands out; see producer_ids.c. */

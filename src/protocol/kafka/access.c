@@ -568,7 +568,7 @@ void kafka_handle_describe_quotas(struct kafka_call *call)
     kafka_await_metadata(call, describe_quotas);
 }
 
-/* Set the type and the number of @quota from @change, and return whether that is valid. */
+/* Set the type and value of @quota from @change. Returns false if either is invalid. */
 static bool take_quota(const struct kafka_quota_change *change, struct wire_access *quota)
 {
     while (!bytes_equal(change->key, bytes_of_text(quota_infos[quota->type].kafka_name))) {
