@@ -28,7 +28,7 @@
 #include "protocol/kafka/fetch_session.h"
 #include "record/batch.h"
 
-enum { FETCH_VERSION_STORAGE_ERROR = 6 };
+enum { FETCH_VERSION_STORAGE_ERROR = 6, FETCH_VERSION_FROM_FOLLOWER = 11 };
 
 /* A Fetch that is short of min_bytes reads again as each new batch arrives, and each read takes
  * memory. After this many extra reads, a read waits for all the missing bytes instead, so that tiny
@@ -75,11 +75,13 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx);
 
 /* Return the Kafka error code for a failed read. Clients treat most codes as fatal in a fetch, so
  * all but a few are replaced with the retriable NOT_LEADER_OR_FOLLOWER. */
-static int16_t fetch_error(const struct kafka_call *call, enum status status)
+static int16_t fetch_error(const struct kafka_call *call, const struct fetch_op *read)
 {
-    int16_t code = kafka_error_of(status);
+    int16_t code = kafka_error_of(read->op.status);
     switch (code) {
     case KAFKA_OFFSET_OUT_OF_RANGE:
+        /* A follower may only be lagging, so it must not make a client reset its position. */
+        return read->level == READ_LOCAL ? KAFKA_NOT_LEADER_OR_FOLLOWER : KAFKA_OFFSET_OUT_OF_RANGE;
     case KAFKA_FENCED_LEADER_EPOCH:
     case KAFKA_UNKNOWN_LEADER_EPOCH:
     case KAFKA_TOPIC_AUTHORIZATION_FAILED:
@@ -299,7 +301,7 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
             *KAFKA_ROWS(call, row, diverging_epoch, 1) = (struct kafka_diverging_epoch){
                 read->fetch.divergence.epoch, read->fetch.divergence.offset.value};
         } else if (!is_cut_short) {
-            row->error_code = fetch_error(call, op->status);
+            row->error_code = fetch_error(call, &read->fetch);
             row->current_leader =
                 kafka_leader_hint(call, op, row->error_code, &call->response.fetch.node_endpoints,
                                   &call->response.fetch.node_endpoints_count);
@@ -446,27 +448,24 @@ static bool is_in_rack(struct kafka_call *call, struct node_id id, struct bytes 
     return node && kafka_node_is_listed(call, node) && bytes_equal(bytes_of_text(node->rack), rack);
 }
 
-/* Apply KIP-392 (fetch from follower) for a client that names its rack. A follower serves the
- * client itself. A leader in another rack redirects the client to an in-sync replica in the
- * client's rack. */
+/* Apply KIP-392 (fetch from follower). A follower serves the client itself. If the client names its
+ * rack, a leader in another rack redirects it to an in-sync replica there. */
 static void choose_replica(struct kafka_call *call,
-                           struct bytes topic,
-                           int32_t index,
+                           const struct view_partition *partition,
                            struct partition_read *read)
 {
-    const struct metadata_view *view = service_metadata(call->broker);
-    const struct view_partition *partition = view_partition(view_topic_by_name(view, topic), index);
     struct bytes rack = call->request.fetch.rack_id;
     struct node_id self = broker_node_of(call->broker)->self.node;
-    struct view_leader leader = partition ? view_leader(partition) : (struct view_leader){0};
+    struct view_leader leader = view_leader(partition);
 
-    if (leader.node.value == 0) {
-        return;
-    }
-    if (!node_id_equal(leader.node, self)) {
+    if (leader.node.value != 0 && !node_id_equal(leader.node, self)) {
         read->fetch.level = READ_LOCAL;
         return;
     }
+    if (leader.node.value == 0 || rack.count == 0) {
+        return;
+    }
+    const struct metadata_view *view = service_metadata(call->broker);
     for (uint32_t at = 0; at < partition->replica_count && !is_in_rack(call, self, rack); at++) {
         struct node_id replica = partition->replicas[at];
         if ((leader.in_sync >> at & 1) && view_node_is_serving(view, replica) &&
@@ -496,20 +495,26 @@ static const struct view_topic *find_topic(struct kafka_call *call, struct bytes
     return view_topic_by_id(service_metadata(call->broker), &id);
 }
 
-/* Like kafka_route, but *@topic is a key, which is replaced with the topic's name. */
-static int16_t route(struct kafka_call *call, struct op *op, struct bytes *topic, int32_t index)
+/* Like kafka_route_to, but *@topic is a key, which is replaced with the topic's name. Sets
+ * *@ret_partition on success. */
+static int16_t route(struct kafka_call *call,
+                     struct op *op,
+                     struct bytes *topic,
+                     int32_t index,
+                     const struct view_partition **ret_partition)
 {
+    const struct view_topic *known = find_topic(call, *topic);
+
     if (call->version >= FETCH_VERSION_TOPIC_IDS) {
         const struct metadata_view *view = service_metadata(call->broker);
-        const struct view_topic *known = find_topic(call, *topic);
         if (!known) {
             return view_is_ready(view) && view->is_current ? KAFKA_UNKNOWN_TOPIC_ID
                                                            : KAFKA_NOT_LEADER_OR_FOLLOWER;
         }
         *topic = known->name;
-        return kafka_route_to(call, op, *topic, view_partition(known, index));
     }
-    return kafka_route(call, op, *topic, index);
+    *ret_partition = view_partition(known, index);
+    return kafka_route_to(call, op, *topic, *ret_partition);
 }
 
 /* Return how much longer @call may wait for records. */
@@ -554,13 +559,13 @@ static void start_read(struct kafka_call *call,
                        struct fetch_entry *entry,
                        struct kafka_fetch_response_partition *row)
 {
-    const struct kafka_fetch_request *request = &call->request.fetch;
+    const struct view_partition *partition = NULL;
     struct fetch *shared = call->state;
     struct partition_read *read = add_read(call, wanted->partition, entry, row);
     struct fetch_op *fetch = &read->fetch;
 
     fetch->op.kind = OP_FETCH;
-    row->error_code = route(call, &fetch->op, &topic, wanted->partition);
+    row->error_code = route(call, &fetch->op, &topic, wanted->partition, &partition);
     if (row->error_code != KAFKA_NONE) {
         set_ready(call);
         return;
@@ -581,8 +586,8 @@ static void start_read(struct kafka_call *call,
         fetch->isolation = ISOLATION_FILTERED; /* This also makes fill_row translate the records. */
         fetch->bytes_max = MIN(fetch->bytes_max, CONSUMER_OFFSETS_FETCH_BYTES_MAX);
     }
-    if (request->rack_id.count > 0) {
-        choose_replica(call, topic, wanted->partition, read);
+    if (call->version >= FETCH_VERSION_FROM_FOLLOWER) {
+        choose_replica(call, partition, read);
     }
     kafka_submit(call, &fetch->op, on_read, row);
 }

@@ -682,6 +682,24 @@ TEST(fetch_session, finds_a_recreated_topic_by_name_but_not_by_id)
     }
 }
 
+TEST(fetch_session, a_follower_serves_records_but_leaves_an_offset_out_of_range_to_the_leader)
+{
+    struct connection client;
+    connect_to(&client, cluster_sim_bootstrap(3, 6));
+    create_topic(client.cluster, (struct wire_settings){0});
+    move_leader(client.cluster, 0);
+    CHECK_INT(produce(&client, 0, -1), KAFKA_NONE);
+    move_leader(client.cluster, 1);
+
+    open_session(&client, 16, 1);
+
+    CHECK_INT(client.positions[0], 1);
+    client.positions[0] = 100;
+    poll_session(&client, WAIT_MS);
+    CHECK_INT(client.error, KAFKA_NOT_LEADER_OR_FOLLOWER);
+    close_all(&client, 1);
+}
+
 TEST(fetch_session, a_leader_change_ends_the_wait_and_errors_name_the_new_leader)
 {
     struct connection client;
@@ -695,6 +713,8 @@ TEST(fetch_session, a_leader_change_ends_the_wait_and_errors_name_the_new_leader
 
     int32_t epoch = view_leader(topic_of(&client)->partitions).epoch;
     CHECK_INT(client.error, KAFKA_NOT_LEADER_OR_FOLLOWER);
+    client.leader_epoch = epoch - 1;
+    client.changed = 1;
     poll_session(&client, WAIT_MS);
     CHECK(client.leader.leader_id == 2 && client.leader.leader_epoch == epoch);
     CHECK_INT(produce(&client, 0, -1), KAFKA_NOT_LEADER_OR_FOLLOWER);
