@@ -36,7 +36,7 @@ enum {
 struct wanted {
     struct bytes name; /* Null if no topic has the requested id. */
     struct kafka_uuid id;
-    int16_t error; /* Error code to report if the topic is missing; 0: missing_error() picks one. */
+    int16_t error; /* Error code to report instead of the topic, or 0. */
     bool is_new;   /* True if this call or a concurrent one has created the topic. */
 };
 
@@ -313,7 +313,8 @@ static void wanted_fill(struct kafka_call *call,
     if (wanted->name.data) {
         refusal = kafka_authorize(call, OP_METADATA, wanted->name);
     }
-    if (topic && refusal == KAFKA_NONE && bytes_equal(wanted->name, view_kafka_name(topic->name))) {
+    if (topic && refusal == KAFKA_NONE && wanted->error == KAFKA_NONE &&
+        bytes_equal(wanted->name, view_kafka_name(topic->name))) {
         topic_fill(call, view, topic, row);
         return;
     }
@@ -381,6 +382,7 @@ static void await_leaders(struct kafka_call *call)
 static void on_auto_created(struct kafka_call *call, struct op *op, void *ctx)
 {
     struct wanted *wanted = ctx;
+    const struct cluster_topic *topic = ((const struct topic_op *)op)->result;
     enum pyr_err err = status_error(op->status);
     (void)call;
 
@@ -389,6 +391,10 @@ static void on_auto_created(struct kafka_call *call, struct op *op, void *ctx)
         bool is_final = err == PYR_ERR_INVALID || err == PYR_ERR_TOO_LARGE || err == PYR_ERR_DENIED;
         wanted->error =
             (int16_t)(is_final ? kafka_error_of(op->status) : KAFKA_LEADER_NOT_AVAILABLE);
+    } else if (topic && topic->round_floor > 0) {
+        /* The topic replaces a deleted one, which the client may still know. Report the deletion
+         * first, or the client would take the new topic for the old one. */
+        wanted->error = KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
     }
 }
 

@@ -156,6 +156,21 @@ TEST(kafka_metadata, creates_a_topic_on_any_node_and_waits_for_its_leader)
     cluster_sim_destroy(cluster);
 }
 
+TEST(kafka_metadata, reports_a_deletion_before_it_lists_the_topic_that_it_has_created_again)
+{
+    struct cluster_sim *cluster = start_cluster();
+    struct broker_node *node = bytes_unconst(broker_node_of(cluster_sim_broker(cluster, 0, 0)));
+    node->config.numbers[CLUSTER_CONFIG_AUTO_CREATE] = true;
+    node->config.numbers[CLUSTER_CONFIG_PARTITIONS] = 4;
+    CHECK_INT(ask_delete_or_restore(cluster, NODES, WIRE_TOPIC_DELETE, ASK_TOPIC, 2), PYR_OK);
+
+    CHECK_INT(ask_for(cluster, 0, ASK_TOPIC, true).topics[0].error,
+              KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
+
+    CHECK_INT(ask_for(cluster, 0, ASK_TOPIC, false).topics[0].partition_count, 4);
+    cluster_sim_destroy(cluster);
+}
+
 TEST(kafka_metadata, of_an_isolated_node_denies_no_topic_and_sends_the_client_away)
 {
     struct cluster_sim *cluster = start_cluster();
