@@ -131,7 +131,8 @@ void hosted_transfer_leadership(struct hosted_partition *hosted)
                                                          replica_peer(hosted->replica, best).match;
         best = !replica_peer(hosted->replica, number).is_self && is_better ? number : best;
     }
-    if (best != QUORUM_NO_MEMBER) {
+    bool is_voter = voter_find(hosted, hosted->broker->node->self.node) != QUORUM_NO_MEMBER;
+    if (status.voters->member_count - is_voter >= hosted_write_quorum(hosted)) {
         replica_transfer_leadership(hosted->replica, &status.voters->members[best]);
         hosted_wake(hosted);
     }

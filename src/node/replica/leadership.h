@@ -35,7 +35,7 @@ bool leadership_init(struct broker_shard *broker);
  * they succeed. */
 void leadership_step(struct broker_shard *broker);
 
-/** Transfer leadership to the most caught-up voter. */
+/** Transfer leadership to the most caught-up voter, if the others can commit without this one. */
 void hosted_transfer_leadership(struct hosted_partition *hosted);
 
 /** Run OP_LEADER_MOVE. */
