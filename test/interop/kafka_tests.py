@@ -34,7 +34,7 @@ LEFT_OUT = re.compile("Streams|DelegationToken|ClientInstanceId|ClientMetrics|In
 BROKEN_ON_KAFKA = re.compile(r"MetadataQuorumCommandTest\.|DescribeQuorumRequestTest\.|ClusterToolTest\.testListEndpointsWithBootstrapController"
                              r"|PlaintextAdminIntegrationTest\.testCreatePartitions$")
 REASONS = ("internals", "wording", "difference")
-MAY_PASS = "(may pass)"
+DIFFERENCES_PERCENT_MAX = 5
 METHODS_PER_JOB = 16
 SECOND_ATTEMPTS_MAX = 10
 JOBS_MAX = 12  # The tests mostly wait, so there are several JVMs for each core.
@@ -136,8 +136,6 @@ class Expectations:
         if self.is_kafka:
             may_fail = reason == "internals" or BROKEN_ON_KAFKA.match(result.name)
             return result.message if result.outcome == "failed" and not may_fail else ""
-        if text == MAY_PASS:
-            return ""
         if result.outcome != "failed":
             return "The test did not fail. Remove it from expected_failures.txt." if reason else ""
         if reason and text not in result.message:
@@ -333,6 +331,8 @@ class Suite:
                      for result in self.results.load(one.test_name(method))}
             unknown = set(self.expectations.entries) - names - {name.partition("[")[0] for name in names}
             assert not unknown, unknown
+        with self.report.case(f"at most {DIFFERENCES_PERCENT_MAX}% of the tests meet a difference"):
+            assert 100 * total["difference"] <= DIFFERENCES_PERCENT_MAX * total.total(), total
         with self.report.case("the documentation states these counts"):
             page = (interop.ROOT / "docs" / "internals" / "kafka-tests.md").read_text()
             assert all(row in page for row in rows), "update the table in docs/internals/kafka-tests.md"
