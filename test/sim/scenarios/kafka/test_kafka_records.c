@@ -695,6 +695,7 @@ TEST(fetch_session, a_follower_serves_records_but_leaves_an_offset_out_of_range_
 
     CHECK_INT(client.positions[0], 1);
     client.positions[0] = 100;
+    client.changed = 1;
     poll_session(&client, WAIT_MS);
     CHECK_INT(client.error, KAFKA_NOT_LEADER_OR_FOLLOWER);
     close_all(&client, 1);
