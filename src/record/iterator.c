@@ -12,6 +12,7 @@
 
 #include "base/assert.h"
 #include "base/varint.h"
+#include "record/schema_id.h"
 
 /* The bytes left to decode, and a sticky error flag. */
 struct cursor {
@@ -199,12 +200,53 @@ enum pyr_err record_iter_end(const struct record_iter *record_iter, struct pyr_e
     return PYR_OK;
 }
 
-/* This runs for every produced record. Inlining the iterator keeps its state in registers, and lets
- * the compiler skip the fields of struct record_view that are not used here. */
-__attribute__((flatten)) enum pyr_err records_check_produced(struct batch_header *header,
-                                                             struct bytes records,
-                                                             bool require_keys,
-                                                             struct pyr_error *reterr)
+/* Compares the records of a batch with a rule. Nearly all name the same schemas as the one
+ * before. */
+struct schema_check {
+    const struct schema_rule *rule;
+    const uint8_t *allowed_key; /* The prefix of an earlier key that is allowed, or NULL. */
+    const uint8_t *allowed_value;
+    bool has_refused;
+};
+
+/* This takes a copy, so that the caller's record need not be in memory. */
+__attribute__((noinline, cold)) static bool is_allowed_slow(const struct schema_rule *rule,
+                                                            struct record_view record,
+                                                            bool is_key)
+{
+    return schema_rule_allows(rule, &record, is_key);
+}
+
+static inline void check_schema(struct schema_check *check,
+                                const struct record_view *view,
+                                bool is_key)
+{
+    const struct bytes field = is_key ? view->key : view->value;
+    const uint8_t **allowed = is_key ? &check->allowed_key : &check->allowed_value;
+    bool has_prefix = view->header_count == 0 && field.count >= SCHEMA_PREFIX_BYTES;
+
+    if (!(is_key ? check->rule->keys : check->rule->values) ||
+        (has_prefix && *allowed && memcmp(field.data, *allowed, SCHEMA_PREFIX_BYTES) == 0)) {
+        return;
+    }
+    const struct record_view needed = {.key = view->key,
+                                       .value = view->value,
+                                       .headers = view->headers,
+                                       .header_count = view->header_count};
+    if (!is_allowed_slow(check->rule, needed, is_key)) {
+        check->has_refused = true;
+    } else if (has_prefix) {
+        *allowed = field.data;
+    }
+}
+
+/* This runs for every produced record. Its callers inline it with the iterator, which keeps the
+ * state in registers, and lets the compiler skip what they do not use. @check may be NULL. */
+static inline enum pyr_err check_produced_with(struct batch_header *header,
+                                               struct bytes records,
+                                               bool require_keys,
+                                               struct schema_check *check,
+                                               struct pyr_error *reterr)
 {
     struct record_iter walk;
     struct record_view view;
@@ -224,6 +266,10 @@ __attribute__((flatten)) enum pyr_err records_check_produced(struct batch_header
                            "record %" PRId32 " has no key, but a compacted topic requires one",
                            index);
         }
+        if (check) {
+            check_schema(check, &view, true);
+            check_schema(check, &view, false);
+        }
         max_timestamp = MAX(view.timestamp, max_timestamp);
     }
     if (walk.state == RECORD_ITER_FAILED && walk.next == walk.end) {
@@ -238,6 +284,29 @@ __attribute__((flatten)) enum pyr_err records_check_produced(struct batch_header
                        walk.records_seen, walk.record_count, walk.next - walk.first, walk.reason);
     }
     header->max_timestamp = max_timestamp;
+    return PYR_OK;
+}
+
+__attribute__((flatten)) enum pyr_err records_check_produced(struct batch_header *header,
+                                                             struct bytes records,
+                                                             bool require_keys,
+                                                             struct pyr_error *reterr)
+{
+    return check_produced_with(header, records, require_keys, NULL, reterr);
+}
+
+__attribute__((flatten)) enum pyr_err records_check_schemas(struct batch_header *header,
+                                                            struct bytes records,
+                                                            bool require_keys,
+                                                            const struct schema_rule *rule,
+                                                            bool *ret_is_allowed,
+                                                            struct pyr_error *reterr)
+{
+    const struct schema_rule copy = *rule;
+    struct schema_check check = {.rule = &copy};
+
+    TRY(check_produced_with(header, records, require_keys, &check, reterr));
+    *ret_is_allowed = !check.has_refused;
     return PYR_OK;
 }
 

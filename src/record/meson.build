@@ -12,6 +12,7 @@ record_sources = files(
   'iterator.c',
   'marker.c',
   'table_indexes.c',
+  'schema_id.c',
   'validate.c')
 record_dependencies = [base_dep, dep_lz4, dep_zlib]
 

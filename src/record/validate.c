@@ -243,6 +243,42 @@ static enum pyr_err check_decompressed_sizes(const struct batch_validation *vali
     return PYR_OK;
 }
 
+/* Explain the first of the valid @records that has no allowed schema. */
+static enum pyr_err refuse_schema(const struct batch_validation *validation,
+                                  struct bytes records,
+                                  struct pyr_error *reterr)
+{
+    const struct schema_rule *rule = &validation->schemas;
+    struct record_iter walk;
+    struct record_view view = {0};
+
+    record_iter_init(&walk, &validation->header, records);
+    while (record_iter_next(&walk, &view) && schema_rule_allows(rule, &view, true) &&
+           schema_rule_allows(rule, &view, false)) {
+    }
+    bool is_key = !schema_rule_allows(rule, &view, true);
+    return err_set(reterr, PYR_ERR_INVALID, "record %" PRId32 ": %s", view.offset_delta,
+                   record_fault_text(is_key ? RECORD_FAULT_KEY_SCHEMA : RECORD_FAULT_VALUE_SCHEMA));
+}
+
+static enum pyr_err check_produced_records(struct batch_validation *validation,
+                                           struct bytes records,
+                                           struct pyr_error *reterr)
+{
+    struct batch_header *header = &validation->header;
+    bool is_allowed = true;
+
+    if (!validation->schemas.keys && !validation->schemas.values) {
+        return records_check_produced(header, records, validation->is_compacted, reterr);
+    }
+    TRY(records_check_schemas(header, records, validation->is_compacted, &validation->schemas,
+                              &is_allowed, reterr));
+    validation->has_unknown_schema = !is_allowed;
+    return !is_allowed && validation->refuses_unknown_schemas
+               ? refuse_schema(validation, records, reterr)
+               : PYR_OK;
+}
+
 static enum pyr_err check_records(struct batch_validation *validation,
                                   struct bytes records,
                                   struct pyr_error *reterr)
@@ -250,9 +286,7 @@ static enum pyr_err check_records(struct batch_validation *validation,
     if (validation->is_restored) {
         TRY(blame_producer(check_restored_records(validation, records, reterr), reterr));
     } else {
-        TRY(blame_producer(
-            records_check_produced(&validation->header, records, validation->is_compacted, reterr),
-            reterr));
+        TRY(blame_producer(check_produced_records(validation, records, reterr), reterr));
     }
     if (validation->table.count > 0) {
         TRY(blame_producer(check_table_keys(validation, records, reterr), reterr));
@@ -280,7 +314,12 @@ const char *record_fault_text(enum record_fault fault)
                                    "does not match the table's",
         [RECORD_FAULT_TIMESTAMP] =
             "the timestamp is outside the topic's message.timestamp.before.max.ms or "
-            "message.timestamp.after.max.ms"};
+            "message.timestamp.after.max.ms",
+        [RECORD_FAULT_KEY_SCHEMA] = "the key names no registered schema of the subject TOPIC-key, "
+                                    "which the topic requires (confluent.key.schema.validation)",
+        [RECORD_FAULT_VALUE_SCHEMA] =
+            "the value names no registered schema of the subject TOPIC-value, which the topic "
+            "requires (confluent.value.schema.validation)"};
     return texts[fault];
 }
 
@@ -296,6 +335,14 @@ static enum record_fault fault_of(const struct batch_validation *validation,
                              partitioner_table_partition(table->partitioner, view->key,
                                                          table->count) != table->number)) {
         return RECORD_FAULT_TABLE_KEY;
+    }
+    if (validation->refuses_unknown_schemas &&
+        !schema_rule_allows(&validation->schemas, view, true)) {
+        return RECORD_FAULT_KEY_SCHEMA;
+    }
+    if (validation->refuses_unknown_schemas &&
+        !schema_rule_allows(&validation->schemas, view, false)) {
+        return RECORD_FAULT_VALUE_SCHEMA;
     }
     bool is_outside =
         view->timestamp < validation->earliest_ms || view->timestamp > validation->latest_ms;

@@ -18,6 +18,7 @@
 
 #include "record/iterator.h"
 #include "record/partitioner.h"
+#include "record/schema_id.h"
 
 /* An empty batch of 61 bytes can use up 2^31 offsets. This limit keeps a client that sends many of
  * them far from overflowing any computation on offsets. */
@@ -35,7 +36,9 @@ enum record_fault {
     RECORD_FAULT_NONE,
     RECORD_FAULT_NO_KEY,
     RECORD_FAULT_TABLE_KEY,
-    RECORD_FAULT_TIMESTAMP
+    RECORD_FAULT_TIMESTAMP,
+    RECORD_FAULT_KEY_SCHEMA,
+    RECORD_FAULT_VALUE_SCHEMA
 };
 
 /** Return the message for a record with @fault. */
@@ -61,6 +64,12 @@ struct batch_validation {
     bool has_time_limits;
     int64_t earliest_ms;
     int64_t latest_ms;
+    /* If the caller sets this, each record is compared with it. One that it does not allow only
+     * sets `has_unknown_schema`, unless the caller has also set `refuses_unknown_schemas`. */
+    struct schema_rule schemas;
+    bool has_unknown_schema;
+    bool refuses_unknown_schemas;
+    uint32_t schema_read; /* For the caller. */
     /* If the caller sets this, it is called for each valid record until it returns false. */
     bool (*visit)(void *ctx, const struct record_view *record);
     /* Likewise for each record with a fault. @index is the record's position in the batch. */
