@@ -19,7 +19,7 @@ enum pyr_err cluster_access_alter(const struct controller_ctx *ctx,
                                                .as.access = *entry};
         TRY(access_check(entry, reterr));
         if (metadata_image_counts(ctx->meta).feature_level < FEATURE_LEVEL_KAFKA_ACCESS &&
-            access_check_native(entry, NULL) != PYR_OK) {
+            (access_check_native(entry, NULL) != PYR_OK || access_is_subject_acl(entry))) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "version 0.2.0 cannot store this kind of ACL or quota; upgrade all "
                            "nodes, and run 'pyralog cluster upgrade'");

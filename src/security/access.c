@@ -7,8 +7,9 @@
 #include "base/time_units.h"
 #include "security/credential.h"
 
-const char *const acl_resource_names[ACL_STORED_RESOURCE_END] = {
-    [ACL_TOPIC] = "topic", "group", "cluster", "transactional-id", "delegation-token", "user"};
+const char *const acl_resource_names[ACL_RESOURCE_END] = {
+    [ACL_TOPIC] = "topic", "group", "cluster", "transactional-id",
+    "delegation-token",    "user",  "subject"};
 const char *const acl_operation_names[ACL_STORED_OPERATION_END] = {[ACL_ALL] = "all",
                                                                    "read",
                                                                    "write",
@@ -253,7 +254,7 @@ static bool is_name(struct bytes text)
 
 static const char *check_acl(const struct wire_access *acl)
 {
-    if (acl->type < ACL_TOPIC || acl->type >= ACL_STORED_RESOURCE_END) {
+    if (acl->type < ACL_TOPIC || acl->type >= ACL_RESOURCE_END) {
         return "the resource of an ACL must be of a known type";
     }
     if (acl->pattern != ACL_LITERAL && acl->pattern != ACL_PREFIXED) {
@@ -327,7 +328,8 @@ enum pyr_err access_check_native(const struct wire_access *entry, struct pyr_err
     bool is_acl = entry->kind == ACCESS_ACL;
 
     TRY(access_check(entry, reterr));
-    if (is_acl && (entry->type >= ACL_RESOURCE_END || entry->operation >= ACL_OPERATION_END)) {
+    if (is_acl && ((entry->type > ACL_TRANSACTIONAL_ID && entry->type != ACL_SUBJECT) ||
+                   entry->operation >= ACL_OPERATION_END)) {
         problem = "Pyralog has neither delegation tokens nor two-phase commit";
     } else if (is_acl && !is_address(entry->host)) {
         problem = "the host of an ACL must be an IP address, or * for any";

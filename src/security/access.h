@@ -65,8 +65,9 @@ enum acl_resource {
     ACL_GROUP = 3,
     ACL_CLUSTER = 4,
     ACL_TRANSACTIONAL_ID = 5,
-    ACL_RESOURCE_END,
-    ACL_STORED_RESOURCE_END = 8 /* Kafka also has delegation tokens and their users. */
+    /* Kafka's numbers 6 and 7, delegation tokens and their users, are only stored. */
+    ACL_SUBJECT = 8, /* Of the schema registry. Kafka's tools do not see these ACLs. */
+    ACL_RESOURCE_END
 };
 
 enum acl_pattern { ACL_LITERAL = 3, ACL_PREFIXED = 4 };
@@ -90,7 +91,7 @@ enum acl_operation {
 };
 
 /* Names such as "topic" and "describe-configs". Unused numbers have NULL. */
-extern const char *const acl_resource_names[ACL_STORED_RESOURCE_END];
+extern const char *const acl_resource_names[ACL_RESOURCE_END];
 extern const char *const acl_operation_names[ACL_STORED_OPERATION_END];
 extern const char *const credential_names[CREDENTIAL_TOKEN + 1];
 
@@ -113,6 +114,12 @@ struct acl_action {
 static inline bool access_is_client_quota(const struct wire_access *entry)
 {
     return entry->kind == ACCESS_QUOTA && entry->type != QUOTA_CONNECTIONS && entry->name.count > 0;
+}
+
+/** Return whether @entry is an ACL on subjects. */
+static inline bool access_is_subject_acl(const struct wire_access *entry)
+{
+    return entry->kind == ACCESS_ACL && entry->type == ACL_SUBJECT;
 }
 
 /** Return the entries of @table that name @user. */

@@ -12,7 +12,8 @@
 
 #define BIT(operation) (1U << (operation))
 
-enum { TOPICS, GROUPS, CLUSTER, TXN_IDS, TYPE_COUNT }; /* The order of enum acl_resource. */
+/* The order of enum acl_resource. */
+enum { TOPICS, GROUPS, CLUSTER, TXN_IDS, SUBJECTS = ACL_SUBJECT - ACL_TOPIC, TYPE_COUNT };
 
 struct acl_options {
     const struct args_found *users;
@@ -63,12 +64,14 @@ static enum pyr_err choose_operations(struct acl_options *options,
         return PYR_ERR_INVALID;
     }
     bool has_role = options->is_producer || options->is_consumer;
-    sets[TOPICS] = sets[GROUPS] = sets[CLUSTER] = sets[TXN_IDS] =
+    sets[TOPICS] = sets[GROUPS] = sets[CLUSTER] = sets[TXN_IDS] = sets[SUBJECTS] =
         named || has_role || is_add ? named : UINT32_MAX;
     sets[TOPICS] |= options->is_producer ? BIT(ACL_WRITE) | BIT(ACL_DESCRIBE) | BIT(ACL_CREATE) : 0;
     sets[TOPICS] |= options->is_consumer ? BIT(ACL_READ) | BIT(ACL_DESCRIBE) : 0;
     sets[TXN_IDS] |= options->is_producer ? BIT(ACL_WRITE) | BIT(ACL_DESCRIBE) : 0;
     sets[GROUPS] |= options->is_consumer ? BIT(ACL_READ) : 0;
+    sets[SUBJECTS] |= options->is_producer ? BIT(ACL_WRITE) : 0;
+    sets[SUBJECTS] |= has_role ? BIT(ACL_READ) : 0;
     size_t resources = 0;
     for (size_t type = 0; type < TYPE_COUNT; type++) {
         resources += options->names[type].count;
@@ -82,7 +85,7 @@ static enum pyr_err choose_operations(struct acl_options *options,
         return err_set(reterr, PYR_ERR_INVALID, "%s",
                        has_role ? "--producer and --consumer need --topic or --table"
                                 : "no resource given; use --topic, --table, --group, "
-                                  "--transactional-id or --cluster");
+                                  "--transactional-id, --subject or --cluster");
     }
     return PYR_OK;
 }
@@ -247,10 +250,12 @@ static const struct args_option acl_table[] = {
      "comma-separated operations: all, read, write, create, delete, alter, describe, "
      "describe-configs, alter-configs, cluster-action or idempotent-write",
      ARGS_LIST, FIELD(operation_names)},
-    {"producer", NULL, NULL, "write, describe and create the topics, and use the transactional ids",
+    {"producer", NULL, NULL,
+     "write, describe and create the topics, use the transactional ids, and read and write the "
+     "subjects",
      ARGS_FLAG, FIELD(is_producer)},
-    {"consumer", NULL, NULL, "read and describe the topics, and read the groups", ARGS_FLAG,
-     FIELD(is_consumer)},
+    {"consumer", NULL, NULL, "read and describe the topics, and read the groups and the subjects",
+     ARGS_FLAG, FIELD(is_consumer)},
     {"deny", NULL, NULL, "the ACLs deny the operations, instead of allowing them", ARGS_FLAG,
      FIELD(is_deny)},
     {"host", "IP", ACCESS_ANY, "the client address to which the ACLs apply", ARGS_TEXT,
@@ -262,6 +267,8 @@ static const struct args_option acl_table[] = {
      FIELD(names[GROUPS])},
     {"transactional-id", "ID", NULL, "a transactional id, or * for all; may be repeated", ARGS_LIST,
      FIELD(names[TXN_IDS])},
+    {"subject", "NAME", NULL, "a subject of the schema registry, or * for all; may be repeated",
+     ARGS_LIST, FIELD(names[SUBJECTS])},
     {"cluster", NULL, NULL, "the cluster itself", ARGS_FLAG, FIELD(is_cluster)},
     CONNECT_ROWS("print JSON"),
 };

@@ -87,6 +87,8 @@ static struct wire_access take_acl(cJSON *body, struct pyr_error *error)
 {
     static const char *const permissions[] = {"allow", "deny"};
     static const char *const patterns[] = {"literal", "prefix"};
+    static const char *const resources[] = {"topic", "group", "cluster", "transactional-id",
+                                            "subject"};
     struct wire_access acl = {.kind = ACCESS_ACL, .user = take_or(body, "user", "", error)};
     acl.permission =
         body_take_choice(body, "permission", permissions, 2, error) == 1 ? ACL_DENY : ACL_ALLOW;
@@ -95,9 +97,9 @@ static struct wire_access take_acl(cJSON *body, struct pyr_error *error)
     acl.operation =
         (uint8_t)(ACL_ALL + body_take_choice(body, "operation", acl_operation_names + ACL_ALL,
                                              ACL_OPERATION_END - ACL_ALL, error));
+    int64_t resource = body_take_choice(body, "resource", resources, COUNT_OF(resources), error);
     acl.type =
-        (uint8_t)(ACL_TOPIC + body_take_choice(body, "resource", acl_resource_names + ACL_TOPIC,
-                                               ACL_RESOURCE_END - ACL_TOPIC, error));
+        (uint8_t)(ACL_TOPIC + resource > ACL_TRANSACTIONAL_ID ? ACL_SUBJECT : ACL_TOPIC + resource);
     acl.name = take_or(body, "name", acl.type == ACL_CLUSTER ? ACCESS_CLUSTER_NAME : "", error);
     acl.host = take_or(body, "host", ACCESS_ANY, error);
     return acl;

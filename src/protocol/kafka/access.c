@@ -131,7 +131,7 @@ static bool matches(const struct kafka_describe_acls_request *filter, const stru
                                 ? !name.data || acl_covers(acl, name)
                                 : is_any_or(filter->pattern_type_filter, acl->pattern) &&
                                       (!name.data || bytes_equal(name, acl->name));
-    return acl->kind == ACCESS_ACL && matches_resource &&
+    return acl->kind == ACCESS_ACL && acl->type != ACL_SUBJECT && matches_resource &&
            is_any_or(filter->resource_type_filter, acl->type) &&
            is_any_or(filter->operation, acl->operation) &&
            is_any_or(filter->permission_type, acl->permission) &&
