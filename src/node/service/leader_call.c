@@ -348,6 +348,7 @@ struct message_op *leader_call_create(struct broker_shard *broker,
     if (op) {
         op->kind = kind;
         op->log = *log;
+        op->is_outgoing = true;
         broker->calls.call_count++;
         ASSERT(op_rules_of(op)->is_called_by_peers || op_rules_of(op)->is_forwardable);
     }

@@ -306,7 +306,8 @@ static struct fetch_result **fetch_memory_of(struct op *op)
     if (op_is_fetch(op)) {
         return &((struct fetch_op *)op)->result;
     }
-    const struct op_handler *handler = op->origin ? op_handler_of(op->origin, op) : NULL;
+    const struct op_handler *handler =
+        op->origin && !op->is_outgoing ? op_handler_of(op->origin, op) : NULL;
     return handler && handler->query_result ? handler->query_result(op).charge : NULL;
 }
 

@@ -116,6 +116,7 @@ struct op {
     bool has_leader_epoch;
     bool has_no_timeout; /* A long poll ignores `timeout_ms`, and its handler limits the wait. */
     bool is_relayed;     /* Pass the operation on to the controller; see leader_call_relay. */
+    bool is_outgoing;    /* It is a leader call, and so not of the type that its kind has. */
     /* The front end may set timer.start_ns to the time at which it began to decode the request. */
     struct trace_timer timer;
 
