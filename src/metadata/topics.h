@@ -118,6 +118,9 @@ struct cluster_alter_request {
 /* The name under which Kafka clients see that topic; see protocol/kafka/consumer_offsets.h. */
 #define OFFSETS_KAFKA_TOPIC "__consumer_offsets"
 
+/* The table of the schema registry. Unlike an internal topic, it is listed and backed up. */
+#define REGISTRY_TOPIC "__schemas"
+
 /* Partitions of `__offsets`. Groups in the same partition share a coordinator. */
 #define OFFSETS_PARTITIONS 16
 
@@ -126,6 +129,12 @@ bool cluster_topic_has_coordinators(struct bytes name);
 
 /** Return whether @name belongs to one of Pyralog's internal topics, or to one of Kafka's. */
 bool cluster_topic_is_internal(struct bytes name);
+
+/** Return whether the controller adapts the replica count of the topic @name to the cluster. */
+static inline bool cluster_topic_follows_cluster(struct bytes name)
+{
+    return cluster_topic_is_internal(name) || bytes_equal(name, bytes_of_text(REGISTRY_TOPIC));
+}
 
 /** Validate a topic name: 1 to 249 letters, digits, '.', '_' or '-'. It must not be "." or "..", or
  * the name of an internal topic. Fails with PYR_ERR_INVALID. */

@@ -372,6 +372,22 @@ static enum pyr_err delete_records(struct hosted_partition *hosted,
     return PYR_OK;
 }
 
+static enum status validate_op(struct hosted_partition *hosted,
+                               struct produce_op *produce,
+                               struct pyr_error *reterr)
+{
+    append_fn *checker = hosted->writes.checker;
+    enum status status = checker ? checker(hosted, produce, reterr) : STATUS_OK;
+
+    if (status != STATUS_OK || produce->op.kind != OP_PRODUCE) {
+        return status;
+    }
+    enum pyr_err err = validator_check(hosted->broker, produce, reterr);
+    return err != PYR_OK ? validator_status(err)
+           : checker     ? checker(hosted, produce, reterr)
+                         : STATUS_OK;
+}
+
 /* Validate and append @produce. On STATUS_BUSY, retry later. */
 static enum status append_op(struct hosted_partition *hosted,
                              struct produce_op *produce,
@@ -391,17 +407,13 @@ static enum status append_op(struct hosted_partition *hosted,
         return STATUS_DISK_FULL;
     }
     trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
-    bool has_batch = produce->op.kind == OP_PRODUCE;
-    enum pyr_err err = has_batch ? validator_check(hosted->broker, produce, reterr) : PYR_OK;
+    enum status status = validate_op(hosted, produce, reterr);
     tracing_enter(hosted->broker, &produce->op, TRACE_APPEND);
-    enum status status;
-    if (err != PYR_OK) {
-        status = validator_status(err);
-    } else if (!has_batch) {
+    if (status == STATUS_OK && produce->op.kind != OP_PRODUCE) {
         status = op_handler_of(hosted->broker, &produce->op)->append(hosted, produce, reterr);
-    } else if (hosted->writes.appender) {
+    } else if (status == STATUS_OK && hosted->writes.appender) {
         status = hosted->writes.appender(hosted, produce, reterr);
-    } else {
+    } else if (status == STATUS_OK) {
         status = status_of(produce_append(hosted, produce, reterr));
     }
     if (status == STATUS_OK) {
@@ -450,7 +462,7 @@ static void append_queued(struct hosted_partition *hosted)
  * the batch limits the list, so that a small request cannot take much memory. */
 static bool add_invalid_record(void *ctx, uint32_t index, enum record_fault fault)
 {
-    enum { RECORDS_MAX = 1024, INDEX_MASK = (1 << 30) - 1 };
+    enum { RECORDS_MAX = 1024, INDEX_MASK = (1 << 29) - 1 };
 
     struct produce_op *produce = ctx;
     size_t count_max = MIN(produce->batch.count / 2, (size_t)RECORDS_MAX);
@@ -462,7 +474,7 @@ static bool add_invalid_record(void *ctx, uint32_t index, enum record_fault faul
     }
     if (list) {
         list->records[list->count].index = index & INDEX_MASK;
-        list->records[list->count++].fault = fault & 3;
+        list->records[list->count++].fault = fault & 7;
     }
     return list && list->count < count_max;
 }
@@ -545,6 +557,11 @@ void produce_set_appender(struct hosted_partition *hosted, append_fn *appender)
     ASSERT(!appender || !hosted->writes.appender || hosted->writes.appender == appender);
 
     hosted->writes.appender = appender;
+}
+
+void produce_set_checker(struct hosted_partition *hosted, append_fn *checker)
+{
+    hosted->writes.checker = checker;
 }
 
 const struct produce_op *produce_next(const struct hosted_partition *hosted)

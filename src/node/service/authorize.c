@@ -64,6 +64,17 @@ bool session_may(const struct session *session,
     if (session->is_trusted || !session->user) {
         return session->is_trusted;
     }
+    /* A node's HTTP server keeps the registry. Other writers would get around the subjects'
+     * ACLs. */
+    bool is_registry = bytes_equal(action.name, bytes_of_text(REGISTRY_TOPIC));
+    if (action.resource == ACL_TOPIC && session->is_node && !session->caller &&
+        (is_registry || !action.name.data)) {
+        return true;
+    }
+    if (action.resource == ACL_TOPIC && is_registry && action.operation != ACL_READ &&
+        action.operation != ACL_DESCRIBE && action.operation != ACL_DESCRIBE_CONFIGS) {
+        action = ON_CLUSTER(ACL_ALTER);
+    }
     /* Switching protocols must not get around a denial. */
     struct bytes alias = {0};
     action = client_action(session, action);

@@ -39,8 +39,8 @@ struct invalid_records {
     uint32_t count;
 
     struct {
-        uint32_t index : 30;
-        uint32_t fault : 2; /* An enum record_fault. */
+        uint32_t index : 29;
+        uint32_t fault : 3; /* An enum record_fault. */
     } records[];
 };
 
