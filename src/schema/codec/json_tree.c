@@ -1,0 +1,497 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "schema/codec/json_tree.h"
+
+#include <math.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+/* -- Parsing -- */
+
+struct parser {
+    struct bytes text;
+    size_t at;
+    struct region *region;
+    struct json_node *root;
+    struct json_node *open; /* The innermost array or object that has not ended. */
+    struct json_node *last; /* Its last child so far. */
+    uint32_t depth;
+};
+
+static int peek(const struct parser *parser)
+{
+    return parser->at < parser->text.count ? parser->text.data[parser->at] : -1;
+}
+
+/* Skip the next byte if it is among @choices, and return whether it was. */
+static bool skip_one_of(struct parser *parser, const char *choices)
+{
+    bool is_found = peek(parser) > 0 && strchr(choices, peek(parser));
+
+    parser->at += is_found;
+    return is_found;
+}
+
+static bool skip_all_of(struct parser *parser, const char *choices)
+{
+    size_t start = parser->at;
+
+    while (skip_one_of(parser, choices)) {
+    }
+    return parser->at > start;
+}
+
+static bool skip_token(struct parser *parser, const char *token)
+{
+    (void)skip_all_of(parser, " \t\r\n");
+    size_t count = strlen(token);
+    bool is_found = count <= parser->text.count - parser->at &&
+                    (count == 0 || memcmp(parser->text.data + parser->at, token, count) == 0);
+
+    parser->at += is_found ? count : 0;
+    return is_found;
+}
+
+static bool skip_number(struct parser *parser)
+{
+    static const char digits[] = "0123456789";
+
+    (void)skip_one_of(parser, "-");
+    if (!skip_one_of(parser, "0") && !skip_all_of(parser, digits)) {
+        return false;
+    }
+    if (skip_one_of(parser, ".") && !skip_all_of(parser, digits)) {
+        return false;
+    }
+    if (!skip_one_of(parser, "eE")) {
+        return true;
+    }
+    (void)skip_one_of(parser, "+-");
+    return skip_all_of(parser, digits);
+}
+
+/* Return the code of the escape \uXXXX at the start of @rest, or -1. */
+static int32_t code_unit_of(struct bytes rest)
+{
+    char digits[5] = "";
+
+    if (rest.count < 6 || rest.data[0] != '\\' || rest.data[1] != 'u') {
+        return -1;
+    }
+    memcpy(digits, rest.data + 2, 4);
+    return strspn(digits, "0123456789abcdefABCDEF") == 4 ? (int32_t)strtol(digits, NULL, 16) : -1;
+}
+
+static size_t put_utf8(uint8_t *data, uint32_t code)
+{
+    static const uint8_t leads[] = {0, 0, 0xc0, 0xe0, 0xf0};
+    size_t count = code < 0x80 ? 1 : code < 0x800 ? 2 : code < 0x10000 ? 3 : 4;
+
+    for (size_t index = count - 1; index > 0; index--) {
+        data[index] = (uint8_t)(0x80 | (code & 0x3f));
+        code >>= 6;
+    }
+    data[0] = (uint8_t)(leads[count] | code);
+    return count;
+}
+
+/* Append the escape at the start of @rest to @out. Return its size, or 0 if it is invalid. */
+static size_t decode_escape(struct bytes rest, struct bytes_mut *out)
+{
+    static const char names[] = "\"\\/bfnrt";
+    static const char values[] = "\"\\/\b\f\n\r\t";
+    const char *name = memchr(names, rest.data[1], sizeof names - 1);
+    int32_t code = code_unit_of(rest);
+    size_t count = 6;
+
+    if (name) {
+        out->data[out->count++] = (uint8_t)values[name - names];
+        return 2;
+    }
+    if (code >= 0xd800 && code < 0xdc00 &&
+        code_unit_of(bytes_after(rest, 6)) >> 10 == 0xdc00 >> 10) {
+        code = 0x10000 + ((code & 0x3ff) << 10) + (code_unit_of(bytes_after(rest, 6)) & 0x3ff);
+        count = 12;
+    }
+    if (code < 0 || (code >= 0xd800 && code < 0xe000)) {
+        return 0;
+    }
+    out->count += put_utf8(out->data + out->count, (uint32_t)code);
+    return count;
+}
+
+static bool decode_escapes(struct parser *parser, struct bytes *text)
+{
+    struct bytes_mut out = {region_alloc(parser->region, text->count, 1), 0};
+
+    for (struct bytes rest = *text; out.data && rest.count > 0;) {
+        size_t count = 1;
+        if (rest.data[0] == '\\') {
+            count = decode_escape(rest, &out);
+        } else {
+            out.data[out.count++] = rest.data[0];
+        }
+        if (count == 0) {
+            return false;
+        }
+        rest = bytes_after(rest, count);
+    }
+    *text = (struct bytes){out.data, out.count};
+    return out.data != NULL;
+}
+
+/* Parse the rest of a string, whose opening quote has been skipped. */
+static bool parse_string(struct parser *parser, struct bytes *ret_text)
+{
+    size_t start = parser->at;
+    bool has_escapes = false;
+
+    while (peek(parser) != '"') {
+        if (peek(parser) < ' ') {
+            return false;
+        }
+        has_escapes |= peek(parser) == '\\';
+        parser->at = MIN(parser->at + 1 + (peek(parser) == '\\'), parser->text.count);
+    }
+    *ret_text = (struct bytes){parser->text.data + start, parser->at++ - start};
+    return strbuf_is_utf8(*ret_text) && (!has_escapes || decode_escapes(parser, ret_text));
+}
+
+/* Parse a scalar, or the opening bracket of an array or object. */
+static bool parse_start(struct parser *parser, struct json_node *node)
+{
+    static const char *const tokens[] = {
+        [JSON_NULL] = "null", [JSON_FALSE] = "false", [JSON_TRUE] = "true", [JSON_NUMBER] = NULL,
+        [JSON_STRING] = "\"", [JSON_ARRAY] = "[",     [JSON_OBJECT] = "{"};
+
+    (void)skip_token(parser, "");
+    size_t start = parser->at;
+    node->kind = JSON_NUMBER;
+    for (enum json_kind kind = JSON_NULL; kind <= JSON_OBJECT && parser->at == start; kind++) {
+        node->kind = tokens[kind] && skip_token(parser, tokens[kind]) ? kind : JSON_NUMBER;
+    }
+    if (node->kind == JSON_STRING) {
+        return parse_string(parser, &node->text);
+    }
+    if (node->kind == JSON_NUMBER && !skip_number(parser)) {
+        return false;
+    }
+    node->text = (struct bytes){parser->text.data + start, parser->at - start};
+    return true;
+}
+
+/* Parse the next child of the open node, or else the root. */
+static bool parse_node(struct parser *parser)
+{
+    struct json_node *open = parser->open;
+    struct json_node *node = region_alloc(parser->region, 1, sizeof *node);
+
+    if (!node || (parser->last && !skip_token(parser, ","))) {
+        return false;
+    }
+    if (json_is(open, JSON_OBJECT) &&
+        !(skip_token(parser, "\"") && parse_string(parser, &node->name) &&
+          skip_token(parser, ":"))) {
+        return false;
+    }
+    if (!parse_start(parser, node)) {
+        return false;
+    }
+    *(parser->last ? &parser->last->next : open ? &open->child : &parser->root) = node;
+    node->parent = open;
+    parser->last = node;
+    if (open) {
+        open->count++;
+    }
+    if (node->kind >= JSON_ARRAY) {
+        parser->open = node;
+        parser->last = NULL;
+        parser->depth++;
+    }
+    return parser->depth <= JSON_TREE_DEPTH_MAX;
+}
+
+enum pyr_err json_tree_parse(struct bytes text,
+                             struct region *region,
+                             struct json_node **ret_root,
+                             struct pyr_error *reterr)
+{
+    struct parser parser = {.text = text, .region = region};
+    bool is_valid = parse_node(&parser);
+
+    while (is_valid && parser.open) {
+        if (skip_token(&parser, parser.open->kind == JSON_ARRAY ? "]" : "}")) {
+            parser.last = parser.open;
+            parser.open = parser.open->parent;
+            parser.depth--;
+        } else {
+            is_valid = parse_node(&parser);
+        }
+    }
+    if (is_valid && skip_token(&parser, "") && parser.at == text.count) {
+        *ret_root = parser.root;
+        return PYR_OK;
+    }
+    if (region->has_failed) {
+        (void)err_set(reterr, PYR_ERR_TOO_LARGE,
+                      "the JSON text has too many values for the memory");
+        return PYR_ERR_TOO_LARGE;
+    }
+    if (parser.depth > JSON_TREE_DEPTH_MAX) {
+        (void)err_set(reterr, PYR_ERR_INVALID, "the JSON text is nested more than %d levels deep",
+                      JSON_TREE_DEPTH_MAX);
+    } else {
+        (void)err_set(reterr, PYR_ERR_INVALID, "malformed JSON at byte %zu", parser.at + 1);
+    }
+    return PYR_ERR_INVALID;
+}
+
+/* -- Reading -- */
+
+struct json_node *json_find(const struct json_node *object, struct bytes name)
+{
+    struct json_node *found = NULL;
+
+    JSON_FOREACH (member, json_is(object, JSON_OBJECT) ? object : NULL) {
+        found = bytes_equal(member->name, name) ? member : found;
+    }
+    return found;
+}
+
+bool json_parse_integer(struct bytes text, uint64_t *ret_magnitude, bool *ret_is_negative)
+{
+    bool is_negative = text.count > 0 && text.data[0] == '-';
+    uint64_t magnitude = 0;
+
+    for (size_t at = is_negative; at < text.count; at++) {
+        uint64_t digit = (uint8_t)(text.data[at] - '0');
+        if (digit > 9 || magnitude > (UINT64_MAX - digit) / 10) {
+            return false;
+        }
+        magnitude = (10 * magnitude) + digit;
+    }
+    *ret_magnitude = magnitude;
+    *ret_is_negative = is_negative;
+    return text.count > is_negative;
+}
+
+bool json_int(const struct json_node *node, int64_t *ret_value)
+{
+    uint64_t magnitude = 0;
+    bool is_negative = false;
+
+    if (!json_is(node, JSON_NUMBER) || !json_parse_integer(node->text, &magnitude, &is_negative) ||
+        magnitude > (uint64_t)INT64_MAX + is_negative) {
+        return false;
+    }
+    *ret_value = (int64_t)(is_negative ? 0 - magnitude : magnitude);
+    return true;
+}
+
+int64_t json_get_int(const struct json_node *object, const char *name, int64_t otherwise)
+{
+    (void)json_int(json_get(object, name), &otherwise);
+    return otherwise;
+}
+
+bool json_real(const struct json_node *node, double *ret_value)
+{
+    char text[400];
+
+    if (json_is(node, JSON_NUMBER) && node->text.count < sizeof text) {
+        memcpy(text, node->text.data, node->text.count);
+        text[node->text.count] = '\0';
+        *ret_value = strtod(text, NULL);
+    } else if (json_text_is(node, "NaN")) {
+        *ret_value = (double)NAN;
+    } else if (json_text_is(node, "Infinity") || json_text_is(node, "-Infinity")) {
+        *ret_value = (double)(node->text.data[0] == '-' ? -INFINITY : INFINITY);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+struct json_node *json_walk(const struct json_node *root, const struct json_node *node)
+{
+    if (node->child) {
+        return node->child;
+    }
+    while (node != root && !node->next) {
+        node = node->parent;
+    }
+    return node == root ? NULL : node->next;
+}
+
+static bool has_equal_text(const struct json_node *left, const struct json_node *right)
+{
+    int64_t integers[2];
+    double reals[2];
+
+    if (left->kind == JSON_NUMBER && json_int(left, &integers[0]) &&
+        json_int(right, &integers[1])) {
+        return integers[0] == integers[1];
+    }
+    if (left->kind == JSON_NUMBER && json_real(left, &reals[0]) && json_real(right, &reals[1])) {
+        return reals[0] == reals[1];
+    }
+    return bytes_equal(left->text, right->text);
+}
+
+bool json_tree_equal(const struct json_node *left, const struct json_node *right)
+{
+    const struct json_node *one = left;
+    const struct json_node *other = right;
+
+    while (one && other) {
+        if (one->kind != other->kind || one->count != other->count || !has_equal_text(one, other) ||
+            (one != left && !bytes_equal(one->name, other->name))) {
+            return false;
+        }
+        one = json_walk(left, one);
+        other = json_walk(right, other);
+    }
+    return !one && !other;
+}
+
+/* -- Changing -- */
+
+struct sorted_member {
+    struct json_node *node;
+    uint32_t position;
+};
+
+static int compare_members(const void *left, const void *right)
+{
+    const struct sorted_member *one = left;
+    const struct sorted_member *other = right;
+    size_t counts[] = {one->node->name.count, other->node->name.count};
+    int order = memcmp(one->node->name.data, other->node->name.data, MIN(counts[0], counts[1]));
+
+    if (order == 0 && counts[0] != counts[1]) {
+        return counts[0] < counts[1] ? -1 : 1;
+    }
+    return order != 0 ? order : one->position < other->position ? -1 : 1;
+}
+
+static void sort_members(struct json_node *object, struct region *region)
+{
+    struct sorted_member *members = region_alloc(region, object->count, sizeof *members);
+    uint32_t count = 0;
+    if (!members) {
+        return;
+    }
+    JSON_FOREACH (member, object) {
+        members[count] = (struct sorted_member){member, count};
+        count++;
+    }
+    qsort(members, count, sizeof *members, compare_members);
+    object->child = NULL;
+    object->count = 0;
+    while (count > 0) {
+        json_prepend(object, members[--count].node);
+    }
+}
+
+void json_tree_sort(struct json_node *root, struct region *region)
+{
+    for (struct json_node *node = root; node; node = json_walk(root, node)) {
+        if (node->kind == JSON_OBJECT && node->count > 1) {
+            sort_members(node, region);
+        }
+    }
+}
+
+void json_remove(struct json_node *node)
+{
+    struct json_node **link = &node->parent->child;
+
+    while (*link != node) {
+        link = &(*link)->next;
+    }
+    *link = node->next;
+    node->parent->count--;
+}
+
+void json_prepend(struct json_node *parent, struct json_node *node)
+{
+    node->parent = parent;
+    node->next = parent->child;
+    parent->child = node;
+    parent->count++;
+}
+
+/* -- Printing -- */
+
+static void put_node_end(struct outbuf *out, const struct json_node *node)
+{
+    if (node->kind >= JSON_ARRAY) {
+        outbuf_put_byte(out, node->kind == JSON_ARRAY ? ']' : '}');
+    }
+}
+
+void json_tree_put(struct outbuf *out, const struct json_node *root)
+{
+    for (const struct json_node *node = root; node;) {
+        if (node != root && node->parent->kind == JSON_OBJECT) {
+            outbuf_put_string(out, node->name);
+            outbuf_put_byte(out, ':');
+        }
+        (node->kind == JSON_STRING ? outbuf_put_string : outbuf_put)(out, node->text);
+        if (node->child) {
+            node = node->child;
+            continue;
+        }
+        put_node_end(out, node);
+        while (node != root && !node->next) {
+            node = node->parent;
+            put_node_end(out, node);
+        }
+        outbuf_put_text(out, node == root ? "" : ",");
+        node = node == root ? NULL : node->next;
+    }
+}
+
+void json_put_path(struct strbuf *text, const struct json_node *node)
+{
+    const struct json_node *steps[JSON_TREE_DEPTH_MAX + 1];
+    size_t count = 0;
+
+    for (; node && node->parent && count < COUNT_OF(steps); node = node->parent) {
+        steps[count++] = node;
+    }
+    for (size_t left = count; left > 0; left--) {
+        const struct json_node *step = steps[left - 1];
+        uint32_t index = 0;
+        if (step->parent->kind == JSON_OBJECT) {
+            strbuf_put(text, left < count ? "." : "");
+            strbuf_put_printable(text, step->name);
+            continue;
+        }
+        for (const struct json_node *at = step->parent->child; at && at != step; at = at->next) {
+            index++;
+        }
+        strbuf_format(text, "[%u]", index);
+    }
+}
+
+enum pyr_err json_refuse(struct pyr_error *reterr,
+                         const struct json_node *node,
+                         const char *format,
+                         ...)
+{
+    char problem[PYR_ERROR_MESSAGE_MAX];
+    char data[PYR_ERROR_MESSAGE_MAX / 2];
+    struct strbuf path = strbuf_of(data, sizeof data);
+    va_list arguments;
+
+    if (!reterr) { /* The caller is only trying an alternative. */
+        return PYR_ERR_INVALID;
+    }
+    va_start(arguments, format);
+    (void)vsnprintf(problem, sizeof problem, format, arguments);
+    va_end(arguments);
+    json_put_path(&path, node);
+    (void)err_set(reterr, PYR_ERR_INVALID, "%s%s%s", data, path.count > 0 ? ": " : "", problem);
+    return PYR_ERR_INVALID;
+}
