@@ -1,0 +1,145 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "schema/codec/keys.h"
+
+#include <inttypes.h>
+
+#include "base/endian.h"
+#include "schema/codec/logical.h"
+
+enum { NUMBER_DIGITS = 10 };
+
+static void put_key_number(struct strbuf *text, int64_t number)
+{
+    if (number != KEY_ALL) {
+        strbuf_format(text, "%0*" PRId64, NUMBER_DIGITS, number);
+    }
+}
+
+static void put_key_version(struct strbuf *text, struct bytes subject, int64_t version)
+{
+    strbuf_put_bytes(text, subject);
+    strbuf_put(text, "\t");
+    put_key_number(text, version);
+}
+
+static struct strbuf begin_key(struct registry_key *key, const char *kind)
+{
+    struct strbuf text = strbuf_of(key->text, sizeof key->text);
+
+    strbuf_format(&text, "%s/", kind);
+    return text;
+}
+
+struct registry_key key_of_id(const char *kind, int64_t id)
+{
+    struct registry_key key;
+    struct strbuf text = begin_key(&key, kind);
+
+    put_key_number(&text, id);
+    return key;
+}
+
+struct registry_key key_of_guid(const uint8_t *guid)
+{
+    struct registry_key key;
+    struct strbuf text = begin_key(&key, "guid");
+
+    logical_put_uuid(&text, guid);
+    return key;
+}
+
+struct registry_key key_of_subject(const char *kind, struct bytes subject)
+{
+    struct registry_key key;
+    struct strbuf text = begin_key(&key, kind);
+
+    strbuf_put_bytes(&text, subject);
+    return key;
+}
+
+struct registry_key key_of_version(struct bytes subject, int64_t version)
+{
+    struct registry_key key;
+    struct strbuf text = begin_key(&key, "version");
+
+    put_key_version(&text, subject, version);
+    return key;
+}
+
+struct registry_key key_of_use(int32_t id, const struct subject_version *version)
+{
+    struct registry_key key;
+    struct strbuf text = begin_key(&key, "use");
+
+    put_key_number(&text, id);
+    strbuf_put(&text, "/");
+    if (version) {
+        put_key_version(&text, version->subject, version->number);
+    }
+    return key;
+}
+
+struct registry_key key_of_reference(struct bytes subject, int64_t version, int64_t id)
+{
+    struct registry_key key;
+    struct strbuf text = begin_key(&key, "reference");
+
+    put_key_version(&text, subject, version);
+    strbuf_put(&text, "/");
+    put_key_number(&text, id);
+    return key;
+}
+
+int32_t key_number(struct bytes text)
+{
+    uint64_t number = 0;
+    bool is_negative = false;
+    bool is_valid =
+        text.count >= NUMBER_DIGITS &&
+        json_parse_integer(bytes_after(text, text.count - NUMBER_DIGITS), &number, &is_negative);
+
+    return is_valid && !is_negative && number <= INT32_MAX ? (int32_t)number : 0;
+}
+
+/* Parse the subject and the version in @key, after its first @skipped bytes. */
+static bool parse_key_version(struct bytes key, size_t skipped, struct subject_version *ret_version)
+{
+    size_t others = skipped + 1 + NUMBER_DIGITS;
+
+    if (key.count <= others || key.count - others > SUBJECT_BYTES_MAX) {
+        return false;
+    }
+    *ret_version = (struct subject_version){.subject = {key.data + skipped, key.count - others},
+                                            .number = key_number(key)};
+    return ret_version->number > 0;
+}
+
+bool key_parse_use(struct bytes key, struct bytes value, struct subject_version *ret_version)
+{
+    if (!parse_key_version(key, strlen("use//") + NUMBER_DIGITS, ret_version)) {
+        return false;
+    }
+    ret_version->is_deleted = !bytes_equal(value, bytes_of_text("live"));
+    return true;
+}
+
+bool subject_version_get(struct bytes key, struct bytes value, struct subject_version *ret_version)
+{
+    if (value.count < SUBJECT_VERSION_BYTES ||
+        !parse_key_version(key, strlen("version/"), ret_version)) {
+        return false;
+    }
+    ret_version->id.number = (int32_t)get_be32(value.data);
+    memcpy(ret_version->id.guid, value.data + 4, SCHEMA_GUID_BYTES);
+    memcpy(ret_version->text_hash, value.data + 4 + SCHEMA_GUID_BYTES, SCHEMA_GUID_BYTES);
+    ret_version->is_deleted = value.data[SUBJECT_VERSION_BYTES - 1] != 0;
+    return ret_version->id.number > 0;
+}
+
+void subject_version_put(const struct subject_version *version, uint8_t *ret_value)
+{
+    put_be32(ret_value, (uint32_t)version->id.number);
+    memcpy(ret_value + 4, version->id.guid, SCHEMA_GUID_BYTES);
+    memcpy(ret_value + 4 + SCHEMA_GUID_BYTES, version->text_hash, SCHEMA_GUID_BYTES);
+    ret_value[SUBJECT_VERSION_BYTES - 1] = version->is_deleted;
+}

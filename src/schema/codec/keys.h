@@ -1,0 +1,69 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The keys of the registry's table, which the REST API writes and the nodes also read. Numbers have
+ * ten digits, so that keys sort by them, and a subject never contains a tab.
+ *
+ *     next-id                                      the lowest id that was never used
+ *     schema/ID                                    the schema, as JSON
+ *     layout/ID                                    its layout
+ *     guid/GUID                                    the ID of the schema with this GUID or hash
+ *     version/SUBJECT <tab> VERSION                a struct subject_version
+ *     use/ID/SUBJECT <tab> VERSION                 "live" or "deleted": the versions of a schema
+ *     reference/SUBJECT <tab> VERSION/ID           "live" or "deleted": the schemas that refer to
+ * it
+ *     config/SUBJECT, mode/SUBJECT                 JSON; the global ones have an empty subject
+ */
+#pragma once
+
+#include "base/strbuf.h"
+#include "record/schema_id.h"
+
+enum { SUBJECT_BYTES_MAX = 255, REGISTRY_KEY_BYTES_MAX = SUBJECT_BYTES_MAX + 48 };
+
+/* Pass this as a version or an id to get the prefix of all. */
+enum { KEY_ALL = -1 };
+
+struct registry_key {
+    char text[REGISTRY_KEY_BYTES_MAX];
+};
+
+/* One version of a subject. */
+struct subject_version {
+    struct bytes subject; /* These two come from the key. */
+    int32_t number;
+    struct schema_id id;
+    uint8_t text_hash[SCHEMA_GUID_BYTES]; /* Of the type, the text and the references. */
+    bool is_deleted;
+};
+
+enum { SUBJECT_VERSION_BYTES = 4 + (2 * SCHEMA_GUID_BYTES) + 1 };
+
+/** Return "@kind/ID". */
+struct registry_key key_of_id(const char *kind, int64_t id);
+
+/** Return the key of @guid. */
+struct registry_key key_of_guid(const uint8_t *guid);
+
+/** Return "@kind/SUBJECT". */
+struct registry_key key_of_subject(const char *kind, struct bytes subject);
+
+/** Return the key of a version. */
+struct registry_key key_of_version(struct bytes subject, int64_t version);
+
+/** Return the key that says that the schema @id is @version, or else the prefix of all for @id. */
+struct registry_key key_of_use(int32_t id, const struct subject_version *version);
+
+/** Return the key that says that the schema @id refers to a version. */
+struct registry_key key_of_reference(struct bytes subject, int64_t version, int64_t id);
+
+/** Return the number with which the untrusted @text ends, or 0. */
+int32_t key_number(struct bytes text);
+
+/** Parse an entry of "use/" into the subject, number and `is_deleted` of @ret_version. */
+bool key_parse_use(struct bytes key, struct bytes value, struct subject_version *ret_version);
+
+/** Parse an entry of "version/". Returns false if it is malformed. */
+bool subject_version_get(struct bytes key, struct bytes value, struct subject_version *ret_version);
+
+/** Store the SUBJECT_VERSION_BYTES of the value for @version in @ret_value. */
+void subject_version_put(const struct subject_version *version, uint8_t *ret_value);
