@@ -1,0 +1,292 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "schema/parse/libprotobuf.h"
+
+#include <algorithm>
+#include <google/protobuf/any.pb.h>
+#include <google/protobuf/api.pb.h>
+#include <google/protobuf/compiler/parser.h>
+#include <google/protobuf/descriptor_database.h>
+#include <google/protobuf/duration.pb.h>
+#include <google/protobuf/empty.pb.h>
+#include <google/protobuf/field_mask.pb.h>
+#include <google/protobuf/io/zero_copy_stream_impl_lite.h>
+#include <google/protobuf/struct.pb.h>
+#include <google/protobuf/timestamp.pb.h>
+#include <google/protobuf/util/json_util.h>
+#include <google/protobuf/wrappers.pb.h>
+#include <map>
+#include <string>
+#include <vector>
+
+namespace
+{
+
+using namespace google::protobuf;
+
+constexpr int NESTING_MAX = 24;
+
+/* The files that Confluent's clients import without a reference, besides google/protobuf. */
+const std::map<std::string, const char *> &built_in_files()
+{
+    static const std::map<std::string, const char *> files = {
+#define BUILT_IN(name, package, text) {name, "syntax = \"proto3\"; package " package "; " text},
+#include "schema/parse/protobuf_built_in.def"
+    };
+    return files;
+}
+
+/* Keeps the first error of the parser or the linker. */
+struct Errors : io::ErrorCollector, DescriptorPool::ErrorCollector {
+    std::string file;
+    std::string first;
+
+    void Add(const std::string &message)
+    {
+        first = first.empty() ? message : first;
+    }
+
+    void AddError(int line, int column, const std::string &message) override
+    {
+        Add(file + "line " + std::to_string(line + 1) + ", column " + std::to_string(column + 1) +
+            ": " + message);
+    }
+
+    void AddError(const std::string &,
+                  const std::string &element,
+                  const Message *,
+                  ErrorLocation,
+                  const std::string &message) override
+    {
+        Add(element + ": " + message);
+    }
+};
+
+/* The parser recurses for each brace, without a limit. */
+bool is_shallow(const std::string &text, Errors &errors)
+{
+    io::ArrayInputStream input(text.data(), static_cast<int>(text.size()));
+    io::Tokenizer tokens(&input, &errors);
+    int depth = 0;
+
+    while (depth <= NESTING_MAX && tokens.Next()) {
+        const std::string &token = tokens.current().text;
+        depth =
+            std::max(0, depth + (token == "{" || token == "<") - (token == "}" || token == ">"));
+    }
+    if (depth > NESTING_MAX) {
+        errors.Add("the schema is nested more than " + std::to_string(NESTING_MAX) +
+                   " levels deep");
+    }
+    return errors.first.empty();
+}
+
+bool parse_text(const std::string &text, FileDescriptorProto *file, Errors &errors)
+{
+    io::ArrayInputStream input(text.data(), static_cast<int>(text.size()));
+    compiler::Parser parser;
+
+    if (!is_shallow(text, errors)) {
+        return false;
+    }
+    io::Tokenizer tokens(&input, &errors);
+    parser.RecordErrorsTo(&errors);
+    return parser.Parse(&tokens, file);
+}
+
+std::string camel_case(const std::string &name)
+{
+    std::string result;
+
+    for (size_t at = 0; at < name.size(); at++) {
+        if (name[at] != '_') {
+            result +=
+                at > 0 && name[at - 1] == '_' ? static_cast<char>(toupper(name[at])) : name[at];
+        }
+    }
+    return result;
+}
+
+/* Sort by number, but keep the first value, which is the default. */
+void sort_values(RepeatedPtrField<EnumDescriptorProto> *enums)
+{
+    for (auto &type : *enums) {
+        auto *values = type.mutable_value();
+        std::stable_sort(values->pointer_begin() + !values->empty(), values->pointer_end(),
+                         [](auto *left, auto *right) { return left->number() < right->number(); });
+    }
+}
+
+/* Sort by number, but keep the fields of a oneof together. */
+void sort_fields(DescriptorProto *message)
+{
+    auto *fields = message->mutable_field();
+    std::map<int, int> lowest;
+    for (const auto &field : *fields) {
+        if (field.has_oneof_index()) {
+            int &number = lowest.try_emplace(field.oneof_index(), field.number()).first->second;
+            number = std::min(number, field.number());
+        }
+    }
+    auto key = [&](auto *field) {
+        return std::pair(field->has_oneof_index() ? lowest[field->oneof_index()] : field->number(),
+                         field->number());
+    };
+    std::stable_sort(fields->pointer_begin(), fields->pointer_end(),
+                     [&](auto *left, auto *right) { return key(left) < key(right); });
+}
+
+/* Remove what differs between the descriptors that clients make from the same text. Messages keep
+ * their order, because records name them by their position. */
+void tidy(FileDescriptorProto *file, bool normalizes)
+{
+    std::vector<DescriptorProto *> messages(file->mutable_message_type()->pointer_begin(),
+                                            file->mutable_message_type()->pointer_end());
+    file->clear_source_code_info();
+    for (size_t index = 0; index < messages.size(); index++) {
+        DescriptorProto *message = messages[index];
+        messages.insert(messages.end(), message->mutable_nested_type()->pointer_begin(),
+                        message->mutable_nested_type()->pointer_end());
+        for (auto &field : *message->mutable_field()) {
+            if (field.json_name() == camel_case(field.name())) {
+                field.clear_json_name();
+            }
+        }
+        if (normalizes) {
+            sort_fields(message);
+            sort_values(message->mutable_enum_type());
+        }
+    }
+    if (normalizes) {
+        sort_values(file->mutable_enum_type());
+    }
+    if (normalizes && file->public_dependency().empty() && file->weak_dependency().empty()) {
+        std::sort(file->mutable_dependency()->begin(), file->mutable_dependency()->end());
+    }
+}
+
+/* Supplies the files of a request, and then the built-in ones. */
+struct Files : DescriptorDatabase {
+    const protobuf_request &request;
+    Errors &errors;
+
+    Files(const protobuf_request &wanted, Errors &collector) : request(wanted), errors(collector)
+    {
+    }
+
+    bool Load(const protobuf_file &given, FileDescriptorProto *file)
+    {
+        const std::string data(given.data, given.data_bytes);
+        if (given.is_descriptor && !file->ParseFromString(data)) {
+            errors.Add(errors.file +
+                       "the text is neither a .proto file nor a descriptor in base64");
+        } else if (given.is_descriptor && file->syntax() == "editions") {
+            errors.Add(errors.file + "editions are not supported; use proto2 or proto3");
+        }
+        return given.is_descriptor ? errors.first.empty() : parse_text(data, file, errors);
+    }
+
+    bool FindFileByName(const std::string &name, FileDescriptorProto *file) override
+    {
+        for (size_t index = request.file_count; index-- > 0;) {
+            const protobuf_file &given = request.files[index];
+            bool is_schema = index + 1 == request.file_count;
+            if (name == std::string(given.name, given.name_bytes)) {
+                errors.file = is_schema ? "" : name + ": ";
+                bool is_loaded = Load(given, file);
+                tidy(file, is_schema && request.normalizes);
+                file->set_name(name);
+                return is_loaded;
+            }
+        }
+        const auto built_in = built_in_files().find(name);
+        const FileDescriptor *linked = DescriptorPool::generated_pool()->FindFileByName(name);
+        file->set_name(name);
+        if (linked) {
+            linked->CopyTo(file);
+        } else if (built_in == built_in_files().end()) {
+            errors.Add("the import '" + name + "' is not among the schema's references");
+            return false;
+        }
+        return linked || parse_text(built_in->second, file, errors);
+    }
+
+    bool FindFileContainingSymbol(const std::string &, FileDescriptorProto *) override
+    {
+        return false;
+    }
+
+    bool FindFileContainingExtension(const std::string &, int, FileDescriptorProto *) override
+    {
+        return false;
+    }
+};
+
+/* A static program has only the generated files that it refers to. */
+void link_well_known_types()
+{
+    for (const Descriptor *type :
+         {Any::descriptor(), Api::descriptor(), Duration::descriptor(), Empty::descriptor(),
+          FieldMask::descriptor(), Struct::descriptor(), Timestamp::descriptor(),
+          BoolValue::descriptor()}) {
+        (void)type;
+    }
+}
+
+std::string describe_in_json(const FileDescriptor *schema)
+{
+    std::vector<const FileDescriptor *> files = {schema};
+    FileDescriptorSet set;
+    std::string json;
+
+    for (size_t index = 0; index < files.size(); index++) {
+        FileDescriptorProto *file = set.add_file();
+        files[index]->CopyTo(file);
+        files[index]->CopyJsonNameTo(file);
+        for (int at = 0; at < files[index]->dependency_count(); at++) {
+            const FileDescriptor *imported = files[index]->dependency(at);
+            if (std::find(files.begin(), files.end(), imported) == files.end()) {
+                files.push_back(imported);
+            }
+        }
+    }
+    (void)util::MessageToJsonString(set, &json);
+    return json;
+}
+
+void put(const protobuf_request &request, protobuf_part part, const std::string &data)
+{
+    request.put(request.ctx, part, data.data(), data.size());
+}
+
+void compile(const protobuf_request &request)
+{
+    const protobuf_file &last = request.files[request.file_count - 1];
+    Errors errors;
+    Files files(request, errors);
+    DescriptorPool pool(&files, &errors);
+    FileDescriptorProto descriptor;
+
+    SetLogHandler(nullptr);
+    link_well_known_types();
+    const FileDescriptor *schema = pool.FindFileByName(std::string(last.name, last.name_bytes));
+    if (!schema) {
+        put(request, PROTOBUF_PART_ERROR, errors.first);
+        return;
+    }
+    schema->CopyTo(&descriptor);
+    put(request, PROTOBUF_PART_TEXT, schema->DebugString());
+    put(request, PROTOBUF_PART_DESCRIPTOR, descriptor.SerializeAsString());
+    put(request, PROTOBUF_PART_JSON, describe_in_json(schema));
+}
+
+} /* namespace */
+
+void pyr_protobuf_compile(const protobuf_request *request)
+{
+    try {
+        compile(*request);
+    } catch (const std::exception &failure) {
+        const char *text = failure.what();
+        request->put(request->ctx, PROTOBUF_PART_ERROR, text, std::char_traits<char>::length(text));
+    }
+}
