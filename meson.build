@@ -95,6 +95,16 @@ is_static = get_option('static')
 dep_curl_on_demand = is_static ? dep_curl : [dep_curl.partial_dependency(compile_args: true), dependency('dl')]
 dep_rdkafka_on_demand = is_static ? dep_rdkafka : [dep_rdkafka.partial_dependency(compile_args: true), dependency('dl')]
 
+# The parser of Protobuf schemas is the only C++ file.
+has_cpp = not get_option('protobuf').disabled() and add_languages('cpp', required: get_option('protobuf'), native: false)
+dep_protobuf = dependency(has_cpp ? 'protobuf' : '', version: ['>=3.15', '<3.22'], required: get_option('protobuf').enabled(),
+  method: 'pkg-config', include_type: 'system')
+# Debian has the parser in libprotobuf, but its header in libprotoc-dev.
+if dep_protobuf.found() and not meson.get_compiler('cpp').has_header('google/protobuf/compiler/parser.h', dependencies: dep_protobuf,
+  required: get_option('protobuf').enabled())
+  dep_protobuf = dependency('', required: false)
+endif
+
 dep_cmocka = dependency('cmocka', required: get_option('tests'), method: 'pkg-config', include_type: 'system')
 
 # pyralog-sim links the simulator, so the order is: the libraries in src, then test/sim, then the programs in src/cli.
@@ -119,5 +129,6 @@ subdir('bench')
 
 summary({
   'Hardening': is_hardened,
+  'Protobuf schemas (need libprotobuf)': dep_protobuf.found(),
   'Slow assertions': has_slow_assertions,
   'Tests (need cmocka)': dep_cmocka.found()}, bool_yn: true)

@@ -26,24 +26,24 @@ policy=${PYRALOG_SETUP_ROOT-}/usr/sbin/policy-rc.d
 lock=${PYRALOG_SETUP_ROOT-}/run/pyralog-setup.lock
 
 packages_run=(
-    gcc libc6-dev meson ninja-build pkg-config python3
+    gcc g++ libc6-dev meson ninja-build pkg-config python3
     liburing-dev liblz4-dev libcjson-dev libnng-dev libisal-dev libxxhash-dev zlib1g-dev libzstd-dev
     libsnappy-dev libmicrohttpd-dev libcurl4-openssl-dev libjs-dygraphs libsqlite3-dev libssl-dev openssl
-    libpcre2-dev librdkafka-dev
+    libpcre2-dev librdkafka-dev libprotobuf-dev libprotoc-dev
 )
 packages_package=(
     debhelper dpkg-dev make patch cmake nasm buildah python3-venv python3-dev ca-certificates
 )
 # Only the compiler for the other architecture is a separate package.
-[ "$HOSTTYPE" = aarch64 ] && packages_package+=(gcc-x86-64-linux-gnu) || packages_package+=(gcc-aarch64-linux-gnu)
+[ "$HOSTTYPE" = aarch64 ] && packages_package+=(g++-x86-64-linux-gnu) || packages_package+=(g++-aarch64-linux-gnu)
 packages_test=(
-    g++ binutils mold libcmocka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
+    binutils mold libcmocka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
     curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4 valgrind
 )
 packages_deep=(clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
 packages_ci=(ca-certificates ccache make patch dpkg-dev python3-venv)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server mmdebstrap)
-packages_interop=(rapidjson-dev openjdk-17-jdk-headless maven zstd)
+packages_interop=(rapidjson-dev openjdk-17-jdk-headless maven zstd protobuf-compiler)
 packages_interop+=("${packages_package[@]}" lintian debootstrap systemd python3-yaml mypy runc qemu-user-static)
 # Go and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
 command -v go >/dev/null || packages_interop+=(golang-go)
@@ -59,7 +59,7 @@ declare -A provides=(
     [libc6-dev]="header stdio.h" [liburing-dev]="header liburing.h" [liblz4-dev]="header lz4.h"
     [libcjson-dev]="header cjson/cJSON.h" [libnng-dev]="header nng/nng.h" [libisal-dev]="header isa-l/crc.h"
     [libxxhash-dev]="header xxhash.h" [zlib1g-dev]="header zlib.h" [libzstd-dev]="header zstd.h"
-    [libpcre2-dev]="header pcre2posix.h"
+    [libpcre2-dev]="header pcre2posix.h" [libprotobuf-dev]=optional [libprotoc-dev]=optional [protobuf-compiler]="program protoc"
     [libsnappy-dev]="header snappy-c.h" [libmicrohttpd-dev]="header microhttpd.h" [libsqlite3-dev]="header sqlite3.h"
     [libssl-dev]="header openssl/ssl.h" [libcurl4-openssl-dev]="header curl/curl.h"
     [libcmocka-dev]="header cmocka.h" [librdkafka-dev]="header librdkafka/rdkafka.h"

@@ -50,7 +50,7 @@ static const struct {
     {"request", {"src/node/service/", "src/protocol/", "src/io/region.c"}},
     {"node", {"src/node/"}},
     {"transport", {"src/transport/"}},
-    {"client", {"src/client/", "src/admin/"}},
+    {"client", {"src/client/", "src/admin/", "src/schema/"}},
     {"server", {"src/server/"}},
     {"observability", {"src/stats/", "src/profile/", "src/trace/"}},
     {"io", {"src/io/"}},

@@ -30,7 +30,7 @@ scenarios = {
   'transactions_sim': ['txn/test_transactions.c'],
 
   'table_host': ['table/table_fixture.c', 'table/test_table_host.c', 'table/test_table_sharing.c', 'table/test_table_storage.c',
-    'table/test_table_transactions.c'],
+    'table/test_table_transactions.c', 'table/test_schema_validation.c'],
 
   'tier_upload': ['tier/test_tier_upload.c'],
   'tier_read': ['tier/test_tier_read.c'],

@@ -430,7 +430,8 @@ TEST(access, refuses_every_native_request)
         CHECK_INT(call(connect_as(0, NULL), request), PYR_ERR_UNAUTHENTICATED);
         bool is_listing = kind == WIRE_METADATA || kind == WIRE_NODE_STATUS ||
                           kind == WIRE_GROUP_LIST || kind == WIRE_QUERY_LOG ||
-                          kind == WIRE_TXN_LIST || kind == WIRE_GROUP_CONFIG_LIST;
+                          kind == WIRE_TXN_LIST || kind == WIRE_GROUP_CONFIG_LIST ||
+                          kind == WIRE_SCHEMA_LOOKUP || kind == WIRE_SCHEMA_ACCESS;
         bool is_denied = call(connect_as(0, "ann"), request) == PYR_ERR_DENIED;
         CHECK_TEXT(is_denied == is_listing ? wire_kind_name(kind) : "", "");
     }

@@ -1,0 +1,235 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Gives clients the layouts of schemas, and their ACLs on subjects.
+ *
+ * A client may have a layout if it may read a subject that has the schema, and needs no permission
+ * on the registry's table. A shard serves one lookup at a time, so many waiting ones hold no memory
+ * but their own.
+ */
+#include "base/time_units.h"
+#include "node/shard/metadata_view.h"
+#include "schema/host/host.h"
+
+struct lookup_task {
+    struct task task;
+    struct message_op *op; /* NULL between two lookups. */
+    struct registry_scan scan;
+    bool is_used;    /* A subject has the schema. */
+    bool is_allowed; /* The client may read one of those. */
+};
+
+static bool may_read_subject(const struct lookup_task *lookup, struct bytes subject)
+{
+    return session_may(lookup->op->op.session, lookup->task.broker,
+                       (struct acl_action){ACL_READ, ACL_SUBJECT, subject});
+}
+
+/* -- Entries -- */
+
+static void visit_guid(struct task *task, struct bytes key, struct bytes value)
+{
+    (void)key;
+    ((struct lookup_task *)task)->op->result.schema_lookup_response.id = key_number(value);
+}
+
+static void visit_latest(struct task *task, struct bytes key, struct bytes value)
+{
+    struct subject_version version;
+
+    if (subject_version_get(key, value, &version) && !version.is_deleted) {
+        ((struct lookup_task *)task)->op->result.schema_lookup_response.id = version.id.number;
+    }
+}
+
+static void visit_use(struct task *task, struct bytes key, struct bytes value)
+{
+    struct lookup_task *lookup = (struct lookup_task *)task;
+    struct subject_version version;
+
+    if (!lookup->is_allowed && key_parse_use(key, value, &version)) {
+        lookup->is_used = true;
+        lookup->is_allowed = may_read_subject(lookup, version.subject);
+    }
+}
+
+static void visit_layout(struct task *task, struct bytes key, struct bytes value)
+{
+    struct message_op *op = ((struct lookup_task *)task)->op;
+    (void)key;
+
+    op->result.schema_lookup_response.layout = region_copy(&op->op.results, value);
+}
+
+/* -- Steps -- */
+
+static void prepare_scan(struct lookup_task *lookup,
+                         struct registry_key prefix,
+                         void (*visit)(struct task *task, struct bytes key, struct bytes value))
+{
+    uint64_t now_ns = lookup->task.broker->now_ns;
+    uint64_t left_ns = MAX(lookup->op->op.deadline_ns, now_ns) - now_ns;
+
+    lookup->scan = (struct registry_scan){prefix, (uint32_t)(left_ns / NS_PER_MS), .visit = visit};
+}
+
+static enum task_result end_lookup(struct lookup_task *lookup,
+                                   enum status status,
+                                   const char *message)
+{
+    struct op *op = &lookup->op->op;
+
+    lookup->op = NULL;
+    if (status == STATUS_OK) {
+        op_complete(lookup->task.broker, op, status);
+    } else {
+        op_fail_as(lookup->task.broker, op, status, message);
+    }
+    return TASK_REPEAT;
+}
+
+/* Advance the scan, and end the lookup if that has failed. */
+static enum task_result run_lookup_scan(struct lookup_task *lookup)
+{
+    if (lookup->scan.visit) {
+        TASK_TRY(registry_scan_step(&lookup->task, &lookup->scan));
+    }
+    return lookup->scan.error.code == PYR_OK
+               ? TASK_NEXT
+               : end_lookup(lookup, STATUS_BUSY, lookup->scan.error.message);
+}
+
+static enum task_result begin_lookup(struct task *task)
+{
+    struct lookup_task *lookup = (struct lookup_task *)task;
+    struct schema_lookups *lookups = feature_shard_state(task->broker, &schema_feature);
+
+    if (!lookup->op && !lookups->queue.first) {
+        return TASK_DONE;
+    }
+    lookup->op = lookup->op ? lookup->op : (struct message_op *)queue_pop(&lookups->queue);
+    if (lookup->op->op.deadline_ns <= task->broker->now_ns) {
+        return end_lookup(lookup, STATUS_BUSY, "timed out waiting for the schema registry");
+    }
+    const struct wire_schema_lookup *args = &lookup->op->args.schema_lookup;
+    lookup->op->result.schema_lookup_response.id = MAX(args->id, 0);
+    lookup->scan = (struct registry_scan){0};
+    lookup->is_used = lookup->is_allowed = false;
+    if (args->guid.count == SCHEMA_GUID_BYTES) {
+        prepare_scan(lookup, key_of_guid(args->guid.data), visit_guid);
+    } else if (args->subject.count > 0 && !may_read_subject(lookup, args->subject)) {
+        return end_lookup(
+            lookup, STATUS_CLUSTER_DENIED,
+            "permission denied: the user needs an ACL that allows 'read' on the subject");
+    } else if (args->subject.count > 0) {
+        prepare_scan(lookup, key_of_version(args->subject, KEY_ALL), visit_latest);
+    }
+    return TASK_NEXT;
+}
+
+static enum task_result find_schema_id(struct task *task)
+{
+    struct lookup_task *lookup = (struct lookup_task *)task;
+
+    TASK_TRY(run_lookup_scan(lookup));
+    prepare_scan(lookup, key_of_use(lookup->op->result.schema_lookup_response.id, NULL), visit_use);
+    return TASK_NEXT;
+}
+
+static enum task_result check_schema_uses(struct task *task)
+{
+    struct lookup_task *lookup = (struct lookup_task *)task;
+
+    TASK_TRY(run_lookup_scan(lookup));
+    if (!lookup->is_used) {
+        return end_lookup(lookup, STATUS_NOT_FOUND, "it is not in the schema registry");
+    }
+    if (!lookup->is_allowed) {
+        return end_lookup(lookup, STATUS_CLUSTER_DENIED,
+                          "permission denied: the user needs an ACL that allows 'read' on a "
+                          "subject that has the schema");
+    }
+    prepare_scan(lookup, key_of_id("layout", lookup->op->result.schema_lookup_response.id),
+                 visit_layout);
+    return TASK_NEXT;
+}
+
+static enum task_result read_schema_layout(struct task *task)
+{
+    struct lookup_task *lookup = (struct lookup_task *)task;
+
+    TASK_TRY(run_lookup_scan(lookup));
+    bool is_found = lookup->op->result.schema_lookup_response.layout.data != NULL;
+    return end_lookup(lookup, is_found ? STATUS_OK : STATUS_NOT_FOUND,
+                      "it has just been deleted from the schema registry");
+}
+
+static void stop_lookups(struct task *task)
+{
+    struct lookup_task *lookup = (struct lookup_task *)task;
+    struct schema_lookups *lookups = feature_shard_state(task->broker, &schema_feature);
+
+    if (lookup->op) {
+        queue_push_front(&lookups->queue, &lookup->op->op);
+    }
+    queue_fail_all(task->broker, &lookups->queue, STATUS_NOT_LEADER, "the node is stopping",
+                   (struct node_id){0});
+    lookups->task = NULL;
+}
+
+static const struct task_kind lookup_task_kind = {
+    .activity = "looking up schemas",
+    .scope = TASK_SCOPE_SHARD,
+    .bytes = sizeof(struct lookup_task),
+    .steps = {begin_lookup, find_schema_id, check_schema_uses, read_schema_layout},
+    .stop = stop_lookups,
+};
+
+/* -- Operations -- */
+
+void schema_lookup_start(struct broker_shard *broker, struct op *op)
+{
+    struct schema_lookups *lookups = feature_shard_state(broker, &schema_feature);
+
+    if (!lookups->task) {
+        lookups->task = task_start_on_shard(&lookup_task_kind, broker);
+    }
+    if (!lookups->task) {
+        op_complete(broker, op, STATUS_NO_MEMORY);
+        return;
+    }
+    op->deadline_ns = op_timeout_ns(op);
+    queue_push(&lookups->queue, op);
+}
+
+void schema_access_start(struct broker_shard *broker, struct op *op)
+{
+    struct message_op *message = (struct message_op *)op;
+    const struct access_table table = service_metadata(broker)->access;
+    const struct session *session = op->session;
+    bool lists = message->args.schema_access.with_acls && !session->is_trusted;
+    struct wire_access *rows = (void *)broker->rows;
+    struct wire_message response = {
+        .kind = WIRE_SCHEMA_ACCESS_RESPONSE,
+        .version = WIRE_VERSION,
+        .as.schema_access_response = {
+            .http_address =
+                bytes_of_text(broker->node->http_address ? broker->node->http_address : ""),
+            .is_unrestricted = session->is_trusted,
+            .rows = rows}};
+    uint32_t *count = &response.as.schema_access_response.row_count;
+    ASSERT_STATIC(WIRE_ACCESS_ENTRIES_MAX * sizeof *rows <= BROKER_ROWS_BYTES, "all ACLs fit");
+
+    for (uint32_t index = 0; lists && index < table.count; index++) {
+        const struct wire_access *entry = &table.entries[index];
+        if (access_is_subject_acl(entry) &&
+            (bytes_equal(entry->user, bytes_of_text(session->user)) ||
+             bytes_equal(entry->user, bytes_of_text(ACCESS_ANY)))) {
+            rows[(*count)++] = *entry;
+        }
+    }
+    op_copy_message(op, &response, true);
+    if (!op->results.has_failed) {
+        message->result = response.as;
+    }
+    op_complete(broker, op, STATUS_OK);
+}

@@ -1,0 +1,299 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Makes a topic refuse the records that have no registered schema of its subject.
+ *
+ * The leader of each partition keeps the ids of the subjects TOPIC-key and TOPIC-value. The node's
+ * validation of a batch compares each record with them. If one does not match, the batch stays
+ * first in its queue while a task reads the subjects again. It is then validated once more, for
+ * good.
+ */
+#include <stdlib.h>
+
+#include "base/mutant.h"
+#include "base/time_units.h"
+#include "io/grow.h"
+#include "node/data/validator.h"
+#include "schema/host/host.h"
+#include "table/host/ops.h"
+
+enum { REFRESH_TIMEOUT_MS = 2000 };
+
+/* A deleted version is accepted for this long, or while the registry cannot be read. */
+#define REFRESH_INTERVAL_NS (10 * NS_PER_S)
+
+struct refresh_task {
+    struct task task;
+    struct schema_validation *validation;
+    struct registry_scan scan;
+    size_t subject; /* The one that is being read. */
+    struct schema_set sets[SUBJECT_COUNT];
+    size_t capacities[SUBJECT_COUNT];
+};
+
+/* -- Reading the subjects -- */
+
+static void visit_version(struct task *task, struct bytes key, struct bytes value)
+{
+    struct refresh_task *refresh = (struct refresh_task *)task;
+    struct schema_set *set = &refresh->sets[refresh->subject];
+    struct subject_version version;
+
+    if (!subject_version_get(key, value, &version) || version.is_deleted) {
+        return;
+    }
+    if (IO_RESERVE(task->broker->io, &set->ids, &refresh->capacities[refresh->subject],
+                   set->count + 1)) {
+        set->ids[set->count++] = version.id;
+    } else {
+        (void)err_set(&refresh->scan.error, PYR_ERR_NO_MEMORY,
+                      "out of memory for the ids of the topic's schemas");
+    }
+}
+
+static enum task_result read_subject(struct refresh_task *refresh, size_t subject)
+{
+    const struct schema_validation *validation = refresh->validation;
+    char data[REGISTRY_KEY_BYTES_MAX];
+    struct strbuf name = strbuf_of(data, sizeof data);
+
+    if (!validation->is_required[subject] || refresh->scan.error.code != PYR_OK) {
+        return TASK_NEXT;
+    }
+    strbuf_format(&name, "%s-%s", validation->topic, subject == SUBJECT_OF_KEYS ? "key" : "value");
+    refresh->subject = subject;
+    refresh->scan.prefix = key_of_version(bytes_of_text(data), KEY_ALL);
+    return registry_scan_step(&refresh->task, &refresh->scan);
+}
+
+static enum task_result begin_refresh(struct task *task)
+{
+    struct refresh_task *refresh = (struct refresh_task *)task;
+
+    refresh->validation->started_count++;
+    refresh->scan =
+        (struct registry_scan){.timeout_ms = REFRESH_TIMEOUT_MS, .visit = visit_version};
+    return TASK_NEXT;
+}
+
+static enum task_result read_key_subject(struct task *task)
+{
+    return read_subject((struct refresh_task *)task, SUBJECT_OF_KEYS);
+}
+
+static enum task_result read_value_subject(struct task *task)
+{
+    return read_subject((struct refresh_task *)task, SUBJECT_OF_VALUES);
+}
+
+static int compare_by_number(const void *left, const void *right)
+{
+    return ((const struct schema_id *)left)->number - ((const struct schema_id *)right)->number;
+}
+
+static enum task_result install_subjects(struct task *task)
+{
+    struct refresh_task *refresh = (struct refresh_task *)task;
+    struct schema_validation *validation = refresh->validation;
+
+    if (task->broker->validator.hosted == task->hosted) { /* A job is reading the old sets. */
+        return task_await_partition(task);
+    }
+    for (size_t subject = 0; subject < SUBJECT_COUNT && refresh->scan.error.code == PYR_OK;
+         subject++) {
+        const struct schema_set set = refresh->sets[subject];
+        if (set.count > 1) {
+            qsort(set.ids, set.count, sizeof *set.ids, compare_by_number);
+        }
+        refresh->sets[subject] = validation->sets[subject];
+        validation->sets[subject] = set;
+    }
+    validation->error = refresh->scan.error;
+    validation->finished_count = validation->started_count;
+    validation->finished_ns = task->broker->now_ns;
+    hosted_wake(task->hosted);
+    return TASK_DONE;
+}
+
+static void stop_refresh(struct task *task)
+{
+    ((struct refresh_task *)task)->validation->task = NULL;
+}
+
+static void clear_refresh(struct task *task)
+{
+    struct refresh_task *refresh = (struct refresh_task *)task;
+
+    for (size_t subject = 0; subject < SUBJECT_COUNT; subject++) {
+        io_free(task->broker->io, refresh->sets[subject].ids);
+        refresh->sets[subject] = (struct schema_set){0};
+        refresh->capacities[subject] = 0;
+    }
+}
+
+static const struct task_kind refresh_task_kind = {
+    .activity = "reading the schema registry",
+    .scope = TASK_SCOPE_REPLICA,
+    .bytes = sizeof(struct refresh_task),
+    .steps = {begin_refresh, read_key_subject, read_value_subject, install_subjects},
+    .stop = stop_refresh,
+    .clear = clear_refresh,
+};
+
+/* Without memory for the task, the next write tries again. */
+static void start_refresh(struct hosted_partition *hosted, struct schema_validation *validation)
+{
+    struct refresh_task *refresh = validation->task ? NULL : task_start(&refresh_task_kind, hosted);
+
+    if (refresh) {
+        refresh->validation = validation;
+        validation->task = &refresh->task;
+    }
+}
+
+/* -- Checking writes -- */
+
+/* Return STATUS_OK once the sets are newer than @produce, which has a record that they lack. */
+static enum status await_refresh(struct hosted_partition *hosted,
+                                 struct schema_validation *validation,
+                                 struct produce_op *produce,
+                                 struct pyr_error *reterr)
+{
+    uint32_t *needed = &produce->validation.schema_read;
+
+    *needed = *needed != 0 ? *needed : validation->started_count + 1;
+    if (validation->error.code != PYR_OK) { /* REG-3 */
+        start_refresh(hosted, validation);
+        (void)err_set(reterr, PYR_ERR_BUSY,
+                      "a record has a schema that this node does not know yet: %s",
+                      validation->error.message);
+        return STATUS_NOT_ENOUGH_REPLICAS;
+    }
+    if (validation->finished_count >= *needed || MUTANT(schema_refused_unread)) { /* REG-2 */
+        return STATUS_OK;
+    }
+    start_refresh(hosted, validation);
+    (void)err_set(reterr, PYR_ERR_BUSY,
+                  "timed out waiting for the schema registry; the batch was not written");
+    return STATUS_BUSY;
+}
+
+static enum status check_batch_schemas(struct hosted_partition *hosted,
+                                       struct schema_validation *validation,
+                                       struct produce_op *produce,
+                                       struct pyr_error *reterr)
+{
+    struct batch_validation *batch = &produce->validation;
+    enum status status =
+        batch->has_unknown_schema ? await_refresh(hosted, validation, produce, reterr) : STATUS_OK;
+    bool is_new = !batch->schemas.keys && !batch->schemas.values;
+
+    if (status == STATUS_OK && (is_new || batch->has_unknown_schema)) {
+        batch->schemas.keys =
+            validation->is_required[SUBJECT_OF_KEYS] ? &validation->sets[SUBJECT_OF_KEYS] : NULL;
+        batch->schemas.values = validation->is_required[SUBJECT_OF_VALUES]
+                                    ? &validation->sets[SUBJECT_OF_VALUES]
+                                    : NULL;
+        batch->refuses_unknown_schemas = batch->has_unknown_schema;
+        batch->has_unknown_schema = false;
+        produce->is_validated = false;
+    }
+    return status;
+}
+
+static bool allows_change(const struct schema_validation *validation,
+                          const struct wire_table_change *change)
+{
+    const struct bytes fields[SUBJECT_COUNT] = {change->key, change->value};
+    const bool has_field[SUBJECT_COUNT] = {change->kind != WIRE_CHANGE_EVENT,
+                                           change->kind != WIRE_CHANGE_DELETE};
+    bool is_allowed = true;
+
+    for (size_t subject = 0; subject < SUBJECT_COUNT; subject++) {
+        is_allowed &=
+            !validation->is_required[subject] || !has_field[subject] ||
+            (fields[subject].count > 0 &&
+             schema_set_allows(&validation->sets[subject], fields[subject], (struct bytes){0}));
+    }
+    return is_allowed;
+}
+
+static enum status check_table_schemas(struct hosted_partition *hosted,
+                                       struct schema_validation *validation,
+                                       struct table_write_op *write,
+                                       struct pyr_error *reterr)
+{
+    for (uint32_t index = 0; index < write->args.change_count; index++) {
+        if (allows_change(validation, &write->args.changes[index])) {
+            continue;
+        }
+        enum status status = await_refresh(hosted, validation, &write->produce, reterr);
+        if (status == STATUS_OK) {
+            (void)err_set(reterr, PYR_ERR_INVALID,
+                          "change %u has a key or a value without a registered schema of the "
+                          "subject %s-key or %s-value, which the table requires",
+                          index, validation->topic, validation->topic);
+        }
+        return status == STATUS_OK ? STATUS_INVALID_RECORD : status;
+    }
+    return STATUS_OK;
+}
+
+/* Copies of records that were accepted elsewhere are not checked. */
+static enum status check_schemas(struct hosted_partition *hosted,
+                                 struct produce_op *produce,
+                                 struct pyr_error *reterr)
+{
+    struct schema_validation *validation = feature_state(hosted, &schema_feature);
+
+    if (produce->is_restored || produce->is_dead_letter) {
+        return STATUS_OK;
+    }
+    if (validation->finished_count > 0 &&
+        hosted->broker->now_ns > validation->finished_ns + REFRESH_INTERVAL_NS) {
+        start_refresh(hosted, validation);
+    }
+    if (produce->op.kind == OP_TABLE_WRITE) {
+        return check_table_schemas(hosted, validation, (struct table_write_op *)produce, reterr);
+    }
+    return produce->op.kind == OP_PRODUCE ? check_batch_schemas(hosted, validation, produce, reterr)
+                                          : STATUS_OK;
+}
+
+/* -- Hooks -- */
+
+enum pyr_err schema_validation_configure(struct hosted_partition *hosted,
+                                         const struct cluster_topic *topic,
+                                         int32_t number,
+                                         struct pyr_error *reterr)
+{
+    const bool is_required[SUBJECT_COUNT] = {
+        topic_config_number(topic, TOPIC_CONFIG_KEY_SCHEMA) != 0,
+        topic_config_number(topic, TOPIC_CONFIG_VALUE_SCHEMA) != 0};
+    (void)number;
+
+    if (!is_required[SUBJECT_OF_KEYS] && !is_required[SUBJECT_OF_VALUES]) {
+        produce_set_checker(hosted, NULL);
+        return PYR_OK;
+    }
+    struct schema_validation *validation = feature_create_state(hosted, &schema_feature, reterr);
+    if (!validation) {
+        return PYR_ERR_NO_MEMORY;
+    }
+    if (validation->task && memcmp(validation->is_required, is_required, sizeof is_required) != 0) {
+        task_cancel(validation->task); /* It may have skipped a subject that is needed now. */
+        hosted_wake(hosted);
+    }
+    memcpy(validation->topic, topic->name, sizeof validation->topic);
+    memcpy(validation->is_required, is_required, sizeof is_required);
+    produce_set_checker(hosted, check_schemas);
+    return PYR_OK;
+}
+
+void schema_validation_close(struct hosted_partition *hosted, void *state)
+{
+    const struct schema_validation *validation = state;
+
+    for (size_t subject = 0; subject < SUBJECT_COUNT; subject++) {
+        io_free(hosted->broker->io, validation->sets[subject].ids);
+    }
+}
