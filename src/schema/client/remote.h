@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A client of any registry that has Confluent's REST API, including the cluster's own.
+ *
+ * Threads: one at a time. Calls block. This file is not part of libpyralog, because it uses
+ * libcurl.
+ */
+#pragma once
+
+#include "schema/client/decoder.h"
+#include "transport/http_client.h"
+
+enum { REMOTE_URL_BYTES = 2048 };
+
+/* Set the fields up to `compile`, and zero the rest. The caller must call remote_close. */
+struct remote {
+    struct region region;           /* Holds the responses, until the caller clears it. */
+    char url[REMOTE_URL_BYTES / 2]; /* It may contain a user and a password. */
+    struct tls_context *tls;        /* For the cluster's own registry; otherwise NULL. */
+    const char *ca_file;            /* Without `tls`: NULL or empty for the system's authorities. */
+    char authorization[HTTP_AUTHORIZATION_BYTES]; /* The value of that header, or empty. */
+    uint32_t timeout_ms;
+    bool (*is_canceled)(void *ctx); /* May be NULL. */
+    void *ctx;
+    /** For remote_source: run @job as schema_check does. */
+    enum pyr_err (*compile)(void *ctx,
+                            struct bytes job,
+                            struct outbuf *out,
+                            struct pyr_error *reterr);
+
+    void *connection;
+};
+
+/* The path of a request. */
+struct remote_path {
+    char text[REMOTE_URL_BYTES / 2];
+};
+
+/** Return @before, the percent-encoded @subject, and the printf-formatted rest. */
+struct remote_path remote_path(const char *before, struct bytes subject, const char *format, ...)
+    ERR_PRINTF(3, 4);
+
+/** Point @remote at the registry of the cluster of @client, with the login of that client. */
+MUST_CHECK enum pyr_err remote_of_cluster(struct remote *remote,
+                                          struct pyr_client *client,
+                                          struct pyr_error *reterr);
+
+/**
+ * Send a request, whose @body may be null, and parse the response into the region of @remote.
+ *
+ * The message of an error is the registry's. PYR_ERR_NOT_FOUND stands for the status 404,
+ * PYR_ERR_CONDITION for 409, PYR_ERR_INVALID for 422, and PYR_ERR_IO for the server's failures.
+ */
+MUST_CHECK enum pyr_err remote_call(struct remote *remote,
+                                    const char *method,
+                                    const char *path,
+                                    struct bytes body,
+                                    struct json_node **ret_response,
+                                    struct pyr_error *reterr);
+
+/** Like remote_call, for a GET. */
+static inline MUST_CHECK enum pyr_err remote_get(struct remote *remote,
+                                                 const char *path,
+                                                 struct json_node **ret_response,
+                                                 struct pyr_error *reterr)
+{
+    return remote_call(remote, "GET", path, (struct bytes){0}, ret_response, reterr);
+}
+
+/** Return the source that fetches schemas from @remote and compiles them. It clears the region. */
+struct schema_source remote_source(struct remote *remote);
+
+/** Disconnect, and free the region. */
+void remote_close(struct remote *remote);
