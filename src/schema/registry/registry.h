@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The schema registry's REST API, which is Confluent's. Every node serves it on its HTTP port.
+ *
+ * A node keeps no state for it. The handlers read and write the table REGISTRY_TOPIC
+ * (schema/codec/keys.h) with the node's own identity, after they have checked the caller's ACLs on
+ * subjects. Schemas are parsed and compared in a worker (protocol/http/worker.h).
+ *
+ * Invariants:
+ *   REG-1  an id stands for one schema, and is not used again unless an import asks for it
+ */
+#pragma once
+
+#include "protocol/http/api.h"
+
+struct access_control;
+
+/* The context of the routes. The caller sets the first two fields, and zeroes the rest. */
+struct registry {
+    struct http_api *api;
+    const struct access_control *access;
+    struct pyr_client *client; /* The node's own. The lock of `api` guards it. */
+};
+
+extern const struct http_route registry_routes[];
+
+/** The `prepare` of the routes. */
+MUST_CHECK enum pyr_err registry_prepare(struct http_request *request, struct pyr_error *reterr);
+
+/** The `put_error` of the routes. */
+void registry_put_error(struct http_request *request, const struct pyr_error *error);
+
+/** Make the running handlers fail soon. Call http_api_stop first. */
+void registry_stop(struct registry *registry);
+
+/** Close the client of @registry. No handler may be running. */
+void registry_close(struct registry *registry);

@@ -1,0 +1,250 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reads and changes the registry's table.
+ *
+ * Every change reads NEXT_ID_KEY first, and rewrites it on the condition that it is unchanged. So
+ * changes are serial, whichever nodes make them, and no id is given out twice (REG-1).
+ */
+#include <inttypes.h>
+
+#include "base/time_units.h"
+#include "client/admin/topics.h"
+#include "metadata/topics.h"
+#include "node/service/access_ops.h"
+#include "schema/registry/internal.h"
+
+#define NEXT_ID_KEY "next-id"
+
+enum { CHANGE_MS = 20000, BACKOFF_MS_MAX = 200 };
+
+static enum pyr_err blame_table(enum pyr_err err, struct pyr_error *reterr)
+{
+    err_wrap(reterr, "the schema registry's table " REGISTRY_TOPIC);
+    /* The caller did nothing wrong, and must not take this for a missing schema. */
+    return route_status_of(err) < 500 ? err_recode(reterr, PYR_ERR_FAILED) : err;
+}
+
+enum pyr_err storage_open(struct registry_call *call, struct pyr_error *reterr)
+{
+    enum pyr_err err = pyr_kv_connect(call->client, REGISTRY_TOPIC, NULL, &call->kv, reterr);
+
+    if (err == PYR_OK) {
+        err = pyr_kv_reader_open(call->kv, &call->reader, reterr);
+    }
+    return err == PYR_OK || err == PYR_ERR_NOT_FOUND ? PYR_OK : blame_table(err, reterr);
+}
+
+static enum pyr_err create_table(struct registry_call *call, struct pyr_error *reterr)
+{
+    struct client_topic_change change = {.name = REGISTRY_TOPIC,
+                                         .partition_count = 1,
+                                         .may_exist = true};
+
+    /* The cluster's defaults for topics must not weaken the registry. */
+    client_topic_set(&change, TOPIC_CONFIG_TABLE, "true");
+    client_topic_set(&change, TOPIC_CONFIG_CLEANUP, "compact");
+    client_topic_set(&change, TOPIC_CONFIG_SYNC, "always");
+    client_topic_set_number(&change, TOPIC_CONFIG_MAX_MESSAGE_BYTES, MIB);
+    enum pyr_err err = client_topic_create(call->client->client, &change, reterr);
+    return err == PYR_OK ? storage_open(call, reterr) : blame_table(err, reterr);
+}
+
+/* -- Reading -- */
+
+static enum pyr_err read_entry(struct registry_call *call,
+                               const char *key,
+                               struct pyr_kv_entry *ret_entry,
+                               struct pyr_error *reterr)
+{
+    enum pyr_err err = PYR_OK;
+
+    *ret_entry = (struct pyr_kv_entry){.value = NULL};
+    if (call->kv) {
+        err = pyr_kv_get_many(call->reader, &(struct pyr_kv_key){key, strlen(key)}, 1, ret_entry,
+                              reterr);
+    }
+    return err == PYR_OK ? PYR_OK : blame_table(err, reterr);
+}
+
+enum pyr_err storage_get(struct registry_call *call,
+                         struct registry_key key,
+                         struct bytes *ret_value,
+                         struct pyr_error *reterr)
+{
+    struct pyr_kv_entry entry;
+
+    TRY(read_entry(call, key.text, &entry, reterr));
+    *ret_value = region_copy(&call->region,
+                             (struct bytes){entry.value, entry.value ? entry.value_bytes : 0});
+    return registry_charge(call, reterr);
+}
+
+enum pyr_err storage_get_json(struct registry_call *call,
+                              struct registry_key key,
+                              struct json_node **ret_value,
+                              struct pyr_error *reterr)
+{
+    struct bytes value;
+
+    *ret_value = NULL;
+    TRY(storage_get(call, key, &value, reterr));
+    if (value.data && json_tree_parse(value, &call->region, ret_value, reterr) != PYR_OK) {
+        TRY(registry_charge(call, reterr));
+        err_wrap(reterr, "the key '%s'", key.text);
+        return blame_table(PYR_ERR_INVALID, reterr);
+    }
+    return PYR_OK;
+}
+
+void storage_scan(struct registry_call *call, struct registry_key prefix)
+{
+    call->scan_prefix = prefix;
+    call->scan_range =
+        (struct pyr_kv_range){.prefix = {call->scan_prefix.text, strlen(prefix.text)}};
+    call->scan_error.code =
+        call->kv ? pyr_kv_scan(call->reader, &call->scan_range, &call->scan_error) : PYR_OK;
+}
+
+bool storage_next(struct registry_call *call, struct bytes *ret_key, struct bytes *ret_value)
+{
+    struct pyr_kv_entry entry;
+
+    if (!call->kv || call->scan_error.code != PYR_OK || !pyr_kv_next(call->reader, &entry)) {
+        return false;
+    }
+    *ret_key = (struct bytes){entry.key, entry.key_bytes};
+    *ret_value = (struct bytes){entry.value, entry.value_bytes};
+    return true;
+}
+
+enum pyr_err storage_scan_error(struct registry_call *call, struct pyr_error *reterr)
+{
+    struct pyr_error *error = &call->scan_error;
+
+    if (call->kv && error->code == PYR_OK) {
+        error->code = pyr_kv_scan_error(call->reader, error);
+    }
+    return error->code == PYR_OK
+               ? PYR_OK
+               : blame_table(err_set(reterr, error->code, "%s", error->message), reterr);
+}
+
+/* -- Changing -- */
+
+static void add_write(struct registry_call *call,
+                      const char *key,
+                      struct bytes value,
+                      struct pyr_kv_write write)
+{
+    const struct bytes name = region_copy(&call->region, bytes_of_text(key));
+
+    write.key = name.data;
+    write.key_bytes = name.count;
+    write.value = region_copy(&call->region, value).data;
+    write.value_bytes = value.count;
+    outbuf_put(&call->writes, (struct bytes){(const uint8_t *)&write, sizeof write});
+}
+
+void storage_put(struct registry_call *call, struct registry_key key, struct bytes value)
+{
+    add_write(call, key.text, value, (struct pyr_kv_write){.condition = PYR_KV_ALWAYS});
+}
+
+static void audit_change(const struct registry_call *call, enum pyr_err err)
+{
+    const struct access_control *access = call->registry->access;
+    const struct http_request *request = call->request;
+    char text[2 * PYR_ERROR_MESSAGE_MAX];
+
+    if (access->audit && (err == PYR_OK || err == PYR_ERR_TIMEOUT)) {
+        (void)snprintf(text, sizeof text, "schema registry: %.16s %.400s: %.*s%s", request->method,
+                       request->target, (int)MIN(call->response.count, 60),
+                       (const char *)outbuf_bytes(&call->response).data,
+                       err == PYR_OK ? "" : " (the outcome is unknown)");
+        access->audit(access->ctx, AUDIT_CHANGE, request->user ? request->user : "",
+                      request->address, text);
+    }
+}
+
+/* Write the changes, unless NEXT_ID_KEY differs from @seen; that is PYR_ERR_CONDITION. */
+static enum pyr_err commit_writes(struct registry_call *call,
+                                  const struct pyr_kv_entry *seen,
+                                  struct pyr_error *reterr)
+{
+    const struct pyr_kv_write guard = {.condition =
+                                           seen->value ? PYR_KV_IF_VERSION : PYR_KV_IF_ABSENT,
+                                       .version = seen->version};
+    char number[16];
+
+    (void)snprintf(number, sizeof number, "%010" PRId32, call->next_id);
+    add_write(call, NEXT_ID_KEY, bytes_of_text(number), guard);
+    TRY(registry_charge(call, reterr));
+    if (call->registry->access->audit) {
+        TRY(audit_admit_change(call->registry->access, call->is_unrestricted, reterr));
+    }
+    if (!call->kv) {
+        TRY(create_table(call, reterr));
+        return err_set(reterr, PYR_ERR_CONDITION, "the table was just created");
+    }
+    enum pyr_err err = pyr_kv_write(call->kv, (const void *)call->writes.data,
+                                    call->writes.count / sizeof guard, NULL, reterr);
+    audit_change(call, err);
+    if (err == PYR_ERR_TOO_LARGE) {
+        return registry_refuse(
+            call, REFUSAL_TOO_LARGE, reterr,
+            "one change may write at most 1 MiB, including a schema's compiled form; split the "
+            "schema with references, or delete versions one by one");
+    }
+    return err == PYR_OK || err == PYR_ERR_CONDITION ? err : blame_table(err, reterr);
+}
+
+/* A refusal may rest on reads from before and after another change. If so, withdraw it. */
+static bool is_refusal_stale(struct registry_call *call, const struct pyr_kv_entry *seen)
+{
+    struct pyr_kv_entry now;
+    struct pyr_error error;
+
+    if (call->error_number == 0 || call->error_number == REFUSAL_TOO_LARGE ||
+        read_entry(call, NEXT_ID_KEY, &now, &error) != PYR_OK || !now.value ||
+        (seen->value && now.version == seen->version)) {
+        return false;
+    }
+    call->error_number = 0;
+    call->request->status = 200;
+    return true;
+}
+
+enum pyr_err storage_change(struct registry_call *call,
+                            enum pyr_err (*attempt)(struct registry_call *call,
+                                                    struct pyr_error *reterr),
+                            struct pyr_error *reterr)
+{
+    struct io *io = call->registry->api->io;
+    uint64_t deadline_ns = io_now_mono_ns(io) + (CHANGE_MS * NS_PER_MS);
+
+    for (uint32_t pause_ms = 2;; pause_ms = MIN(2 * pause_ms, BACKOFF_MS_MAX)) {
+        struct pyr_kv_entry seen;
+        region_clear(&call->region);
+        outbuf_clear(&call->writes);
+        outbuf_clear(&call->response);
+        TRY(read_entry(call, NEXT_ID_KEY, &seen, reterr));
+        call->next_id = seen.value ? key_number((struct bytes){seen.value, seen.value_bytes}) : 1;
+
+        enum pyr_err err = attempt(call, reterr);
+        if (err == PYR_OK) {
+            err = call->writes.count > 0 ? commit_writes(call, &seen, reterr)
+                                         : registry_charge(call, reterr);
+        } else if (is_refusal_stale(call, &seen)) {
+            err = PYR_ERR_CONDITION;
+        }
+        if (err != PYR_ERR_CONDITION) {
+            return err;
+        }
+        uint64_t now_ns = io_now_mono_ns(io); /* Its low digits serve as a random number. */
+        if (now_ns > deadline_ns ||
+            !http_sleep(call->request, (uint32_t)(now_ns / NS_PER_US % pause_ms))) {
+            return err_set(reterr, PYR_ERR_BUSY,
+                           "too many other changes to the schema registry came first; retry");
+        }
+    }
+}
