@@ -62,21 +62,6 @@ void topic_put_json(struct json *json, const struct wire_topic *topic)
 
 /* -- Tables -- */
 
-void table_put_entry(struct json *json,
-                     const struct pyr_kv_entry *entry,
-                     uint32_t partition,
-                     bool with_value)
-{
-    json_begin_object(json, NULL);
-    json_put_portable(json, "key", (struct bytes){entry->key, entry->key_bytes});
-    if (with_value) {
-        json_put_portable(json, "value", (struct bytes){entry->value, entry->value_bytes});
-    }
-    json_put_uint(json, "partition", partition);
-    json_put_int(json, "version", entry->version);
-    json_end(json);
-}
-
 /* -- Partitions -- */
 
 static void put_replica(struct json *json, const struct view_replica *replica)

@@ -27,12 +27,6 @@ enum batch_codec topic_codec(const struct wire_settings *settings);
 /** Write the name and settings of @topic into the open object. */
 void topic_put_json(struct json *json, const struct wire_topic *topic);
 
-/** Write @entry of a table, which is in @partition, as a JSON object. */
-void table_put_entry(struct json *json,
-                     const struct pyr_kv_entry *entry,
-                     uint32_t partition,
-                     bool with_value);
-
 /** Write the JSON field "partitions". Internal topics are left out
  * if @view hides them. */
 void view_put_partitions(struct json *json, const struct view *view);

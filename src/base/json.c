@@ -263,7 +263,13 @@ void json_put_bytes(struct json *json, const char *name, struct bytes value)
 
 void json_put_portable(struct json *json, const char *name, struct bytes value)
 {
-    if (value.data && memchr(value.data, 0, value.count)) {
+    bool has_control = false;
+
+    for (size_t at = 0; at < value.count; at++) {
+        uint8_t byte = value.data[at];
+        has_control |= byte < ' ' && byte != '\t' && byte != '\n' && byte != '\r';
+    }
+    if (has_control) {
         put_base64(json, name, value);
     } else {
         json_put_bytes(json, name, value);

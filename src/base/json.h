@@ -100,7 +100,9 @@ void json_put_format(struct json *json, const char *name, const char *format, ..
  * @value is valid UTF-8, and otherwise a base64 string followed by "NAME_encoding":"base64". */
 void json_put_bytes(struct json *json, const char *name, struct bytes value);
 
-/** Like json_put_bytes, but also use base64 if @value contains a NUL, which cJSON cannot read. */
+/** Like json_put_bytes, but also use base64 if @value has a control character other than white
+ * space. So binary data does not flip between escapes and base64, and cJSON, which cannot read a
+ * NUL, can read it back. */
 void json_put_portable(struct json *json, const char *name, struct bytes value);
 
 /** Write @value as a string of hex digits. */

@@ -25,6 +25,7 @@ static const struct {
     {"group", "manage consumer groups and their offsets"},
     {"txn", "inspect and abort Kafka transactions"},
     {"kv", "read and write tables by key"},
+    {"schema", "manage Avro, Protobuf and JSON schemas"},
     {"cluster", "inspect and administer a cluster"},
     {"backup", "back up topics to a directory or S3, and restore them"},
     {"user", "manage users, passwords, tokens and quotas"},

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-cli_deps = [cli_common_dep, attach_dep, backup_dep, inspect_dep, migrate_dep, rebalance_dep, setup_dep]
+cli_deps = [cli_common_dep, attach_dep, backup_dep, inspect_dep, migrate_dep, rebalance_dep, setup_dep, schema_parse_dep]
 cli_lib = static_library('cli',
   'commands.c',
   'complete.c',
   'config.c',
   'dev.c',
+  'http_worker.c',
   'serve.c',
   'access/acl.c',
   'access/user.c',
@@ -35,6 +36,8 @@ cli_lib = static_library('cli',
   'data/kv_index.c',
   'data/produce.c',
   'data/produce_input.c',
+  'data/schema.c',
+  'data/schemas.c',
   'data/sql.c',
   'data/sql_worker.c',
   'data/topic.c',

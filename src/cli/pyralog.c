@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "cli/commands.h"
+#include "cli/http_worker.h"
 
 /* Stands in for a command in top-level errors and help. */
 static const struct args_command program = {.words = "pyralog", .summary = "an append-only log"};
@@ -22,6 +23,10 @@ static bool is_help(const char *word)
 int main(int argc, char **argv)
 {
     ASSERT(argc > 0);
+
+    if (argc == 3 && strcmp(argv[1], "http-worker") == 0) {
+        http_worker_run(argv[2]);
+    }
 
     /* Skip any global options that precede the command name. They are moved after it below. */
     char **leading = argv + 1;

@@ -275,6 +275,14 @@ void config_validate_node(struct config_target *target, struct config_problems *
         config_report_invalid(target, "tracing.otlp_url", "a URL that starts with http://",
                               problems);
     }
+    const char *registry = config->node.registry_url;
+    if (registry[0] &&
+        ((strncmp(registry, "http://", 7) != 0 && strncmp(registry, "https://", 8) != 0) ||
+         strchr(registry, '@'))) {
+        config_report_invalid(
+            target, "schemas.registry_url",
+            "an http or https URL without a password; see schemas.registry_login_file", problems);
+    }
     if (config->node.heartbeat_ms * HEARTBEATS_PER_TIMEOUT > config->node.election_timeout_ms) {
         config_report_invalid(target, "replication.heartbeat_ms",
                               "at most a third of replication.election_timeout_ms", problems);

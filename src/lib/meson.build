@@ -3,9 +3,9 @@
 # export only pyr_* symbols.
 library_modules = [base_lib, record_lib, quorum_lib, io_lib, stats_lib, replication_lib, wal_lib, segment_lib, partition_lib,
   kv_lib, embed_lib, wire_lib, security_lib, transport_lib, transport_no_nng_lib, client_lib, profile_lib, trace_lib, sql_lib,
-  assign_lib]
+  assign_lib, schema_codec_lib, schema_client_lib]
 library_requires = [dep_uring, dep_lz4, dep_isal, dep_zlib, dep_ssl]
-library_flags = ['-pthread']
+library_flags = ['-pthread', '-lm']
 if dep_zstd.found()
   library_requires += dep_zstd
 endif
@@ -17,7 +17,7 @@ if dep_snappy.found()
 endif
 
 pyralog_shared = shared_library('pyralog', link_whole: library_modules,
-  dependencies: library_requires + [dep_threads, dep_snappy],
+  dependencies: library_requires + [dep_threads, dep_snappy, dep_math],
   link_args: '-Wl,--version-script=' + meson.current_source_dir() / 'pyralog.map',
   link_depends: 'pyralog.map', version: meson.project_version(), soversion: '0', install: true)
 
@@ -33,7 +33,7 @@ alias_target('library', pyralog_shared, pyralog_static)
 sql_extension = []
 if dep_sqlite.found()
   sql_extension = shared_module('pyralog_sql', sql_vtab_sources, '../sql/extension.c', include_directories: includes,
-    link_with: [client_lib, embed_lib], link_whole: transport_no_nng_lib,
+    link_with: [client_lib, embed_lib, schema_client_lib], link_whole: transport_no_nng_lib,
     dependencies: [dep_sqlite.partial_dependency(compile_args: true), dep_threads],
     link_args: ['-Wl,-z,nodelete', '-Wl,--version-script=' + meson.current_source_dir() / '../sql/extension.map'],
     link_depends: '../sql/extension.map', gnu_symbol_visibility: 'hidden', install: true)

@@ -59,6 +59,9 @@ MUST_CHECK bool credential_from_entry(const struct wire_access *entry,
 /** Return the access entry of @user for @credential. It points into both. */
 struct wire_access credential_entry(const struct credential *credential, struct bytes user);
 
+/** Compute the hash of @data that @type uses. */
+bool credential_hash(enum credential_type type, struct bytes data, uint8_t *ret_hash);
+
 /** Append @prefix and 24 random bytes in hexadecimal to @text: a new token, password or nonce. */
 MUST_CHECK bool secret_generate(const char *prefix, struct strbuf *text);
 

@@ -14,9 +14,6 @@
 /** Return the size of a hash for credentials of @type. */
 size_t credential_key_bytes(enum credential_type type);
 
-/** Compute the hash of @data. */
-bool credential_hash(enum credential_type type, struct bytes data, uint8_t *ret_hash);
-
 /** Compute the HMAC of @data under @key. */
 bool credential_hmac(enum credential_type type,
                      const uint8_t *key,

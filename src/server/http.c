@@ -20,6 +20,7 @@
 #include "node/service/client_memory.h"
 #include "protocol/http/authorization.h"
 #include "protocol/http/login.h"
+#include "protocol/http/schemas.h"
 #include "protocol/protocol_limits.h"
 
 enum { TIMEOUT_S = 10, BODY_BYTES_MAX = 4 * MIB };
@@ -423,6 +424,7 @@ static void on_completed(void *ctx,
     if (exchange->request.release) {
         exchange->request.release(exchange->request.state);
     }
+    http_schemas_close(&exchange->request);
     exchange_dismiss(exchange, connection);
     http_login_end(exchange->http->options.logins, &exchange->request);
     (void)fclose(exchange->request.out);
@@ -612,13 +614,17 @@ static enum MHD_Result exchange_respond(struct exchange *exchange,
     if (exchange->error.code != PYR_OK) {
         body_clear(&exchange->page);
         clearerr(request->out);
-        http_put_error(request->out, &exchange->error);
-        (void)fflush(request->out);
         request->next = NULL;
         request->content_type = HTTP_JSON;
         if (request->status < MHD_HTTP_BAD_REQUEST) {
             request->status = route_status_of(exchange->error.code);
         }
+        if (exchange->route && exchange->table->put_error) {
+            exchange->table->put_error(request, &exchange->error);
+        } else {
+            http_put_error(request->out, &exchange->error);
+        }
+        (void)fflush(request->out);
         if (exchange->http->options.logins) {
             http_login_audit(exchange->http->options.logins, request, &exchange->error);
         }

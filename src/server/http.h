@@ -18,7 +18,7 @@
 #include "protocol/http/route.h"
 #include "server/tls_relay.h"
 
-enum { HTTP_TABLES_MAX = 9 };
+enum { HTTP_TABLES_MAX = 10 };
 
 struct access_control;
 struct http;

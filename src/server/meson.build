@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 server_deps = [base_dep, io_dep, stats_dep, profile_dep, config_dep, wire_dep, transport_dep, partition_dep, features_dep, native_dep, kafka_dep,
-  http_dep, jwt_dep, objstore_dep, embed_dep, console_dep, dep_threads, dep_microhttpd]
+  http_dep, schema_registry_dep, jwt_dep, objstore_dep, embed_dep, console_dep, dep_threads, dep_microhttpd]
 server_lib = static_library('server', files(
   'access_setup.c',
   'channel.c',

@@ -27,9 +27,11 @@
 #include "profile/resources.h"
 #include "protocol/http/api.h"
 #include "protocol/http/login.h"
+#include "protocol/http/schemas.h"
 #include "protocol/http/sql.h"
 #include "protocol/http/tables.h"
 #include "protocol/http/users.h"
+#include "schema/registry/registry.h"
 #include "server/access_setup.h"
 #include "server/channel_limits.h"
 #include "server/dispatch.h"
@@ -92,6 +94,7 @@ struct server {
     struct http *http;
     const char *_Atomic http_refusal; /* Set by the HTTP threads, and taken by shard 0. */
     struct http_api api;
+    struct registry registry;
     struct http_logins *logins; /* NULL without authentication. */
     struct pages pages;
     uint64_t start_ns;
@@ -644,6 +647,7 @@ static void choose_api_addresses(struct server *server)
 static enum pyr_err start_api(struct server *server, struct pyr_error *reterr)
 {
     const struct access_control *access = &server->access.control;
+    const struct config_node *config = &server->options.config->node;
     const struct http_logins_options options = {&server->api, access->audit, access->ctx};
     server->api.io = server->io;
     server->api.node = server->node.self.node;
@@ -652,6 +656,10 @@ static enum pyr_err start_api(struct server *server, struct pyr_error *reterr)
     server->api.http_address = server->http_advertised;
     server->api.tls = server->tls;
     server->api.needs_login = access->is_enabled;
+    server->registry.api = &server->api;
+    server->registry.access = access;
+    TRY(http_use_registry(&server->api, config->registry_url, config->registry_login_file,
+                          config->registry_ca_file, reterr));
     return access->is_enabled ? http_logins_open(&options, &server->logins, reterr) : PYR_OK;
 }
 
@@ -710,6 +718,8 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
                    {http_sql_routes, &server->api, http_api_prepare, .is_for_any_user = true},
                    {http_table_routes, &server->api, http_table_prepare, .is_for_any_user = true},
                    {http_user_routes, &server->api, http_api_prepare, true, .has_changes = true},
+                   {registry_routes, &server->registry, registry_prepare, true,
+                    .put_error = registry_put_error},
                    {http_session_routes, server->logins, NULL, .is_for_any_user = true}}};
     log_sandbox(server);
     TRY(pages_start_history(&server->pages, reterr));
@@ -762,6 +772,7 @@ static bool workers_stop(struct server *server)
 static bool server_teardown(struct server *server)
 {
     http_api_stop(&server->api);
+    registry_stop(&server->registry);
     http_logins_stop(server->logins);
     port_release(&server->kafka_port);
     port_release(&server->client_port);
@@ -776,6 +787,7 @@ static bool server_teardown(struct server *server)
     http_logins_close(server->logins);
     pages_stop_history(&server->pages);
     http_api_close(&server->api);
+    registry_close(&server->registry);
     port_release(&server->http_port);
     socket_server_destroy(server->clients);
     named_listeners_close(&server->listeners);

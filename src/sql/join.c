@@ -35,6 +35,7 @@ void sql_join_plan(const struct sql_vtab *vtab,
 
     join->is_sorted = plan->is_sorted;
     join->has_list = plan->has_list;
+    join->skips_decoding = info->colUsed >> vtab->source->key_column == 0;
     for (int slot = 0; slot < SQL_SLOTS; slot++) {
         arguments += plan->terms[slot] != NULL;
         join->literal_slots |= (uint32_t)(slot < SQL_LIMIT && plan->values[slot]) << slot;

@@ -13,6 +13,7 @@
 #include "io/system.h"
 #include "sql/advisor.h"
 #include "sql/prepare.h"
+#include "sql/schemas.h"
 #include "sql/text.h"
 
 enum {
@@ -251,6 +252,11 @@ const struct pyr_sql_profile *pyr_sql_last_profile(const struct pyr_sql *sql)
 void pyr_sql_set_slow_threshold(struct pyr_sql *sql, uint64_t ns)
 {
     sql->slow_ns = ns;
+}
+
+void sql_use_schemas(struct pyr_sql *sql, struct schema_source source)
+{
+    sql->catalog.schema_source = source;
 }
 
 void pyr_sql_session_top(const struct pyr_sql *sql, struct pyr_sql_top *ret_top)

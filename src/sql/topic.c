@@ -282,6 +282,7 @@ static enum pyr_err topic_next(struct sql_cursor *cursor, struct pyr_error *rete
     const struct pyr_record *record = &scan->batch.records[scan->next++];
     cursor->integers[OFFSET] = record->offset;
     cursor->integers[TIMESTAMP] = record->timestamp_ms;
+    cursor->record = record;
     cursor->key = (struct bytes){record->key, record->key_bytes};
     cursor->value = (struct bytes){record->value, record->value_bytes};
     if (record->timestamp_ms > scan->bounds[TIMESTAMP].last && !scan->has_time_end) {

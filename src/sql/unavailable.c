@@ -5,6 +5,7 @@
 #include "pyralog.h"
 
 #include "base/err.h"
+#include "sql/schemas.h"
 
 #define UNUSED __attribute__((unused))
 
@@ -73,6 +74,10 @@ const struct pyr_sql_profile *pyr_sql_last_profile(UNUSED const struct pyr_sql *
 }
 
 void pyr_sql_set_slow_threshold(UNUSED struct pyr_sql *sql, UNUSED uint64_t ns)
+{
+}
+
+void sql_use_schemas(UNUSED struct pyr_sql *sql, UNUSED struct schema_source source)
 {
 }
 

@@ -161,6 +161,8 @@ static int cursor_close(sqlite3_vtab_cursor *base)
     cursor->vtab->source->end(cursor);
     cursor->vtab->cursor_count--;
     cursor->vtab->catalog->cursor_count--;
+    outbuf_free(&cursor->decoded[FIELD_KEY]);
+    outbuf_free(&cursor->decoded[FIELD_VALUE]);
     sqlite3_free(cursor);
     return SQLITE_OK;
 }
@@ -176,6 +178,9 @@ enum pyr_err sql_cursor_read(struct sql_cursor *cursor, bool is_first, struct py
     }
     if (!cursor->is_end) {
         TRY(vtab->source->next(cursor, reterr));
+    }
+    if (!cursor->is_end && !cursor->skips_decoding) {
+        TRY(sql_cursor_decode(cursor, reterr));
     }
     if (cursor->scan) {
         cursor->scan->starts += is_first;
@@ -253,6 +258,7 @@ static int cursor_filter(sqlite3_vtab_cursor *base,
                               .is_backward = plan_id >> ID_BACKWARD & 1,
                               .is_keys_only = plan_id >> ID_KEYS_ONLY & 1};
     cursor->limit = 0;
+    cursor->skips_decoding = description && sql_join_plan_of(description).skips_decoding;
     for (int slot = 0, used = 0; slot < SQL_SLOTS && used < count; slot++) {
         if (plan_id >> slot & 1) {
             plan->values[slot] = values[used++];
@@ -388,21 +394,8 @@ static int read_field(struct sql_cursor *cursor, sqlite3_context *context, int c
     if (status != SQLITE_ERROR) {
         return status == SQLITE_OK ? convert_field(cursor, context, column) : status;
     }
-    char buffer[128];
     struct pyr_error error;
-    struct strbuf row = strbuf_of(buffer, sizeof buffer);
-    if (vtab->kv) {
-        strbuf_put(&row, "key ");
-        json_put_string(&(struct json){.text = &row}, NULL,
-                        (struct bytes){cursor->key.data, MIN(cursor->key.count, 64)});
-    } else {
-        strbuf_format(&row, "partition %lld, offset %lld", (long long)cursor->integers[0],
-                      (long long)cursor->integers[1]);
-    }
-    (void)err_set(&error, PYR_ERR_INVALID,
-                  "cannot read the field '%s' in '%s': the value at %s is malformed JSON; "
-                  "skip such rows with WHERE json_valid(value)",
-                  vtab->columns[column].name, vtab->name, buffer);
+    sql_cursor_explain(cursor, column, &error);
     return report(vtab->catalog, &error, &vtab->base.zErrMsg);
 }
 
@@ -977,6 +970,7 @@ void sql_catalog_deinit(struct sql_catalog *catalog)
         next = catalog->notes->next;
         sqlite3_free(catalog->notes);
     }
+    decoder_destroy(catalog->decoder);
     (void)sqlite3_finalize(catalog->json_field);
     (void)sqlite3_finalize(catalog->json_valid);
     (void)sqlite3_close(catalog->json_db);

@@ -20,6 +20,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "schema/client/decoder.h"
 
 SQLITE_EXTENSION_INIT3
 
@@ -82,7 +83,8 @@ struct sql_join_plan {
     uint32_t literal_slots;              /* A bit for each slot whose value never changes. */
     bool has_variable_bound;
     bool is_sorted;
-    bool has_list; /* As in struct sql_plan. */
+    bool has_list;       /* As in struct sql_plan. */
+    bool skips_decoding; /* As in struct sql_cursor. */
 };
 
 /* The repeated scans of one plan (join.c). A cursor has one for each branch of an OR. */
@@ -136,7 +138,9 @@ struct sql_catalog {
     sqlite3 *db;
     struct pyr_client *client; /* May be NULL. */
     enum pyr_level level;
-    sqlite3 *json_db; /* A private connection that parses JSON. */
+    struct schema_source schema_source; /* If it is zeroed, the registry of `client` is used. */
+    struct decoder *decoder;            /* NULL until a row names a schema. */
+    sqlite3 *json_db;                   /* A private connection that parses JSON. */
     sqlite3_stmt *json_field;
     sqlite3_stmt *json_valid;
     uint64_t sample_rows; /* The number of rows from which fields are discovered. */
@@ -208,12 +212,15 @@ struct sql_cursor {
     struct sql_join *join; /* The element of `joins` for the current plan. */
     bool skips_remote;     /* Leave out the records that are only in the object store. */
     bool has_skipped;
+    bool skips_decoding; /* The plan needs neither keys nor values. */
     /* The current row. `integers` is indexed by column. */
     bool is_end;
     bool is_json; /* The value has been validated. */
     struct bytes key;
     struct bytes value;
     int64_t integers[3];
+    const struct pyr_record *record; /* For its headers; NULL in a table. */
+    struct outbuf decoded[FIELD_KIND_COUNT];
     /* The state of the source, of sql_source.state_bytes. Zeroed when the cursor is opened. */
     void *state;
 };
@@ -292,6 +299,13 @@ MUST_CHECK enum pyr_err sql_report_progress(struct sql_catalog *catalog,
 MUST_CHECK enum pyr_err sql_cursor_read(struct sql_cursor *cursor,
                                         bool is_first,
                                         struct pyr_error *reterr);
+
+/** Replace the key and the value of the current row with JSON, if they name a schema. Fails only if
+ * the registry does not respond, or memory runs out. */
+MUST_CHECK enum pyr_err sql_cursor_decode(struct sql_cursor *cursor, struct pyr_error *reterr);
+
+/** Set @reterr to why @column, a field, cannot be read from the current row, which is not JSON. */
+void sql_cursor_explain(struct sql_cursor *cursor, int column, struct pyr_error *reterr);
 
 /** Return @column, which is not `value`, of the current row, or NULL if it is malformed or memory
  * runs out. The result is valid until the next call or row. */

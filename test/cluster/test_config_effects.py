@@ -124,6 +124,11 @@ key("network.kafka_listeners", [{"name": "outside", "address": "127.0.0.1:0"}])(
 key("auth.oauth.jwks_url", "keys.json")(says("auth.oauth.issuer"))
 key("auth.oauth.issuer", "issuer")(says("auth.oauth.audience"))
 key("auth.oauth.audience", "pyralog")(says("auth.oauth.issuer"))
+# test_schemas.py tests what these keys do.
+REGISTRY = {"schemas.registry_url": "https://127.0.0.1:1"}
+key("schemas.registry_url", "registry:8081")(says("schemas.registry_url"))
+key("schemas.registry_login_file", "missing.txt", beside=REGISTRY)(says("missing.txt"))
+key("schemas.registry_ca_file", "missing.pem", beside=REGISTRY)(says("missing.pem"))
 key("auth.oauth.ca_file", "missing.pem", beside=OAUTH | {"auth.oauth.jwks_url": "https://127.0.0.1:1/"})(says("missing.pem"))
 OAUTH |= {"network.kafka_address": "off",
           "network.kafka_listeners": lambda node: [{"name": "a", "address": node.kafka_address, "mechanisms": "OAUTHBEARER"}]}

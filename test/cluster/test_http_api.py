@@ -188,10 +188,10 @@ class HttpApi(unittest.TestCase):
             self.assertEqual((receipt["partition"], receipt["offset"], receipt["offset_end"]), (partition, 0, 6))
             self.assertGreaterEqual(receipt["replicas_durable"], 2)
         path = "/topics/records/partitions/1/records"
-        page = self.api("GET", path, node=2)
+        page = self.api("GET", path + "?raw=true", node=2)
         self.assertEqual(page, {"offset_next": 6, "committed": 6, "is_end": True, "records": [
             {"topic": "records", "partition": 1, "offset": index, **record} for index, record in enumerate(records)]})
-        printed = self.cluster.type("consume", "--json", "--from=start", "--partition=1", "--count=6", "records").stdout
+        printed = self.cluster.type("consume", "--json", "--raw", "--from=start", "--partition=1", "--count=6", "records").stdout
         self.assertEqual([json.loads(line) for line in printed.split("\n")[:-1]], page["records"])
         for query, offsets, offset_next in (("offset=1&limit=2", [1, 2], 3), ("offset=-2", [4, 5], 6), ("offset=-99&limit=1", [0], 1),
                                             (f"time={start_ms + 4}", [4, 5], 6), ("key=a+b%2F%26", [0], 6), ("key=", [], 6),

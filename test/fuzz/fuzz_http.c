@@ -13,6 +13,7 @@
 #include "fuzz/helpers.h"
 #include "protocol/http/api.h"
 #include "protocol/http/records.h"
+#include "protocol/http/schemas.h"
 #include "protocol/http/sql.h"
 #include "protocol/http/tables.h"
 #include "protocol/http/users.h"
@@ -67,6 +68,7 @@ static void serve(struct http_request *request)
     if (err != PYR_OK) {
         http_put_error(request->out, &error);
     }
+    http_schemas_close(request);
     if (request->release) {
         request->release(request->state);
     }
@@ -85,11 +87,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     struct http_api api = {.client_address = "a:1",
                            .lock = PTHREAD_MUTEX_INITIALIZER,
                            .client = fake_cluster_reset()};
-    for (uint32_t index = 0; index < HTTP_SQL_WORKERS_MAX; index++) {
-        api.sql_slots[index] = (struct sql_slot){.worker = &api, .account = index + 1};
+    api.io = api.client->io;
+    for (uint32_t index = 0; index < HTTP_WORKERS_MAX; index++) {
+        api.worker_slots[WORKER_SQL][index] =
+            (struct worker_slot){.worker = &api, .account = index + 1};
     }
 
-    request = (struct http_request){.method = method, .body = rest, .ctx = &api, .socket = -1};
+    request = (struct http_request){.method = method,
+                                    .body = rest,
+                                    .ctx = &api,
+                                    .budget = &(struct reader_budget){0},
+                                    .socket = -1};
     struct strbuf text = strbuf_of(request.target, sizeof request.target);
     strbuf_put(&text, "/api/v1/");
     strbuf_put_bytes(&text, target);

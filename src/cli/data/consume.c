@@ -43,6 +43,7 @@ struct consume {
     const struct consume_options *options;
     const char *name; /* The topic's name. */
     struct pyr_consumer *consumer;
+    struct cli_schemas schemas;
     int64_t left; /* Records left to print. */
     uint32_t partition_count;
     uint32_t unfinished; /* Assigned partitions that have not been read to their end. */
@@ -281,7 +282,7 @@ static enum pyr_err print_batch(struct consume *consume,
         if (consume->left == 0 || record->offset >= end) {
             return finish_partition(consume, batch, record->offset, reterr);
         }
-        record_print(consume->session, batch, record);
+        record_print(consume->session, &consume->schemas, batch, record);
         consume->left--;
     }
     if (batch->offset_next >= end) {
@@ -507,8 +508,10 @@ static enum pyr_err consume_run(struct cli_session *session, struct pyr_error *r
     consume->name = session->args.operands[0];
     consume->left = options->count > 0 ? options->count : INT64_MAX;
     consume->signals = (struct signals){.signals = -1, .wake = -1};
+    cli_schemas_open(&consume->schemas, session, &options->schemas);
 
     enum pyr_err err = consume_topic(consume, reterr);
+    cli_schemas_close(&consume->schemas);
     pyr_consumer_close(consume->consumer);
     signals_close(&consume->signals);
     if (err == PYR_OK && consume->left > 0 && !options->is_following &&
@@ -557,7 +560,8 @@ static const struct args_option consume_table[] = {
      ARGS_CHOICE, FIELD(level), NAMES(level_names)},
     {"uncommitted", NULL, NULL, "also print the records of open and aborted transactions",
      ARGS_FLAG, FIELD(reads_uncommitted)},
-    CONNECT_ROWS("print a JSON object for each record; a key or value that is not UTF-8 is printed "
+    DECODING_ROWS(offsetof(struct consume_options, schemas)),
+    CONNECT_ROWS("print a JSON object for each record; a binary key or value is printed "
                  "as base64, with a key_encoding or value_encoding field"),
 };
 
@@ -567,6 +571,7 @@ const struct args_command consume_command = {
     .usage = LINES("pyralog consume [options] TOPIC"),
     .about = LINES(
         "Prints the records of a topic, one per line, up to the end or continuously with --follow.",
+        "Avro and Protobuf whose schema is in the registry are printed as JSON.",
         "Verifies checksums, and warns if records were deleted before they could be read."),
     OPTIONS(consume_table, struct consume_options),
     .operand = "TOPIC",

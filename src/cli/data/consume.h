@@ -5,7 +5,7 @@
  */
 #pragma once
 
-#include "cli/common/session.h"
+#include "cli/data/schemas.h"
 
 struct consume_options {
     struct args_list partitions; /* Comma-separated partition numbers; empty for all. */
@@ -22,6 +22,7 @@ struct consume_options {
     bool is_following;
     bool reads_uncommitted;
     bool is_from_beginning;
+    struct schema_options schemas;
 };
 
 /* An offset in each of `count` consecutive partitions of session->topic. */
@@ -53,6 +54,7 @@ bool consume_parse_time(const char *text, int64_t *ret_time_ms);
 
 /** Print @record, which belongs to @batch. */
 void record_print(const struct cli_session *session,
+                  struct cli_schemas *schemas,
                   const struct pyr_batch *batch,
                   const struct pyr_record *record);
 

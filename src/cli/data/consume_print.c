@@ -108,17 +108,42 @@ static void put_formatted(const char *format,
     }
 }
 
+/* Return a copy of @record in @storage, with its key and value as JSON. */
+static const struct pyr_record *decode_record(struct cli_schemas *schemas,
+                                              bool with_key,
+                                              const struct pyr_record *record,
+                                              struct pyr_record *storage)
+{
+    struct bytes key = {record->key, record->key_bytes};
+    const struct bytes value = cli_schemas_decode(
+        schemas, FIELD_VALUE, (struct bytes){record->value, record->value_bytes}, record);
+
+    key = with_key ? cli_schemas_decode(schemas, FIELD_KEY, key, record) : key;
+    *storage = *record;
+    storage->key = key.data;
+    storage->key_bytes = key.count;
+    storage->value = value.data;
+    storage->value_bytes = value.count;
+    return storage;
+}
+
 void record_print(const struct cli_session *session,
+                  struct cli_schemas *schemas,
                   const struct pyr_batch *batch,
                   const struct pyr_record *record)
 {
     const struct consume_options *options = session->options;
     if (session->is_json) {
         struct json json = json_to_file(stdout);
-        (void)records_put_record(&json, batch, record);
+        (void)records_put_record(&json, schemas->decoder, batch, record);
         json_finish(&json);
         return;
     }
+    struct pyr_record decoded;
+    record = decode_record(schemas,
+                           options->format ? strstr(options->format, "%k") != NULL
+                                           : options->key_delimiter.count > 0,
+                           record, &decoded);
     if (options->format) {
         put_formatted(options->format, batch, record);
         return;

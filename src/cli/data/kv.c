@@ -17,6 +17,7 @@
 #include "cli/common/terminal.h"
 #include "cli/common/topic_print.h"
 #include "cli/data/produce_input.h"
+#include "cli/data/schemas.h"
 #include "client/api.h"
 #include "protocol/http/body.h"
 #include "protocol/http/records.h"
@@ -52,6 +53,7 @@ struct kv_options {
     bool is_counter;
     bool is_backward;
     bool is_keys_only;
+    struct schema_options schemas;
 };
 
 static const struct kv_options initial_options = {.if_version = -1, .min_version = -1};
@@ -66,6 +68,7 @@ struct kv_cli {
     struct pyr_client *client;
     struct pyr_kv *kv;
     struct pyr_kv_reader *reader;
+    struct cli_schemas *schemas;
 };
 
 typedef enum pyr_err kv_action(struct kv_cli *cli, struct pyr_error *reterr);
@@ -92,7 +95,9 @@ static enum pyr_err print_value(const struct kv_cli *cli,
                                 struct pyr_error *reterr)
 {
     if (!cli->options.is_counter) {
-        (void)fwrite(entry->value, 1, entry->value_bytes, stdout);
+        const struct bytes value = cli_schemas_decode(
+            cli->schemas, FIELD_VALUE, (struct bytes){entry->value, entry->value_bytes}, NULL);
+        (void)fwrite(value.data, 1, value.count, stdout);
     } else if (entry->value_bytes == sizeof(int64_t)) {
         (void)printf("%" PRId64, (int64_t)get_be64(entry->value));
     } else {
@@ -112,7 +117,8 @@ static enum pyr_err print_entry(const struct kv_cli *cli,
 {
     if (cli->session->is_json) {
         struct json json = json_to_file(stdout);
-        table_put_entry(&json, entry, partition, !cli->options.is_keys_only);
+        (void)records_put_entry(&json, cli->schemas->decoder, entry, partition,
+                                !cli->options.is_keys_only);
         json_finish(&json);
         return PYR_OK;
     }
@@ -524,7 +530,9 @@ static enum pyr_err kv_run(struct cli_session *session, kv_action *action, struc
     if (action == watch_table || action == import_files) {
         TRY(cli_catch_interrupt(session, "pyralog: kv: stopped immediately\n", reterr));
     }
+    struct cli_schemas schemas;
     struct kv_cli cli = {.session = session,
+                         .schemas = &schemas,
                          .options = *(struct kv_options *)session->options,
                          .name = session->args.operands[0],
                          .operands = session->args.operands + 1,
@@ -537,7 +545,10 @@ static enum pyr_err kv_run(struct cli_session *session, kv_action *action, struc
     TRY(pyr_kv_connect(cli.client, cli.name, &options, &cli.kv, reterr));
     enum pyr_err err = pyr_kv_reader_open(cli.kv, &cli.reader, reterr);
     if (err == PYR_OK) {
+        cli.options.schemas.is_raw |= action == export_table || cli.options.is_counter;
+        cli_schemas_open(&schemas, session, &cli.options.schemas);
         err = action(&cli, reterr);
+        cli_schemas_close(&schemas);
     }
     if (err == PYR_ERR_TIMEOUT) {
         transactions_note(session->client, cli.name, "blocks writes to its keys");
@@ -565,8 +576,10 @@ static const char *const levels[] =
 #define TTL_ROW                                                                                   \
     {.name = "ttl", .value = "TIME", .kind = ARGS_DURATION, FIELD(ttl_ns),                        \
      .range = {NS_PER_MS, INT64_MAX}, .help = "let the written keys expire after this time"}
-#define COUNTER_ROW                                                                               \
-    {"counter", NULL, NULL, "decode the counters that kv incr writes", ARGS_FLAG, FIELD(is_counter)}
+#define VALUE_ROWS                                                                                \
+    {"counter", NULL, NULL, "decode the counters that kv incr writes", ARGS_FLAG,                 \
+     FIELD(is_counter)},                                                                          \
+    DECODING_ROWS(offsetof(struct kv_options, schemas))
 #define RANGE_ROWS                                                                                \
     {"prefix", "TEXT", NULL, "only keys that start with this text", ARGS_TEXT, FIELD(prefix)},    \
     {"first", "KEY", NULL, "only this key and later ones", ARGS_TEXT, FIELD(first)},              \
@@ -594,7 +607,7 @@ static const struct args_option get_rows[] = {
     LEVEL_ROW,
     NUMBER_ROW("min-version", min_version, 0,
                "with --level=local, wait for the write that gave the first KEY this version"),
-    COUNTER_ROW, CONNECT_ROWS("print one JSON object per key, with its version")};
+    VALUE_ROWS, CONNECT_ROWS("print one JSON object per key, with its version")};
 KV_COMMAND(get, get_keys, "TABLE KEY", ARGS_OPERANDS_MAX,
     .summary = "print the values of keys",
     .usage = LINES("pyralog kv get [options] TABLE KEY..."),
@@ -656,7 +669,7 @@ static const struct args_option scan_rows[] = {
     {"reverse", NULL, NULL, "scan in descending order", ARGS_FLAG, FIELD(is_backward)},
     NUMBER_ROW("limit", limit, 1, "stop after N keys"),
     {"keys-only", NULL, NULL, "do not read or print the values", ARGS_FLAG, FIELD(is_keys_only)},
-    LEVEL_ROW, COUNTER_ROW, CONNECT_ROWS("print one JSON object per key, with its version")};
+    LEVEL_ROW, VALUE_ROWS, CONNECT_ROWS("print one JSON object per key, with its version")};
 KV_COMMAND(scan, scan_table, "TABLE", 1,
     .summary = "print keys and values in order",
     .usage = LINES("pyralog kv scan [options] TABLE"),
@@ -670,7 +683,7 @@ static const struct args_option watch_rows[] = {
      .help = "where to begin: start, end, or a comma-separated list with one version for each "
              "partition"},
     NUMBER_ROW("limit", limit, 1, "stop after N changes"),
-    LEVEL_ROW, COUNTER_ROW, CONNECT_ROWS("print one JSON object per change")};
+    LEVEL_ROW, VALUE_ROWS, CONNECT_ROWS("print one JSON object per change")};
 KV_COMMAND(watch, watch_table, "TABLE", 1,
     .summary = "print a table's changes as they happen",
     .usage = LINES("pyralog kv watch [options] TABLE"),

@@ -17,6 +17,7 @@
 #include "cli/commands.h"
 #include "cli/common/terminal.h"
 #include "cli/data/produce_input.h"
+#include "cli/data/schemas.h"
 #include "protocol/http/records.h"
 #include "record/adaptive_compress.h"
 
@@ -45,6 +46,9 @@ struct produce_options {
     bool has_receipts;
     bool is_whole_file;
     bool has_tombstones;
+    const char *schema_names[FIELD_KIND_COUNT];
+    const char *messages[FIELD_KIND_COUNT];
+    struct schema_options schemas;
 };
 
 /* The receipt of one batch, or the offset range and the lowest replica counts of several. */
@@ -60,6 +64,7 @@ struct produce {
     struct pyr_header headers[ARGS_LIST_MAX];
     struct pyr_producer *producer;
     struct input input;
+    struct cli_schemas schemas;
 
     pthread_mutex_t lock; /* Guards the fields below, which on_delivery sets. */
     struct delivery_tally totals[WIRE_PARTITIONS_MAX]; /* By partition. */
@@ -207,6 +212,25 @@ static void parse_line(const struct produce *produce, struct bytes line, struct 
     record->value_bytes = line.count;
 }
 
+static enum pyr_err encode_record(struct produce *produce,
+                                  struct pyr_record *record,
+                                  struct pyr_error *reterr)
+{
+    struct bytes key = {record->key, record->key_bytes};
+    struct bytes value = {record->value, record->value_bytes};
+
+    if (decoder_encode(produce->schemas.decoder, FIELD_KEY, &key, reterr) != PYR_OK ||
+        decoder_encode(produce->schemas.decoder, FIELD_VALUE, &value, reterr) != PYR_OK) {
+        err_wrap(reterr, "stopped at %s %" PRIu64, produce->input.unit, produce->input.lines);
+        return reterr->code;
+    }
+    record->key = key.data;
+    record->key_bytes = key.count;
+    record->value = value.data;
+    record->value_bytes = value.count;
+    return PYR_OK;
+}
+
 /* Start appending the complete lines that have been read. */
 static enum pyr_err start_lines(struct produce *produce, struct pyr_error *reterr)
 {
@@ -216,18 +240,27 @@ static enum pyr_err start_lines(struct produce *produce, struct pyr_error *reter
     size_t count_max = options->rate > 0 ? 1 : CALL_RECORDS;
     for (;;) {
         size_t count = 0;
+        enum pyr_err err = PYR_OK;
         if (input->rest.count > 0 && input_throttle_ns(input, options->rate) > 0) {
             TRY(collect_results(produce, true, reterr));
             input_sleep(input, input_throttle_ns(input, options->rate));
         }
-        for (struct bytes line; count < count_max && input_next(input, &line); count++) {
+        for (struct bytes line; err == PYR_OK && count < count_max && input_next(input, &line);) {
             parse_line(produce, line, &records[count]);
+            err =
+                produce->schemas.decoder ? encode_record(produce, &records[count], reterr) : PYR_OK;
+            count += err == PYR_OK;
         }
-        if (count == 0) {
-            return PYR_OK;
+        if (count > 0) { /* The lines before an invalid one are appended. */
+            TRY(pyr_producer_start_many(produce->producer, (int32_t)options->partition, records,
+                                        count, reterr));
         }
-        TRY(pyr_producer_start_many(produce->producer, (int32_t)options->partition, records, count,
-                                    reterr));
+        if (count == 0 || err != PYR_OK) {
+            return err;
+        }
+        if (produce->schemas.decoder) {
+            region_clear(&produce->schemas.decoder->encoded);
+        }
     }
 }
 
@@ -289,6 +322,30 @@ static enum pyr_err open_producer(struct produce *produce, struct pyr_error *ret
     return pyr_producer_open(produce->session->api, name, &options, &produce->producer, reterr);
 }
 
+static enum pyr_err choose_schemas(struct cli_session *session,
+                                   struct produce *produce,
+                                   struct pyr_error *reterr)
+{
+    const struct produce_options *options = produce->options;
+
+    for (enum field_kind kind = 0; kind < FIELD_KIND_COUNT; kind++) {
+        const char *side = kind == FIELD_KEY ? "key" : "value";
+        if (!options->schema_names[kind] && options->messages[kind]) {
+            return err_set(reterr, PYR_ERR_INVALID, "--%s-message needs --%s-schema", side, side);
+        }
+        if (!options->schema_names[kind]) {
+            continue;
+        }
+        if (!produce->schemas.decoder) {
+            cli_schemas_open(&produce->schemas, session, &options->schemas);
+        }
+        TRY_WRAP(decoder_choose(produce->schemas.decoder, kind, options->schema_names[kind],
+                                session->args.operands[0], options->messages[kind], reterr),
+                 reterr, "--%s-schema", side);
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err produce_topic(struct cli_session *session,
                                   struct produce *produce,
                                   struct pyr_error *reterr)
@@ -297,6 +354,7 @@ static enum pyr_err produce_topic(struct cli_session *session,
     TRY(parse_shared(produce, reterr));
     TRY(cli_connect(session, reterr));
     TRY(cli_open_topic(session, session->args.operands[0], reterr));
+    TRY(choose_schemas(session, produce, reterr));
     TRY(open_producer(produce, reterr));
     pyr_producer_observe(produce->producer, on_delivery, produce);
     enum pyr_err err = produce_input(produce, &error);
@@ -338,6 +396,7 @@ static enum pyr_err produce_run(struct cli_session *session, struct pyr_error *r
 
     enum pyr_err err = produce_topic(session, produce, reterr);
     pyr_producer_close(produce->producer);
+    cli_schemas_close(&produce->schemas);
     (void)pthread_mutex_destroy(&produce->lock);
     free(produce);
     return err;
@@ -382,6 +441,18 @@ static const struct args_option produce_table[] = {
     {"receipts", NULL, NULL,
      "print each batch's offsets and replica counts instead of a summary per partition", ARGS_FLAG,
      FIELD(has_receipts)},
+    {"value-schema", "SCHEMA", NULL,
+     "encode JSON values with this schema: latest (of the subject TOPIC-value), another subject, "
+     "or an id",
+     ARGS_TEXT, FIELD(schema_names[FIELD_VALUE])},
+    {"key-schema", "SCHEMA", NULL, "encode JSON keys with this schema; latest is that of TOPIC-key",
+     ARGS_TEXT, FIELD(schema_names[FIELD_KEY])},
+    {"value-message", "NAME", NULL,
+     "the Protobuf message of the values (default: the schema's first)", ARGS_TEXT,
+     FIELD(messages[FIELD_VALUE])},
+    {"key-message", "NAME", NULL, "the Protobuf message of the keys", ARGS_TEXT,
+     FIELD(messages[FIELD_KEY])},
+    REGISTRY_ROWS(offsetof(struct produce_options, schemas)),
     CONNECT_ROWS("print the results as JSON, one object per line"),
 };
 
@@ -399,6 +470,7 @@ const struct args_command produce_command = {
     .examples = LINES("echo hello | pyralog produce orders",
                       "pyralog produce -K : orders pairs.txt",
                       "echo user7: | pyralog produce -K : -Z users",
+                      "pyralog produce --value-schema=latest payments payments.jsonl",
                       "pyralog produce --whole-file images *.png",
                       "pyralog produce -H source=a --rate=1000 orders *.log"),
     .initial_values = &(const struct produce_options){.partition = PYR_PARTITION_ANY},

@@ -16,8 +16,10 @@
 #include "base/time_units.h"
 #include "cli/commands.h"
 #include "cli/common/terminal.h"
+#include "cli/data/schemas.h"
 #include "client/api.h"
 #include "io/io.h"
+#include "sql/schemas.h"
 
 enum { STATEMENT_BYTES_MAX = 1 << 20, PADDING_MAX = 60, SQL_PROGRESS_MS = 250 };
 
@@ -29,7 +31,7 @@ struct sql_options {
     int64_t cache_bytes;
     int64_t result_bytes;
     int64_t slow_ns;
-    bool is_worker;
+    struct schema_options schemas;
     struct args_list parameters;
 };
 
@@ -138,7 +140,7 @@ void sql_put_array(struct json *json,
     json_end(json);
 }
 
-struct layout {
+struct table_layout {
     size_t width;
     char *json_name; /* NULL unless an earlier column has the same name. */
 };
@@ -153,7 +155,7 @@ static bool has_column(const struct pyr_sql_result *result, const char *name)
 }
 
 /* Give each repeated name a suffix, as in key:1. Returns false if memory runs out. */
-static bool rename_repeats(const struct pyr_sql_result *result, struct layout *layouts)
+static bool rename_repeats(const struct pyr_sql_result *result, struct table_layout *layouts)
 {
     for (size_t column = 1; column < result->column_count; column++) {
         const char *name = result->columns[column].data;
@@ -181,7 +183,7 @@ static bool rename_repeats(const struct pyr_sql_result *result, struct layout *l
 static void put_row(const struct pyr_sql_result *result,
                     const struct pyr_sql_value *row,
                     enum format format,
-                    const struct layout *layouts)
+                    const struct table_layout *layouts)
 {
     if (format == FORMAT_JSON) {
         struct json json = json_start(stdout);
@@ -210,7 +212,7 @@ static enum pyr_err put_query_result(const struct pyr_sql_result *result,
                                      struct pyr_error *reterr)
 {
     size_t count = result->column_count;
-    struct layout *layouts = calloc(count + 1, sizeof *layouts);
+    struct table_layout *layouts = calloc(count + 1, sizeof *layouts);
 
     if (!layouts) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %zu columns", count);
@@ -457,9 +459,6 @@ static enum pyr_err run_input(struct shell *shell, FILE *in, struct pyr_error *r
 static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const char *operand = session->args.operands[0];
-    if (((struct sql_options *)session->options)->is_worker) {
-        sql_worker_run();
-    }
     TRY(cli_connect(session, reterr));
     struct shell shell = {.options = *(struct sql_options *)session->options,
                           .client = session->api,
@@ -470,6 +469,7 @@ static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reter
                                             .cache_bytes_max = (uint64_t)shell.options.cache_bytes,
                                             .on_progress = on_progress,
                                             .ctx = &shell};
+    struct cli_schemas schemas;
     FILE *in = operand ? fmemopen(bytes_unconst(operand), strlen(operand), "r") : stdin;
 
     if (!in) {
@@ -487,8 +487,11 @@ static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reter
                    "topics, or .quit to exit. Ctrl-C cancels a running statement.");
     }
     pyr_sql_set_slow_threshold(shell.sql, (uint64_t)shell.options.slow_ns);
+    cli_schemas_open(&schemas, session, &shell.options.schemas);
+    sql_use_schemas(shell.sql, schemas.decoder->source);
     err = run_input(&shell, in, reterr);
     pyr_sql_close(shell.sql);
+    cli_schemas_close(&schemas);
 done:
     (void)fclose(in);
     return err;
@@ -514,8 +517,7 @@ static const struct args_option sql_table[] = {
      FIELD(result_bytes), .range = {1, 512 << 20}},
     {"slow", "TIME", "100ms", "report statements that take this long to pyralog slow",
      ARGS_DURATION, FIELD(slow_ns), .range = {0, INT64_MAX}},
-    {"http-worker", NULL, NULL, "internal: run a statement for a node's HTTP API", ARGS_FLAG,
-     FIELD(is_worker)},
+    REGISTRY_ROWS(offsetof(struct sql_options, schemas)),
     CONNECT_ROWS("print one JSON object per row"),
 };
 
@@ -523,10 +525,11 @@ const struct args_command sql_command = {
     .words = "pyralog sql",
     .summary = "query tables and topics with SQL",
     .usage = LINES("pyralog sql [options] [STATEMENTS]"),
-    .about = LINES("Runs read-only SQLite queries on tables and topics, whose columns are the key",
-                   "and the fields of the JSON values. Without STATEMENTS, reads standard input,",
-                   "as an interactive shell if that is a terminal. EXPLAIN before a query runs it",
-                   "and shows its plan, with estimated and actual rows and times."),
+    .about =
+        LINES("Runs read-only SQLite queries on tables and topics, whose columns are the key",
+              "and the fields of the JSON, Avro or Protobuf values. Without STATEMENTS, reads",
+              "standard input, as an interactive shell if that is a terminal. EXPLAIN before a",
+              "query runs it and shows its plan, with estimated and actual rows and times."),
     OPTIONS(sql_table, struct sql_options),
     .operand = "STATEMENTS",
     .is_operand_optional = true,

@@ -1,26 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog sql --http-worker`: the process in which a node runs a statement (protocol/http/sql.h).
+ * The process in which a node runs a statement (protocol/http/sql.h).
  */
 #include <math.h>
 #include <poll.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/time_units.h"
 #include "cli/data/sql.h"
+#include "cli/http_worker.h"
 #include "client/admin/slow_queries.h"
 #include "io/system.h"
 #include "protocol/http/body.h"
+#include "protocol/http/schemas.h"
 #include "protocol/http/sql.h"
 #include "server/sandbox.h"
+#include "sql/schemas.h"
 
 enum { RESULT_MIB_MAX = 8, SQLITE_MIB_MAX = 64 };
 
 struct worker {
-    struct sql_job *job;
+    struct worker_header header;
+    struct bytes job;
     uint64_t sqlite_mib;
     uint64_t result_mib;
     cJSON *body;
@@ -42,13 +46,9 @@ static bool on_worker_progress(void *ctx, uint64_t rows, uint64_t rows_estimated
 
 static enum pyr_err read_job(struct worker *worker, struct pyr_error *reterr)
 {
-    worker->job = calloc(1, sizeof *worker->job);
-    if (!worker->job || fread(worker->job, sizeof *worker->job, 1, stdin) != 1) {
-        (void)err_set(reterr, PYR_ERR_IO, "the SQL worker cannot read its job from the node");
-        return PYR_ERR_IO;
-    }
+    TRY(http_worker_read_job(&worker->header, &worker->job, reterr));
     /* The other half is for the buffers of scans, which SQLite does not count. */
-    worker->sqlite_mib = MIN(worker->job->memory_bytes / MIB / 2, SQLITE_MIB_MAX);
+    worker->sqlite_mib = MIN(worker->header.memory_bytes / MIB / 2, SQLITE_MIB_MAX);
     worker->result_mib = MIN(worker->sqlite_mib / 4, RESULT_MIB_MAX);
     return PYR_OK;
 }
@@ -69,11 +69,38 @@ static void load_system_files(void)
     pyr_sql_close(sql);
 }
 
+/* A worker cannot reach an external schema registry, so the node asks it. */
+static enum pyr_err fetch_from_node(void *ctx,
+                                    const struct schema_query *query,
+                                    int32_t *ret_id,
+                                    struct outbuf *out,
+                                    struct pyr_error *reterr)
+{
+    struct layout_response response;
+    (void)ctx;
+
+    if (!worker_send(WORKER_SERVICE_FD,
+                     (struct bytes){(const uint8_t *)&query->id, sizeof query->id}) ||
+        recv(WORKER_SERVICE_FD, &response, sizeof response, MSG_WAITALL) != sizeof response ||
+        (response.layout_bytes > 0 &&
+         (!outbuf_grow(out, response.layout_bytes) ||
+          recv(WORKER_SERVICE_FD, out->data + out->count, response.layout_bytes, MSG_WAITALL) !=
+              response.layout_bytes))) {
+        (void)shutdown(WORKER_SERVICE_FD, SHUT_RDWR);
+        return err_set(reterr, PYR_ERR_IO, "the SQL worker cannot get a schema from the node");
+    }
+    out->count += response.layout_bytes;
+    *ret_id = response.id;
+    return response.error.code == PYR_OK
+               ? PYR_OK
+               : err_set(reterr, response.error.code, "%s", response.error.message);
+}
+
 /* Open the session, and confine the process. It has not looked at the request yet. */
 static enum pyr_err open_session(struct worker *worker, struct pyr_error *reterr)
 {
-    const struct sql_job *job = worker->job;
-    const struct client_login login = {.relay = SQL_RELAY_FD};
+    const struct worker_header *job = &worker->header;
+    const struct client_login login = {.relay = WORKER_RELAY_FD};
     const struct pyr_sql_options limits = {.result_bytes_max = worker->result_mib * MIB,
                                            .on_progress = on_worker_progress,
                                            .ctx = worker};
@@ -83,9 +110,12 @@ static enum pyr_err open_session(struct worker *worker, struct pyr_error *reterr
     pyr_client_options_init(&options);
     options.name = "http-sql";
     load_system_files();
-    TRY(sandbox_enter(SQL_RELAY_FD + 1, &sandbox, reterr));
+    TRY(sandbox_enter(WORKER_FD_END, &sandbox, reterr));
     TRY(api_client_open(job->addresses, &options, &login, NULL, &worker->client, reterr));
     TRY(pyr_sql_open(worker->client, &limits, &worker->sql, reterr));
+    if (job->has_service) {
+        sql_use_schemas(worker->sql, (struct schema_source){.fetch = fetch_from_node});
+    }
     TRY(pyr_sql_limit_memory(worker->sql, (int64_t)(worker->sqlite_mib * MIB), reterr));
     return sandbox_seal(&sandbox, job->memory_bytes, reterr);
 }
@@ -114,8 +144,7 @@ static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
 
     TRY(read_job(worker, reterr));
     TRY(open_session(worker, reterr));
-    TRY(body_parse_text("the request body", bytes_of_text(worker->job->body), &worker->body,
-                        reterr));
+    TRY(body_parse_text("the request body", worker->job, &worker->body, reterr));
     const char *text = body_take_text(worker->body, "statement", reterr);
     const cJSON *list = body_take(worker->body, "parameters", cJSON_Array, reterr);
     TRY(reterr->code);
@@ -127,14 +156,14 @@ static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
         }
         parameters[count++] = parameter_of(item);
     }
-    worker->deadline_ns = kernel_now_mono_ns(NULL) + worker->job->timeout_ms * NS_PER_MS;
+    worker->deadline_ns = kernel_now_mono_ns(NULL) + worker->header.timeout_ms * NS_PER_MS;
     enum pyr_err err = pyr_sql_prepare(worker->sql, text, &statement, reterr);
     if (err == PYR_OK) {
         err = pyr_sql_execute(statement, parameters, count, &worker->result, reterr);
     }
     pyr_sql_finalize(statement);
     if (err == PYR_ERR_CLOSED && !on_worker_progress(worker, 0, 0)) {
-        return err_set(reterr, PYR_ERR_TIMEOUT, SQL_TIMEOUT_TEXT, (int)worker->job->timeout_ms);
+        return err_set(reterr, PYR_ERR_TIMEOUT, SQL_TIMEOUT_TEXT, (int)worker->header.timeout_ms);
     }
     if (err == PYR_ERR_NO_MEMORY || err == PYR_ERR_TOO_LARGE) {
         return err_set(
@@ -152,7 +181,6 @@ _Noreturn void sql_worker_run(void)
     const struct pyr_sql_result *result = &worker.result;
     struct pyr_error outcome = {.code = PYR_OK};
 
-    (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void)prctl(PR_SET_NAME, "pyr-sql");
     outcome.code = run_job(&worker, &outcome);
     (void)fwrite(&outcome, sizeof outcome, 1, stdout);

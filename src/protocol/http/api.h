@@ -12,8 +12,9 @@
 
 #include "base/embedded.h"
 #include "base/node_id.h"
-#include "protocol/http/route.h"
+#include "protocol/http/worker.h"
 #include "security/tls_context.h"
+#include "transport/http_client.h"
 
 struct client_login;
 struct io;
@@ -21,12 +22,11 @@ struct io;
 /* The only entry is the OpenAPI description. */
 extern const struct embedded_file http_api_files[];
 
-/* Workers compete for the CPU, and each occupies one of the server's long requests. */
-enum { HTTP_SQL_WORKERS_MAX = 8 };
-
-struct sql_slot {
-    const void *worker; /* NULL if the slot is free. */
-    uint32_t account;
+/* A schema registry that the node uses instead of the cluster's own. */
+struct external_registry {
+    const char *url; /* NULL if there is none. */
+    const char *ca_file;
+    char authorization[HTTP_AUTHORIZATION_BYTES];
 };
 
 /* The context of the routes below. The caller sets all fields but the last three. */
@@ -37,10 +37,11 @@ struct http_api {
     const char *http_address;   /* Where this node serves HTTP. */
     struct tls_context *tls;    /* The node's own; NULL without TLS. */
     bool needs_login;
+    struct external_registry registry;
     pthread_mutex_t lock; /* Guards the fields below. */
     struct pyr_client *client;
     bool is_stopping;
-    struct sql_slot sql_slots[HTTP_SQL_WORKERS_MAX];
+    struct worker_slot worker_slots[WORKER_KIND_COUNT][HTTP_WORKERS_MAX];
 };
 
 extern const struct http_route http_api_routes[];

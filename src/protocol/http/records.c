@@ -9,6 +9,7 @@
 #include "client/consumer/internal.h"
 #include "io/io.h"
 #include "protocol/http/body.h"
+#include "protocol/http/schemas.h"
 
 enum {
     RECORDS_MAX = 1000, /* In one request or response. */
@@ -38,6 +39,7 @@ static enum pyr_err topic_open(struct http_request *request,
 /* -- Producing -- */
 
 struct upload {
+    struct decoder *decoder; /* NULL if the request names no schema. */
     struct pyr_record records[RECORDS_MAX];
     struct pyr_header headers[HEADERS_MAX];
     size_t record_count;
@@ -56,6 +58,11 @@ static void upload_add(struct upload *upload, cJSON *object, struct pyr_error *e
     struct bytes key = body_take_bytes(object, "key", error);
     struct bytes value = body_take_bytes(object, "value", error);
     int64_t timestamp_ms = body_take_int(object, "timestamp_ms", BODY_NATURAL, error);
+    if (upload->decoder && error->code == PYR_OK &&
+        (decoder_encode(upload->decoder, FIELD_KEY, &key, error) != PYR_OK ||
+         decoder_encode(upload->decoder, FIELD_VALUE, &value, error) != PYR_OK)) {
+        err_wrap(error, "record %zu", upload->record_count + 1);
+    }
     upload->records[upload->record_count++] =
         (struct pyr_record){.timestamp_ms = MAX(timestamp_ms, 0),
                             .key = key.data,
@@ -130,6 +137,7 @@ enum pyr_err records_produce(struct http_request *request, struct pyr_error *ret
         (int32_t)body_take_int(body, "partition", (struct parse_range){0, INT32_MAX}, reterr);
     append.expected_end = body_take_int(body, "expected_end", BODY_NATURAL, reterr);
     const cJSON *records = body_take(body, "records", cJSON_Array, reterr);
+    upload->decoder = http_take_schemas(request, body, true, reterr);
     for (cJSON *record = records ? records->child : body; record; record = record->next) {
         upload_add(upload, record, reterr);
     }
@@ -143,19 +151,70 @@ enum pyr_err records_produce(struct http_request *request, struct pyr_error *ret
 
 /* -- Fetching -- */
 
+/* Write a key or a value, and return its size. */
+static size_t put_field(struct json *json,
+                        struct decoder *decoder,
+                        enum field_kind kind,
+                        struct bytes field,
+                        struct bytes header)
+{
+    static const char *const names[FIELD_KIND_COUNT][3] = {
+        {"key", "key_schema_id", "key_error"},
+        {"value", "value_schema_id", "value_error"}};
+    const struct decoded *decoded = decoder && decoder_may_apply(field, header)
+                                        ? decoder_decode(decoder, kind, field, header)
+                                        : NULL;
+
+    if (!decoded) {
+        json_put_portable(json, names[kind][0], field);
+        return field.count;
+    }
+    json_put_portable(json, names[kind][0], decoded->data);
+    if (decoded->is_decoded) {
+        json_put_int(json, names[kind][1], decoded->id);
+    } else if (decoded->error.code != PYR_OK) {
+        json_put_text(json, names[kind][2], decoded->error.message);
+    }
+    return decoded->data.count;
+}
+
+size_t records_put_entry(struct json *json,
+                         struct decoder *decoder,
+                         const struct pyr_kv_entry *entry,
+                         uint32_t partition,
+                         bool with_value)
+{
+    size_t bytes = entry->key_bytes;
+
+    json_begin_object(json, NULL);
+    json_put_portable(json, "key", (struct bytes){entry->key, entry->key_bytes});
+    if (with_value) {
+        bytes += put_field(json, decoder, FIELD_VALUE,
+                           (struct bytes){entry->value, entry->value_bytes}, (struct bytes){0});
+    }
+    json_put_uint(json, "partition", partition);
+    json_put_int(json, "version", entry->version);
+    json_end(json);
+    return bytes;
+}
+
 size_t records_put_record(struct json *json,
+                          struct decoder *decoder,
                           const struct pyr_batch *batch,
                           const struct pyr_record *record)
 {
-    size_t bytes = record->key_bytes + record->value_bytes;
+    size_t bytes = 0;
     uint32_t depth = json->depth;
     json_begin_object(json, NULL);
     json_put_text(json, "topic", batch->topic);
     json_put_uint(json, "partition", batch->partition);
     json_put_int(json, "offset", record->offset);
     json_put_int(json, "timestamp_ms", record->timestamp_ms);
-    json_put_bytes(json, "key", (struct bytes){record->key, record->key_bytes});
-    json_put_bytes(json, "value", (struct bytes){record->value, record->value_bytes});
+    bytes += put_field(json, decoder, FIELD_KEY, (struct bytes){record->key, record->key_bytes},
+                       decoder_header(record, FIELD_KEY));
+    bytes +=
+        put_field(json, decoder, FIELD_VALUE, (struct bytes){record->value, record->value_bytes},
+                  decoder_header(record, FIELD_VALUE));
     for (size_t index = 0; index < record->header_count; index++) {
         const struct pyr_header *header = &record->headers[index];
         if (index == 0) {
@@ -164,7 +223,7 @@ size_t records_put_record(struct json *json,
         json_begin_object(json, NULL);
         json_put_bytes(json, "key",
                        (struct bytes){(const uint8_t *)header->key, header->key_bytes});
-        json_put_bytes(json, "value", (struct bytes){header->value, header->value_bytes});
+        json_put_portable(json, "value", (struct bytes){header->value, header->value_bytes});
         json_end(json);
         bytes += sizeof *header + header->key_bytes + header->value_bytes;
     }
@@ -248,6 +307,7 @@ static enum pyr_err consumer_start(struct http_request *request,
                                    struct pyr_error *reterr)
 {
     struct client_topic *topic = NULL;
+    TRY(http_schemas_open(request, reterr));
     TRY(topic_open(request, &topic, reterr));
     enum pyr_err err = consumer_open(request, topic, partition, is_tail, reterr);
     client_topic_close(request->client->client, topic);
@@ -259,6 +319,7 @@ struct page {
     const char *key; /* Only records with this key are listed; NULL for all. */
     int64_t left;    /* How many more records may be listed. */
     size_t bytes;
+    struct decoder *decoder;
 };
 
 /* Write the records of @batch that belong on @page. If it gets full, cut @batch short. */
@@ -273,7 +334,7 @@ static void page_add(struct page *page, struct pyr_batch *batch, struct json *js
             return;
         }
         if (!page->key || (key.data && bytes_equal(key, bytes_of_text(page->key)))) {
-            page->bytes += records_put_record(json, batch, record);
+            page->bytes += records_put_record(json, page->decoder, batch, record);
             page->left = page->bytes < PAGE_BYTES ? page->left - 1 : 0;
         }
     }
@@ -286,6 +347,7 @@ enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reter
     struct client *client = request->client->client;
     TRY(http_query_int(request, "limit", 1, RECORDS_MAX, &page.left, reterr));
     TRY(consumer_start(request, request->args[1], false, reterr));
+    page.decoder = http_decoder(request);
     enum pyr_err err = PYR_OK;
     uint64_t search_ns = client_deadline_ns(client, SEARCH_MS);
     uint64_t timeout_ns = client_deadline_ns(client, 0);
@@ -343,8 +405,8 @@ static bool tail_next(struct http_request *request)
     }
     for (size_t index = 0; index < batch.record_count; index++) {
         (void)fputs("data: ", request->out);
-        (void)records_put_record(&(struct json){.file = request->out}, &batch,
-                                 &batch.records[index]);
+        (void)records_put_record(&(struct json){.file = request->out}, http_decoder(request),
+                                 &batch, &batch.records[index]);
         (void)fputs("\n\n", request->out);
     }
     return true;

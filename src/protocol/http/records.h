@@ -9,6 +9,8 @@
 #include "base/json.h"
 #include "protocol/http/route.h"
 
+struct decoder;
+
 /** Append the records of the body as one batch, and respond with the receipt. */
 enum pyr_err records_produce(struct http_request *request, struct pyr_error *reterr);
 
@@ -24,10 +26,20 @@ void records_put_receipt(FILE *out,
                          const struct pyr_receipt *receipt,
                          int64_t count);
 
-/** Write @record of @batch as a JSON object. Return the size of its key, value and headers. */
+/** Write @record of @batch as a JSON object. Return the size of its key, value and headers.
+ * @decoder may be NULL, to write the key and the value as they are. */
 size_t records_put_record(struct json *json,
+                          struct decoder *decoder,
                           const struct pyr_batch *batch,
                           const struct pyr_record *record);
+
+/** Write @entry of a table as a JSON object, and return the size of what was written. Keys are
+ * never decoded, because they are given as bytes to find an entry. @decoder may be NULL. */
+size_t records_put_entry(struct json *json,
+                         struct decoder *decoder,
+                         const struct pyr_kv_entry *entry,
+                         uint32_t partition,
+                         bool with_value);
 
 /** Write @error as the last server-sent event of a stream. Return false, for `next` to return. */
 bool records_end_stream(FILE *out, const struct pyr_error *error);

@@ -128,6 +128,17 @@ static bool is_same_origin(const struct route_headers *headers)
     return !headers->origin || (name && headers->host && strcasecmp(name + 3, headers->host) == 0);
 }
 
+/* Return whether @type is HTTP_JSON, or a type such as application/vnd.schemaregistry.v1+json. */
+static bool is_json_type(const char *type)
+{
+    size_t bytes = strcspn(type, "; ");
+
+    return bytes >= strlen(HTTP_JSON) &&
+           strncasecmp(type, "application/", strlen("application/")) == 0 &&
+           (strncasecmp(type, HTTP_JSON, bytes) == 0 ||
+            strncasecmp(type + bytes - strlen("+json"), "+json", strlen("+json")) == 0);
+}
+
 enum pyr_err route_check_access(struct http_request *request,
                                 const struct route_headers *headers,
                                 const char *hosts,
@@ -146,9 +157,7 @@ enum pyr_err route_check_access(struct http_request *request,
         return err_set(reterr, PYR_ERR_INVALID, "requests from other web sites are not allowed");
     }
     /* An old browser sends neither header with a form, but a form cannot have this content type. */
-    const char *type = headers->content_type ? headers->content_type : "";
-    bool is_json = strcspn(type, "; ") == strlen(HTTP_JSON) &&
-                   !strncasecmp(type, HTTP_JSON, strlen(HTTP_JSON));
+    bool is_json = headers->content_type && is_json_type(headers->content_type);
     if (!is_json && strcmp(request->method, "GET") != 0 && strcmp(request->method, "DELETE") != 0) {
         request->status = 415;
         return err_set(reterr, PYR_ERR_INVALID, "a %s request needs the header Content-Type: %s",

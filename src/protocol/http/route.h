@@ -20,6 +20,7 @@
 
 struct http_login;
 struct http_logins;
+struct http_schemas;
 struct pyr_client;
 struct reader_budget;
 
@@ -42,6 +43,7 @@ struct http_request {
     void *ctx;                 /* The context of the route's table. */
     struct pyr_client *client; /* For the routes of the API: a client of the cluster. */
     const struct reader_budget *budget; /* Every consumer of the request must use it. */
+    struct http_schemas *schemas;       /* See schemas.h. The server frees it. */
 
     FILE *out;                /* The response body. Writes fail once it is too large. */
     const char *content_type; /* Initially that of the route. */
@@ -121,6 +123,8 @@ struct http_table {
     /* Any user may call the handlers, because they act only through the request's client. */
     bool is_for_any_user;
     bool has_changes; /* Every route that is not a GET makes an administrative change. */
+    /* If set, it replaces http_put_error. */
+    void (*put_error)(struct http_request *request, const struct pyr_error *error);
 };
 
 /* The request headers that decide about access. Each is NULL if it is absent. */

@@ -5,7 +5,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "admin/describe.h"
 #include "base/json.h"
 #include "base/limits.h"
 #include "base/strbuf.h"
@@ -13,6 +12,7 @@
 #include "protocol/http/api.h"
 #include "protocol/http/body.h"
 #include "protocol/http/records.h"
+#include "protocol/http/schemas.h"
 
 enum {
     ENTRIES_MAX = 1000,    /* In one batch of changes, one multi-get, or one page of a scan. */
@@ -64,6 +64,7 @@ static void reject_unknown_parameters(const struct http_request *request, struct
     for (size_t index = 0; index < HTTP_QUERY_MAX && request->query[index][0]; index++) {
         const char *name = request->query[index][0];
         if (strcmp(name, "encoding") != 0 && strcmp(name, "level") != 0 &&
+            strcmp(name, "raw") != 0 &&
             (strcmp(name, "if_version") != 0 || strcmp(request->method, "DELETE") != 0)) {
             (void)err_set(
                 error, PYR_ERR_INVALID,
@@ -95,6 +96,7 @@ enum pyr_err http_table_prepare(struct http_request *request, struct pyr_error *
         reject_unknown_parameters(request, reterr);
     }
     TRY(reterr->code);
+    TRY(http_schemas_open(request, reterr));
     TRY(pyr_kv_connect(request->client, request->args[0], &options, &table->kv, reterr));
     TRY(pyr_kv_reader_open(table->kv, &table->reader, reterr));
     pyr_kv_describe(table->kv, &table->info);
@@ -181,7 +183,7 @@ static enum pyr_err get_key(struct http_request *request, struct pyr_error *rete
     pyr_kv_reader_set_options(table->reader, &options);
     TRY(pyr_kv_get(table->reader, key.data, key.bytes, &entry, reterr));
     struct json json = json_to_file(request->out);
-    table_put_entry(&json, &entry, seen.partition, true);
+    (void)records_put_entry(&json, http_decoder(request), &entry, seen.partition, true);
     json_finish(&json);
     pyr_kv_release(table->reader);
     return PYR_OK;
@@ -204,7 +206,8 @@ static enum pyr_err get_many(struct http_request *request, struct pyr_error *ret
         TRY(pyr_kv_get_many(table->reader, &key, 1, &entry, reterr));
         reterr->code = PYR_OK;
         if (entry.value) {
-            table_put_entry(&json, &entry, pyr_kv_partition(table->kv, key.data, key.bytes), true);
+            (void)records_put_entry(&json, http_decoder(request), &entry,
+                                    pyr_kv_partition(table->kv, key.data, key.bytes), true);
         }
     }
     json_finish(&json);
@@ -234,9 +237,9 @@ static enum pyr_err scan_keys(struct http_request *request, struct pyr_error *re
     struct json json = json_start(request->out);
     json_begin_array(&json, "entries");
     while (!is_full && pyr_kv_next(table->reader, &entry)) {
-        table_put_entry(&json, &entry, pyr_kv_partition(table->kv, entry.key, entry.key_bytes),
-                        !is_keys_only);
-        bytes += entry.key_bytes + entry.value_bytes;
+        bytes += records_put_entry(&json, http_decoder(request), &entry,
+                                   pyr_kv_partition(table->kv, entry.key, entry.key_bytes),
+                                   !is_keys_only);
         count++;
         is_full = count == limit || bytes >= SCAN_PAGE_BYTES;
     }
@@ -254,8 +257,11 @@ static enum pyr_err scan_keys(struct http_request *request, struct pyr_error *re
 
 /* -- Writing -- */
 
-/* Read a put or a delete of @key from the fields of @object. */
-static struct pyr_kv_write change_take(cJSON *object, struct bytes key, struct pyr_error *error)
+/* Read a put or a delete of @key from the fields of @object. @decoder may be NULL. */
+static struct pyr_kv_write change_take(cJSON *object,
+                                       struct decoder *decoder,
+                                       struct bytes key,
+                                       struct pyr_error *error)
 {
     static const char *const conditions[] = {"absent", "present"};
     struct bytes value = body_take_bytes(object, "value", error);
@@ -269,6 +275,9 @@ static struct pyr_kv_write change_take(cJSON *object, struct bytes key, struct p
                                                         : NULL;
     if (body_finish(object, error) == PYR_OK && problem) {
         (void)err_set(error, PYR_ERR_INVALID, "a change %s", problem);
+    }
+    if (decoder && error->code == PYR_OK) {
+        error->code = decoder_encode(decoder, FIELD_VALUE, &value, error);
     }
     return (struct pyr_kv_write){
         .key = key.data,
@@ -300,8 +309,9 @@ static enum pyr_err put_key(struct http_request *request, struct pyr_error *rete
 {
     struct table_request *table = request->state;
     struct pyr_kv_key key = decode_key(request->args[1], table->is_hex, reterr);
+    struct decoder *decoder = http_take_schemas(request, table->body, false, reterr);
     struct pyr_kv_write change =
-        change_take(table->body, (struct bytes){key.data, key.bytes}, reterr);
+        change_take(table->body, decoder, (struct bytes){key.data, key.bytes}, reterr);
     return changes_write(request, &change, 1, reterr);
 }
 
@@ -326,8 +336,9 @@ static enum pyr_err write_batch(struct http_request *request, struct pyr_error *
     if (!changes) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a batch of table changes");
     }
+    struct decoder *decoder = http_take_schemas(request, table->body, false, reterr);
     for (cJSON *item = take_list(table->body, "changes", reterr); item; item = item->next) {
-        changes[count++] = change_take(item, body_take_bytes(item, "key", reterr), reterr);
+        changes[count++] = change_take(item, decoder, body_take_bytes(item, "key", reterr), reterr);
     }
     enum pyr_err err = changes_write(request, changes, count, reterr);
     free(changes);
@@ -385,9 +396,9 @@ static bool watch_stream_next(struct http_request *request)
                                                change.value_bytes, change.offset};
             (void)fputs("data: ", request->out);
             struct json json = json_to_file(request->out);
-            table_put_entry(&json, &entry, pyr_kv_watch_partition(table->watch), true);
+            bytes += records_put_entry(&json, http_decoder(request), &entry,
+                                       pyr_kv_watch_partition(table->watch), true);
             json_finish(&json);
-            bytes += entry.key_bytes + entry.value_bytes;
             event_finish(request->out, table);
         } else if (err == PYR_ERR_TIMEOUT && bytes == 0) {
             event_finish(request->out, table); /* This also keeps the connection active. */
