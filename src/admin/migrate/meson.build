@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-migrate_deps = [engine_dep, import_dep, dep_rdkafka_on_demand]
+migrate_deps = [engine_dep, import_dep, schema_remote_dep, dep_rdkafka_on_demand]
 migrate_dep = []
 if dep_rdkafka.found()
   migrate_dep = declare_dependency(dependencies: migrate_deps, link_with: static_library('migrate',
@@ -7,6 +7,7 @@ if dep_rdkafka.found()
     'copy.c',
     'groups.c',
     'migration.c',
+    'registry.c',
     'source.c',
     'topics.c',
     'verify.c',

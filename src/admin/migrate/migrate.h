@@ -18,9 +18,11 @@
 
 /* The strings must outlive the migration. */
 struct migrate_options {
-    const char *from;        /* The addresses of the source's brokers. */
-    const char *from_config; /* The path of a file of librdkafka properties, or NULL. */
-    struct name_list topics; /* Shell patterns; empty for all topics. */
+    const char *from;             /* The addresses of the source's brokers. */
+    const char *from_config;      /* The path of a file of librdkafka properties, or NULL. */
+    const char *registry_url;     /* The source's schema registry, or NULL. */
+    const char *registry_ca_file; /* May be NULL. */
+    struct name_list topics;      /* Shell patterns; empty for all topics. */
     struct name_list excluded;
     uint32_t replicas; /* 0: as in the source, but at most the number of nodes. */
     enum batch_codec codec;

@@ -96,6 +96,7 @@ static enum pyr_err refresh(struct migration *migration, struct pyr_error *reter
     if (migration->is_cut_over) {
         return PYR_OK;
     }
+    TRY(migrate_registry(migration, reterr));
     TRY(migrate_groups(migration, reterr));
     return migration->options.topics.count == 0 ? migrate_acls(migration, reterr) : PYR_OK;
 }
@@ -184,6 +185,7 @@ static enum pyr_err cut_over(struct migration *migration, struct pyr_error *rete
     kernel_sleep_until(quiet_ns);
     TRY(refresh(migration, reterr));
     TRY(check_ends(migration, true, reterr)); /* MIG-3 */
+    TRY(migrate_release_registry(migration, reterr));
     TRY(migrate_release(migration, reterr));
     migrate_warn_extra_offsets(migration);
     return PYR_OK;
@@ -219,6 +221,7 @@ enum pyr_err migrate_promote(struct migration *migration, struct pyr_error *rete
     ASSERT(!migration->options.cuts_over);
 
     TRY(migrate_open_copies(migration, reterr));
+    TRY(migrate_release_registry(migration, reterr));
     return migrate_release(migration, reterr);
 }
 
@@ -270,6 +273,14 @@ struct migration *migrate_create(struct pyr_client *api,
     kv_map_init(&migration->by_name, api->io, 1, UINT64_MAX);
     kv_map_init(&migration->source_offsets, api->io, 1, UINT64_MAX);
     kv_map_init(&migration->warnings, api->io, 1, WARNINGS_BYTES_MAX);
+    kv_map_init(&migration->copied_versions, api->io, 1, UINT64_MAX);
+    migration->own_registry =
+        (struct remote){.region = {.io = api->io, .bytes_max = REGISTRY_BYTES_MAX},
+                        .timeout_ms = options->timeout_ms};
+    migration->source_registry = migration->own_registry;
+    migration->source_registry.ca_file = options->registry_ca_file ? options->registry_ca_file : "";
+    (void)snprintf(migration->source_registry.url, sizeof migration->source_registry.url, "%s",
+                   options->registry_url ? options->registry_url : "");
     migration->importer = import_create(api->client, options->codec);
     return migration;
 }
@@ -287,6 +298,9 @@ void migrate_destroy(struct migration *migration)
     kv_map_clear(&migration->by_name);
     kv_map_clear(&migration->source_offsets);
     kv_map_clear(&migration->warnings);
+    kv_map_clear(&migration->copied_versions);
+    remote_close(&migration->source_registry);
+    remote_close(&migration->own_registry);
     import_destroy(migration->importer);
     free(migration);
 }

@@ -27,6 +27,7 @@
 #include "admin/snapshot.h"
 #include "kv/skiplist.h"
 #include "metadata/topics.h"
+#include "schema/client/remote.h"
 
 struct copy_partition {
     struct copy_topic *topic;
@@ -78,6 +79,8 @@ struct acl_list {
     uint32_t count;
 };
 
+enum { REGISTRY_BYTES_MAX = 256 << 20 }; /* For the responses about one subject. */
+
 struct migration {
     struct migrate_options options;
     struct reporter reporter;
@@ -91,6 +94,10 @@ struct migration {
     bool is_cut_over; /* There are former copies, and no active ones. */
     struct acl_list acls;
     struct kv_map source_offsets; /* The set of group offsets that the last refresh saw. */
+    struct remote source_registry;
+    struct remote own_registry;
+    struct kv_map copied_versions; /* Of schemas. */
+    bool has_copied_registry;
     struct importer *importer;
     struct kv_map warnings;
     bool is_refreshed; /* The last refresh has skipped nothing. */
@@ -168,6 +175,15 @@ MUST_CHECK enum pyr_err migrate_resume(struct migration *migration, struct pyr_e
  * call migrate_resume. A record that cannot be copied stops only its partition, except in a
  * cutover. */
 MUST_CHECK enum pyr_err migrate_copy(struct migration *migration, struct pyr_error *reterr);
+
+/* -- registry.c -- */
+
+/** Copy the schemas that are new in the source's registry, if the options name one. */
+MUST_CHECK enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *reterr);
+
+/** Let this cluster's registry give out ids again, unless only some topics are selected. */
+MUST_CHECK enum pyr_err migrate_release_registry(struct migration *migration,
+                                                 struct pyr_error *reterr);
 
 /* -- verify.c -- */
 

@@ -35,6 +35,7 @@ struct copy_topic *migrate_topic(struct migration *migration, const char *name)
     struct copy_topic *topic = NULL;
     struct kv_view view;
     if (cluster_topic_name_check(name, NULL) != PYR_OK || matches(&options->excluded, name) ||
+        (options->registry_url && strcmp(name, REGISTRY_TOPIC) == 0) ||
         (options->topics.count > 0 && !matches(&options->topics, name))) {
         return NULL;
     }

@@ -9,6 +9,8 @@
 struct migrate_arguments {
     const char *from;
     const char *from_config;
+    const char *from_registry;
+    const char *from_registry_ca;
     struct args_list topics; /* Shell patterns; empty for all topics. */
     struct args_list excluded;
     int64_t replicas; /* 0: as in the source, but at most the number of nodes. */

@@ -141,6 +141,8 @@ enum pyr_err migrate_run(struct cli_session *session, struct pyr_error *reterr)
     const struct migrate_options options = {
         .from = arguments->from,
         .from_config = arguments->from_config,
+        .registry_url = arguments->from_registry,
+        .registry_ca_file = arguments->from_registry_ca,
         .topics = {arguments->topics.texts, arguments->topics.count},
         .excluded = {arguments->excluded.texts, arguments->excluded.count},
         .replicas = (uint32_t)arguments->replicas,

@@ -1,0 +1,229 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Copies a schema registry through its REST API, with the same ids and versions.
+ *
+ * This cluster's registry is in the mode IMPORT from the first copy until the cutover, so that it
+ * gives out no id that the source may still use.
+ */
+#include <inttypes.h>
+
+#include "admin/migrate/migration.h"
+#include "metadata/topics.h"
+#include "schema/codec/keys.h"
+
+/* One walk over the source's subjects. */
+struct registry_pass {
+    struct migration *migration;
+    bool is_thorough; /* Also read the settings, and the versions that were copied before. */
+    size_t changed_count;
+    struct pyr_error refusal; /* The last one. Another pass may find what a schema refers to. */
+};
+
+/* What `copied_versions` has for each version. */
+struct copied_version {
+    int32_t id;
+    int32_t is_deleted;
+};
+
+static enum pyr_err send_tree(struct migration *migration,
+                              const char *method,
+                              const char *path,
+                              const struct json_node *body,
+                              struct pyr_error *reterr)
+{
+    struct outbuf text = {.io = migration->io, .bytes_max = REGISTRY_BYTES_MAX};
+
+    json_tree_put(&text, body);
+    enum pyr_err err =
+        remote_call(&migration->own_registry, method, path, outbuf_bytes(&text), NULL, reterr);
+    outbuf_free(&text);
+    return err;
+}
+
+static enum pyr_err connect_own_registry(struct migration *migration, struct pyr_error *reterr)
+{
+    return migration->own_registry.url[0]
+               ? PYR_OK
+               : remote_of_cluster(&migration->own_registry, migration->api, reterr);
+}
+
+/* Copy the compatibility level of @subject, or the global one if it is empty. */
+static enum pyr_err copy_level(struct migration *migration,
+                               struct bytes subject,
+                               struct pyr_error *reterr)
+{
+    const struct remote_path path =
+        remote_path(subject.count > 0 ? "/config/" : "/config", subject, "%s", "");
+    struct json_node *config = NULL;
+    enum pyr_err err = remote_get(&migration->source_registry, path.text, &config, reterr);
+
+    TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
+    for (struct json_node *member = json_first(config), *next; member; member = next) {
+        next = member->next;
+        if (bytes_equal(member->name, bytes_of_text("compatibilityLevel"))) {
+            member->name = bytes_of_text("compatibility");
+        } else if (!bytes_equal(member->name, bytes_of_text("normalize"))) {
+            if (member->child || json_text(member).count > 0) {
+                migrate_warn(
+                    migration,
+                    "the registry's setting '%.*s' is not copied, because Pyralog does not have it",
+                    TEXT_ARGS(member->name));
+            }
+            json_remove(member);
+        }
+    }
+    return json_first(config) ? send_tree(migration, "PUT", path.text, config, reterr) : PYR_OK;
+}
+
+static enum pyr_err copy_version(struct registry_pass *pass,
+                                 struct bytes subject,
+                                 int64_t number,
+                                 bool is_deleted,
+                                 struct pyr_error *reterr)
+{
+    struct migration *migration = pass->migration;
+    const struct registry_key key = key_of_version(subject, number);
+    const struct remote_path path =
+        remote_path("/subjects/", subject, "/versions/%" PRId64 "?deleted=true", number);
+    struct copied_version old = {.id = 0};
+    struct json_node *schema = NULL;
+    struct kv_view view;
+
+    if (kv_map_get(&migration->copied_versions, bytes_of_text(key.text), &view)) {
+        memcpy(&old, view.value.data, sizeof old);
+    }
+    if (old.id != 0 && old.is_deleted == is_deleted && !pass->is_thorough) {
+        return PYR_OK;
+    }
+    TRY(remote_get(&migration->source_registry, path.text, &schema, reterr));
+    const struct copied_version now = {(int32_t)json_get_int(schema, "id", 0), is_deleted};
+    if (now.id != 0 && now.id == old.id && now.is_deleted == old.is_deleted) {
+        return PYR_OK;
+    }
+    TRY(send_tree(migration, "POST", remote_path("/subjects/", subject, "/versions").text, schema,
+                  reterr));
+    if (is_deleted) {
+        TRY(remote_call(&migration->own_registry, "DELETE", path.text, (struct bytes){0}, NULL,
+                        reterr));
+    }
+    pass->changed_count++;
+    return kv_map_put(&migration->copied_versions, bytes_of_text(key.text),
+                      (struct bytes){(const uint8_t *)&now, sizeof now}, 0, reterr);
+}
+
+static bool has_element(const struct json_node *array, const struct json_node *wanted)
+{
+    JSON_FOREACH (element, array) {
+        if (json_tree_equal(element, wanted)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum pyr_err copy_subject(struct registry_pass *pass,
+                                 struct bytes subject,
+                                 struct pyr_error *reterr)
+{
+    struct remote *source = &pass->migration->source_registry;
+    struct json_node *all = NULL;
+    struct json_node *live = NULL;
+
+    /* In this order, a version that has just been added does not look deleted. */
+    TRY(remote_get(source, remote_path("/subjects/", subject, "/versions?deleted=true").text, &all,
+                   reterr));
+    enum pyr_err err =
+        remote_get(source, remote_path("/subjects/", subject, "/versions").text, &live, reterr);
+    TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
+    JSON_FOREACH (version, all) {
+        int64_t number = 0;
+        (void)json_int(version, &number);
+        err = copy_version(pass, subject, number, !has_element(live, version), reterr);
+        if (err == PYR_ERR_INVALID) {
+            (void)err_set(&pass->refusal, err,
+                          "cannot copy version %" PRId64 " of the subject '%.*s': %s", number,
+                          TEXT_ARGS(subject), reterr->message);
+        }
+        TRY(err == PYR_ERR_INVALID ? PYR_OK : err);
+    }
+    return pass->is_thorough && pass->refusal.code == PYR_OK
+               ? copy_level(pass->migration, subject, reterr)
+               : PYR_OK;
+}
+
+static enum pyr_err run_registry_pass(struct registry_pass *pass, struct pyr_error *reterr)
+{
+    struct migration *migration = pass->migration;
+    struct remote *source = &migration->source_registry;
+    struct json_node *subjects = NULL;
+    enum pyr_err err = remote_get(source, "/subjects?deleted=true", &subjects, reterr);
+    struct region list = source->region; /* The list outlives the other responses. */
+
+    source->region = (struct region){.io = list.io, .bytes_max = list.bytes_max};
+    for (const struct json_node *subject = json_first(subjects); subject && err == PYR_OK;
+         subject = subject->next) {
+        err = copy_subject(pass, json_text(subject), reterr);
+        region_clear(&source->region);
+        region_clear(&migration->own_registry.region);
+        migrate_progress(migration);
+    }
+    region_clear(&list);
+    return err;
+}
+
+static enum pyr_err copy_registry(struct migration *migration, struct pyr_error *reterr)
+{
+    bool is_thorough = !migration->has_copied_registry || migration->is_stopped;
+    struct registry_pass pass;
+
+    if (is_thorough) {
+        TRY(remote_get(&migration->source_registry, "/subjects?limit=1", NULL, reterr));
+        TRY(connect_own_registry(migration, reterr));
+        TRY(remote_call(&migration->own_registry, "PUT", "/mode?force=true",
+                        bytes_of_text("{\"mode\":\"IMPORT\"}"), NULL, reterr));
+        TRY(copy_level(migration, bytes_of_text(""), reterr));
+    }
+    do {
+        pass = (struct registry_pass){.migration = migration, .is_thorough = is_thorough};
+        TRY(run_registry_pass(&pass, reterr));
+    } while (pass.refusal.code != PYR_OK && pass.changed_count > 0);
+    migration->has_copied_registry = true;
+    return pass.refusal.code == PYR_OK
+               ? PYR_OK
+               : migrate_tolerate(migration,
+                                  err_set(reterr, PYR_ERR_INVALID, "%s", pass.refusal.message),
+                                  reterr);
+}
+
+enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *reterr)
+{
+    if (migration->options.registry_url) {
+        TRY_WRAP(copy_registry(migration, reterr), reterr, "--from-registry");
+    }
+    return PYR_OK;
+}
+
+enum pyr_err migrate_release_registry(struct migration *migration, struct pyr_error *reterr)
+{
+    struct client_topic *table = NULL;
+    struct json_node *mode = NULL;
+    enum pyr_err err = client_topic_open(migration->client, REGISTRY_TOPIC, 0, &table, reterr);
+
+    client_topic_close(migration->client, table);
+    if (err == PYR_ERR_NOT_FOUND || err == PYR_ERR_DENIED) { /* This user has copied no registry. */
+        return PYR_OK;
+    }
+    TRY(connect_own_registry(migration, reterr));
+    TRY(remote_get(&migration->own_registry, "/mode", &mode, reterr));
+    if (!json_text_is(json_get(mode, "mode"), "IMPORT")) {
+        return PYR_OK;
+    }
+    if (migration->options.topics.count > 0) {
+        migrate_warn(migration,
+                     "the schema registry accepts no new schemas, because other topics may still "
+                     "be migrated; after the last, run 'pyralog schema config --mode=READWRITE'");
+        return PYR_OK;
+    }
+    return remote_call(&migration->own_registry, "DELETE", "/mode", (struct bytes){0}, NULL,
+                       reterr);
+}
