@@ -8,17 +8,18 @@ export const session = { user: null };
 export const may = (operation) => !session.user || session.cluster_operations.includes(operation);
 
 /** Return a successful response, or throw the API's error. Empty parameters are left out. */
-async function request(route, parameters, options) {
+async function request(route, parameters, options, base = "api/v1/") {
   const given = Object.entries(parameters).filter(([, value]) => value != null && value !== "");
   const query = given.length > 0 ? `?${new URLSearchParams(given)}` : "";
-  const response = await fetch(`api/v1/${route}${query}`, options).catch((error) => {
+  const response = await fetch(`${base}${route}${query}`, options).catch((error) => {
     throw error instanceof TypeError ? new Error(`Cannot reach ${location.host}.`) : error;
   });
   if (response.ok) return response;
   const body = await response.json().catch(() => ({}));
   const { status } = response;
   if (status === 401) dispatchEvent(new Event("unauthenticated"));
-  throw Object.assign(new Error(body.error?.message ?? `HTTP status ${status}`), { status });
+  const message = (body.error ?? body).message ?? `HTTP status ${status}`;
+  throw Object.assign(new Error(message), { status });
 }
 
 /** Return the response's JSON, or its text if it has another type. */
@@ -26,6 +27,10 @@ export async function get(route, parameters = {}, signal = null) {
   const response = await request(route, parameters, { signal });
   return response.headers.get("Content-Type").includes("json") ? response.json() : response.text();
 }
+
+/** Like get, for the REST API of the schema registry. */
+export const registry = async (route, parameters = {}, signal = null) =>
+  (await request(route, parameters, { signal }, "")).json();
 
 export async function send(method, route, body = {}, otherHeaders = {}) {
   const headers = { "Content-Type": "application/json", ...otherHeaders };

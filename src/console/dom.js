@@ -39,6 +39,7 @@ const ICONS = {
   nodes: "M4 4h16v6H4zM4 14h16v6H4zM8 7h.01M8 17h.01",
   topics: "M12 3l9 5-9 5-9-5zM3 12.5l9 5 9-5M3 17l9 5 9-5",
   tables: "M3 5h18v14H3zM3 10h18M3 14.5h18M10 5v14",
+  schemas: "M9 4C4 4 9 12 4 12c5 0 0 8 5 8M15 4c5 0 0 8 5 8-5 0 0 8-5 8",
   sql: "M3 5h18v14H3zM7 9l3 3-3 3M13 15h4",
   groups: "M9 4a4 4 0 100 8 4 4 0 000-8M2 21c0-7 14-7 14 0M17 4c4 1 4 7 0 8M19 16c2 1 3 3 3 5",
   transactions: "M4 8h16M16 4l4 4-4 4M20 16H4M8 12l-4 4 4 4",

@@ -11,6 +11,7 @@ import { nodes } from "./nodes.js";
 import { overview } from "./overview.js";
 import { go, needsDescribe, Page } from "./page.js";
 import { profiler } from "./profiler.js";
+import { schemas } from "./schemas.js";
 import { slow } from "./slow.js";
 import { sql } from "./sql.js";
 import { tables } from "./tables.js";
@@ -25,6 +26,7 @@ const SECTIONS = [
   { name: "nodes", title: "Nodes", key: "n", open: nodes },
   { name: "topics", title: "Topics", key: "t", open: topics },
   { name: "tables", title: "Tables", key: "b", open: tables },
+  { name: "schemas", title: "Schemas", key: "m", open: schemas },
   { name: "sql", title: "SQL", key: "q", open: sql },
   { name: "groups", title: "Consumer groups", key: "g", open: groups },
   { name: "transactions", title: "Transactions", key: "x", open: transactions },

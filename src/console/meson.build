@@ -14,7 +14,7 @@ endif
 console_files = custom_target('console-files', output: 'console_files.c',
   input: ['index.html', 'console.css', 'logo.svg', dygraphs, 'api.js', 'chart.js', 'dom.js', 'flame.js',
     'form.js', 'format.js', 'groups.js', 'health.js', 'history.js', 'login.js', 'main.js', 'nodes.js', 'overview.js',
-    'page.js', 'payload.js', 'profiler.js', 'records.js', 'settings.js', 'slow.js', 'table.js', 'tables.js', 'topics.js',
+    'page.js', 'payload.js', 'profiler.js', 'records.js', 'schemas.js', 'settings.js', 'slow.js', 'table.js', 'tables.js', 'topics.js',
     'sql.js', 'transactions.js', 'users.js'],
   command: [python, embed_script, '@OUTPUT@', 'console/assets.h', 'console_files', '@INPUT@'])
 console_lib = static_library('console', 'assets.c', console_files, implicit_include_directories: false,

@@ -12,7 +12,7 @@ const fromBase64 = (text) => Uint8Array.from(atob(text), (character) => characte
 const isBinary = (record, part) => record[`${part}_encoding`] === "base64";
 
 /** Escape control characters and those that reverse the direction of the text around them. */
-const printable = (text) => text.replace(/(?![\n\t])[\p{Cc}\p{Bidi_Control}]/gu,
+export const printable = (text) => text.replace(/(?![\n\t])[\p{Cc}\p{Bidi_Control}]/gu,
   (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
 /** Return one line that shows the start of record[part], where `part` is "key" or "value". */
@@ -48,6 +48,9 @@ function prettyJson(text) {
   });
 }
 
+/** Return valid JSON as indented text. */
+export const indentJson = (text) => h("", prettyJson(text)).textContent;
+
 function isJson(text) {
   try {
     return JSON.parse(text) !== undefined;
@@ -81,8 +84,10 @@ export function viewer(title, record, part, file) {
   choose(isBinary(record, part) ? "Hex" : Object.keys(formats)[0]);
   const size = shown.length < data.length
     ? `first ${bytes(shown.length)} of ${bytes(data.length)}` : bytes(data.length);
-  return [h("header", h("h2", title, " ", h("small", size)), h(".segments", choices, download)),
-    output];
+  const [schema, problem] = [record[`${part}_schema_id`], record[`${part}_error`]];
+  const note = schema ? `${size} as JSON, decoded with schema ${schema}` : size;
+  return [h("header", h("h2", title, " ", h("small", note)), h(".segments", choices, download)),
+    problem && h("p.problem", `Cannot decode this ${part}: ${problem}.`), output];
 }
 
 export function showRecord(record) {

@@ -203,7 +203,7 @@ export function records(page, content, name) {
 
 /** Show the form that produces a record to `topic`, and then call `done`. */
 export function produce(topic, done) {
-  async function submit({ key, partition, value, encoding, headers }) {
+  async function submit({ key, partition, value, encoding, headers, keyFormat, schema, message }) {
     if (encoding === "json") JSON.parse(value);
     const record = {
       key: key || null, value: encoding === "null" ? null : value,
@@ -214,17 +214,29 @@ export function produce(topic, done) {
       }),
     };
     const receipt = await send("POST", path("topics", topic, "records"),
-      { partition: partition ? +partition : undefined, records: [record] });
+      { partition: partition ? +partition : undefined, records: [record],
+        key_schema: keyFormat === "schema" ? "latest" : undefined,
+        value_schema: encoding === "schema" ? schema || "latest" : undefined,
+        value_message: message || undefined });
     toast(`Produced to partition ${receipt.partition} at offset ${receipt.offset}. ` +
       `It is on the disks of ${plural(receipt.replicas_durable, "replica")}.`);
     done();
   }
-  const encodings = [["text", "Text"], ["json", "JSON"], ["base64", "Binary, in Base64"],
-    ["null", "Null (tombstone)"]];
+  const encodings = [["text", "Text"], ["json", "JSON"], ["schema", "JSON, encoded with a schema"],
+    ["base64", "Binary, in Base64"], ["null", "Null (tombstone)"]];
+  const format = select("encoding", encodings);
+  const schemaFields = [
+    field("Schema", input("schema", { placeholder: `Latest of ${topic}-value` }),
+      "A subject or an id."),
+    field("Protobuf message", input("message", { placeholder: "The first" }))];
+  format.onchange = () => schemaFields.forEach((one) => (one.hidden = format.value !== "schema"));
+  format.onchange();
   ask({ title: `Produce to ${topic}`, action: "Produce", submit },
     field("Key", input("key", { placeholder: "None" })),
-      field("Partition", partitionInput("Automatic")),
+    field("Key format",
+      select("keyFormat", [["text", "Text"], ["schema", `JSON, encoded with ${topic}-key`]])),
+    field("Partition", partitionInput("Automatic")),
     field("Value", h("textarea", { name: "value", rows: 7, spellcheck: false })),
-    field("Value format", select("encoding", encodings)),
+    field("Value format", format), schemaFields,
     field("Headers", h("textarea", { name: "headers", rows: 2 }), "One name=value per line."));
 }

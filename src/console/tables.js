@@ -46,28 +46,36 @@ function create() {
 }
 
 /** Apply `change` to the key of `entry`, unless someone else has written the key since. */
-function write(name, { key, key_encoding, version }, change) {
+function write(name, { key, key_encoding, version }, change, schema = {}) {
   const condition = version == null ? { if: "absent" } : { if_version: version };
   return send("POST", path("tables", name, "batch"),
-    { changes: [{ key, key_encoding, ...condition, ...change }] });
+    { changes: [{ key, key_encoding, ...condition, ...change }], ...schema });
 }
 
 /** Show the form that changes `entry`, or adds a key if it is null. Then call `done`. */
 function edit(name, entry, done) {
-  async function submit({ key, value, value_encoding, ttl }) {
-    const receipt =
-      await write(name, entry ?? { key }, { value, value_encoding, ttl_ms: 1000 * ttl });
+  const id = entry?.value_schema_id;
+  async function submit({ key, value, value_encoding, message, ttl }) {
+    const isEncoded = value_encoding === "schema";
+    const receipt = await write(name, entry ?? { key },
+      { value, value_encoding: isEncoded ? "utf8" : value_encoding, ttl_ms: 1000 * ttl },
+      isEncoded ? { value_schema: id ?? "latest", value_message: message || undefined } : {});
     toast(`Saved as version ${receipt.offset} in partition ${receipt.partition}.`);
     done();
   }
-  const encodings = [["utf8", "Text"], ["base64", "Binary, in Base64"]];
+  const encodings = [["utf8", "Text"], ["base64", "Binary, in Base64"],
+    ["schema", `JSON, encoded with ${id ? `schema ${id}` : `${name}-value`}`]];
+  const format = select("value_encoding", encodings, id ? "schema" : entry?.value_encoding);
+  const message = field("Protobuf message", input("message", { placeholder: "The first" }));
+  format.onchange = () => (message.hidden = format.value !== "schema");
+  format.onchange();
   ask({ title: entry ? "Edit key" : `Add a key to ${name}`, action: "Save", submit },
     field("Key", input("key", { required: true, disabled: !!entry, value: entry?.key ?? "" })),
     field("Time to live", input("ttl", { type: "number", min: 1, placeholder: "Unlimited" }),
       "In seconds."),
     field("Value",
       h("textarea", { name: "value", rows: 7, spellcheck: false, value: entry?.value ?? "" })),
-    field("Value format", select("value_encoding", encodings, entry?.value_encoding)));
+    field("Value format", format), message);
 }
 
 function showEntry(name, entry, changed) {

@@ -119,7 +119,7 @@ function acls(page, change) {
   const create = () => ask({ title: "Create ACL", action: "Create", submit },
     userField("* means all users."), field("Permission", select("permission", ["allow", "deny"])),
     field("Operation", select("operation", OPERATIONS)),
-    field("Resource", select("resource", ["topic", "group", "transactional-id", "cluster"]), "A table is a topic."),
+    field("Resource", select("resource", ["topic", "group", "transactional-id", "subject", "cluster"]), "A table is a topic."),
     field("Name", input("name"), "* means all. The cluster needs no name."),
     field("Pattern", select("pattern", ["literal", "prefix"])),
     field("Host", input("host", { value: "*" }), "The client's IP address, or * for any."));

@@ -347,6 +347,28 @@ class Console(unittest.TestCase):
         browser.wait_text(".empty", "All settings")
         self.open("groups")  # The group's page would poll the deleted group.
 
+    def test_schemas(self):
+        """a subject shows what a version changed and its topic, and records are encoded and decoded"""
+        api(self.node, "topics", {"topic": "payments", "partition_count": 1})
+        self.addCleanup(self.cluster.type, "topic", "delete", "payments")
+        fields = [{"name": "id", "type": "long"}, {"name": "note", "type": "string", "default": "<img src=x>"}]
+        for count in 1, 2:
+            schema = json.dumps({"type": "record", "name": "Payment", "fields": fields[:count]})
+            self.assertEqual(self.cluster.type("schema", "register", "--type=avro", "payments-value", "-", lines=schema).returncode, 0)
+        browser = self.open("schemas")
+        self.wait_column(5, ["payments"])
+        self.capture("schemas")
+        browser.click("td a", "payments-value")
+        browser.wait_text(".diff ins:nth-of-type(4)", '"default": "<img src=x>"')
+        self.capture("schema")
+        browser.click("dd a", "payments")
+        browser = self.open("topics/payments/records")
+        browser.click("button", "Produce record")
+        self.submit(value='{"id": 9007199254740993}', encoding="schema")
+        self.wait_column(5, ['{"id":9007199254740993,"note":"<img src=x>"}'])
+        browser.click("tbody tr", "9007199254740993")
+        browser.wait_text("dialog h2 small", "decoded with schema 2")
+
     def test_transactions(self):
         """a transaction with a hostile id shows its partitions, and is aborted"""
         name = "<img src=x>/a?b#c%"
