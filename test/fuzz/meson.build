@@ -20,6 +20,7 @@ fuzz_targets = {
   'regex': [group_dep, sim_dep, dep_pcre2],
   'replica': [partition_dep, sim_dep],
   's3': [objstore_dep, sim_dep],
+  'schema': [schema_parse_dep, schema_protobuf_dep, sim_dep],
   'segment': [segment_dep, sim_dep],
   'sql': sql_dep,
   'table': kv_dep,
@@ -32,7 +33,8 @@ fuzz_targets = {
   'wire': wire_dep,
 }
 # Mutations of each file in a full run, for the targets that are too slow for replay.c's default.
-fuzz_mutations = {'backup': 50, 'handlers': 5, 'http': 50, 'jwt': 50, 'peers': 5, 'regex': 100, 's3': 100, 'sql': 10, 'tier': 30, 'tls': 10}
+fuzz_mutations = {'backup': 50, 'handlers': 5, 'http': 50, 'jwt': 50, 'peers': 5, 'regex': 100, 's3': 100, 'schema': 100, 'sql': 10,
+  'tier': 30, 'tls': 10}
 # CI runs libFuzzer only on these, because the others would need one more build of the whole program. It replays all under ASan.
 fuzzed_in_ci = ['batch', 'config', 'index', 'kafka', 'login', 'replica', 'segment', 'table', 'tls', 'wal', 'wire']
 ci_fuzzers = []

@@ -25,6 +25,7 @@ foreach directory : [
   'group',
   'txn',
   'share',
+  'schema',
   'node',
   'protocol',
   'client',

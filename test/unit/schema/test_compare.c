@@ -1,0 +1,85 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests of the rules of compatibility for Avro and JSON Schema.
+ *
+ * Covers schema/parse/avro_compare.c, schema/parse/json_schema_compare.c and
+ * schema/parse/json_schema_parse.c.
+ */
+#include "unit/schema/fixture.h"
+
+#define RECORD(fields)   "{'type':'record','name':'R','fields':[" fields "]}"
+#define ENUM(rest)       "{'type':'enum','name':'E','symbols':" rest "}"
+#define OPEN(properties) "{'type':'object','properties':{" properties "}}"
+#define CLOSED(properties) \
+    "{'type':'object','additionalProperties':false,'properties':{" properties "}}"
+#define NUMBER(rest) "{'type':'number'," rest "}"
+#define TREE(type)                                                              \
+    "{'type':'object','properties':{'child':{'$ref':'#'},'n':{'$ref':'#/$defs/" \
+    "n'}},'$defs':{'n':{'type':'" type "'}}}"
+
+TEST(compatibility, of_avro)
+{
+    static const struct verdict verdicts[] = {
+        {"'int'", "'double'", NULL},
+        {"'long'", "'int'", "TYPE_MISMATCH"},
+        {"'string'", "'bytes'", NULL},
+        {"'int'", "['null','long']", NULL},
+        {"['null','int']", "'int'", "null"},
+        {RECORD("{'name':'a','type':'int'}"), RECORD(""), NULL},
+        {RECORD(""), RECORD("{'name':'tip','type':'int'}"), "tip"},
+        {RECORD(""), RECORD("{'name':'a','type':'int','default':0}"), NULL},
+        {RECORD("{'name':'a','type':'int'}"), RECORD("{'name':'b','aliases':['a'],'type':'int'}"),
+         NULL},
+        {RECORD(""), "{'type':'record','name':'S','fields':[]}", "NAME_MISMATCH"},
+        {RECORD("{'name':'a','type':['int','R']}"), RECORD("{'name':'a','type':['R','long']}"),
+         NULL},
+        {ENUM("['A','B']"), ENUM("['A']"), "MISSING_ENUM_SYMBOLS"},
+        {ENUM("['A','B']"), ENUM("['A'],'default':'A'"), NULL},
+        {"{'type':'fixed','name':'F','size':1}", "{'type':'fixed','name':'F','size':2}",
+         "FIXED_SIZE_MISMATCH"},
+    };
+
+    check_verdicts(SCHEMA_AVRO, verdicts, COUNT_OF(verdicts));
+}
+
+TEST(compatibility, of_json_schema)
+{
+    static const struct verdict verdicts[] = {
+        {"{'type':'integer','title':'a'}", "{'type':'number','title':'b'}", NULL},
+        {"{'type':'number'}", "{'type':'integer'}", "TYPE_NARROWED"},
+        {"{'type':'string'}", "{'type':['string','null']}", NULL},
+        {"{'type':['string','null']}", "{'type':'string'}", ""},
+        {"{'type':'string'}", "{}", NULL},
+        {NUMBER("'maximum':5"), NUMBER("'maximum':6"), NULL},
+        {NUMBER("'maximum':5"), NUMBER("'maximum':4"), "maximum"},
+        {NUMBER("'multipleOf':6"), NUMBER("'multipleOf':3"), NULL},
+        {NUMBER("'multipleOf':3"), NUMBER("'multipleOf':6"), "multipleOf"},
+        {"{'type':'string','pattern':'a'}", "{'type':'string'}", NULL},
+        {"{'type':'string'}", "{'type':'string','minLength':1}", "minLength"},
+        {"{'enum':[1,'a']}", "{'enum':['a',2,1]}", NULL},
+        {"{'enum':[1,'a']}", "{'enum':[1]}", "ENUM"},
+        {OPEN(""), OPEN("'tip':{'type':'integer'}"), "tip"},
+        {OPEN(""), OPEN("'a':{}"), NULL},
+        {OPEN("'a':{'type':'integer'}"), OPEN(""), NULL},
+        {CLOSED(""), CLOSED("'a':{'type':'integer'}"), NULL},
+        {CLOSED("'a':{'type':'integer'}"), CLOSED(""),
+         "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL"},
+        {CLOSED(""), OPEN(""), NULL},
+        {OPEN(""), CLOSED(""), "additionalProperties"},
+        {OPEN("'a':{}"), "{'type':'object','properties':{'a':{}},'required':['a']}", "REQUIRED"},
+        {OPEN("'a':{}"), "{'type':'object','properties':{'a':{'default':1}},'required':['a']}",
+         NULL},
+        {"{'type':'array','items':{'type':'integer'}}",
+         "{'type':'array','items':{'type':'number'}}", NULL},
+        {"{'type':'array'}", "{'type':'array','uniqueItems':true}", "uniqueItems"},
+        {"{'type':'string'}", "{'oneOf':[{'type':'null'},{'type':'string'}]}", NULL},
+        {"{'anyOf':[{'type':'null'},{'type':'string'}]}", "{'anyOf':[{'type':'string'}]}", ""},
+        {"{'allOf':[{'type':'string'},{'maxLength':2}]}", "{'allOf':[{'type':'string'}]}", NULL},
+        {"{'not':{'type':'number'}}", "{'not':{'type':'integer'}}", NULL},
+        {"{'not':{'type':'integer'}}", "{'not':{'type':'number'}}", "not"},
+        {TREE("integer"), TREE("number"), NULL},
+        {TREE("number"), TREE("integer"), "TYPE_NARROWED"},
+    };
+
+    check_verdicts(SCHEMA_JSON, verdicts, COUNT_OF(verdicts));
+}
