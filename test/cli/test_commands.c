@@ -22,6 +22,13 @@
  * admin/migrate/groups.c, admin/migrate/migration.c, admin/migrate/source.c, admin/migrate/topics.c
  * and admin/migrate/verify.c, as well as cli/migrate/run.c.
  *
+ * cluster/test_schemas.py covers cli/data/schema.c, cli/data/schemas.c, cli/http_worker.c,
+ * admin/migrate/registry.c, protocol/http/schemas.c, protocol/http/worker.c, sql/decode.c,
+ * schema/client/documents.c, schema/client/remote.c, schema/parse/protobuf_loader.c,
+ * schema/registry/delete.c, schema/registry/read.c, schema/registry/register.c,
+ * schema/registry/routes.c, schema/registry/settings.c, schema/registry/storage.c and
+ * schema/registry/versions.c.
+ *
  * cluster/test_txn_tools.py covers cli/data/txn.c, admin/transactions.c and
  * admin/health/consumers.c. cluster/test_whole_transactions.py covers admin/txn_cut.c,
  * admin/backup/commits.c, admin/backup/cut.c, admin/attach/scan.c and admin/attach/hide.c.

@@ -66,6 +66,7 @@ if dep_rdkafka.found()
 endif
 if dep_sqlite.found()
   modules += {
+    'schemas': ['Access.test_acls', 'Records.test_avro', 'Records.test_validation', 'Registry.test_deletion', 'Registry.test_versions'],
     'sql': ['Sql.test_errors', 'Sql.test_formats', 'Sql.test_pushdown', 'Sql.test_random_queries'],
     'sql_http': ['SqlOverHttp.test_advice', 'SqlOverHttp.test_results'],
   }

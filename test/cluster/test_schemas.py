@@ -1,0 +1,398 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests the schema registry, and the decoding and encoding of records, on real nodes.
+
+test/interop/schemas.py compares both with other implementations.
+"""
+import base64
+import contextlib
+import http.client
+import itertools
+import json
+import re
+import struct
+import subprocess
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+import harness
+from test_http_api import check_response
+
+PAYMENT = {"type": "record", "name": "Payment", "fields": [
+    {"name": "id", "type": "long"}, {"name": "country", "type": "string"},
+    {"name": "total", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}},
+    {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}}]}
+WITH_NOTE = PAYMENT | {"fields": [*PAYMENT["fields"], {"name": "note", "type": ["null", "string"], "default": None}]}
+MONEY = 'syntax = "proto3"; package shop; message Money { string currency = 1; int64 cents = 2; }'
+BILL = """syntax = "proto3"; package shop; import "money.proto"; import "google/protobuf/timestamp.proto";
+message Other { bool flag = 1; } message Bill { Money amount = 1; google.protobuf.Timestamp due = 2; repeated uint64 items = 3; }"""
+MONEY_REFERENCE = [{"name": "money.proto", "subject": "money", "version": 1}]
+NAMES = (f"R{number}" for number in itertools.count())
+
+
+def record(*fields, name=None):
+    """Return an Avro record whose @fields are pairs of a name and a type. Without @name, it differs from every other."""
+    return {"type": "record", "name": name or next(NAMES), "fields": [{"name": field, "type": kind} for field, kind in fields]}
+
+
+def payment(number, country="DE", more=""):
+    return f'{{"id":{number},"country":"{country}","total":12.50,"at":"2027-01-02T03:04:05.678Z"{more}}}'
+
+
+class WithRegistry(unittest.TestCase):
+    NODES, SETTINGS, IS_SECURE = 1, {"limits.memory": "256MiB"}, False
+
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(harness.Cluster(cls.NODES, cls.SETTINGS, with_proxy=False, is_secure=cls.IS_SECURE))
+        cls.cluster.start()
+
+    def send(self, method, path, body=None, node=1, user="admin", cluster=None):
+        """Return the status and the JSON of a response."""
+        cluster = cluster or self.cluster
+        address, headers = str(cluster.nodes[node].http), {"Content-Type": "application/vnd.schemaregistry.v1+json"}
+        if cluster.security:
+            headers["Authorization"] = "Basic " + base64.b64encode(f"{user}:{harness.PASSWORD}".encode()).decode()
+            connection = http.client.HTTPSConnection(address, timeout=60, context=cluster.security.context)
+        else:
+            connection = http.client.HTTPConnection(address, timeout=60)
+        with contextlib.closing(connection):
+            connection.request(method, path, body if body is None else json.dumps(body), headers)
+            response = connection.getresponse()
+            value = json.load(response)
+        if path.startswith("/api/v1"):
+            check_response(method, path.removeprefix("/api/v1"), response.status, value)
+        return response.status, value
+
+    def ok(self, method, path, body=None, **where):
+        status, value = self.send(method, path, body, **where)
+        self.assertEqual(status, 200, value)
+        return value
+
+    def refused(self, code, method, path, body=None, **where):
+        status, value = self.send(method, path, body, **where)
+        self.assertEqual((status, value.get("error_code") if isinstance(value, dict) else value), (int(str(code)[:3]), code), value)
+        return value["message"]
+
+    def register(self, subject, schema, code=None, node=1, user="admin", **fields):
+        """Return the id of @schema, or the message with which it is refused with @code."""
+        request = "POST", f"/subjects/{subject}/versions", {"schema": schema if isinstance(schema, str) else json.dumps(schema), **fields}
+        return self.refused(code, *request, node=node, user=user) if code else self.ok(*request, node=node, user=user)["id"]
+
+    def run_ok(self, *words, lines="", cluster=None):
+        done = (cluster or self.cluster).type(*words, lines=lines)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return done.stdout
+
+    def run_failing(self, *words, lines=""):
+        done = self.cluster.type(*words, lines=lines)
+        self.assertNotEqual(done.returncode, 0, done.stdout)
+        return done.stdout + done.stderr
+
+
+class Registry(WithRegistry):
+    def test_versions(self):
+        """registry: a schema keeps its id in any spelling and subject, and a refusal names the field and the rule"""
+        self.refused(40401, "GET", "/subjects/pay/versions")
+        first = self.register("pay", PAYMENT)
+        self.assertEqual(self.register("pay", json.dumps(PAYMENT, indent=2, sort_keys=True)), first)
+        self.assertEqual(self.register("a%2Fb", PAYMENT), first)
+        second = self.register("pay", WITH_NOTE)
+        self.assertEqual(self.register("pay", PAYMENT), first)
+        self.assertEqual(self.ok("GET", "/subjects/pay/versions"), [1, 2])
+        latest = self.ok("GET", "/subjects/pay/versions/latest")
+        self.assertEqual((latest["id"], latest["version"], json.loads(latest["schema"])), (second, 2, WITH_NOTE))
+        self.assertEqual(self.ok("GET", f"/schemas/guids/{latest['guid']}")["schema"], latest["schema"])
+        self.assertEqual(self.ok("GET", f"/schemas/ids/{first}/schema"), PAYMENT)
+        self.assertEqual(self.ok("GET", f"/schemas/ids/{first}/subjects"), ["a/b", "pay"])
+        self.assertEqual(self.ok("POST", "/subjects/pay", {"schema": json.dumps(PAYMENT, indent=1)})["version"], 1)
+        self.assertEqual([one["version"] for one in self.ok("GET", "/schemas?subjectPrefix=pa&latestOnly=true")], [2])
+        self.assertRegex(self.register("pay", record(("tip", "int"), name="Payment"), 409), "tip.*READER_FIELD_MISSING_DEFAULT_VALUE")
+        self.assertIn("'Lost' is not defined", self.register("pay", record(("x", "Lost")), 42201))
+        self.refused(40403, "POST", "/subjects/pay", {"schema": '"int"'})
+        self.refused(40403, "GET", "/schemas/ids/99999")
+        self.refused(40402, "GET", "/subjects/pay/versions/3")
+        self.refused(42202, "GET", "/subjects/pay/versions/0")
+        self.assertIn("no contexts", self.register(":.test:pay", PAYMENT, 42208))
+        self.refused(404, "GET", "/associations/resources/-/pay")
+
+    def test_levels(self):
+        """registry: each compatibility level compares in its direction, with the latest version or with all"""
+        narrow, wide, other = (record(("n", kind), name="N") for kind in ("int", "long", "string"))
+        for level, verdicts in {"BACKWARD": "+-", "FORWARD": "-+", "FULL": "--", "NONE": "++"}.items():
+            for verdict, (old, new) in zip(verdicts, [(narrow, wide), (wide, narrow)], strict=True):
+                subject = next(NAMES)
+                self.assertEqual(self.ok("PUT", f"/config/{subject}", {"compatibility": level}), {"compatibility": level})
+                self.register(subject, old)
+                self.register(subject, new, None if verdict == "+" else 409)
+        self.ok("PUT", "/config/all", {"compatibility": "NONE"})
+        for schema in other, narrow:
+            self.register("all", schema)
+        self.ok("PUT", "/config/all", {"compatibility": "BACKWARD_TRANSITIVE"})
+        self.assertIn("version 1", self.register("all", wide, 409))
+        self.assertTrue(self.ok("POST", "/compatibility/subjects/all/versions/2", {"schema": json.dumps(wide)})["is_compatible"])
+        self.ok("DELETE", "/config/all")
+        self.refused(40408, "GET", "/config/all")
+        self.assertEqual(self.ok("GET", "/config/all?defaultToGlobal=true"), {"compatibilityLevel": "BACKWARD"})
+        self.register("all", wide)
+        self.refused(42203, "PUT", "/config", {"compatibility": "SIDEWAYS"})
+        self.refused(42205, "PUT", "/config/all", {"alias": "other"})
+
+    def test_deletion(self):
+        """registry: deletion is soft and then permanent, spares what is referred to, and never frees an id"""
+        inner = record(("n", "int"))
+        outer = record(("inner", inner["name"]))
+        inner_id = self.register("inner", inner)
+        outer_id = self.register("outer", outer, references=[{"name": inner["name"], "subject": "inner", "version": -1}])
+        self.assertEqual(self.ok("GET", "/subjects/inner/versions/1/referencedby"), [outer_id])
+        self.refused(42206, "DELETE", "/subjects/inner")
+        self.refused(40405, "DELETE", "/subjects/outer?permanent=true")
+        self.assertEqual(self.ok("DELETE", "/subjects/outer"), [1])
+        self.refused(40404, "DELETE", "/subjects/outer")
+        self.assertEqual(self.ok("DELETE", "/subjects/inner/versions/latest"), 1)
+        self.assertNotIn("inner", self.ok("GET", "/subjects"))
+        self.assertIn("inner", self.ok("GET", "/subjects?deleted=true"))
+        self.ok("GET", f"/schemas/ids/{outer_id}")
+        self.refused(42206, "DELETE", "/subjects/inner?permanent=true")
+        self.assertEqual(self.ok("POST", "/subjects/inner/versions", {"schema": json.dumps(inner)})["version"], 2)
+        self.ok("DELETE", "/subjects/outer?permanent=true")
+        self.ok("DELETE", "/subjects/inner/versions/1?permanent=true")
+        self.ok("GET", f"/schemas/ids/{inner_id}")
+        for query in "", "?permanent=true":
+            self.ok("DELETE", "/subjects/inner" + query)
+        self.refused(40403, "GET", f"/schemas/ids/{inner_id}")
+        self.assertGreater(self.register("inner", inner), outer_id)
+        self.assertNotRegex(self.run_ok("kv", "scan", "--keys-only", "__schemas"), f"outer|/0*({inner_id}|{outer_id})(/|\n)")
+
+    def test_modes(self):
+        """registry: an import keeps ids, versions and GUIDs, and a read-only subject still serves its producers"""
+        old, guid = record(), "01234567-89ab-cdef-0123-456789abcdef"
+        self.register("old", old, 42205, id=5000)
+        self.ok("PUT", "/mode/old", {"mode": "IMPORT"})
+        for _ in range(2):
+            self.assertEqual(self.register("old", old, id=5000, version=7, guid=guid), 5000)
+        self.assertIn("another schema has this id", self.register("old", record(), 42205, id=5000))
+        self.register("old", record(), 42205)
+        self.assertEqual(self.ok("GET", f"/schemas/guids/{guid}")["id"], 5000)
+        self.assertEqual(self.register("new", record()), 5001)
+        self.refused(42205, "PUT", "/mode/new", {"mode": "IMPORT"})
+        self.ok("PUT", "/mode/old", {"mode": "READONLY"})
+        self.assertEqual(self.register("old", json.dumps(old, indent=1)), 5000)
+        self.assertIn("read-only", self.register("old", old | {"doc": "new"}, 42205))
+        self.refused(42205, "DELETE", "/subjects/old")
+
+    def test_hostile(self):
+        """registry: a schema that is too large, too deep or too slow is refused, and a $ref is never downloaded"""
+        self.register("bad", json.dumps({"type": "int", "doc": "x" * (1 << 20)}), 42209)
+        self.assertIn("nested", self.register("bad", '{"type":"array","items":' * 5000 + '"int"' + "}" * 5000, 42201))
+        self.register("bad", "message A { " * 20000 + "}" * 20000, 42201, schemaType="PROTOBUF")
+        self.assertIn("reference", self.register("bad", {"$ref": f"http://{self.cluster.nodes[1].http}/subjects"}, 42201, schemaType="JSON"))
+        self.register("bad", "", 42201)
+        self.refused(400, "POST", "/subjects/bad/versions", [])
+        self.register("good", record())
+
+    def test_commands(self):
+        """schema: the commands register, list, print, check, configure and delete"""
+        file = self.cluster.directory / "user.avsc"
+        file.write_text(json.dumps(record(("name", "string"), name="User")))
+        self.assertRegex(self.run_ok("schema", "register", "user", file), r"^schema \d+ is version 1 of 'user'\n$")
+        self.assertRegex(self.run_ok("schema", "list"), r"(?m)^user +1 +\d+ +AVRO +live")
+        self.assertEqual(self.run_ok("schema", "get", "user"), json.dumps(json.loads(file.read_text()), indent=2) + "\n")
+        self.assertIn("is compatible", self.run_ok("schema", "check", "user", file))
+        broken = json.dumps(record(("name", "int"), name="User"))
+        self.assertRegex(self.run_failing("schema", "check", "--type=avro", "user", "-", lines=broken), "not compatible.*\n.*name")
+        self.assertIn("--type", self.run_failing("schema", "register", "user", "-", lines=broken))
+        self.assertEqual(self.run_ok("schema", "config", "--compatibility=none", "--mode=readonly", "user"),
+                         "compatibility: NONE\nmode: READONLY\n")
+        self.assertEqual(self.run_ok("schema", "config", "--reset", "user"), "compatibility: BACKWARD\nmode: READWRITE\n")
+        self.assertIn("deleted 1 version", self.run_ok("schema", "delete", "user"))
+        self.assertIn("not found", self.run_failing("schema", "list", "user"))
+        self.assertTrue(json.loads(self.run_ok("schema", "list", "--deleted", "--json", "user"))["versions"][0]["is_deleted"])
+
+
+class Records(WithRegistry):
+    def page(self, topic, query="", **where):
+        return self.ok("GET", f"/api/v1/topics/{topic}/partitions/0/records{query}", **where)["records"]
+
+    def test_avro(self):
+        """decoding: consume, HTTP and SQL show evolved Avro as JSON with exact numbers, and other records with the reason"""
+        first = self.register("payments-value", PAYMENT)
+        self.register("payments-key", '"string"')
+        self.run_ok("topic", "create", "--partitions=1", "payments")
+        lines = [payment(2**63 - 1), payment(2, "FR"), payment(3, more=',"note":"hi"')]
+        self.run_ok("produce", "--value-schema=latest", "--key-schema=latest", '--key="k"', "payments", lines="\n".join(lines[:2]))
+        second = self.register("payments-value", WITH_NOTE)
+        self.ok("POST", "/api/v1/topics/payments/records", {"value_schema": second, "records": [{"value": lines[2]}]})
+        self.assertEqual(self.run_ok("consume", "payments").splitlines(), lines)
+        self.assertEqual(self.run_ok("consume", "-c1", "-f", "%k", "payments"), '"k"')
+        self.assertEqual([(one["value"], one["value_schema_id"]) for one in self.page("payments")], list(zip(lines, [first, first, second], strict=True)))
+        self.assertEqual(base64.b64decode(self.page("payments", "?raw=true")[1]["value"])[:9], struct.pack(">bi", 0, first) + b"\x04\x04FR")
+
+        statement = "SELECT country, sum(total), max(id), max(note) FROM payments GROUP BY 1"
+        rows = [["DE", 25.0, 2**63 - 1, "hi"], ["FR", 12.5, 2, None]]
+        self.assertEqual([list(json.loads(line).values()) for line in self.run_ok("sql", "--json", statement).splitlines()], rows)
+        self.assertEqual(self.ok("POST", "/api/v1/sql", {"statement": statement})["rows"], rows)
+        joined = "SELECT a.country || b.country FROM payments a, payments b WHERE a.offset = 0 AND b.offset > a.offset"
+        self.assertEqual(self.ok("POST", "/api/v1/sql", {"statement": joined})["rows"], [["DEFR"], ["DEDE"]])
+
+        self.assertRegex(self.run_failing("produce", "--value-schema=latest", "payments", lines=payment(4) + '\n{"id":"x"}'), "line 2.*country")
+        for value in struct.pack(">bi", 0, 999) + b"abc", struct.pack(">bi", 0, first) + b"\x02":
+            self.ok("POST", "/api/v1/topics/payments/records", {"value": base64.b64encode(value).decode(), "value_encoding": "base64"})
+        unknown, cut = [json.loads(line) for line in self.run_ok("consume", "--json", "--from=4", "payments").splitlines()]
+        self.assertEqual((unknown["value_encoding"], unknown["value_error"]), ("base64", "schema 999: it is not in the schema registry"))
+        self.assertRegex(cut["value_error"], f"schema {first}: .*country")
+        self.assertIn("offset 4 cannot be decoded: schema 999", self.run_failing("sql", statement))
+
+    def test_protobuf(self):
+        """decoding: Protobuf with imports works as text and as a descriptor, in topics and in tables"""
+        self.register("money", MONEY, schemaType="PROTOBUF")
+        bill = self.register("bills-value", BILL, schemaType="PROTOBUF", references=MONEY_REFERENCE)
+        descriptor = self.ok("GET", f"/schemas/ids/{bill}?format=serialized")["schema"]
+        self.assertEqual(self.register("bills-value", descriptor, schemaType="PROTOBUF", references=MONEY_REFERENCE), bill)
+        self.assertIn("items", self.register("bills-value", BILL.replace("uint64", "string"), 409, schemaType="PROTOBUF", references=MONEY_REFERENCE))
+        self.run_ok("kv", "create", "bills")
+        value = '{"amount":{"currency":"EUR","cents":-5},"due":"2027-01-02T03:04:05Z","items":[18446744073709551615]}'
+        self.ok("PUT", "/api/v1/tables/bills/keys/a", {"value": value, "value_schema": "latest", "value_message": "Bill"})
+        self.run_ok("produce", "--value-schema=latest", "--value-message=shop.Bill", "--key=b", "bills", lines=value)
+        self.assertEqual(self.run_ok("kv", "scan", "bills"), f"a\t{value}\nb\t{value}\n")
+        self.assertEqual(self.ok("GET", "/api/v1/tables/bills/keys/b")["value"], value)
+        self.assertEqual(json.loads(self.run_ok("kv", "export", "bills").splitlines()[0])["value_encoding"], "base64")
+        self.assertEqual(self.ok("POST", "/api/v1/sql", {"statement": 'SELECT sum("amount.cents") FROM bills'})["rows"], [[-10]])
+
+    def test_external(self):
+        """decoding: commands, HTTP and the confined SQL worker can use another registry"""
+        url = f"http://{self.cluster.nodes[1].http}"
+        self.register("place", record(("city", "string"), name="Place"))
+        self.register("trips-value", record(("to", "Place")), references=[{"name": "Place", "subject": "place", "version": 1}])
+        value = '{"to":{"city":"Rome"}}'
+        with harness.Cluster(1, {"schemas.registry_url": url}, with_proxy=False) as other:
+            other.start()
+            self.run_ok("topic", "create", "--partitions=1", "trips", cluster=other)
+            self.run_ok("produce", f"--schema-registry={url}", "--value-schema=latest", "trips", lines=value, cluster=other)
+            self.ok("POST", "/api/v1/topics/trips/records", {"value": value, "value_schema": "latest"}, cluster=other)
+            self.assertEqual(self.run_ok("consume", f"--schema-registry={url}", "trips", cluster=other), f"{value}\n" * 2)
+            self.assertEqual([one["value"] for one in self.page("trips", cluster=other)], [value] * 2)
+            statement = 'SELECT DISTINCT "to.city" FROM trips'
+            self.assertEqual(self.ok("POST", "/api/v1/sql", {"statement": statement}, cluster=other)["rows"], [["Rome"]])
+            self.assertIn("Rome", self.run_ok("sql", f"--schema-registry={url}", statement, cluster=other))
+
+    def test_migration(self):
+        """migrate: --from-registry keeps ids, references, deletions and levels, and gives out no id until the cutover"""
+        with harness.Cluster(1, with_proxy=False) as source, harness.Cluster(1, with_proxy=False) as target:
+            for cluster in source, target:
+                cluster.start()
+
+            def register(subject, schema, **fields):
+                return self.ok("POST", f"/subjects/{subject}/versions", {"schema": json.dumps(schema), **fields}, cluster=source)["id"]
+
+            register("z", record(("city", "string"), name="Place"))
+            register("moves-value", record(("to", "Place"), name="Move"), references=[{"name": "Place", "subject": "z", "version": 1}])
+            register("gone", record())
+            self.ok("DELETE", "/subjects/gone", cluster=source)
+            self.ok("PUT", "/config/z", {"compatibility": "FULL"}, cluster=source)
+            self.run_ok("topic", "create", "moves", cluster=source)
+            self.run_ok("produce", "--value-schema=latest", "moves", lines='{"to":{"city":"Rome"}}', cluster=source)
+            words = "migrate", f"--from={source.kafka_bootstrap}", f"--from-registry=http://{source.nodes[1].http}"
+            with subprocess.Popen(target.command(*words), stdout=subprocess.DEVNULL) as follower:
+                try:
+                    harness.wait_for("the first copy", lambda: "moves-value" in self.ok("GET", "/subjects", cluster=target))
+                    last = register("later", record())
+                    harness.wait_for("the next copy", lambda: "later" in self.ok("GET", "/subjects", cluster=target))
+                finally:
+                    follower.kill()
+            new = {"schema": json.dumps(record())}
+            self.refused(42205, "POST", "/subjects/new/versions", new, cluster=target)
+            self.run_ok(*words, "--cutover", cluster=target)
+            for path in "/schemas?deleted=true", "/subjects", "/config/z", "/mode":
+                self.assertEqual(self.ok("GET", path, cluster=target), self.ok("GET", path, cluster=source))
+            self.assertEqual(self.run_ok("consume", "moves", cluster=target), '{"to":{"city":"Rome"}}\n')
+            self.assertEqual(self.ok("POST", "/subjects/new/versions", new, cluster=target)["id"], last + 1)
+
+    def test_validation(self):
+        """validation: a topic refuses records without a schema of its subject, and accepts one as soon as it is registered"""
+        self.run_ok("topic", "create", "--partitions=1", "--config=confluent.value.schema.validation=true", "strict")
+        schema = record(("n", "int"))
+        number = self.register("elsewhere", schema)
+        self.assertIn("no registered schema", self.run_failing("produce", "strict", lines="plain"))
+        self.run_failing("produce", f"--value-schema={number}", "strict", lines='{"n":1}')
+        self.register("strict-value", schema)
+        self.run_ok("produce", f"--value-schema={number}", "strict", lines='{"n":2}')
+        refused = subprocess.run(["kcat", "-P", "-b", self.cluster.kafka_bootstrap, "-t", "strict"], input="plain\n", text=True,
+                                 capture_output=True, timeout=60, check=False)
+        self.assertIn("Broker failed to validate record", refused.stderr)
+        self.assertEqual(self.run_ok("consume", "strict"), '{"n":2}\n')
+
+
+class Failures(WithRegistry):
+    NODES = 3
+
+    def test_unique_ids(self):
+        """registry: ids stay unique while all nodes register at once and the table's leader is killed (REG-1)"""
+        first = self.register("first", record())
+        for node in 2, 3:
+            self.ok("GET", f"/schemas/ids/{first}", node=node)
+
+        def register(number):
+            schema = json.dumps(record(name=f"Unique{number}"))
+            for node in itertools.islice(itertools.cycle(self.cluster.nodes), number, number + 60):
+                with contextlib.suppress(OSError, http.client.HTTPException):
+                    status, value = self.send("POST", f"/subjects/s{number}/versions", {"schema": schema}, node=node)
+                    if status == 200:
+                        return value["id"]
+                    self.assertGreaterEqual(status, 429, value)
+            return self.fail(f"schema {number} was never registered")
+
+        leader = self.ok("GET", "/api/v1/topics/__schemas")["partitions"][0]["leader"]
+        with ThreadPoolExecutor(12) as pool:
+            results = [pool.submit(register, number) for number in range(90)]
+            results[30].result()
+            self.cluster.kill(leader)
+            ids = [result.result() for result in results]
+        self.cluster.launch(leader)
+        self.cluster.wait_ready()
+        self.assertEqual(sorted(ids), list(range(first + 1, first + 91)))
+        for number, found in enumerate(ids):
+            self.assertEqual(self.ok("GET", f"/schemas/ids/{found}/schema", node=leader)["name"], f"Unique{number}")
+
+    def test_backup(self):
+        """registry: a backup of the cluster includes it"""
+        number = self.register("saved", record(("n", "int")))
+        place = self.cluster.directory / "backup"
+        self.run_ok("backup", "create", place)
+        with harness.Cluster(3, with_proxy=False) as other:
+            other.start()
+            self.run_ok("backup", "restore", place, cluster=other)
+            self.assertEqual(self.ok("GET", "/subjects/saved/versions/1", cluster=other)["id"], number)
+            self.assertEqual(self.ok("POST", "/subjects/more/versions", {"schema": json.dumps(record())}, cluster=other)["id"], number + 1)
+
+
+class Access(WithRegistry):
+    IS_SECURE = True
+
+    def test_acls(self):
+        """registry: ACLs on subjects decide who reads, writes and decodes, and the audit log has changes and denials"""
+        self.cluster.security.add_users(self.cluster, "ann")
+        self.run_ok("user", "create", "bob", f"--new-password-file={self.cluster.security.password_file}")
+        self.run_ok("acl", "add", "bob", "--operation=all", "--topic=*")
+        self.run_ok("acl", "add", "bob", "--operation=read,write", "--subject=bob-", "--prefix")
+        secret = self.register("secret", record(("n", "int"), name="Secret"))
+        own = self.register("bob-1", record(("n", "int")), user="bob")
+        self.assertIn("'write' on the subject 'other'", self.register("other", record(), 40301, user="bob"))
+        self.register("bob-2", record(("s", "Secret")), 40301, user="bob", references=[{"name": "Secret", "subject": "secret", "version": 1}])
+        self.assertEqual(self.ok("GET", "/subjects", user="bob"), ["bob-1"])
+        self.assertEqual([one["id"] for one in self.ok("GET", "/schemas", user="bob")], [own])
+        for method, path, body in [("GET", f"/schemas/ids/{secret}", None), ("GET", "/subjects/secret/versions/1", None),
+                                   ("DELETE", "/subjects/bob-1", None), ("PUT", "/config", {"compatibility": "NONE"}),
+                                   ("PUT", "/mode/bob-1", {"mode": "READONLY"})]:
+            self.refused(40301, method, path, body, user="bob")
+        self.refused(401, "GET", "/subjects", user="nobody")
+        self.assertEqual(self.send("PUT", "/api/v1/tables/__schemas/keys/next-id", {"value": "1"}, user="bob")[0], 403)
+
+        self.run_ok("topic", "create", "--partitions=1", "mixed")
+        for number in own, secret:
+            self.run_ok("produce", f"--value-schema={number}", "mixed", lines='{"n":1}')
+        readable, hidden = self.ok("GET", "/api/v1/topics/mixed/partitions/0/records", user="bob")["records"]
+        self.assertEqual(readable["value"], '{"n":1}')
+        self.assertIn("permission denied", hidden["value_error"])
+        self.assertIn("secret", self.run_ok("schema", "list"))
+        for line in "bob.*schema registry: POST /subjects/bob-1/versions", "bob.*/subjects/other/versions: permission denied":
+            harness.wait_for(line, lambda line=line: re.search(line, self.cluster.nodes[1].log.read_text()))
