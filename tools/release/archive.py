@@ -28,6 +28,7 @@ def cross_file(target):
     path = target.directory / "machine.ini"
     path.write_text(f"""[binaries]
 c = {target.compiler!r}
+cpp = {[f'{target.triplet}-g++', *target.compiler[1:]]!r}
 pkgconfig = 'pkg-config'
 {tools}
 [host_machine]
@@ -46,7 +47,7 @@ pkg_config_libdir = '{target.libdir}/pkgconfig'
 
 def compile_programs(target):
     if not (target.build / "build.ninja").exists():
-        features = [f"-D{name}=enabled" for name in ("zstd", "snappy", "sqlite", "rdkafka")]
+        features = [f"-D{name}=enabled" for name in ("zstd", "snappy", "sqlite", "rdkafka", "protobuf")]
         # Snappy is written in C++, and its static library does not say so.
         run("meson", "setup", "--cross-file", cross_file(target), "-Dstatic=true", "-Dprefer_static=true", "-Dtests=disabled", *features,
             "-Dc_link_args=-lstdc++", f"-Ddygraphs={target.sysroot}/usr/share/javascript/dygraphs/dygraph.min.js", target.build, ROOT)

@@ -21,10 +21,10 @@ BINARIES = {
     "libc6-dev": "LGPL-2.1-or-later", "libstdc++-12-dev": "GPL-3.0-or-later WITH GCC-exception-3.1", "libssl-dev": "Apache-2.0",
     "liburing-dev": "MIT", "liblz4-dev": "BSD-2-Clause", "libzstd-dev": "BSD-3-Clause", "libsnappy-dev": "BSD-3-Clause",
     "zlib1g-dev": "Zlib", "libxxhash-dev": "BSD-2-Clause", "libsqlite3-dev": "blessing", "libpcre2-dev": "BSD-3-Clause",
-    "libjs-dygraphs": "MIT",
+    "libjs-dygraphs": "MIT", "libprotobuf-dev": "BSD-3-Clause",
 }
-# For the Python extension and the image.
-EXTRAS = ["libpython3-dev", "ca-certificates"]
+# For the Python extension, for the image, and for the header of libprotobuf's parser.
+EXTRAS = ["libpython3-dev", "ca-certificates", "libprotoc-dev"]
 CFLAGS = "-O2 -fPIC -ffunction-sections -fdata-sections -fstack-protector-strong -D_FORTIFY_SOURCE=2"
 
 
