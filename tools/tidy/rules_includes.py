@@ -13,6 +13,7 @@ _NETWORK = ["transport", "objstore"]  # These foundations use sockets, so simula
 _LOG = _FOUNDATIONS + ["quorum", "wal", "segment", "replication", "partition", "kv"]
 _NODE = _LOG + ["metadata", "peer", "node"]
 _FEATURES = _NODE + ["coordinator", "features"] + FEATURES
+_DECODING = ["schema/codec", "schema/client"]
 _ADMIN = _LOG + _NETWORK + ["metadata", "client", "embed", "admin"]
 MAY_INCLUDE = {
     # Foundations
@@ -44,19 +45,25 @@ MAY_INCLUDE = {
 
     # Features. Each may use those in earlier rows of features.def.
     "coordinator": _NODE,
-    **{name: _NODE + ["coordinator"] + FEATURES[:index] for index, name in enumerate(FEATURES)},
+    **{name: _NODE + ["coordinator"] + FEATURES[:index] + ["schema/codec"] * (name == "schema") for index, name in enumerate(FEATURES)},
     "features": ["node"],
+
+    # Schemas. Only host/ runs on a shard; the other parts belong to the layers that use them.
+    "schema/codec": ["base", "record", "io"],
+    "schema/parse": ["base", "io", "schema/codec"],
+    "schema/client": ["base", "record", "security", "transport", "client", "admin", "schema/codec"],
+    "schema/registry": ["base", "security", "metadata", "node", "client", "protocol", "schema/parse", *_DECODING],
 
     # Libraries. client/table merges scans in the key order of kv, and embed passes calls on served tables to it.
     "client": ["base", "record", "assign", "wire", "security", "transport", "io", "trace", "kv"],
     "embed": _LOG + ["client"],
-    "sql": ["base", "wire", "io", "trace", "client", "kv"],
+    "sql": ["base", "wire", "io", "trace", "client", "kv", *_DECODING],
 
     # Server. Its HTTP API is a client of the cluster.
     "protocol": _FEATURES + ["transport"],
-    "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol"],
+    "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol", *_DECODING],
     "console": ["base", "protocol"],
-    "server": _FEATURES + _NETWORK + ["client", "embed", "admin", "console", "protocol"],
+    "server": _FEATURES + _NETWORK + ["client", "embed", "admin", "console", "protocol", "schema/registry"],
 
     # Tools. An engine reports through admin/engine.h, and no part of src/admin may include src/cli.
     "admin": _LOG + ["transport", "metadata", "client"],
@@ -64,11 +71,11 @@ MAY_INCLUDE = {
     "admin/backup": _ADMIN + ["admin/import"],
     "admin/import": _ADMIN,
     "admin/inspect": _ADMIN + ["node"],
-    "admin/migrate": _ADMIN + ["protocol", "admin/import"],
+    "admin/migrate": _ADMIN + ["protocol", "admin/import", *_DECODING],
     "admin/rebalance": _ADMIN,
     "admin/setup": _ADMIN + ["server"],
     "load": _ADMIN + ["server", "cli"],  # It shares cli/common: argument parsing and formatting.
-    "cli": _ADMIN + ENGINES + ["protocol", "server", "load", "sim"],
+    "cli": _ADMIN + ENGINES + ["protocol", "server", "load", "sim", "sql", "schema/parse", *_DECODING],
 }
 
 # R1. The subdirectories of a module, lowest first (see its README.md). Each may use only those before
@@ -95,7 +102,7 @@ HEADERS_OF_MODULE = {
     "assign": PURE_HEADERS, "wire": PURE_HEADERS | {"stdio.h"},
     "segment": DRIVEN_HEADERS, "wal": DRIVEN_HEADERS, "partition": DRIVEN_HEADERS,
     "stats": DRIVEN_HEADERS, "kv": DRIVEN_HEADERS, "metadata": DRIVEN_HEADERS, "node": DRIVEN_HEADERS,
-    "peer": DRIVEN_HEADERS,
+    "peer": DRIVEN_HEADERS, "schema/codec": DRIVEN_HEADERS,
     "protocol": DRIVEN_HEADERS | {"setjmp.h"},  # See decision 0031.
     "base": BASE_HEADERS,
     **{name: DRIVEN_HEADERS for name in FEATURES + ["coordinator"]},
@@ -103,7 +110,7 @@ HEADERS_OF_MODULE = {
 
 # The libraries and the modules that may know them. A key that ends in / stands for a directory.
 LIBRARY_MODULES = {
-    "pcre2.h": ["group"], "xxhash.h": ["base"], "isa-l.h": ["base"], "isa-l/": ["base", "record"],
+    "pcre2.h": ["group", "schema/parse"], "xxhash.h": ["base"], "isa-l.h": ["base"], "isa-l/": ["base", "record"],
     "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record", "profile", "cli"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
     "cjson/": ["admin", "admin/backup", "protocol/http", "cli", "load", "config", "security", "objstore"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
@@ -128,7 +135,7 @@ def include_table(tree):
             continue
         allowed = set(MAY_INCLUDE[module]) | {module}
         for line, name, is_system in source.includes():
-            target = component_of(name) if name.startswith("admin/") else name.split("/")[0]
+            target = component_of(name) if name.startswith(("admin/", "schema/")) else name.split("/")[0]
             if is_system or target in ("pyralog.h", "pyralog") or target in allowed:
                 continue
             yield Problem(source.path, line, "R1", f"{module} may not include '{name}', only "
@@ -138,6 +145,8 @@ def include_table(tree):
 def feature_rules(tree):
     """R1: only a feature's host/ directory knows the node, and it waits only in tasks."""
     for source in tree.under(*(f"src/{name}" for name in FEATURES)):
+        if source.component() == "schema/registry":  # It runs in the HTTP server.
+            continue
         for line, name, _ in source.includes():
             if "/host/" not in source.path and re.match(r"node/|\w+/host\b", name):
                 yield Problem(source.path, line, "R1", f"'{name}' belongs to a running node: move "
