@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Moves from Apache Kafka to Pyralog with `pyralog migrate`, under load, while the broker, a node and the command are killed."""
+import collections
 import concurrent.futures
 import contextlib
 import itertools
@@ -103,7 +104,8 @@ def move_under_load(kafka, cluster):
     written += write_plain(cluster.kafka_bootstrap, stop) + write_transactions(cluster.kafka_bootstrap, stop)
     consumed += consume(cluster.kafka_bootstrap, len(written) - len(consumed))
     # The acknowledgement of a retried batch may lack its offset, so same_records compares those.
-    assert sorted(one.value for one in consumed) == sorted(one.value for one in written)
+    read, wanted = (collections.Counter(one.value for one in records) for records in (consumed, written))
+    assert read == wanted, f"missed {list(wanted - read)[:20]}; read too often {list(read - wanted)[:20]}"
     print(f"# the group read {len(consumed)} records")
 
 
