@@ -10,7 +10,7 @@ import { indentJson, printable } from "./payload.js";
 import { column, numeric, Table } from "./table.js";
 
 const DIFF_CELLS_MAX = 4_000_000; // Beyond this, a changed region is shown as wholly replaced.
-const TYPES = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
+const typeOf = (row) => ({ PROTOBUF: "Protobuf", JSON: "JSON Schema" })[row.schemaType] ?? "Avro";
 
 export const schemas = (page, subject) => (subject ? showSubject(page, subject) : list(page));
 
@@ -23,7 +23,7 @@ const topicLink = (topic) => topic && link(topic, "topics", topic);
 function list(page) {
   const table = new Table([
     column("Subject", (row) => row.subject, (subject) => link(subject, "schemas", subject)),
-    column("Type", (row) => TYPES[row.schemaType]),
+    column("Type", (row) => typeOf(row)),
     numeric("Latest version", (row) => row.version),
     numeric("Id", (row) => row.id, String),
     column("Topic", (row) => row.topic, topicLink),
@@ -105,7 +105,7 @@ async function showSubject(page, subject) {
     const users = [...new Set(owners.map((name) => topicOf(name, topics)).filter(Boolean))];
     const references = (shown.references ?? []).map((one) => h("",
       h("a", { href: `#/${path("schemas", one.subject)}?version=${one.version}` }, one.name)));
-    fill(details, facts([["Id", `${shown.id}`], ["Type", badge(TYPES[shown.schemaType])],
+    fill(details, facts([["Id", `${shown.id}`], ["Type", badge(typeOf(shown))],
       ["Topics", users.length > 0 ? users.map((topic) => h("", topicLink(topic))) : "None"],
       ["Refers to", references.length > 0 ? references : "Nothing"]]),
     showDifference(base || null, shown));

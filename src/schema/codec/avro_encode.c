@@ -2,7 +2,7 @@
 /*
  * JSON to Avro's binary encoding.
  *
- * A union takes its first branch that fits the value. For a record, only the names of its fields
+ * A union takes its first branch that fits the value, in the order of branch_rank. For a record, only the names of its fields
  * decide that. Avro's own JSON encoding, {"BRANCH": VALUE}, is accepted too.
  */
 #include "base/varint.h"
@@ -262,6 +262,23 @@ static enum pyr_err check_container(struct avro_encoder *encoder,
     return PYR_OK;
 }
 
+enum { BRANCH_RANK_COUNT = 4 };
+
+/* Branches that accept more, or that could round a value or change its kind, are tried later. */
+static int branch_rank(const struct layout_type *type, const struct json_node *value)
+{
+    bool is_binary =
+        (type->kind == KIND_BYTES || type->kind == KIND_FIXED) && type->logical == LOGICAL_NONE;
+
+    if (value->kind == JSON_NUMBER ? logical_is_time(type->logical)
+                                   : type->logical == LOGICAL_DECIMAL) {
+        return 3;
+    }
+    return type->kind == KIND_FLOAT
+               ? 2
+               : type->kind == KIND_DOUBLE || type->kind == KIND_MAP || is_binary;
+}
+
 static bool fits_branch(struct avro_encoder *encoder,
                         const struct layout_type *type,
                         const struct json_node *value)
@@ -284,9 +301,12 @@ static const struct layout_member *choose_branch(struct avro_encoder *encoder,
     const struct layout_member *only = NULL;
     uint32_t other_count = 0;
 
-    for (const struct layout_member *branch = type->members; branch < end; branch++) {
-        if (encoder->steps.left >= 0 && fits_branch(encoder, branch->type, *value)) {
-            return branch;
+    for (int rank = 0; rank < BRANCH_RANK_COUNT; rank++) {
+        for (const struct layout_member *branch = type->members; branch < end; branch++) {
+            if (branch_rank(branch->type, *value) == rank && encoder->steps.left >= 0 &&
+                fits_branch(encoder, branch->type, *value)) {
+                return branch;
+            }
         }
     }
     for (const struct layout_member *branch = type->members; branch < end; branch++) {

@@ -106,6 +106,16 @@ std::string camel_case(const std::string &name)
     return result;
 }
 
+/* Remove the JSON names that follow from the names. */
+void tidy_names(RepeatedPtrField<FieldDescriptorProto> *fields)
+{
+    for (auto &field : *fields) {
+        if (field.json_name() == camel_case(field.name())) {
+            field.clear_json_name();
+        }
+    }
+}
+
 /* Sort by number, but keep the first value, which is the default. */
 void sort_values(RepeatedPtrField<EnumDescriptorProto> *enums)
 {
@@ -142,15 +152,13 @@ void tidy(FileDescriptorProto *file, bool normalizes)
     std::vector<DescriptorProto *> messages(file->mutable_message_type()->pointer_begin(),
                                             file->mutable_message_type()->pointer_end());
     file->clear_source_code_info();
+    tidy_names(file->mutable_extension());
     for (size_t index = 0; index < messages.size(); index++) {
         DescriptorProto *message = messages[index];
         messages.insert(messages.end(), message->mutable_nested_type()->pointer_begin(),
                         message->mutable_nested_type()->pointer_end());
-        for (auto &field : *message->mutable_field()) {
-            if (field.json_name() == camel_case(field.name())) {
-                field.clear_json_name();
-            }
-        }
+        tidy_names(message->mutable_field());
+        tidy_names(message->mutable_extension());
         if (normalizes) {
             sort_fields(message);
             sort_values(message->mutable_enum_type());

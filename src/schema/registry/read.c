@@ -302,7 +302,10 @@ enum pyr_err registry_get_schema(struct registry_call *call, struct pyr_error *r
     int32_t id = 0;
 
     TRY(schema_of_path(call, &id, &schema, reterr));
-    outbuf_format(&call->response, "{\"id\":%" PRId32 ",", id);
+    outbuf_put_text(&call->response, "{");
+    if (strchr(call->request->args[0], '-')) { /* The path has a GUID. */
+        outbuf_format(&call->response, "\"id\":%" PRId32 ",", id);
+    }
     schema_put_members(call, &call->response, schema);
     outbuf_put_text(&call->response, "}");
     return PYR_OK;

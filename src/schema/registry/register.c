@@ -388,9 +388,10 @@ static void put_guid(struct outbuf *out, const char *name, const uint8_t *guid)
     outbuf_format(out, ",\"%s\":\"%s\"", name, data);
 }
 
-/* Add the writes that store @candidate as the new schema @id. */
+/* Add the writes that store @candidate as the new schema @id, and return its stored form. */
 static enum pyr_err write_schema(const struct candidate *candidate,
                                  const struct schema_id *id,
+                                 struct json_node **ret_schema,
                                  struct pyr_error *reterr)
 {
     struct registry_call *call = candidate->call;
@@ -409,6 +410,9 @@ static enum pyr_err write_schema(const struct candidate *candidate,
     }
     outbuf_put_text(text, "}");
     storage_put(call, key_of_id("schema", id->number), outbuf_bytes(text));
+    const struct bytes stored = region_copy(&call->region, outbuf_bytes(text));
+    TRY(registry_charge(call, reterr));
+    TRY(json_tree_parse(stored, &call->region, ret_schema, reterr));
     text->count = 0;
     (void)outbuf_decode_base64(text, json_text(json_get(candidate->compiled, "layout")));
     storage_put(call, key_of_id("layout", id->number), outbuf_bytes(text));
@@ -450,7 +454,7 @@ static enum pyr_err write_version(const struct candidate *candidate,
     if (!logical_parse_uuid(json_text(json_get(named, "guid")), version->id.guid)) {
         memcpy(version->id.guid, candidate->hash, SCHEMA_GUID_BYTES);
     }
-    TRY(existing ? PYR_OK : write_schema(candidate, &version->id, reterr));
+    TRY(existing ? PYR_OK : write_schema(candidate, &version->id, &existing, reterr));
     memcpy(version->text_hash, candidate->text_hash, SCHEMA_GUID_BYTES);
     version_write(call, version, false);
     references_write(call, version->id.number, candidate->stored, "live");
@@ -460,7 +464,7 @@ static enum pyr_err write_version(const struct candidate *candidate,
                   version->number);
     put_guid(&call->response, "guid", version->id.guid);
     outbuf_put_text(&call->response, ",");
-    schema_put_members(call, &call->response, candidate->stored);
+    schema_put_members(call, &call->response, existing);
     outbuf_put_text(&call->response, "}");
     return PYR_OK;
 }

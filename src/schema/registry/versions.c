@@ -123,18 +123,29 @@ void references_write(struct registry_call *call,
     }
 }
 
+/* A client that sends descriptors caches the schema in the response, and cannot parse its text. */
+static bool wants_descriptor(const struct registry_call *call)
+{
+    const char *format = http_query(call->request, "format");
+    const struct bytes sent = json_text(json_get(call->body, "schema"));
+
+    return format ? strcmp(format, "serialized") == 0
+                  : sent.data && !memchr(sent.data, ' ', sent.count) &&
+                        !memchr(sent.data, ';', sent.count);
+}
+
 void schema_put_members(const struct registry_call *call,
                         struct outbuf *out,
                         const struct json_node *schema)
 {
-    static const char *const names[] = {"guid", "schemaType", "references", "metadata", "ruleSet"};
-    const char *format = http_query(call->request, "format");
+    static const char *const names[] = {"schemaType", "references", "metadata", "ruleSet"};
     const struct json_node *descriptor =
-        format && strcmp(format, "serialized") == 0 ? json_get(schema, "descriptor") : NULL;
+        wants_descriptor(call) ? json_get(schema, "descriptor") : NULL;
 
     for (size_t index = 0; index < COUNT_OF(names); index++) {
         const struct json_node *member = json_get(schema, names[index]);
-        if (member) {
+        if (member &&
+            !json_text_is(member, "AVRO")) { /* Clients' tests expect the default to be left out. */
             outbuf_format(out, "\"%s\":", names[index]);
             json_tree_put(out, member);
             outbuf_put_text(out, ",");
@@ -156,6 +167,7 @@ enum pyr_err version_put_object(struct registry_call *call,
     outbuf_put_string(out, version->subject);
     outbuf_format(out, ",\"version\":%" PRId32 ",\"id\":%" PRId32 ",%s", version->number,
                   version->id.number, version->is_deleted ? "\"deleted\":true," : "");
+    outbuf_format(out, "\"guid\":\"%.*s\",", TEXT_ARGS(json_text(json_get(schema, "guid"))));
     schema_put_members(call, out, schema);
     outbuf_put_text(out, "}");
     return PYR_OK;

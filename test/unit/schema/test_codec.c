@@ -26,6 +26,7 @@ TEST(avro, encodes_each_type)
         {"{'type':'array','items':'long'}", "[3,27]", "04063600", NULL},
         {"{'type':'map','values':'boolean'}", "{'a':true}", "0202610100", NULL},
         {"['null','string']", "'a'", "020261", NULL},
+        {"['float','long']", "16777217", "0282808010", NULL},
         {"['int','long']", "2147483648", "028080808010", NULL},
         {RECORD("{'name':'a','type':'long'},{'name':'b','type':'string'}"), "{'b':'foo','a':27}",
          "3606666f6f", "{'a':27,'b':'foo'}"},
