@@ -23,6 +23,9 @@ exclusive_test = interop_test + {'suite': 'interop', 'is_parallel': false}
 foreach name : ['differential', 'franz_go', 'iceberg', 'java', 'librdkafka', 'librdkafka_kip848', 'librdkafka_secure', 'librdkafka_timing']
   test(name, python, args: files(name + '.py'), kwargs: exclusive_test)
 endforeach
+foreach name : ['schemas', 'schema_apicurio', 'schema_clients']
+  test(name, python, args: files(name + '.py'), env: in_memory, kwargs: exclusive_test)
+endforeach
 test('librdkafka_share', python, args: files('librdkafka_share.py'), env: in_memory, kwargs: exclusive_test)
 test('franz_go_5x4', python, args: [files('franz_go.py'), '--nodes=5', '--shards=4'], kwargs: exclusive_test)
 test('java_5x4', python, args: [files('java.py'), '--nodes=5', '--shards=4', 'tool', 'streams'], kwargs: exclusive_test)
