@@ -120,6 +120,14 @@ void force_reconfigure_start(struct hosted_partition *hosted, struct op *op)
     op_complete(hosted->broker, op, STATUS_OK);
 }
 
+bool hosted_can_hand_over(const struct hosted_partition *hosted)
+{
+    bool is_voter = voter_find(hosted, hosted->broker->node->self.node) != QUORUM_NO_MEMBER;
+
+    return replica_status(hosted->replica).voters->member_count - is_voter >=
+           hosted_write_quorum(hosted);
+}
+
 void hosted_transfer_leadership(struct hosted_partition *hosted)
 {
     const struct replica_status status = replica_status(hosted->replica);
@@ -131,8 +139,7 @@ void hosted_transfer_leadership(struct hosted_partition *hosted)
                                                          replica_peer(hosted->replica, best).match;
         best = !replica_peer(hosted->replica, number).is_self && is_better ? number : best;
     }
-    bool is_voter = voter_find(hosted, hosted->broker->node->self.node) != QUORUM_NO_MEMBER;
-    if (status.voters->member_count - is_voter >= hosted_write_quorum(hosted)) {
+    if (hosted_can_hand_over(hosted)) {
         replica_transfer_leadership(hosted->replica, &status.voters->members[best]);
         hosted_wake(hosted);
     }

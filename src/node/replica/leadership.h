@@ -35,7 +35,10 @@ bool leadership_init(struct broker_shard *broker);
  * they succeed. */
 void leadership_step(struct broker_shard *broker);
 
-/** Transfer leadership to the most caught-up voter, if the others can commit without this one. */
+/** Return whether the other voters of @hosted can commit without this node. */
+bool hosted_can_hand_over(const struct hosted_partition *hosted);
+
+/** Transfer leadership to the most caught-up voter, if hosted_can_hand_over. */
 void hosted_transfer_leadership(struct hosted_partition *hosted);
 
 /** Run OP_LEADER_MOVE. */

@@ -340,8 +340,7 @@ void replica_manager_stop(struct broker_shard *broker)
 /* Return whether this node still leads @hosted and another voter could take over. */
 static bool is_transferring(const struct hosted_partition *hosted)
 {
-    return replica_leads(hosted->replica, NULL) &&
-           replica_status(hosted->replica).voters->member_count > 1;
+    return replica_leads(hosted->replica, NULL) && hosted_can_hand_over(hosted);
 }
 
 /* A stopping node needs current metadata to refer its clients elsewhere (broker_stay_listed). */
