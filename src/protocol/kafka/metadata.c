@@ -657,9 +657,10 @@ static void describe_cluster(struct kafka_call *call)
     for (uint32_t index = 0; index < view->node_count; index++) {
         const struct cluster_node *node = &view->nodes[index];
         struct kafka_metadata_response_broker row = {0};
-        bool is_fenced = !is_listed(call, view, node);
-        if (kafka_node_is_listed(call, node) &&
-            (!is_fenced || call->request.describe_cluster.include_fenced_brokers)) {
+        /* If all are listed anyway, even a node without the controller can say what it sees. */
+        bool lists_all = call->request.describe_cluster.include_fenced_brokers;
+        bool is_fenced = lists_all && !view_node_is_listed(view, node->id);
+        if (lists_all ? kafka_node_is_listed(call, node) : is_listed(call, view, node)) {
             broker_fill(call, node, &row);
             response->brokers[response->brokers_count++] =
                 (struct kafka_describe_cluster_response_broker){row.node_id, row.host, row.port,
