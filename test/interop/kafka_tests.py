@@ -13,7 +13,6 @@ import json
 import os
 import queue
 import re
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -36,7 +35,8 @@ BROKEN_ON_KAFKA = re.compile(r"MetadataQuorumCommandTest\.|DescribeQuorumRequest
 REASONS = ("internals", "wording", "difference")
 DIFFERENCES_PERCENT_MAX = 5
 METHODS_PER_JOB = 16
-SECOND_ATTEMPTS_MAX = 10
+# This test passes only if the second of two producers happens to get its id from a node with a higher block of ids.
+REPEATED, ATTEMPTS_MAX = "PlaintextAdminIntegrationTest.testAbortTransaction", 16
 JOBS_MAX = 12  # The tests mostly wait, so there are several JVMs for each core.
 TEST_SECONDS_MAX = 400
 JVM = [*apache_kafka.JVM_FOR_TESTS, "-Xmn128m", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote",
@@ -208,7 +208,7 @@ class Suite:
         default_directory = harness.program().parents[2] / ("kafka-tests-on-kafka" if options.kafka else "kafka-tests")
         self.results = Results(options.results or default_directory)
         self.properties = [f"-Dshim.keepGoing={options.keep_going}"] + ([] if options.kafka else [f"-Dshim.pyralog={harness.program()}"])
-        self.second_attempts = [] if options.retry else None
+        self.attempt_count = 1
         self.class_paths, self.methods = {}, {}
         classes = [TestClass(*line.split()) for line in content_lines("classes.txt")]
         for release in sorted(JARS_SHA256, reverse=True):
@@ -236,8 +236,6 @@ class Suite:
                     self.report_results(self.results.load(test_class.test_name(method)))
             jobs += [(test_class, pending[start:start + METHODS_PER_JOB]) for start in range(0, len(pending), METHODS_PER_JOB)]
         self.run_jobs(jobs, self.options.jobs)
-        second_attempts, self.second_attempts = self.second_attempts, None
-        self.run_jobs(second_attempts or [], 1)
 
     def run_jobs(self, jobs, jvm_count):
         remaining = queue.SimpleQueue()
@@ -256,12 +254,12 @@ class Suite:
                 jvm.close()
                 jvm = None
             jvm = jvm or Jvm(class_path, self.properties)
-            self.run_job(jvm, *job)
+            self.run_job(jvm, jobs, *job)
         if jvm:
             jvm.close()
 
-    def run_job(self, jvm, test_class, methods):
-        """Run some methods of a class, and store and report their results."""
+    def run_job(self, jvm, jobs, test_class, methods):
+        """Run some methods of a class, and store and report their results. One that must run again is added to @jobs."""
         results, class_failure = collections.defaultdict(list), None
         for method, result, log in jvm.run(test_class, methods):
             self.results.log_path(result.name).write_text(log)
@@ -274,26 +272,20 @@ class Suite:
             if class_failure and not results[method]:
                 results[method].append(dataclasses.replace(class_failure, name=test_class.test_name(method)))
             self.results.save(test_class.test_name(method), results[method])
-            if not self.try_again(test_class, method, results[method]):
+            if self.may_repeat(test_class.test_name(method), results[method]):
+                jobs.put((test_class, [method]))
+            else:
                 self.report_results(results[method])
         # The teardown complains about the threads that a failed test has left behind, which matters only if no test has failed.
         has_failed = any(result.outcome == "failed" for variants in results.values() for result in variants)
         if class_failure and (class_failure.outcome == "crashed" or not has_failed):
             self.report_results([class_failure])
 
-    def try_again(self, test_class, method, results):
-        """Some tests allow a client only half a second, which the other JVMs can use up. A few unexpected failures therefore get a
-        second attempt, alone. Return whether these @results do. A crash never does."""
-        unexpected = list(filter(self.expectations.problem, results))
-        with self.report_lock:
-            if (self.second_attempts is None or len(self.second_attempts) == SECOND_ATTEMPTS_MAX
-                    or {result.outcome for result in unexpected} != {"failed"}):
-                return False
-            self.second_attempts.append((test_class, [method]))
-            for result in unexpected:
-                log = self.results.log_path(result.name)
-                print(f"# {result.name} failed, and will run again: {result.message.splitlines()[-1][:300]}")
-                print(f"# log: {shutil.copy(log, log.with_suffix('.first.log'))}" if log.exists() else "", flush=True)
+    def may_repeat(self, name, results):
+        failures = [result.message for result in results if result.outcome != "passed"]
+        if name != REPEATED or self.attempt_count == ATTEMPTS_MAX or not failures or not all("No value present" in one for one in failures):
+            return False
+        self.attempt_count += 1
         return True
 
     def report_results(self, results):
@@ -355,7 +347,6 @@ def parse_options():
     parser.add_argument("--resume", action="store_true", help="run only the tests whose stored result is missing or unexpected")
     parser.add_argument("--report", action="store_true", help="run nothing, and report the stored results")
     parser.add_argument("--keep-going", action="store_true", help="continue a test after a failed comparison, to see what it hides")
-    parser.add_argument("--retry", action="store_true", help="run a few tests that fail unexpectedly once more at the end, alone")
     parser.add_argument("--every", type=int, default=1, metavar="N", help="run only every N-th method of each class")
     parser.add_argument("--jobs", type=int, default=min(4 * len(os.sched_getaffinity(0)), JOBS_MAX),
                         help="JVMs to run at once (default: %(default)s)")

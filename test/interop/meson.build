@@ -29,7 +29,7 @@ endforeach
 test('librdkafka_share', python, args: files('librdkafka_share.py'), env: in_memory, kwargs: exclusive_test)
 test('franz_go_5x4', python, args: [files('franz_go.py'), '--nodes=5', '--shards=4'], kwargs: exclusive_test)
 test('java_5x4', python, args: [files('java.py'), '--nodes=5', '--shards=4', 'tool', 'streams'], kwargs: exclusive_test)
-test('kafka_tests', python, args: [files('kafka_tests.py'), '--retry'], env: in_memory, kwargs: exclusive_test)
+test('kafka_tests', python, args: files('kafka_tests.py'), env: in_memory, kwargs: exclusive_test)
 test('migrate_kafka', python, args: files('migrate.py'), kwargs: exclusive_test)
 test('rolling_upgrade', python, args: files('../compat/rolling_upgrade.py'), kwargs: exclusive_test)
 test('s3_chaos', python, args: [files('../chaos/chaos.py'), '--store=s3', '--topics=orders,news,payments', '--pause-ms=5'],
