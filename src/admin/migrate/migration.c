@@ -185,8 +185,8 @@ static enum pyr_err cut_over(struct migration *migration, struct pyr_error *rete
     kernel_sleep_until(quiet_ns);
     TRY(refresh(migration, reterr));
     TRY(check_ends(migration, true, reterr)); /* MIG-3 */
-    TRY(migrate_release_registry(migration, reterr));
     TRY(migrate_release(migration, reterr));
+    migrate_release_registry(migration);
     migrate_warn_extra_offsets(migration);
     return PYR_OK;
 }
@@ -221,8 +221,9 @@ enum pyr_err migrate_promote(struct migration *migration, struct pyr_error *rete
     ASSERT(!migration->options.cuts_over);
 
     TRY(migrate_open_copies(migration, reterr));
-    TRY(migrate_release_registry(migration, reterr));
-    return migrate_release(migration, reterr);
+    TRY(migrate_release(migration, reterr));
+    migrate_release_registry(migration);
+    return PYR_OK;
 }
 
 enum pyr_err migrate_connect(struct migration *migration, struct pyr_error *reterr)
@@ -279,8 +280,7 @@ struct migration *migrate_create(struct pyr_client *api,
                         .timeout_ms = options->timeout_ms};
     migration->source_registry = migration->own_registry;
     migration->source_registry.ca_file = options->registry_ca_file ? options->registry_ca_file : "";
-    (void)snprintf(migration->source_registry.url, sizeof migration->source_registry.url, "%s",
-                   options->registry_url ? options->registry_url : "");
+    remote_set_url(&migration->source_registry, options->registry_url ? options->registry_url : "");
     migration->importer = import_create(api->client, options->codec);
     return migration;
 }

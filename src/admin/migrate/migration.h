@@ -182,8 +182,7 @@ MUST_CHECK enum pyr_err migrate_copy(struct migration *migration, struct pyr_err
 MUST_CHECK enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *reterr);
 
 /** Let this cluster's registry give out ids again, unless only some topics are selected. */
-MUST_CHECK enum pyr_err migrate_release_registry(struct migration *migration,
-                                                 struct pyr_error *reterr);
+void migrate_release_registry(struct migration *migration);
 
 /* -- verify.c -- */
 

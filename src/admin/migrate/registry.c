@@ -47,6 +47,17 @@ static enum pyr_err connect_own_registry(struct migration *migration, struct pyr
                : remote_of_cluster(&migration->own_registry, migration->api, reterr);
 }
 
+static void leave_out_setting(struct migration *migration, struct json_node *setting)
+{
+    if (setting->child || json_text(setting).count > 0) {
+        migrate_warn(
+            migration,
+            "the registry's setting '%.*s' is not copied, because Pyralog does not have it",
+            TEXT_ARGS(setting->name));
+    }
+    json_remove(setting);
+}
+
 /* Copy the compatibility level of @subject, or the global one if it is empty. */
 static enum pyr_err copy_level(struct migration *migration,
                                struct bytes subject,
@@ -63,13 +74,7 @@ static enum pyr_err copy_level(struct migration *migration,
         if (bytes_equal(member->name, bytes_of_text("compatibilityLevel"))) {
             member->name = bytes_of_text("compatibility");
         } else if (!bytes_equal(member->name, bytes_of_text("normalize"))) {
-            if (member->child || json_text(member).count > 0) {
-                migrate_warn(
-                    migration,
-                    "the registry's setting '%.*s' is not copied, because Pyralog does not have it",
-                    TEXT_ARGS(member->name));
-            }
-            json_remove(member);
+            leave_out_setting(migration, member);
         }
     }
     return json_first(config) ? send_tree(migration, "PUT", path.text, config, reterr) : PYR_OK;
@@ -203,7 +208,7 @@ enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *ret
     return PYR_OK;
 }
 
-enum pyr_err migrate_release_registry(struct migration *migration, struct pyr_error *reterr)
+static enum pyr_err end_import(struct migration *migration, struct pyr_error *reterr)
 {
     struct client_topic *table = NULL;
     struct json_node *mode = NULL;
@@ -226,4 +231,17 @@ enum pyr_err migrate_release_registry(struct migration *migration, struct pyr_er
     }
     return remote_call(&migration->own_registry, "DELETE", "/mode", (struct bytes){0}, NULL,
                        reterr);
+}
+
+void migrate_release_registry(struct migration *migration)
+{
+    struct pyr_error error;
+
+    /* The topics are open by now, and nothing must hold up a promotion. */
+    if (end_import(migration, &error) != PYR_OK) {
+        migrate_warn(migration,
+                     "cannot check the mode of the schema registry: %s; if it is IMPORT, run "
+                     "'pyralog schema config --mode=READWRITE'",
+                     error.message);
+    }
 }

@@ -4,6 +4,7 @@
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdarg.h>
+#include <stdlib.h>
 
 #include "admin/http_auth.h"
 #include "client/api.h"
@@ -30,6 +31,32 @@ struct remote_path remote_path(const char *before, struct bytes subject, const c
     (void)vsnprintf(path.text + text.count, sizeof path.text - text.count, format, arguments);
     va_end(arguments);
     return path;
+}
+
+void remote_set_url(struct remote *remote, const char *url)
+{
+    const char *scheme_end = strstr(url, "://");
+    const char *first = scheme_end ? scheme_end + strlen("://") : url;
+    const char *end = strrchr(first, '@');
+    char data[SECRET_BYTES_MAX];
+    struct strbuf login = strbuf_of(data, sizeof data);
+
+    (void)snprintf(remote->url, sizeof remote->url, "%.*s%s", (int)(first - url), url,
+                   end ? end + 1 : first);
+    for (const char *at = first; end && at < end; at++) {
+        bool is_escape =
+            at[0] == '%' && isxdigit((unsigned char)at[1]) && isxdigit((unsigned char)at[2]);
+        strbuf_format(&login, "%c",
+                      is_escape ? (int)strtol((const char[]){at[1], at[2], '\0'}, NULL, 16) : *at);
+        at += is_escape ? 2 : 0;
+    }
+    char *password = data;
+    const char *user = strsep(&password, ":");
+    if (end) {
+        http_auth_format((struct client_login){.user = user, .password = password ? password : ""},
+                         remote->authorization);
+    }
+    secret_erase(data, sizeof data);
 }
 
 enum pyr_err remote_of_cluster(struct remote *remote,
@@ -60,15 +87,6 @@ void remote_close(struct remote *remote)
 
 /* -- Requests -- */
 
-/* Return the URL of @remote without its scheme and its password, for messages. */
-static const char *remote_name(const struct remote *remote)
-{
-    const char *at = strrchr(remote->url, '@');
-    const char *host = strstr(remote->url, "://");
-
-    return at ? at + 1 : host ? host + strlen("://") : remote->url;
-}
-
 static ssize_t keep_response(void *ctx, const char *data, size_t bytes)
 {
     struct outbuf *response = ctx;
@@ -87,6 +105,9 @@ static enum pyr_err send_request(struct remote *remote,
     if (strncmp(remote->url, "http://", strlen("http://")) != 0 &&
         strncmp(remote->url, "https://", strlen("https://")) != 0) {
         return err_set(reterr, PYR_ERR_INVALID, "its URL must start with http:// or https://");
+    }
+    if (strchr(remote->url, ',')) {
+        return err_set(reterr, PYR_ERR_INVALID, "give one URL, not a list");
     }
     call->out = fopencookie(response, "w", (cookie_io_functions_t){.write = keep_response});
     if (!call->out) {
@@ -124,7 +145,7 @@ static enum pyr_err explain_refusal(const struct remote *remote,
     }
     return err_set(reterr, err == PYR_ERR_NOT_FOUND ? PYR_ERR_IO : err,
                    "the schema registry at %s responded with HTTP status %u, and without a message",
-                   remote_name(remote), status);
+                   remote->url, status);
 }
 
 enum pyr_err remote_call(struct remote *remote,
@@ -164,7 +185,7 @@ enum pyr_err remote_call(struct remote *remote,
     if (call.status >= 300) {
         return explain_refusal(remote, call.status, parsed, reterr);
     }
-    TRY_WRAP(err, reterr, "the schema registry at %s", remote_name(remote));
+    TRY_WRAP(err, reterr, "the schema registry at %s", remote->url);
     if (ret_response) {
         *ret_response = parsed;
     }
@@ -186,7 +207,7 @@ static enum pyr_err load_remote_version(void *ctx,
 
 static struct remote_path path_of_query(const struct schema_query *query)
 {
-    struct remote_path path;
+    struct remote_path path = {""};
     struct strbuf text = strbuf_of(path.text, sizeof path.text);
 
     if (query->subject) {

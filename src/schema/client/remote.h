@@ -15,7 +15,7 @@ enum { REMOTE_URL_BYTES = 2048 };
 /* Set the fields up to `compile`, and zero the rest. The caller must call remote_close. */
 struct remote {
     struct region region;           /* Holds the responses, until the caller clears it. */
-    char url[REMOTE_URL_BYTES / 2]; /* It may contain a user and a password. */
+    char url[REMOTE_URL_BYTES / 2]; /* Without a user and a password. */
     struct tls_context *tls;        /* For the cluster's own registry; otherwise NULL. */
     const char *ca_file;            /* Without `tls`: NULL or empty for the system's authorities. */
     char authorization[HTTP_AUTHORIZATION_BYTES]; /* The value of that header, or empty. */
@@ -39,6 +39,9 @@ struct remote_path {
 /** Return @before, the percent-encoded @subject, and the printf-formatted rest. */
 struct remote_path remote_path(const char *before, struct bytes subject, const char *format, ...)
     ERR_PRINTF(3, 4);
+
+/** Point @remote at @url, which may have a percent-encoded user and password before an @. */
+void remote_set_url(struct remote *remote, const char *url);
 
 /** Point @remote at the registry of the cluster of @client, with the login of that client. */
 MUST_CHECK enum pyr_err remote_of_cluster(struct remote *remote,
