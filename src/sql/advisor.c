@@ -60,7 +60,7 @@ void sql_advisor_plan(struct sql_vtab *vtab, sqlite3_index_info *info)
     for (int number = 3; advisor && vtab->kv && number < vtab->column_count; number++) {
         const struct sql_column *column = &vtab->columns[number];
         struct sql_plan plan = {.column = number};
-        if (!column->index && advisor->count < SQL_CANDIDATES_MAX &&
+        if (!column->index && !vtab->has_schemas && advisor->count < SQL_CANDIDATES_MAX &&
             sql_plan_add_column(vtab, &plan, info, number) &&
             query_name_bytes(column->name) == strlen(column->name) &&
             strlen(column->name) <= FIELD_BYTES_MAX) {

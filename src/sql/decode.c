@@ -16,17 +16,6 @@ static struct bytes schema_header(const struct sql_cursor *cursor, enum field_ki
     return record && record->header_count > 0 ? decoder_header(record, kind) : (struct bytes){0};
 }
 
-/* A secondary index sees the stored bytes, and a query must find the same rows without it. */
-static bool has_index(const struct sql_vtab *vtab)
-{
-    struct pyr_kv_info info = {.index_count = 0};
-
-    if (vtab->kv) {
-        pyr_kv_describe(vtab->kv, &info);
-    }
-    return info.index_count > 0;
-}
-
 static enum pyr_err decode_field(struct sql_cursor *cursor,
                                  enum field_kind kind,
                                  struct bytes *field,
@@ -35,7 +24,7 @@ static enum pyr_err decode_field(struct sql_cursor *cursor,
     struct sql_catalog *catalog = cursor->vtab->catalog;
     const struct bytes header = schema_header(cursor, kind);
 
-    if (!decoder_may_apply(*field, header) || !catalog->client || has_index(cursor->vtab)) {
+    if (!decoder_may_apply(*field, header) || !catalog->client) {
         return PYR_OK;
     }
     if (!catalog->decoder) {
@@ -52,7 +41,7 @@ static enum pyr_err decode_field(struct sql_cursor *cursor,
     if (!decoded->is_decoded) {
         catalog->versions.is_complete &=
             decoded->error.code == PYR_OK; /* The schema may still appear. */
-        return decoder_is_outage(decoded->error.code)
+        return decoder_is_blocked(decoded->error.code)
                    ? err_set(reterr, decoded->error.code, "%s", decoded->error.message)
                    : PYR_OK;
     }
@@ -62,6 +51,7 @@ static enum pyr_err decode_field(struct sql_cursor *cursor,
     cursor->decoded[kind] = *output;
     *output = spare.io ? spare : (struct outbuf){.io = output->io, .bytes_max = output->bytes_max};
     *field = decoded->data;
+    cursor->vtab->has_schemas = true;
     cursor->is_json = kind == FIELD_VALUE && decoded->format != SCHEMA_JSON;
     return PYR_OK;
 }

@@ -685,7 +685,7 @@ static enum pyr_err define_columns(struct sql_vtab *vtab,
     if (count == 0) {
         TRY(discover_fields(vtab, reterr));
     }
-    for (size_t index = 0; index < info.index_count; index++) {
+    for (size_t index = 0; index < info.index_count && !vtab->has_schemas; index++) {
         attach_index(vtab, &info.indexes[index]);
     }
     return declare_columns(vtab, reterr);

@@ -193,6 +193,7 @@ struct sql_vtab {
     struct client_topic *topic; /* NULL if the application supplied `kv`. */
     uint32_t definition_crc;    /* Covers the topic's ID and its indexes. */
     bool is_compacted;
+    bool has_schemas; /* A row was decoded. A secondary index does not see such rows. */
     int cursor_count;
     struct sql_cursor *opened; /* The newest cursor, until any cursor starts or closes. */
     bool has_wanted;           /* The search for sql_catalog.wanted has succeeded. */
@@ -301,7 +302,7 @@ MUST_CHECK enum pyr_err sql_cursor_read(struct sql_cursor *cursor,
                                         struct pyr_error *reterr);
 
 /** Replace the key and the value of the current row with JSON, if they name a schema. Fails only if
- * the registry does not respond, or memory runs out. */
+ * the registry does not respond or denies access, or memory runs out. */
 MUST_CHECK enum pyr_err sql_cursor_decode(struct sql_cursor *cursor, struct pyr_error *reterr);
 
 /** Set @reterr to why @column, a field, cannot be read from the current row, which is not JSON. */

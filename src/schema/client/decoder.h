@@ -68,6 +68,7 @@ struct decoder {
     struct outbuf scratch;
     struct reader_budget budget; /* The caller may set it, to be charged for the memory. */
     size_t charged_bytes;
+    bool was_refused; /* The budget has refused memory, so a field may have stayed undecoded. */
 
     /* For encoding. An id of 0 leaves that kind of field as it is. */
     int32_t chosen_ids[FIELD_KIND_COUNT];
@@ -112,6 +113,12 @@ const struct decoded *decoder_decode(struct decoder *decoder,
 
 /** Return whether @err means that the registry could not be asked, and may answer later. */
 bool decoder_is_outage(enum pyr_err err);
+
+/** Return whether @err says nothing about a field: the registry is down, or denies access. */
+static inline bool decoder_is_blocked(enum pyr_err err)
+{
+    return decoder_is_outage(err) || err == PYR_ERR_DENIED || err == PYR_ERR_UNAUTHENTICATED;
+}
 
 /** Choose the schema with which fields of @kind are encoded. @name is an id, "latest" for the
  * subject of @topic, or another subject. @message is as for codec_encode, and may be NULL. */
