@@ -12,7 +12,7 @@ bool schema_framing_parse(struct bytes field,
     struct schema_framing framing = {.data = field};
     const struct bytes start = header.data ? header : field;
 
-    if (header.count > SCHEMA_GUID_BYTES && header.data[0] == 1) {
+    if (header.data && header.count > SCHEMA_GUID_BYTES && header.data[0] == 1) {
         memcpy(framing.id.guid, header.data + 1, SCHEMA_GUID_BYTES);
         framing.header_rest = bytes_after(header, 1 + SCHEMA_GUID_BYTES);
     } else if (start.count >= SCHEMA_PREFIX_BYTES && start.data[0] == 0 &&

@@ -315,11 +315,10 @@ const char *record_fault_text(enum record_fault fault)
         [RECORD_FAULT_TIMESTAMP] =
             "the timestamp is outside the topic's message.timestamp.before.max.ms or "
             "message.timestamp.after.max.ms",
-        [RECORD_FAULT_KEY_SCHEMA] = "the key names no registered schema of the subject TOPIC-key, "
-                                    "which the topic requires (confluent.key.schema.validation)",
-        [RECORD_FAULT_VALUE_SCHEMA] =
-            "the value names no registered schema of the subject TOPIC-value, which the topic "
-            "requires (confluent.value.schema.validation)"};
+        [RECORD_FAULT_KEY_SCHEMA] = "the key names no registered schema of the topic's -key "
+                                    "subject, which confluent.key.schema.validation requires",
+        [RECORD_FAULT_VALUE_SCHEMA] = "the value names no registered schema of the topic's -value "
+                                      "subject, which confluent.value.schema.validation requires"};
     return texts[fault];
 }
 

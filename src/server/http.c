@@ -569,6 +569,8 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
     (void)fflush(request->out);
     if (!request->next) { /* A client that reads slowly does not keep its place. */
         exchange_dismiss(exchange, connection);
+        err = http_schemas_check(request, reterr) == PYR_OK ? err : PYR_ERR_BUSY;
+        http_schemas_close(request);
     }
     if (err == PYR_OK && exchange->page.is_truncated) {
         return err_set(reterr, PYR_ERR_BUSY,

@@ -12,10 +12,13 @@ import re
 import struct
 import subprocess
 import unittest
+import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import harness
 from test_http_api import check_response
+from test_network import has_sanitizer
 
 PAYMENT = {"type": "record", "name": "Payment", "fields": [
     {"name": "id", "type": "long"}, {"name": "country", "type": "string"},
@@ -256,7 +259,8 @@ class Records(WithRegistry):
         self.assertEqual(self.run_ok("kv", "scan", "bills"), f"a\t{value}\nb\t{value}\n")
         self.assertEqual(self.ok("GET", "/api/v1/tables/bills/keys/b")["value"], value)
         self.assertEqual(json.loads(self.run_ok("kv", "export", "bills").splitlines()[0])["value_encoding"], "base64")
-        self.assertEqual(self.ok("POST", "/api/v1/sql", {"statement": 'SELECT sum("amount.cents") FROM bills'})["rows"], [[-10]])
+        self.run_ok("kv", "add-index", "--index=cents:number:amount.cents", "bills")
+        self.assertEqual(self.ok("POST", "/api/v1/sql", {"statement": 'SELECT count(*) FROM bills WHERE "amount.cents" = -5'})["rows"], [[2]])
 
     def test_external(self):
         """decoding: commands, HTTP and the confined SQL worker can use another registry"""
@@ -306,6 +310,31 @@ class Records(WithRegistry):
                 self.assertEqual(self.ok("GET", path, cluster=target), self.ok("GET", path, cluster=source))
             self.assertEqual(self.run_ok("consume", "moves", cluster=target), '{"to":{"city":"Rome"}}\n')
             self.assertEqual(self.ok("POST", "/subjects/new/versions", new, cluster=target)["id"], last + 1)
+
+    def test_standby(self):
+        """migrate: the registry of another Pyralog cluster is copied as a topic, and works after the cutover"""
+        number = self.register("standby", record())
+        with harness.Cluster(1, with_proxy=False) as target:
+            target.start()
+            self.run_ok("migrate", f"--from={self.cluster.kafka_bootstrap}", "--topic=__schemas", "--cutover", cluster=target)
+            self.assertEqual(self.ok("GET", "/subjects/standby/versions/1", cluster=target)["id"], number)
+
+    def test_amplification(self):
+        """decoding: records of a few bytes that stand for megabytes of JSON keep a node within its memory"""
+        with harness.Cluster(1, {"limits.memory": "128MiB"}, with_proxy=False) as small, ThreadPoolExecutor(24) as pool:
+            small.start()
+            self.ok("POST", "/subjects/nulls/versions", {"schema": '{"type":"array","items":"null"}'}, cluster=small)
+            self.run_ok("topic", "create", "--partitions=1", "nulls", cluster=small)
+            many = b"\0\0\0\0\1\x80\xa8\xc3\x01\0"
+            self.ok("POST", "/api/v1/topics/nulls/records", {"records": [{"value": base64.b64encode(value).decode(), "value_encoding": "base64"}
+                                                                         for value in (many, many + bytes(8000))]}, cluster=small)
+            self.assertIn("exceeds", self.page("nulls", "?limit=1", cluster=small)[0]["value_error"])
+            statuses = set(pool.map(lambda _: self.send("GET", "/api/v1/topics/nulls/partitions/0/records", cluster=small)[0], range(72)))
+            wide = {"schema": "{", "metadata": [0] * 200000}
+            statuses |= set(pool.map(lambda _: self.send("POST", "/subjects/nulls", wide, cluster=small)[0], range(24)))
+            self.assertLessEqual(statuses, {200, 413, 422, 429, 503})
+            peak_kib = int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{small.nodes[1].process.pid}/status").read_text())[1])
+            self.assertTrue(peak_kib < 128 << 10 or has_sanitizer(), peak_kib)
 
     def test_validation(self):
         """validation: a topic refuses records without a schema of its subject, and accepts one as soon as it is registered"""
@@ -393,6 +422,10 @@ class Access(WithRegistry):
         readable, hidden = self.ok("GET", "/api/v1/topics/mixed/partitions/0/records", user="bob")["records"]
         self.assertEqual(readable["value"], '{"n":1}')
         self.assertIn("permission denied", hidden["value_error"])
+        self.assertEqual(self.send("POST", "/api/v1/sql", {"statement": "SELECT sum(n) FROM mixed WHERE json_valid(value)"}, user="bob")[0], 403)
         self.assertIn("secret", self.run_ok("schema", "list"))
+        url = f"https://b%6Fb:{urllib.parse.quote(harness.PASSWORD)}@{self.cluster.nodes[1].http}"
+        listed = self.run_ok("schema", "list", "--json", f"--schema-registry={url}", f"--schema-registry-ca={self.cluster.security.native.ca}")
+        self.assertEqual([one["subject"] for one in json.loads(listed)["versions"]], ["bob-1"])
         for line in "bob.*schema registry: POST /subjects/bob-1/versions", "bob.*/subjects/other/versions: permission denied":
             harness.wait_for(line, lambda line=line: re.search(line, self.cluster.nodes[1].log.read_text()))

@@ -29,8 +29,8 @@ static void put_fuzzed(struct outbuf *job, enum schema_format format, struct byt
 /* Return the result of a job, which is in @region, or NULL. */
 static struct json_node *check_pair(struct region *region,
                                     uint8_t mode,
-                                    struct bytes schema,
-                                    struct bytes other)
+                                    struct bytes first,
+                                    struct bytes second)
 {
     const struct check_options options = {region->io, MEMORY_BYTES, pyr_protobuf_compile};
     enum schema_format format = (enum schema_format)(mode % 4 % SCHEMA_FORMAT_COUNT);
@@ -41,10 +41,10 @@ static struct json_node *check_pair(struct region *region,
 
     outbuf_format(&job, "{\"backward\":true,\"forward\":true,\"normalize\":%s,\"schema\":",
                   mode & 4 ? "true" : "false");
-    put_fuzzed(&job, format, schema);
+    put_fuzzed(&job, format, first);
     outbuf_put_text(&job, ",\"others\":[");
-    if (other.count > 0) {
-        put_fuzzed(&job, format, other);
+    if (second.count > 0) {
+        put_fuzzed(&job, format, second);
     }
     outbuf_put_text(&job, "]}");
     enum pyr_err err = schema_check(&options, outbuf_bytes(&job), &out, &error);

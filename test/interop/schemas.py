@@ -71,8 +71,8 @@ def make_type(rng, depth, records=()):
         branches = {kind_of(one): one for one in (make_type(rng, depth + 1, records) for _ in range(rng.randint(1, 3)))}
         return [one for kind, one in branches.items() if kind != "union"] or ["null", *records[-1:]]
     name["namespace"] = "a"
-    return {"type": "record", **name, "fields": [make_field(rng, letter, depth, (*records, f"a.{name['name']}"))
-                                                 for letter in rng.sample("abcde", rng.randint(0, 4))]}
+    return {"type": "record", **name, "fields": [make_field(rng, field, depth, (*records, f"a.{name['name']}"))
+                                                 for field in rng.sample("abcde", rng.randint(0, 4))]}
 
 
 def make_field(rng, name, depth, records=()):

@@ -299,6 +299,14 @@ static enum pyr_err check_compatibility(struct schema_cli *cli, struct pyr_error
     if (print_as_json(cli, response)) {
         return PYR_OK;
     }
+    struct pyr_error missing;
+    if (remote_get(cli->remote, remote_path("/subjects/", cli->subject, "/versions").text, NULL,
+                   &missing) == PYR_ERR_NOT_FOUND) {
+        (void)printf("the schema is valid, and would be the first version of '%.*s', which does "
+                     "not exist yet\n",
+                     TEXT_ARGS(cli->subject));
+        return PYR_OK;
+    }
     (void)printf("the schema is %scompatible with '%.*s'\n", is_compatible ? "" : "not ",
                  TEXT_ARGS(cli->subject));
     JSON_FOREACH (message, json_get(response, "messages")) {

@@ -24,12 +24,13 @@ void cli_schemas_open(struct cli_schemas *ret_schemas,
     bool is_external = options->url && options->url[0];
 
     *ret_schemas = (struct cli_schemas){
+        .session = session,
         .remote = {.region = {.io = session->io, .bytes_max = COMMAND_SCHEMA_BYTES_MAX},
                    .timeout_ms = session->timeout_ms,
                    .ctx = session->io,
                    .compile = compile_here}};
     if (is_external) {
-        (void)snprintf(remote->url, sizeof remote->url, "%s", options->url);
+        remote_set_url(remote, options->url);
         remote->ca_file = options->ca_file ? options->ca_file : "";
     }
     if (!options->is_raw) {
@@ -52,6 +53,9 @@ struct bytes cli_schemas_decode(struct cli_schemas *schemas,
         return field;
     }
     const struct decoded *decoded = decoder_decode(schemas->decoder, kind, field, header);
+    if (decoder_is_blocked(decoded->error.code)) {
+        schemas->session->status = 1;
+    }
     if (decoded->error.code != PYR_OK && !schemas->has_warned) {
         schemas->has_warned = true;
         (void)fflush(stdout);

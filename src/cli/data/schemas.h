@@ -33,6 +33,7 @@ struct schema_options {
 struct cli_schemas {
     struct remote remote;    /* Its URL is empty for the cluster's own registry. */
     struct decoder *decoder; /* NULL with --raw. */
+    struct cli_session *session;
     bool has_warned;
 };
 
@@ -42,7 +43,8 @@ void cli_schemas_open(struct cli_schemas *ret_schemas,
                       const struct schema_options *options);
 
 /** Return @field as JSON if it can be decoded, and otherwise as it is. The first failure prints a
- * warning. @record has the headers, and may be NULL. */
+ * warning, and a registry that is down or denies access sets the exit status. @record has the
+ * headers, and may be NULL. */
 struct bytes cli_schemas_decode(struct cli_schemas *schemas,
                                 enum field_kind kind,
                                 struct bytes field,

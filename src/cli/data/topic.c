@@ -9,6 +9,7 @@
 #include "cli/commands.h"
 #include "cli/common/topic_print.h"
 #include "client/admin/topics.h"
+#include "metadata/topics.h"
 #include "quorum/sizes.h"
 
 struct topic_options {
@@ -299,6 +300,12 @@ static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *re
     bool has_transaction = transactions_are_open(session->client, session->args.operands[0]);
     TRY(pyr_topic_delete(session->api, session->args.operands[0], reterr));
     print_state(session, "deleted");
+    if (strcmp(session->args.operands[0], REGISTRY_TOPIC) == 0) {
+        (void)fputs("pyralog: warning: this was the schema registry. New schemas will reuse its "
+                    "ids, so existing records will be misread. To undo this, run 'pyralog topic "
+                    "restore " REGISTRY_TOPIC "'\n",
+                    stderr);
+    }
     if (has_transaction) {
         warn_of_transaction(session->args.operands[0]);
     }

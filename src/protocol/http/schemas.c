@@ -183,6 +183,18 @@ bool http_serve_layout(struct http_request *request, int socket)
     return is_sent;
 }
 
+enum pyr_err http_schemas_check(const struct http_request *request, struct pyr_error *reterr)
+{
+    const struct decoder *decoder = http_decoder(request);
+
+    if (!decoder || !decoder->was_refused) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_BUSY,
+                   "the decoded records do not fit into the memory that is free for this user; "
+                   "retry, ask for raw=true, or raise limits.memory");
+}
+
 void http_schemas_close(struct http_request *request)
 {
     struct http_schemas *schemas = request->schemas;

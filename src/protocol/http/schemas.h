@@ -48,5 +48,9 @@ struct decoder *http_take_schemas(struct http_request *request,
 /** The `serve` of an SQL worker: send it a layout from the external registry. */
 bool http_serve_layout(struct http_request *request, int socket);
 
+/** Fail with PYR_ERR_BUSY if a field of @request was left undecoded for lack of memory. */
+MUST_CHECK enum pyr_err http_schemas_check(const struct http_request *request,
+                                           struct pyr_error *reterr);
+
 /** Free the decoder of @request, if it has one. */
 void http_schemas_close(struct http_request *request);

@@ -11,6 +11,9 @@
 
 enum { LOOKUP_TIMEOUT_MS = 5000 };
 
+/* A few bytes can stand for any amount of JSON, such as a long array of nulls. */
+enum { DECODED_BYTES_BASE = 1 << 20, DECODED_FACTOR = 1024 };
+
 #define FAILURE_RETRY_NS NS_PER_S
 #define OUTAGE_RETRY_NS  (5 * NS_PER_S)
 
@@ -42,6 +45,8 @@ static enum pyr_err fetch_from_cluster(void *ctx,
     if (err == PYR_OK) {
         *ret_id = call.response.as.schema_lookup_response.id;
         outbuf_put(out, call.response.as.schema_lookup_response.layout);
+    } else if (err == PYR_ERR_TIMEOUT) {
+        err_wrap(reterr, "cannot read the schema registry (see 'pyralog why __schemas')");
     }
     client_call_release(client->client, &call);
     return err;
@@ -54,10 +59,31 @@ struct schema_source schema_source_of(struct pyr_client *client)
 
 /* -- The cache -- */
 
+/* Charge the budget for what the decoder holds, and for @more bytes. */
+static bool admit_bytes(void *ctx, size_t more)
+{
+    struct decoder *decoder = ctx;
+    size_t bytes = more + decoder->layout_bytes + decoder->outputs[FIELD_KEY].capacity +
+                   decoder->outputs[FIELD_VALUE].capacity + decoder->scratch.capacity +
+                   decoder->encoded.bytes;
+
+    if (!decoder->budget.charge || bytes <= decoder->charged_bytes) {
+        return true;
+    }
+    bool is_admitted =
+        decoder->budget.charge(decoder->budget.ctx, (int64_t)(bytes - decoder->charged_bytes));
+    decoder->charged_bytes = is_admitted ? bytes : decoder->charged_bytes;
+    decoder->was_refused |= !is_admitted;
+    return is_admitted;
+}
+
 struct decoder *decoder_create(struct io *io, struct schema_source source, size_t bytes_max)
 {
     struct decoder *decoder = io_alloc(io, sizeof *decoder, _Alignof(struct decoder));
-    const struct outbuf empty = {.io = io, .bytes_max = bytes_max};
+    const struct outbuf empty = {.io = io,
+                                 .bytes_max = bytes_max,
+                                 .admit = admit_bytes,
+                                 .ctx = decoder};
 
     if (decoder) {
         decoder->io = io;
@@ -93,28 +119,6 @@ void decoder_destroy(struct decoder *decoder)
         (void)decoder->budget.charge(decoder->budget.ctx, -(int64_t)decoder->charged_bytes);
     }
     io_free(decoder->io, decoder);
-}
-
-/* Charge the budget for what the decoder has grown by. If that is refused, free @out. */
-static enum pyr_err charge_growth(struct decoder *decoder,
-                                  struct outbuf *out,
-                                  struct pyr_error *reterr)
-{
-    size_t bytes = decoder->layout_bytes + decoder->outputs[FIELD_KEY].capacity +
-                   decoder->outputs[FIELD_VALUE].capacity + decoder->scratch.capacity +
-                   decoder->encoded.bytes;
-
-    if (!decoder->budget.charge || bytes <= decoder->charged_bytes) {
-        return PYR_OK;
-    }
-    if (decoder->budget.charge(decoder->budget.ctx, (int64_t)(bytes - decoder->charged_bytes))) {
-        decoder->charged_bytes = bytes;
-        return PYR_OK;
-    }
-    outbuf_free(out);
-    evict_layout(decoder, decoder->latest);
-    return err_set(reterr, PYR_ERR_BUSY,
-                   "the node has no memory left for this user; retry, or raise limits.memory");
 }
 
 /* Evict the least recently used layouts until one of @bytes fits, and return a free slot. */
@@ -154,6 +158,9 @@ static enum pyr_err load_layout(struct decoder *decoder,
                   : layout_get(data, &loaded.region, &loaded.layout, reterr);
     }
     outbuf_free(&stored);
+    if (err == PYR_OK && !admit_bytes(decoder, loaded.region.bytes)) {
+        err = err_set(reterr, PYR_ERR_BUSY, "no memory is free for the compiled schema; retry");
+    }
     if (err != PYR_OK) {
         region_clear(&loaded.region);
         return err;
@@ -253,9 +260,8 @@ static enum pyr_err decode_framed(struct decoder *decoder,
         data = outbuf_bytes(&decoder->scratch);
     }
     outbuf_clear(out);
-    enum pyr_err err = codec_decode(&decoder->latest->layout, data, out, reterr);
-    TRY(charge_growth(decoder, out, reterr));
-    return err;
+    out->bytes_max = MIN(DECODED_BYTES_BASE + (DECODED_FACTOR * data.count), decoder->bytes_max);
+    return codec_decode(&decoder->latest->layout, data, out, reterr);
 }
 
 static void blame_schema(const struct schema_id *id, struct pyr_error *error)
@@ -360,5 +366,7 @@ enum pyr_err decoder_encode(struct decoder *decoder,
         return err_set(reterr, PYR_ERR_TOO_LARGE, "the encoded records exceed %zu MiB",
                        decoder->bytes_max >> 20);
     }
-    return charge_growth(decoder, out, reterr);
+    return admit_bytes(decoder, 0)
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_BUSY, "no memory is free for the encoded records; retry");
 }

@@ -2,8 +2,9 @@
 /*
  * JSON to Avro's binary encoding.
  *
- * A union takes its first branch that fits the value, in the order of branch_rank. For a record, only the names of its fields
- * decide that. Avro's own JSON encoding, {"BRANCH": VALUE}, is accepted too.
+ * A union takes its first branch that fits the value, in the order of branch_rank. For a record,
+ * only the names of its fields decide that. Avro's own JSON encoding, {"BRANCH": VALUE}, is
+ * accepted too.
  */
 #include "base/varint.h"
 #include "schema/codec/codec.h"
@@ -291,34 +292,58 @@ static bool fits_branch(struct avro_encoder *encoder,
     return err == PYR_OK;
 }
 
+/* Return the branch of the union @type that @value names, as in {"NAME": VALUE}, or NULL. */
+static const struct layout_member *find_named_branch(const struct layout_type *type,
+                                                     const struct json_node *value)
+{
+    for (uint32_t index = 0; value->count == 1 && index < type->member_count; index++) {
+        if (json_find(value, layout_type_name(type->members[index].type))) {
+            return &type->members[index];
+        }
+    }
+    return NULL;
+}
+
+/* Return the first branch of the union @type that has @rank and fits @value, or NULL. */
+static const struct layout_member *find_fitting_branch(struct avro_encoder *encoder,
+                                                       const struct layout_type *type,
+                                                       const struct json_node *value,
+                                                       int rank)
+{
+    for (uint32_t index = 0; index < type->member_count && encoder->steps.left >= 0; index++) {
+        const struct layout_member *branch = &type->members[index];
+        if (branch_rank(branch->type, value) == rank && fits_branch(encoder, branch->type, value)) {
+            return branch;
+        }
+    }
+    return NULL;
+}
+
 /* Return the branch of @type for *@value, and unwrap that if it names the branch. If none fits,
  * return the only one that is not null, whose error says more, or else NULL. */
 static const struct layout_member *choose_branch(struct avro_encoder *encoder,
                                                  const struct layout_type *type,
                                                  const struct json_node **value)
 {
-    const struct layout_member *end = type->members + type->member_count;
-    const struct layout_member *only = NULL;
+    const struct layout_member *named = find_named_branch(type, *value);
+    const struct layout_member *found = NULL;
     uint32_t other_count = 0;
 
-    for (int rank = 0; rank < BRANCH_RANK_COUNT; rank++) {
-        for (const struct layout_member *branch = type->members; branch < end; branch++) {
-            if (branch_rank(branch->type, *value) == rank && encoder->steps.left >= 0 &&
-                fits_branch(encoder, branch->type, *value)) {
-                return branch;
-            }
+    /* Any object fits a map, so a key that is the name of a type counts for more. */
+    int rank_count = named && named->type->name.count > 0 ? 1 : BRANCH_RANK_COUNT;
+    for (int rank = 0; rank < rank_count && !found; rank++) {
+        found = find_fitting_branch(encoder, type, *value, rank);
+    }
+    if (found || named) {
+        *value = found ? *value : (*value)->child;
+        return found ? found : named;
+    }
+    for (uint32_t index = 0; index < type->member_count; index++) {
+        if (type->members[index].type->kind != KIND_NULL) {
+            found = other_count++ == 0 ? &type->members[index] : NULL;
         }
     }
-    for (const struct layout_member *branch = type->members; branch < end; branch++) {
-        if ((*value)->count == 1 && json_find(*value, layout_type_name(branch->type))) {
-            *value = (*value)->child;
-            return branch;
-        }
-        if (branch->type->kind != KIND_NULL) {
-            only = other_count++ == 0 ? branch : NULL;
-        }
-    }
-    return only;
+    return found;
 }
 
 /* Encode a scalar, or begin a level. */

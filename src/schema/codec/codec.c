@@ -219,6 +219,9 @@ enum pyr_err codec_encode(const struct layout *layout,
     if (layout->format == SCHEMA_JSON) {
         return copy_json(json, out, reterr);
     }
+    if (out->admit && !out->admit(out->ctx, json_tree_bytes(json))) {
+        return err_set(reterr, PYR_ERR_BUSY, "no memory is free to encode the value; retry");
+    }
     enum pyr_err err = json_tree_parse(json, &region, &value, reterr);
     if (err == PYR_OK) {
         err = encode_tree(layout, message, value, codec_steps_for(json.count), out, reterr);

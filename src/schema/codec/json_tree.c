@@ -211,6 +211,16 @@ static bool parse_node(struct parser *parser)
     return parser->depth <= JSON_TREE_DEPTH_MAX;
 }
 
+size_t json_tree_bytes(struct bytes text)
+{
+    size_t node_count = 1;
+
+    for (size_t at = 0; at < text.count; at++) {
+        node_count += text.data[at] == ',' || text.data[at] == '[' || text.data[at] == '{';
+    }
+    return text.count + (node_count * sizeof(struct json_node));
+}
+
 enum pyr_err json_tree_parse(struct bytes text,
                              struct region *region,
                              struct json_node **ret_root,
@@ -457,7 +467,7 @@ void json_put_path(struct strbuf *text, const struct json_node *node)
     const struct json_node *steps[JSON_TREE_DEPTH_MAX + 1];
     size_t count = 0;
 
-    for (; node && node->parent && count < COUNT_OF(steps); node = node->parent) {
+    for (; node && node->parent && count <= JSON_TREE_DEPTH_MAX; node = node->parent) {
         steps[count++] = node;
     }
     for (size_t left = count; left > 0; left--) {

@@ -50,6 +50,9 @@ MUST_CHECK enum pyr_err json_tree_parse(struct bytes text,
                                         struct json_node **ret_root,
                                         struct pyr_error *reterr);
 
+/** Return about the most memory that json_tree_parse takes for @text. */
+size_t json_tree_bytes(struct bytes text);
+
 /** Return the first child of @node, or NULL. */
 static inline struct json_node *json_first(const struct json_node *node)
 {

@@ -66,7 +66,9 @@ const struct layout_member *layout_find_member(const struct layout_type *type, s
 static void store_bytes(struct outbuf *out, struct bytes value)
 {
     outbuf_put_varint(out, value.data ? (int64_t)value.count : -1);
-    outbuf_put(out, value);
+    if (value.data) {
+        outbuf_put(out, value);
+    }
 }
 
 static void store_reference(struct outbuf *out, const struct layout_type *type)

@@ -334,7 +334,7 @@ void logical_put_uuid(struct strbuf *text, const uint8_t *uuid)
 
 static unsigned scan_hex_digit(struct scanner *scanner)
 {
-    int digit = scanner->rest.count > 0 ? tolower(scanner->rest.data[0]) : 0;
+    int digit = scanner->rest.count > 0 ? scanner->rest.data[0] | ('a' - 'A') : 0;
 
     scanner->has_failed |= !scan_mark(scanner, "0123456789abcdefABCDEF");
     return (unsigned)(digit >= 'a' ? digit - 'a' + 10 : digit - '0');

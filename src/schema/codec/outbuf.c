@@ -27,7 +27,7 @@ bool outbuf_grow(struct outbuf *out, size_t count)
     }
     size_t needed = out->count + count;
     size_t capacity = MIN(MAX(2 * needed, CAPACITY_MIN), out->bytes_max);
-    if (out->has_failed || needed > capacity ||
+    if (out->has_failed || needed > capacity || (out->admit && !out->admit(out->ctx, capacity)) ||
         !IO_RESIZE(out->io, &out->data, out->count, capacity)) {
         out->has_failed = true;
         return false;

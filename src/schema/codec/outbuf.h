@@ -19,6 +19,9 @@ struct outbuf {
     size_t count;
     size_t capacity;
     bool has_failed;
+    /* If set, it is asked before @bytes are allocated. */
+    bool (*admit)(void *ctx, size_t bytes);
+    void *ctx;
 };
 
 /** Free the memory of @out, which can then be used again. */

@@ -5,6 +5,7 @@
  */
 #include <ctype.h>
 
+#include "base/assert.h"
 #include "schema/codec/codec.h"
 #include "schema/codec/logical.h"
 #include "schema/parse/definition.h"
@@ -403,6 +404,7 @@ static enum pyr_err parse_document(struct avro_parser *parser, struct bytes text
         TRY(*use->slot ? PYR_OK : resolve_use(parser, use));
     }
     for (const struct type_use *use = parser->uses; use; use = use->next) {
+        ASSERT(*use->slot);
         TRY((*use->slot)->kind == KIND_UNION ? check_union(parser, *use->slot) : PYR_OK);
     }
     return PYR_OK;
@@ -415,8 +417,11 @@ static void order_attributes(struct json_node *object, const char *const *names,
 {
     while (count > 0) {
         struct json_node *attribute = json_get(object, names[--count]);
+        /* Only the last of several with one name counts, and the others must not follow it. */
+        for (struct json_node *same; (same = json_get(object, names[count]));) {
+            json_remove(same);
+        }
         if (attribute) {
-            json_remove(attribute);
             json_prepend(object, attribute);
         }
     }

@@ -35,10 +35,11 @@ static struct pair *find_pair(struct comparison *comparison, struct pair_key key
                      (*link)->key.variant != key.variant)) {
         link = &(*link)->bucket_next;
     }
-    if (*link) {
-        return *link;
+    struct pair *pair = *link;
+    if (pair) {
+        return pair;
     }
-    struct pair *pair = *link = region_alloc(comparison->region, 1, sizeof *pair);
+    pair = *link = region_alloc(comparison->region, 1, sizeof *pair);
     if (pair) {
         *pair = (struct pair){.key = key, .previous = comparison->last};
         *(comparison->last ? &comparison->last->next : &comparison->current) = pair;

@@ -28,8 +28,9 @@ struct definition {
 /** Fail with PYR_ERR_TOO_LARGE, because a region is full. */
 static inline enum pyr_err definition_too_large(struct pyr_error *reterr)
 {
-    (void)err_set(reterr, PYR_ERR_TOO_LARGE,
-                  "the schema needs more memory than its parser may use");
+    (void)err_set(
+        reterr, PYR_ERR_TOO_LARGE,
+        "the schema needs more memory than its parser may use; split it, or raise limits.memory");
     return PYR_ERR_TOO_LARGE;
 }
 

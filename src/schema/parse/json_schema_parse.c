@@ -104,14 +104,14 @@ const struct json_node *json_schema_resolve(const struct json_node *schema)
 /* -- References -- */
 
 /* Return whether @path, after a slash, ends with the relative @name. */
-static bool ends_with_path(struct bytes path, struct bytes name)
+static bool ends_with_path(struct bytes whole, struct bytes part)
 {
-    while (name.count > 0 && (name.data[0] == '.' || name.data[0] == '/')) {
-        name = bytes_after(name, 1);
+    while (part.count > 0 && (part.data[0] == '.' || part.data[0] == '/')) {
+        part = bytes_after(part, 1);
     }
-    size_t skipped = path.count - MIN(name.count, path.count);
-    return name.count > 0 && bytes_equal(bytes_after(path, skipped), name) &&
-           (skipped == 0 || path.data[skipped - 1] == '/');
+    size_t skipped = whole.count - MIN(part.count, whole.count);
+    return part.count > 0 && bytes_equal(bytes_after(whole, skipped), part) &&
+           (skipped == 0 || whole.data[skipped - 1] == '/');
 }
 
 /* Return the schema in @root that the id or anchor @name stands for, or NULL. */

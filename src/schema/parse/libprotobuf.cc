@@ -23,7 +23,7 @@ namespace
 
 using namespace google::protobuf;
 
-constexpr int NESTING_MAX = 24;
+constexpr int nesting_max = 24;
 
 /* The files that Confluent's clients import without a reference, besides google/protobuf. */
 const std::map<std::string, const char *> &built_in_files()
@@ -36,18 +36,18 @@ const std::map<std::string, const char *> &built_in_files()
 }
 
 /* Keeps the first error of the parser or the linker. */
-struct Errors : io::ErrorCollector, DescriptorPool::ErrorCollector {
+struct error_list : io::ErrorCollector, DescriptorPool::ErrorCollector {
     std::string file;
     std::string first;
 
-    void Add(const std::string &message)
+    void add(const std::string &message)
     {
         first = first.empty() ? message : first;
     }
 
     void AddError(int line, int column, const std::string &message) override
     {
-        Add(file + "line " + std::to_string(line + 1) + ", column " + std::to_string(column + 1) +
+        add(file + "line " + std::to_string(line + 1) + ", column " + std::to_string(column + 1) +
             ": " + message);
     }
 
@@ -57,30 +57,30 @@ struct Errors : io::ErrorCollector, DescriptorPool::ErrorCollector {
                   ErrorLocation,
                   const std::string &message) override
     {
-        Add(element + ": " + message);
+        add(element + ": " + message);
     }
 };
 
 /* The parser recurses for each brace, without a limit. */
-bool is_shallow(const std::string &text, Errors &errors)
+bool is_shallow(const std::string &text, error_list &errors)
 {
     io::ArrayInputStream input(text.data(), static_cast<int>(text.size()));
     io::Tokenizer tokens(&input, &errors);
     int depth = 0;
 
-    while (depth <= NESTING_MAX && tokens.Next()) {
+    while (depth <= nesting_max && tokens.Next()) {
         const std::string &token = tokens.current().text;
         depth =
             std::max(0, depth + (token == "{" || token == "<") - (token == "}" || token == ">"));
     }
-    if (depth > NESTING_MAX) {
-        errors.Add("the schema is nested more than " + std::to_string(NESTING_MAX) +
+    if (depth > nesting_max) {
+        errors.add("the schema is nested more than " + std::to_string(nesting_max) +
                    " levels deep");
     }
     return errors.first.empty();
 }
 
-bool parse_text(const std::string &text, FileDescriptorProto *file, Errors &errors)
+bool parse_text(const std::string &text, FileDescriptorProto *file, error_list &errors)
 {
     io::ArrayInputStream input(text.data(), static_cast<int>(text.size()));
     compiler::Parser parser;
@@ -173,22 +173,23 @@ void tidy(FileDescriptorProto *file, bool normalizes)
 }
 
 /* Supplies the files of a request, and then the built-in ones. */
-struct Files : DescriptorDatabase {
+struct file_source : DescriptorDatabase {
     const protobuf_request &request;
-    Errors &errors;
+    error_list &errors;
 
-    Files(const protobuf_request &wanted, Errors &collector) : request(wanted), errors(collector)
+    file_source(const protobuf_request &wanted, error_list &collector)
+        : request(wanted), errors(collector)
     {
     }
 
-    bool Load(const protobuf_file &given, FileDescriptorProto *file)
+    bool load(const protobuf_file &given, FileDescriptorProto *file)
     {
         const std::string data(given.data, given.data_bytes);
         if (given.is_descriptor && !file->ParseFromString(data)) {
-            errors.Add(errors.file +
+            errors.add(errors.file +
                        "the text is neither a .proto file nor a descriptor in base64");
         } else if (given.is_descriptor && file->syntax() == "editions") {
-            errors.Add(errors.file + "editions are not supported; use proto2 or proto3");
+            errors.add(errors.file + "editions are not supported; use proto2 or proto3");
         }
         return given.is_descriptor ? errors.first.empty() : parse_text(data, file, errors);
     }
@@ -200,7 +201,7 @@ struct Files : DescriptorDatabase {
             bool is_schema = index + 1 == request.file_count;
             if (name == std::string(given.name, given.name_bytes)) {
                 errors.file = is_schema ? "" : name + ": ";
-                bool is_loaded = Load(given, file);
+                bool is_loaded = load(given, file);
                 tidy(file, is_schema && request.normalizes);
                 file->set_name(name);
                 return is_loaded;
@@ -212,7 +213,7 @@ struct Files : DescriptorDatabase {
         if (linked) {
             linked->CopyTo(file);
         } else if (built_in == built_in_files().end()) {
-            errors.Add("the import '" + name + "' is not among the schema's references");
+            errors.add("the import '" + name + "' is not among the schema's references");
             return false;
         }
         return linked || parse_text(built_in->second, file, errors);
@@ -240,6 +241,13 @@ void link_well_known_types()
     }
 }
 
+void add_once(std::vector<const FileDescriptor *> &files, const FileDescriptor *file)
+{
+    if (std::find(files.begin(), files.end(), file) == files.end()) {
+        files.push_back(file);
+    }
+}
+
 std::string describe_in_json(const FileDescriptor *schema)
 {
     std::vector<const FileDescriptor *> files = {schema};
@@ -251,10 +259,7 @@ std::string describe_in_json(const FileDescriptor *schema)
         files[index]->CopyTo(file);
         files[index]->CopyJsonNameTo(file);
         for (int at = 0; at < files[index]->dependency_count(); at++) {
-            const FileDescriptor *imported = files[index]->dependency(at);
-            if (std::find(files.begin(), files.end(), imported) == files.end()) {
-                files.push_back(imported);
-            }
+            add_once(files, files[index]->dependency(at));
         }
     }
     (void)util::MessageToJsonString(set, &json);
@@ -269,8 +274,8 @@ void put(const protobuf_request &request, protobuf_part part, const std::string 
 void compile(const protobuf_request &request)
 {
     const protobuf_file &last = request.files[request.file_count - 1];
-    Errors errors;
-    Files files(request, errors);
+    error_list errors;
+    file_source files(request, errors);
     DescriptorPool pool(&files, &errors);
     FileDescriptorProto descriptor;
 

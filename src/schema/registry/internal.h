@@ -47,9 +47,10 @@ struct registry_call {
     struct registry *registry;
     struct json_node *body; /* NULL if the request has none. */
     struct region body_region;
-    struct bytes subject; /* Set by registry_take_subject. */
-    int error_number;     /* An enum registry_error, or 0. */
+    struct bytes subject;             /* Set by registry_take_subject. */
+    enum registry_error error_number; /* 0 if there is none. */
     size_t charged_bytes;
+    bool lacks_memory; /* The budget has refused a charge. */
 
     struct client_call rights; /* Holds `acls`. */
     struct access_table acls;
@@ -120,6 +121,9 @@ MUST_CHECK enum pyr_err registry_check_subject(struct registry_call *call,
 MUST_CHECK enum pyr_err registry_take_subject(struct registry_call *call,
                                               enum acl_operation operation,
                                               struct pyr_error *reterr);
+
+/** Return an empty buffer whose growth is charged to the caller. */
+struct outbuf registry_buffer(struct registry_call *call);
 
 /** Charge the caller for the memory that @call has grown by. Fails with PYR_ERR_BUSY. */
 MUST_CHECK enum pyr_err registry_charge(struct registry_call *call, struct pyr_error *reterr);

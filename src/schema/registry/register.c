@@ -131,7 +131,7 @@ static enum pyr_err read_candidate(struct candidate *candidate, struct pyr_error
     struct registry_call *call = candidate->call;
     enum schema_format format = schema_format_named(json_get(call->body, "schemaType"));
     const struct bytes text = json_text(json_get(call->body, "schema"));
-    struct outbuf form = {.io = call->region.io, .bytes_max = SCHEMA_JOB_BYTES_MAX};
+    struct outbuf form = registry_buffer(call);
 
     if (text.count == 0 || format == SCHEMA_FORMAT_COUNT) {
         return registry_refuse(call, REFUSAL_BAD_SCHEMA, reterr,
@@ -233,7 +233,7 @@ static enum pyr_err check_candidate(struct candidate *candidate,
                                     struct pyr_error *reterr)
 {
     struct registry_call *call = candidate->call;
-    struct outbuf job = {.io = call->job.io, .bytes_max = call->job.bytes_max};
+    struct outbuf job = registry_buffer(call);
     enum pyr_err err = put_job(candidate, others, count, &job, reterr);
     bool is_new = !bytes_equal(outbuf_bytes(&job), outbuf_bytes(&call->job));
 
@@ -244,6 +244,7 @@ static enum pyr_err check_candidate(struct candidate *candidate,
     }
     if (err != PYR_OK) { /* The job has no result that could be used again. */
         outbuf_free(&call->job);
+        TRY(call->lacks_memory ? registry_charge(call, reterr) : PYR_OK);
     }
     if (call->error_number == 0 &&
         (err == PYR_ERR_INVALID || err == PYR_ERR_UNSUPPORTED || err == PYR_ERR_TOO_LARGE)) {
@@ -275,7 +276,7 @@ static enum pyr_err identify_candidate(struct candidate *candidate,
 {
     static const char *const inherited[] = {"metadata", "ruleSet"};
     struct registry_call *call = candidate->call;
-    struct outbuf form = {.io = call->region.io, .bytes_max = SCHEMA_JOB_BYTES_MAX};
+    struct outbuf form = registry_buffer(call);
     struct json_node *latest = NULL;
     struct bytes value;
 
@@ -445,7 +446,8 @@ static enum pyr_err write_version(const struct candidate *candidate,
                      memcmp(hash, candidate->hash, sizeof hash) != 0)) {
         return registry_refuse(call, REFUSAL_NOT_PERMITTED, reterr,
                                "Overwrite new schema with id %" PRId32
-                               " is not permitted: another schema has this id.",
+                               " is not permitted: another schema has this id. GET "
+                               "/schemas/ids/ID/subjects lists its subjects.",
                                version->id.number);
     }
     const struct json_node *named = existing                                  ? existing

@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <strings.h>
 
+#include "client/consumer/fetcher.h"
 #include "schema/parse/check.h"
 #include "schema/registry/internal.h"
 
@@ -141,12 +142,36 @@ enum pyr_err registry_take_subject(struct registry_call *call,
 
 /* -- Memory -- */
 
-enum pyr_err registry_charge(struct registry_call *call, struct pyr_error *reterr)
+/* Charge the caller for what the call @ctx holds, and for @more bytes. */
+static bool admit_call_bytes(void *ctx, size_t more)
 {
+    struct registry_call *call = ctx;
     const struct reader_budget *budget = call->request->budget;
-    size_t bytes = call->body_region.bytes + call->region.bytes + call->writes.capacity +
+    size_t bytes = more + call->body_region.bytes + call->region.bytes + call->writes.capacity +
                    call->response.capacity + call->job.capacity + call->result.capacity;
 
+    if (bytes > call->charged_bytes && !call->lacks_memory) {
+        call->lacks_memory = !budget->charge(budget->ctx, (int64_t)(bytes - call->charged_bytes));
+        call->charged_bytes = call->lacks_memory ? call->charged_bytes : bytes;
+    }
+    return !call->lacks_memory;
+}
+
+struct outbuf registry_buffer(struct registry_call *call)
+{
+    return (struct outbuf){.io = call->region.io,
+                           .bytes_max = SCHEMA_JOB_BYTES_MAX,
+                           .admit = admit_call_bytes,
+                           .ctx = call};
+}
+
+enum pyr_err registry_charge(struct registry_call *call, struct pyr_error *reterr)
+{
+    if (!admit_call_bytes(call, 0)) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "the request does not fit into the memory that is free for this user; "
+                       "retry, or raise limits.memory");
+    }
     if (call->region.has_failed || call->writes.has_failed || call->response.has_failed ||
         call->result.has_failed) {
         return registry_refuse(call, REFUSAL_TOO_LARGE, reterr,
@@ -154,13 +179,6 @@ enum pyr_err registry_charge(struct registry_call *call, struct pyr_error *reter
                                "versions of the subject",
                                SCHEMA_JOB_BYTES_MAX >> 20);
     }
-    if (bytes > call->charged_bytes &&
-        !budget->charge(budget->ctx, (int64_t)(bytes - call->charged_bytes))) {
-        return err_set(reterr, PYR_ERR_BUSY,
-                       "the request does not fit into the memory that is free for this user; "
-                       "retry, or raise limits.memory");
-    }
-    call->charged_bytes = MAX(call->charged_bytes, bytes);
     return PYR_OK;
 }
 
@@ -235,8 +253,7 @@ enum pyr_err registry_prepare(struct http_request *request, struct pyr_error *re
     call->registry = registry;
     call->subject = bytes_of_text("");
     call->body_region = call->region = (struct region){.io = io, .bytes_max = SCHEMA_JOB_BYTES_MAX};
-    call->writes = call->response = call->job = call->result =
-        (struct outbuf){.io = io, .bytes_max = SCHEMA_JOB_BYTES_MAX};
+    call->writes = call->response = call->job = call->result = registry_buffer(call);
     return open_client(registry, &call->client, reterr);
 }
 
@@ -244,12 +261,14 @@ static enum pyr_err call_begin(struct registry_call *call, struct pyr_error *ret
 {
     TRY(read_rights(call, reterr));
     if (call->request->method[0] == 'P') { /* POST or PUT. */
+        (void)admit_call_bytes(call,
+                               MIN(json_tree_bytes(call->request->body), SCHEMA_JOB_BYTES_MAX));
+        TRY(registry_charge(call, reterr));
         TRY_WRAP(json_tree_parse(call->request->body, &call->body_region, &call->body, reterr),
                  reterr, "the request body");
         if (!json_is(call->body, JSON_OBJECT)) {
             return err_set(reterr, PYR_ERR_INVALID, "the request body must be a JSON object");
         }
-        TRY(registry_charge(call, reterr));
     }
     return storage_open(call, reterr);
 }

@@ -253,9 +253,10 @@ static enum pyr_err check_import(struct registry_call *call, struct pyr_error *r
         has_version = subject_version_get(key, value, &version) && !version.is_deleted;
     }
     TRY(storage_scan_error(call, reterr));
-    return has_version ? registry_refuse(call, REFUSAL_NOT_PERMITTED, reterr,
-                                         "Cannot import since found existing subjects. Add "
-                                         "force=true to import next to them.")
+    return has_version ? registry_refuse(
+                             call, REFUSAL_NOT_PERMITTED, reterr,
+                             "Cannot import since found existing subjects. To import next to them, "
+                             "use pyralog migrate --from-registry, or PUT /mode?force=true.")
                        : PYR_OK;
 }
 

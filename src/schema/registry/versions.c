@@ -100,14 +100,17 @@ enum pyr_err schema_read(struct registry_call *call,
 
 void version_write(struct registry_call *call, const struct subject_version *version, bool removes)
 {
-    uint8_t value[SUBJECT_VERSION_BYTES];
+    uint8_t data[SUBJECT_VERSION_BYTES];
+    struct bytes value = {0};
+    struct bytes state = {0};
 
-    subject_version_put(version, value);
-    storage_put(call, key_of_version(version->subject, version->number),
-                removes ? (struct bytes){0} : (struct bytes){value, sizeof value});
-    storage_put(call, key_of_use(version->id.number, version),
-                removes ? (struct bytes){0}
-                        : bytes_of_text(version->is_deleted ? "deleted" : "live"));
+    if (!removes) {
+        subject_version_put(version, data);
+        value = (struct bytes){data, sizeof data};
+        state = bytes_of_text(version->is_deleted ? "deleted" : "live");
+    }
+    storage_put(call, key_of_version(version->subject, version->number), value);
+    storage_put(call, key_of_use(version->id.number, version), state);
 }
 
 void references_write(struct registry_call *call,

@@ -27,6 +27,7 @@ TEST(avro, encodes_each_type)
         {"{'type':'map','values':'boolean'}", "{'a':true}", "0202610100", NULL},
         {"['null','string']", "'a'", "020261", NULL},
         {"['float','long']", "16777217", "0282808010", NULL},
+        {"[{'type':'map','values':'int'}," RECORD("") "]", "{'R':{}}", "02", "{}"},
         {"['int','long']", "2147483648", "028080808010", NULL},
         {RECORD("{'name':'a','type':'long'},{'name':'b','type':'string'}"), "{'b':'foo','a':27}",
          "3606666f6f", "{'a':27,'b':'foo'}"},
@@ -88,7 +89,7 @@ TEST(avro, refuses_invalid_schemas)
         "['int','int']",
         "[['int']]",
         "{'type':'record','name':'1R','fields':[]}",
-        RECORD("{'name':'a','type':'int'},{'name':'a','type':'int'}"),
+        (RECORD("{'name':'a','type':'int'},{'name':'a','type':'int'}")),
         "{'type':'enum','name':'E','symbols':['A','A']}",
         "{'type':'fixed','name':'F','size':-1}"};
     struct fixture fixture = fixture_open();
