@@ -275,3 +275,18 @@ void json_put_portable(struct json *json, const char *name, struct bytes value)
         json_put_bytes(json, name, value);
     }
 }
+
+size_t json_count_values(struct bytes text)
+{
+    size_t count = 1;
+    bool is_in_string = false;
+
+    for (size_t at = 0; at < text.count; at++) {
+        uint8_t byte = text.data[at];
+
+        is_in_string ^= byte == '"';
+        count += !is_in_string && (byte == ',' || byte == '[' || byte == '{');
+        at += byte == '\\';
+    }
+    return count;
+}

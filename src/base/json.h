@@ -111,5 +111,9 @@ void json_put_hex(struct json *json, const char *name, struct bytes value);
 /** Print an object whose only member is the string @value, and a newline. */
 void json_print_one(FILE *file, const char *name, const char *value);
 
+/** Return about how many values the untrusted JSON @text has, without parsing it. A parser needs
+ * memory for each, however short its text is. */
+size_t json_count_values(struct bytes text);
+
 /** Write @value unchanged. It must be valid JSON, or the caller must print the rest of it next. */
 void json_put_raw(struct json *json, const char *name, const char *value);

@@ -3,12 +3,23 @@
 
 #include <string.h>
 
+#include "base/json.h"
+
 /* Each value takes about 100 bytes in memory, however short its text is. */
 enum { VALUES_MAX = 20000 };
 
 static void body_release(void *state)
 {
     cJSON_Delete(state);
+}
+
+enum pyr_err body_check_size(const char *subject, struct bytes json, struct pyr_error *reterr)
+{
+    if (json_count_values(json) > VALUES_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "%s has too many JSON values (maximum %d)",
+                       subject, VALUES_MAX);
+    }
+    return PYR_OK;
 }
 
 enum pyr_err body_parse_text(const char *subject,
@@ -18,25 +29,17 @@ enum pyr_err body_parse_text(const char *subject,
 {
     const char *text = (const char *)json.data;
     size_t bytes = json.count;
-    size_t values = 0;
-    bool is_in_string = false;
+
+    TRY(body_check_size(subject, json, reterr));
     for (size_t at = 0; at < bytes; at++) {
         /* cJSON would silently end the string there. */
         if (text[at] == '\0' || (bytes - at >= 6 && memcmp(text + at, "\\u0000", 6) == 0)) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "%s contains a NUL character; encode such a value in base64", subject);
         }
-        is_in_string ^= text[at] == '"';
-        if (!is_in_string && strchr(",[{", text[at]) != NULL) {
-            values++;
-        }
         if (text[at] == '\\') {
             at++;
         }
-    }
-    if (values > VALUES_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "%s has too many JSON values (maximum %d)",
-                       subject, VALUES_MAX);
     }
     const char *end = text;
     cJSON *object = cJSON_ParseWithLengthOpts(text, bytes, &end, false);

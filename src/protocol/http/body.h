@@ -15,6 +15,12 @@
 /* The integers that JSON can represent exactly and that are not negative. */
 #define BODY_NATURAL ((struct parse_range){0, INT64_C(1) << 53})
 
+/** Fail if the untrusted @json has more values than a request may have. The message calls it
+ * @subject. */
+MUST_CHECK enum pyr_err body_check_size(const char *subject,
+                                        struct bytes json,
+                                        struct pyr_error *reterr);
+
 /** Parse the untrusted @json, which must be one object. The caller must free it with cJSON_Delete.
  * Error messages call the text @subject. */
 MUST_CHECK enum pyr_err body_parse_text(const char *subject,

@@ -6,6 +6,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/json.h"
+
 /* -- Parsing -- */
 
 struct parser {
@@ -213,12 +215,7 @@ static bool parse_node(struct parser *parser)
 
 size_t json_tree_bytes(struct bytes text)
 {
-    size_t node_count = 1;
-
-    for (size_t at = 0; at < text.count; at++) {
-        node_count += text.data[at] == ',' || text.data[at] == '[' || text.data[at] == '{';
-    }
-    return text.count + (node_count * sizeof(struct json_node));
+    return text.count + (json_count_values(text) * sizeof(struct json_node));
 }
 
 enum pyr_err json_tree_parse(struct bytes text,

@@ -6,6 +6,7 @@
 #include <strings.h>
 
 #include "client/consumer/fetcher.h"
+#include "protocol/http/body.h"
 #include "schema/parse/check.h"
 #include "schema/registry/internal.h"
 
@@ -261,8 +262,8 @@ static enum pyr_err call_begin(struct registry_call *call, struct pyr_error *ret
 {
     TRY(read_rights(call, reterr));
     if (call->request->method[0] == 'P') { /* POST or PUT. */
-        (void)admit_call_bytes(call,
-                               MIN(json_tree_bytes(call->request->body), SCHEMA_JOB_BYTES_MAX));
+        TRY(body_check_size("the request body", call->request->body, reterr));
+        (void)admit_call_bytes(call, json_tree_bytes(call->request->body));
         TRY(registry_charge(call, reterr));
         TRY_WRAP(json_tree_parse(call->request->body, &call->body_region, &call->body, reterr),
                  reterr, "the request body");
