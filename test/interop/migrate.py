@@ -102,11 +102,16 @@ def move_under_load(kafka, cluster):
             written = [record for writer in writers for record in writer.result()]
             assert set(migration.finish("\n").results()) == set(TOPICS)
     written += write_plain(cluster.kafka_bootstrap, stop) + write_transactions(cluster.kafka_bootstrap, stop)
-    consumed += consume(cluster.kafka_bootstrap, len(written) - len(consumed))
-    # The acknowledgement of a retried batch may lack its offset, so same_records compares those.
+    # The killed broker may have stored a retried batch twice, so the logs say how much is left. same_records compares them.
+    stored_count = sum(len(read_all(cluster.kafka_bootstrap, topic)) for topic in ("orders", "payments"))
+    print(f"# {len(written)} records were written, {stored_count} are stored, and {len(consumed)} were read from Kafka")
+    consumed += consume(cluster.kafka_bootstrap, stored_count - len(consumed))
+    positions = collections.Counter((one.topic, one.partition, one.offset) for one in consumed)
+    repeated = sorted(position for position, count in positions.items() if count > 1)
+    assert not repeated, f"{len(repeated)} records were read again, from {repeated[0]} to {repeated[-1]}"
     read, wanted = (collections.Counter(one.value for one in records) for records in (consumed, written))
-    assert read == wanted, f"missed {list(wanted - read)[:20]}; read too often {list(read - wanted)[:20]}"
-    print(f"# the group read {len(consumed)} records")
+    assert read >= wanted, f"missed {list(wanted - read)[:20]}"
+    assert read.keys() == wanted.keys(), f"read {list(read.keys() - wanted.keys())[:20]}, which were not committed"
 
 
 def same_records(kafka, cluster):
