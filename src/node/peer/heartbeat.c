@@ -274,6 +274,11 @@ void heartbeats_update(struct hosted_partition *hosted)
         }
         return;
     }
+    if (leads && hosted_is_metadata(hosted) &&
+        status.committed > broker->heartbeats.metadata_committed) {
+        broker->heartbeats.metadata_committed = status.committed;
+        broker->heartbeats.due_ns = broker->now_ns;
+    }
     hosted->heartbeat.epoch = leads || follows ? epoch : EPOCH_NONE;
     hosted->heartbeat.config_version = (uint32_t)status.config_version;
     broker->heartbeats.may_share_less |= !is_same_config;

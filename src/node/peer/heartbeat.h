@@ -6,7 +6,8 @@
  * and the controller sends one to shard 0 of every node. A shard always responds. If two shards
  * share nothing, they exchange nothing, and rely on the node's view of which nodes are up
  * (leaders_node_is_up). The heartbeats of all shards travel to a peer in one message
- * (node/peer/node_heartbeat.h).
+ * (node/peer/node_heartbeat.h). The controller also sends one as soon as a metadata change is
+ * committed, because the other nodes apply the change only when they learn of that.
  *
  * A log's shard is its key modulo the node's shard count, so a shard keeps state only for the peer
  * shards whose indexes equal its own modulo the greatest common divisor of the two counts.
@@ -64,10 +65,11 @@ struct hosted_heartbeat {
 /* When a shard sends heartbeats, and to whom. */
 struct shard_heartbeats {
     uint64_t due_ns;
-    uint64_t progress;   /* shard_progress() at the last heartbeat; shows an idle shard. */
-    bool may_share_less; /* A replica has closed, or its members have changed. */
-    uint64_t recount_ns; /* The earliest time to look for heartbeats that can stop. */
-    uint64_t late_ns;    /* When a peer last sent a late heartbeat or reconnected. */
+    uint64_t progress;          /* shard_progress() at the last heartbeat; shows an idle shard. */
+    bool may_share_less;        /* A replica has closed, or its members have changed. */
+    uint64_t recount_ns;        /* The earliest time to look for heartbeats that can stop. */
+    uint64_t late_ns;           /* When a peer last sent a late heartbeat or reconnected. */
+    int64_t metadata_committed; /* The last commit offset for which the controller sent early. */
 };
 
 /** Start tracking a new or restarted peer. Return false if out of memory. */

@@ -118,6 +118,33 @@ TEST(forwarder, completes_when_the_change_is_visible)
     cluster_sim_destroy(cluster);
 }
 
+/* A client that changes a setting on one node expects it on the others in its next request. */
+TEST(forwarder, other_nodes_apply_a_change_before_the_next_heartbeat)
+{
+    int32_t controller = 0;
+    struct cluster_sim *cluster = start_cluster(1, &controller);
+    struct broker_shard *first = cluster_sim_broker(cluster, controller, 0);
+    struct topic_op change = change_of(OP_TOPIC_CREATE, 1);
+
+    run(cluster, controller, &change.op, STATUS_OK);
+    for (int32_t partitions = 2; partitions < 10; partitions++) {
+        struct pending pending;
+        int64_t before = service_metadata(first)->applied_end;
+
+        change = change_of(OP_TOPIC_ALTER, partitions);
+        submit(cluster, controller, &change.op, &pending);
+        while (service_metadata(first)->applied_end == before) {
+            cluster_sim_run(cluster, NS_PER_MS);
+        }
+        cluster_sim_run(cluster, first->node->heartbeat_ns / 4);
+        for (int32_t number = 0; number < NODES; number++) {
+            CHECK(service_metadata(cluster_sim_broker(cluster, number, 0))->applied_end > before);
+        }
+        CHECK_INT(finish(cluster, &change.op), STATUS_OK);
+    }
+    cluster_sim_destroy(cluster);
+}
+
 /* A creation that is sent again must not find its own topic and report that it already exists. */
 TEST(forwarder, survives_a_crash_of_the_controller_at_any_moment)
 {
