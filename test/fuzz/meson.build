@@ -18,6 +18,8 @@ fuzz_targets = {
     '../../src/protocol/http/authorization.c', '../../src/protocol/http/body.c', '../../src/protocol/http/route.c')),
   'peers': script_dep,
   'regex': [group_dep, sim_dep, dep_pcre2],
+  'registry': declare_dependency(dependencies: [schema_registry_dep, schema_protobuf_dep, fake_cluster_dep, fake_table_dep],
+    link_args: '-Wl,--wrap=worker_call_run'),
   'replica': [partition_dep, sim_dep],
   's3': [objstore_dep, sim_dep],
   'schema': [schema_parse_dep, schema_protobuf_dep, sim_dep],
@@ -33,8 +35,8 @@ fuzz_targets = {
   'wire': wire_dep,
 }
 # Mutations of each file in a full run, for the targets that are too slow for replay.c's default.
-fuzz_mutations = {'backup': 50, 'handlers': 5, 'http': 50, 'jwt': 50, 'peers': 5, 'regex': 100, 's3': 100, 'schema': 100, 'sql': 10,
-  'tier': 30, 'tls': 10}
+fuzz_mutations = {'backup': 50, 'handlers': 5, 'http': 50, 'jwt': 50, 'peers': 5, 'regex': 100, 'registry': 100, 's3': 100,
+  'schema': 100, 'sql': 10, 'tier': 30, 'tls': 10}
 # CI runs libFuzzer only on these, because the others would need one more build of the whole program. It replays all under ASan.
 fuzzed_in_ci = ['batch', 'config', 'index', 'kafka', 'login', 'replica', 'segment', 'table', 'tls', 'wal', 'wire']
 ci_fuzzers = []
