@@ -2,6 +2,7 @@
 """The workloads of test_ordinary_life.py. None retries, beyond what the client libraries do with their default settings."""
 import collections
 import contextlib
+import itertools
 import json
 import os
 import random
@@ -27,6 +28,13 @@ def command(cluster, line, lines=""):
     done = cluster.type(*line.split(), lines=lines)
     expect(done.returncode, 0, f"pyralog {line}\n{done.stdout}{done.stderr}\nexit status")
     return done.stdout
+
+
+def post(node, path, body):
+    """Send an HTTP request, which must succeed, and return the JSON of its response."""
+    request = urllib.request.Request(f"http://{node.http}{path}", json.dumps(body).encode(), {"Content-Type": "application/json"})
+    with urllib.request.urlopen(request, timeout=60) as response:
+        return json.load(response)
 
 
 def flush(producer):
@@ -384,11 +392,37 @@ class Sql(Workload):
     def step(self):
         command(self.cluster, f'kv put sales sale{self.steps} {{"amount":2}}')
         nodes = list(self.cluster.nodes.values())
-        request = urllib.request.Request(f"http://{nodes[self.steps % len(nodes)].http}/api/v1/sql",
-                                         b'{"statement": "SELECT sum(amount) FROM sales"}', {"Content-Type": "application/json"})
-        with urllib.request.urlopen(request, timeout=60) as response:
-            expect(json.load(response)["rows"], [[2 * self.steps + 2]], "the sum")
+        result = post(nodes[self.steps % len(nodes)], "/api/v1/sql", {"statement": "SELECT sum(amount) FROM sales"})
+        expect(result["rows"], [[2 * self.steps + 2]], "the sum")
         command(self.cluster, "slow --sql")
+
+
+class Schemas(Workload):
+    """Evolves the Avro schema of a topic that requires it, reads the records as JSON and with SQL, and deletes old versions."""
+    VERSIONS_KEPT = 3
+
+    def __init__(self, cluster):
+        super().__init__(cluster, "schemas", 5)
+        command(cluster, "topic create readings --partitions=1 --config=confluent.value.schema.validation=true")
+        self.nodes = itertools.cycle(cluster.nodes.values())
+
+    def step(self):
+        fields = [{"name": "step", "type": "long"}, {"name": f"note{self.steps}", "type": "string", "default": "none"}]
+        schema = json.dumps({"type": "record", "name": "Reading", "fields": fields})
+        post(next(self.nodes), "/subjects/readings-value/versions", {"schema": schema})
+        proto = f'syntax = "proto3"; message Probe {{ int64 step{self.steps} = 1; }}'
+        post(next(self.nodes), "/subjects/probes/versions", {"schema": proto, "schemaType": "PROTOBUF"})
+        command(self.cluster, "produce --value-schema=latest readings", lines=f'{{"step":{self.steps}}}\n')
+
+        first = max(self.steps + 1 - self.VERSIONS_KEPT, 0)
+        command(self.cluster, f"topic trim readings-0 --before={first}")
+        if first > 0:
+            for subject, option in itertools.product(("readings-value", "probes"), ("", "--permanent")):
+                command(self.cluster, f"schema delete --version={first} {option} {subject}")
+        kept = range(first, self.steps + 1)
+        records = [json.loads(line) for line in command(self.cluster, "consume readings").splitlines()]
+        expect(records, [{"step": step, f"note{step}": "none"} for step in kept], "the decoded records")
+        expect(post(next(self.nodes), "/api/v1/sql", {"statement": "SELECT sum(step) FROM readings"})["rows"], [[sum(kept)]], "the sum")
 
 
 class TopicChurn(Workload):

@@ -162,12 +162,13 @@ class OrdinaryLife(unittest.TestCase):
         backup = self.start(workloads.Backup(cluster))
         reader = self.start(workloads.OldReader(cluster, tiered))
         outage = self.start(workloads.StoreOutage(cluster, self.store, tiered, reader, backup))
-        sql = self.start(workloads.Sql(cluster))  # An HTTP client does not move to another node.
+        # An HTTP client does not move to another node.
+        over_http = [self.start(kind(cluster)) for kind in (workloads.Sql, workloads.Schemas)]
         monitor = self.start(workloads.Monitor(cluster))
 
         self.run_without_faults()
         # A restart is rightly reported, and a producer without idempotence may repeat a batch, as with Kafka.
-        self.finish(outage, monitor, plain, sql)
+        self.finish(outage, monitor, plain, *over_http)
         self.restart_each_node()
         self.finish(*self.running)
         if SECONDS > 60:
