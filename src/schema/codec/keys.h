@@ -9,8 +9,7 @@
  *     guid/GUID                                    the ID of the schema with this GUID or hash
  *     version/SUBJECT <tab> VERSION                a struct subject_version
  *     use/ID/SUBJECT <tab> VERSION                 "live" or "deleted": the versions of a schema
- *     reference/SUBJECT <tab> VERSION/ID           "live" or "deleted": the schemas that refer to
- * it
+ *     reference/SUBJECT <tab> VERSION/ID           "live" or "deleted": the referring schemas
  *     config/SUBJECT, mode/SUBJECT                 JSON; the global ones have an empty subject
  */
 #pragma once
