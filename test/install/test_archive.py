@@ -26,7 +26,7 @@ ARCHIVE_BYTES_MAX = 20_000_000
 # One case of the cluster tests for each feature that needs a bundled library.
 FEATURE_CASES = {"tls": "Mutual.test_reload", "listeners": "Logins.test_valid_tokens", "migrate": "Migrate.test_records",
                  "sql_http": "SqlOverHttp.test_results", "tier_reads": "TierReads.test_native", "kafka": "ThreeNodes.test_codecs",
-                 "object_store": "ObjectStore.test_garbled_backup",
+                 "object_store": "ObjectStore.test_garbled_backup", "schemas": "Records.test_protobuf",
                  "profiler": "Profile.test_memory_locks_and_io_of_a_node"}
 
 

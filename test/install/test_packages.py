@@ -60,6 +60,8 @@ class Packages(Case):
 
         server = self.start_unit(chroot, network)
         chroot.shell("pyralog topic create orders; echo hello | pyralog produce orders", network=network)
+        chroot.shell("echo 'syntax = \"proto3\"; message Order {}' >/tmp/order.proto; pyralog schema register order /tmp/order.proto",
+                     network=network)
         server.stop()
         chroot.shell("echo '// edited' >>/etc/pyralog/node.json; dpkg -i /tmp/pyralog_*.deb; grep edited /etc/pyralog/*")
         server = self.start_unit(chroot, network)
