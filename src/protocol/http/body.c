@@ -13,7 +13,9 @@ static void body_release(void *state)
     cJSON_Delete(state);
 }
 
-enum pyr_err body_check_size(const char *subject, struct bytes json, struct pyr_error *reterr)
+enum pyr_err body_check_value_count(const char *subject,
+                                    struct bytes json,
+                                    struct pyr_error *reterr)
 {
     if (json_count_values(json) > VALUES_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE, "%s has too many JSON values (maximum %d)",
@@ -30,7 +32,7 @@ enum pyr_err body_parse_text(const char *subject,
     const char *text = (const char *)json.data;
     size_t bytes = json.count;
 
-    TRY(body_check_size(subject, json, reterr));
+    TRY(body_check_value_count(subject, json, reterr));
     for (size_t at = 0; at < bytes; at++) {
         /* cJSON would silently end the string there. */
         if (text[at] == '\0' || (bytes - at >= 6 && memcmp(text + at, "\\u0000", 6) == 0)) {

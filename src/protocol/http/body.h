@@ -17,9 +17,9 @@
 
 /** Fail if the untrusted @json has more values than a request may have. The message calls it
  * @subject. */
-MUST_CHECK enum pyr_err body_check_size(const char *subject,
-                                        struct bytes json,
-                                        struct pyr_error *reterr);
+MUST_CHECK enum pyr_err body_check_value_count(const char *subject,
+                                               struct bytes json,
+                                               struct pyr_error *reterr);
 
 /** Parse the untrusted @json, which must be one object. The caller must free it with cJSON_Delete.
  * Error messages call the text @subject. */

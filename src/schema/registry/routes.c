@@ -262,7 +262,7 @@ static enum pyr_err call_begin(struct registry_call *call, struct pyr_error *ret
 {
     TRY(read_rights(call, reterr));
     if (call->request->method[0] == 'P') { /* POST or PUT. */
-        TRY(body_check_size("the request body", call->request->body, reterr));
+        TRY(body_check_value_count("the request body", call->request->body, reterr));
         (void)admit_call_bytes(call, json_tree_bytes(call->request->body));
         TRY(registry_charge(call, reterr));
         TRY_WRAP(json_tree_parse(call->request->body, &call->body_region, &call->body, reterr),
