@@ -170,6 +170,10 @@ void session_set_client_id(struct session *session, struct bytes id);
  * session->resume_ns. */
 void session_charge(struct session *session, enum quota_type type, uint64_t amount);
 
+/** Count the new @session against the connection quota of its address. Return false, and count
+ * nothing, if its turn is more than a second away. The caller must then close the connection. */
+MUST_CHECK bool session_admit_connection(struct session *session);
+
 /** Return whether @session may transfer @bytes under its byte quota of @type now, and count them if
  * so. Otherwise the caller must ask again at session->resume_ns. @shard_key is 0 for a write. */
 MUST_CHECK bool session_take_turn(struct session *session,

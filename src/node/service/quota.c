@@ -32,6 +32,7 @@ struct quota {
     uint64_t rate; /* 0 if there is none. */
     uint64_t key;  /* The same for all sessions that share the quota. */
     struct quota_slot *slots;
+    enum quota_type type;
 };
 
 /* Bytes of a quota that a session has reserved. */
@@ -72,7 +73,7 @@ static struct quota connection_quota_of(const struct session *session)
     uint64_t rate = entry ? entry->number : 0;
 
     return (struct quota){rate, rate << 32 | checksum_crc32c(0, session_host(session)),
-                          session->broker->node->access->client_slots};
+                          session->broker->node->access->client_slots, QUOTA_CONNECTIONS};
 }
 
 /* Return the quota of @type that applies to @session, by Kafka's order of precedence. */
@@ -110,7 +111,7 @@ static struct quota quota_of(const struct session *session, enum quota_type type
     const char *client = entry->name.count > 0 && session->client_id ? session->client_id : "";
     return (struct quota){entry->number,
                           (uint64_t)owner << 32 | checksum_crc32c(owner, bytes_of_text(client)),
-                          entry->name.count > 0 ? access->client_slots : access->slots};
+                          entry->name.count > 0 ? access->client_slots : access->slots, type};
 }
 
 /* Return the slot for @key. If all the slots within reach are in use, it shares one. */
@@ -150,7 +151,7 @@ static uint64_t add_usage(const struct session *session, struct quota quota, int
     return excess_ns(before_ns, BURST_NS);
 }
 
-static void report_pause(const struct session *session)
+static void report_pause(const struct session *session, enum quota_type type)
 {
     char data[PYR_ERROR_MESSAGE_MAX];
     struct strbuf text = strbuf_of(data, sizeof data);
@@ -161,18 +162,18 @@ static void report_pause(const struct session *session)
         strbuf_put(&text, "', with client id '");
         strbuf_put_printable(&text, bytes_of_text(session->client_id));
     }
-    strbuf_put(&text, "'.");
+    strbuf_format(&text, "', which exceeds its %s quota.", quota_infos[type].name);
     health_warn(session->broker, "clients_throttled", data, session->resume_ns);
 }
 
-static void pause_until(struct session *session, uint64_t resume_ns)
+static void pause_until(struct session *session, enum quota_type type, uint64_t resume_ns)
 {
     uint64_t now_ns = io_now_mono_ns(session->broker->io);
     resume_ns -= excess_ns(resume_ns, now_ns + PAUSE_NS_MAX);
     if (resume_ns > now_ns && resume_ns > session->resume_ns) {
         session->broker->node->access->throttled_ns += resume_ns - MAX(session->resume_ns, now_ns);
         session->resume_ns = resume_ns;
-        report_pause(session);
+        report_pause(session, type);
     }
 }
 
@@ -186,8 +187,22 @@ void session_charge(struct session *session, enum quota_type type, uint64_t amou
     const struct quota quota = quota_of(session, type);
     if (quota.rate > 0) {
         (void)add_usage(session, quota, (int64_t)amount);
-        pause_until(session, add_usage(session, quota, 0));
+        pause_until(session, type, add_usage(session, quota, 0));
     }
+}
+
+bool session_admit_connection(struct session *session)
+{
+    const struct quota quota = quota_of(session, QUOTA_CONNECTIONS);
+    uint64_t now_ns = quota.rate > 0 ? io_now_mono_ns(session->broker->io) : 0;
+
+    /* A client gives up on a connection that waits long, and opens another. If each of those
+     * counted, the debt would grow faster than it is paid. */
+    if (quota.rate > 0 && add_usage(session, quota, 0) > now_ns + BURST_NS) {
+        return false;
+    }
+    session_charge(session, QUOTA_CONNECTIONS, 1);
+    return true;
 }
 
 /* Return whether @turn has come, and may be used for @shard_key. */
@@ -233,11 +248,11 @@ bool session_take_turn(struct session *session,
                                     .shard_key = shard_key};
     }
     if (!turn_poll(session, turn, shard_key)) {
-        pause_until(session, turn->start_ns);
+        pause_until(session, type, turn->start_ns);
         return false;
     }
     (void)add_usage(session, quota, (int64_t)bytes - turn->bytes);
-    pause_until(session, add_usage(session, quota, 0));
+    pause_until(session, type, add_usage(session, quota, 0));
     turn->bytes = 0;
     return true;
 }

@@ -90,9 +90,13 @@ static void mute(struct kafka_session *session)
 
 static void disconnect(struct kafka_session *session)
 {
+    const char *reason = session->reason ? session->reason : "the node is out of memory";
+
+    if (session->is_refused) {
+        reason = "the address exceeds its connection_creation_rate";
+    }
     mute(session);
-    session->host->disconnect(session->connection,
-                              session->reason ? session->reason : "the node is out of memory");
+    session->host->disconnect(session->connection, reason);
 }
 
 static void free_session_if_unused(struct kafka_session *session)
@@ -430,7 +434,7 @@ static struct protocol_session *session_open(struct broker_shard *broker,
     session->service.can_reauthenticate = true;
     session->service.is_kafka = true;
     list_init(&session->calls);
-    session_charge(&session->service, QUOTA_CONNECTIONS, 1);
+    session->is_refused = !session_admit_connection(&session->service);
     return (struct protocol_session *)session;
 }
 
@@ -451,8 +455,9 @@ static void session_receive(struct protocol_session *opaque, const struct broker
 {
     struct kafka_session *session = (struct kafka_session *)opaque;
     struct io *io = io_loop_io(session->loop);
-    struct call_state *state =
-        session->is_mute ? NULL : io_alloc(io, sizeof *state, alignof(struct call_state));
+    struct call_state *state = session->is_mute || session->is_refused
+                                   ? NULL
+                                   : io_alloc(io, sizeof *state, alignof(struct call_state));
     if (!state) {
         session->host->frame_release(session->connection, frame);
         if (!session->is_mute) {
