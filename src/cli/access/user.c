@@ -15,10 +15,10 @@
 struct user_options {
     const char *new_password_file;
     const char *client_id;
-    int64_t quotas[QUOTA_NATIVE_COUNT]; /* -1 if the option was not given. */
+    int64_t quotas[QUOTA_TYPE_COUNT]; /* -1 if the option was not given. */
 };
 
-static const struct user_options initial_user_options = {.quotas = {-1, -1, -1}};
+static const struct user_options initial_user_options = {.quotas = {-1, -1, -1, -1, -1, -1}};
 
 /* Print that @user has been changed: as {"@key":"@user"}, or after @text. */
 static void print_done(const struct cli_session *session,
@@ -108,37 +108,51 @@ static void warn_without_logins(struct cli_session *session)
     }
 }
 
+static struct wire_access quota_entry(const struct user_options *options,
+                                      const char *user,
+                                      enum quota_type type)
+{
+    const char *client_id = options->client_id ? options->client_id : "";
+    bool is_for_address = type == QUOTA_CONNECTIONS;
+
+    return (struct wire_access){.is_deletion = options->quotas[type] == 0,
+                                .user = bytes_of_text(is_for_address ? "" : user),
+                                .kind = ACCESS_QUOTA,
+                                .name = bytes_of_text(is_for_address ? user : client_id),
+                                .type = (uint8_t)type,
+                                .number =
+                                    (uint64_t)options->quotas[type] * quota_infos[type].scale};
+}
+
 static enum pyr_err quota_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct user_options *options = session->options;
-    struct wire_access entries[QUOTA_NATIVE_COUNT];
+    struct wire_access entries[QUOTA_TYPE_COUNT];
     uint32_t count = 0;
     const char *user = session->args.operands[0];
     if (!user[0] && !options->client_id) {
         return err_set(reterr, PYR_ERR_INVALID, "USER is empty; name a user, or add --client-id");
     }
-    for (uint32_t type = 0; type < QUOTA_NATIVE_COUNT; type++) {
+    for (enum quota_type type = 0; type < QUOTA_TYPE_COUNT; type++) {
         if (options->quotas[type] >= 0) {
-            entries[count++] = (struct wire_access){
-                .is_deletion = options->quotas[type] == 0,
-                .user = bytes_of_text(user),
-                .kind = ACCESS_QUOTA,
-                .name = bytes_of_text(options->client_id ? options->client_id : ""),
-                .type = (uint8_t)type,
-                .number = (uint64_t)options->quotas[type]};
+            entries[count++] = quota_entry(options, user, type);
         }
     }
     if (count <= 0) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "no quota given; use --produce-bytes, --fetch-bytes or --requests");
+                       "no quota given; use an option such as --produce-bytes or --requests");
     }
     TRY(cli_connect(session, reterr));
     TRY(client_access_alter(session->client, entries, count, reterr));
-    if (user[0] && strcmp(user, ACCESS_ANY) != 0) {
+    if (entries[0].user.count > 0 && strcmp(user, ACCESS_ANY) != 0) {
         warn_without_logins(session);
     }
     if (options->client_id && !session->is_json) {
         (void)printf("changed the quotas of client id '%s'\n", options->client_id);
+        return PYR_OK;
+    }
+    if (entries[0].type == QUOTA_CONNECTIONS && !session->is_json) {
+        (void)printf("changed the quota of address '%s'\n", user);
         return PYR_OK;
     }
     print_done(session, "changed", "changed the quotas of", user);
@@ -311,6 +325,14 @@ static const struct args_option quota_table[] = {
      FIELD(quotas[QUOTA_FETCH_BYTES]), .range = {0, INT64_MAX}},
     {"requests", "N", NULL, "requests that the user may send per second", ARGS_NUMBER,
      FIELD(quotas[QUOTA_REQUESTS]), .range = {0, INT64_MAX}},
+    {"request-percentage", "N", NULL, "percent of one core that the user's Kafka requests may take",
+     ARGS_NUMBER, FIELD(quotas[QUOTA_REQUEST_NS]), .range = {0, INT32_MAX}},
+    {"controller-mutation", "N", NULL,
+     "partitions that the user's Kafka clients may create or delete per second", ARGS_NUMBER,
+     FIELD(quotas[QUOTA_MUTATIONS]), .range = {0, INT32_MAX}},
+    {"connection-creation", "N", NULL,
+     "new Kafka connections per second; give an IP address or * in place of USER", ARGS_NUMBER,
+     FIELD(quotas[QUOTA_CONNECTIONS]), .range = {0, INT32_MAX}},
     CONNECT_ROWS("print JSON"),
 };
 
