@@ -14,6 +14,7 @@
 #include "base/time_units.h"
 #include "cli/cluster/view.h"
 #include "io/io.h"
+#include "wire/topic_fields.h"
 
 /* Maximum number of partitions listed. */
 enum { NAMED_MAX = 20 };
@@ -34,6 +35,12 @@ static bool is_stuck(const struct view *view, const struct snapshot_partition *p
         }
     }
     return false;
+}
+
+static bool is_throttled(const struct wire_topic *topic)
+{
+    return topic_setting_of(topic, TOPIC_CONFIG_LEADER_THROTTLE).value.text[0] != '\0' ||
+           topic_setting_of(topic, TOPIC_CONFIG_FOLLOWER_THROTTLE).value.text[0] != '\0';
 }
 
 /* Print the progress of each incoming replica of @partition. Return their number. */
@@ -80,6 +87,7 @@ void view_print_reassignments(FILE *out, const struct view *view, uint32_t first
 {
     uint32_t moving = 0;
     uint32_t stuck = 0;
+    uint32_t throttled = 0;
     ASSERT(first + count <= view->partition_count + 1);
     for (uint32_t index = first; index < first + count; index++) {
         if (!view->partitions[index].row->is_moving) {
@@ -89,12 +97,19 @@ void view_print_reassignments(FILE *out, const struct view *view, uint32_t first
             (void)fprintf(out, "\nreassignments in progress:\n");
         }
         stuck += is_stuck(view, &view->partitions[index]);
+        throttled += is_throttled(view->partitions[index].topic);
         if (moving++ < NAMED_MAX) {
             print_reassignment(out, &view->partitions[index]);
         }
     }
     if (moving > NAMED_MAX) {
         (void)fprintf(out, "  and %" PRIu32 " more\n", moving - NAMED_MAX);
+    }
+    if (throttled > 0) {
+        (void)fprintf(out,
+                      "  A throttle of kafka-reassign-partitions.sh applies to %s.\n"
+                      "  pyralog config list shows it as *.replication.throttled.rate.\n",
+                      plural(throttled, "move").text);
     }
     if (stuck > 0) {
         (void)fprintf(
