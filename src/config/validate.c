@@ -130,6 +130,28 @@ static void resolve_sync(struct config_target *target, struct config_problems *p
     }
 }
 
+const struct config_bounds config_bounds[CONFIG_BOUNDS_COUNT] = {
+    {"groups.classic_session_ms_min", "groups.classic_session_ms_max"},
+    {"groups.consumer_session_ms_min", "groups.consumer_session_ms_max"},
+    {"groups.share_session_ms_min", "groups.share_session_ms_max"},
+};
+
+static void validate_bounds(const struct config_target *target,
+                            const struct config_bounds *bounds,
+                            struct config_problems *problems)
+{
+    const struct config_key *keys = target->table->keys;
+    int64_t least = config_number(&keys[config_index(bounds->min_path)], target->values);
+    int64_t most = config_number(&keys[config_index(bounds->max_path)], target->values);
+    char buffer[CONFIG_PROBLEM_BYTES_MAX];
+    struct strbuf what = strbuf_of(buffer, sizeof buffer);
+
+    if (least > most) {
+        strbuf_format(&what, "at most %s, which is %" PRId64, bounds->max_path, most);
+        config_report_invalid(target, bounds->min_path, what.data, problems);
+    }
+}
+
 void config_validate(struct config_target *target, struct config_problems *problems)
 {
     ASSERT(target->table == config_table());
@@ -137,6 +159,9 @@ void config_validate(struct config_target *target, struct config_problems *probl
     const struct config *config = target->values;
     validate_quorums(target, problems);
     resolve_sync(target, problems);
+    for (size_t index = 0; index < CONFIG_BOUNDS_COUNT; index++) {
+        validate_bounds(target, &config_bounds[index], problems);
+    }
     if (config->topic.write_through && config->topic.sync != PYR_SYNC_OS) {
         config_report_invalid(target, "topics.defaults.write_through",
                               "false; true requires topics.defaults.sync = \"os\"", problems);

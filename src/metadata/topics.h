@@ -66,6 +66,7 @@ struct controller_ctx {
     /* The node's defaults for new topics. A topic also reverts to these defaults when one of its
      * configuration overrides is deleted. */
     struct topic_defaults defaults;
+    const struct cluster_config *node_config; /* The node's own settings. May be NULL. */
     /* Optional output: which field of a topic request (name, partition count, ...) caused the
      * request to be rejected. */
     enum request_part *ret_rejected;

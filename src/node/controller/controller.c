@@ -74,6 +74,7 @@ static struct controller_ctx make_context(struct metadata_manager *manager)
         .has_store = manager->broker->node->remote.store != NULL,
         .memory = {manager->memory, CLUSTER_DECISION_BYTES_MAX},
         .defaults = manager->broker->node->topic_defaults,
+        .node_config = &manager->broker->node->config,
     };
 }
 

@@ -52,6 +52,16 @@ TEST(config_validate, defaults_to_one_replica_per_node_up_to_three)
     }
 }
 
+TEST(config_validate, requires_a_minimum_of_at_most_the_maximum)
+{
+    parse_and_validate(
+        "{\"groups\": {\"share_session_ms_min\": 9000, \"share_session_ms_max\": 9000}}");
+    CHECK_INT(one.problems.count, 0);
+    parse_and_validate(
+        "{\"groups\": {\"share_session_ms_min\": 9001, \"share_session_ms_max\": 9000}}");
+    CHECK_INT(one.problems.count, 1);
+}
+
 /* CFG-6, for every combination of N, W and R. */
 TEST(config_validate, requires_quorums_of_at_most_all_replicas)
 {
