@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of the broker settings that Kafka's tools read and change, of reassignment throttles, and of Kafka's own quotas."""
 import json
+import contextlib
 import struct
 import time
 import unittest
@@ -52,6 +53,15 @@ class Settings(unittest.TestCase):
                     "log.retention.ms": "5400000", "log.retention.minutes": "90", "log.retention.hours": "2", "node.id": "2",
                     "transaction.max.timeout.ms": "3600000", "offsets.topic.replication.factor": "3"}
         self.assertEqual({name: found.get(name) for name in expected}, expected)
+
+    def test_bounds(self):
+        """broker settings: a minimum above its maximum is refused, and a choice may be in capitals"""
+        least, most, policy = "group.min.session.timeout.ms", "group.max.session.timeout.ms", "group.consumer.migration.policy"
+        self.addCleanup(self.alter, BROKER, "", dict.fromkeys((least, most, policy)))
+        for configs in {least: "60000", most: "10000"}, {least: "2000000"}:
+            self.assertEqual(self.alter(BROKER, "", configs), INVALID_REQUEST, configs)
+        self.assertEqual(self.alter(BROKER, "", {least: "2000000", most: "3000000", policy: "DISABLED"}), 0)
+        self.await_setting(2, policy, ("disabled", FOR_ALL_BROKERS))
 
     def test_one_broker(self):
         """broker settings: a value for one broker takes precedence, is listed, and can be removed"""
@@ -105,6 +115,7 @@ class Settings(unittest.TestCase):
         self.start_moves("stopped", "follower")
         time.sleep(2)
         self.assertEqual(self.leaders("stopped"), [1, 1])
+        self.assertIn("A throttle of kafka-reassign-partitions.sh applies to 2 moves", self.cluster.type("why").stdout)
         self.assertEqual(self.alter(BROKER, "2", {"follower.replication.throttled.rate": str(100 * MIB)}), 0)
         harness.wait_for("both partitions have moved", lambda: self.leaders("stopped") == [2, 2])
 
@@ -141,6 +152,20 @@ class Settings(unittest.TestCase):
         for _ in range(25):
             self.call("metadata", topics=[])
         self.assertGreater(time.monotonic() - begun, 1)
+
+    def test_connection_flood(self):
+        """quotas: connections far beyond the connection_creation_rate are closed, and leave no debt"""
+        self.set_quota(("ip", harness.HOST), "connection_creation_rate", 1)
+        self.addCleanup(self.native, "user", "quota", "--connection-creation=0", harness.HOST)
+        with contextlib.ExitStack() as stack:
+            flood = [stack.enter_context(kafka_raw.Connection(self.cluster.nodes[1].kafka_address)) for _ in range(100)]
+            with self.assertRaises(ConnectionError):
+                for connection in reversed(flood):
+                    connection.call("metadata", topics=[])
+        time.sleep(3)
+        begun = time.monotonic()
+        self.call("metadata", topics=[])
+        self.assertLess(time.monotonic() - begun, 20)  # With debt, the pause would be a minute.
 
     def test_wrong_destination(self):
         """ApiVersions: a client that expects another node or cluster is told to bootstrap again"""
