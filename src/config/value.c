@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
-#include <strings.h>
 
 #include "base/assert.h"
 #include "base/parse.h"
@@ -56,9 +55,7 @@ static bool set_choice(const struct config_key *key, void *values, const char *t
     bool is_alias = key->first_choice_alias && strcmp(text, key->first_choice_alias) == 0;
 
     for (uint32_t number = 0; config_next_choice(&rest, &word); number++) {
-        bool is_same = word.count == strlen(text) &&
-                       strncasecmp(text, (const char *)word.data, word.count) == 0;
-        if (is_alias || is_same) {
+        if (is_alias || bytes_equal(word, bytes_of_text(text))) {
             *(uint32_t *)field_of(key, values) = number;
             return true;
         }

@@ -440,6 +440,11 @@ static enum pyr_err apply_cluster_change(const struct metadata_image *meta,
                                  node_key(row_of(key).node_name)->type == CONFIG_TYPE_RATIO);
     struct strbuf text = strbuf_of(setting->value, sizeof setting->value);
     strbuf_put(&text, topic_config_text(change->value).text);
+    if (key == CLUSTER_CONFIG_MIGRATION_POLICY) { /* Kafka ignores the case of this one. */
+        for (char *letter = setting->value; *letter; letter++) {
+            *letter = *letter >= 'A' && *letter <= 'Z' ? (char)(*letter - 'A' + 'a') : *letter;
+        }
+    }
     if (parse_into(config, key, setting, reterr) != PYR_OK) {
         err_wrap(reterr, "invalid %s", topic_config_text(change->name).text);
         return PYR_ERR_INVALID;
