@@ -67,7 +67,7 @@ declare -A provides=(
     [python3-pytest]="module pytest" [python3-venv]="module ensurepip"
     [libjs-dygraphs]=optional [ccache]=optional
     [mold]=optional [llvm]=optional [libclang-rt-dev]=optional [ca-certificates]=optional [libtcmalloc-minimal4]=optional
-    [valgrind]=optional
+    [valgrind]=optional [g++]=optional
 )
 
 usage() {
