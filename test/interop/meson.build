@@ -7,7 +7,7 @@ foreach name : ['confluent_python', 'kafkajs']
   test(name, python, args: files(name + '.py'), env: in_memory, suite: ['clients', 'interop'], kwargs: interop_test)
 endforeach
 
-foreach name : ['librdkafka_noautocreate', 'otlp']
+foreach name : ['iceberg', 'librdkafka_noautocreate', 'otlp']
   test(name, python, args: files(name + '.py'), suite: 'interop', kwargs: interop_test)
 endforeach
 test('message_layouts', python, args: [files('message_layouts.py'), kafka_pages], suite: 'interop', kwargs: interop_test)
@@ -20,7 +20,7 @@ endforeach
 
 # These measure time, or need the whole machine.
 exclusive_test = interop_test + {'suite': 'interop', 'is_parallel': false}
-foreach name : ['differential', 'franz_go', 'iceberg', 'java', 'librdkafka', 'librdkafka_kip848', 'librdkafka_secure', 'librdkafka_timing']
+foreach name : ['differential', 'franz_go', 'java', 'librdkafka', 'librdkafka_kip848', 'librdkafka_secure', 'librdkafka_timing']
   test(name, python, args: files(name + '.py'), kwargs: exclusive_test)
 endforeach
 foreach name : ['schemas', 'schema_apicurio', 'schema_clients']
