@@ -96,17 +96,17 @@ class Options(NodeCase):
             file.write(content)
             file.flush()
             self.produce(b"a\nb\n", "--whole-file", file.name, "/dev/null", "-")
-        self.assertEqual(self.consume("-f", "%S "), b"512000 0 4 ")
-        self.assertEqual(self.consume("-f", "%s"), content + b"a\nb\n")
+        self.assertEqual(self.consume("--raw", "-f", "%S "), b"512000 0 4 ")  # It starts like a record with a schema.
+        self.assertEqual(self.consume("--raw", "-f", "%s"), content + b"a\nb\n")
 
     def test_json_binary(self):
-        """consume: --json prints bytes that are not UTF-8 as base64, and says so"""
-        values = [b"\xff", b"a\xc3", b"\xfb\xef\xbe", b"\xed\xa0\x80\0"]
-        self.produce(b"\n".join([*values, "é\0".encode()]), "-k", b"\xfe", "-H", b"\xfd=\xfc")
+        """consume: --json prints bytes that are not text as base64, and says so"""
+        values = [b"\xff", b"a\xc3", b"\xfb\xef\xbe", b"\xed\xa0\x80\0", b"a\0"]
+        self.produce(b"\n".join([*values, "é\t".encode()]), "-k", b"\xfe", "-H", b"\xfd=\xfc")
         *binary, text = self.records()
         self.assertEqual([(record["value"], record.get("value_encoding")) for record in binary],
                          [(base64.b64encode(value).decode(), "base64") for value in values])
-        self.assertEqual((text["value"], text.get("value_encoding")), ("é\0", None))
+        self.assertEqual((text["value"], text.get("value_encoding")), ("é\t", None))
         self.assertEqual((text["key"], text["key_encoding"]), ("/g==", "base64"))
         self.assertEqual(text["headers"], [{"key": "/Q==", "key_encoding": "base64",
                                             "value": "/A==", "value_encoding": "base64"}])
@@ -147,11 +147,14 @@ class Options(NodeCase):
 
     def test_server_first(self):
         """pyralog: every spelling of --server works before and after the command; ls means list"""
-        expected = self.ok("topic", "list")
+        def names(output):  # The sizes may still change.
+            return [line.split()[0] for line in output.splitlines()]
+
+        expected = names(self.ok("topic", "list"))
         for server in (["-b", self.address], ["-b" + self.address], ["--server", self.address],
                        ["--timeout=1m", "--brokers=" + self.address], ["--bootstrap-server", self.address]):
-            self.assertEqual(execute(harness.program(), *server, "topic", "ls").stdout, expected, server)
-            self.assertEqual(execute(harness.program(), "topic", "ls", *server).stdout, expected, server)
+            self.assertEqual(names(execute(harness.program(), *server, "topic", "ls").stdout), expected, server)
+            self.assertEqual(names(execute(harness.program(), "topic", "ls", *server).stdout), expected, server)
         self.assertEqual(execute(harness.program(), "--server").returncode, 2)
 
     def test_internal_topics(self):

@@ -278,13 +278,13 @@ class Console(unittest.TestCase):
         browser = self.open("topics/hostile")
         browser.click("button", "Live tail")
         browser.wait_text(".badge", "Live")
-        values = [HOSTILE, '{"<b>":12345678901234567891}', "a\u202eb\x1b", "[" * 20_000 + "]" * 20_000, "x" * 500_000, None]
+        values = [HOSTILE, '{"<b>":12345678901234567891}', "a\u202eb\x9b", "[" * 20_000 + "]" * 20_000, "x" * 500_000, None]
         api(self.node, "topics/hostile/records", {"records": [
             *({"key": HOSTILE, "value": value, "headers": [{"key": HOSTILE, "value": HOSTILE}]} for value in values),
             {"value": base64.b64encode(b"\xff\x00<i>").decode(), "value_encoding": "base64"}]})
         self.wait_column(3, list("6543210"))
         self.capture("tail")
-        for offset, expected in enumerate([HOSTILE, '{\n  "<b>": 12345678901234567891\n}', "a\\u202eb\\u001b", "[\n  [",
+        for offset, expected in enumerate([HOSTILE, '{\n  "<b>": 12345678901234567891\n}', "a\\u202eb\\u009b", "[\n  [",
                                            "xxx", "null", "00000000  ff 00 3c 69 3e"]):
             browser.click(f"tbody tr:nth-child({7 - offset}) td")
             browser.wait_text("dialog h2", f"Record {offset}")
@@ -562,7 +562,7 @@ class Login(test_http_auth.Secured):
         self.log_in("", token)
         self.wait_reloaded("#user")
         browser.wait_text(".empty", "Permission needed")
-        self.assertEqual(browser.texts("aside nav a"), ["Overview", "Nodes", "Topics", "Tables", "SQL", "Consumer groups", "Transactions"])
+        self.assertEqual(browser.texts("aside nav a"), ["Overview", "Nodes", "Topics", "Tables", "Schemas", "SQL", "Consumer groups", "Transactions"])
         browser.click("aside a", "Overview")
         browser.wait_text(".stat", "1 of 1")
         self.capture("overview-limited")
