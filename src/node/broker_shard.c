@@ -203,7 +203,7 @@ uint64_t broker_deadline_ns(const struct broker_shard *broker)
         return routing_ns;
     }
     if (broker->backlog.is_behind || !list_is_empty(&broker->tasks.ready) ||
-        broker->bundles.count > 0) {
+        broker->bundles.count > 0 || broker->heartbeats.is_urgent) {
         return broker->now_ns;
     }
     bool has_waiting = hosted_has_work(broker) || broker->needs_poll || broker->replicas.first;

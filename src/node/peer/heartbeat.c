@@ -277,7 +277,7 @@ void heartbeats_update(struct hosted_partition *hosted)
     if (leads && hosted_is_metadata(hosted) &&
         status.committed > broker->heartbeats.metadata_committed) {
         broker->heartbeats.metadata_committed = status.committed;
-        broker->heartbeats.due_ns = broker->now_ns;
+        broker->heartbeats.is_urgent = true;
     }
     hosted->heartbeat.epoch = leads || follows ? epoch : EPOCH_NONE;
     hosted->heartbeat.config_version = (uint32_t)status.config_version;
@@ -477,13 +477,17 @@ static void peer_step(struct broker_shard *broker, struct peer *peer)
 void heartbeats_step(struct broker_shard *broker)
 {
     const struct broker_node *node = broker->node;
-    if (broker->heartbeats.due_ns > broker->now_ns) {
+    bool is_due = broker->heartbeats.due_ns <= broker->now_ns;
+
+    if (!is_due && !broker->heartbeats.is_urgent) {
         return;
     }
-    broker->heartbeats.due_ns = broker->now_ns + node->heartbeat_ns;
-    if (node->dir->shards > 1) {
+    broker->heartbeats.is_urgent = false;
+    if (is_due) {
         /* All shards use the same moments, so that their heartbeats fit into one message. */
-        broker->heartbeats.due_ns -= (broker->now_ns - node->start_ns) % node->heartbeat_ns;
+        uint64_t late_ns =
+            node->dir->shards > 1 ? (broker->now_ns - node->start_ns) % node->heartbeat_ns : 0;
+        broker->heartbeats.due_ns = broker->now_ns + node->heartbeat_ns - late_ns;
     }
     broker->heartbeats.progress = shard_progress(broker->shard);
     hosted_unblock(broker);

@@ -65,6 +65,7 @@ struct hosted_heartbeat {
 /* When a shard sends heartbeats, and to whom. */
 struct shard_heartbeats {
     uint64_t due_ns;
+    bool is_urgent;             /* Send heartbeats now, in addition to those at `due_ns`. */
     uint64_t progress;          /* shard_progress() at the last heartbeat; shows an idle shard. */
     bool may_share_less;        /* A replica has closed, or its members have changed. */
     uint64_t recount_ns;        /* The earliest time to look for heartbeats that can stop. */
