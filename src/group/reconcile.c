@@ -293,6 +293,16 @@ static bool may_still_own(const struct member_request *request, struct bytes set
     return set.count > 0 && (!request->owned.data || count_owned(request->owned, set) > 0);
 }
 
+/* Return whether @request may predate the assignment that @member is applying. Until librdkafka has
+ * begun with its first one, each of its heartbeats has the subscription and no partitions. */
+static bool may_be_stale(const struct membership_member *member,
+                         const struct member_request *request)
+{
+    return member->is_unconfirmed && !member_is_classic(&member->record) &&
+           request->given.epoch != MEMBER_EPOCH_JOIN && request->owned.count == 0 &&
+           (request->given.names.data || request->given.regex.data);
+}
+
 /* Return the part of the target in @record whose topics the member still subscribes to. */
 static struct bytes subscribed_target(const struct member_record *record, struct region *scratch)
 {
@@ -327,7 +337,7 @@ static struct member_record reconcile(const struct membership *group,
     const struct bytes kept = filter(record.assigned, record.target, true, space); /* MBR-3 */
     const struct bytes lost =
         filter(record.assigned, record.target, false, space + member_set_count(kept));
-    if (may_still_own(request, lost)) {
+    if (may_still_own(request, lost) || (lost.count > 0 && may_be_stale(member, request))) {
         record.revoking = MUTANT(member_revokes_all) ? record.assigned : lost;
         record.assigned = !MUTANT(member_revokes_all) ? kept : (struct bytes){0};
         member_start_rebalance(member, request->now_ns);

@@ -236,6 +236,20 @@ TEST(membership, moves_a_partition_after_its_holder_has_given_it_back)
     stop();
 }
 
+/* The heartbeat of `a` crosses the response that gives it the partitions (MBR-1). */
+TEST(membership, waits_for_a_member_that_has_not_applied_its_first_assignment)
+{
+    struct client *a = start(GROUP_KIND_CONSUMER, 1, 2);
+    struct client *b = a + 1;
+
+    CHECK(beat(a) == GROUP_OK && a->owned == 3);
+    CHECK(beat(b) == GROUP_OK && b->owned == 0);
+    CHECK_INT(beat_as(&(struct client){.id = a->id, .epoch = a->epoch}, true), GROUP_OK);
+    CHECK(beat(b) == GROUP_OK && b->owned == 0);
+    CHECK_INT(settle(2), 3);
+    stop();
+}
+
 TEST(membership, revokes_only_what_a_new_member_receives)
 {
     for (uint32_t partitions = 1; partitions <= 10; partitions++) {
