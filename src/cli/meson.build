@@ -61,7 +61,8 @@ static_dep = []
 if is_static
   static_dep = declare_dependency(sources: 'static_start.c', link_args: ['-static-pie', '-Wl,--gc-sections'])
 endif
-program_pyralog = executable('pyralog', 'pyralog.c', dependencies: [cli_dep, static_dep], install: true)
+program_pyralog = executable('pyralog', 'pyralog.c', dependencies: [cli_dep, static_dep], install: true,
+  link_depends: protobuf_parser) # The program loads it on demand, so it must be built too.
 program_load = executable('pyralog-load', load_main, dependencies: [load_dep, static_dep], install: true)
 program_sim = executable('pyralog-sim', sim_runner_main, dependencies: sim_runner_dep, install: true)
 alias_target('simulator', program_sim)
