@@ -366,11 +366,14 @@ void kafka_fuzzer_on_log(void *ctx, int32_t number, const char *event, const cha
 {
     const struct kafka_fuzzer *fuzzer = ctx;
     /* The reasons of docs/reference/kafka-apis.md that apply to well-formed requests. */
+    /* Without memory for its message, a node that is stopping gives the status NOT_LEADER alone. */
+    bool is_from_fault =
+        strstr(text, "memory") || strstr(text, "stopping") || strstr(text, "not the leader");
     bool is_expected = strstr(text, "acks=0") || strstr(text, "SASL") ||
                        strstr(text, "has not loaded the cluster metadata") ||
                        strstr(text, "not formed yet") || strstr(text, "newer connection") ||
                        strstr(text, "not in contact with the controller") ||
-                       (fuzzer->has_faults && (strstr(text, "memory") || strstr(text, "stopping")));
+                       (fuzzer->has_faults && is_from_fault);
     if (strcmp(event, "client_rejected") == 0 && !is_expected) {
         (void)fprintf(stderr, "# node %d closed a connection: %s\n", number + 1, text);
         abort();
