@@ -183,6 +183,8 @@ def run_on_pyralog(suite, report, options, settings, scratch):
         try:
             suite(target, report)
         finally:
+            for node in cluster.nodes.values() if report.has_failed else ():
+                save_log(f"{Path(sys.argv[0]).stem}-node{node.number}", node.log.read_text(errors="replace"))
             with report.case(f"all {options.nodes} nodes are still running"):
                 for node in cluster.nodes.values():
                     node.must_run()
