@@ -20,6 +20,7 @@ struct placed_node {
     int32_t rack;     /* Index of the first node of the same rack. */
     int32_t partners; /* Number of other nodes that are in some replica set with this node. */
     struct cluster_load load;
+    uint32_t newly_led;     /* The partitions of this placement whose preferred leader it is. */
     uint32_t copyset_first; /* Head of the list of copysets (replica sets) with this node. */
 };
 
@@ -355,8 +356,14 @@ static int32_t least_loaded(const struct placement *placement, struct prng *prng
     return (int32_t)((is_lacking ? emptiest : idlest) - placement->nodes);
 }
 
-/* Shuffle @choice, then move the node with the fewest preferred leaderships to the front. The node
- * @first wins a tie. */
+/* A topic's own leaders come first. If only the totals counted, a node that leads little, such as a
+ * new one, would take all the traffic of the next topic. */
+static uint64_t leader_cost(const struct placed_node *node)
+{
+    return (uint64_t)node->newly_led << 32 | node->load.preferred;
+}
+
+/* Shuffle @choice, then move the best leader to the front. The node @first wins a tie. */
 static void order_replicas(const struct placement *placement,
                            struct prng *prng,
                            int32_t first,
@@ -370,8 +377,8 @@ static void order_replicas(const struct placement *placement,
     }
     for (int32_t position = 1; position < choice->count; position++) {
         int32_t node = choice->nodes[position];
-        uint32_t led = placement->nodes[node].load.preferred;
-        uint32_t least = placement->nodes[choice->nodes[0]].load.preferred;
+        uint64_t led = leader_cost(&placement->nodes[node]);
+        uint64_t least = leader_cost(&placement->nodes[choice->nodes[0]]);
         if (led < least || (led == least && node == first)) {
             choice->nodes[position] = choice->nodes[0];
             choice->nodes[0] = node;
@@ -397,6 +404,7 @@ enum pyr_err placement_choose(struct placement *placement,
     struct choice choice = choose_copyset(placement, prng, first);
     order_replicas(placement, prng, first, &choice);
     placement->nodes[choice.nodes[0]].load.preferred++;
+    placement->nodes[choice.nodes[0]].newly_led++;
     for (int32_t position = 0; position < choice.count; position++) {
         struct placed_node *node = &placement->nodes[choice.nodes[position]];
         node->load.replicas++;

@@ -116,6 +116,20 @@ TEST(placement, balances_replicas_and_leaders)
     }
 }
 
+TEST(placement, spreads_a_topic_although_one_node_leads_nothing)
+{
+    struct plan plan;
+
+    make_plan(&plan, 0, 0, 3);
+    for (int32_t id = 1; id <= 3; id++) {
+        const struct cluster_load load = {.replicas = 20, .preferred = id == 1 ? 0 : 10};
+        placement_add_node(plan.placement, (struct node_id){id}, "", load);
+    }
+    place(&plan, 7, 0, 0);
+    CHECK(plan.led[1] == 3 && plan.led[2] == 2 && plan.led[3] == 2);
+    free_plan(&plan);
+}
+
 /* A topic with a few partitions for each node is the common case, and every one of them counts. */
 TEST(placement, spreads_a_small_topic_exactly)
 {
