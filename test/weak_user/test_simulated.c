@@ -41,7 +41,7 @@ static const char creates_state[] =
 static const char never_succeeds[] =
     " LeaveGroup DeleteGroups OffsetDelete EndTxn DescribeTransactions ConsumerGroupDescribe "
     "ShareGroupDescribe ShareAcknowledge DeleteShareGroupOffsets txn_describe txn_force_abort "
-    "txn_delete group_delete raise_token SaslHandshake SaslAuthenticate login ";
+    "txn_delete group_delete raise_token schema_lookup SaslHandshake SaslAuthenticate login ";
 
 struct site site = {.patience_ns = NS_PER_S};
 
