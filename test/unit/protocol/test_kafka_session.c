@@ -117,6 +117,12 @@ bool session_has_quota(const struct session *session, enum quota_type type)
     return false;
 }
 
+bool session_admit_connection(struct session *session)
+{
+    (void)session;
+    return true;
+}
+
 void session_charge(struct session *session, enum quota_type type, uint64_t amount)
 {
     (void)session;
