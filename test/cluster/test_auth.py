@@ -216,10 +216,10 @@ class WithTls(Case):
         """auth: many connections together get only their user's byte quotas, for native and Kafka writes and for reads"""
         batch, count, rate = wire.batch_of([bytes(20_000)]), 20, 160_000
 
-        def produce(client, log):
+        def produce(client):
             client.call("PRODUCE", batch, log=log, acks=2, timeout_ms=30000, token=-1, expected_end=-1)
 
-        def fetch(client, log):
+        def fetch(client):
             while not client.call("FETCH", log=log, bytes_max=1, level=1)[1]:
                 pass
 
@@ -234,14 +234,21 @@ class WithTls(Case):
             ask_kafka(connection, 36, 0, struct.pack(">i", len(plain)) + plain)
             return connection, 0, 3, struct.pack(">hhiih4siii", -1, -1, 30000, 1, 4, b"many", 1, 0, len(batch)) + batch
 
-        self.add(*credentials("fox"), allow("fox", WRITE, TOPIC, "many"), allow("fox", READ, TOPIC, "many"),
-                 *({"kind": QUOTA, "user": "fox", "type": kind, "number": rate} for kind in (0, 1)), topic="many")
-        writes = [(produce, *self.open_log("fox", "many")) if number % 2 else (ask_kafka, *open_kafka()) for number in range(count)]
-        for calls in writes, [(fetch, *self.open_log("fox", "many")) for _ in range(count)]:
+        def open_native(client_count):
+            return wire.connect_many(client_count, lambda: self.open_log("fox", "many")[0])
+
+        def check_throttled(calls):
             start = time.monotonic()
             with ThreadPoolExecutor(count) as pool:
                 list(pool.map(lambda call: call[0](*call[1:]), calls))
             self.assertGreater(time.monotonic() - start, (count - 1) * len(batch) / rate - 1)
+
+        self.add(*credentials("fox"), allow("fox", WRITE, TOPIC, "many"), allow("fox", READ, TOPIC, "many"),
+                 *({"kind": QUOTA, "user": "fox", "type": kind, "number": rate} for kind in (0, 1)), topic="many")
+        log = self.open_log("fox", "many")[1]
+        kafka_writes = [(ask_kafka, *open_kafka()) for _ in range(count // 2)]
+        check_throttled(kafka_writes + [(produce, client) for client in open_native(count // 2)])
+        check_throttled([(fetch, client) for client in open_native(count)])
         self.assertEqual(len(self.succeeds(*self.kcat("admin", "PLAIN", "-C", "-e", "-t", "many", "-f", "%o ")).split()), count)
 
     def test_waiting_fetch(self):

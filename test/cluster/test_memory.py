@@ -264,11 +264,8 @@ class Memory(unittest.TestCase):
         self.cluster.type("produce", "orders", lines="".join(f"{os.urandom(250000).hex()}\n" for _ in range(40)))
         self.assertIn("full", self.cluster.type("produce", "-K=", "keys", lines="".join(f"{n:0500}=v\n" for n in range(40000))).stderr)
 
-        clients = []
-        for _ in range(200):
-            clients.append(self.enterContext(wire.Client(str(self.node.client), 60, context=self.cluster.security.context)))
-            for client in clients[len(clients) % 10::10]:
-                client.socket.sendall(bytes(4))  # A keepalive.
+        address, context = str(self.node.client), self.cluster.security.context
+        clients = wire.connect_many(200, lambda: self.enterContext(wire.Client(address, 60, context=context)))
         fetch = wire.encode("FETCH", {"log": clients[0].partition("orders", 0)["log"], "offset": 0, "bytes_max": 8 * MIB})
         self.cluster.pause(1)  # The node finds all requests at once, however slow this test is.
         for client in clients:

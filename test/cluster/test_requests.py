@@ -117,7 +117,7 @@ class Requests(unittest.TestCase):
         self.client.socket.sendall(read * count + write)
         order = []
         while len(order) <= count:
-            self.client.socket.sendall(bytes(4))  # A keepalive, because a slow machine takes longer than the idle timeout.
+            self.client.keep_alive()
             if size := int.from_bytes(rest := self.client.receive(4), "little"):
                 order.append(wire.HEADER.unpack_from(rest + self.client.receive(size))[6])
         self.assertLess(order.index(2), count)

@@ -263,6 +263,7 @@ class Client:
         if context:
             self.socket = context.wrap_socket(self.socket, server_hostname=host)
         self.correlation, self.version = 0, 1
+        self.keepalive_time = time.monotonic()
         self.shard_key = 0  # Must be set to reach a log on a node that has several shards.
         self.hello, _ = self.call("CLIENT_HELLO", version_min=1, version_max=version_max or TABLES.version,
                                   client="wire.py")
@@ -276,6 +277,12 @@ class Client:
 
     def close(self):
         self.socket.close()
+
+    def keep_alive(self):
+        """Send a keepalive, at most once a second. A node closes a connection that has been silent for five."""
+        if time.monotonic() - self.keepalive_time > 1:
+            self.keepalive_time = time.monotonic()
+            self.socket.sendall(bytes(4))
 
     def receive(self, count):
         data = bytearray()
@@ -324,6 +331,16 @@ class Client:
             if row["number"] == number:
                 return row
         raise WireError(f"topic '{topic}' has no partition {number} yet", "PYR_ERR_NOT_FOUND", found)
+
+
+def connect_many(count, connect):
+    """Return @count clients from @connect(). On a busy machine, that can take longer than a node lets the first ones be silent."""
+    clients = []
+    for _ in range(count):
+        clients.append(connect())
+        for client in clients:
+            client.keep_alive()
+    return clients
 
 
 # -- Command line --
