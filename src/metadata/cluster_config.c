@@ -441,8 +441,8 @@ static enum pyr_err apply_cluster_change(const struct metadata_image *meta,
     struct strbuf text = strbuf_of(setting->value, sizeof setting->value);
     strbuf_put(&text, topic_config_text(change->value).text);
     if (key == CLUSTER_CONFIG_MIGRATION_POLICY) { /* Kafka ignores the case of this one. */
-        for (char *letter = setting->value; *letter; letter++) {
-            *letter = *letter >= 'A' && *letter <= 'Z' ? (char)(*letter - 'A' + 'a') : *letter;
+        for (char *at = setting->value; *at; at++) {
+            *at = *at >= 'A' && *at <= 'Z' ? (char)(*at - 'A' + 'a') : *at;
         }
     }
     if (parse_into(config, key, setting, reterr) != PYR_OK) {
