@@ -363,10 +363,13 @@ static void start_election(struct kafka_call *call,
                            const struct view_partition *partition,
                            struct kafka_elect_leaders_response_partition *row)
 {
-    struct view_leader leader = view_leader(partition);
+    const struct metadata_view *view = service_metadata(call->broker);
+    struct node_id leader = view_leader(partition).node;
+    /* As in a Metadata response, a node that has just stopped is not the leader any more. */
+    bool has_leader = view_node_is_serving(view, leader);
     bool is_unclean = call->request.elect_leaders.election_type == ELECTION_UNCLEAN;
 
-    if (is_unclean ? leader.node.value != 0 : node_id_equal(leader.node, partition->replicas[0])) {
+    if (has_leader && (is_unclean || node_id_equal(leader, partition->replicas[0]))) {
         kafka_reject(KAFKA_OUTCOME(row), KAFKA_ELECTION_NOT_NEEDED,
                      is_unclean ? "the partition has a leader"
                                 : "the preferred replica already leads");
@@ -374,7 +377,7 @@ static void start_election(struct kafka_call *call,
         kafka_reject(
             KAFKA_OUTCOME(row), KAFKA_ELIGIBLE_LEADERS_NOT_AVAILABLE,
             "too few replicas are up to elect a leader; 'pyralog why' explains the options");
-    } else if (!view_node_is_alive(service_metadata(call->broker), partition->replicas[0])) {
+    } else if (!view_node_is_serving(view, partition->replicas[0])) {
         kafka_reject(KAFKA_OUTCOME(row), KAFKA_PREFERRED_LEADER_NOT_AVAILABLE,
                      "the node of the preferred replica is down");
     } else {
