@@ -197,6 +197,35 @@ TEST(kafka_admin, elects_the_preferred_leader)
     cluster_sim_destroy(cluster);
 }
 
+static bool is_serving(struct cluster_sim *cluster, struct node_id node)
+{
+    return view_node_is_serving(service_metadata(cluster_sim_broker(cluster, 3, 0)), node);
+}
+
+TEST(kafka_admin, a_stopped_node_is_not_a_leader_to_keep)
+{
+    struct cluster_sim *cluster = start_cluster();
+    struct kafka_topic_partitions topic = {.name = ask_text(ASK_TOPIC),
+                                           .partition_indexes = (const int32_t[]){0},
+                                           .partition_indexes_count = 1};
+    union kafka_request request = {.elect_leaders = {.topic_partitions = &topic,
+                                                     .topic_partitions_count = 1,
+                                                     .timeout_ms = TIMEOUT_MS}};
+    struct node_id leader = view_leader(partition_of(cluster)).node;
+
+    CHECK_INT(leader.value, 1);
+    cluster_sim_crash(cluster, 1); /* The follower, which cannot take over then. */
+    cluster_sim_stop(cluster, 0);
+    for (int turn = 0; is_serving(cluster, leader); turn++) {
+        CHECK(turn < TIMEOUT_MS);
+        cluster_sim_run(cluster, NS_PER_MS);
+    }
+    expect(cluster, 3, KAFKA_API_ElectLeaders, &request, "error 80");
+    request.elect_leaders.election_type = 1; /* Unclean. */
+    expect(cluster, 3, KAFKA_API_ElectLeaders, &request, "error 83");
+    cluster_sim_destroy(cluster);
+}
+
 TEST(kafka_admin, alters_configurations_incrementally)
 {
     static const struct {
