@@ -442,7 +442,7 @@ static enum pyr_err apply_cluster_change(const struct metadata_image *meta,
     strbuf_put(&text, topic_config_text(change->value).text);
     if (key == CLUSTER_CONFIG_MIGRATION_POLICY) { /* Kafka ignores the case of this one. */
         for (char *at = setting->value; *at; at++) {
-            *at = *at >= 'A' && *at <= 'Z' ? (char)(*at - 'A' + 'a') : *at;
+            *at = (char)(*at >= 'A' && *at <= 'Z' ? *at - 'A' + 'a' : *at);
         }
     }
     if (parse_into(config, key, setting, reterr) != PYR_OK) {

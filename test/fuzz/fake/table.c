@@ -44,8 +44,8 @@ static void remove_row(size_t index)
 {
     struct fake_row *row = &table.rows[index];
 
-    free((void *)(uintptr_t)row->key.data);
-    free((void *)(uintptr_t)row->value.data);
+    free(bytes_unconst(row->key.data));
+    free(bytes_unconst(row->value.data));
     table.count--;
     memmove(row, row + 1, (table.count - index) * sizeof *row);
 }
