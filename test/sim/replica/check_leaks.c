@@ -11,8 +11,9 @@
 #include "partition/shard/internal.h"
 #include "sim/replica/internal.h"
 
-/* Allocation limits. An idle node has 21 to 23 of its own; the other figures are exact. */
-enum { PIECES_NODE = 32, PIECES_LOG = 16, PIECES_SEGMENT = 4, PIECES_CHUNK = 2 };
+/* Allocation limits. An idle node has about 25 of its own. A log has up to 19, because it keeps
+ * each array that it has needed once, such as that of the segments from before a reset. */
+enum { PIECES_NODE = 32, PIECES_LOG = 19, PIECES_SEGMENT = 4, PIECES_CHUNK = 2 };
 
 /* Return a description of the unfinished work of @replica, or NULL. */
 static const char *member_missing(const struct replica *replica)
