@@ -109,7 +109,8 @@ TEST(placement, balances_replicas_and_leaders)
             struct plan plan;
             make_plan(&plan, nodes[index], 0, replicas);
             place(&plan, 500, 0, 0);
-            check_even(plan.hosted, nodes[index], 2);
+            /* A node is preferred for its lack of replicas only when it is three behind. */
+            check_even(plan.hosted, nodes[index], 3);
             check_even(plan.led, nodes[index], 2);
             free_plan(&plan);
         }
