@@ -372,10 +372,14 @@ enum pyr_err transaction_describe(struct client *client,
 
     enum pyr_err err =
         call_coordinator(client, WIRE_TXN_DESCRIBE, bytes_of_text(id), &call, reterr);
+    if (err == PYR_OK && found->row_count == 0) {
+        err = PYR_ERR_NOT_FOUND;
+        (void)err_set(reterr, err, "the coordinator did not describe '%.128s'", id);
+    }
     if (err == PYR_OK) {
         err = api_fetch_metadata(client, NULL, &metadata, reterr);
     }
-    if (err == PYR_OK && found->row_count > 0) {
+    if (err == PYR_OK) {
         put_description(out, is_json, found->rows, &metadata.response.as.metadata_response);
     }
     client_call_release(client, &metadata);
