@@ -96,8 +96,9 @@ static bool on_fetched(struct fuzz_txns *txns, struct fuzz_txn_consumer *consume
     const struct sim_txn_request *request = &consumer->client->request;
     const struct sim_txn_response *read = &consumer->client->response;
     bool has_advanced = read->offset > request->offset;
-    /* A fetch does not wait for the object store beyond its timeout. */
-    bool may_be_empty = txns->fuzz->tier && request->log < SIM_TXN_COMPACTED;
+    /* A fetch does not wait for the object store, or for memory, beyond its timeout. */
+    bool may_be_empty =
+        (txns->fuzz->tier && request->log < SIM_TXN_COMPACTED) || txns->fuzz->memory.is_shrunk;
     if (read->stable > read->high_watermark ||
         (has_advanced ? read->offset > read->stable
                       : read->offset < read->stable && !may_be_empty)) {
