@@ -293,8 +293,8 @@ static bool may_still_own(const struct member_request *request, struct bytes set
     return set.count > 0 && (!request->owned.data || count_owned(request->owned, set) > 0);
 }
 
-/* Return whether @request may predate the assignment that @member is applying. Until librdkafka has
- * begun with its first one, each of its heartbeats has the subscription and no partitions. */
+/* Return whether @request may predate the assignment that @member is applying. Until librdkafka
+ * starts to apply its first assignment, its heartbeats have the subscription and no partitions. */
 static bool may_be_stale(const struct membership_member *member,
                          const struct member_request *request)
 {

@@ -484,7 +484,7 @@ static int64_t value_in_effect(const struct controller_ctx *ctx,
                                               : otherwise);
 }
 
-/* Refuse bounds that no value could satisfy. */
+/* Refuse a minimum session timeout that is above the maximum. */
 static enum pyr_err check_bounds(const struct controller_ctx *ctx,
                                  const struct cluster_config *config,
                                  struct pyr_error *reterr)

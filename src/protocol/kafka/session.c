@@ -93,7 +93,7 @@ static void disconnect(struct kafka_session *session)
     const char *reason = session->reason ? session->reason : "the node is out of memory";
 
     if (session->is_refused) {
-        reason = "the address exceeds its connection_creation_rate";
+        reason = "the client's IP address exceeds its connection_creation_rate quota";
     }
     mute(session);
     session->host->disconnect(session->connection, reason);
