@@ -20,6 +20,7 @@
 enum {
     GRACE_MS = 2000, /* For a worker to start, or to report its statement and exit. */
     WORKER_POLL_MS = 50,
+    SLOT_COUNT = WORKER_KIND_COUNT * HTTP_WORKERS_MAX,
 };
 
 /* The memory of a worker, including what it needs to start and what its relay needs. */
@@ -112,12 +113,15 @@ static bool take_slot(struct worker *worker)
     (void)pthread_mutex_lock(&api->lock);
     worker->slot = choose_slot(api->worker_slots[worker->call->kind], worker->account);
     if (worker->slot) {
-        *worker->slot = (struct worker_slot){worker, worker->account};
+        *worker->slot = (struct worker_slot){.worker = worker,
+                                             .account = worker->account,
+                                             .taken_ns = kernel_now_mono_ns(NULL)};
     }
     (void)pthread_mutex_unlock(&api->lock);
     return worker->slot != NULL;
 }
 
+/* The caller must hold the lock. */
 static void set_charge(struct worker *worker, uint64_t bytes)
 {
     struct io *io = worker->api->io;
@@ -128,6 +132,9 @@ static void set_charge(struct worker *worker, uint64_t bytes)
         budget_name_account(io, worker->account, bytes_of_text(worker->user));
         budget_count_external(io, MEMORY_EXTERNAL_PROCESSES, change);
         worker->charged_bytes = bytes;
+    }
+    if (worker->slot && worker->slot->worker == worker) {
+        worker->slot->bytes = bytes;
     }
 }
 
@@ -171,10 +178,54 @@ static enum pyr_err admit_worker(struct worker *worker, struct pyr_error *reterr
     return PYR_OK;
 }
 
+/* Return the slot @index, counting the slots of all kinds. */
+static const struct worker_slot *slot_at(const struct http_api *api, size_t index)
+{
+    return &api->worker_slots[index / HTTP_WORKERS_MAX][index % HTTP_WORKERS_MAX];
+}
+
+static uint64_t sum_worker_bytes(const struct http_api *api, uint32_t account)
+{
+    uint64_t bytes = 0;
+
+    for (size_t index = 0; index < SLOT_COUNT; index++) {
+        const struct worker_slot *slot = slot_at(api, index);
+        bytes += slot->account == account ? slot->bytes : 0;
+    }
+    return bytes;
+}
+
+static bool is_over_share(const struct http_api *api, const struct worker_slot *slot)
+{
+    return slot->bytes > 0 && budget_excess(api->io, slot->account, MEMORY_WORKERS) > 0;
+}
+
+/* Return whether the worker in @slot must give up its memory now. A sudden shortage puts several
+ * accounts over their shares at once, although the memory of one worker may end it. The caller must
+ * hold the lock. */
+static bool must_give_way(const struct http_api *api, const struct worker_slot *slot)
+{
+    if (!is_over_share(api, slot)) {
+        return false;
+    }
+    uint64_t own_bytes = sum_worker_bytes(api, slot->account);
+    for (size_t index = 0; index < SLOT_COUNT; index++) {
+        const struct worker_slot *other = slot_at(api, index);
+        if (other->account == slot->account || !is_over_share(api, other)) {
+            continue;
+        }
+        uint64_t bytes = sum_worker_bytes(api, other->account);
+        if (bytes > own_bytes || (bytes == own_bytes && other->taken_ns < slot->taken_ns)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static void release_worker(struct worker *worker)
 {
-    set_charge(worker, 0);
     (void)pthread_mutex_lock(&worker->api->lock);
+    set_charge(worker, 0);
     if (worker->slot && worker->slot->worker == worker) {
         worker->slot->worker = NULL;
     }
@@ -320,8 +371,7 @@ static enum worker_end check_worker(struct worker *worker)
     (void)pthread_mutex_lock(&api->lock);
     if (api->is_stopping) {
         end = WORKER_TIMED_OUT;
-    } else if (worker->slot->worker != worker ||
-               budget_excess(api->io, worker->account, MEMORY_WORKERS) > 0) {
+    } else if (worker->slot->worker != worker || must_give_way(api, worker->slot)) {
         end = WORKER_DISPLACED;
         set_charge(worker, 0); /* At once, so that the user's other workers survive. */
     }

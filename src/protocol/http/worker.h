@@ -11,7 +11,8 @@
  * result. Both run the same executable, even if an upgrade has replaced its file.
  *
  * All the memory that a worker may use counts against the budget and the caller's account while it
- * runs. When memory or slots run out, the account that has the most loses a worker.
+ * runs. When memory or slots run out, the account that has the most loses a worker. If accounts
+ * have equal memory, the oldest worker is stopped, so that a short job can finish.
  */
 #pragma once
 
@@ -30,6 +31,8 @@ enum { WORKER_RELAY_FD = 3, WORKER_SERVICE_FD, WORKER_FD_END };
 struct worker_slot {
     const void *worker; /* NULL if the slot is free. */
     uint32_t account;
+    uint64_t taken_ns;
+    uint64_t bytes; /* What `account` is charged for the worker. */
 };
 
 struct worker_header {
