@@ -17,6 +17,7 @@ import harness
 from test_http_api import check_response
 
 NUMBERS = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)"
+ENDLESS = NUMBERS + " SELECT max(i) FROM n"
 # One function call that takes hours, and that SQLite cannot interrupt.
 STUCK = "SELECT instr(hex(zeroblob(8000000)), hex(zeroblob(4000000)) || 'secret')"
 
@@ -54,12 +55,12 @@ class Statements(unittest.TestCase):
                     found.append(int(path.parent.name))
         return found
 
-    def start_frozen(self, count, **options):
+    def start_frozen(self, count, statement=STUCK, **options):
         """Start @count statements, one after another, and stop their workers so that they take no CPU time."""
         connections = []
         for _ in range(count):
             before = set(self.workers())
-            connections.append(self.start(STUCK, **options))
+            connections.append(self.start(statement, **options))
             os.kill(harness.wait_for("a worker", lambda before=before: set(self.workers()) - before).pop(), signal.SIGSTOP)
         return connections
 
@@ -101,7 +102,7 @@ class SqlOverHttp(Statements):
     def test_cancel(self):
         """sql: statements that time out or are canceled end and are logged, even if SQLite cannot interrupt them"""
         for node in self.cluster.nodes:
-            self.assertIn("limit of 200 ms", self.sql(NUMBERS + " SELECT max(i) FROM n", 504, timeout_ms=200, node=node))
+            self.assertIn("limit of 200 ms", self.sql(ENDLESS, 504, timeout_ms=200, node=node))
         self.assertEqual(self.logged("max(i)", runs=2)["failures"], 2)
         self.sql(STUCK, 504, timeout_ms=200)
         self.assertEqual((self.logged("instr")["failures"], self.workers()), (1, []))
@@ -190,10 +191,12 @@ class SmallNode(Statements):
         self.ok("produce", "-K=", "events", lines="".join(f"{n}={os.urandom(5000).hex()}\n" for n in range(3000)))
         self.assertEqual(self.sql("SELECT sum(length(value)) FROM events")["rows"], [[30000000]])
         self.assertRegex(self.sql("SELECT length(hex(zeroblob(9000000)))", 413), r"use 1?\d MiB of memory")
+        # This user has the largest and oldest worker, but less in all. A shortage puts it over its share too.
+        bystanders = self.start_frozen(1, ENDLESS, source="127.0.0.4")
         connections = []
         while True:
             before = set(self.workers())
-            connection = self.start(NUMBERS + " SELECT max(i) FROM n")
+            connection = self.start(ENDLESS)
             started = harness.wait_for("a worker or a refusal", lambda before=before, connection=connection: (
                 set(self.workers()) - before or select.select([connection.sock], [], [], 0)[0]))
             if connection.sock in started:
@@ -204,5 +207,5 @@ class SmallNode(Statements):
         self.sql("SELECT 1", source="127.0.0.2")
         # One more worker may just fit beside the first user's, but two do not.
         for source in ("127.0.0.2", "127.0.0.3"):
-            self.start(NUMBERS + " SELECT max(i) FROM n", source=source)
-        self.check_displaced(connections)
+            self.start(ENDLESS, source=source)
+        self.check_displaced(bystanders + connections)
