@@ -288,9 +288,9 @@ class Memory(unittest.TestCase):
         self.assertEqual(done.returncode, 0, done.stdout + self.cluster.log_tail())
         print("\n".join([line for line in done.stdout.splitlines() if "slowest" in line][-1:]))
 
-    def attack(self, case):
+    def attack(self, case, limit_bytes=64 * MIB):
         """Let the weak user of test/weak_user loose, and return what the node has reported meanwhile."""
-        self.start(64 * MIB, is_secure=True)
+        self.start(limit_bytes, is_secure=True)
         self.run_weak_user(case)
         return self.ledger.reports
 
@@ -315,7 +315,8 @@ class Memory(unittest.TestCase):
 
     def test_weak_user_with_tables_and_http(self):
         """memory: the same for a user that fills tables, creates topics, and repeats every HTTP request and SQL"""
-        self.attack("admin_sets_up")
+        # With its state full, a node of 64 MiB fits a worker for each of two users by less than 1 MiB, and sometimes not at all.
+        self.attack("admin_sets_up", 80 * MIB)
         weak, good = weak_http.User(self.node, "weak"), weak_http.User(self.node, "good")
         self.assertFalse(weak_http.flood(weak, 2))
         self.run_weak_user("attack_with_tables")
