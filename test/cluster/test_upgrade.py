@@ -122,6 +122,24 @@ class Upgrade(Case):
         self.check_backup_update(last_run=1)
 
 
+class UpgradeWithSchemas(Case):
+    ARCHIVE = "node-0.3.0.tar.gz"
+
+    def check_content(self):
+        super().check_content()
+        self.assertEqual(self.type("consume", "payments"), "paid\n")
+        self.assertEqual(self.type("consume", "refunds"), '{"cents":250}\n')
+
+    def test_data_directory(self):
+        """upgrade: a node recovers the data directory that version 0.3.0 left in a crash"""
+        self.assertTrue(is_only_in_wal(self.directory / "data"))
+        self.check_data_directory()
+
+    def test_backup(self):
+        """upgrade: a backup of version 0.3.0 is restored"""
+        self.check_backup()
+
+
 class SecondUpgrade(Case):
     """Version 0.2.0 has upgraded these files, which still hold records and data files of the version before it."""
 

@@ -49,6 +49,14 @@ def transact(cluster):
             end()
 
 
+def register_schema(cluster, run):
+    schema = cluster.directory / "refund.avsc"
+    schema.write_text(json.dumps({"type": "record", "name": "Refund", "fields": [{"name": "cents", "type": "long"}]}))
+    run("topic", "create", "refunds")
+    run("schema", "register", "refunds-value", schema)
+    run("produce", "--value-schema=latest", "refunds", lines='{"cents":250}\n')
+
+
 def main(archive):
     with harness.Cluster(1, test_upgrade.SETTINGS) as cluster:
         def run(*words, lines=""):
@@ -59,6 +67,7 @@ def main(archive):
         fill(cluster, run)
         run("topic", "create", "payments")
         transact(cluster)
+        register_schema(cluster, run)
         run("user", "create", "alice", f"--new-password-file={test_upgrade.write_password(cluster.directory)}")
         run("user", "quota", "alice", "--produce-bytes=1MiB")
         run("acl", "add", "alice", "--operation=read", "--topic=orders")
