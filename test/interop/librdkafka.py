@@ -35,8 +35,9 @@ QUICK = ("0038",)
 # The tests mostly wait for timers, so many can run at once. The longest start first.
 PARALLEL_COUNT = 16
 LONGEST = ("u_multiple", "0018", "0026", "0033", "0041", "0076", "0077", "0091", "0094", "0102", "0122")
-# These tests measure time, or expect two members to join within a moment. librdkafka_timing.py runs them.
-TIMING = ("0001", "0055", "0075", "0127", "DescribeConsumerGroups", "l_unsubscribe")
+# These tests measure time, or expect a timer to fire or two members to join within a moment, so each runs alone.
+# librdkafka_timing.py runs them with the classic protocol.
+TIMING = ("0001", "0055", "0060", "0075", "0127", "DescribeConsumerGroups", "l_unsubscribe")
 # These tests need a cluster with logins. librdkafka_secure.py runs them.
 SECURE = ("Acls", "authorized_ops", "Scram", "0135", "0142")
 # librdkafka_share.py runs these.
@@ -143,6 +144,10 @@ def run_test(source, target, scenario, suite, name, title):
     return failure[0] if failure else f"exit status {status}\n{interop.tail(output)}", seconds
 
 
+def measures_time(name):
+    return any(text in name for text in TIMING)
+
+
 def is_ordinary(name):
     return not any(text in name for text in TIMING + SECURE + SHARE)
 
@@ -155,11 +160,14 @@ def run(target, report, scenario="default", selects=is_ordinary, parallel_count=
         write_kafka_topics(target)
     prepare(source, target)
     tests = {name: title for name, title in list_tests(source, scenario).items() if selects(name)}
+    names = list(report.without_exceptions(suite, tests))
     with concurrent.futures.ThreadPoolExecutor(parallel_count) as pool:
         futures = {pool.submit(run_test, source, target, scenario, suite, name, tests[name]): name
-                   for name in report.without_exceptions(suite, tests)}
+                   for name in names if not measures_time(name)}
         for future in concurrent.futures.as_completed(futures):
             report.result(futures[future], *future.result())
+    for name in filter(measures_time, names):
+        report.result(name, *run_test(source, target, scenario, suite, name, tests[name]))
 
 
 if __name__ == "__main__":

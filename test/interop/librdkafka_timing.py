@@ -5,6 +5,5 @@ import interop
 import librdkafka
 
 if __name__ == "__main__":
-    interop.main(lambda target, report: librdkafka.run(target, report, selects=lambda name: any(
-        text in name for text in librdkafka.TIMING), parallel_count=1), librdkafka.install,
+    interop.main(lambda target, report: librdkafka.run(target, report, selects=librdkafka.measures_time), librdkafka.install,
                  settings={"kafka.default_partitions": 4})
