@@ -34,10 +34,10 @@ TITLES = {"0045_subscribe_update_topic_remove": "do_test_topic_remove:",
 QUICK = ("0038",)
 # The tests mostly wait for timers, so many can run at once. The longest start first.
 PARALLEL_COUNT = 16
-LONGEST = ("u_multiple", "0018", "0026", "0033", "0041", "0076", "0077", "0091", "0094", "0102", "0122")
-# These tests measure time, or expect a timer to fire or two members to join within a moment, so each runs alone.
+LONGEST = ("u_multiple", "0018", "0041", "0076", "0077", "0091", "0094", "0102", "0122")
+# Each of these tests runs alone. They measure time, or have a race that they lose if a timer, a response or another member is late.
 # librdkafka_timing.py runs them with the classic protocol.
-TIMING = ("0001", "0055", "0060", "0075", "0127", "DescribeConsumerGroups", "l_unsubscribe")
+TIMING = ("0001", "0026", "0033", "0055", "0060", "0075", "0127", "DescribeConsumerGroups", "l_unsubscribe")
 # These tests need a cluster with logins. librdkafka_secure.py runs them.
 SECURE = ("Acls", "authorized_ops", "Scram", "0135", "0142")
 # librdkafka_share.py runs these.
@@ -171,4 +171,5 @@ def run(target, report, scenario="default", selects=is_ordinary, parallel_count=
 
 
 if __name__ == "__main__":
-    interop.main(run, install, settings=SETTINGS)
+    # This is Kafka's default. Tests such as 0102 expect that two consumers which start together join in one rebalance.
+    interop.main(run, install, settings=SETTINGS | {"groups.classic_delay_ms": 3000})
