@@ -60,6 +60,10 @@ def resources(node):
             "disk (MiB)": shutil.disk_usage(node.data).used // MIB}
 
 
+def quarter_medians(values):
+    return [statistics.median_low(values[len(values) * part // 4:len(values) * (part + 1) // 4] or values) for part in range(4)]
+
+
 class OrdinaryLife(unittest.TestCase):
     def setUp(self):
         if MEMORY_BYTES:  # Files in a tmpfs would count as the nodes' memory.
@@ -105,16 +109,15 @@ class OrdinaryLife(unittest.TestCase):
 
     def run_without_faults(self):
         samples, end = collections.defaultdict(list), time.monotonic() + SECONDS
-        while time.monotonic() < end:
-            self.check_workloads()
+        while time.monotonic() < end and not any(workload.failure for workload in self.running):
             for node in self.cluster.nodes.values():
                 for name, value in resources(node).items():
                     samples[name, node.number].append(value)
             time.sleep(1)
-        medians = {key: [statistics.median_low(values[len(values) * part // 4:len(values) * (part + 1) // 4]) for part in range(4)]
-                   for key, values in sorted(samples.items())}
+        medians = {key: quarter_medians(values) for key, values in sorted(samples.items())}
         for (name, number), quarters in medians.items():
             print(f"# {name} of node {number}, by quarter: {quarters}")
+        self.check_workloads()  # Only now, so that a long run that fails still shows its trends.
         self.assertEqual(unrequested_leader_changes(self.cluster), set())
         self.assertEqual([key for key, quarters in medians.items() if quarters[3] - quarters[2] > GROWTH_MAX[key[0]]], [])
 
