@@ -10,6 +10,9 @@ TESTS = """0018 0019 0022 0026 0029 0030 0033 0040 0042 0045 0049 0050 0056 0060
            0113 0118 0122 0137 0140 Group""".split()
 # The suite runs these only with the classic protocol.
 CLASSIC_ONLY = ("DescribeConsumerGroups", "g_incremental_assign_call_eager", "o_java_interop")
+# Test 0091 closes two consumers a multiple of 10 s after the second one's assignment. With a heartbeat every 5 s, that one can get the
+# other's partition in between, which the test does not allow.
+SETTINGS = librdkafka.SETTINGS | {"groups.consumer_heartbeat_ms": 4300}
 
 
 def run(target, report):
@@ -19,4 +22,4 @@ def run(target, report):
 
 
 if __name__ == "__main__":
-    interop.main(run, librdkafka.install, settings=librdkafka.SETTINGS)
+    interop.main(run, librdkafka.install, settings=SETTINGS)
