@@ -12,7 +12,7 @@ import time
 
 import build
 from release import archive, chart, image, wheel
-from release.target import OUTPUT, ROOT, TARGETS, run
+from release.target import OUTPUT, ROOT, TARGETS, VERSION, run
 
 STATIC_KINDS = {"archive": archive.pack, "image": image.pack, "wheel": wheel.pack}
 KINDS = [*STATIC_KINDS, "chart", "deb"]
@@ -24,6 +24,12 @@ def pack_debian():
         old.unlink()
     for package in (ROOT / "build" / "deb").glob("*.deb"):
         shutil.copy(package, OUTPUT)
+
+
+def remove_other_versions():
+    for path in OUTPUT.glob("pyralog-*"):
+        if not path.name.startswith(f"pyralog-{VERSION}-"):
+            path.unlink()
 
 
 def write_checksums():
@@ -51,6 +57,7 @@ def pack(kinds, targets):
     if "deb" in kinds:
         report("building the Debian packages")
         pack_debian()
+    remove_other_versions()
     write_checksums()
 
 
