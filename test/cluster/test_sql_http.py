@@ -55,12 +55,12 @@ class Statements(unittest.TestCase):
                     found.append(int(path.parent.name))
         return found
 
-    def start_frozen(self, count, statement=STUCK, **options):
+    def start_frozen(self, count, **options):
         """Start @count statements, one after another, and stop their workers so that they take no CPU time."""
         connections = []
         for _ in range(count):
             before = set(self.workers())
-            connections.append(self.start(statement, **options))
+            connections.append(self.start(ENDLESS, **options))  # STUCK would exceed the memory of a small worker, and end.
             os.kill(harness.wait_for("a worker", lambda before=before: set(self.workers()) - before).pop(), signal.SIGSTOP)
         return connections
 
@@ -192,7 +192,7 @@ class SmallNode(Statements):
         self.assertEqual(self.sql("SELECT sum(length(value)) FROM events")["rows"], [[30000000]])
         self.assertRegex(self.sql("SELECT length(hex(zeroblob(9000000)))", 413), r"use 1?\d MiB of memory")
         # This user has the largest and oldest worker, but less in all. A shortage puts it over its share too.
-        bystanders = self.start_frozen(1, ENDLESS, source="127.0.0.4")
+        bystanders = self.start_frozen(1, source="127.0.0.4")
         connections = []
         while True:
             before = set(self.workers())
