@@ -294,6 +294,10 @@ class Memory(unittest.TestCase):
         self.run_weak_user(case)
         return self.ledger.reports
 
+    def wait_for_account_name(self):
+        harness.wait_for("the account has its name again",
+                         lambda: [one["name"] for one in self.ledger.reports[-1]["accounts"][:1]] == ["weak"])
+
     def test_weak_user(self):
         """memory: a user that repeats every request with new names, and never reads, takes nothing from the others"""
         self.start(64 * MIB, is_secure=True)
@@ -309,8 +313,7 @@ class Memory(unittest.TestCase):
 
         self.crash_and_restart()
         self.run_weak_user("afterwards")
-        harness.wait_for("the account has its name again",
-                         lambda: [one["name"] for one in self.ledger.reports[-1]["accounts"][:1]] == ["weak"])
+        self.wait_for_account_name()
         self.check_ledger()
 
     def test_weak_user_with_tables_and_http(self):
@@ -330,8 +333,8 @@ class Memory(unittest.TestCase):
         self.run_weak_user("afterwards")
         weak_http.work(good)
         self.assertRegex(self.cluster.type("user", "state", "weak").stdout, r"topic +weak-http-")
+        self.wait_for_account_name()
         self.check_ledger()
-        self.assertEqual(self.ledger.reports[-1]["accounts"][0]["name"], "weak")
 
     def test_weak_user_without_acls(self):
         """memory: the same for a user that may do nothing"""
