@@ -46,7 +46,7 @@ int64_t config_kafka_port(int64_t client_port);
 /** Return whether @node listens for Kafka clients. */
 bool config_has_kafka(const struct config_node *node);
 
-/* The settings for a minimum and for its maximum. The minimum must not be the larger one. */
+/* Two settings that form a range. The minimum must not exceed the maximum. */
 struct config_bounds {
     const char *min_path;
     const char *max_path;

@@ -20,7 +20,7 @@ struct placed_node {
     int32_t rack;     /* Index of the first node of the same rack. */
     int32_t partners; /* Number of other nodes that are in some replica set with this node. */
     struct cluster_load load;
-    uint32_t newly_led;     /* How many of the new partitions have it as preferred leader. */
+    uint32_t newly_led;     /* The number of new partitions that prefer this node as leader. */
     uint32_t copyset_first; /* Head of the list of copysets (replica sets) with this node. */
 };
 

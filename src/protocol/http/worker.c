@@ -178,7 +178,7 @@ static enum pyr_err admit_worker(struct worker *worker, struct pyr_error *reterr
     return PYR_OK;
 }
 
-/* Return the slot @index, counting the slots of all kinds. */
+/* Return slot @index, treating the SQL slots and the schema slots as one array. */
 static const struct worker_slot *slot_at(const struct http_api *api, size_t index)
 {
     return &api->worker_slots[index / HTTP_WORKERS_MAX][index % HTTP_WORKERS_MAX];

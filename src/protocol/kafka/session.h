@@ -41,7 +41,7 @@ struct kafka_session {
     uint32_t call_count;        /* Includes finished calls whose responses are not sent yet. */
     size_t unsent_bytes;        /* Total size of the responses that are queued for sending. */
     struct io_timer resume;     /* Tries again to start `waiting`. */
-    bool is_refused;            /* Over the connection quota; its first request closes it. */
+    bool is_refused;            /* Over the connection quota: disconnect at the first request. */
     bool is_ending;             /* A call wants to disconnect, so no other call may start. */
     bool is_mute;               /* True once no further response may be sent. */
     bool is_closed;             /* The host has called `close`. */
