@@ -7,9 +7,6 @@
 #include "io/budget.h"
 #include "io/grow.h"
 
-/* As in Kafka 4.4, a new group has this epoch before its first member joins. */
-enum { GROUP_EPOCH_EMPTY = 1 };
-
 /* The value stored in `names` for each group. */
 struct name_entry {
     struct membership *group;

@@ -36,6 +36,9 @@
 /* The member epochs that have a special meaning in a heartbeat. */
 enum { MEMBER_EPOCH_JOIN = 0, MEMBER_EPOCH_LEAVE = -1, MEMBER_EPOCH_AWAY = -2 };
 
+/* As in Kafka 4.4, a new group has this epoch before its first member joins. */
+enum { GROUP_EPOCH_EMPTY = 1 };
+
 /* These groups use the numbers of the classic states. */
 #define GROUP_STATE_ASSIGNING   GROUP_STATE_PREPARING_REBALANCE
 #define GROUP_STATE_RECONCILING GROUP_STATE_COMPLETING_REBALANCE

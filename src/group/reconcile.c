@@ -174,6 +174,19 @@ static bool changes_subscription(const struct member_record *old,
            !bytes_equal(old->regex, record->regex);
 }
 
+/* Return whether a member with @record finds partitions that may be new to @group. @old is NULL if
+ * the member has just joined. */
+static bool finds_new_partitions(const struct membership *group,
+                                 const struct member_record *old,
+                                 const struct member_record *record)
+{
+    if (!old) {
+        return group->epoch == GROUP_EPOCH_EMPTY && record->topics.count > 0;
+    }
+    return !bytes_equal(old->topics, record->topics) &&
+           count_owned(record->topics, old->topics) < member_set_count(record->topics);
+}
+
 enum group_result membership_subscribe(struct membership *group,
                                        struct membership_member **member,
                                        const struct member_request *request)
@@ -182,8 +195,7 @@ enum group_result membership_subscribe(struct membership *group,
     const struct member_record *old = *member ? &(*member)->record : NULL;
     bool is_changed = changes_subscription(old, &record);
     bool has_new_topics = old && !bytes_equal(old->topics, record.topics);
-    bool has_new_partitions =
-        has_new_topics && count_owned(record.topics, old->topics) < member_set_count(record.topics);
+    bool has_new_partitions = finds_new_partitions(group, old, &record);
 
     if (!old) { /* An earlier member with this id had a lower epoch, as its removal raised it. */
         record.epoch = group->epoch;

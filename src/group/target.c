@@ -294,7 +294,8 @@ void target_update(struct membership *group, uint64_t now_ns, int64_t pause_ms)
     if (!group->needs_target || (!group->is_target_partial && !is_due(group, now_ns))) {
         return;
     }
-    /* Kafka spends an epoch on initializing new share partitions, and assigns them afterwards. */
+    /* Kafka spends an epoch on initializing new share partitions, and assigns them afterwards.
+     * That also spares librdkafka a hang when it closes right after it has created a group. */
     if (has_new_partitions && !group->is_target_partial) {
         membership_raise_epoch(group);
         return;

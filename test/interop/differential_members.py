@@ -29,6 +29,8 @@ def life_of_a_member(c, kind, refusals, **join):
         return (response["Assignment"] or {}).get("TopicPartitions") and response["MemberEpoch"]
     describe("unknown group")
     beat("unknown group", MemberEpoch=1)
+    if kind == "Share":
+        beat("joining a new group")
     epoch = c.wait("the member has the partition", assigned)
     beat("joining again")
     # Pyralog repeats an assignment until the member confirms it.

@@ -299,8 +299,9 @@ TEST(membership, takes_a_topic_away_before_the_interval_ends)
         struct client *a = start(kind, 2, 1);
         world.assignment_ms = 1000;
         CHECK_INT(settle(1), 3);
+        int32_t epoch = a->epoch;
         world.topic_count = 1;
-        CHECK(beat(a) == GROUP_OK && a->epoch == 2 && a->owned == 1);
+        CHECK(beat(a) == GROUP_OK && a->epoch == epoch && a->owned == 1);
         stop();
     }
 }
@@ -309,10 +310,15 @@ TEST(membership, assigns_new_share_partitions_in_the_next_heartbeat)
 {
     struct client *a = start(GROUP_KIND_SHARE, 1, 1);
 
-    CHECK_INT(settle(1), 1);
+    CHECK(beat(a) == GROUP_OK && a->owned == 0);
+    CHECK(beat(a) == GROUP_OK && a->epoch == 3 && a->owned == 1);
     world.topic_count = 2;
     CHECK(beat(a) == GROUP_OK && a->owned == 1);
-    CHECK(beat(a) == GROUP_OK && a->epoch == 4 && a->owned == 3);
+    CHECK(beat(a) == GROUP_OK && a->epoch == 5 && a->owned == 3);
+
+    /* The partitions are not new to a member that joins later. */
+    leave(a, MEMBER_EPOCH_LEAVE);
+    CHECK(beat(a) == GROUP_OK && a->owned == 3);
     stop();
 }
 
@@ -359,7 +365,7 @@ TEST(membership, shares_partitions_evenly)
     struct client *clients = start(GROUP_KIND_SHARE, 1, 3);
     uint32_t readers[5] = {0};
 
-    CHECK_INT(beat(clients), GROUP_OK);
+    CHECK(beat(clients) == GROUP_OK && beat(clients) == GROUP_OK);
     CHECK(beat_as(clients + 1, false) == GROUP_OK && clients[1].owned == 0); /* Too soon. */
     CHECK(beat(clients + 1) == GROUP_OK && clients[1].owned != 0);
     CHECK_INT(settle(3), 7);
