@@ -80,8 +80,8 @@ class Sessions(test_auth.Case):
         topics = connection.call("describe_share_group_offsets", groups=[group])["groups"][0]["topics"]
         return [(one["start_offset"], one["error_code"]) for topic in topics for one in topic["partitions"]]
 
-    def produce(self, number, count=1):
-        data = [{"name": self.name, "partition_data": [{"index": number, "records": wire.batch_of([b"job"] * count)}]}]
+    def produce(self, number, count=1, value=b"job"):
+        data = [{"name": self.name, "partition_data": [{"index": number, "records": wire.batch_of([value] * count)}]}]
         harness.wait_for("the write succeeds", lambda: self.admin.call(
             "produce", 9, acks=-1, timeout_ms=60000, topic_data=data)["responses"][0]["partition_responses"][0]["error_code"] == 0)
 
@@ -133,6 +133,14 @@ class Sessions(test_auth.Case):
         unknown = [{"topic_id": topic, "partitions": [{"partition_index": 9}]} for topic in (self.topic_id, b"?" * 16)]
         response = Member(self, "b").send(topics=unknown, max_records=1, max_wait_ms=LONG_MS)()
         self.assertEqual({one["error_code"] for one in partitions(response)}, {UNKNOWN_PARTITION, UNKNOWN_ID})
+
+    def test_first_fetch(self):
+        """share sessions: the first fetch of a partition is as full as later ones"""
+        member = Member(self, "a")
+        for _ in range(10):
+            self.produce(0, 50, bytes(500))
+        records = harness.wait_for("records", lambda: acquired(member.send(add=[0], max_records=500, max_wait_ms=LONG_MS)()))
+        self.assertEqual(len(records), 500)
 
     def test_limits(self):
         """share sessions: a session has a limited number of partitions"""

@@ -15,6 +15,7 @@
 
 enum {
     READ_BYTES_MIN = 16 << 10,
+    RECORD_BYTES_GUESS = 1 << 10, /* Applies until the share partition has delivered a record. */
     READ_GROWTH = 4, /* A read that has found nothing to deliver is followed by a larger one. */
 };
 
@@ -215,7 +216,8 @@ static void start_read(struct hosted_share *share, struct share_fetch_op *op, in
     const struct share_partition *state = &share->state;
     struct fetch_op *fetch = &op->fetch;
     int64_t window_end = MAX(state->start + state->rules.locks_max, state->end);
-    int64_t bytes = (MIN(records_left, window_end - state->available) * share->record_bytes) +
+    int64_t record_bytes = share->record_bytes > 0 ? share->record_bytes : RECORD_BYTES_GUESS;
+    int64_t bytes = (MIN(records_left, window_end - state->available) * record_bytes) +
                     MAX(share->batch_bytes, READ_BYTES_MIN);
 
     ASSERT(share->is_loaded && !share->reading);
