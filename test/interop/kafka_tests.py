@@ -37,6 +37,10 @@ DIFFERENCES_PERCENT_MAX = 5
 METHODS_PER_JOB = 16
 # This test passes only if the second of two producers happens to get its id from a node with a higher block of ids.
 REPEATED, ATTEMPTS_MAX = "PlaintextAdminIntegrationTest.testAbortTransaction", 16
+# These tests run alone, after the others. Each expects to finish several steps within one second: the time between two assignments
+# of a group, or a single poll() in which a consumer must log in twice and join.
+TIMING = re.compile(r"ConsumerProtocolMigrationTest\.test(OnlineMigration|DowngradeMigrationPolicy)|ShareGroupHeartbeatRequestTest\."
+                    r"|ConsumerGroupHeartbeatRequestTest\.testConsumerGroupHeartbeatRebalance|ServiceWithAuthenticationSuccess")
 JOBS_MAX = 12  # The tests mostly wait, so there are several JVMs for each core.
 TEST_SECONDS_MAX = 400
 JVM = [*apache_kafka.JVM_FOR_TESTS, "-Xmn128m", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote",
@@ -226,21 +230,22 @@ class Suite:
         return not self.options.report
 
     def run(self):
-        jobs = []
+        parallel, alone = collections.defaultdict(list), collections.defaultdict(list)
         for test_class in self.methods:
-            pending = []
             for method in self.selected(test_class)[::self.options.every]:
-                if self.needs_run(test_class.test_name(method)):
-                    pending.append(method)
+                name = test_class.test_name(method)
+                if self.needs_run(name):
+                    (alone if TIMING.search(name) else parallel)[test_class].append(method)
                 else:
-                    self.report_results(self.results.load(test_class.test_name(method)))
-            jobs += [(test_class, pending[start:start + METHODS_PER_JOB]) for start in range(0, len(pending), METHODS_PER_JOB)]
-        self.run_jobs(jobs, self.options.jobs)
+                    self.report_results(self.results.load(name))
+        self.run_methods(parallel, self.options.jobs)
+        self.run_methods(alone, 1)
 
-    def run_jobs(self, jobs, jvm_count):
+    def run_methods(self, methods_by_class, jvm_count):
         remaining = queue.SimpleQueue()
-        for job in jobs:
-            remaining.put(job)
+        for test_class, methods in methods_by_class.items():
+            for start in range(0, len(methods), METHODS_PER_JOB):
+                remaining.put((test_class, methods[start:start + METHODS_PER_JOB]))
         with ThreadPoolExecutor(jvm_count) as pool:
             for worker in [pool.submit(self.work, remaining) for _ in range(jvm_count)]:
                 worker.result()
