@@ -358,8 +358,11 @@ void leader_on_config_change(struct consensus *consensus, uint64_t now_ns);
 void leader_transfer_leadership(struct consensus *consensus, const struct consensus_event *event);
 
 /** Handle an increase in the matched offset of @peer: advance the commit offset, and continue a
- * leadership transfer or membership change that was waiting for it. */
+ * membership change that was waiting for it. */
 void leader_on_matched(struct consensus *consensus, int32_t peer);
+
+/** Send the first TIMEOUT_NOW of the current transfer if the successor has caught up. */
+void leader_continue_transfer(struct consensus *consensus, uint64_t now_ns);
 
 /* -- progress.c -- */
 

@@ -16,7 +16,7 @@
  *     1. Stop accepting proposals and wait for the successor to catch up.
  *        If that takes more than an election timeout, accept proposals again.
  *     2. Send TIMEOUT_NOW, and repeat it on every tick until the successor campaigns.
- *     3. If it has not campaigned within the timeout, campaign for a new epoch.
+ *     3. If it has not campaigned within another timeout, campaign for a new epoch.
  *
  * Voters grant a transfer vote without waiting for their election timeout, and a delayed
  * TIMEOUT_NOW can arrive at any time. So the leader cannot trust its lease for the rest of the
@@ -46,8 +46,7 @@ void leader_start(struct consensus *consensus, uint64_t now_ns)
     effect_add(consensus, CONSENSUS_EFFECT_START_EPOCH)->epoch = consensus->promised_epoch;
 }
 
-/* Send the first TIMEOUT_NOW if the successor has caught up. */
-static void send_timeout_now_if_caught_up(struct consensus *consensus)
+void leader_continue_transfer(struct consensus *consensus, uint64_t now_ns)
 {
     ASSERT(consensus->role == CONSENSUS_LEADER);
     ASSERT(consensus->leadership.successor != QUORUM_NO_MEMBER);
@@ -56,6 +55,8 @@ static void send_timeout_now_if_caught_up(struct consensus *consensus)
         consensus->matches[consensus->leadership.successor] == consensus->epochs.offset_end;
     if (is_caught_up && !consensus->leadership.has_sent_timeout_now) {
         consensus->leadership.has_sent_timeout_now = true;
+        /* Under load, catching up takes most of a timeout, and so does the successor's fsync. */
+        consensus->leadership.transfer_ns = now_ns;
         (void)effect_send(consensus, consensus->leadership.successor, CONSENSUS_TIMEOUT_NOW,
                           consensus->promised_epoch);
     }
@@ -87,9 +88,6 @@ void leader_on_matched(struct consensus *consensus, int32_t peer)
         consensus_commit(consensus, quorum_commit_offset(&consensus->set, consensus->matches,
                                                          consensus->leadership.epoch_start,
                                                          consensus->committed));
-    }
-    if (consensus->leadership.successor == peer) {
-        send_timeout_now_if_caught_up(consensus);
     }
     if (consensus->set.half_count > 1) {
         advance_reconfiguration(consensus);
@@ -255,7 +253,7 @@ static void start_transfer(struct consensus *consensus, int32_t member, uint64_t
 
     consensus->leadership.successor = member;
     consensus->leadership.transfer_ns = now_ns;
-    send_timeout_now_if_caught_up(consensus);
+    leader_continue_transfer(consensus, now_ns);
 }
 
 void leader_tick(struct consensus *consensus, const struct consensus_event *event)

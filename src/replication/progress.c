@@ -275,6 +275,9 @@ static void on_matched(struct consensus *consensus,
         consensus->matches[member] = response->durable;
         progress->last_activity_ns = now_ns;
         leader_on_matched(consensus, member);
+        if (consensus->leadership.successor == member) {
+            leader_continue_transfer(consensus, now_ns);
+        }
     }
     if (response->buffered > progress->buffered) {
         progress->buffered = response->buffered;

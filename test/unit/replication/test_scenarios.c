@@ -600,6 +600,29 @@ TEST(scenario, starts_a_new_epoch_after_a_failed_transfer)
     scripted_play(3, 2, table);
 }
 
+/* B needs nearly the whole timeout to catch up. A then waits for another one, so that it does not
+ * campaign against B while B stores its new epoch. */
+TEST(scenario, gives_a_slow_successor_time_to_campaign)
+{
+    static const char table[] = "step            A              B              C\n"
+                                "stand A         P0:|           .              .\n"
+                                "talk            L1A:1Ao|       F1A:|1Ao       F1A:|1Ao\n"
+                                "append A a      L1A:1Ao|/a     .              .\n"
+                                "hand A>B        .              .              .\n"
+                                "A>B             .              F1A:1Ao|/a     .\n"
+                                "wait 9          .              .              .\n"
+                                "beat A          .              .              .\n"
+                                "A>>C            .              .              F1A:1Ao|/a\n"
+                                "C>>A            L+1A:1Ao|/a    .              .\n"
+                                "flush B         .              F1A:1Ao|a      .\n"
+                                "B>A             L1A:1Ao|/a     .              .\n"
+                                "A>>B            .              C2B?:1Ao|a     .\n"
+                                "wait 5, look A  .              .              .\n"
+                                "flush B         .              C2B:1Ao|a      .\n"
+                                "talk            F2B:1Aoa2Bo|   L2B:1Aoa2Bo|   F2B:1Ao|a2Bo\n";
+    scripted_play(3, 2, table);
+}
+
 /* A TIMEOUT_NOW of epoch 1A reaches B after A has started 2A. B campaigns, but voters that have
  * promised 2A do not treat it as a transfer. */
 TEST(scenario, rejects_a_transfer_from_an_older_epoch)
