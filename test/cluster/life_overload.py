@@ -28,9 +28,10 @@ def append(cluster, *options):
 
 
 def unrequested_leader_changes(cluster):
-    """Return the lines that the nodes have logged about such changes."""
+    """Return the lines that the nodes have logged about such changes, without the summaries that follow a second later."""
     logs = "".join(node.log.read_text() for node in cluster.nodes.values())
-    return {line for line in re.findall(r".* leader_(?:elected|stepped_down) .*", logs) if not REQUESTED.search(line)}
+    lines = re.findall(r".* leader_(?:elected|stepped_down) .*", logs)
+    return {line for line in lines if not REQUESTED.search(line) and " more partition" not in line}
 
 
 def check_overload(case, cluster, partition_count=100):
