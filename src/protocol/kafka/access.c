@@ -186,7 +186,7 @@ void kafka_handle_describe_acls(struct kafka_call *call)
     kafka_await_metadata(call, describe_acls);
 }
 
-void kafka_handle_create_acls(struct kafka_call *call)
+static void create_acls(struct kafka_call *call)
 {
     const struct kafka_create_acls_request *request = &call->request.create_acls;
     struct kafka_acl_result *rows =
@@ -212,6 +212,11 @@ void kafka_handle_create_acls(struct kafka_call *call)
         }
     }
     changes_submit(call, changes);
+}
+
+void kafka_handle_create_acls(struct kafka_call *call)
+{
+    kafka_await_metadata(call, create_acls);
 }
 
 /* Add the deletions of the ACLs that match @wanted to @changes, and list them in @result. */
@@ -620,7 +625,7 @@ static void add_quotas(struct kafka_call *call,
     }
 }
 
-void kafka_handle_alter_quotas(struct kafka_call *call)
+static void alter_quotas(struct kafka_call *call)
 {
     const struct kafka_alter_quotas_request *request = &call->request.alter_quotas;
     struct kafka_quota_result *rows =
@@ -640,4 +645,9 @@ void kafka_handle_alter_quotas(struct kafka_call *call)
     if (changes && !request->validate_only) {
         changes_submit(call, changes);
     }
+}
+
+void kafka_handle_alter_quotas(struct kafka_call *call)
+{
+    kafka_await_metadata(call, alter_quotas);
 }

@@ -173,6 +173,16 @@ TEST(kafka_cluster, relays_to_the_controller_and_reports_fenced_nodes)
     cluster_sim_destroy(world.cluster);
 }
 
+/* Kafka's admin client does not retry this request. */
+TEST(kafka_cluster, sets_a_quota_right_after_a_restart)
+{
+    start(1);
+    cluster_sim_crash(world.cluster, 0);
+    cluster_sim_start_nodes(world.cluster, 1);
+    CHECK_TEXT(set_quota("ann", NULL, 5), "0");
+    cluster_sim_destroy(world.cluster);
+}
+
 static const char *update_feature(int16_t version, bool is_dry_run)
 {
     struct kafka_feature_update update = {ask_text("share.version"), version, false, 1};
