@@ -295,7 +295,7 @@ void target_update(struct membership *group, uint64_t now_ns, int64_t pause_ms)
         return;
     }
     /* Kafka spends an epoch on initializing new share partitions, and assigns them afterwards.
-     * That also spares librdkafka a hang when it closes right after it has created a group. */
+     * Without that delay, librdkafka can hang if it closes right after joining a new group. */
     if (has_new_partitions && !group->is_target_partial) {
         membership_raise_epoch(group);
         return;

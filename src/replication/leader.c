@@ -55,7 +55,8 @@ void leader_continue_transfer(struct consensus *consensus, uint64_t now_ns)
         consensus->matches[consensus->leadership.successor] == consensus->epochs.offset_end;
     if (is_caught_up && !consensus->leadership.has_sent_timeout_now) {
         consensus->leadership.has_sent_timeout_now = true;
-        /* Under load, catching up takes most of a timeout, and so does the successor's fsync. */
+        /* Restart the timeout: the successor must fsync its new epoch before it asks for votes,
+         * and catching up may have left too little time for that. */
         consensus->leadership.transfer_ns = now_ns;
         (void)effect_send(consensus, consensus->leadership.successor, CONSENSUS_TIMEOUT_NOW,
                           consensus->promised_epoch);

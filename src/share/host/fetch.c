@@ -15,7 +15,7 @@
 
 enum {
     READ_BYTES_MIN = 16 << 10,
-    RECORD_BYTES_GUESS = 1 << 10, /* Applies until the share partition has delivered a record. */
+    RECORD_BYTES_GUESS = 1 << 10, /* The record size to assume before any has been seen. */
     READ_GROWTH = 4, /* A read that has found nothing to deliver is followed by a larger one. */
 };
 
