@@ -35,8 +35,14 @@ BROKEN_ON_KAFKA = re.compile(r"MetadataQuorumCommandTest\.|DescribeQuorumRequest
 REASONS = ("internals", "wording", "difference")
 DIFFERENCES_PERCENT_MAX = 5
 METHODS_PER_JOB = 16
-# This test passes only if the second of two producers happens to get its id from a node with a higher block of ids.
-REPEATED, ATTEMPTS_MAX = "PlaintextAdminIntegrationTest.testAbortTransaction", 16
+# These tests depend on chance, and are repeated if they fail in the known way: {method: (text of the failure, most attempts)}.
+RACES = {
+    # It passes only if the second of two producers happens to get its id from a node with a higher block of ids.
+    "PlaintextAdminIntegrationTest.testAbortTransaction": ("No value present", 16),
+    # If poll() returns during a ListOffsets request, the classic consumer applies each response to the next seekToBeginning().
+    # With polls of up to 20 ms instead of 100 ms, the same steps failed in this way in 44 of 100 runs against Kafka 4.4.0.
+    "PlaintextAdminIntegrationTest.testSeekAfterDeleteRecords": ("expected: <5> but was: <0>", 3),
+}
 # These tests run alone, after the others. Each expects to finish several steps within one second: the time between two assignments
 # of a group, or a single poll() in which a consumer must log in twice and join.
 TIMING = re.compile(r"ConsumerProtocolMigrationTest\.test(OnlineMigration|DowngradeMigrationPolicy)|ShareGroupHeartbeatRequestTest\."
@@ -212,7 +218,7 @@ class Suite:
         default_directory = harness.program().parents[2] / ("kafka-tests-on-kafka" if options.kafka else "kafka-tests")
         self.results = Results(options.results or default_directory)
         self.properties = [f"-Dshim.keepGoing={options.keep_going}"] + ([] if options.kafka else [f"-Dshim.pyralog={harness.program()}"])
-        self.attempt_count = 1
+        self.attempt_counts = collections.Counter()
         self.class_paths, self.methods = {}, {}
         classes = [TestClass(*line.split()) for line in content_lines("classes.txt")]
         for release in sorted(JARS_SHA256, reverse=True):
@@ -288,10 +294,11 @@ class Suite:
 
     def may_repeat(self, name, results):
         failures = [result.message for result in results if result.outcome != "passed"]
-        if name != REPEATED or self.attempt_count == ATTEMPTS_MAX or not failures or not all("No value present" in one for one in failures):
+        if name not in RACES or not failures:
             return False
-        self.attempt_count += 1
-        return True
+        text, attempts_max = RACES[name]
+        self.attempt_counts[name] += 1
+        return self.attempt_counts[name] < attempts_max and all(text in failure for failure in failures)
 
     def report_results(self, results):
         with self.report_lock:
