@@ -11,7 +11,7 @@ import java.util.Properties;
 import java.util.function.Function;
 import java.util.stream.Collectors;
 import org.apache.kafka.common.config.AbstractConfig;
-import org.apache.kafka.common.metadata.FeatureLevelRecord;
+import org.apache.kafka.server.common.Feature;
 
 /**
  * Runs each node as a broker of Apache Kafka, with a controller next to them. The tests reach these brokers only as they reach
@@ -103,10 +103,9 @@ final class KafkaServer implements Server {
             Security.users(cluster.anyNode()).forEach(
                 (user, password) -> formatOptions.add("--add-scram=SCRAM-SHA-256=[name=%s,password=%s]".formatted(user, password)));
         }
-        for (var record : cluster.bootstrap.records()) {
-            if (record.message() instanceof FeatureLevelRecord feature && !feature.name().equals("metadata.version")) {
-                formatOptions.add("--feature=" + feature.name() + "=" + feature.featureLevel());
-            }
+        // Name the features at level 0 too, which would otherwise get the default of the release.
+        for (String feature : Feature.PRODUCTION_FEATURE_NAMES) {
+            formatOptions.add("--feature=" + feature + "=" + cluster.bootstrap.featureLevel(feature));
         }
         return (AutoCloseable) unpatchedClasses().loadClass(UnpatchedKafka.class.getName())
             .getConstructor(Properties.class, List.class).newInstance(settings, formatOptions);
