@@ -257,11 +257,12 @@ class Suite:
                 worker.result()
 
     def work(self, jobs):
-        """Run jobs until none is left. A JVM is reused, unless a failed test has left clients running in it."""
+        """Run jobs until none is left. A JVM is reused, unless a failed test has left clients running in it, or it has run Kafka's
+        brokers, which leave it too slow to use after a few hundred tests."""
         jvm = None
         while job := take(jobs):
             class_path = self.class_paths[job[0].release]
-            if jvm and not (jvm.is_reusable and jvm.class_path == class_path):
+            if jvm and (self.options.kafka or not jvm.is_reusable or jvm.class_path != class_path):
                 jvm.close()
                 jvm = None
             jvm = jvm or Jvm(class_path, self.properties)
