@@ -538,19 +538,37 @@ static bool run_periodic_task(struct metadata_manager *manager)
     return manager->has_pending_change;
 }
 
+/* Respond to the requests of a node that is not the controller. A former controller learns the
+ * outcome of its pending change only from its successor, which it may never reach. */
+static void step_as_follower(struct metadata_manager *manager)
+{
+    struct op *op = manager->pending_request;
+
+    if (manager->has_down_timers) {
+        memset(manager->unreachable_ns, 0, sizeof manager->unreachable_ns);
+        manager->has_down_timers = false;
+    }
+    if (op && op->deadline_ns <= manager->broker->now_ns) {
+        manager->pending_request = NULL;
+        op_fail_as(manager->broker, op, STATUS_TIMEOUT,
+                   "this node is no longer the controller; the change may still be applied");
+    }
+    queue_fail_all(manager->broker, &manager->admin_requests, STATUS_NOT_LEADER,
+                   "this node is not the controller", hosted_leader(manager->log));
+}
+
 void controller_step(struct metadata_manager *manager)
 {
-    if (!poll_pending_change(manager)) {
+    bool is_idle = poll_pending_change(manager);
+
+    if (is_idle) {
+        features_poll_metadata(manager->broker);
+    }
+    if (!replica_leads(manager->log->replica, NULL)) {
+        step_as_follower(manager);
         return;
     }
-    features_poll_metadata(manager->broker);
-    if (!replica_leads(manager->log->replica, NULL)) {
-        if (manager->has_down_timers) {
-            memset(manager->unreachable_ns, 0, sizeof manager->unreachable_ns);
-            manager->has_down_timers = false;
-        }
-        queue_fail_all(manager->broker, &manager->admin_requests, STATUS_NOT_LEADER,
-                       "this node is not the controller", hosted_leader(manager->log));
+    if (!is_idle) {
         return;
     }
     /* Until all configured nodes are registered, a new topic would get too few replicas. */

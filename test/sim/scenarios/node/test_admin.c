@@ -182,6 +182,37 @@ TEST(forwarder, times_out_without_a_controller)
     cluster_sim_destroy(cluster);
 }
 
+/* A controller that is cut off never learns whether its last change has committed. Its clients must
+ * still get a response, so that they can turn to the new controller. */
+TEST(controller, responds_after_it_is_cut_off_during_a_change)
+{
+    int32_t controller = 0;
+    struct cluster_sim *cluster = start_cluster(4, &controller);
+    struct topic_op appended = change_of(OP_TOPIC_CREATE, 1);
+    struct topic_op queued = change_of(OP_TOPIC_CREATE, 1);
+    struct topic_op late = change_of(OP_TOPIC_CREATE, 1);
+    struct pending appended_state;
+    struct pending queued_state;
+    appended.is_direct = queued.is_direct = late.is_direct = true;
+
+    cluster_sim_cut(cluster, controller, (controller + 1) % NODES, true);
+    cluster_sim_cut(cluster, controller, (controller + 2) % NODES, true);
+    submit(cluster, controller, &appended.op, &appended_state);
+    submit(cluster, controller, &queued.op, &queued_state);
+
+    CHECK_INT(finish(cluster, &queued.op), STATUS_NOT_LEADER);
+    CHECK(!appended_state.is_done);
+    CHECK_INT(finish(cluster, &appended.op), STATUS_TIMEOUT);
+    run(cluster, controller, &late.op, STATUS_NOT_LEADER);
+
+    /* The other nodes have elected a controller, whose log replaces the change. */
+    cluster_sim_cut(cluster, controller, (controller + 1) % NODES, false);
+    cluster_sim_cut(cluster, controller, (controller + 2) % NODES, false);
+    late = change_of(OP_TOPIC_CREATE, 1);
+    CHECK(run(cluster, controller, &late.op, STATUS_OK).has_topic);
+    cluster_sim_destroy(cluster);
+}
+
 /* -- Produced batches -- */
 
 static void configure(struct cluster_sim *cluster, const char *name, const char *value)
