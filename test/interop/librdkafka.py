@@ -38,6 +38,8 @@ LONGEST = ("u_multiple", "0018", "0041", "0076", "0077", "0091", "0094", "0102",
 # Each of these tests runs alone. They measure time, or have a race that they lose if a timer, a response or another member is late.
 # librdkafka_timing.py runs them with the classic protocol.
 TIMING = ("0001", "0026", "0033", "0055", "0060", "0075", "0127", "DescribeConsumerGroups", "l_unsubscribe")
+# These tests run once more if they fail with this text, because of a race inside librdkafka; see docs/internals/kafka-tests.md.
+RACES = {"0026_consume_pause": "consume.second.half: consumer_poll() timeout (0/1 eof, 0/2000 msgs)"}
 # These tests need a cluster with logins. librdkafka_secure.py runs them.
 SECURE = ("Acls", "authorized_ops", "Scram", "0135", "0142")
 # librdkafka_share.py runs these.
@@ -161,13 +163,20 @@ def run(target, report, scenario="default", selects=is_ordinary, parallel_count=
     prepare(source, target)
     tests = {name: title for name, title in list_tests(source, scenario).items() if selects(name)}
     names = list(report.without_exceptions(suite, tests))
+
+    def run_one(name):
+        problem, seconds = run_test(source, target, scenario, suite, name, tests[name])
+        if name in RACES and RACES[name] in problem:
+            print(f"# {name} lost a known race, and runs again")
+            return run_test(source, target, scenario, suite, name, tests[name])
+        return problem, seconds
+
     with concurrent.futures.ThreadPoolExecutor(parallel_count) as pool:
-        futures = {pool.submit(run_test, source, target, scenario, suite, name, tests[name]): name
-                   for name in names if not measures_time(name)}
+        futures = {pool.submit(run_one, name): name for name in names if not measures_time(name)}
         for future in concurrent.futures.as_completed(futures):
             report.result(futures[future], *future.result())
     for name in filter(measures_time, names):
-        report.result(name, *run_test(source, target, scenario, suite, name, tests[name]))
+        report.result(name, *run_one(name))
 
 
 if __name__ == "__main__":
