@@ -19,6 +19,8 @@ TOOLCHAIN = "go1.26.8"
 BROKER_HELPERS = re.compile(r"\b(newTestClient|tmpTopic|tmpTopicPartitions|tmpGroup|adm|getSeedBrokers)\(")
 RECORD_COUNT = 100_000  # Per ETL test. The suite's default is 500,000.
 SECONDS_MAX = 900
+# franz-go's own CI raises Kafka's limit too: TestShareGroupETL can release a record five times, and then waits for it forever.
+SETTINGS = {"groups.share_deliveries_max": 10}
 
 
 def download(go, module, directory, env):
@@ -84,4 +86,4 @@ def run(target, report):
 
 
 if __name__ == "__main__":
-    interop.main(run, install)
+    interop.main(run, install, settings=SETTINGS)
