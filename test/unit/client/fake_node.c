@@ -349,6 +349,11 @@ void fake_start(struct fake_cluster *cluster)
 
 void fake_kill(struct fake_cluster *cluster, int32_t node)
 {
+    /* Another node's thread may be sending the held response through this node's transport. */
+    (void)pthread_mutex_lock(&cluster->lock);
+    cluster->checks_left = 0;
+    (void)pthread_mutex_unlock(&cluster->lock);
+
     transport_destroy(cluster->nodes[node - 1].transport);
     cluster->nodes[node - 1].transport = NULL;
 }
