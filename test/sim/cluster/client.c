@@ -32,7 +32,7 @@ enum pyr_err ask_topic_change(struct cluster_sim *cluster,
     enum pyr_err err = PYR_ERR_BUSY;
     for (int32_t tries = 0; tries < 100 * nodes; tries++) {
         err = topic_try(cluster, tries % nodes, request);
-        if (err != PYR_ERR_NOT_LEADER && err != PYR_ERR_BUSY) {
+        if (err != PYR_ERR_NOT_LEADER && err != PYR_ERR_BUSY && err != PYR_ERR_TIMEOUT) {
             break;
         }
         cluster_sim_run(cluster, 100 * NS_PER_MS);
