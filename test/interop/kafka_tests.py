@@ -30,7 +30,7 @@ JARS_SHA256 = {"4.2.0": "6fe49fe9b248c62374e87beb67a463e4c171c10b7aaed9efe84f383
 # Tests of features that Pyralog leaves out are not run, and neither is one that connects to an address outside of this machine.
 LEFT_OUT = re.compile("Streams|DelegationToken|ClientInstanceId|ClientMetrics|IntervalMsParser|Telemetry|TwoPhase|2PC|HandlingBadIP")
 # The shim breaks these tests on Kafka. It starts one controller where they count them, and it cannot shift a broker id in a message.
-BROKEN_ON_KAFKA = re.compile(r"MetadataQuorumCommandTest\.|DescribeQuorumRequestTest\.|ClusterToolTest\.testListEndpointsWithBootstrapController"
+BROKEN_ON_KAFKA = re.compile(r"MetadataQuorumCommandTest\.|ClusterToolTest\.testListEndpointsWithBootstrapController"
                              r"|PlaintextAdminIntegrationTest\.testCreatePartitions$")
 REASONS = ("internals", "wording", "difference")
 DIFFERENCES_PERCENT_MAX = 5
