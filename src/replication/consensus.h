@@ -354,7 +354,7 @@ struct consensus_leadership {
     uint64_t quorum_lost_ns;            /* When the leader noticed its latest loss of a quorum. */
     enum consensus_step_down step_down; /* Stays valid after the leader has stepped down. */
     int32_t successor;    /* The voter that a transfer targets, or QUORUM_NO_MEMBER. */
-    uint64_t transfer_ns; /* When that transfer began, or first sent TIMEOUT_NOW. */
+    uint64_t transfer_ns; /* When the timeout of the leadership transfer last started. */
     bool has_sent_timeout_now;
     bool is_final_config_pending; /* The append that ends joint consensus was requested. */
 };

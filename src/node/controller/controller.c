@@ -538,8 +538,8 @@ static bool run_periodic_task(struct metadata_manager *manager)
     return manager->has_pending_change;
 }
 
-/* Respond to the requests of a node that is not the controller. A former controller learns the
- * outcome of its pending change only from its successor, which it may never reach. */
+/* Fail the admin requests, because this node is not the controller. The request of a pending change
+ * waits until its deadline: only the new controller knows the outcome, and may be unreachable. */
 static void step_as_follower(struct metadata_manager *manager)
 {
     struct op *op = manager->pending_request;

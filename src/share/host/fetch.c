@@ -15,7 +15,7 @@
 
 enum {
     READ_BYTES_MIN = 16 << 10,
-    RECORD_BYTES_GUESS = 1 << 10, /* The record size to assume before any has been seen. */
+    RECORD_BYTES_GUESS = 1 << 10, /* Assumed record size, until a record has been delivered. */
     READ_GROWTH = 4, /* A read that has found nothing to deliver is followed by a larger one. */
 };
 
