@@ -63,10 +63,13 @@ static const char *ask(int16_t key, const char *fields, const union kafka_reques
     world.fields = fields;
     world.has_response = false;
     CHECK(kafka_client_connect(&client, world.cluster, world.node, 1));
+    /* ACLs need authentication, but a client that connected without it remains trusted. */
+    world.access.is_enabled = key == KAFKA_API_CreateAcls;
     kafka_client_send(&client, key, kafka_api_of(key)->version_last, request);
     for (int turn = 0; turn < 3000 && !world.has_response; turn++) {
         cluster_sim_run(world.cluster, 10 * NS_PER_MS);
     }
+    world.access.is_enabled = false;
     kafka_client_disconnect(&client);
     kafka_client_deinit(&client);
     CHECK(world.has_response);
@@ -180,6 +183,18 @@ TEST(kafka_cluster, sets_a_quota_right_after_a_restart)
     cluster_sim_crash(world.cluster, 0);
     cluster_sim_start_nodes(world.cluster, 1);
     CHECK_TEXT(set_quota("ann", NULL, 5), "0");
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(kafka_cluster, creates_an_acl_right_after_a_restart)
+{
+    struct kafka_acl_creation acl = {
+        ACL_TOPIC,     ask_text("a"), ACL_LITERAL, ask_text("User:ann"),
+        ask_text("*"), ACL_READ,      ACL_ALLOW};
+    start(1);
+    cluster_sim_crash(world.cluster, 0);
+    cluster_sim_start_nodes(world.cluster, 1);
+    CHECK_TEXT(ASK(CreateAcls, "error_code", .create_acls = {{&acl}, 1}), "0");
     cluster_sim_destroy(world.cluster);
 }
 
