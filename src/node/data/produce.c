@@ -103,6 +103,9 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
     enum status status = produce_status(&produce->response);
 
     produce->bounds = hosted_bounds(hosted);
+    if (status != STATUS_OK) {
+        produce->takeover_ns = replica_elections(hosted->replica).takeover_ns;
+    }
     if (status == STATUS_UNKNOWN_PRODUCER) { /* See partition/state/producers.h. */
         produce->resume_position = replica_status(hosted->replica).committed;
     }

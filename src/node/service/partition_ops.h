@@ -78,6 +78,7 @@ struct produce_op {
     uint32_t replicas_durable;
     struct record_bounds bounds;     /* The log's offsets at completion. */
     struct invalid_records *invalid; /* NULL if there are none. */
+    uint64_t takeover_ns;            /* If the log rejected the batch; see replica_elections. */
 
     /* Private to the service. */
     struct batch_validation validation;

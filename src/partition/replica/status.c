@@ -41,11 +41,14 @@ struct replica_elections replica_elections(const struct replica *replica)
     bool is_recovering = consensus_is_recovering(consensus);
     bool has_lost_tail = quorum_position_compare(consensus->rollback.previous_log_end,
                                                  epochs_position(&consensus->epochs)) > 0;
+    bool has_taken_over = consensus->role == CONSENSUS_LEADER && consensus->epochs.count > 0 &&
+                          consensus->epochs.rows[0].epoch < consensus->promised_epoch;
 
     return (struct replica_elections){
         .failures = consensus->campaign.failures,
         .was_transferred = consensus->campaign.transfer_epoch != EPOCH_NONE,
         .step_down = consensus->leadership.step_down,
+        .takeover_ns = has_taken_over ? consensus->leadership.since_ns : 0,
         .successor = has_successor ? consensus->set.members[successor].node : (struct node_id){0},
         .is_recovering = is_recovering,
         .may_lack_data = is_recovering || consensus->rollback.is_checking || has_lost_tail,

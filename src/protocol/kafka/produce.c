@@ -9,10 +9,11 @@
  * producers whose first batch (sequence 0) is pending or has failed. Later batches of such a
  * producer are rejected unless the partition already has a batch from it.
  *
- * A node may refuse a batch, become the leader, and then find a sequence gap before the next batch
- * in the pipeline. librdkafka answers OUT_OF_ORDER_SEQUENCE_NUMBER by resending its batches in a
- * new producer epoch, which duplicates those that were committed. So for a while after a connection
- * has had a retriable refusal, a gap gets a retriable error too.
+ * If one batch is refused, the next one in the pipeline may find a sequence gap. librdkafka answers
+ * OUT_OF_ORDER_SEQUENCE_NUMBER by resending its batches in a new producer epoch, which duplicates
+ * those that were committed, and old versions stop with a fatal error. So a gap gets a retriable
+ * error for a while after a retriable refusal on the same connection. The same holds after a leader
+ * change, because another node may have refused or lost the earlier batch.
  */
 #include "base/checksum.h"
 #include "base/endian.h"
@@ -35,7 +36,7 @@ enum {
 /* How long InitProducerId waits for a node that has just started to get its block of ids. */
 enum { PRODUCER_ID_WAIT_MS = 2000, PRODUCER_ID_RETRY_MS = 20 };
 
-/* A batch that arrives this soon after a refusal may have been sent before the client saw it. */
+/* For this long after a refusal or a leader change, the client may not have noticed it yet. */
 #define PIPELINE_NS UINT64_C(10000000000)
 
 struct partition_write {
@@ -131,13 +132,13 @@ static void fail_partition(struct kafka_call *call,
     const struct op *op = &write->produce.op;
     bool is_gap =
         op->status == STATUS_OUT_OF_ORDER_SEQUENCE || op->status == STATUS_UNKNOWN_PRODUCER;
+    uint64_t cause_ns = MAX(session->refused_ns, write->produce.takeover_ns);
 
-    if (is_gap && op->since_ns < session->expects_gaps_until_ns) {
+    if (is_gap && cause_ns > 0 && op->since_ns < cause_ns + PIPELINE_NS) {
         row->error_code = KAFKA_NOT_LEADER_OR_FOLLOWER;
-        message = bytes_of_text("an earlier batch was refused; resend the batches in order");
+        message = bytes_of_text("an earlier batch is missing; resend the batches in order");
     } else if (is_retriable(row->error_code)) {
-        session->expects_gaps_until_ns =
-            io_now_mono_ns(call_state_of(call)->region.io) + PIPELINE_NS;
+        session->refused_ns = io_now_mono_ns(call_state_of(call)->region.io);
     }
     row->error_message = message;
     const struct invalid_records *invalid = write->produce.invalid;

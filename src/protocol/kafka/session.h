@@ -56,8 +56,8 @@ struct kafka_session {
     bool has_bare_sasl;    /* After SaslHandshake v0, SASL messages come without a Kafka header. */
     bool is_reauthenticating; /* A further SaslHandshake has begun a new login (KIP-368). */
 
-    uint32_t *first_batches;        /* KAFKA_FIRST_BATCHES_MAX slots, or NULL if all are empty. */
-    uint64_t expects_gaps_until_ns; /* Until then, a sequence gap is retriable; see produce.c. */
+    uint32_t *first_batches; /* KAFKA_FIRST_BATCHES_MAX slots, or NULL if all are empty. */
+    uint64_t refused_ns;     /* When a batch last got a retriable error, or 0; see produce.c. */
     char software[KAFKA_LOGGED_NAME_BYTES]; /* From ApiVersions; empty until then. */
     char *reason; /* Why the connection must close; NULL if there was no memory for the text. */
 };

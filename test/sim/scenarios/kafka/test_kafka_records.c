@@ -278,11 +278,10 @@ TEST(kafka_records, gap_after_a_refused_batch_is_retriable)
     struct cluster_sim *cluster = connection.cluster;
     create_topic(cluster, (struct wire_settings){0});
     move_leader(cluster, 0);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
     CHECK_INT(produce(&connection, 0, 0), KAFKA_NONE);
     CHECK_INT(produce(&connection, 0, 2), KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER);
-    move_leader(cluster, 1);
-    CHECK_INT(produce(&connection, 0, 1), KAFKA_NOT_LEADER_OR_FOLLOWER);
-    move_leader(cluster, 0);
+    CHECK_INT(produce(&connection, PARTITIONS_MAX, 1), KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
 
     CHECK_INT(produce(&connection, 0, 2), KAFKA_NOT_LEADER_OR_FOLLOWER);
 
@@ -293,6 +292,28 @@ TEST(kafka_records, gap_after_a_refused_batch_is_retriable)
     for (int tries = 0; produce(&connection, 0, 9) != KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER; tries++) {
         assert_true(tries < 200);
     }
+    close_all(&connection, 1);
+}
+
+TEST(kafka_records, gap_at_a_new_leader_is_retriable)
+{
+    struct connection connection;
+    connect_to(&connection, cluster_sim_bootstrap(3, 6));
+    struct cluster_sim *cluster = connection.cluster;
+    create_topic(cluster, (struct wire_settings){0});
+    move_leader(cluster, 0);
+    CHECK_INT(produce(&connection, 0, 0), KAFKA_NONE);
+    move_leader(cluster, 1);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    move_leader(cluster, 0);
+
+    /* The producer sent batch 1 to the previous leader, so this connection has refused nothing. */
+    CHECK_INT(produce(&connection, 0, 2), KAFKA_NOT_LEADER_OR_FOLLOWER);
+
+    CHECK_INT(produce(&connection, 0, 1), KAFKA_NONE);
+    CHECK_INT(produce(&connection, 0, 2), KAFKA_NONE);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    CHECK_INT(produce(&connection, 0, 9), KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER);
     close_all(&connection, 1);
 }
 
