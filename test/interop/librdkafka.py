@@ -37,7 +37,7 @@ PARALLEL_COUNT = 16
 LONGEST = ("u_multiple", "0018", "0041", "0076", "0077", "0091", "0094", "0102", "0122")
 # Each of these tests runs alone. They measure time, or have a race that they lose if a timer, a response or another member is late.
 # librdkafka_timing.py runs them with the classic protocol.
-TIMING = ("0001", "0026", "0033", "0055", "0060", "0075", "0127", "DescribeConsumerGroups", "l_unsubscribe")
+TIMING = ("0001", "0026", "0033", "0055", "0060", "0075", "0127", "DescribeConsumerGroups", "b_subscribe_with_cb", "l_unsubscribe")
 # These tests run once more if they fail with this text, because of a race inside librdkafka; see docs/internals/kafka-tests.md.
 RACES = {"0026_consume_pause": "consume.second.half: consumer_poll() timeout (0/1 eof, 0/2000 msgs)"}
 # These tests need a cluster with logins. librdkafka_secure.py runs them.
