@@ -12,7 +12,10 @@ TESTS = """0018 0019 0022 0026 0029 0030 0033 0040 0042 0045 0049 0050 0056 0060
 CLASSIC_ONLY = ("DescribeConsumerGroups", "g_incremental_assign_call_eager", "o_java_interop")
 # Test 0091 closes two consumers a multiple of 10 s after the second one's assignment. With a heartbeat every 5 s, that one can get the
 # other's partition in between, which the test does not allow.
-SETTINGS = librdkafka.SETTINGS | {"groups.consumer_heartbeat_ms": 4300}
+HEARTBEAT_MS = 4300
+# As in Kafka, the interval stays the same while partitions move. Test 0113 reads the consumers' assignments one after another, and
+# would take a quick move for a partition with two owners; see docs/internals/kafka-tests.md.
+SETTINGS = librdkafka.SETTINGS | {"groups.consumer_heartbeat_ms": HEARTBEAT_MS, "groups.consumer_heartbeat_ms_min": HEARTBEAT_MS}
 
 
 def run(target, report):
