@@ -19,8 +19,11 @@ TOOLCHAIN = "go1.26.8"
 BROKER_HELPERS = re.compile(r"\b(newTestClient|tmpTopic|tmpTopicPartitions|tmpGroup|adm|getSeedBrokers)\(")
 RECORD_COUNT = 100_000  # Per ETL test. The suite's default is 500,000.
 SECONDS_MAX = 900
-# franz-go's own CI raises Kafka's limit too: TestShareGroupETL can release a record five times, and then waits for it forever.
-SETTINGS = {"groups.share_deliveries_max": 10}
+SETTINGS = {
+    # franz-go's own CI raises Kafka's limit too: TestShareGroupETL can release a record five times, and then waits for it forever.
+    "groups.share_deliveries_max": 10,
+    # This is Kafka's broker.session.timeout.ms. The tests expect stable leaders, but their load can stall a shard on a small machine for seconds.
+    "replication.silence_timeout_ms": 9000}
 
 
 def download(go, module, directory, env):

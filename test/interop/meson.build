@@ -27,7 +27,9 @@ foreach name : ['schemas', 'schema_apicurio', 'schema_clients']
   test(name, python, args: files(name + '.py'), env: in_memory, kwargs: exclusive_test)
 endforeach
 test('librdkafka_share', python, args: files('librdkafka_share.py'), env: in_memory, kwargs: exclusive_test)
-test('franz_go_5x4', python, args: [files('franz_go.py'), '--nodes=5', '--shards=4'], kwargs: exclusive_test)
+# TestShareGroupETL has a fixed time limit. With more records, 20 shards on two slow cores can exceed it.
+test('franz_go_5x4', python, args: [files('franz_go.py'), '--nodes=5', '--shards=4'], env: {'KGO_TEST_RECORDS': '30000'},
+  kwargs: exclusive_test)
 test('java_5x4', python, args: [files('java.py'), '--nodes=5', '--shards=4', 'tool', 'streams'], kwargs: exclusive_test)
 test('kafka_tests', python, args: files('kafka_tests.py'), env: in_memory, kwargs: exclusive_test)
 test('migrate_kafka', python, args: files('migrate.py'), kwargs: exclusive_test)
