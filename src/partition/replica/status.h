@@ -48,7 +48,7 @@ struct replica_elections {
     uint32_t failures;    /* Failed elections since there was last a leader. */
     bool was_transferred; /* The previous leader requested this replica's last election. */
     enum consensus_step_down step_down; /* Why this replica last stopped leading. */
-    /* When this replica became the leader, or 0 if it does not lead or is the log's first leader. */
+    /* When this replica became the leader; 0 if it does not lead or is the log's first leader. */
     uint64_t takeover_ns;
     struct node_id successor; /* Target of the last leadership transfer; 0 if it timed out. */
     bool is_recovering;       /* See consensus_is_recovering(). */
