@@ -633,8 +633,8 @@ bool faults_may_impair(const struct world *world, int32_t node);
 typedef bool (*read_visit_fn)(void *ctx, const struct batch_header *header, struct bytes batch);
 
 /** Call @visit for each batch of @replica from @offset up to @offset_end. Uncommitted batches that
- * are not cached cannot be read and are skipped. Returns false if @visit stopped the scan or a read
- * failed, which is a violation. */
+ * are not cached cannot be read and are skipped. Returns false if @visit stopped the scan, if the
+ * segments are being replaced, or if a read failed, which is a violation. */
 bool read_walk(struct world *world,
                struct world_replica *replica,
                int64_t offset,

@@ -79,6 +79,9 @@ static bool segment_visit(struct walk_state *walk)
         partition_report_damage(partition, offset); /* Report it, as a real reader would. */
         return false;
     }
+    if (err == PYR_ERR_BUSY && segment_log_is_installing(partition->segments)) {
+        return false; /* A real reader would retry. */
+    }
     if (err != PYR_OK || (is_good && walk->offset == offset)) {
         world_violate(world, "node %d log %u: reading at %lld: %s", walk->replica->node + 1,
                       walk->replica->log, (long long)offset,
