@@ -78,7 +78,8 @@ struct produce_op {
     uint32_t replicas_durable;
     struct record_bounds bounds;     /* The log's offsets at completion. */
     struct invalid_records *invalid; /* NULL if there are none. */
-    uint64_t takeover_ns;            /* If the log rejected the batch; see replica_elections. */
+    /* Set only if the log rejected the batch: when the partition's leader last changed, or 0. */
+    uint64_t takeover_ns;
 
     /* Private to the service. */
     struct batch_validation validation;

@@ -36,7 +36,7 @@ enum {
 /* How long InitProducerId waits for a node that has just started to get its block of ids. */
 enum { PRODUCER_ID_WAIT_MS = 2000, PRODUCER_ID_RETRY_MS = 20 };
 
-/* For this long after a refusal or a leader change, the client may not have noticed it yet. */
+/* A sequence gap gets a retriable error for this long after a refused batch or a leader change. */
 #define PIPELINE_NS UINT64_C(10000000000)
 
 struct partition_write {
