@@ -115,15 +115,19 @@ bool budget_needs_trim(struct budget *budget, uint64_t bytes)
     if (bytes < TRIM_ALLOCATION_BYTES_MIN) { /* Small blocks reuse the holes in the heap. */
         return false;
     }
+    /* The total falls as soon as memory is freed, but that memory stays resident. */
     int64_t total = atomic_load_explicit(&budget->bytes, memory_order_relaxed);
-    if (total < budget->bytes_max / 8 * 5) {
+    int64_t trimmed = atomic_load_explicit(&budget->trimmed_total_bytes, memory_order_relaxed);
+    int64_t resident = MAX(total, trimmed);
+    if (resident < budget->bytes_max / 8 * 5) {
         return false;
     }
-    int64_t spare = budget->bytes_max - KERNEL_BYTES - total;
+    int64_t spare = budget->bytes_max - KERNEL_BYTES - resident;
     uint64_t untrimmed = atomic_fetch_add(&budget->untrimmed_bytes, bytes) + bytes;
     if ((int64_t)untrimmed < MAX(spare / 4, STEP_BYTES_MAX)) {
         return false;
     }
+    budget->trimmed_total_bytes = total;
     budget->untrimmed_bytes = 0;
     return true;
 }

@@ -23,7 +23,10 @@ struct budget {
     _Atomic int64_t uses[MEMORY_USE_COUNT];
     _Atomic int64_t classes[MEMORY_CLASS_COUNT];
     _Atomic uint64_t refusals;
-    _Atomic uint64_t untrimmed_bytes; /* See budget_needs_trim(). */
+
+    /* The total at the last trimming of the heap, and how much has been allocated since then. */
+    _Atomic int64_t trimmed_total_bytes;
+    _Atomic uint64_t untrimmed_bytes;
     io_burst_fn *on_burst;
 
     /* The largest request that a small holder was refused, and until when that counts. */
