@@ -396,6 +396,7 @@ static void fetch_segment(struct hosted_partition *hosted,
         return;
     }
     const struct log_read read = {.ctx = fetch,
+                                  .reader = {.is_for_client = true},
                                   .view = view->segment,
                                   .want = {.offset = fetch->offset.value,
                                            .is_record_offset = true,

@@ -2,6 +2,7 @@
 #include "partition/log/reader.h"
 
 #include "base/assert.h"
+#include "io/budget.h"
 #include "segment/direct_reader.h"
 #include "segment/drop_behind.h"
 
@@ -71,6 +72,12 @@ static enum pyr_err read_bounded(struct log_reader *reader,
         bytes = reader->run.bytes_needed;
         if (err != PYR_ERR_TOO_LARGE || bytes <= reader->buffer.count) {
             return err;
+        }
+        /* Many reads that were admitted with small buffers can all find large batches at once. */
+        if (reader->is_for_client &&
+            budget_available(view->io, ACCOUNT_NODE, MEMORY_REQUESTS) == 0) {
+            return err_set(reterr, PYR_ERR_BUSY, "no memory is free for a read of %zu bytes; retry",
+                           bytes);
         }
     }
     return PYR_ERR_TOO_LARGE;

@@ -21,10 +21,11 @@
 #include "io/loop.h"
 #include "segment/read.h"
 
-/* Reads batches from segments. Zero it, then set the first two fields before reading. */
+/* Reads batches from segments. Zero it, then set the first three fields before reading. */
 struct log_reader {
     size_t buffer_bytes_min;  /* Initial buffer size. The first read allocates the buffer. */
     bool bypasses_page_cache; /* Data that is not in the page cache is read with direct I/O. */
+    bool is_for_client;       /* The buffer does not grow while the node is using its headroom. */
     struct segment_run run;   /* The last read's batches. Valid until the next read or release. */
     struct bytes_mut buffer;
     struct io *io;
@@ -32,7 +33,8 @@ struct log_reader {
 
 /** Read the batches that @want describes into reader->run, from the segment that @view refers to.
  * The reader uses its own buffer, not want.buffer, and grows it to fit a large batch. Blocks.
- * Returns PYR_ERR_NO_MEMORY or the other errors of segment_view_read(). */
+ * Returns PYR_ERR_NO_MEMORY, PYR_ERR_BUSY if a client must wait for memory, or the other errors of
+ * segment_view_read(). */
 MUST_CHECK enum pyr_err log_reader_read(struct log_reader *reader,
                                         struct segment_view *view,
                                         struct segment_read want,
