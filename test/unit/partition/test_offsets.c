@@ -4,6 +4,7 @@
  */
 #include "base/prng.h"
 #include "fault/shard_case.h"
+#include "io/budget.h"
 #include "lib/case.h"
 #include "partition/log/internal.h"
 #include "partition/log/reader.h"
@@ -32,7 +33,7 @@ static struct partition *replica_log_open(struct sim_disk *disk)
 static void append(struct partition *log, int64_t count)
 {
     static const uint8_t value[VALUE_BYTES];
-    uint8_t data[1024];
+    uint8_t data[3 * BLOCK_BYTES];
     struct bytes_mut batch = {data, sizeof data};
     int64_t offset = log->offset_end;
     struct builder builder;
@@ -129,6 +130,37 @@ TEST(record_offsets, are_dense_in_the_cache_in_segments_and_after_a_restart)
     log = replica_log_open(disk);
     CHECK(log->offset_committed > 1500);
     check_every_record(log);
+    shard_case_destroy(&life);
+}
+
+TEST(log_reader, grows_into_the_headroom_only_for_the_node_itself)
+{
+    enum { LIMIT = 128 << 20, USABLE = LIMIT / 8 * 7 };
+    struct partition *log = replica_log_open(sim_disk_create());
+    struct partition_view view;
+    append(log, 2 * BLOCK_BYTES / VALUE_BYTES);
+    fill(log, 1500);
+    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, NULL), PYR_OK);
+    CHECK_INT(view.kind, PARTITION_VIEW_SEGMENT);
+
+    struct io *io = view.segment.io;
+    struct log_reader own = {.buffer_bytes_min = BLOCK_BYTES};
+    struct log_reader client = {.buffer_bytes_min = BLOCK_BYTES, .is_for_client = true};
+    const struct segment_read want = {.offset_end = view.offset_end, .bytes_max = 1};
+    budget_configure(io, (struct budget_options){.bytes_max = LIMIT, .is_exact = true});
+    int64_t taken = USABLE - (int64_t)budget_read(io).bytes;
+
+    budget_count_external(io, MEMORY_EXTERNAL_PROCESSES, taken);
+    CHECK_INT(log_reader_read(&own, &view.segment, want, NULL), PYR_OK);
+    CHECK_INT(log_reader_read(&client, &view.segment, want, NULL), PYR_ERR_BUSY);
+
+    budget_count_external(io, MEMORY_EXTERNAL_PROCESSES, -taken);
+    CHECK_INT(log_reader_read(&client, &view.segment, want, NULL), PYR_OK);
+    CHECK(client.run.data.count > 2 * BLOCK_BYTES);
+
+    log_reader_deinit(&own);
+    log_reader_deinit(&client);
+    partition_view_release(log, &view);
     shard_case_destroy(&life);
 }
 
