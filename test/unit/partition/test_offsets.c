@@ -156,7 +156,7 @@ TEST(log_reader, grows_into_the_headroom_only_for_the_node_itself)
 
     budget_count_external(io, MEMORY_EXTERNAL_PROCESSES, -taken);
     CHECK_INT(log_reader_read(&client, &view.segment, want, NULL), PYR_OK);
-    CHECK(client.run.data.count > 2 * BLOCK_BYTES);
+    CHECK(client.run.data.count > client.buffer_bytes_min);
 
     log_reader_deinit(&own);
     log_reader_deinit(&client);
