@@ -115,7 +115,7 @@ bool budget_needs_trim(struct budget *budget, uint64_t bytes)
     if (bytes < TRIM_ALLOCATION_BYTES_MIN) { /* Small blocks reuse the holes in the heap. */
         return false;
     }
-    /* The total falls as soon as memory is freed, but that memory stays resident. */
+    /* Freed memory leaves the budget's total at once, but stays resident until the next trim. */
     int64_t total = atomic_load_explicit(&budget->bytes, memory_order_relaxed);
     int64_t trimmed = atomic_load_explicit(&budget->trimmed_total_bytes, memory_order_relaxed);
     int64_t resident = MAX(total, trimmed);

@@ -24,9 +24,9 @@ struct budget {
     _Atomic int64_t classes[MEMORY_CLASS_COUNT];
     _Atomic uint64_t refusals;
 
-    /* The total at the last trimming of the heap, and how much has been allocated since then. */
-    _Atomic int64_t trimmed_total_bytes;
-    _Atomic uint64_t untrimmed_bytes;
+    /* For budget_needs_trim(), which decides when to return free heap pages to the kernel. */
+    _Atomic int64_t trimmed_total_bytes; /* The value of `bytes` at the last trim. */
+    _Atomic uint64_t untrimmed_bytes;    /* Allocated since the last trim. */
     io_burst_fn *on_burst;
 
     /* The largest request that a small holder was refused, and until when that counts. */

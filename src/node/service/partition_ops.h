@@ -78,7 +78,7 @@ struct produce_op {
     uint32_t replicas_durable;
     struct record_bounds bounds;     /* The log's offsets at completion. */
     struct invalid_records *invalid; /* NULL if there are none. */
-    /* Set only if the log rejected the batch: when the partition's leader last changed, or 0. */
+    /* If the log rejected the batch, the time of the partition's last leader change; else 0. */
     uint64_t takeover_ns;
 
     /* Private to the service. */

@@ -73,7 +73,8 @@ static enum pyr_err read_bounded(struct log_reader *reader,
         if (err != PYR_ERR_TOO_LARGE || bytes <= reader->buffer.count) {
             return err;
         }
-        /* Many reads that were admitted with small buffers can all find large batches at once. */
+        /* The memory budget approved only the initial buffer. If concurrent fetches all enlarged
+         * theirs without asking again, they could exhaust the node's memory. */
         if (reader->is_for_client &&
             budget_available(view->io, ACCOUNT_NODE, MEMORY_REQUESTS) == 0) {
             return err_set(reterr, PYR_ERR_BUSY, "no memory is free for a read of %zu bytes; retry",

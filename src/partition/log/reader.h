@@ -21,11 +21,11 @@
 #include "io/loop.h"
 #include "segment/read.h"
 
-/* Reads batches from segments. Zero it, then set the first three fields before reading. */
+/* Reads batches from segments. The caller sets the fields above `run`, and zeroes the others. */
 struct log_reader {
     size_t buffer_bytes_min;  /* Initial buffer size. The first read allocates the buffer. */
     bool bypasses_page_cache; /* Data that is not in the page cache is read with direct I/O. */
-    bool is_for_client;       /* The buffer does not grow while the node is using its headroom. */
+    bool is_for_client;       /* If memory is short, fail instead of enlarging the buffer. */
     struct segment_run run;   /* The last read's batches. Valid until the next read or release. */
     struct bytes_mut buffer;
     struct io *io;
