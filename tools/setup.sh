@@ -18,7 +18,8 @@
 #
 # The script runs apt-get as root or through `sudo -n`. If neither is possible, it prints the command
 # to run and exits with status 2. If nothing is missing, it needs no network or privileges. It does
-# not start the services of installed packages, and concurrent runs wait for each other.
+# not start the services of installed packages, and concurrent runs wait for each other. An optional
+# package that cannot be installed is reported, and is not an error.
 set -euo pipefail
 export LC_ALL=C
 # This script's tests set PYRALOG_SETUP_ROOT to redirect the two system files that it writes.
@@ -43,7 +44,7 @@ packages_test=(
 packages_deep=(clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
 packages_ci=(ca-certificates ccache make patch dpkg-dev python3-venv)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server mmdebstrap)
-packages_interop=(rapidjson-dev openjdk-17-jdk-headless maven zstd protobuf-compiler)
+packages_interop=(rapidjson-dev default-jdk-headless maven zstd protobuf-compiler)
 packages_interop+=(libcjose-dev libjansson-dev) # The rolling upgrade builds version 0.2.0, which needs them.
 packages_interop+=("${packages_package[@]}" lintian debootstrap systemd python3-yaml mypy runc qemu-user-static)
 # Go and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
@@ -53,6 +54,21 @@ packages_long=(
     xfsprogs btrfs-progs gcc-s390x-linux-gnu
 )
 
+# The optional packages, and the effect of their absence.
+declare -A optional=(
+    [g++]="Protobuf schemas are not supported"
+    [libprotobuf-dev]="Protobuf schemas are not supported"
+    [libprotoc-dev]="Protobuf schemas are not supported"
+    [libjs-dygraphs]="the web console has no charts"
+    [mold]="linking the tests takes longer"
+    [libtcmalloc-minimal4]="the simulators run more slowly"
+    [valgrind]="the test that counts instructions is left out"
+    [ccache]="a new checkout is compiled from the start"
+)
+
+# The C library of Debian 12. It identifies the age of a derived system too, without asking the network.
+libc_version_min=2.36
+
 # How to recognize a package without dpkg. The default is a program with the package's name.
 declare -A provides=(
     [gcc]="program cc" [ninja-build]="program ninja" [binutils]="program objdump"
@@ -60,15 +76,13 @@ declare -A provides=(
     [libc6-dev]="header stdio.h" [liburing-dev]="header liburing.h" [liblz4-dev]="header lz4.h"
     [libcjson-dev]="header cjson/cJSON.h" [libnng-dev]="header nng/nng.h" [libisal-dev]="header isa-l/crc.h"
     [libxxhash-dev]="header xxhash.h" [zlib1g-dev]="header zlib.h" [libzstd-dev]="header zstd.h"
-    [libpcre2-dev]="header pcre2posix.h" [libprotobuf-dev]=optional [libprotoc-dev]=optional [protobuf-compiler]="program protoc"
+    [libpcre2-dev]="header pcre2posix.h" [protobuf-compiler]="program protoc"
     [libsnappy-dev]="header snappy-c.h" [libmicrohttpd-dev]="header microhttpd.h" [libsqlite3-dev]="header sqlite3.h"
     [libssl-dev]="header openssl/ssl.h" [libcurl4-openssl-dev]="header curl/curl.h"
     [libcmocka-dev]="header cmocka.h" [librdkafka-dev]="header librdkafka/rdkafka.h"
     [python3-dev]="program python3-config" [python3-cffi]="module cffi" [python3-setuptools]="module setuptools"
     [python3-pytest]="module pytest" [python3-venv]="module ensurepip"
-    [libjs-dygraphs]=optional [ccache]=optional
-    [mold]=optional [llvm]=optional [libclang-rt-dev]=optional [ca-certificates]=optional [libtcmalloc-minimal4]=optional
-    [valgrind]=optional [g++]=optional
+    [llvm]=unchecked [libclang-rt-dev]=unchecked [ca-certificates]=unchecked
 )
 
 usage() {
@@ -91,13 +105,43 @@ level_packages() {
     esac
 }
 
-# Print those of the given packages that are not installed.
+# Print those of the given packages that are not installed. A name also counts as installed if another package
+# provides it: for libtcmalloc-minimal4, apt installs libtcmalloc-minimal4t64 on Debian 13.
 missing_of() {
     local installed package
-    installed=$(dpkg-query -W -f='${db:Status-Abbrev} ${Package}\n' "$@" 2>/dev/null || true)
+    installed=$(dpkg-query -W -f='${db:Status-Abbrev} ${Package}, ${Provides}\n' | sed -n 's/^[hi]i //p' | tr ',\n' '  ')
     for package in "$@"; do
-        grep -qx "[hi]i  *$package" <<<"$installed" || printf '%s\n' "$package"
+        [[ $installed == *" $package "* ]] || printf '%s\n' "$package"
     done
+}
+
+# Print those of the given packages that are not optional.
+required_of() {
+    local package
+    for package in "$@"; do
+        [ -n "${optional[$package]-}" ] || printf '%s\n' "$package"
+    done
+}
+
+# Say what is lost without each of the given optional packages.
+report_optional() {
+    local package
+    for package in "$@"; do
+        printf 'setup: the optional package %s is not installed, so %s\n' "$package" "${optional[$package]}" >&2
+    done
+}
+
+# Exit with status 2 if this system's packages are too old to build Pyralog.
+check_system_age() {
+    local version
+    version=$(dpkg-query -W -f='${Version}' libc-bin)
+    if dpkg --compare-versions "$version" lt "$libc_version_min"; then
+        printf 'setup: this system is too old to build Pyralog: it has glibc %s, and %s is needed.\n' \
+            "${version%%-*}" "$libc_version_min" >&2
+        printf 'Build on Debian 12, Ubuntu 24.04 or later. The static archive that tools/package.sh builds there\n' >&2
+        printf 'also runs on older systems; see docs/guides/install.md.\n' >&2
+        exit 2
+    fi
 }
 
 # Print a description of the $1 (program, header or module) named $2, unless it is installed.
@@ -112,7 +156,7 @@ describe_if_missing() {
 # Exit with status 2 and a list of what is missing, unless equivalents of all given packages are installed.
 check_without_dpkg() {
     local package kind name description missing=()
-    for package in "$@"; do
+    for package in $(required_of "$@"); do
         read -r kind name <<<"${provides[$package]-program $package}"
         description=$(describe_if_missing "$kind" "$name")
         [ -z "$description" ] || missing+=("$description (Debian's $package)")
@@ -123,22 +167,43 @@ check_without_dpkg() {
     exit 2
 }
 
+run_apt() {
+    DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=900 -o Acquire::Retries=3 -o Dpkg::Use-Pty=0 -q "$@" </dev/null
+}
+
+apt_install() {
+    run_apt install -y --no-install-recommends "$@"
+}
+
+# Install as many of the given packages as possible. The caller checks which ones are still missing.
+install_available() {
+    local required package
+    mapfile -t required < <(required_of "$@")
+    apt_install "$@" && return
+
+    if [ "${#required[@]}" -gt 0 ]; then
+        # The package lists may be missing or stale. The update also fails if only an unrelated source is unreachable.
+        run_apt update || true
+        apt_install "$@" && return
+        apt_install "${required[@]}" || return 0
+    fi
+
+    # One unavailable package makes apt refuse the whole list.
+    for package in $(missing_of "$@"); do
+        apt_install "$package" || true
+    done
+}
+
 # Install the given packages as root, without prompting and without starting services.
 install_as_root() {
     local has_made_policy=false
-    local apt=(apt-get -o DPkg::Lock::Timeout=900 -o Acquire::Retries=3 -o Dpkg::Use-Pty=0 -q)
     if [ -d "${policy%/*}" ] && [ ! -e "$policy" ]; then
         printf '#!/bin/sh\n# Left by an interrupted tools/setup.sh; may be removed.\nexit 101\n' >"$policy"
         chmod 755 "$policy"
         has_made_policy=true
         trap 'rm -f "$policy"' EXIT
     fi
-    export DEBIAN_FRONTEND=noninteractive
-    # The package lists may be missing or stale. Refresh them only if the installation fails.
-    if ! "${apt[@]}" install -y --no-install-recommends "$@" </dev/null; then
-        "${apt[@]}" update </dev/null
-        "${apt[@]}" install -y --no-install-recommends "$@" </dev/null
-    fi
+    install_available "$@"
     if [ "$has_made_policy" = true ]; then
         rm -f "$policy"
         trap - EXIT
@@ -167,12 +232,17 @@ main() {
         check_without_dpkg "${wanted[@]}"
         return
     fi
+    check_system_age
     mapfile -t missing < <(missing_of "${wanted[@]}")
     [ "${#missing[@]}" -gt 0 ] || return 0
 
     if [ "$(id -u)" -ne 0 ]; then
         if command -v sudo >/dev/null 2>&1 && sudo -n true </dev/null 2>/dev/null; then
             sudo -n bash "$(realpath "${BASH_SOURCE[0]}")" "$level" </dev/null
+            return
+        fi
+        if [ -z "$(required_of "${missing[@]}")" ]; then
+            report_optional "${missing[@]}"
             return
         fi
         printf 'setup: these packages are missing, and installing them needs root. Run:\n\n' >&2
@@ -188,10 +258,11 @@ main() {
     [ "${#missing[@]}" -eq 0 ] || install_as_root "${missing[@]}" 1>&2 9>&-
 
     mapfile -t missing < <(missing_of "${wanted[@]}")
-    if [ "${#missing[@]}" -gt 0 ]; then
-        printf 'setup: still missing after the install: %s\n' "${missing[*]}" >&2
+    if [ -n "$(required_of "${missing[@]}")" ]; then
+        printf 'setup: cannot install %s; see the messages of apt-get above\n' "${missing[*]}" >&2
         exit 1
     fi
+    report_optional "${missing[@]}"
 }
 
 main "$@"

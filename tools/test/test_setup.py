@@ -9,15 +9,15 @@ from pathlib import Path
 
 SETUP = Path(__file__).resolve().parent.parent / "setup.sh"
 FAKES = {
-    # Every package is installed except those listed in the file `missing`.
-    "dpkg-query": """shift 2
-for package; do grep -qx "$package" "$STATE/missing" || echo "ii  $package"; done; exit 1""",
+    # Every package in the file `known` is installed, except those in `missing`. `extra` has further lines of output.
+    "dpkg-query": """[ "$3" != libc-bin ] || exec cat "$STATE/libc"
+grep -vxFf "$STATE/missing" "$STATE/known" | sed 's/.*/ii  &, /'; cat "$STATE/extra" """,
     "apt-get": """echo "$*" >>"$STATE/apt"
 "$PYRALOG_SETUP_ROOT/usr/sbin/policy-rc.d"; echo $? >"$STATE/policy"
-case "$*" in
-*update*) : >"$STATE/updated" ;;
-*) [ ! -e "$STATE/stale" ] || [ -e "$STATE/updated" ] || exit 100; : >"$STATE/missing" ;;
-esac""",
+case "$*" in *update*) exec rm -f "$STATE/stale" ;; esac
+[ ! -e "$STATE/stale" ] || exit 100
+for word; do ! grep -qxFe "$word" "$STATE/unavailable" || exit 100; done
+for word; do sed -i "/^$word$/d" "$STATE/missing"; done""",
     "id": 'cat "$STATE/id"',
     "sudo": """[ -e "$STATE/sudo" ] || exit 1
 echo 0 >"$STATE/id"; shift; exec "$@" """,
@@ -37,9 +37,12 @@ class Setup(unittest.TestCase):
             path.chmod(0o755)
         (self.state / "usr/sbin").mkdir(parents=True)
         (self.state / "run").mkdir()
-        self.put("missing", "")
+        for name in ("missing", "unavailable", "extra"):
+            self.put(name, "")
+        self.put("libc", "2.36-9+deb12u10")
         self.put("id", "0\n")
         self.path = f"{directory}:{os.environ['PATH']}"
+        self.put("known", self.run_setup("--list", "peers")[1])
 
     def put(self, name, text):
         (self.state / name).write_text(text)
@@ -80,6 +83,32 @@ class Setup(unittest.TestCase):
         self.put("missing", "meson\n")
         (self.state / "bin/apt-get").write_text("#!/bin/sh\nexit 0\n")
         self.assertEqual(self.run_setup("run")[0], 1)
+
+    def test_provided_name(self):
+        """a name counts as installed if an installed package provides it"""
+        self.put("missing", "meson\nkcat\n")
+        self.put("extra", "ii  meson2, other, meson (= 2.0)\nrc  removed, kcat\nii  kcat-doc, \n")
+        self.assertEqual(self.run_setup("test"), (0, "setup: installing kcat\n"))
+
+    def test_unavailable_optional_package(self):
+        """an optional package that apt lacks is reported, and all others are installed"""
+        self.put("missing", "meson\nmold\nvalgrind\n")
+        self.put("unavailable", "mold\n")
+        for user_id in ("0", "1000"):
+            self.put("id", user_id)
+            status, output = self.run_setup("test")
+            self.assertEqual(status, 0, output)
+            self.assertIn("optional package mold is not installed", output)
+            self.assertEqual((self.state / "missing").read_text(), "mold\n")
+
+    def test_old_system(self):
+        """a system that is too old is told so before anything is installed"""
+        self.put("missing", "meson\n")
+        self.put("libc", "2.35-0ubuntu3.8")
+        status, output = self.run_setup("run")
+        self.assertEqual(status, 2)
+        self.assertIn("too old to build Pyralog: it has glibc 2.35,", output)
+        self.assertEqual(self.apt(), [])
 
     def test_stale_lists(self):
         """stale package lists are refreshed once"""
