@@ -30,8 +30,9 @@ test_env = {
   'TSAN_OPTIONS': 'second_deadlock_stack=1:die_after_fork=0:suppressions="@0@/lib/tsan.supp"'.format(meson.current_source_dir()),
 }
 
-# These suites need more than the packages of `tools/setup.sh test`, so they run only if --suite names them.
-optional_suites = ['lint', 'deep', 'web', 'clients', 'interop', 'long']
+# These suites need more packages than those of `tools/setup.sh test`, or the whole machine. They run only if --suite names them.
+optional_suites = ['lint', 'web', 'model', 'clients', 'margins', 'soak', 'mutants', 'fuzzers', 'debian', 'filesystems', 'foreign',
+  'guest', 'interop']
 
 # The setups, for `meson test --setup=NAME`. A `short` run leaves out the slow cases. The percentage scales the iterations of
 # randomized and exhaustive tests. Time limits only catch hangs: the shortest is ten minutes.
@@ -41,7 +42,6 @@ setups = {
   'default':  ['short', '5',     20],
   'sampled':  ['full',  '10',    120],
   'full':     ['full',  '100',   120],
-  'long':     ['long',  '1000',  400],
   'emulated': ['full',  '1',     200],
 }
 wrapper = [python.full_path(), '-IS', meson.current_source_dir() / 'harness' / 'wrapper.py']

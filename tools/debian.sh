@@ -3,19 +3,29 @@
 #
 # Check that Pyralog builds and runs on a minimal installation of a Debian release. Needs root.
 #
-#   tools/debian.sh RELEASE DIRECTORY [COMMAND]     for example: tools/debian.sh trixie build/trixie
+#   tools/debian.sh RELEASE [DIRECTORY [COMMAND]]     for example: tools/debian.sh trixie
 #
-# The script installs RELEASE in DIRECTORY unless it is already there, copies the working tree to
-# /src in it, and runs the shell command COMMAND in that chroot. The default command runs
-# tools/run.sh, tools/package.sh deb and tools/test.sh. A second run keeps /src/build.
+# The script installs RELEASE in a temporary directory, copies the working tree to /src in it, and
+# runs tools/run.sh and tools/test.sh in that chroot.
+#
+# To investigate a failure, name a DIRECTORY, and optionally another shell COMMAND. The directory is
+# kept, and the next run reuses its packages and /src/build.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-if [ $# -lt 2 ] || [ $# -gt 3 ]; then
-    echo "usage: ${0##*/} RELEASE DIRECTORY [COMMAND]" >&2
+if [ $# -lt 1 ] || [ $# -gt 3 ]; then
+    echo "usage: ${0##*/} RELEASE [DIRECTORY [COMMAND]]" >&2
     exit 2
 fi
-chroot=$(realpath -m "$2")
-command=${3:-"tools/run.sh && tools/package.sh deb && tools/test.sh"}
+if [ "$(id -u)" -ne 0 ]; then
+    echo "${0##*/}: creating a chroot needs root; run this command with sudo" >&2
+    exit 2
+fi
+if [ $# -eq 1 ]; then
+    scratch=$(mktemp -d --tmpdir="${TMPDIR:-/var/tmp}")
+    trap 'rm -rf --one-file-system "$scratch"' EXIT
+fi
+chroot=$(realpath -m "${2:-$scratch/root}")
+command=${3:-"tools/run.sh && tools/test.sh"}
 
 [ -x "$chroot/usr/bin/apt-get" ] || debootstrap --variant=minbase "$1" "$chroot"
 cp /etc/resolv.conf /etc/hosts "$chroot/etc"
@@ -25,7 +35,7 @@ git -C "$root" ls-files -z --cached --others --exclude-standard |
     tar -C "$root" --null --ignore-failed-read -T - -c | tar -C "$chroot/src" -x
 
 # The mounts and processes are in namespaces of their own, so none outlives the command.
-exec unshare --mount --pid --kill-child bash -ec '
+unshare --mount --pid --kill-child bash -ec '
     mount --bind "$0" "$0"
     mount -t proc proc "$0/proc"
     mount --rbind /dev "$0/dev"

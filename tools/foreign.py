@@ -9,7 +9,7 @@ that architecture and the native one, in both directions. Each writer is ended w
 the reader has to replay the WAL as well as read segments. s390x is big-endian and exposes any
 format that depends on the byte order.
 
-Needs the release build and the packages of `tools/setup.sh long`; tools/sysroot.py downloads the
+Needs the release build and the packages of `tools/setup.sh platforms`; tools/sysroot.py downloads the
 libraries. An architecture is skipped if something is missing. The cluster tests are not run,
 because their emulated programs would have to start other emulated programs.
 """
@@ -43,7 +43,7 @@ def prepare(kind):
     compiler = build.emulator_of(kind)[0].replace("qemu-", "").replace("-static", "-linux-gnu-gcc")
     for program in (emulator, compiler):
         if not shutil.which(program):
-            raise build.Unavailable(f"{program} is not installed (tools/setup.sh long)")
+            raise build.Unavailable(f"{program} is not installed (tools/setup.sh platforms)")
     if " " in str(ROOT):
         raise build.Unavailable("pkg-config cannot pass a path that contains a space to a cross compiler")
     sysroot.make(kind)

@@ -15,22 +15,22 @@ endforeach
 
 # Each kind of build checks that its own instrumentation works.
 if get_option('fuzz')
-  test('canary', python, args: [files('canary.py'), 'fuzzer', program_canary_fuzz], protocol: 'tap', suite: 'deep')
-  test('libfuzzer', python, args: [files('fuzz.py'), ci_fuzzers], protocol: 'tap', suite: 'deep')
+  test('canary', python, args: [files('canary.py'), 'fuzzer', program_canary_fuzz], protocol: 'tap', suite: 'fuzzers')
+  test('libfuzzer', python, args: [files('fuzz.py'), fuzzers], protocol: 'tap', suite: 'fuzzers')
 elif has_sanitizer
   test('canary', python, args: [files('canary.py'), get_option('b_sanitize'), program_canary], protocol: 'tap',
     suite: ['unit', 'threads'])
 else
-  test('model', python, args: [files('model.py'), '--if-changed'], depends: program_sim, protocol: 'tap', suite: 'deep')
+  test('model', python, args: [files('model.py'), '--if-changed'], depends: program_sim, protocol: 'tap', suite: 'model')
 endif
 if get_option('mutants')
-  test('mutants', python, args: files('mutants.py'), depends: program_sim, protocol: 'tap', suite: ['mutants', 'deep'])
+  test('mutants', python, args: files('mutants.py'), depends: program_sim, protocol: 'tap', suite: 'mutants')
 endif
 
-long_test = {'protocol': 'tap', 'suite': 'long', 'depends': programs, 'is_parallel': false}
-test('analyzer', python, args: [files('lint.py'), 'analyzer'], kwargs: long_test)
-foreach name : ['coverage', 'filesystems', 'foreign']
-  test(name, python, args: files(name + '.py'), kwargs: long_test)
+platform_test = {'depends': programs, 'is_parallel': false}
+foreach name : ['filesystems', 'foreign']
+  test(name, python, args: files(name + '.py'), protocol: 'tap', suite: name, kwargs: platform_test)
 endforeach
-test('debian_13', find_program('debian.sh'), args: ['trixie', meson.project_build_root() / 'trixie'],
-  kwargs: long_test + {'protocol': 'exitcode'})
+foreach name, release : {'debian_12': 'bookworm', 'debian_13': 'trixie'}
+  test(name, find_program('debian.sh'), args: release, suite: 'debian', kwargs: platform_test)
+endforeach

@@ -11,8 +11,6 @@ import build
 
 # Tests of real processes mostly wait, so one test per core would leave the cores idle.
 TESTS_PER_CORE = 3
-# Tests that only compute get slower if they share a core, because they evict each other's data from its caches.
-BACKGROUND_TESTS_PER_CORE = 1
 OUTPUT_LINES_MAX = 80
 UNINTERESTING_LINE = re.compile(r"ok \d|# (took |CPU time: )|# run \d+ - .*(?=\nok \d|\n# PYRALOG_SEED=\d+\nok \d)")
 NOT_XML = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f]")  # Meson copies these characters from a test's output.
@@ -82,7 +80,7 @@ def read_logs(stem, prefix):
     return tally
 
 
-def run(kind, setup, arguments=(), log="testlog", env=None, niceness=0, output=None):
+def run(kind, setup, arguments=(), log="testlog", env=None, output=None):
     """Run `meson test --setup=@setup @arguments` in the configured build @kind, and return the Tally.
 
     Runs that overlap in one build need different names for their @log.
@@ -90,9 +88,8 @@ def run(kind, setup, arguments=(), log="testlog", env=None, niceness=0, output=N
     directory = build.directory_of(kind)
     for old in directory.glob(f"meson-logs/{log}-{setup}.*"):
         old.unlink()
-    tests_per_core = BACKGROUND_TESTS_PER_CORE if niceness else TESTS_PER_CORE
-    command = ["nice", f"-n{niceness}", "meson", "test", "-C", directory, f"--setup={setup}", f"--logbase={log}",
-               f"--num-processes={tests_per_core * len(os.sched_getaffinity(0))}", *arguments]
+    command = ["meson", "test", "-C", directory, f"--setup={setup}", f"--logbase={log}",
+               f"--num-processes={TESTS_PER_CORE * len(os.sched_getaffinity(0))}", *arguments]
     status = subprocess.run(command, env=os.environ | (env or {}), stdout=output, check=False).returncode
 
     stem = directory / "meson-logs" / f"{log}-{setup}"

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Check the election and commit model exhaustively with Spin. Prints one TAP case per search.
 
-    tools/model.py [CASE]...         default: all cases; PYRALOG_TEST_LENGTH=long adds larger bounds
+    tools/model.py [CASE]...         default: all cases; --large adds some with larger bounds
     tools/model.py --if-changed      likewise, unless these searches have already passed for this model
     tools/model.py --trace CASE      print the shortest counterexample of a case
 
@@ -75,10 +75,10 @@ def safe(replicas, write_quorum, suffix="", **defines):
                 SYMMETRY=None, **defines)
 
 
-def cases(length):
-    """Return the searches for this test mode, longest first."""
+def cases(with_large=False):
+    """Return the searches, longest first."""
     found = []
-    if length == "long":
+    if with_large:
         found.append(safe(3, 2, "-entries", ENTRIES=3))
         found.append(safe(3, 3, "-epochs"))
         found.append(safe(4, 2, EPOCHS=3))
@@ -115,7 +115,7 @@ def compile_search(case, directory, is_shortest):
                                   stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False,
                                   timeout=SECONDS_MAX)
         except FileNotFoundError:
-            return f"{arguments[0]} is not installed: tools/setup.sh deep installs it"
+            return f"{arguments[0]} is not installed: tools/setup.sh ci installs it"
         except subprocess.TimeoutExpired:
             return f"{arguments[0]} took over {SECONDS_MAX} s"
         if done.returncode != 0 or not (directory / "pan.c").exists():
@@ -209,9 +209,10 @@ def main():
     parser = argparse.ArgumentParser(prog="tools/model.py")
     parser.add_argument("--trace", metavar="CASE")
     parser.add_argument("--if-changed", action="store_true")
+    parser.add_argument("--large", action="store_true")
     parser.add_argument("case", nargs="*")
     options = parser.parse_args()
-    known = cases("long" if options.case else os.environ.get("PYRALOG_TEST_LENGTH"))
+    known = cases(options.large or bool(options.case))
     if options.trace:
         chosen = [case for case in known if case.name == options.trace and case.kind != "safe"]
         if not chosen:
@@ -232,7 +233,7 @@ def main():
                 print(f"# {text}")
             print(f"{'not ' if problem else ''}ok {number} - {line}", flush=True)
             is_bad |= bool(problem)
-    if not is_bad and not options.if_changed and record_of(chosen) == record_of(cases("full")):
+    if not is_bad and not options.if_changed and record_of(chosen) == record_of(cases()):
         VERIFIED.write_text(record_of(chosen))
     return 1 if is_bad else 0
 

@@ -7,14 +7,15 @@
 #   tools/setup.sh --list LEVEL     print the packages, one per line, and change nothing
 #
 # The levels are:
-#   run     build and run Pyralog
-#   package run, plus the tools with which `tools/package.sh` builds a release
-#   test    run, plus what the default tests need
-#   deep    test, plus the linters, fuzzer, model checker, browser and Prometheus for `tools/test.sh --ci`
-#   ci      test, plus ccache and the tools that install the Kafka clients that `tools/test.sh --ci` runs
-#   peers   test, plus the systems that the benchmarks compare against
-#   interop ci, plus the tools that install the other Kafka clients and the packages for `tools/test.sh --interop`
-#   long    deep and interop, plus the file systems, cross compilers and emulator for `tools/test.sh --long`
+#   run        build and run Pyralog
+#   package    run, plus the tools with which `tools/package.sh` builds a release
+#   test       run, plus what the default tests need
+#   ci         test, plus the linters, sanitizers, model checker, browser and Prometheus for `tools/test.sh --ci`
+#   clients    test, plus the tools that install the Kafka clients of `tools/test.sh --nightly`
+#   platforms  test, plus the file systems, cross compilers and emulator of `tools/test.sh --nightly`
+#   guest      test and package, plus the virtual machine of `tools/test.sh --guest`
+#   interop    clients and package, plus the tools that install the other Kafka clients for `tools/test.sh --interop`
+#   peers      test, plus the systems that the benchmarks compare against
 #
 # The script runs apt-get as root or through `sudo -n`. If neither is possible, it prints the command
 # to run and exits with status 2. If nothing is missing, it needs no network or privileges. It does
@@ -32,27 +33,26 @@ packages_run=(
     libsnappy-dev libmicrohttpd-dev libcurl4-openssl-dev libjs-dygraphs libsqlite3-dev libssl-dev openssl
     libpcre2-dev librdkafka-dev libprotobuf-dev libprotoc-dev
 )
-packages_package=(
-    debhelper dpkg-dev make patch cmake nasm buildah python3-venv python3-dev ca-certificates
-)
 # Only the compiler for the other architecture is a separate package.
-[ "$HOSTTYPE" = aarch64 ] && packages_package+=(g++-x86-64-linux-gnu) || packages_package+=(g++-aarch64-linux-gnu)
+[ "$HOSTTYPE" = aarch64 ] && cross_compiler=g++-x86-64-linux-gnu || cross_compiler=g++-aarch64-linux-gnu
+packages_package=(
+    debhelper dpkg-dev make patch cmake nasm buildah python3-venv python3-dev ca-certificates "$cross_compiler"
+)
 packages_test=(
     binutils mold libcmocka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
     curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4 valgrind
 )
-packages_deep=(clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
-packages_ci=(ca-certificates ccache make patch dpkg-dev python3-venv)
+packages_ci=(ccache clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
+packages_clients=(ca-certificates make patch dpkg-dev python3-venv)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server mmdebstrap)
 packages_interop=(rapidjson-dev default-jdk-headless maven zstd protobuf-compiler)
 packages_interop+=(libcjose-dev libjansson-dev) # The rolling upgrade builds version 0.2.0, which needs them.
 packages_interop+=("${packages_package[@]}" lintian debootstrap systemd python3-yaml mypy runc qemu-user-static)
 # Go and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
 command -v go >/dev/null || packages_interop+=(golang-go)
-command -v npm >/dev/null || packages_ci+=(npm)
-packages_long=(
-    xfsprogs btrfs-progs gcc-s390x-linux-gnu
-)
+command -v npm >/dev/null || packages_clients+=(npm)
+packages_platforms=(debootstrap git xfsprogs btrfs-progs qemu-user-static gcc-s390x-linux-gnu "$cross_compiler")
+packages_guest=(qemu-system-x86 mmdebstrap)
 
 # The optional packages, and the effect of their absence.
 declare -A optional=(
@@ -86,7 +86,7 @@ declare -A provides=(
 )
 
 usage() {
-    printf 'usage: %s [run|package|test|deep|ci|peers|interop|long] | --list LEVEL\n' "${0##*/}" >&2
+    printf 'usage: %s [run|package|test|ci|clients|platforms|guest|interop|peers] | --list LEVEL\n' "${0##*/}" >&2
     exit 2
 }
 
@@ -97,10 +97,11 @@ level_packages() {
     package) printf '%s\n' "${packages_run[@]}" "${packages_package[@]}" ;;
     test) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" ;;
     peers) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" "${packages_peers[@]}" ;;
-    deep) level_packages test && printf '%s\n' "${packages_deep[@]}" ;;
     ci) level_packages test && printf '%s\n' "${packages_ci[@]}" ;;
-    interop) level_packages ci && printf '%s\n' "${packages_interop[@]}" ;;
-    long) level_packages interop && printf '%s\n' "${packages_deep[@]}" "${packages_long[@]}" ;;
+    clients) level_packages test && printf '%s\n' "${packages_clients[@]}" ;;
+    platforms) level_packages test && printf '%s\n' "${packages_platforms[@]}" ;;
+    guest) level_packages test && printf '%s\n' "${packages_package[@]}" "${packages_guest[@]}" ;;
+    interop) level_packages clients && printf '%s\n' "${packages_interop[@]}" ;;
     *) usage ;;
     esac
 }

@@ -9,13 +9,13 @@ import argparse
 import collections
 import fcntl
 import fnmatch
+import functools
 import os
 import resource
 import shutil
 import subprocess
 import sys
 import time
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import build
@@ -26,65 +26,78 @@ from meson_test import Tally
 ROOT = build.ROOT
 SKIPS_FILE = "test/skips.txt"
 
-# One call of `meson test`. Without suites, the setup decides what runs.
-Step = collections.namedtuple("Step", "kind setup suites niceness", defaults=("", 0))
-# Work that only computes yields to the tests on real nodes, which depend on timers.
-BACKGROUND = 10
+# One call of `meson test`: the kind of build, the setup and the suites. Without suites, the setup decides what runs.
+Part = collections.namedtuple("Part", "kind setup suites summary")
 
-
-def deep_lanes(setup, sanitizer_setup, sanitized_suites):
-    """Return the lanes of --ci or --long."""
-    return [[Step("release", setup, "cluster tools web clients"), Step("tsan", sanitizer_setup, "threads")],
-            [Step("release", setup, "unit fault sim fuzz scale lint deep", BACKGROUND), Step("fuzz", setup, "deep", BACKGROUND)],
-            [Step("asan", sanitizer_setup, sanitized_suites, BACKGROUND), Step("asan", "sampled", "mutants", BACKGROUND)]]
-
-
-# For each mode: the levels of tools/setup.sh, and the phases. The lanes of a phase run at the same time, and the steps of a
-# lane in order.
+# The parts of each mode. They run one after the other, so that no compiler or simulator runs beside real nodes.
+LINT = Part("release", "full", "lint", "the style checks and linters")
 MODES = {
-    "default": (["test"], [[[Step("release", "default")]]]),
-    "lint": (["deep"], [[[Step("release", "full", "lint")]]]),
-    "ci": (["deep", "ci"], [deep_lanes("full", "sampled", "unit fault fuzz sim")]),
-    "interop": (["interop"], [[[Step("release", "full", "interop")]]]),
-    "long": (["long"], [deep_lanes("long", "full", "unit fault fuzz sim scale"), [[Step("release", "long", "interop long")]]]),
+    "default": {"default": Part("release", "default", "", "the default tests")},
+    "lint": {"lint": LINT},
+    "ci": {
+        "lint": LINT,
+        "asan": Part("asan", "default", "unit fault fuzz sim", "the default unit and simulator tests under ASan and UBSan"),
+        "nodes": Part("release", "sampled", "cluster tools web", "the functional tests on real nodes"),
+    },
+    "nightly": {
+        "full": Part("release", "full", "unit fault fuzz sim scale model", "all unit and simulator tests with all iterations"),
+        "nodes": Part("release", "full", "random clients", "the randomized tests on real nodes, and some Kafka clients"),
+        "margins": Part("release", "full", "margins", "the limits of time and memory on real nodes"),
+        "soak": Part("release", "full", "soak", "all features together on three small nodes"),
+        "asan": Part("asan", "sampled", "unit fault fuzz sim", "all unit and simulator tests under ASan and UBSan"),
+        "mutants": Part("asan", "sampled", "mutants", "the check that the tests detect each deliberate bug"),
+        "tsan": Part("tsan", "sampled", "threads", "the tests with threads under ThreadSanitizer"),
+        "fuzzers": Part("fuzz", "full", "fuzzers", "every libFuzzer target"),
+        "debian": Part("release", "full", "debian", "run.sh and test.sh in minimal installations of Debian 12 and 13"),
+        "filesystems": Part("release", "full", "filesystems", "the tests that use files, on ext4, XFS, Btrfs and tmpfs"),
+        "foreign": Part("release", "full", "foreign", "the unit tests on emulated arm64 and s390x"),
+    },
+    "guest": {"guest": Part("release", "full", "guest", "the packages in virtual machines")},
+    "interop": {"interop": Part("release", "full", "interop", "third-party clients and test suites, and the packages")},
 }
 # The level of tools/setup.sh that a build or a suite needs, if that is not `test`.
-PACKAGE_LEVELS = {"asan build": "deep", "tsan build": "deep", "fuzz build": "deep", "lint": "deep", "deep": "deep", "web": "deep",
-                  "clients": "ci", "interop": "interop", "long": "long"}
+PACKAGE_LEVELS = {
+    "asan build": "ci", "tsan build": "ci", "fuzz build": "ci", "lint": "ci", "tools": "ci", "web": "ci", "model": "ci",
+    "clients": "clients", "debian": "platforms", "filesystems": "platforms", "foreign": "platforms",
+    "guest": "guest", "interop": "interop",
+}
 
 
-def install(levels):
-    for level in levels:
-        subprocess.run(["bash", ROOT / "tools" / "setup.sh", level], check=True)
+def install(kind, suites=()):
+    """Install the packages that the build @kind and the @suites need."""
+    for level in sorted({PACKAGE_LEVELS.get(name, "test") for name in (f"{kind} build", *suites)}):
+        if subprocess.run(["bash", ROOT / "tools" / "setup.sh", level], check=False).returncode != 0:
+            raise build.Unavailable("cannot install the required packages")
 
 
-def run_phase(lanes):
-    """Run @lanes at the same time, and return their Tally."""
-    for kind in dict.fromkeys(step.kind for lane in lanes for step in lane):
-        build.configure(kind)
-    is_shared = len(lanes) > 1
-    if is_shared:
-        build.compile_targets("release")  # Two lanes use this directory, and only one ninja may run in it.
-
-    def run_step(step):
-        suites = step.suites.split()
-        arguments = [f"--suite={suite}" for suite in suites] + ["--no-rebuild"] * (is_shared and step.kind == "release")
-        return meson_test.run(step.kind, step.setup, arguments, suites[0] if suites else "testlog", niceness=step.niceness)
-
-    total = Tally()
-    with ThreadPoolExecutor(len(lanes)) as pool:
-        for tallies in pool.map(lambda lane: [run_step(step) for step in lane], lanes):
-            for tally in tallies:
-                total.add(tally)
-    return total
+def format_duration(seconds):
+    return f"{seconds // 60:.0f}:{int(seconds) % 60:02}"
 
 
-def run_mode(mode):
-    levels, phases = MODES[mode]
-    install(levels)
-    total = Tally()
-    for lanes in phases:
-        total.add(run_phase(lanes))
+def run_part(name, part):
+    """Return the Tally of @part. A part that cannot start is one failure, so that the others still run."""
+    suites = part.suites.split()
+    try:
+        install(part.kind, suites)
+        build.configure(part.kind)
+    except (build.Unavailable, subprocess.CalledProcessError) as error:
+        return Tally(failed=[(f"{part.summary}: {error}", "")])
+    return meson_test.run(part.kind, part.setup, [f"--suite={suite}" for suite in suites], name if suites else "testlog")
+
+
+def run_parts(parts):
+    """Run @parts, a dict by name, and return their Tally."""
+    if len(parts) == 1:
+        return run_part(*next(iter(parts.items())))
+
+    total, rows = Tally(), []
+    for number, (name, part) in enumerate(parts.items(), 1):
+        print(f"\n=== Part {number} of {len(parts)}, {name}: {part.summary}")
+        started = time.monotonic()
+        tally = run_part(name, part)
+        rows.append(f"{name:12} {format_duration(time.monotonic() - started):>6}  {tally.summary()}")
+        total.add(tally)
+    print("\nDuration and result of each part:", *rows, sep="\n")
     return total
 
 
@@ -99,7 +112,7 @@ def run_selected(options):
     kind = kind or "release"
     if kind not in build.KINDS:
         raise ValueError(f"unknown kind of build '{kind}'; choose from: {' '.join(build.KINDS)}")
-    install([PACKAGE_LEVELS.get(f"{kind} build", "test")])
+    install(kind)
     build.configure(kind)
     known = build.introspect(build.directory_of(kind), "tests")
     tests = [test for test in known if (test["name"] == name if name else is_in_module(test, kind, options.module))]
@@ -109,7 +122,7 @@ def run_selected(options):
         raise ValueError(f"test/unit/{options.module} has no tests")
 
     suites = set().union(*map(build.suites_of, tests))
-    install({PACKAGE_LEVELS[suite] for suite in suites & set(PACKAGE_LEVELS)})
+    install(kind, suites)
     arguments = [*(f"--suite={suite}" for suite in suites), *(test["name"] for test in tests)]
     if options.case:
         arguments.append(f"--test-args={options.case}")
@@ -147,7 +160,7 @@ def print_results(tally, seconds):
     if tally.cpu_seconds:
         print_cpu_times(tally.cpu_seconds)
         usage, in_tests = resource.getrusage(resource.RUSAGE_CHILDREN), sum(tally.cpu_seconds.values())
-        print(f"Finished in {seconds // 60:.0f}:{int(seconds) % 60:02}. The tests took {in_tests:.0f} s of CPU time, and building "
+        print(f"Finished in {format_duration(seconds)}. The tests took {in_tests:.0f} s of CPU time, and building "
               f"{max(0, usage.ru_utime + usage.ru_stime - in_tests):.0f} s.\n")
     for name, reason in tally.skipped:
         print(f"skipped: {name}: {reason}")
@@ -157,15 +170,33 @@ def print_results(tally, seconds):
         print(f"To run it again: ./tools/test.sh --test {program} --setup {setup}")
 
 
+def choose_parts(mode, text):
+    """Return the parts of @mode that @text lists, separated by commas."""
+    names = text.split(",")
+    for name in names:
+        if name not in MODES[mode]:
+            raise argparse.ArgumentTypeError(f"unknown part '{name}'; choose from: {' '.join(MODES[mode])}")
+    return {name: MODES[mode][name] for name in names}
+
+
+def describe_parts(mode):
+    return "\n".join([f"parts of --{mode}:", *(f"  {name:21} {part.summary}" for name, part in MODES[mode].items())])
+
+
 def parse_arguments():
     parser = argparse.ArgumentParser(
-        prog="tools/test.sh", description="Install what is missing, build, and run the default tests, which take less than four minutes.")
+        prog="tools/test.sh", formatter_class=argparse.RawDescriptionHelpFormatter,
+        description="Install what is missing, build, and run the default tests, in under four minutes.",
+        epilog=f"{describe_parts('ci')}\n\n{describe_parts('nightly')}")
     what = parser.add_mutually_exclusive_group()
+    for mode, text in (("ci", "run the checks that a change must pass besides the default tests"),
+                       ("nightly", "run the slow and timing-sensitive checks, in up to 90 minutes")):
+        what.add_argument(f"--{mode}", dest="parts", metavar="PART,...", nargs="?", const=MODES[mode],
+                          type=functools.partial(choose_parts, mode), help=f"{text} (default: all parts)")
     for mode, text in (("lint", "run only the style checks and linters"),
-                       ("ci", "run all tests at full length, with the linters, sanitizers, model checker, mutants and some Kafka clients"),
-                       ("interop", "run third-party Kafka clients, tools and test suites, and test the packages"),
-                       ("long", "run --ci with ten times the iterations, --interop, and other file systems and architectures (takes hours)")):
-        what.add_argument(f"--{mode}", dest="mode", action="store_const", const=mode, help=text)
+                       ("guest", "test the packages on real kernels, under systemd and under Docker, in QEMU"),
+                       ("interop", "run third-party Kafka clients, tools and test suites, and test the packages")):
+        what.add_argument(f"--{mode}", dest="parts", action="store_const", const=MODES[mode], help=text)
     what.add_argument("--hunt", metavar="TIME", type=hunt.parse_duration,
                       help="search for new bugs with new seeds and with fuzzers for this long, such as 90s, 20m or 1h")
     what.add_argument("--module", metavar="NAME", help="run the tests in test/unit/NAME, in the unoptimized build/dev")
@@ -173,9 +204,9 @@ def parse_arguments():
     one = parser.add_argument_group("with --test")
     one.add_argument("--case", metavar="TEXT", help="run only the cases whose name contains TEXT")
     one.add_argument("--seed", metavar="N", type=int, default=0, help="use other seeds than the fixed ones")
-    one.add_argument("--setup", choices=("default", "sampled", "full", "long"),
-                     help="how much to run: as the default suite does, or all cases with 10%% (the default), 100%% or 1000%% of the iterations")
-    parser.set_defaults(mode="default")
+    one.add_argument("--setup", choices=("default", "sampled", "full"),
+                     help="how much to run: as the default suite does, or all cases with 10%% (the default) or 100%% of the iterations")
+    parser.set_defaults(parts=MODES["default"])
     options = parser.parse_args()
     if not options.test and (options.case or options.seed or options.setup):
         parser.error("--case, --seed and --setup require --test")
@@ -199,9 +230,9 @@ def run(options):
         os.environ.pop(name, None)
     with lock_build_directory():
         if options.hunt:
-            install(["deep"])
+            install("fuzz")
             return hunt.hunt(options.hunt)
-        tally = run_selected(options) if options.test or options.module else run_mode(options.mode)
+        tally = run_selected(options) if options.test or options.module else run_parts(options.parts)
     if os.environ.get("CI") == "true":
         fail_unlisted_skips(tally)
     return tally

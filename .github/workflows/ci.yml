@@ -16,7 +16,7 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 75
+    timeout-minutes: 40
     container:
       image: debian:12
       # The tests use io_uring, loop devices and namespaces, which Docker blocks by default. --init reaps killed processes.
@@ -25,7 +25,7 @@ jobs:
       - name: Install git, so that the checkout is a repository, and ccache
         run: apt-get update && apt-get install -y --no-install-recommends ca-certificates ccache git
       - uses: actions/checkout@v4
-      - name: Let ThreadSanitizer and AddressSanitizer of Debian 12 run on this kernel
+      - name: Let AddressSanitizer of Debian 12 run on this kernel
         run: echo 28 >/proc/sys/vm/mmap_rnd_bits
       - name: Reuse object files, and remember the files that the linters found clean
         uses: actions/cache@v4
@@ -45,4 +45,3 @@ jobs:
           path: |
             build/meson-logs
             build/*/meson-logs
-            build/fuzz/found

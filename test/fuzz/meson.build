@@ -37,9 +37,7 @@ fuzz_targets = {
 # Mutations of each file in a full run, for the targets that are too slow for replay.c's default.
 fuzz_mutations = {'backup': 50, 'handlers': 5, 'http': 50, 'jwt': 50, 'peers': 5, 'regex': 100, 'registry': 100, 's3': 100,
   'schema': 100, 'sql': 10, 'tier': 30, 'tls': 10}
-# CI runs libFuzzer only on these, because the others would need one more build of the whole program. It replays all under ASan.
-fuzzed_in_ci = ['batch', 'config', 'index', 'kafka', 'login', 'replica', 'segment', 'table', 'tls', 'wal', 'wire']
-ci_fuzzers = []
+fuzzers = []
 if get_option('fuzz')
   fuzz_args = ['-fsanitize=fuzzer']
   program_canary_fuzz = executable('canary_fuzz', 'canary_fuzz.c', c_args: fuzz_args, link_args: fuzz_args)
@@ -52,9 +50,8 @@ foreach name, dependency : fuzz_targets
     args: [meson.current_source_dir() / 'corpus' / name] + (name in fuzz_mutations ? [fuzz_mutations[name].to_string()] : []),
     protocol: 'tap', suite: 'fuzz')
   if get_option('fuzz')
-    fuzzer = executable('fuzz_' + name, 'fuzz_' + name + '.c', c_args: fuzz_args, link_args: fuzz_args + fast_linker,
+    fuzzers += executable('fuzz_' + name, 'fuzz_' + name + '.c', c_args: fuzz_args, link_args: fuzz_args + fast_linker,
       include_directories: fuzz_includes, implicit_include_directories: false, dependencies: [base_dep, dependency])
-    ci_fuzzers += name in fuzzed_in_ci ? [fuzzer] : []
   endif
 endforeach
 

@@ -7,7 +7,6 @@
 The program gets an empty TMPDIR in the build directory, because /tmp may be a tmpfs, where fsync does nothing.
 PYRALOG_SCRATCH=memory asks for a tmpfs instead, and PYRALOG_SCRATCH_DIR names another place for all tests.
 """
-import contextlib
 import os
 import shutil
 import signal
@@ -33,10 +32,6 @@ def run(command, scratch):
     child = subprocess.Popen(command, env=dict(os.environ, TMPDIR=scratch), stdin=subprocess.DEVNULL, start_new_session=True)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda *_: os.killpg(child.pid, signal.SIGKILL))
-
-    # Linux's autogroup feature gives each session an equal share of the CPU, whatever the niceness of its processes.
-    with contextlib.suppress(OSError), open(f"/proc/{child.pid}/autogroup", "w") as autogroup:
-        autogroup.write(str(os.nice(0)))
 
     # Do not reap the child yet: until then, no other process can get the ID of its process group.
     os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)

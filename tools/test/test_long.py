@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests of the scripts that only --long runs: sysroot.py, foreign.py and coverage.py."""
+"""Tests of sysroot.py, foreign.py and coverage.py."""
 import os
 import tempfile
 import unittest
@@ -55,7 +55,7 @@ class Foreign(TempDirCase):
     def test_no_emulator(self):
         """without its emulator an architecture is skipped, and the reason says what to install"""
         with mock.patch("shutil.which", return_value=None):
-            self.assertRaisesRegex(build.Unavailable, "setup.sh long", foreign.prepare, "s390x")
+            self.assertRaisesRegex(build.Unavailable, "setup.sh platforms", foreign.prepare, "s390x")
 
     def test_space(self):
         """if the path contains a space, an architecture is skipped before any download"""

@@ -59,7 +59,7 @@ class Cases(unittest.TestCase):
         with tempfile.TemporaryDirectory() as directory, \
                 mock.patch("subprocess.run", side_effect=FileNotFoundError):
             problem = model.compile_search(model.cases("default")[0], Path(directory), False)
-        self.assertIn("spin is not installed: tools/setup.sh deep", problem)
+        self.assertIn("spin is not installed: tools/setup.sh ci", problem)
 
 
 if __name__ == "__main__":

@@ -122,15 +122,15 @@ class Setup(unittest.TestCase):
         _, run = self.run_setup("--list", "run")
         _, test = self.run_setup("--list", "test")
         _, peers = self.run_setup("--list", "peers")
-        _, long = self.run_setup("--list", "long")
+        _, platforms = self.run_setup("--list", "platforms")
         for word in ("clang", "cmocka", "rocksdb", "spin"):
             self.assertNotIn(word, run)
         for word in ("clang", "cppcheck", "spin", "chromium", "prometheus", "rocksdb"):
             self.assertNotIn(word, test)
         self.assertLess(set(run.split()), set(test.split()))
         self.assertLess(set(test.split()), set(peers.split()))
-        self.assertLess(set(test.split()), set(long.split()))
-        self.assertIn("qemu-user-static", long)
+        self.assertLess(set(test.split()), set(platforms.split()))
+        self.assertIn("qemu-user-static", platforms)
         self.assertNotIn("qemu", test + peers)
 
     def test_plain_user(self):

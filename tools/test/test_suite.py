@@ -59,7 +59,7 @@ class Suite(ProjectCase):
         self.define("lint", one=PASS)
         self.check("0 passed, 1 failed, 0 skipped")
         self.check("1 passed, 0 failed, 0 skipped", "--test=one")
-        self.assertEqual((self.root / "tools/levels").read_text().split(), ["test", "test", "deep"])
+        self.assertEqual((self.root / "tools/levels").read_text().split(), ["test", "test", "ci", "test"])
 
     def test_skip_in_ci(self):
         """in CI, a skip fails unless it is listed"""
@@ -84,11 +84,22 @@ class Suite(ProjectCase):
         self.finish(process, "0 passed, 1 failed, 0 skipped")
         harness.wait_for("the child has ended", lambda: not is_running(pid.read_text().strip()))
 
-    def test_ci_runs_everything(self):
-        """some step of --long runs each meson test, and --ci leaves out only the suites interop and long"""
-        def suites_in(mode):
-            return {name for phase in suite.MODES[mode][1] for lane in phase for step in lane for name in step.suites.split()}
+    def test_parts(self):
+        """parts of --nightly run alone, and a part that fails does not stop the next one"""
+        self.define("soak", one=PASS)
+        self.check("1 passed, 0 failed, 0 skipped", "--nightly=soak")
+        output = self.check("1 passed, 1 failed, 0 skipped", "--nightly=margins,soak")
+        self.assertRegex(output, r"margins +\d+:\d\d  0 passed, 1 failed.*\nsoak +\d+:\d\d  1 passed")
+        self.assertIn("unknown part 'sok'; choose from: full ", self.start("tools/test.sh", "--nightly=sok").communicate()[0])
 
+    def test_every_test_runs(self):
+        """some part runs all cases of each meson test"""
+        parts = [part for parts in suite.MODES.values() for part in parts.values() if part.setup != "default"]
+        suites = {name for part in parts if part.kind == "release" for name in part.suites.split()}
         for test in build.introspect(build.directory_under_test(), "tests"):
-            self.assertTrue(build.suites_of(test) & suites_in("long"), test["name"])
-            self.assertTrue(build.suites_of(test) & (suites_in("ci") | {"interop", "long"}), test["name"])
+            self.assertTrue(build.suites_of(test) & suites, test["name"])
+
+    def test_every_part_is_scheduled(self):
+        """the scheduled workflow has a job for each part of --nightly"""
+        workflow = (build.ROOT / ".github/workflows/nightly.yml").read_text()
+        self.assertIn(f"part: [{', '.join(suite.MODES['nightly'])}]", workflow)

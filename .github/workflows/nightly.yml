@@ -1,0 +1,43 @@
+# SPDX-License-Identifier: Apache-2.0
+# Each part of `tools/test.sh --nightly` gets a machine of its own, and can be run again alone.
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [full, nodes, margins, soak, asan, mutants, tsan, fuzzers, debian, filesystems, foreign]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: debian:12
+      # The tests use io_uring, loop devices, namespaces and control groups, which Docker blocks by default.
+      options: --privileged --init --cgroupns=host --shm-size=10g --volume /dev:/dev
+    steps:
+      - name: Install git, so that the checkout is a repository
+        run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
+      - uses: actions/checkout@v4
+      - name: Let ThreadSanitizer and AddressSanitizer of Debian 12 run on this kernel
+        run: echo 28 >/proc/sys/vm/mmap_rnd_bits
+      - name: Build and test
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          tools/test.sh --nightly=${{ matrix.part }}
+      - name: Keep the logs
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-${{ matrix.part }}
+          path: |
+            build/meson-logs
+            build/*/meson-logs
+            build/fuzz/found
