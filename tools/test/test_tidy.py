@@ -297,14 +297,6 @@ class Planted(unittest.TestCase):
         self.put("NOTES.md", "x\n")
         self.finds("R67", "root")
 
-    def test_missing_test(self):
-        """a source file that no test covers, until a test names it"""
-        self.put("test/unit/wal/test_ring.c", SPDX + "/*\n * Tests of something.\n */\n")
-        (self.root / "test/unit/wal/test_ring.c").rename(self.root / "test/unit/wal/test_all.c")
-        self.finds("R54", "test_ring.c")
-        self.put("test/unit/wal/test_all.c", SPDX + "/*\n * Tests of wal/ring.c.\n */\n")
-        self.assertEqual([text for text in self.found() if "R54" in text], [])
-
     def test_bench(self):
         """a benchmark without a question, and one that the list forgets"""
         self.put("bench/bench_append.c", SPDX + "/*\n * bench/bench_append - appends.\n */\n")

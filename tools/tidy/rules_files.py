@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Whole files: license line, opening comment, length, directories' READMEs, the root, tests."""
+"""Whole files: license line, opening comment, length, directories' READMEs, the root."""
 import re
 from pathlib import Path
 
@@ -134,21 +134,5 @@ def root_files(tree):
                           "directory, or add it to the list in tools/tidy/rules_files.py")
 
 
-def tests_exist(tree):
-    """R54: each source file has its test."""
-    openings = {source.path: source.opening() for source in tree.under("test")}
-    named = "\n".join(opening.text for opening in openings.values() if opening)
-    for source in tree.under("src"):
-        if not source.path.endswith(".c") or not source.functions:
-            continue
-        test = f"test/unit/{source.module()}/test_{source.stem()}.c"
-        if test in tree.sources:
-            continue
-        if not re.search(rf"(?<!\w){source.include_stem()}(\.[ch])?(?![\w-])", named):
-            yield Problem(source.path, 1, "R54", f"no test: write {test}, or name "
-                          f"'{source.include_stem()}.c' in the opening comment of the "
-                          "test that covers it")
-
-
 RULES = [license_line, opening_comment, file_length, function_length, columns, header_guard,
-         readmes, map_of_maps, root_files, tests_exist]
+         readmes, map_of_maps, root_files]

@@ -121,9 +121,6 @@ class Source:
         """Return the module, or the directory in it that has rules of its own."""
         return component_of(self.path.removeprefix("src/")) if self.module() else ""
 
-    def stem(self):
-        return Path(self.path).stem
-
     def include_stem(self):
         """Return "partition/log/read" for src/partition/log/read.c."""
         return self.path.removeprefix("src/")[:-2]
