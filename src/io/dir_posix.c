@@ -107,6 +107,11 @@ static int compare_rows(const void *left, const void *right)
     return strcmp(((const struct io_entry *)left)->name, ((const struct io_entry *)right)->name);
 }
 
+static bool belongs_to_file_system(const char *name)
+{
+    return strcmp(name, ".") == 0 || strcmp(name, "..") == 0 || strcmp(name, "lost+found") == 0;
+}
+
 /* Add the files in @dir to @entries. The caller must free entries->rows, even after a failure. */
 static int list_rows(struct io *io, DIR *dir, struct io_entries *entries)
 {
@@ -114,7 +119,7 @@ static int list_rows(struct io *io, DIR *dir, struct io_entries *entries)
 
     errno = 0;
     for (const struct dirent *found = readdir(dir); found; found = readdir(dir)) {
-        if (strcmp(found->d_name, ".") == 0 || strcmp(found->d_name, "..") == 0) {
+        if (belongs_to_file_system(found->d_name)) {
             continue;
         }
         if (!IO_RESERVE(io, &entries->rows, &space, MAX(entries->count + 1, ROWS_FIRST))) {

@@ -155,7 +155,8 @@ struct io_entry {
     enum io_kind kind;
 };
 
-/* A directory's entries, sorted by name, without "." and "..". */
+/* A directory's entries, sorted by name, without ".", ".." and "lost+found". The root of a new ext4
+ * volume therefore counts as empty, and no caller tries to read or move what belongs to fsck. */
 struct io_entries {
     struct io_entry *rows; /* Released by io_entries_free. */
     size_t count;

@@ -112,7 +112,7 @@ static bool list_entry(const struct object_path *path,
         (void)unlink(path->text);
     }
     if (entry->name[0] == '.' || strlen(key) >= OBJECT_KEY_BYTES ||
-        strcmp(key, "lost+found") == 0 || !can_follow(key, request->after, is_dir)) {
+        !can_follow(key, request->after, is_dir)) {
         return false;
     }
     if (!is_dir) {

@@ -23,6 +23,27 @@ class DiskErrors(unittest.TestCase):
         self.assertEqual(cluster.type("topic", "create", "orders").stderr, "")
         self.assertEqual(cluster.type("produce", "orders", lines="first\n").stderr, "")
 
+    def test_new_volume(self):
+        """disk errors: the root of a new ext4 volume counts as empty, and its lost+found stays in place"""
+        cluster = harness.Cluster(1)
+        volumes = [cluster.directory / name for name in ("store", "backup", "init")] + [cluster.nodes[1].data]
+        for volume in volumes:
+            (volume / "lost+found").mkdir(mode=0, parents=True)
+        store, backup, init, data = volumes
+
+        self.start(cluster)
+        self.assertEqual(cluster.type("backup", "create", backup).stderr, "")
+        self.assertEqual(cluster.type("backup", "restore", "--topic=orders", "--as=copy", backup).returncode, 0)
+        cluster.stop()
+        cluster.start()  # Recovery would quarantine an unknown directory.
+        cluster.stop()
+        for words in ([harness.program(), "log", "verify", data],
+                      [harness.program(), "cluster", "init", f"--dir={init}", "localhost"],
+                      [harness.program().with_name("pyralog-load"), f"--embedded={store}", "--count=1"]):
+            subprocess.run(words, stdout=subprocess.DEVNULL, check=True)
+
+        self.assertEqual([volume for volume in volumes if not (volume / "lost+found").is_dir()], [])
+
     def test_full_disk(self):
         """disk errors: a full disk gives a one-line error, reads still work, and appends resume when space is freed"""
         try:
@@ -131,7 +152,6 @@ class DiskErrors(unittest.TestCase):
             disk = cluster.disks[1] = failing_disk.FailingDisk(node.data, 128 << 20)
         except (OSError, subprocess.CalledProcessError):
             self.skipTest("a failing disk needs root, a loop device and FUSE")
-        (node.data / "lost+found").rmdir()
         cluster.start()
         cluster.type("topic", "create", "--segment-size=256KiB", "orders").check_returncode()
         lines = [f"{number:0999}\n" for number in range(400)]

@@ -6,7 +6,6 @@
  * so that a later node gets the same name, ports and paths as the first ones.
  */
 #include <arpa/inet.h>
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -17,6 +16,7 @@
 #include "admin/setup/setup.h"
 #include "base/limits.h"
 #include "cli/commands.h"
+#include "io/by_path.h"
 
 #define PACKAGE_DIR     "/etc/pyralog"
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_"
@@ -153,17 +153,25 @@ static enum pyr_err load_arguments(struct init *init, char **argv, struct pyr_er
 
 static enum pyr_err create_empty_dir(const char *path, struct pyr_error *reterr)
 {
-    DIR *dir = mkdir(path, S_IRWXU) == 0 || errno == EEXIST ? opendir(path) : NULL;
-    bool is_empty = true;
-    if (!dir) {
+    if (mkdir(path, S_IRWXU) != 0 && errno != EEXIST) {
         return err_set_errno(reterr, errno, "cannot create '%s'", path);
     }
-    for (const struct dirent *entry = readdir(dir); entry; entry = readdir(dir)) {
-        is_empty &= entry->d_name[0] == '.' || strcmp(entry->d_name, "lost+found") == 0;
+    const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
+    struct io *io = NULL;
+    TRY(io_create(&options, &io, reterr));
+
+    struct io_entries entries = {0};
+    enum pyr_err err = io_dir_list(io, path, &entries, reterr);
+    bool is_empty = true;
+    for (size_t index = 0; index < entries.count; index++) {
+        if (entries.rows[index].name[0] != '.') {
+            is_empty = false;
+        }
     }
-    (void)closedir(dir);
-    if (is_empty) {
-        return PYR_OK;
+    io_entries_free(io, &entries);
+    io_destroy(io);
+    if (err != PYR_OK || is_empty) {
+        return err;
     }
     return err_set(reterr, PYR_ERR_EXISTS,
                    "'%s' is not empty; choose another with --dir, or add a node with --update",
