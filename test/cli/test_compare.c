@@ -95,7 +95,7 @@ static void check_compared(int status, const char *part)
 }
 
 /* Replicas still agree if one is shorter or compacted. */
-TEST(log_compare, accepts_a_compacted_replica)
+SLOW_TEST(log_compare, accepts_a_compacted_replica)
 {
     stores_make();
     check_compared(0, "log-0                    0 to 399           0 to 399 ");
@@ -115,7 +115,7 @@ TEST(log_compare, accepts_a_compacted_replica)
 
 /* Compaction leaves a segment alone if it has nothing to drop, so a compacted segment can follow
  * one that is not. */
-TEST(log_compare, accepts_a_compacted_segment_after_an_unchanged_one)
+SLOW_TEST(log_compare, accepts_a_compacted_segment_after_an_unchanged_one)
 {
     CHECK_INT(chdir(case_dir()), 0);
     log_fill("one", "unique", false);

@@ -61,7 +61,7 @@ TEST(load, appends_verifies_and_reads)
 }
 
 /* The table is populated once and reused for each workload mix. */
-TEST(load, loads_tables)
+SLOW_TEST(load, loads_tables)
 {
     (void)enter();
     static const char *const mixes[][2] = {

@@ -193,7 +193,7 @@ TEST(sim_one, takes_quorums_from_a_configuration)
 /* -- Sweeps -- */
 
 /* Scripts parse the last line. */
-TEST(sim_sweep, ends_with_its_verdict)
+SLOW_TEST(sim_sweep, ends_with_its_verdict)
 {
     CHECK_INT(chdir(case_dir()), 0);
 

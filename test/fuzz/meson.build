@@ -48,7 +48,7 @@ foreach name, dependency : fuzz_targets
   test('fuzz_' + name, executable('replay_' + name, 'fuzz_' + name + '.c', link_whole: replay_lib, link_args: fast_linker,
     include_directories: fuzz_includes, implicit_include_directories: false, dependencies: [base_dep, dependency]),
     args: [meson.current_source_dir() / 'corpus' / name] + (name in fuzz_mutations ? [fuzz_mutations[name].to_string()] : []),
-    protocol: 'tap', suite: 'fuzz')
+    protocol: 'tap', suite: ['fuzz', 'slow'])
   if get_option('fuzz')
     fuzzers += executable('fuzz_' + name, 'fuzz_' + name + '.c', c_args: fuzz_args, link_args: fuzz_args + fast_linker,
       include_directories: fuzz_includes, implicit_include_directories: false, dependencies: [base_dep, dependency])

@@ -15,4 +15,4 @@ test('client_programs', python, args: [python_runner, 'client'], depends: [pyral
 test('installed', python, args: [python_runner, 'tree'],
   depends: [man_pages, completions, pyralog_shared, pyralog_static, sql_extension, programs], suite: ['cluster', 'slow'], kwargs: cluster_test)
 test('python', python, args: [python_runner, 'python'], depends: [pyralog_static, programs],
-  suite: ['cluster'] + (has_sanitizer or get_option('b_coverage') ? ['slow'] : []), kwargs: cluster_test)
+  suite: ['cluster', 'slow'], kwargs: cluster_test)

@@ -14,8 +14,7 @@ class Python(Case):
         library = self.directory / "library"
         env = dict(os.environ, PYTHONPATH=str(library), PYTEST_DISABLE_PLUGIN_AUTOLOAD="1",
                    PYTHONPYCACHEPREFIX=str(BUILD / "cache" / "python"), CFLAGS="-O0 -g0")  # The C part only forwards calls, and optimizing it takes seconds.
-        tests = PACKAGE / "tests" / "test_client.py" if os.environ.get("PYRALOG_TEST_LENGTH") == "short" else PACKAGE
         self.run_program([PYTHON, "setup.py", "build", f"--build-lib={library}", f"--build-temp={self.directory}"],
                          cwd=PACKAGE, env=env, timeout=600)
-        self.run_program([PYTHON, "-m", "pytest", "-q", f"--basetemp={self.directory / 'tests'}", tests],
+        self.run_program([PYTHON, "-m", "pytest", "-q", f"--basetemp={self.directory / 'tests'}", PACKAGE],
                          cwd=self.directory, env=env, timeout=600)

@@ -43,7 +43,7 @@ class Results(unittest.TestCase):
 class Cases(unittest.TestCase):
     def test_all(self):
         """every documented (N, W) pair is searched, and the model implements every broken rule"""
-        found = model.cases("default")
+        found = model.cases()
         pairs = {(case.replicas, case.write_quorum) for case in found if case.kind == "safe"}
         self.assertEqual(pairs, {(3, 1), (3, 2), (3, 3), (4, 3)})
         for case in found:
@@ -58,7 +58,7 @@ class Cases(unittest.TestCase):
         """without spin a case fails and says what to install"""
         with tempfile.TemporaryDirectory() as directory, \
                 mock.patch("subprocess.run", side_effect=FileNotFoundError):
-            problem = model.compile_search(model.cases("default")[0], Path(directory), False)
+            problem = model.compile_search(model.cases()[0], Path(directory), False)
         self.assertIn("spin is not installed: tools/setup.sh ci", problem)
 
 

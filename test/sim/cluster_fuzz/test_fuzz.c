@@ -78,7 +78,7 @@ static bool covers_tables(const uint64_t *counts)
 }
 
 /* The history of a served table is linearizable, and its watcher misses nothing. */
-TEST(fuzz, table_history_is_linearizable)
+SLOW_TEST(fuzz, table_history_is_linearizable)
 {
     uint64_t counts[FUZZ_COUNT_END] = {0};
     for (uint64_t seed = 1;
@@ -179,7 +179,7 @@ TEST(fuzz, passes_regression_seeds)
 
 /* DCN-1: with a slow disk, a restarted node leads before it has replayed its metadata, and must not
  * make decisions on that stale state. A single-node cluster hits this often. */
-TEST(fuzz, controller_uses_complete_metadata)
+SLOW_TEST(fuzz, controller_uses_complete_metadata)
 {
     for (uint64_t seed = 1; seed <= SEEDS_ALONE; seed++) {
         struct fuzz_options options;

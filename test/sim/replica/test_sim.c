@@ -122,7 +122,7 @@ SLOW_TEST(world, repairs_disjoint_corruption)
 }
 
 /* RPL-12: a write acknowledged before fsync is not lost while any replica still holds it. */
-TEST(world, keeps_what_was_acknowledged_from_memory)
+SLOW_TEST(world, keeps_what_was_acknowledged_from_memory)
 {
     uint64_t early = 0;
     uint64_t suspects = 0;
@@ -158,7 +158,7 @@ SLOW_TEST(world, recovering_replicas_do_not_block_elections)
 }
 
 /* No record expires early, even when wall clocks jump by years. */
-TEST(world, lets_records_expire_by_the_logs_clock)
+SLOW_TEST(world, lets_records_expire_by_the_logs_clock)
 {
     uint64_t expiries = 0;
     for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {

@@ -37,7 +37,13 @@ scenarios = {
   'tier_attach': ['tier/test_tier_attach.c'],
   'tier_faults': ['tier/test_tier_faults.c'],
 }
-slow_scenarios = {'healing': ['sim', 'slow'], 'many_partitions': ['scale', 'slow']}
+slow_scenarios = {
+  'healing': ['sim', 'slow'],
+  'large_cluster': ['sim', 'slow'],
+  'many_partitions': ['scale', 'slow'],
+  'tier_attach': ['sim', 'slow'],
+  'tier_faults': ['sim', 'slow'],
+}
 
 scenario_programs = []
 foreach name, sources : scenarios

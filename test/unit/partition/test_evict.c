@@ -314,7 +314,7 @@ TEST(cache_alloc, takes_any_batch_into_a_tiny_cache)
 
 /* Readers fragment every arena. Larger batches are still admitted, exceeding the limit by at most
  * one batch (CCH-6). */
-TEST(cache_alloc, tolerates_fragmentation_by_readers)
+SLOW_TEST(cache_alloc, tolerates_fragmentation_by_readers)
 {
     enum { HELD = 32, CHUNKS = 256, BATCH_BYTES = 5 * 1024 * 1024 };
     static struct fixture fixture;

@@ -80,7 +80,7 @@ static bool has_handler(void)
     return action.sa_handler != SIG_DFL;
 }
 
-TEST(cpu, planted_function_is_on_top_at_each_rate)
+SLOW_TEST(cpu, planted_function_is_on_top_at_each_rate)
 {
     if (SIGNALS_ARE_DELAYED) {
         case_skip("the thread sanitizer delays a signal until the next library call");

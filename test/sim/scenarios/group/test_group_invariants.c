@@ -325,7 +325,7 @@ static void run_seed(uint64_t seed, uint64_t *counts)
     }
 }
 
-TEST(groups, keep_their_invariants_under_random_faults)
+SLOW_TEST(groups, keep_their_invariants_under_random_faults)
 {
     uint64_t counts[FUZZ_COUNT_END] = {0};
     for (uint64_t seed = 1;

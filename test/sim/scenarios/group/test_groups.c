@@ -329,7 +329,7 @@ static void start_unreadable(struct cluster_sim *cluster, const char *name, stru
 
 /* After a read error, the node must back off instead of spinning and flooding its log. The groups
  * load once reads succeed again. */
-TEST(groups, reload_with_backoff_after_read_errors)
+SLOW_TEST(groups, reload_with_backoff_after_read_errors)
 {
     static struct readers readers;
     int errors = 0;

@@ -208,7 +208,7 @@ static uint32_t fetch_all(struct member *member)
 
 /* -- Cases -- */
 
-TEST(kafka_groups, hold_a_join_for_the_whole_rebalance_timeout)
+SLOW_TEST(kafka_groups, hold_a_join_for_the_whole_rebalance_timeout)
 {
     struct member *members = start(0);
     join_alone(&members[0]);

@@ -259,7 +259,7 @@ TEST(cluster_sim, waits_for_all_nodes_to_form)
 /* A node that receives a bootstrap proposal announces it. Peers must not reply with the same
  * announcement, or they would loop until the proposer is back. The simulator aborts on such a
  * loop. */
-TEST(cluster_sim, waits_quietly_for_the_bootstrap_proposer)
+SLOW_TEST(cluster_sim, waits_quietly_for_the_bootstrap_proposer)
 {
     const int32_t nodes = 5;
     for (uint64_t turn = 0; turn < 30; turn++) {

@@ -109,7 +109,7 @@ static void check_up_to_date(struct cluster_sim *cluster, int32_t number)
 /* Each change and its result add records, and compaction must keep the log close to its live size.
  * A node that was isolated throughout, and one that restarts, must both recover from the compacted
  * log. */
-TEST(metadata, is_compacted_and_reloaded)
+SLOW_TEST(metadata, is_compacted_and_reloaded)
 {
     struct cluster_sim *cluster = cluster_sim_bootstrap(NODES, 1);
     CHECK_INT(ask_create(cluster, NODES, ASK_TOPIC, 1), PYR_OK);

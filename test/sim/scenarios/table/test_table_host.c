@@ -405,7 +405,7 @@ static int fill(struct world *world, int count)
     return count;
 }
 
-TEST(table_host, full_table_refuses_only_new_keys_from_producers)
+SLOW_TEST(table_host, full_table_refuses_only_new_keys_from_producers)
 {
     struct world world;
     world_begin(&world, (struct wire_settings){.table_memory_bytes = 3 * MIB});

@@ -829,7 +829,7 @@ static uint64_t run_seed(uint64_t seed, uint64_t *counts)
     return result.faults[FUZZ_FAULT_pause];
 }
 
-TEST(transactions, random_workload_is_exactly_once)
+SLOW_TEST(transactions, random_workload_is_exactly_once)
 {
     uint64_t counts[FUZZ_COUNT_END] = {0};
     uint64_t pauses = 0;
