@@ -74,7 +74,7 @@ class Load:
     def entries(self, node, log, index):
         """Return all entries of one replica, or None if it cannot serve them yet."""
         try:
-            with self.cluster.connect(node) as client:
+            with self.cluster.connect(node, 10) as client:
                 rows, page = [], {"has_more": True, "resume": ""}
                 while page["has_more"]:
                     page, _ = client.call("TABLE_SCAN", query={"log": log, "timeout_ms": clients.REQUEST_TIMEOUT_MS},

@@ -87,12 +87,14 @@ endforeach
 
 # It checks that no timer expires, so no other cluster runs beside it.
 test('ordinary_life', python, args: [python_runner, 'ordinary_life'], depends: programs, env: in_memory,
-  protocol: 'tap', suite: ['cluster', 'slow'], is_parallel: false, priority: 2)
+  protocol: 'tap', suite: 'soak', is_parallel: false)
 
-# A sanitizer would multiply the memory of the nodes.
+# The checks of margins of time and memory also run alone. A sanitizer would multiply both.
 if not has_sanitizer
-  test('memory', python, args: [python_runner, 'memory'], depends: programs + [weak_user_program], suite: ['cluster', 'slow'],
-    kwargs: cluster_test)
+  test('margins', python, args: [python_runner, 'margins'], depends: programs, env: in_memory,
+    protocol: 'tap', suite: 'margins', is_parallel: false)
+  test('memory', python, args: [python_runner, 'memory'], depends: programs + [weak_user_program],
+    protocol: 'tap', suite: 'margins', is_parallel: false)
 endif
 
 # These need Chromium and Prometheus.

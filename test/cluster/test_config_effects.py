@@ -745,13 +745,23 @@ def fault_of(name):
     return "" if seconds_until(probe, nodes, beside, seconds) is None else "the probe also passes without the setting"
 
 
-class Keys(unittest.TestCase):
-    """Runs several probes in parallel, since they mostly wait."""
+class Probes(unittest.TestCase):
+    """Runs the probes of the keys in NAMES, several in parallel, since they mostly wait."""
 
     @classmethod
     def setUpClass(cls):
         with concurrent.futures.ThreadPoolExecutor(AT_ONCE) as pool:
-            cls.faults = {name: pool.submit(fault_of, name) for name in PROBES}
+            cls.faults = {name: pool.submit(fault_of, name) for name in cls.NAMES}
+
+
+@harness.margin
+class TimedKeys(Probes):
+    """These probes measure a rate or a delay."""
+    NAMES = ["groups.classic_delay_ms", "replication.heartbeat_ms", "topics.defaults.sync_interval_ms"]
+
+
+class Keys(Probes):
+    NAMES = [name for name in PROBES if name not in TimedKeys.NAMES]
 
     def test_all_are_there(self):
         """keys: every key has a probe"""
@@ -767,4 +777,4 @@ def case_of(name):
 
 
 for each in PROBES:
-    setattr(Keys, f"test_{each}", case_of(each))
+    setattr(TimedKeys if each in TimedKeys.NAMES else Keys, f"test_{each}", case_of(each))

@@ -238,6 +238,7 @@ class Doctor(unittest.TestCase):
         for finding in report["findings"]:
             self.assertLessEqual({"kind", "node", "address", "source", "title", "evidence", "change", "effect"}, set(finding))
 
+    @harness.margin
     def test_small_buffers(self):
         """doctor: finds files, buffers and limits that are too small"""
         cluster = self.start({"storage.wal.file_bytes": "256KiB", "storage.cache_config.max_size": "1MiB",
@@ -249,6 +250,7 @@ class Doctor(unittest.TestCase):
             with load(cluster, "--mode=read", "--order=random"):
                 self.expect(cluster, "cache_misses")
 
+    @harness.margin
     def test_costly_records(self):
         """doctor: finds slow compression, large records and a disabled cache"""
         cluster = self.start({"storage.cache_config.enabled": False, "topics.defaults.retention_bytes": "16MiB",
@@ -264,6 +266,7 @@ class Doctor(unittest.TestCase):
         with load(cluster, "--size=2MiB", "--rate=5"):
             self.expect(cluster, "large_records")
 
+    @harness.margin
     def test_crowded_machine(self):
         """doctor: finds more shards than cores, and other processes that take the CPU"""
         cluster, cores = self.start({"storage.shards": 2}), os.sched_getaffinity(0)

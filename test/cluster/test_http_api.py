@@ -19,7 +19,6 @@ from pathlib import Path
 
 import harness
 import wire
-from test_network import has_sanitizer
 
 SOURCE = Path(__file__).resolve().parents[2] / "src" / "protocol" / "http"
 SPEC = json.loads((SOURCE / "openapi.json").read_text())
@@ -440,6 +439,7 @@ class HttpApi(unittest.TestCase):
             self.api("POST", "/topics/uploads/records", {"value": value})
             self.assertTrue(self.api("GET", "/topics/uploads/partitions/0/records")["records"][0]["value"] == value)
 
+    @harness.margin
     def test_compressed_batch(self):
         """http: concurrent reads and tails of a batch that expands to 30 MB take turns with the memory"""
         self.use_small_node("256MiB")
@@ -466,8 +466,7 @@ class HttpApi(unittest.TestCase):
         paths = ["/topics/zeros/partitions/0/records?limit=1"] * 16 + ["/topics/zeros/tail?offset=0"] * 4
         with ThreadPoolExecutor(len(paths)) as pool:
             list(pool.map(read, paths))
-        if not has_sanitizer():
-            self.assertLess(peak_mib() - before, 224)
+        self.assertLess(peak_mib() - before, 224)
 
     def test_limits(self):
         """http: tails are limited, and survive a flood of silent clients that cannot lock out /health"""
@@ -493,6 +492,19 @@ class HttpApi(unittest.TestCase):
         self.assertIn("node_down", [finding["kind"] for finding in why["findings"]])
         self.assertEqual(topic["under_replicated"], 1)
         self.assertIn("node 3 does not respond", page["error"]["message"])
+        self.stop_with_waiting_requests(SECONDS_MAX)
+
+    @harness.margin
+    def test_prompt_stop(self):
+        """http: a stopping node does not wait for its requests to time out"""
+        self.cluster = self.enterContext(harness.Cluster(3, with_proxy=False))
+        self.cluster.start()
+        self.create("stop")
+        self.cluster.stop(3)
+        self.stop_with_waiting_requests(10)
+
+    def stop_with_waiting_requests(self, seconds_max):
+        """Stop node 1, whose handlers must end within @seconds_max. Node 3 must be down."""
         self.assertEqual(self.tail("/topics/stop/tail")[0], 200)
         self.cluster.kill(2)  # Without a quorum, these requests would wait for 15 s.
         for request in ('POST /api/v1/topics {"topic":"new"}', "POST /api/v1/topics/stop/records {}", "GET /api/v1/groups/g ",
@@ -509,5 +521,5 @@ class HttpApi(unittest.TestCase):
             return node.is_running()
         self.assertTrue(has_handlers())
         node.process.terminate()
-        harness.wait_for("the handlers end", lambda: not has_handlers(), 10)
+        harness.wait_for("the handlers end", lambda: not has_handlers(), seconds_max)
         self.assertEqual(node.process.wait(SECONDS_MAX), 0)

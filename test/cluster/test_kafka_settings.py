@@ -131,6 +131,7 @@ class Settings(unittest.TestCase):
         harness.wait_for("the quota is set", lambda: [entry["values"] for entry in self.call("describe_quotas", components=wanted)["entries"]]
                          == [[{"key": key, "value": bits}]])
 
+    @harness.margin
     def test_mutation_quota(self):
         """quotas: creating more partitions than controller_mutation_rate allows delays the client"""
         self.set_quota(("client-id", "test"), "controller_mutation_rate", 2.5)
@@ -153,6 +154,7 @@ class Settings(unittest.TestCase):
             self.call("metadata", topics=[])
         self.assertGreater(time.monotonic() - begun, 1)
 
+    @harness.margin
     def test_connection_flood(self):
         """quotas: connections far beyond the connection_creation_rate are closed, and leave no debt"""
         self.set_quota(("ip", harness.HOST), "connection_creation_rate", 1)

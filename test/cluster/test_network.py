@@ -39,11 +39,6 @@ def health(node):
         return error.read().decode().strip()
 
 
-def has_sanitizer():
-    """Return whether the node is built with a sanitizer, which pads allocations and keeps freed memory."""
-    return re.search(r"lib[at]san|__[atm]san_init", harness.program().read_bytes().decode("latin-1"))
-
-
 def shard_wakeups(node):
     """Return how often the thread of shard 0 has gone to sleep."""
     task = next(task for task in Path(f"/proc/{node.process.pid}/task").iterdir() if (task / "comm").read_text() == "pyr-shard-0\n")
@@ -195,8 +190,8 @@ class KafkaPort(Case):
         size, = struct.unpack(">i", connection.recv(4, socket.MSG_WAITALL))
         self.assertEqual(connection.recv(size, socket.MSG_WAITALL)[:6], struct.pack(">ih", 7, 0))
 
-    def test_idle_connections(self):
-        """network: four shards hold 10,000 idle connections in the planned memory, and serve others"""
+    def serve_beside_idle_connections(self):
+        """Return the memory that 10,000 idle connections have added to a node."""
         if raise_file_limit() < 12000:
             self.skipTest("the limit on open files is too low")
         cluster = self.start(1, {"storage.shards": 4})
@@ -209,12 +204,22 @@ class KafkaPort(Case):
                 self.check_api_versions(connection)
             idle += group
         self.assertEqual(node.status()["clients"], 10000)
-        if not has_sanitizer():
-            self.assertLess(resident_bytes(node) - before, 10000 * 1024 + 4 * MIB)
+        added_bytes = resident_bytes(node) - before
         self.check_round_trip(cluster, "orders", "a\n")
         cluster.stop()
         self.assertEqual(idle[0].recv(1), b"")
+        return added_bytes
 
+    def test_idle_connections(self):
+        """network: four shards hold 10,000 idle connections, and serve others"""
+        self.serve_beside_idle_connections()
+
+    @harness.margin
+    def test_memory_of_idle_connections(self):
+        """network: an idle connection takes about 1 KiB of memory"""
+        self.assertLess(self.serve_beside_idle_connections(), 10000 * 1024 + 4 * MIB)
+
+    @harness.margin
     def test_memory_after_a_load(self):
         """memory_release: a node returns its memory after a load, and still serves the records"""
         cluster = self.start(1, {"storage.shards": 1, "storage.wal.file_bytes": "8MiB"})
@@ -223,10 +228,10 @@ class KafkaPort(Case):
         load = [harness.program().with_name("pyralog-load"), f"--cluster={node.client}", "--size=64KiB", "--batch=8", "--async=8", "--count=960"]
         subprocess.run(load, capture_output=True, check=True, timeout=120)
         harness.wait_for("the cache is empty", lambda: node.status()["shards"][0]["cache_bytes"] < MIB, 60)
-        if not has_sanitizer():
-            harness.wait_for("the memory is returned", lambda: resident_bytes(node) - before < 16 * MIB, 60)
+        harness.wait_for("the memory is returned", lambda: resident_bytes(node) - before < 16 * MIB, 60)
         subprocess.run([*load, "--verify"], capture_output=True, check=True, timeout=120)
 
+    @harness.margin
     def test_sleep_while_the_disk_is_busy(self):
         """network: a shard that waits for its disk does not keep polling silent sockets"""
         cluster = self.enterContext(harness.Cluster(1, {**SMALL, "storage.shards": 1}))
@@ -261,6 +266,7 @@ class KafkaPort(Case):
         node.stop()
         self.assertEqual(node.log.read_text().count("protocol=kafka"), len(malformed))
 
+    @harness.margin
     def test_flood_of_bad_clients(self):
         """network: the log suppresses the lines of a thousand malformed clients"""
         node = self.start(1, {}).nodes[1]
@@ -318,6 +324,7 @@ class Shards(Case):
         client.shard_key = wire.crc32c(b"orders") + row["number"]
         harness.wait_for("a produce and a fetch", attempt)
 
+    @harness.margin
     def test_no_shared_locks(self):
         """network: two shards take no common lock to produce, replicate and fetch"""
         cluster, client, led = self.start_watched({"network.backend": "socket"})  # nng has global locks of its own.

@@ -134,8 +134,8 @@ class ObjectStore(unittest.TestCase):
         for data in gzip.decompress(bundle.read_bytes()), cluster.nodes[1].log.read_bytes():
             self.assertEqual((b"AccessDenied" in data, MARK.encode() in data), (True, False))
 
-    def test_hanging_store(self):
-        """store: while a request hangs, the node accepts records and stops cleanly"""
+    def stop_while_store_hangs(self):
+        """Return the seconds that a node has taken to stop."""
         listener = self.stack.enter_context(socket.create_server((harness.HOST, 0)))
         listener.settimeout(harness.READY_SECONDS_MAX)
         cluster = self.start(KEYS | {"AWS_ENDPOINT_URL": f"http://{harness.HOST}:{listener.getsockname()[1]}"})
@@ -148,7 +148,16 @@ class ObjectStore(unittest.TestCase):
             self.stack.enter_context(listener.accept()[0])  # The page's probe hangs too.
             start = time.monotonic()
             cluster.stop()
-            self.assertLess(time.monotonic() - start, 25)
+            return time.monotonic() - start
+
+    def test_hanging_store(self):
+        """store: while a request hangs, the node accepts records and stops cleanly"""
+        self.stop_while_store_hangs()
+
+    @harness.margin
+    def test_prompt_stop(self):
+        """store: a stopping node does not wait for a hanging request to time out"""
+        self.assertLess(self.stop_while_store_hangs(), 25)
 
     def test_added_node(self):
         """store: `cluster add` gives the new node the cluster's store"""

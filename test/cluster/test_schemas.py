@@ -18,7 +18,6 @@ from pathlib import Path
 
 import harness
 from test_http_api import check_response
-from test_network import has_sanitizer
 
 PAYMENT = {"type": "record", "name": "Payment", "fields": [
     {"name": "id", "type": "long"}, {"name": "country", "type": "string"},
@@ -319,6 +318,7 @@ class Records(WithRegistry):
             self.run_ok("migrate", f"--from={self.cluster.kafka_bootstrap}", "--topic=__schemas", "--cutover", cluster=target)
             self.assertEqual(self.ok("GET", "/subjects/standby/versions/1", cluster=target)["id"], number)
 
+    @harness.margin
     def test_amplification(self):
         """decoding: records of a few bytes that stand for megabytes of JSON keep a node within its memory"""
         with harness.Cluster(1, {"limits.memory": "128MiB"}, with_proxy=False) as small, ThreadPoolExecutor(24) as pool:
@@ -334,7 +334,7 @@ class Records(WithRegistry):
             statuses |= set(pool.map(lambda _: self.send("POST", "/subjects/nulls", wide, cluster=small)[0], range(24)))
             self.assertLessEqual(statuses, {200, 413, 422, 429, 503})
             peak_kib = int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{small.nodes[1].process.pid}/status").read_text())[1])
-            self.assertTrue(peak_kib < 128 << 10 or has_sanitizer(), peak_kib)
+            self.assertLess(peak_kib, 128 << 10)
 
     def test_validation(self):
         """validation: a topic refuses records without a schema of its subject, and accepts one as soon as it is registered"""

@@ -64,7 +64,7 @@ def delay(before_us, after_us):
     return DELAY.replace("BEFORE", str(before_us)).replace("AFTER", str(after_us))
 
 
-class Soak(unittest.TestCase):
+class Case(unittest.TestCase):
     @classmethod
     def start(cls, name, *words, shim=None):
         """Start pyralog-load in a directory of its own, with the C code @shim preloaded."""
@@ -87,14 +87,6 @@ class Soak(unittest.TestCase):
         preload.give(cls.cluster.nodes[2], LEAK)
         cls.cluster.start()
         cls.address = f"--cluster={cls.cluster.nodes[1].client}"
-        # 4 MiB per second fill the write cache by more than the limit for growth.
-        heavy = ["--size=64KiB", "--rate=64", "--retention-size=8MiB"]
-        cls.leaking_node = cls.start("node", cls.address, *SOAK, *heavy, "--partitions=2")
-        (cls.cluster.nodes[2].directory / "leak").touch()
-        cls.leaking_store = cls.start("store", *STORE, *SOAK, "--rate=50", shim=LEAK)
-        cls.slower = cls.start("slower", *STORE, *SOAK, "--rate=50", "--async=50", shim=delay(0, 300000))
-        # The disk speeds up, so that a busy machine causes no drift. With small WAL files, the delay would stall whole seconds.
-        cls.healthy = cls.start("healthy", "--embedded=store", "--backend=posix", *SOAK, *heavy, "--async=64", shim=delay(150000, 0))
 
     def end(self, run, status):
         """Wait for @run and check its exit @status. Return its text and its JSON report."""
@@ -109,6 +101,8 @@ class Soak(unittest.TestCase):
     def failed(self, report, unit):
         return [trend["name"] for trend in report["soak"]["trends"] if trend["failed"] and trend["unit"] == unit]
 
+
+class ShortRuns(Case):
     def test_bad_record(self):
         """load_soak: a bad record ends the run at once, and a topic gets a retention limit by default"""
         run = self.start("foreign", self.address, "--topic=day", "--verify", "--duration=24h", "--rate=20")
@@ -125,6 +119,21 @@ class Soak(unittest.TestCase):
         self.assertEqual(report["soak"], {"verdict": "too short to tell", "trends": []})
         text, _ = self.end(self.start("unbounded", self.address, "--topic=brief", "--verify", "--duration=24h"), 2)
         self.assertIn("topic 'brief' has no retention limit", text)
+
+
+@harness.margin
+class Trends(Case):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        # 4 MiB per second fill the write cache by more than the limit for growth.
+        heavy = ["--size=64KiB", "--rate=64", "--retention-size=8MiB"]
+        cls.leaking_node = cls.start("node", cls.address, *SOAK, *heavy, "--partitions=2")
+        (cls.cluster.nodes[2].directory / "leak").touch()
+        cls.leaking_store = cls.start("store", *STORE, *SOAK, "--rate=50", shim=LEAK)
+        cls.slower = cls.start("slower", *STORE, *SOAK, "--rate=50", "--async=50", shim=delay(0, 300000))
+        # The disk speeds up, so that a busy machine causes no drift. With small WAL files, the delay would stall whole seconds.
+        cls.healthy = cls.start("healthy", "--embedded=store", "--backend=posix", *SOAK, *heavy, "--async=64", shim=delay(150000, 0))
 
     def test_deleted_unread(self):
         """load_soak: outside a soak test, records that retention deleted are reported as not checked"""

@@ -347,6 +347,7 @@ class Floods(Case):
         context.set_ecdh_curve("secp384r1")
         return context
 
+    @harness.margin
     def test_cpu_time(self):
         """tls: costly handshakes and wrong passwords keep the burst, but lower the rate after it"""
         anonymous = ssl.create_default_context(cafile=self.alice.ca)
@@ -385,6 +386,7 @@ class Floods(Case):
                 client.call("LOGIN", mechanism="PLAIN", message=f"\0admin\0{harness.PASSWORD}")
             wire.Client(str(self.node.client), SECONDS_MAX, context=self.context, source="127.0.1.5").close()
 
+    @harness.margin
     def test_cpu_time_of_peers(self):
         """tls: after costly handshakes, the peer port admits less than its usual two connections per second"""
         costly = self.costly_context()

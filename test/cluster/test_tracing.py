@@ -146,6 +146,7 @@ class Tracing(unittest.TestCase):
         self.assertFalse(followers[self.other]["has_acked"])
         self.assertIn("timed out", entry["error"])
 
+    @harness.margin
     def test_waiting_is_not_slow(self):
         """tracing: the time that long polls and group joins wait by design does not count"""
         start = time.time()

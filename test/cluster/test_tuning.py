@@ -256,6 +256,7 @@ class Measured(unittest.TestCase):
         self.assertEqual({path.name for path in self.dir.rglob("*")}, {"data", "slow.json", *files})
         return output
 
+    @harness.margin
     def test_repair(self):
         """--tune repairs a slow timer, and keeps the rest of the file"""
         process = self.start("--mode=mixed", "--count=2", "--only=sync_interval", "--report=r.html", "--time-limit=1h")

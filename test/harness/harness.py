@@ -18,6 +18,7 @@ import fcntl
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -25,6 +26,7 @@ import struct
 import subprocess
 import tempfile
 import time
+import unittest
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -75,6 +77,29 @@ def seed(fixed):
     offset = int(os.environ.get("PYRALOG_SEED", 0))
     print(f"# PYRALOG_SEED={offset}", flush=True)
     return fixed + offset
+
+
+def margin(target):
+    """Mark a case or class that checks a margin of time or memory. It then runs only in test_margins.py."""
+    target.is_margin = True
+    return target
+
+
+@contextlib.contextmanager
+def known_defect(title, symptom):
+    """Expect an assertion of the block to fail with a message that matches @symptom, and then skip the case.
+
+    @title names the work that will fix the defect, as docs/roadmap.md does. The case fails if the block passes.
+    """
+    if title not in (ROOT / "docs" / "roadmap.md").read_text():
+        raise AssertionError(f"docs/roadmap.md does not list '{title}' among the known defects")
+    try:
+        yield
+    except AssertionError as failure:
+        if not re.search(symptom, str(failure)):
+            raise
+        raise unittest.SkipTest(f"known defect, see '{title}' in docs/roadmap.md") from None
+    raise AssertionError("the known defect did not occur; remove known_defect() here, and its entry in docs/roadmap.md")
 
 
 class ClusterError(Exception):
@@ -417,7 +442,7 @@ class Cluster:
         """Run a pyralog command with @lines as its input, and return the CompletedProcess."""
         return subprocess.run(self.command(*words), input=lines, capture_output=True, text=True, timeout=READY_SECONDS_MAX, check=False)
 
-    def connect(self, number, timeout_s=10):
+    def connect(self, number, timeout_s=READY_SECONDS_MAX):
         """Return a client connected to node @number."""
         return wire.Client(str(self.nodes[number].client), timeout_s, context=self.security and self.security.context)
 

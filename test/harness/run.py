@@ -5,7 +5,8 @@
     run.py MODULE [CASE]      run test_MODULE.py, or only its cases with CASE in their name
 
 PYRALOG_BUILD names the build directory to test. With PYRALOG_TEST_LENGTH=short, PYRALOG_SHORT_CASES can limit the run to
-some cases. The first line of a case's docstring is its description in the output.
+some cases. The first line of a case's docstring is its description in the output. A case that is marked with
+harness.margin runs only in the module `margins`, or if CASE selects it.
 
 A module whose cases mostly wait for timeouts can set PARALLEL_COUNT, to run that many of them at once in separate
 processes. The cases of a class that has a setUpClass stay together and in order.
@@ -28,6 +29,12 @@ sys.dont_write_bytecode = not sys.pycache_prefix
 def name_of(case):
     """Return the name of @case in its module, such as Sql.test_join."""
     return case.id().partition(".")[2]
+
+
+def is_margin(case):
+    """Return whether harness.margin marks @case or its class."""
+    method = getattr(case, name_of(case).partition(".")[2], None)
+    return hasattr(case, "is_margin") or hasattr(method, "is_margin")
 
 
 class TapResult(unittest.TestResult):
@@ -72,12 +79,18 @@ class TapResult(unittest.TestResult):
             self.addError(subtest, err)
 
     def addSkip(self, test, reason):
-        self.line(test, "", f" # SKIP {reason}")
+        # test/skips.txt matches descriptions, not reasons.
+        suffix = " (known defect)" if reason.startswith("known defect") else ""
+        self.line(test, "", f"{suffix} # SKIP {reason}")
 
 
 def select_cases(module, text):
     """Return the cases of @module with @text in their name. If @text is None, the length of the run decides."""
     cases = [case for cases in unittest.defaultTestLoader.loadTestsFromModule(module) for case in cases]
+    if module.__name__ == "test_margins":
+        cases = [case for case in cases if is_margin(case)]
+    elif text is None:
+        cases = [case for case in cases if not is_margin(case)]
     if text is not None:
         return [case for case in cases if text in name_of(case)]
     wanted = set(os.environ.get("PYRALOG_SHORT_CASES", "").split())
