@@ -576,7 +576,7 @@ def accepts_clock_jump(cluster):
 def repairs_unread_data(cluster):
     directory = begin(cluster, 10, 5).data / "t-0"
     harness.wait_for("segments", lambda: len(list(directory.glob("*.log"))) >= 4)
-    cluster.stop(1)  # The scrubber checks only synced data.
+    cluster.stop(1)  # The scrubber checks only checkpointed data; see the known defects in docs/roadmap.md.
     cluster.launch(1)
     cluster.wait_ready(1)
     harness.wait_for("it has read its log", lambda: cluster.type("cluster", "check").returncode == 0)

@@ -12,6 +12,7 @@ import harness
 import preload
 
 SMALL = {"storage.wal.file_bytes": 1 << 20, "storage.wal.files_max": 2}
+DAMAGE = "One damaged sector costs at most its own records"
 
 
 class DiskErrors(unittest.TestCase):
@@ -119,21 +120,40 @@ class DiskErrors(unittest.TestCase):
             self.assertEqual(cluster.type("produce", "orders", lines=("x" * 20000 + "\n") * 100).stderr, "", cluster.log_tail())
         self.assertIn("x" * 20000, cluster.type("kv", "get", "users", "0").stdout)
 
-    def test_corrupt_sole_replica(self):
-        """disk errors: corruption of the only replica is logged as an error, and a trim gets past it"""
+    def corrupt_sole_replica(self):
+        """Return a cluster of one node, with a changed byte in the first of the three records of the topic `sole`."""
         cluster = harness.Cluster(1, SMALL)
         node = cluster.nodes[1]
         self.start(cluster)
         self.assertEqual(cluster.type("topic", "create", "--segment-size=32KiB", "sole").stderr, "")
         for character in "xyz":
             self.assertEqual(cluster.type("produce", "sole", lines=character * 40000 + "\n").stderr, "")
-            cluster.stop(1)
-            cluster.start()
+        cluster.stop()  # Empties the write cache.
+        cluster.start()
         for path in node.data.glob("sole-0/*.log"):
             with path.open("r+b") as file:
                 if (position := file.read().find(b"x" * 100)) >= 0:
                     file.seek(position + 50)
                     file.write(b"?")
+        return cluster
+
+    def test_restart_with_corrupt_sole_replica(self):
+        """disk errors: the only replica still takes writes after a restart with one corrupt record"""
+        cluster = self.corrupt_sole_replica()
+        cluster.stop()
+        cluster.start()
+
+        def takes_a_write():
+            self.assertNotIn("replica_failed", cluster.nodes[1].log.read_text())
+            return cluster.type("produce", "--timeout=1s", "sole", lines="new\n").returncode == 0
+
+        with harness.known_defect(DAMAGE, symptom="cannot read its replica configuration"):
+            harness.wait_for("a write", takes_a_write)
+
+    def test_corrupt_sole_replica(self):
+        """disk errors: corruption of the only replica is logged as an error, and a trim gets past it"""
+        cluster = self.corrupt_sole_replica()
+        node = cluster.nodes[1]
 
         def finds_damage():  # On a busy machine, the command may time out before it has read anything.
             cluster.type("consume", "--timeout=1s", "sole")
@@ -144,21 +164,49 @@ class DiskErrors(unittest.TestCase):
         self.assertEqual(cluster.type("topic", "trim", "--before=2", "sole").stderr, "")
         self.assertEqual(cluster.type("consume", "sole").stdout, "z" * 40000 + "\n")
 
-    def test_bad_sector(self):
-        """disk errors: a bad sector in a leader's files stops neither consumers nor producers, and is repaired"""
-        cluster = self.enterContext(harness.Cluster(3, {**SMALL, "storage.shards": 1}, with_proxy=False))
+    def start_with_failing_disk(self, settings):
+        """Start three nodes, and return the cluster, node 1 and its disk."""
+        cluster = self.enterContext(harness.Cluster(3, {**settings, "storage.shards": 1}, with_proxy=False))
         node = cluster.nodes[1]
         try:
             disk = cluster.disks[1] = failing_disk.FailingDisk(node.data, 128 << 20)
         except (OSError, subprocess.CalledProcessError):
             self.skipTest("a failing disk needs root, a loop device and FUSE")
         cluster.start()
+        return cluster, node, disk
+
+    def test_bad_sector_in_recent_records(self):
+        """disk errors: a bad sector in a leader's records since its last checkpoint does not stop consumers"""
+        # The records must leave the write cache, and the damaged replica must still lead when they are read.
+        cluster, node, disk = self.start_with_failing_disk({"storage.cache_config.max_size": "256KiB",
+                                                            "replication.balance_leaders": False})
+        cluster.type("topic", "create", "orders").check_returncode()
+        cluster.type("cluster", "transfer", "--to=1", "orders-0").check_returncode()
+        lines = ("x" * 999 + "\n") * 100
+        for _ in range(10):
+            cluster.type("produce", "--compression=none", "orders", lines=lines).check_returncode()
+        segment, = harness.wait_for("the segment", lambda: list(node.data.glob("orders-0/*.log")))
+        harness.wait_for("the flush", lambda: segment.read_bytes().count(b"x" * 999) == 1000)
+        disk.break_sector(segment, 10000)
+
+        def reads_all():
+            done = cluster.type("consume", "--timeout=5s", "orders")
+            self.assertNotIn("Input/output error", done.stderr)
+            return done.stdout == lines * 10
+
+        with harness.known_defect(DAMAGE, symptom="Input/output error"):
+            harness.wait_for("a complete read", reads_all)
+        harness.wait_for("the repair", lambda: not disk.has_bad_sector())
+
+    def test_bad_sector_in_old_records(self):
+        """disk errors: a bad sector in a leader's checkpointed files stops no client, and is repaired"""
+        cluster, node, disk = self.start_with_failing_disk(SMALL)
         cluster.type("topic", "create", "--segment-size=256KiB", "orders").check_returncode()
         lines = [f"{number:0999}\n" for number in range(400)]
         for first in range(0, len(lines), 50):
             cluster.type("produce", "--compression=none", "orders", lines="".join(lines[first:first + 50])).check_returncode()
         harness.wait_for("all records on node 1", lambda: len(lines) in [row["end"] for row in node.status()["partitions"]])
-        cluster.stop()  # Empties the write caches.
+        cluster.stop()  # Writes a checkpoint, and empties the write caches.
         cluster.start()
         sealed, newer, *_ = sorted(node.data.glob("orders-0/*.log"))
 
