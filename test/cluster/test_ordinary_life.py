@@ -11,6 +11,7 @@ A run of more than a minute also overloads the cluster (life_overload.py). That 
 A new feature adds a workload to life_workloads.py.
 """
 import collections
+import json
 import os
 import shutil
 import statistics
@@ -39,9 +40,13 @@ STREAMS = (
     # The local retention exceeds one step's records, so this stream's own consumers never need the store.
     ("archive", "--partitions=2 --segment-size=512KiB --local-retention-size=1MiB --config=remote.storage.enable=true", MIB // 4,
      {"enable.idempotence": True}))
-# How much the median of each resource may grow from the third quarter of the run to the last. Memory varies by about 20 MiB
-# with the load, and deleted topics keep their files for an hour.
+# How much the median of each resource may grow from the third quarter of the run to the last. Resident memory varies by
+# about 20 MiB with the load, and deleted topics keep their files for an hour.
 GROWTH_MAX = {"memory (MiB)": 40, "descriptors": 40, "disk (MiB)": 96}
+# Leaks show in the allocated memory. Buffers come and go with the load, but a leak raises even the lowest sample.
+# This limits its rise from the second quarter to the last.
+ALLOCATED = "allocated (KiB)"
+LEAK_KIB_MAX = 8 << 10
 
 
 def idle_core_count():
@@ -55,13 +60,22 @@ def idle_core_count():
 def resources(node):
     """Return what @node uses now. Memory excludes the write cache, which fills up to its limit."""
     status = node.status()
+    with node.get("/debug/memory", harness.READY_SECONDS_MAX) as response:
+        subsystems = json.load(response)["subsystems"]
     return {"memory (MiB)": (status["memory_bytes"] - sum(shard["cache_bytes"] for shard in status["shards"])) // MIB,
+            ALLOCATED: sum(row["bytes"] for row in subsystems if row["subsystem"] != "write_cache") >> 10,
             "descriptors": len(os.listdir(f"/proc/{node.process.pid}/fd")),
             "disk (MiB)": shutil.disk_usage(node.data).used // MIB}
 
 
-def quarter_medians(values):
-    return [statistics.median_low(values[len(values) * part // 4:len(values) * (part + 1) // 4] or values) for part in range(4)]
+def has_grown(name, number, values):
+    """Print the trend in the @values of the resource @name of node @number, and return whether it is too steep."""
+    quarters = [values[len(values) * part // 4:len(values) * (part + 1) // 4] or values for part in range(4)]
+    levels = list(map(min if name == ALLOCATED else statistics.median_low, quarters))
+    print(f"# {name} of node {number}, by quarter: {levels}")
+    if name == ALLOCATED:
+        return levels[3] - levels[1] > LEAK_KIB_MAX
+    return levels[3] - levels[2] > GROWTH_MAX[name]
 
 
 class OrdinaryLife(unittest.TestCase):
@@ -114,12 +128,10 @@ class OrdinaryLife(unittest.TestCase):
                 for name, value in resources(node).items():
                     samples[name, node.number].append(value)
             time.sleep(1)
-        medians = {key: quarter_medians(values) for key, values in sorted(samples.items())}
-        for (name, number), quarters in medians.items():
-            print(f"# {name} of node {number}, by quarter: {quarters}")
+        grown = [key for key, values in sorted(samples.items()) if has_grown(*key, values)]
         self.check_workloads()  # Only now, so that a long run that fails still shows its trends.
         self.assertEqual(unrequested_leader_changes(self.cluster), set())
-        self.assertEqual([key for key, quarters in medians.items() if quarters[3] - quarters[2] > GROWTH_MAX[key[0]]], [])
+        self.assertEqual(grown, [])
 
     def restart_each_node(self):
         for number in self.cluster.nodes:
