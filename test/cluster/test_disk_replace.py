@@ -289,8 +289,7 @@ class Growth(unittest.TestCase):
         cluster.wait_ready(4)
 
         words = [harness.program(), "topic", "create", "--replicas=4", "wide", f"--server={cluster.nodes[1].client}"]
-        harness.wait_for("a topic on four nodes", lambda: subprocess.run(words, capture_output=True, check=False,
-                                                                         timeout=SECONDS_MAX).returncode == 0, SECONDS_MAX)
+        subprocess.run(words, stdout=subprocess.DEVNULL, check=True, timeout=SECONDS_MAX)
 
     def test_repair_of_standalone_node(self):
         """disk: repair fixes the WAL of a standalone node in place, but quarantines the store once the node has

@@ -70,9 +70,6 @@ class HttpApi(unittest.TestCase):
         cls.cluster = harness.Cluster(3, with_proxy=False)
         cls.addClassCleanup(cls.cluster.close)
         cls.cluster.start()
-        # A node is ready before the metadata lists all the others.
-        harness.wait_for("all nodes are registered", lambda: all(len(json.loads(cls.curl(cls, "/api/v1/cluster", node=node)[1]).get("nodes", [])) == 3
-                                                                 for node in cls.cluster.nodes))
 
     def curl(self, path, *words, body=None, node=1):
         """Return the status and the body."""

@@ -86,9 +86,7 @@ class Secured(unittest.TestCase):
         def is_formed():
             cls.node.must_run()
             with contextlib.suppress(OSError):
-                return all(cls.send("GET", "/ready", node=number).status == 200 and
-                           len(cls.send("GET", API + "/cluster", ADMIN, node=number).value.get("nodes", [])) == cls.NODES
-                           for number in cls.cluster.nodes)
+                return all(cls.send("GET", "/ready", node=number).status == 200 for number in cls.cluster.nodes)
             return False
         harness.wait_for("the cluster has formed", is_formed)
 

@@ -90,9 +90,6 @@ class KafkaAdmin(unittest.TestCase):
         cls.cluster = cls.enterClassContext(harness.Cluster(3, settings, with_proxy=False))
         cls.cluster.start()
         cls.bootstrap = cls.cluster.kafka_bootstrap
-        # librdkafka waits for a broker that its first Metadata response lacks, without asking again.
-        harness.wait_for("every node lists all brokers", lambda: all(
-            len(json.loads(rdkafka.kcat(node.kafka_address, "-L", "-J"))["brokers"]) == 3 for node in cls.cluster.nodes.values()))
         cls.admin = cls.enterClassContext(Admin(cls.bootstrap))
 
     def native(self, *words, lines=""):

@@ -28,8 +28,6 @@ class TopicSettings(unittest.TestCase):
     def setUpClass(cls):
         cls.cluster = cls.enterClassContext(harness.Cluster(1, {"topics.defaults.segment_max_age_ms": 60000}, with_proxy=False))
         cls.cluster.start()
-        # librdkafka needs the node in its first Metadata response, and creating a topic waits until it is registered.
-        cls.cluster.type("topic", "create", "first").check_returncode()
         cls.kafka = cls.enterClassContext(Admin(cls.cluster.kafka_bootstrap))
 
     def cli(self, *words, status=0):
