@@ -68,7 +68,7 @@ class FakeNode(unittest.TestCase):
         # WRK-1: nodes shut down while their peers still send. A frame that is leaked or released twice aborts the node.
         said, _ = self.runs[""].communicate(timeout=SECONDS_MAX)
         self.assertEqual(self.runs[""].returncode, 0, said)
-        self.assertRegex(said, r"\d+ rounds, \d+ s, \d+ kill cycles, \d+ acknowledged: no violation")
+        self.assertRegex(said, r"\d+ rounds, \d+ s, [1-9]\d* kill cycles, [1-9]\d* acknowledged: no violation")
 
     def test_forget(self):
         """chaos: detects a node that loses acknowledged writes"""

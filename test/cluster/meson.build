@@ -35,7 +35,6 @@ modules = {
     'Tables.test_watch'],
   'listeners': [],
   'load': [],
-  'many_producers': [],
   'membership': ['Membership.test_leaders'],
   'metrics': ['Metrics.test_1_produce', 'Metrics.test_2_group_lag'],
   'network': ['SmallNode.test_requests_behind_unread_responses'],

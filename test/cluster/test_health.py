@@ -44,6 +44,8 @@ class Health(unittest.TestCase):
         self.repeat('"$@"; sleep 0.1', "topic", "create", "--partitions=3", "brief")
         self.repeat('"$@"; sleep 0.3', "topic", "delete", "brief")
 
+        harness.wait_for("the first records", lambda: self.succeed("consume", "--count=1", "orders"))
+        harness.wait_for("the first brief topic", lambda: "brief" in self.succeed("topic", "list"))
         for _ in range(12):
             self.assertIn("\nhealth: healthy", self.succeed("cluster", "status"))
 

@@ -27,6 +27,7 @@ def all_checksums():
     return checksums
 
 
+@harness.margin
 class ManyProducers(unittest.TestCase):
     def setUp(self):
         self.cluster = self.enterContext(harness.Cluster(1, {"limits.memory": "128MiB"}, with_proxy=False))
@@ -58,6 +59,7 @@ class ManyProducers(unittest.TestCase):
             memory = json.load(response)
         print(f"# {memory['uses']['producers'] / PRODUCERS:.1f} bytes per producer, {memory['resident_bytes'] >> 20} MiB resident")
         self.assertEqual(memory["uses"]["producers"] // PRODUCERS, 49)
+        self.assertLess(memory["resident_bytes"], 128 << 20)
 
     def test_retry_after_restart(self):
         """no producer is refused or forgotten, neither by a crash nor by a shutdown"""

@@ -146,19 +146,22 @@ class Memory(unittest.TestCase):
     def test_load(self):
         """memory: a node takes 10 MB/s with groups, transactions and the console in 128 MiB"""
         self.start(128 * MIB)
-        stream = workloads.Stream(self.cluster, "clicks", "--partitions=6", 10_000_000, {"enable.idempotence": True})
+        stream = workloads.Stream(self.cluster, "clicks", "--partitions=6", 11_000_000, {"enable.idempotence": True})
         transactions, console = workloads.Transactions(self.cluster), Console(self.cluster)
+        # The first step sends the records of one interval, instead of a burst.
+        started = stream.sent_at = time.monotonic() - stream.interval_s
         running = [self.run_workload(one) for one in (stream, transactions, console)]
-        started = time.monotonic()
 
         def sent_bytes():
             return sum(stream.sent.values()) * stream.RECORD_BYTES
         # More than fits into the group, so that the kernel must also evict the node's files from its page cache.
         harness.wait_for("200 MB are sent", lambda: sent_bytes() > 200e6 or any(one.failure for one in running), 600)
-        print(f"# {sent_bytes() / 1e6 / (time.monotonic() - started):.1f} MB/s, and {transactions.steps} transactions")
+        bytes_per_s = sent_bytes() / (time.monotonic() - started)
+        print(f"# {bytes_per_s / 1e6:.1f} of the offered 11 MB/s, and {transactions.steps} transactions")
         self.finish(*running)
         transactions.verify()
         self.check_ledger()
+        self.assertGreaterEqual(bytes_per_s, 10e6)
 
     def connect(self):
         return kafka_raw.Connection(self.node.kafka_address)

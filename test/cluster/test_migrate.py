@@ -53,6 +53,12 @@ class Migrate(unittest.TestCase):
     def check_fails(self, text, *options):
         self.assertIn(text, self.start(*options).finish(succeeds=False).errors())
 
+    def check_cutover_waits_for_transaction(self, topic):
+        def names_the_transaction():  # On a slow machine, an earlier step can time out.
+            cutover = self.start("-t", topic, "--cutover", "--timeout=1s").finish(succeeds=False)
+            return "if a transaction is open" in cutover.errors()
+        wait_for("the cutover names the open transaction", names_the_transaction)
+
     def create(self, topic, *options, lines=""):
         run(self.source, "topic", "create", *options, topic)
         run(self.source, "produce", topic, lines=lines)
@@ -86,7 +92,7 @@ class Migrate(unittest.TestCase):
                     finish()
             with self.start("-tmixed", "--compression=gzip"):
                 self.await_copy("mixed", 0, 10)
-            self.check_fails("", "-tmixed", "--cutover", "--timeout=1s")  # The open transaction is not lost silently.
+            self.check_cutover_waits_for_transaction("mixed")
             producer.abort()
         wait_for("the marker is written", lambda: partition_state(self.source, "mixed") == [0, 15])
         self.assertEqual(self.cut_over("-tmix*").results(), {"mixed": 8})

@@ -132,8 +132,10 @@ class Trends(Case):
         (cls.cluster.nodes[2].directory / "leak").touch()
         cls.leaking_store = cls.start("store", *STORE, *SOAK, "--rate=50", shim=LEAK)
         cls.slower = cls.start("slower", *STORE, *SOAK, "--rate=50", "--async=50", shim=delay(0, 300000))
-        # The disk speeds up, so that a busy machine causes no drift. With small WAL files, the delay would stall whole seconds.
-        cls.healthy = cls.start("healthy", "--embedded=store", "--backend=posix", *SOAK, *heavy, "--async=64", shim=delay(150000, 0))
+        # The disk speeds up, so that a busy machine causes no drift. With small WAL files, the delay would stall
+        # whole seconds.
+        cls.healthy = cls.start("healthy", "--embedded=store", "--backend=posix", *SOAK, *heavy, "--async=64",
+                                shim=delay(150000, 0))
 
     def test_deleted_unread(self):
         """load_soak: outside a soak test, records that retention deleted are reported as not checked"""
