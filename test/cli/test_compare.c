@@ -21,7 +21,7 @@
 enum {
     KEYS = 3,
     RECORDS = 400,
-    WAITS_MAX = 1000,
+    WAITS_MAX = 6000,
     WAIT_NS = 20000000,
 };
 

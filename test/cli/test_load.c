@@ -60,7 +60,8 @@ TEST(load, appends_verifies_and_reads)
     check_end(program, 0, "");
 }
 
-/* The table is populated once and reused for each workload mix. */
+/* The table is populated once and reused for each workload mix. However slow the machine is, each
+ * thread makes one operation, and with the default seed these include the expected kinds. */
 SLOW_TEST(load, loads_tables)
 {
     (void)enter();
@@ -70,8 +71,8 @@ SLOW_TEST(load, loads_tables)
         {"--table=mixed", "\"scan\":{"}};
     for (size_t index = 0; index < sizeof mixes / sizeof *mixes; index++) {
         struct program *program =
-            PROGRAM("pyralog-load", "--embedded=store", SMALL, "--keys=2000", "--threads=2",
-                    "--sync=os", "--duration=50ms", "--json", mixes[index][0]);
+            PROGRAM("pyralog-load", "--embedded=store", SMALL, "--keys=2000", "--threads=32",
+                    "--sync=os", "--duration=5ms", "--json", mixes[index][0]);
         check_contains(program->out, mixes[index][1]);
         check_end(program, 0, "");
     }
@@ -130,26 +131,10 @@ TEST(load, verifies_under_every_policy)
     }
 }
 
-TEST(load, limits_rate_and_excludes_warmup)
-{
-    (void)enter();
-    struct program *program = PROGRAM("pyralog-load", "--embedded=store", SMALL, "--rate=400",
-                                      "--json", "--duration=1s", "--warmup=500ms", "--sync=os");
-
-    const char *records = strstr(program->out, "\"records\":");
-    CHECK(records != NULL);
-    long count = records ? strtol(records + strlen("\"records\":"), NULL, 10) : 0;
-    CHECK(count >= 200);
-    CHECK(count <= 500);
-    check_contains(program->out, "\"p99.99\":");
-    check_end(program, 0, "");
-}
-
 TEST(load, reports_when_interrupted)
 {
     (void)enter();
     char text[4096];
-    size_t count = 0;
     int fd = -1;
     const char *const words[] = {"pyralog-load", "--embedded=store", SMALL, "--duration=60s",
                                  "--ack-file",   "/dev/stdout",      NULL};
@@ -158,13 +143,17 @@ TEST(load, reports_when_interrupted)
     ssize_t bytes = read(fd, text, sizeof text); /* The load has started. */
     CHECK(bytes > 0);
     CHECK_INT(kill(child, SIGINT), 0);
-    do {
-        /* Keep the end only. */
-        count = bytes > 0 ? (size_t)bytes : count;
-        bytes = read(fd, text, sizeof text - 1);
-    } while (bytes > 0);
-    (void)close(fd);
+    FILE *output = fdopen(fd, "r");
+    CHECK(output);
+    bool has_report = false;
+    while (fgets(text, sizeof text, output)) {
+        if (strstr(text, "  throughput ")) {
+            has_report = true;
+        }
+    }
+    (void)fclose(output);
 
+    CHECK(has_report);
     CHECK_INT(program_wait(child), 1);
 }
 

@@ -57,7 +57,7 @@ class Results(Load):
     def test_files(self):
         """load_results: the JSON, CSV and HTML reports agree"""
         output = self.end(self.start("--embedded=store", SMALL, "--mode=mixed", "--size=100B:9,1KiB..2KiB:1", "--threads=2",
-                                     "--rate=2000", "--duration=2s", "--verify", "--report=all.json", "--report=all.csv",
+                                     "--rate=2000", "--count=4000", "--verify", "--report=all.json", "--report=all.csv",
                                      "--report=all.html"), 0)
         kept = json.loads((self.directory / "all.json").read_text())
         self.assertEqual((kept["program"], kept["format"], kept["interrupted"]), ("pyralog-load", 1, False))
@@ -103,6 +103,13 @@ class Results(Load):
         kept = json.loads(self.end(self.start("--embedded=store", SMALL, "--sync=os-now", "--rate=1100", "--async=2000",
                                               "--duration=2s", "--json"), 0))
         self.assertLess(kept["append"]["latency_ns"]["p50"], 400e6)  # Collecting them late would measure about 900 ms.
+
+    @harness.margin
+    def test_rate(self):
+        """load_writer: --rate limits the appends, and the report leaves out the warm-up"""
+        process = self.start("--embedded=store", SMALL, "--sync=os", "--rate=400", "--warmup=500ms", "--duration=1s",
+                             "--json")
+        self.assertIn(json.loads(self.end(process, 0))["append"]["records"], range(200, 501))
 
     def test_refusals(self):
         """load_results: invalid report and baseline files are rejected before the run starts"""
@@ -158,12 +165,12 @@ class NodeFailures(Load):
         harness.wait_for("an acknowledgement", lambda: path.exists() and path.read_text().count("\n") > 100)
         self.assertIsNone(process.poll())
 
-    def written_bytes(self):
-        """Return the total batch bytes that clients have sent to all nodes."""
+    def written(self, unit):
+        """Return the total of the "bytes" or "records" that clients have sent to all nodes."""
         total = 0
         for node in self.cluster.nodes.values():
-            with urllib.request.urlopen(f"http://{node.http}/metrics", timeout=5) as response:
-                found = re.findall(r"^pyralog_written_bytes_total(?:{.*})? (\d+)$", response.read().decode(), re.MULTILINE)
+            with urllib.request.urlopen(f"http://{node.http}/metrics", timeout=SECONDS_MAX) as response:
+                found = re.findall(rf"(?m)^pyralog_written_{unit}_total\S* (\d+)$", response.read().decode())
             total += sum(map(int, found))
         return total
 
@@ -173,9 +180,9 @@ class NodeFailures(Load):
                             "--compression=lz4", "--report=all.json"), 0)
         kept = json.loads((self.directory / "all.json").read_text())
         self.assertEqual(kept["options"]["compression"], "lz4")
-        time.sleep(1)  # Nodes publish their metrics only a few times per second.
-        self.assertLess(self.written_bytes(), kept["append"]["bytes"] / 2)
-        self.assertGreater(self.written_bytes(), 0)
+        harness.wait_for("the metrics count all records", lambda: self.written("records") >= 5000)
+        self.assertLess(self.written("bytes"), kept["append"]["bytes"] / 2)
+        self.assertGreater(self.written("bytes"), 0)
 
     def test_node_failures(self):
         """load_cluster: survives a leader failure; quorum loss gives a one-line error, or none after Ctrl-C"""

@@ -20,7 +20,7 @@ enum {
     LOGS = 4,
     READERS = 4,
     SECONDS = 2,
-    DRAINED_MS = 20000,
+    DRAINED_MS = 120000,
 };
 
 /* State shared by all threads. */

@@ -349,6 +349,7 @@ TEST(producer, is_bounded_and_never_hangs)
     options.memory_bytes_max = 4096;
     options.batch_bytes = 1024;
     options.timeout_ms = 300;
+    options.is_idempotent = false; /* The request for a producer id would have the same timeout. */
     struct pyr_producer *producer = producer_open(&fixture, &options);
     struct writer writer = {.producer = producer};
     int taken = 0;

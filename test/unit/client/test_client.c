@@ -206,9 +206,16 @@ static uint64_t frozen_failover_ns(bool is_plain)
     return took_ns;
 }
 
-/* A frozen node keeps its connections open. The client must find the new leader long before they
- * time out. Only one attempt must be fast, because a busy machine can delay any of them. */
+/* A frozen node keeps its connections open. */
 TEST(client, fails_over_from_frozen_leader)
+{
+    (void)frozen_failover_ns(false);
+    (void)frozen_failover_ns(true);
+}
+
+/* The client must find the new leader long before its connections time out. Only one attempt must
+ * be fast, because a busy machine can delay any of them. */
+SLOW_TEST(client, fails_over_quickly_from_frozen_leader)
 {
     for (int is_plain = 0; is_plain < 2; is_plain++) {
         int tries = 0;
@@ -244,7 +251,10 @@ TEST(client, waits_for_the_only_replica)
     static const enum fake_outcome outcomes[] = {FAKE_LOST_BEFORE, FAKE_STALLED};
     struct fixture fixture = fixture_open();
     struct fake_cluster *cluster = fixture.cluster;
+    struct client_producer_id id; /* The short timeout must not apply to this request. */
+    CHECK_INT(client_producer_id_request(fixture.client, WAIT_MS, &id, NULL), PYR_OK);
     const struct client_producer_options options = {.partition = fixture.partition,
+                                                    .number = &id,
                                                     .timeout_ms = 900};
     struct client_producer *producer = NULL;
     struct client_topic *none = NULL;

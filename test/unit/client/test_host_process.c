@@ -93,7 +93,11 @@ static bool reports_unreachable_node(void)
     if (pyr_client_open("127.0.0.1:1", &options, &client, NULL) != PYR_OK) {
         return false;
     }
-    enum pyr_err err = pyr_cluster_read(client, NULL, &cluster, &error);
+    /* On a slow machine, a request can time out before the connection is refused. */
+    enum pyr_err err = PYR_OK;
+    for (int attempt = 0; attempt < 300 && err != PYR_ERR_IO; attempt++) {
+        err = pyr_cluster_read(client, NULL, &cluster, &error);
+    }
     pyr_client_close(client);
     return err == PYR_ERR_IO && strstr(error.message, "127.0.0.1:1") != NULL;
 }

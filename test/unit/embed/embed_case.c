@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "embed/kv_txn.h"
+#include "io/system.h"
 #include "partition/shard/internal.h"
 
 enum { PATHS = 8, PATH_BYTES = 512, TEXT_BYTES = 64, THREADS_MAX = 16 };
@@ -270,4 +271,20 @@ void embed_trigger_cleanup(struct pyr_kv *kv)
     shard_checkpoint_request(shard);
     shard_kick(shard);
     store_unlock(kv->log->store);
+}
+
+static int64_t half_an_hour_later_ms(struct io *io)
+{
+    return kernel_now_wall_ms(io) + INT64_C(1800000);
+}
+
+void embed_skip_half_an_hour(struct pyr_store *store)
+{
+    static struct io_ops ops;
+
+    store_lock(store);
+    ops = *store->io->ops;
+    ops.now_wall_ms = half_an_hour_later_ms;
+    store->io->ops = &ops;
+    store_unlock(store);
 }

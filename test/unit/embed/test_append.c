@@ -3,6 +3,7 @@
  * Tests single, batch, conditional and asynchronous appends, and their receipts under each sync
  * policy. Covers embed/append.c, embed/wait.c and record/public_record.c.
  */
+#include <glob.h>
 #include <inttypes.h>
 #include <pthread.h>
 #include <signal.h>
@@ -548,17 +549,47 @@ TEST(write_through, works_with_retention_by_time)
 struct killed {
     const char *dir;
     struct pyr_log_options options;
-    unsigned pause_us; /* Pause between the last append and the kill. */
+    bool waits_for_wal; /* Whether the kill waits until the WAL file has the records. */
 };
 
 enum { KILLED_RECORDS = 40 };
+
+/* This reads the first WAL file, because a call into the library might start the write. */
+static bool wal_has_all_records(const char *dir)
+{
+    static char data[1 << 20];
+    char text[PATH_BYTES_MAX];
+    glob_t found;
+
+    (void)snprintf(text, sizeof text, "%s/wal/*/*.wal", dir);
+    CHECK_INT(glob(text, 0, NULL, &found), 0);
+    FILE *file = fopen(found.gl_pathv[0], "re");
+    globfree(&found);
+    CHECK(file);
+    size_t bytes = fread(data, 1, sizeof data, file);
+    (void)fclose(file);
+
+    for (int number = 0; number < KILLED_RECORDS; number++) {
+        (void)snprintf(text, sizeof text, "record %d", number);
+        /* The zero byte after the value is the record's header count. */
+        if (!memmem(data, bytes, text, strlen(text) + 1)) {
+            return false;
+        }
+    }
+    return true;
+}
 
 static void append_and_die(void *ctx)
 {
     const struct killed *killed = ctx;
     struct pyr_log *log = embed_open(killed->dir, &killed->options);
     embed_append_numbered(log, 0, KILLED_RECORDS);
-    (void)usleep(killed->pause_us);
+    for (int64_t waited_ms = 0; killed->waits_for_wal && waited_ms < HANG_TIMEOUT_MS; waited_ms++) {
+        if (wal_has_all_records(killed->dir)) {
+            break;
+        }
+        (void)usleep(1000);
+    }
     (void)raise(SIGKILL);
 }
 
@@ -587,10 +618,10 @@ TEST(policy_os, survives_kill_9_when_written_immediately)
     }
 }
 
-/* Records reach the kernel within a millisecond, so all are there after a second. */
+/* Records reach the kernel without a further call. */
 TEST(policy_os, survives_kill_9_a_moment_later)
 {
-    struct killed killed = {.dir = embed_path(case_dir(), "data"), .pause_us = 1000000};
+    struct killed killed = {.dir = embed_path(case_dir(), "data"), .waits_for_wal = true};
     embed_log_options(&killed.options, PYR_SYNC_OS);
 
     CHECK_INT(count_records_after_kill(&killed), KILLED_RECORDS);
@@ -598,7 +629,7 @@ TEST(policy_os, survives_kill_9_a_moment_later)
 
 TEST(policy_batch, survives_kill_9_after_the_interval)
 {
-    struct killed killed = {.dir = embed_path(case_dir(), "data"), .pause_us = 1000000};
+    struct killed killed = {.dir = embed_path(case_dir(), "data"), .waits_for_wal = true};
     embed_log_options(&killed.options, PYR_SYNC_BATCH);
     killed.options.sync_interval_ms = 20;
 

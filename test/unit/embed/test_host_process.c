@@ -157,11 +157,12 @@ TEST(host_process, tolerates_interrupted_system_calls)
     struct pyr_record record;
     struct pyr_error error;
     CHECK_OK(pyr_reader_open(log, PYR_READ_END, &reader, &error), error);
-    CHECK_ERR(pyr_reader_next(reader, 20, &record, &error), PYR_ERR_TIMEOUT, error);
+    do {
+        CHECK_ERR(pyr_reader_next(reader, 20, &record, &error), PYR_ERR_TIMEOUT, error);
+    } while (interruptions <= 10);
 
     CHECK_INT(timer_delete(timer), 0);
     CHECK_INT(sigaction(SIGALRM, &before, NULL), 0);
-    CHECK(interruptions > 10);
     pyr_reader_close(reader);
     pyr_log_close(log);
 }
@@ -445,13 +446,13 @@ TEST(host_process, does_not_deadlock_a_child_forked_during_an_append)
         }
         int status = 0;
         int64_t waited_ms = 0;
-        while (waitpid(child, &status, WNOHANG) == 0 && waited_ms++ < 10000) {
+        while (waitpid(child, &status, WNOHANG) == 0 && waited_ms++ < HANG_TIMEOUT_MS) {
             (void)usleep(1000);
         }
-        if (waited_ms > 10000) {
+        if (waited_ms > HANG_TIMEOUT_MS) {
             (void)kill(child, SIGKILL);
         }
-        CHECK(waited_ms <= 10000);
+        CHECK(waited_ms <= HANG_TIMEOUT_MS);
         CHECK(WIFEXITED(status) && WEXITSTATUS(status) == 0);
     }
 

@@ -298,15 +298,11 @@ TEST(kv, reclaims_expired_values_when_full)
                                            .key_bytes = sizeof count,
                                            .value = value,
                                            .value_bytes = VALUE_BYTES,
-                                           .ttl_ms = 2000};
+                                           .ttl_ms = 1200000};
         err = pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error);
     }
     CHECK_INT(err, PYR_ERR_NO_MEMORY);
-    int last = count - 2;
-    while (pyr_kv_get(fixture.reader, &last, sizeof last, NULL, NULL) == PYR_OK) {
-        (void)usleep(1000);
-    }
-    pyr_kv_release(fixture.reader);
+    embed_skip_half_an_hour(fixture.store);
     for (int number = 0; number < count / 2; number++) {
         CHECK_OK(pyr_kv_put(fixture.kv, &number, sizeof number, value, VALUE_BYTES, &fixture.error),
                  fixture.error);

@@ -406,6 +406,9 @@ TEST(io_lock, is_held_across_processes)
 
 /* -- Threads -- */
 
+/* A wait this long means that a wake-up was lost. */
+#define HANG_NS (240 * NS_PER_S)
+
 struct waker {
     struct io_loop *loop;
     atomic_int rounds; /* Incremented by the loop's thread, which is woken once per round. */
@@ -433,19 +436,19 @@ TEST(io_loop_wake, is_never_lost)
         struct waker waker = {.loop = fixture.loop};
         pthread_t thread;
         CHECK_INT(pthread_create(&thread, NULL, wake_again_and_again, &waker), 0);
-        uint64_t end_ns = io_now_mono_ns(fixture.io) + 20 * NS_PER_S;
 
-        int round = 0;
-        while (round < 3000 && io_now_mono_ns(fixture.io) < end_ns) {
+        bool is_lost = false;
+        for (int round = 0; round < 3000 && !is_lost; round++) {
+            uint64_t end_ns = io_now_mono_ns(fixture.io) + HANG_NS;
             (void)atomic_fetch_add(&waker.rounds, 1);
-            io_loop_wait(fixture.loop, io_now_mono_ns(fixture.io) + 10 * NS_PER_S);
+            io_loop_wait(fixture.loop, end_ns);
             (void)io_loop_dispatch(fixture.loop);
-            round++;
+            is_lost = io_now_mono_ns(fixture.io) >= end_ns;
         }
         atomic_store(&waker.is_over, true);
         CHECK_INT(pthread_join(thread, NULL), 0);
 
-        CHECK_INT(round, 3000);
+        CHECK(!is_lost);
         file_case_destroy(&fixture);
     }
 }
@@ -507,7 +510,7 @@ TEST(io_mailbox, delivers_every_item_from_many_threads)
         CHECK_INT(pthread_create(&threads[index], NULL, post_all, &posters[index]), 0);
     }
 
-    uint64_t end_ns = io_now_mono_ns(fixture.io) + 30 * NS_PER_S;
+    uint64_t end_ns = io_now_mono_ns(fixture.io) + HANG_NS;
     while (box.count < POSTERS * MSGS && io_now_mono_ns(fixture.io) < end_ns) {
         io_loop_wait(fixture.loop, end_ns);
         (void)io_loop_dispatch(fixture.loop);
@@ -571,7 +574,7 @@ TEST(io_submit, is_picked_up_while_another_thread_waits)
         CHECK_INT(pthread_mutex_init(&shared.lock, NULL), 0);
         pthread_t thread;
         CHECK_INT(pthread_create(&thread, NULL, drive, &shared), 0);
-        uint64_t end_ns = io_now_mono_ns(fixture.io) + 20 * NS_PER_S;
+        uint64_t end_ns = io_now_mono_ns(fixture.io) + HANG_NS;
 
         int done = 0;
         for (int round = 0; round < 200; round++) {
@@ -613,7 +616,7 @@ TEST(io_timer, ends_the_sleep_of_another_thread)
     struct file_case fixture = fixture_create(true);
     pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     struct starter starter = {.fixture = &fixture, .timer = {.fire = ignore_fire}, .lock = &lock};
-    uint64_t end_ns = io_now_mono_ns(fixture.io) + 20 * NS_PER_S;
+    uint64_t end_ns = io_now_mono_ns(fixture.io) + HANG_NS;
     pthread_t thread;
     CHECK_INT(pthread_create(&thread, NULL, start_timer, &starter), 0);
 
@@ -687,7 +690,7 @@ TEST(io_loop_wake, reaches_a_loop_whose_last_driver_has_ended)
     backend_drain(fixture.loop);
     struct waker waker = {.loop = fixture.loop};
     CHECK_INT(pthread_create(&thread, NULL, wake_again_and_again, &waker), 0);
-    uint64_t end_ns = io_now_mono_ns(fixture.io) + 20 * NS_PER_S;
+    uint64_t end_ns = io_now_mono_ns(fixture.io) + HANG_NS;
 
     for (int round = 0; round < 100; round++) {
         (void)atomic_fetch_add(&waker.rounds, 1);
@@ -723,7 +726,7 @@ TEST(io_loop_wake, may_be_called_in_a_signal_handler)
     struct sigaction before;
     struct itimerval soon = {.it_value = {.tv_usec = 20000}};
     CHECK_INT(sigaction(SIGALRM, &action, &before), 0);
-    uint64_t end_ns = io_now_mono_ns(fixture.io) + 20 * NS_PER_S;
+    uint64_t end_ns = io_now_mono_ns(fixture.io) + HANG_NS;
 
     CHECK_INT(setitimer(ITIMER_REAL, &soon, NULL), 0);
     while (errno_after_wake == 0 && io_now_mono_ns(fixture.io) < end_ns) {
@@ -765,7 +768,7 @@ TEST(io_loop_watch, ends_a_wait_when_there_is_something_to_read)
     pthread_t thread;
     char byte = 0;
     int written = 0;
-    uint64_t end_ns = io_now_mono_ns(fixture.io) + 60 * NS_PER_S;
+    uint64_t end_ns = io_now_mono_ns(fixture.io) + HANG_NS;
     CHECK_INT(pipe2(pipe_fds, O_CLOEXEC | O_NONBLOCK), 0);
     feeder = (struct feeder){.fd = pipe_fds[1]};
     memset(fixture.data, 'x', BLOCK_BYTES);

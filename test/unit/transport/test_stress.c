@@ -142,22 +142,28 @@ TEST(stress, oversized_frame_allocates_nothing)
     endpoint_destroy(node);
 }
 
-/* Before the handshake, a connection can neither allocate much memory nor stay open silently. */
-TEST(stress, peer_port_drops_clients_without_handshake)
+TEST(stress, peer_port_drops_large_frames_without_handshake)
 {
-    const struct transport_limits short_idle = {.idle_ms = 200};
-    struct endpoint *node = endpoint_create(&short_idle);
-    const char *address = endpoint_listen(node);
+    struct endpoint *node = endpoint_create(&(struct transport_limits){.idle_ms = 600000});
 
-    int greedy = plain_connect(address);
+    int greedy = plain_connect(endpoint_listen(node));
     plain_send_length(greedy, 1 << 20);
     endpoint_wait(node, ENDPOINT_FAILURES, 1);
     CHECK(strstr(endpoint_reason(node), "too long"));
-    int silent = plain_connect(address);
-    endpoint_wait(node, ENDPOINT_FAILURES, 2);
+    CHECK_INT(endpoint_count(node, ENDPOINT_OPENED), 0);
+    (void)close(greedy);
+    endpoint_destroy(node);
+}
+
+TEST(stress, peer_port_drops_silent_clients_without_handshake)
+{
+    const struct transport_limits short_idle = {.idle_ms = 200};
+    struct endpoint *node = endpoint_create(&short_idle);
+
+    int silent = plain_connect(endpoint_listen(node));
+    endpoint_wait(node, ENDPOINT_FAILURES, 1);
     CHECK_INT(endpoint_count(node, ENDPOINT_OPENED), 0);
     CHECK_INT(endpoint_count(node, ENDPOINT_CLOSED), 0);
-    (void)close(greedy);
     (void)close(silent);
     endpoint_destroy(node);
 }
