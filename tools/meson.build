@@ -31,6 +31,6 @@ platform_test = {'depends': programs, 'is_parallel': false}
 foreach name : ['filesystems', 'foreign']
   test(name, python, args: files(name + '.py'), protocol: 'tap', suite: name, kwargs: platform_test)
 endforeach
-foreach name, release : {'debian_12': 'bookworm', 'debian_13': 'trixie'}
-  test(name, find_program('debian.sh'), args: release, suite: 'debian', kwargs: platform_test)
+foreach name, arguments : {'debian_12': ['bookworm'], 'debian_13': ['trixie'], 'debian_12_bare': ['--without-optional', 'bookworm']}
+  test(name, find_program('debian.sh'), args: arguments, suite: 'debian', kwargs: platform_test)
 endforeach

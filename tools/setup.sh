@@ -16,6 +16,7 @@
 #   guest      test and package, plus the virtual machine of `tools/test.sh --guest`
 #   interop    clients and package, plus the tools that install the other Kafka clients for `tools/test.sh --interop`
 #   peers      test, plus the systems that the benchmarks compare against
+#   optional   only the packages that the other levels can do without
 #
 # The script runs apt-get as root or through `sudo -n`. If neither is possible, it prints the command
 # to run and exits with status 2. If nothing is missing, it needs no network or privileges. It does
@@ -86,7 +87,7 @@ declare -A provides=(
 )
 
 usage() {
-    printf 'usage: %s [run|package|test|ci|clients|platforms|guest|interop|peers] | --list LEVEL\n' "${0##*/}" >&2
+    printf 'usage: %s [run|package|test|ci|clients|platforms|guest|interop|peers|optional] | --list LEVEL\n' "${0##*/}" >&2
     exit 2
 }
 
@@ -102,6 +103,7 @@ level_packages() {
     platforms) level_packages test && printf '%s\n' "${packages_platforms[@]}" ;;
     guest) level_packages test && printf '%s\n' "${packages_package[@]}" "${packages_guest[@]}" ;;
     interop) level_packages clients && printf '%s\n' "${packages_interop[@]}" ;;
+    optional) printf '%s\n' "${!optional[@]}" ;;
     *) usage ;;
     esac
 }
