@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Run libFuzzer programs for ten seconds each, with a fixed seed. Prints one TAP case per program.
+"""Run libFuzzer programs for 20 seconds each, with a new seed every day. Prints one TAP case per program.
 
     tools/fuzz.py PROGRAM...
 
-This check is part of CI. `tools/test.sh --hunt=TIME` runs the fuzzers for longer and with new seeds, and keeps what they learn.
+This is `tools/test.sh --nightly=fuzzers`. `tools/test.sh --hunt=TIME` runs the fuzzers for longer, and keeps what they learn.
 """
 import collections
 import os
@@ -12,6 +12,7 @@ import re
 import subprocess
 import sys
 import tempfile
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -19,8 +20,8 @@ import build
 
 SEEDS = build.ROOT / "test" / "fuzz" / "corpus"
 FOUND = build.directory_of("fuzz") / "found"
-SECONDS = 10
-INPUTS_MIN = 10  # A busy machine tries few inputs of a slow target.
+SECONDS = 20
+NEW_INPUTS_MIN = 50  # Besides the corpus. Each input of the slowest targets runs a simulated cluster.
 OUTPUT_LINES_MAX = 60
 PROGRESS = re.compile(r"#\d+\s")  # libFuzzer prints such a line for each input that it keeps.
 
@@ -38,7 +39,7 @@ def name_of(program):
     return program.name.removeprefix("fuzz_")
 
 
-def fuzz(program, seconds, seed=1, corpus=None):
+def fuzz(program, seconds, seed, corpus=None):
     """Run @program, starting from the inputs in test/fuzz/corpus and in @corpus. New inputs go to @corpus, if given."""
     with tempfile.TemporaryDirectory() as scratch:
         corpus = corpus or Path(scratch, "corpus")
@@ -59,12 +60,16 @@ def fuzz(program, seconds, seed=1, corpus=None):
 def main(arguments):
     chosen = [Path(argument).resolve() for argument in arguments]
     print(f"1..{len(chosen)}")
+    seed = int(time.strftime("%Y%m%d"))
+    print(f"# seed {seed}")
     has_failed = False
     with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
-        for number, (program, result) in enumerate(zip(chosen, pool.map(lambda program: fuzz(program, SECONDS), chosen)), 1):
+        results = pool.map(lambda program: fuzz(program, SECONDS, seed), chosen)
+        for number, (program, result) in enumerate(zip(chosen, results), 1):
             problem = result.problem
-            if not problem and result.input_count < INPUTS_MIN:
-                problem = f"the fuzzer tried only {result.input_count} inputs in {SECONDS} s"
+            corpus_count = len(list(SEEDS.glob(f"{name_of(program)}/*")))
+            if not problem and result.input_count < corpus_count + NEW_INPUTS_MIN:
+                problem = f"the fuzzer tried only {result.input_count} inputs in {SECONDS} s, with a corpus of {corpus_count}"
             for line in problem.splitlines():
                 print(f"# {line}")
             print(f"{'not ' if problem else ''}ok {number} - {program.name}, {result.input_count} inputs", flush=True)

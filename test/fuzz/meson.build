@@ -44,11 +44,13 @@ if get_option('fuzz')
 endif
 fuzz_includes = include_directories('..')
 replay_lib = static_library('replay', 'replay.c', include_directories: fuzz_includes, dependencies: base_dep)
+# A replay finds most bugs only under a sanitizer, so the other builds leave it out of the default suite.
+replay_suites = has_sanitizer ? ['fuzz'] : ['fuzz', 'slow']
 foreach name, dependency : fuzz_targets
   test('fuzz_' + name, executable('replay_' + name, 'fuzz_' + name + '.c', link_whole: replay_lib, link_args: fast_linker,
     include_directories: fuzz_includes, implicit_include_directories: false, dependencies: [base_dep, dependency]),
     args: [meson.current_source_dir() / 'corpus' / name] + (name in fuzz_mutations ? [fuzz_mutations[name].to_string()] : []),
-    protocol: 'tap', suite: ['fuzz', 'slow'])
+    protocol: 'tap', suite: replay_suites)
   if get_option('fuzz')
     fuzzers += executable('fuzz_' + name, 'fuzz_' + name + '.c', c_args: fuzz_args, link_args: fuzz_args + fast_linker,
       include_directories: fuzz_includes, implicit_include_directories: false, dependencies: [base_dep, dependency])
