@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Run the unit and cluster tests on several file systems. Prints one TAP case per file system.
+"""Run the default unit and cluster tests on several file systems. Prints one TAP case per file system.
 
     tools/filesystems.py [NAME]...      default: ext4 xfs btrfs tmpfs
 
@@ -53,7 +53,7 @@ def run(name):
     with tempfile.TemporaryDirectory(prefix="filesystem-", dir=ROOT / "build") as scratch:
         mount_point = mount(name, Path(scratch))
         try:
-            return meson_test.run("release", "full", ["--suite=unit", "--suite=cluster", f"--timeout-multiplier={TIMEOUT_MULTIPLIER}"],
+            return meson_test.run("release", "default", ["--suite=unit", "--suite=cluster", f"--timeout-multiplier={TIMEOUT_MULTIPLIER}"],
                                   log=name, env={"PYRALOG_SCRATCH_DIR": str(mount_point)})
         finally:
             subprocess.run(["umount", "--lazy", str(mount_point)], check=False)

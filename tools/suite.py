@@ -49,7 +49,7 @@ MODES = {
         "tsan": Part("tsan", "sampled", "threads", "the tests with threads under ThreadSanitizer"),
         "fuzzers": Part("fuzz", "full", "fuzzers", "every libFuzzer target"),
         "debian": Part("release", "full", "debian", "run.sh and test.sh in minimal installations of Debian 12 and 13"),
-        "filesystems": Part("release", "full", "filesystems", "the tests that use files, on ext4, XFS, Btrfs and tmpfs"),
+        "filesystems": Part("release", "full", "filesystems", "the default unit and cluster tests on ext4, XFS, Btrfs and tmpfs"),
         "foreign": Part("release", "full", "foreign", "the unit tests on emulated arm64 and s390x"),
     },
     "guest": {"guest": Part("release", "full", "guest", "the packages in virtual machines")},

@@ -2,11 +2,11 @@
 """The soak test of ordinary life: all features run together on three nodes with default settings and small disks.
 
 The only fault is an outage of the object store. No client may see an error or a duplicate, no leader may change, the cluster must stay
-healthy, and memory, file descriptors and disk use must stay flat. A rolling restart under the same load follows, and then the disks fill up.
+healthy, and memory, file descriptors and disk use must stay flat. A rolling restart under the same load follows, then an overload
+(life_overload.py), and then the disks fill up.
 
-The first phase takes a minute, or 20 minutes with `tools/test.sh --long`. PYRALOG_SOAK_SECONDS overrides that. With `--long`,
-each node also runs in a control group of 256 MiB. PYRALOG_SOAK_MEMORY_MIB sets that size for any run, and 0 means no limit.
-A run of more than a minute also overloads the cluster (life_overload.py). That needs the machine for itself, so CI leaves it out.
+`tools/test.sh --nightly=soak` runs it. The first phase takes five minutes, or PYRALOG_SOAK_SECONDS. Each node runs in a control
+group of 256 MiB, or PYRALOG_SOAK_MEMORY_MIB, where 0 means no limit. The test needs the machine for itself.
 
 A new feature adds a workload to life_workloads.py.
 """
@@ -28,9 +28,8 @@ import rdkafka
 from life_overload import check_overload, unrequested_leader_changes
 
 MIB = 1 << 20
-IS_LONG = os.environ.get("PYRALOG_TEST_LENGTH") == "long"
-SECONDS = int(os.environ.get("PYRALOG_SOAK_SECONDS", 1200 if IS_LONG else 60))
-MEMORY_BYTES = int(os.environ.get("PYRALOG_SOAK_MEMORY_MIB", 256 if IS_LONG else 0)) * MIB
+SECONDS = int(os.environ.get("PYRALOG_SOAK_SECONDS", 300))
+MEMORY_BYTES = int(os.environ.get("PYRALOG_SOAK_MEMORY_MIB", 256)) * MIB
 DISK_BYTES = 1024 * MIB
 # Only tiered storage is scaled down, so that objects are uploaded, evicted from the cache and deleted within a minute.
 SETTINGS = {"storage.remote.object_bytes": MIB // 4}
@@ -186,7 +185,6 @@ class OrdinaryLife(unittest.TestCase):
         self.finish(outage, monitor, plain, *over_http)
         self.restart_each_node()
         self.finish(*self.running)
-        if SECONDS > 60:
-            check_overload(self, cluster)
+        check_overload(self, cluster)
         self.fill_the_disks()
         cluster.stop()
