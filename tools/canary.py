@@ -23,7 +23,7 @@ BUGS = {
 def check(detector, program):
     """Return an error message if @detector misses its bug in @program, or else ""."""
     if detector == "fuzzer":
-        problem = fuzz.fuzz(program, 120).problem
+        problem = fuzz.fuzz(program, 120, seed=1).problem
         return "" if "canary is found" in problem else f"the fuzzer found nothing\n{problem}"
     bug, report = BUGS[detector]
     done = subprocess.run([program, bug], text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace", check=False)
