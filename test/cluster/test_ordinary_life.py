@@ -48,14 +48,6 @@ ALLOCATED = "allocated (KiB)"
 LEAK_KIB_MAX = 8 << 10
 
 
-def idle_core_count():
-    def idle_seconds():
-        return float(Path("/proc/uptime").read_text().split()[1])
-    before = idle_seconds()
-    time.sleep(1)
-    return min(round(idle_seconds() - before), len(os.sched_getaffinity(0)))
-
-
 def resources(node):
     """Return what @node uses now. Memory excludes the write cache, which fills up to its limit."""
     status = node.status()
@@ -88,9 +80,9 @@ class OrdinaryLife(unittest.TestCase):
             self.cluster = self.enterContext(harness.Cluster(3, settings, disks=dict.fromkeys((1, 2, 3), DISK_BYTES), with_proxy=False,
                                                              memory_bytes=MEMORY_BYTES))
         except (OSError, subprocess.CalledProcessError) as error:
-            self.skipTest(f"cannot mount a small disk: {error}")
-        # Every core must be busy. In the test suite, simulators and compilers already see to that.
-        for _ in range(idle_core_count()):
+            self.skipTest(f"cannot create a small disk or a control group: {error}")
+        # Keep every core busy, as other programs on a user's machine would.
+        for _ in os.sched_getaffinity(0):
             self.addCleanup(self.enterContext(subprocess.Popen(["setpriv", "--pdeathsig=KILL", "sha256sum", "/dev/zero"])).terminate)
         self.cluster.start()
         self.running = []
