@@ -62,6 +62,16 @@ struct memory_plan memory_plan(const struct config *config, const struct host *h
     return plan;
 }
 
+static bool has_memory_for_shards(const struct memory_plan *plan, uint32_t shards)
+{
+    return shards <= plan->bytes_max / SHARD_BYTES_MIN;
+}
+
+uint32_t memory_plan_fit_shards(const struct memory_plan *plan, uint32_t stored_shards)
+{
+    return has_memory_for_shards(plan, stored_shards) ? stored_shards : plan->shards;
+}
+
 enum pyr_err memory_plan_check(const struct memory_plan *plan,
                                const struct host *host,
                                uint32_t shards,
@@ -89,7 +99,7 @@ enum pyr_err memory_plan_check(const struct memory_plan *plan,
                        " MiB (%s); remove the setting to use the default, or raise limits.memory",
                        plan->cache_bytes / MIB, mib, plan->source);
     }
-    if (shards > plan->bytes_max / SHARD_BYTES_MIN) {
+    if (!has_memory_for_shards(plan, shards)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,
                        "%" PRIu32 " shards need %" PRIu64
                        " MiB of memory, but the budget is %" PRIu64

@@ -19,6 +19,10 @@ struct memory_plan {
 /** Return the plan of a node with @config on @host. */
 struct memory_plan memory_plan(const struct config *config, const struct host *host);
 
+/** Return how many shards a node runs if storage.shards is not set and its data directory has
+ * @stored_shards: that number if the budget allows it, and otherwise the default. */
+uint32_t memory_plan_fit_shards(const struct memory_plan *plan, uint32_t stored_shards);
+
 /** Check that @plan fits @host, and that it has enough memory for @shards. The error says which
  * setting to change. */
 MUST_CHECK enum pyr_err memory_plan_check(const struct memory_plan *plan,

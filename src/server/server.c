@@ -65,6 +65,7 @@ struct server {
     struct io *io;
     struct io_loop *loop; /* Used only during startup. */
     struct dir dir;
+    struct shard_report reshard_report; /* What a change of the shard count has recovered. */
     struct identity identity;
     struct tls_context *tls; /* NULL without TLS. */
     struct view_publisher views;
@@ -274,6 +275,31 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
     };
 }
 
+/* Check and log the memory budget, and give the data directory a number of shards that fits it. */
+static enum pyr_err apply_memory_plan(struct server *server, struct pyr_error *reterr)
+{
+    const struct memory_plan *plan = &server->plan;
+    uint32_t configured = (uint32_t)server->options.config->node.shards;
+    uint32_t stored = server->dir.shards;
+    uint32_t shards = configured > 0 ? configured : memory_plan_fit_shards(plan, stored);
+
+    TRY(memory_plan_check(plan, &server->options.host, shards, reterr));
+    LOG(server->options.logger, LOGGER_INFO, "memory_budget",
+        LOGGER_NUMBER("mib", plan->bytes_max / MIB), LOGGER_STRING("source", plan->source),
+        LOGGER_NUMBER("write_cache_mib", plan->cache_bytes / MIB));
+
+    server->reshard_report = (struct shard_report){.was_clean = true};
+    struct shard_options options = shard_options_of(server, stored);
+    TRY(reshard_run(server->loop, &options, shards, &server->reshard_report, reterr));
+    if (configured == 0 && shards != stored) {
+        LOG(server->options.logger, LOGGER_WARNING, "shards_reduced", LOGGER_NUMBER("from", stored),
+            LOGGER_NUMBER("to", shards),
+            LOGGER_STRING("text", "the memory budget is too small for the previous number of "
+                                  "shards; to return to it, add memory and set storage.shards"));
+    }
+    return PYR_OK;
+}
+
 /* Open the data directory, reshard it if needed, and increment the node's incarnation (its count of
  * process starts). */
 static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
@@ -295,24 +321,9 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
     server->disk.reserve_bytes = config->reserve_bytes > 0
                                      ? config->reserve_bytes
                                      : disk_space_default_reserve(server->disk.total_bytes);
-    struct shard_report report = {.was_clean = true};
-    struct shard_options options = shard_options_of(server, server->dir.shards);
-    TRY(reshard_run(server->loop, &options, (uint32_t)config->shards, &report, reterr));
+    TRY(apply_memory_plan(server, reterr));
     return identity_start(&server->dir, (struct node_id){(int32_t)config->node_id},
                           (uint32_t)config->cluster_nodes.count, &server->identity, reterr);
-}
-
-/* Check that the memory budget suits the host and the data directory, and log it. */
-static enum pyr_err start_budget(struct server *server, struct pyr_error *reterr)
-{
-    const struct memory_plan *plan = &server->plan;
-    uint32_t shards = server->dir.shards;
-
-    TRY(memory_plan_check(plan, &server->options.host, shards, reterr));
-    LOG(server->options.logger, LOGGER_INFO, "memory_budget",
-        LOGGER_NUMBER("mib", plan->bytes_max / MIB), LOGGER_STRING("source", plan->source),
-        LOGGER_NUMBER("write_cache_mib", plan->cache_bytes / MIB));
-    return PYR_OK;
 }
 
 /* Log what an acknowledgement means, and any warnings about the configuration. */
@@ -489,7 +500,7 @@ static enum pyr_err start_listener(struct server *server,
 
 static void log_recovery(const struct server *server, uint64_t start_ns)
 {
-    struct shard_report all = {.was_clean = true};
+    struct shard_report all = server->reshard_report;
     for (uint32_t index = 0; index < server->worker_count; index++) {
         shard_report_add(&all, &server->workers[index].report);
     }
@@ -866,7 +877,6 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
                            server->options.logger, reterr));
     TRY_WRAP(start_store(server, reterr), reterr, "storage.remote");
     TRY(start_dir(server, reterr));
-    TRY(start_budget(server, reterr));
     log_guarantees(server);
     TRY(start_network(server, reterr));
     TRY(tracer_open(server->io, &server->options.config->node, server->options.logger,

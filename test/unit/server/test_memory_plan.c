@@ -74,6 +74,20 @@ TEST(memory_plan, sizes_the_shards_and_the_cache_by_cores_and_memory)
     CHECK_INT(plan_for(16, 128 * MIB, HOST_CGROUP).cache_bytes, 16 * MIB);
 }
 
+TEST(memory_plan, keeps_the_stored_shards_only_if_they_fit)
+{
+    (void)config_init(&loaded);
+    const struct memory_plan plan = plan_for(8, 256 * MIB, HOST_CGROUP);
+    CHECK_INT(memory_plan_fit_shards(&plan, 1), 1);
+    CHECK_INT(memory_plan_fit_shards(&plan, 8), 8);
+    CHECK_INT(memory_plan_fit_shards(&plan, 9), 2);
+
+    for (int64_t bytes = 48 * MIB; bytes <= 4 * GIB; bytes += 16 * MIB) {
+        const struct memory_plan smaller = plan_for(16, bytes, HOST_CGROUP);
+        CHECK_TEXT(error_for(bytes, memory_plan_fit_shards(&smaller, STORE_SHARDS_MAX)), "");
+    }
+}
+
 TEST(memory_plan, says_what_to_change_if_the_budget_is_too_small)
 {
     (void)config_init(&loaded);
