@@ -15,6 +15,13 @@ x-node: &node
   <<: *container
   restart: unless-stopped
   stop_grace_period: 15m
+  # The profile names all nodes, so without --server another node would respond for one that hangs.
+  # Each check is a login in the nodes' logs. Until the first success, Docker checks every five seconds.
+  healthcheck:
+    test: [CMD, pyralog, topic, list, "--server=127.0.0.1:9192", --timeout=10s]
+    interval: 30s
+    timeout: 15s
+    start_period: 5m
   ulimits:
     nofile: 65536
   depends_on:

@@ -43,7 +43,7 @@ class Containers(EngineCase):
             self.assertIn(text, self.servers["single"].output())
         self.stop("single")
         self.launch("single")
-        self.check_kafka_client(self.publish({"127.0.0.1:9092": ("single", 9092)}), ["localhost:9092"])
+        self.check_kafka_client(self.publish({"127.0.0.1:9092": ("single", 9092)}), ["127.0.0.1:9092"])
         run(*self.runc, "kill", self.ids["single"], "STOP")
         self.assertFalse(self.is_healthy("single"))
 
