@@ -8,27 +8,17 @@ import base64
 import json
 import os
 import re
-import shutil
 import subprocess
 import time
-import unittest
 
-from chroot import Server, interop, released, run, wait_for
+from chroot import released, wait_for
+from control_plane import ControlPlane
 from engine import EngineCase
 
-PACKAGES = ["kubernetes-helm=4.2.0", "kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "etcd"]
-API = "https://127.0.0.1:6443"
 POD_MONITOR = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "podmonitors.monitoring.coreos.com"},
                "spec": {"group": "monitoring.coreos.com", "scope": "Namespaced", "names": {"plural": "podmonitors", "kind": "PodMonitor"},
                         "versions": [{"name": "v1", "served": True, "storage": True,
                                       "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}}]}}
-
-
-def install_tools():
-    if not shutil.which("micromamba"):
-        raise unittest.SkipTest("micromamba is not installed")
-    return interop.cached("kubernetes-1.34.3-helm-4.2.0",
-                          lambda path: run("micromamba", "create", "-y", "-p", path / "env", "-c", "conda-forge", *PACKAGES)) / "env" / "bin"
 
 
 def host_of(pod):
@@ -38,36 +28,11 @@ def host_of(pod):
 class Chart(EngineCase):
     def setUp(self):
         super().setUp()
-        self.tools, self.chart = install_tools(), released("chart", "pyralog-*-chart.tgz")
-        self.environment = {"PATH": f"{self.tools}:{self.root}/usr/bin:/usr/bin", "KUBECONFIG": f"{self.directory}/kubeconfig", "HOME": str(self.directory)}
+        self.chart = released("chart", "pyralog-*-chart.tgz")
         self.running, self.started, self.ready = {}, set(), set()  # The pods by their uid, and the uids that have passed each probe.
-        self.start_control_plane()
-
-    def tool(self, *words):
-        return run(*self.host.enter, *words, env=self.environment, cwd=self.directory)
-
-    def start_control_plane(self):
-        key, tokens = self.directory / "service.key", self.directory / "tokens.csv"
-        run("openssl", "genrsa", "-out", key)
-        tokens.write_text("secret,admin,1,system:masters\n")
-        (self.directory / "kubeconfig").write_text(json.dumps({
-            "clusters": [{"name": "test", "cluster": {"server": API, "insecure-skip-tls-verify": True}}],
-            "users": [{"name": "test", "user": {"token": "secret"}}], "current-context": "test",
-            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test", "namespace": "shop"}}]}))
-        Server(self.addCleanup, [*self.host.enter, self.tools / "etcd", f"--data-dir={self.directory}/etcd", "--unsafe-no-fsync"])
-        server = Server(self.addCleanup, [
-            *self.host.enter, self.tools / "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--advertise-address=10.0.0.1",
-            f"--cert-dir={self.directory}/certificates", f"--token-auth-file={tokens}", f"--service-account-key-file={key}",
-            f"--service-account-signing-key-file={key}", "--service-account-issuer=https://test", "--service-cluster-ip-range=10.96.0.0/16"])
-        server.wait_for("the API server", lambda: subprocess.run([*self.host.enter, "kubectl", "get", "--raw=/readyz"], env=self.environment,
-                                                                 capture_output=True, check=False).returncode == 0)
-        Server(self.addCleanup, [*self.host.enter, self.tools / "kube-controller-manager", f"--kubeconfig={self.directory}/kubeconfig",
-                                 "--controllers=statefulset,serviceaccount", "--leader-elect=false", "--secure-port=0"])
-        self.tool("kubectl", "create", "namespace", "shop")
-        self.tool("kubectl", "label", "namespace", "shop", "pod-security.kubernetes.io/enforce=restricted")
-
-    def get(self, *words):
-        return json.loads(self.tool("kubectl", "get", *words, "--output=json"))
+        control_plane = ControlPlane(self.addCleanup, self.host, self.directory, self.root / "usr/bin")
+        control_plane.start_component("kube-controller-manager", "--controllers=statefulset,serviceaccount")
+        self.tool, self.get = control_plane.run, control_plane.get
 
     def helm(self, *settings):
         options = [f"--set={setting}" for setting in ("image.repository=localhost/pyralog", *settings)]
