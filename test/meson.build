@@ -10,6 +10,7 @@ subdir('cli')
 subdir('cluster')
 subdir('chaos')
 subdir('install')
+subdir('guest')
 subdir('interop')
 
 test_env = {

@@ -53,7 +53,7 @@ packages_interop+=("${packages_package[@]}" lintian debootstrap systemd python3-
 command -v go >/dev/null || packages_interop+=(golang-go)
 command -v npm >/dev/null || packages_clients+=(npm)
 packages_platforms=(debootstrap git xfsprogs btrfs-progs qemu-user-static gcc-s390x-linux-gnu "$cross_compiler")
-packages_guest=(qemu-system-x86 mmdebstrap)
+packages_guest=(qemu-system-x86 qemu-utils mmdebstrap debian-archive-keyring)
 
 # The optional packages, and the effect of their absence.
 declare -A optional=(

@@ -22,7 +22,8 @@ import unittest
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-DIRECTORIES = [ROOT / name for name in ("test/harness", "test/chaos", "test/cluster", "test/cli", "test/install", "tools/test")]
+DIRECTORIES = [ROOT / name for name in ("test/harness", "test/chaos", "test/cluster", "test/cli", "test/install",
+                                        "test/guest", "tools/test")]
 sys.dont_write_bytecode = not sys.pycache_prefix
 
 

@@ -1,0 +1,5 @@
+# SPDX-License-Identifier: Apache-2.0
+# The packages in emulated Debian machines. Each program builds the packages and installs the guests that it needs.
+foreach name : ['guest_kernels', 'guest_systemd', 'guest_docker', 'guest_kubernetes']
+  test(name, python, args: [python_runner, name], protocol: 'tap', suite: 'guest', is_parallel: false, timeout: 120)
+endforeach
