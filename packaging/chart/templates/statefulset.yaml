@@ -89,6 +89,7 @@ spec:
           readinessProbe:
             httpGet: {path: /ready, port: http, scheme: {{ ternary "HTTPS" "HTTP" $secure }}}
             periodSeconds: 5
+            timeoutSeconds: 5
           resources: {{ toJson .Values.resources }}
           securityContext:
             allowPrivilegeEscalation: false
