@@ -31,9 +31,10 @@ class Docker(GuestCase):
             docker load -i build/dist/*.tar""")
 
     def tearDown(self):
+        # `docker logs` refuses a log that a power cut has torn.
         self.guest.run("""
             for container in $(docker ps --all --quiet); do
-                docker logs $container || true
+                cat /var/lib/docker/containers/$container*/*-json.log
                 docker rm --force $container
             done
             docker volume prune --all --force""")
