@@ -44,7 +44,7 @@ class Kernels(GuestCase):
         self.guest.start(f"yes {VALUE} | {self.kcat} -P -t background -X queue.buffering.max.messages=100")
         self.guest.run(f"{self.kcat} -C -t background -o end -c 1 -q")
 
-    def check_release(self, release, backend, landlock):
+    def check_release(self, release, landlock):
         archive = released("archive", "pyralog-*-linux-amd64.tar.gz")
         self.guest = Guest(self.addCleanup, release, release)
         self.kcat = self.kcat.replace("kcat", kcat_name(release))
@@ -55,7 +55,7 @@ class Kernels(GuestCase):
 
         log = self.start_node()
         self.assertEqual(len(json.loads(self.guest.run("curl -fsS http://localhost:9194/status"))["shards"]), 7)
-        self.assertRegex(log, f'backend="?{backend}')
+        self.assertIn("backend=uring", log)  # Debian's 5.10 has the io_uring of a later kernel.
         self.assertIn(f"worker_sandbox landlock={landlock} seccomp=on", log)
         self.write_data()
         self.check_schemas()
@@ -81,12 +81,12 @@ class Kernels(GuestCase):
 
     def test_debian_11(self):
         """kernels: on Linux 5.10, data from 8 cores survives crashes, and is then served by one core in 128 MiB"""
-        self.check_release("bullseye", backend="posix", landlock="unavailable")
+        self.check_release("bullseye", landlock="unavailable")
 
     def test_debian_12(self):
         """kernels: on Linux 6.1, data from 8 cores survives crashes, and is then served by one core in 128 MiB"""
-        self.check_release("bookworm", backend="uring", landlock="on")
+        self.check_release("bookworm", landlock="on")
 
     def test_debian_13(self):
         """kernels: on Linux 6.12, data from 8 cores survives crashes, and is then served by one core in 128 MiB"""
-        self.check_release("trixie", backend="uring", landlock="on")
+        self.check_release("trixie", landlock="on")
