@@ -13,6 +13,7 @@ Prefer one core. The clock of such a guest advances by a nanosecond per instruct
 the guest is idle. A busy host then does not make timeouts expire in the guest. QEMU cannot do this for parallel cores.
 """
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -125,6 +126,18 @@ class Guest:
         """Copy the host's file @path to the shared directory, and return its path in the guest."""
         shutil.copy(path, self.share)
         return f"/share/{path.name}"
+
+    def install_program(self, path):
+        """Make the host's program @path a command in the guest, with the host's shared libraries."""
+        name = path.name
+        (self.share / name).mkdir()
+        for file in [path, *re.findall(r"(/.*) \(0x", run("ldd", path))]:
+            shutil.copy(file, self.share / name)
+        command = f'exec /opt/{name}/ld-linux-x86-64.so.2 --library-path /opt/{name} /opt/{name}/{name} "$@"'
+        self.run(f"""
+            cp -r /share/{name} /opt
+            printf '#!/bin/sh\\n%s\\n' {shlex.quote(command)} >/usr/local/bin/{name}
+            chmod +x /usr/local/bin/{name}""")
 
     def start(self, script, user=None):
         """Start the bash @script as root, or as @user. The script ends at the first command that fails."""

@@ -49,10 +49,6 @@ systemctl enable agent
 """
 
 
-def kcat_name(release):
-    return "kafkacat" if release == "bullseye" else "kcat"
-
-
 def install(release, packages, directory):
     root, files = directory / "root", directory / "files"
     for name, text in FILES.items():
@@ -72,7 +68,9 @@ def install(release, packages, directory):
 
 def provide(release):
     """Return a cached directory with disk.img, vmlinuz and initrd.img of @release, and dpkg's status file."""
-    packages = [*PACKAGES, kcat_name(release)]
+    packages = list(PACKAGES)
+    if release != "bullseye":
+        packages.append("kcat")
     if release == "trixie":
         packages += CONTAINER_PACKAGES
     digest = hashlib.sha256(repr([packages, FILES, CONFIGURE]).encode()).hexdigest()

@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Run the archive as an ordinary user on the kernel of each Debian release, with default settings."""
 import json
+import shutil
+from pathlib import Path
 
 from chroot import released
 from guest import Guest
 from guest_case import VALUE, GuestCase
-from images import KERNELS, kcat_name
+from images import KERNELS
 
 
 class Kernels(GuestCase):
@@ -47,10 +49,11 @@ class Kernels(GuestCase):
     def check_release(self, release, landlock):
         archive = released("archive", "pyralog-*-linux-amd64.tar.gz")
         self.guest = Guest(self.addCleanup, release, release)
-        self.kcat = self.kcat.replace("kcat", kcat_name(release))
         self.guest.boot(cores=8, memory_mib=2048)
         self.assertTrue(self.guest.run("uname -r").startswith(f"{KERNELS[release]}."))
         self.assertEqual(self.guest.run("stat -f -c %T /sys/fs/cgroup"), "cgroup2fs\n")
+        if release == "bullseye":  # Its librdkafka 1.6.0 needs version 0 of ListOffsets, which Kafka 4 has removed.
+            self.guest.install_program(Path(shutil.which("kcat")))
         self.guest.run(f"tar xzf {self.guest.copy(archive)} -C /usr/local/bin --strip-components=1; sync")
 
         log = self.start_node()
