@@ -80,7 +80,7 @@ struct drain {
     /* Indexed by node id: true if the node has been unreachable for longer than replace_after_ns.
      * NULL if no node has. */
     const bool *is_lost;
-    struct controller_result result;
+    struct controller_result *result;
     uint32_t assigned[EPOCH_NODES]; /* Replicas assigned to each node by this plan so far. */
 };
 
@@ -167,7 +167,7 @@ __attribute__((noinline)) static bool add_move(struct drain *drain,
         cluster_partition_check_reassignment(ctx, &topic, partition, &move, NULL) == PYR_OK &&
         cluster_partition_assign(ctx->meta, move.nodes, move.node_count, &record.as.partition,
                                  NULL) == PYR_OK &&
-        controller_result_add(&drain->result, &record, NULL) == PYR_OK;
+        controller_result_add(drain->result, &record, NULL) == PYR_OK;
     drain->assigned[to.value] += is_added;
     return is_added;
 }
@@ -207,17 +207,17 @@ void cluster_drain_nodes(const struct controller_ctx *ctx,
                          const bool *is_lost,
                          struct controller_result *ret_result)
 {
-    struct drain drain = {.ctx = ctx, .is_lost = is_lost};
+    struct drain drain = {.ctx = ctx, .is_lost = is_lost, .result = ret_result};
     struct cluster_node node = {0};
     uint32_t moving = has_nodes_to_drain(ctx->meta, is_lost) ? moving_count(ctx->meta) : 0;
 
-    controller_result_init(&drain.result, ctx->meta, ctx->now_ms, ctx->memory);
+    controller_result_init(ret_result, ctx->meta, ctx->now_ms, ctx->memory);
     /* Move replicas off only one node per metadata batch. Two nodes may host the same partition,
      * and its second move would be computed without seeing the first. */
-    while (drain.result.builder.record_count == 0 && metadata_image_next_node(ctx->meta, &node)) {
+    while (ret_result->builder.record_count == 0 && metadata_image_next_node(ctx->meta, &node)) {
         struct cluster_partition hosted = {0};
         bool must_drain = node.is_decommissioning || is_lost[node.id.value];
-        while (must_drain && drain.result.builder.record_count < DRAINING_MAX &&
+        while (must_drain && ret_result->builder.record_count < DRAINING_MAX &&
                metadata_image_next_hosted(ctx->meta, node.id, &hosted)) {
             /* A move to this node may never finish, so redirecting it must not wait for a slot. */
             bool is_redirect = cluster_partition_is_reassigning(&hosted);
@@ -226,8 +226,7 @@ void cluster_drain_nodes(const struct controller_ctx *ctx,
             moving += is_added && !is_redirect;
         }
     }
-    controller_result_finish(&drain.result);
-    *ret_result = drain.result;
+    controller_result_finish(ret_result);
 }
 
 /* -- Changing the replication factor -- */
