@@ -208,9 +208,10 @@ class Security:
         return [f"--tls-ca={self.native.ca}", f"--user={user}", f"--password-file={self.password_file}"]
 
     def add_users(self, cluster, *users):
-        commands = [f"user create {user} --new-password-file={self.password_file}" for user in users]
-        for command in [*commands, f"acl add CN=native,O=test {' '.join(users)} --operation=all --topic=* --group=* --cluster"]:
-            if (done := cluster.type(*command.split())).returncode != 0:
+        commands = [["user", "create", user, f"--new-password-file={self.password_file}"] for user in users]
+        commands.append(["acl", "add", "CN=native,O=test", *users, "--operation=all", "--topic=*", "--group=*", "--cluster"])
+        for command in commands:
+            if (done := cluster.type(*command)).returncode != 0:
                 raise ClusterError(f"{command}: {done.stderr}")
 
 

@@ -2,6 +2,7 @@
 /*
  * Tests server/sd_notify.c against a local socket.
  */
+#include <fcntl.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <sys/socket.h>
@@ -33,13 +34,17 @@ static void check_received(int file, const char *expected)
 
 TEST(notify, sends_its_lines_as_one_datagram)
 {
+    /* A socket's path has at most 107 bytes, and that of the test's directory may be longer. */
+    int directory = open(case_dir(), O_PATH | O_CLOEXEC);
+    CHECK(directory >= 0);
     char path[100];
-    (void)snprintf(path, sizeof path, "%.80s/notify", case_dir());
+    (void)snprintf(path, sizeof path, "/proc/self/fd/%d/notify", directory);
     int file = listen_at(path, strlen(path));
 
     CHECK_INT(notify_send(path, "READY=1\nSTATUS=leads 3", NULL), PYR_OK);
 
     check_received(file, "READY=1\nSTATUS=leads 3");
+    CHECK_INT(close(directory), 0);
 }
 
 TEST(notify, supports_abstract_sockets)
