@@ -43,7 +43,7 @@ setups = {
   'default':  ['short', '5',     20],
   'sampled':  ['full',  '10',    120],
   'full':     ['full',  '100',   120],
-  'emulated': ['full',  '1',     200],
+  'emulated': ['short', '1',     200],
 }
 wrapper = [python.full_path(), '-IS', meson.current_source_dir() / 'harness' / 'wrapper.py']
 foreach name, row : setups

@@ -19,8 +19,7 @@ import build
 import meson_test
 
 ROOT = Path(__file__).resolve().parent.parent
-IMAGE_BYTES = 4 << 30  # Sparse.
-TIMEOUT_MULTIPLIER = 200  # btrfs writes a tree on every fsync, so an append takes ten times as long as on ext4.
+IMAGE_BYTES = 16 << 30  # Sparse. Each store and node preallocates its WAL.
 MKFS_COMMANDS = {
     "ext4": ["mkfs.ext4", "-q", "-F"],
     "xfs": ["mkfs.xfs", "-q", "-f"],
@@ -53,7 +52,7 @@ def run(name):
     with tempfile.TemporaryDirectory(prefix="filesystem-", dir=ROOT / "build") as scratch:
         mount_point = mount(name, Path(scratch))
         try:
-            return meson_test.run("release", "default", ["--suite=unit", "--suite=cluster", f"--timeout-multiplier={TIMEOUT_MULTIPLIER}"],
+            return meson_test.run("release", "default", meson_test.select_suites("default", ["unit", "cluster"]),
                                   log=name, env={"PYRALOG_SCRATCH_DIR": str(mount_point)})
         finally:
             subprocess.run(["umount", "--lazy", str(mount_point)], check=False)

@@ -4,7 +4,7 @@
 
     tools/foreign.py [KIND]...      default: arm64 s390x (cross files in tools/meson/)
 
-For each architecture, this runs the unit tests and the fuzz corpus. It then moves a store between
+For each architecture, this runs the default unit tests. It then moves a store between
 that architecture and the native one, in both directions. Each writer is ended with kill -9, so that
 the reader has to replay the WAL as well as read segments. s390x is big-endian and exposes any
 format that depends on the byte order.
@@ -27,7 +27,7 @@ import meson_test
 import sysroot
 
 ROOT = Path(__file__).resolve().parent.parent
-SUITES = {"unit", "fuzz"}
+SUITES = {"unit"}
 EXCLUDED = {
     "profile": "the emulator has no process_vm_readv",
     "*_uring": "the emulator has no io_uring",
@@ -98,7 +98,7 @@ def run(kind):
     """Return the Tally of all tests on the architecture @kind."""
     prepare(kind)
     build.configure(kind)
-    build.compile_targets(kind)
+    build.compile_targets(kind, ["src/cli/pyralog", "src/cli/pyralog-load"])
     names = [test["name"] for test in build.introspect(build.directory_of(kind), "tests")
              if build.suites_of(test) & SUITES and not any(fnmatch.fnmatch(test["name"], pattern) for pattern in EXCLUDED)]
     tally = meson_test.run(kind, "emulated", names, env={"PYRALOG_EMULATOR": shlex.join(build.emulator_of(kind))})

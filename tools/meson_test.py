@@ -80,6 +80,14 @@ def read_logs(stem, prefix):
     return tally
 
 
+def select_suites(setup, suites):
+    """Return the arguments of `meson test` that run @suites. With --suite, meson ignores the exclusions of the @setup."""
+    arguments = [f"--suite={suite}" for suite in suites]
+    if setup == "default":
+        arguments.append("--no-suite=slow")
+    return arguments
+
+
 def run(kind, setup, arguments=(), log="testlog", env=None, output=None):
     """Run `meson test --setup=@setup @arguments` in the configured build @kind, and return the Tally.
 

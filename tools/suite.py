@@ -82,7 +82,7 @@ def run_part(name, part):
         build.configure(part.kind)
     except (build.Unavailable, subprocess.CalledProcessError) as error:
         return Tally(failed=[(f"{part.summary}: {error}", "")])
-    return meson_test.run(part.kind, part.setup, [f"--suite={suite}" for suite in suites], name if suites else "testlog")
+    return meson_test.run(part.kind, part.setup, meson_test.select_suites(part.setup, suites), name if suites else "testlog")
 
 
 def run_parts(parts):

@@ -11,14 +11,12 @@ directory, passes its path to the cross files in tools/meson/. An existing sysro
 import os
 import re
 import shutil
+import subprocess
 import sys
 from pathlib import Path
 
 import build
 
-PACKAGES = ["libc6-dev", "liburing-dev", "liblz4-dev", "libcjson-dev", "libisal-dev", "libxxhash-dev",
-            "zlib1g-dev", "libzstd-dev", "libsnappy-dev", "libmicrohttpd-dev", "libssl-dev",
-            "libcurl4-openssl-dev", "libcmocka-dev", "libpcre2-dev"]
 FALLBACK = ("deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] "
             "http://deb.debian.org/debian bookworm main\n")
 
@@ -79,6 +77,12 @@ def unpack(apt, packages, directory, root):
     return files
 
 
+def library_packages():
+    """Return the development packages that a native build of the tests uses."""
+    packages = subprocess.check_output(["bash", build.ROOT / "tools" / "setup.sh", "--list", "test"], text=True).split()
+    return [name for name in packages if "lib" in name and name.endswith("-dev")]
+
+
 def make(arch):
     """Return the path of the sysroot for @arch, downloading it first if necessary."""
     sysroot_path = build.sysroot_of(arch)
@@ -88,7 +92,7 @@ def make(arch):
     scratch = sysroot_path.with_suffix(".part")
     shutil.rmtree(scratch, ignore_errors=True)
     shutil.rmtree(sysroot_path, ignore_errors=True)
-    unpack(configure_apt(arch, scratch), PACKAGES, scratch, sysroot_path)
+    unpack(configure_apt(arch, scratch), library_packages(), scratch, sysroot_path)
     shutil.rmtree(scratch)
     # Written last: its presence marks the sysroot as complete.
     cross_file.write_text(f"[constants]\nsysroot = '{sysroot_path}'\n")
