@@ -20,7 +20,9 @@ def open_store(path):
 
 
 def wait_for_call(resource):
+    deadline = time.monotonic() + 120
     while not resource._handle._calls:
+        assert time.monotonic() < deadline, "the call did not start, or it failed at once"
         time.sleep(0.001)
 
 
