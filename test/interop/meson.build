@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Other people's clients, tools and test suites. Each script first downloads its programs. CI runs the suite `clients`.
+# Other people's clients, tools and test suites. Each script first downloads its programs. --nightly runs the suite `clients`.
 interop_test = {'protocol': 'tap', 'depends': program_pyralog}
 
 test('librdkafka_quick', python, args: files('librdkafka_quick.py'), env: in_memory, suite: 'clients', kwargs: interop_test)

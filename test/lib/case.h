@@ -79,7 +79,7 @@ _Noreturn void case_skip(const char *reason);
 
 #define TEST(subject, behavior) CASE_DEFINE(subject##_##behavior, false)
 
-/* A test that the default suite leaves to CI. */
+/* A test that the default suite leaves out. */
 #define SLOW_TEST(subject, behavior) CASE_DEFINE(subject##_##behavior, true)
 
 #define EXPECT_ABORT(body, ctx) assert_true(case_aborts(body, ctx))
