@@ -16,8 +16,10 @@ VERSION = "2.0.2-1"
 FEATURES = ["WITH_ZLIB", "WITH_ZSTD", "WITH_SNAPPY", "WITH_SSL", "WITH_SOCKEM", "WITH_RAPIDJSON", "WITH_PLUGINS",
             "WITH_SASL_OAUTHBEARER", "HAVE_STRNDUP", "HAVE_STRERROR_R", "HAVE_STRCASESTR"]
 # Test 0015 is left to the current version: in this one, rd_kafka_seek_partitions takes its 7000 ms for microseconds.
+# So is 0050: if a subscription grows during a Metadata request, this version reports the added topic as unknown. It does
+# the same against its own mock broker.
 NUMBERS = """0002 0003 0005 0007 0008 0011 0012 0013 0014 0016 0017 0019 0021 0022 0029 0031 0034 0035 0036
-             0039 0044 0048 0050 0051 0056 0069 0073 0099 0112 0118 0130""".split()
+             0039 0044 0048 0051 0056 0069 0073 0099 0112 0118 0130""".split()
 
 
 def download(directory):
