@@ -29,9 +29,12 @@ import sysroot
 ROOT = Path(__file__).resolve().parent.parent
 SUITES = {"unit"}
 EXCLUDED = {
-    "profile": "the emulator has no process_vm_readv",
+    "*profile": "the emulator has no process_vm_readv",
     "*_uring": "the emulator has no io_uring",
     "embed_guest_*": "it inspects its own process, which here is the emulator",
+    "server": "it measures the memory of its process and its sockets, which the emulator does not report",
+    "client_guest": "it hangs in the emulator when it forks while other threads run",
+    "config_pages": "it checks only documentation, and starts its program without the emulator",
 }
 WRITER_SECONDS = 3
 RECORDS_MIN = 100
