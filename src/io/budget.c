@@ -89,7 +89,10 @@ void budget_configure(struct io *io, struct budget_options options)
     budget->step_bytes = options.is_exact ? 0 : MIN(budget->bytes_max / 2048, STEP_BYTES_MAX);
     for (size_t core = 0; core < io->usage.core_count; core++) {
         struct usage *usage = io->usage.cores[core];
-        budget->bytes += usage ? (int64_t)atomic_exchange(&usage->unpublished_bytes, 0) : 0;
+        if (usage) {
+            /* gcc 12 for s390x miscompiles the equivalent atomic_exchange with 0. */
+            budget->bytes += (int64_t)atomic_fetch_and(&usage->unpublished_bytes, 0);
+        }
     }
 }
 
