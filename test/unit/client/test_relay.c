@@ -9,6 +9,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/endian.h"
 #include "client/api.h"
 #include "client/relay.h"
 #include "lib/case.h"
@@ -101,7 +102,7 @@ static enum wire_kind receive_kind(int fd)
 
     CHECK(is_readable(fd, WAIT_MS));
     CHECK_INT(recv(fd, &bytes, sizeof bytes, MSG_PEEK), sizeof bytes);
-    bytes += sizeof bytes;
+    bytes = get_le32(&bytes) + sizeof bytes;
     CHECK(bytes <= sizeof frame);
     CHECK_INT(recv(fd, frame, bytes, 0), bytes);
     CHECK_INT(wire_decode((struct bytes){frame, bytes}, &(struct wire_arena){0}, &message, NULL),

@@ -323,7 +323,8 @@ static bool drain_watch(struct run *run)
 /* Return the sort position of @key in the index (by field, then key), or 0 if it does not exist. */
 static int64_t rank_of(const struct entry_list *list, int key)
 {
-    return list->value[key] == 0 ? 0 : (list->value[key] & 0xff) * KEYS + key + 1;
+    const int64_t first_byte = *(const uint8_t *)&list->value[key];
+    return list->value[key] == 0 ? 0 : first_byte * KEYS + key + 1;
 }
 
 /* Scan the index, and return whether it is ordered by the values' first byte. Halfway through, the
