@@ -380,6 +380,9 @@ enum pyr_err reshard_run(struct io_loop *loop,
                               .shards = shards,
                               .wal_generation = dir->wal_generation + 1};
     reshard.options.scrub_bytes_per_s = 0;
+    /* Preallocate as little as possible. The old shards take no more appends, and a new file in
+     * each of their WALs could use up the disk. */
+    reshard.options.spare_bytes = 1;
     enum pyr_err err = switch_wals(&reshard, report, reterr);
     tables_free(&reshard);
     if (err != PYR_OK) {

@@ -79,6 +79,28 @@ class DiskErrors(unittest.TestCase):
         harness.wait_for("free space", lambda: cluster.type("produce", "orders", lines="last\n").returncode == 0)
         self.assertTrue(cluster.type("consume", "orders").stdout.endswith("\nlast\n"))
 
+    def test_less_memory_on_a_full_disk(self):
+        """disk errors: a full disk does not keep a crashed node from reducing its shards"""
+        try:
+            cluster = harness.Cluster(1, {"storage.shards": 7}, {1: 200 << 20})  # As on a machine with eight cores.
+        except (OSError, subprocess.CalledProcessError):
+            self.skipTest("a disk of its own needs root and a loop device")
+        node = cluster.nodes[1]
+        self.start(cluster)
+        self.assertEqual(cluster.type("topic", "create", "--partitions=14", "bulk").stderr, "")
+        lines = "".join(f"{key}:{'x' * 999}\n" for key in range(20000))
+        harness.wait_for("a refusal", lambda: "is full" in cluster.type("produce", "--timeout=1s", "-K:", "bulk", lines=lines).stderr)
+        records = cluster.type("consume", "--format=%p %o\\n", "bulk").stdout.splitlines()
+        self.assertGreater(len(records), 20000)
+        cluster.kill(1)
+        cluster.disks[1].fill()
+
+        node.configure({1: node.peer}, {"limits.memory": "128MiB"})
+        cluster.start()
+
+        self.assertIn("shards_reduced", node.log.read_text())
+        self.assertEqual(set(records) - set(cluster.type("consume", "--format=%p %o\\n", "bulk").stdout.splitlines()), set())
+
     def test_copy_to_small_disk(self):
         """disk errors: a new replica that does not fit leaves a part of the reserve free"""
         try:  # Half of the reserve must cover one more replication message and two new WAL files, of 1 MiB each.
