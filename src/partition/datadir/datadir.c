@@ -376,7 +376,8 @@ enum pyr_err dir_open(struct io_loop *loop,
     TRY(content_read(&dir, &content, reterr));
     if (content == CONTENT_FOREIGN) {
         return err_set(reterr, PYR_ERR_FOREIGN,
-                       "directory '%s' is not empty and is not a Pyralog store; choose another",
+                       "directory '%s' is not empty and is not a Pyralog store; choose another, "
+                       "or if it was one, restore its file pyralog.store",
                        dir.path); /* FLD-1 */
     }
     if (content == CONTENT_EMPTY && options->must_exist) {

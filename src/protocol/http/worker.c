@@ -439,8 +439,14 @@ static enum pyr_err supervise_worker(struct worker *worker, struct pyr_error *re
                        "node's workers or memory; retry, or %s",
                        job, worker->user, kinds[call->kind].advice);
     }
-    return err_set(reterr, PYR_ERR_FAILED, "the worker of the %s ended with wait status %d", job,
-                   status);
+    if (WIFSIGNALED(status)) {
+        return err_set(reterr, PYR_ERR_FAILED,
+                       "the worker of the %s was ended by signal %d; retry, and if that happens "
+                       "again, look for an OOM kill or a crash in the kernel log of the node",
+                       job, WTERMSIG(status));
+    }
+    return err_set(reterr, PYR_ERR_FAILED, "the worker of the %s exited early with status %d", job,
+                   WEXITSTATUS(status));
 }
 
 enum pyr_err worker_call_run(struct http_api *api,
