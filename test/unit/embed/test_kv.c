@@ -916,7 +916,7 @@ static void write_and_delete_keys(struct fixture *fixture, int number)
 /* Tombstones are compacted away after a snapshot, so a table with ever-new keys does not grow on
  * disk. A reader that would miss a tombstone gets an error and can start over (mutants
  * reader_ignores_purge and seek_reuses_stale_batches). */
-TEST(kv, purges_tombstones_after_a_snapshot)
+SLOW_TEST(kv, purges_tombstones_after_a_snapshot)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     struct pyr_reader *slow = NULL;

@@ -60,7 +60,7 @@ static void *read_loop(void *ctx)
 
 /* No increment is lost and no reader sees half of a write, while snapshots are written
  * continuously. */
-TEST(kv, supports_concurrent_writers_readers_and_snapshots)
+SLOW_TEST(kv, supports_concurrent_writers_readers_and_snapshots)
 {
     struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     struct shared shared = {.kv = NULL};
