@@ -49,12 +49,13 @@ LEAK_KIB_MAX = 8 << 10
 
 
 def resources(node):
-    """Return what @node uses now. Memory excludes the write cache, which fills up to its limit."""
+    """Return what @node uses now. Caches fill up to their limits, so resident memory excludes the write cache, and
+    allocated memory also excludes the caches of tables and of tiered storage."""
     status = node.status()
     with node.get("/debug/memory", harness.READY_SECONDS_MAX) as response:
-        subsystems = json.load(response)["subsystems"]
+        heap = json.load(response)
     return {"memory (MiB)": (status["memory_bytes"] - sum(shard["cache_bytes"] for shard in status["shards"])) // MIB,
-            ALLOCATED: sum(row["bytes"] for row in subsystems if row["subsystem"] != "write_cache") >> 10,
+            ALLOCATED: (sum(row["bytes"] for row in heap["subsystems"]) - heap["uses"]["caches"]) >> 10,
             "descriptors": len(os.listdir(f"/proc/{node.process.pid}/fd")),
             "disk (MiB)": shutil.disk_usage(node.data).used // MIB}
 
