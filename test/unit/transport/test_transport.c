@@ -282,11 +282,16 @@ TEST(transport, waits_for_memory)
     for (uint64_t i = 1; i <= 50; i++) {
         send_frame(client, id, 100000, i, PYR_OK);
     }
+    /* Release nothing until the memory has run out, or this thread might keep up with the reads. */
+    for (int waited_ms = 0; transport_read_counters(node->transport).acquires_refused == 0;
+         waited_ms++) {
+        CHECK(waited_ms < 120000);
+        (void)poll(NULL, 0, 1);
+    }
     for (uint64_t released = 0; released < 50;) {
         endpoint_wait(node, ENDPOINT_FRAMES, released + 1);
         released += endpoint_release_held(node);
     }
-    CHECK(transport_read_counters(node->transport).acquires_refused > 0);
     CHECK(transport_read_counters(node->transport).buffer_bytes_peak <= 1 << 20);
     CHECK_INT(node->out_of_order + node->corrupt_frames, 0);
     endpoint_destroy(client);
