@@ -15,6 +15,7 @@
 #include "io/by_path.h"
 #include "io/grow.h"
 #include "partition/cleanup/progress_file.h"
+#include "partition/datadir/ballast.h"
 #include "partition/shard/internal.h"
 
 /* The checkpoint body of one new WAL. */
@@ -383,6 +384,11 @@ enum pyr_err reshard_run(struct io_loop *loop,
     /* Preallocate as little as possible. The old shards take no more appends, and a new file in
      * each of their WALs could use up the disk. */
     reshard.options.spare_bytes = 1;
+    /* The new WALs are written before the old ones are removed, and the disk may be full. A node
+     * allocates its ballast again later. */
+    if (ballast_bytes(dir) > 0) {
+        ballast_resize(dir, 0);
+    }
     enum pyr_err err = switch_wals(&reshard, report, reterr);
     tables_free(&reshard);
     if (err != PYR_OK) {

@@ -23,7 +23,6 @@
 #include "node/shard/health.h"
 #include "node/shard/metadata_view.h"
 #include "objstore/objstore.h"
-#include "partition/datadir/ballast.h"
 #include "partition/reshard.h"
 #include "profile/resources.h"
 #include "protocol/http/api.h"
@@ -276,27 +275,6 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
     };
 }
 
-/* Change the data directory to @shards shards. The new WALs are written before the old ones are
- * removed, so free the ballast in case the disk is full. The node allocates it again later. */
-static enum pyr_err change_shards(struct server *server, uint32_t shards, struct pyr_error *reterr)
-{
-    const struct shard_options options = shard_options_of(server, server->dir.shards);
-
-    server->reshard_report = (struct shard_report){.was_clean = true};
-    if (shards == server->dir.shards) {
-        return PYR_OK;
-    }
-    ballast_resize(&server->dir, 0);
-    enum pyr_err err = reshard_run(server->loop, &options, shards, &server->reshard_report, reterr);
-    if (err == PYR_ERR_DISK_FULL) {
-        err_wrap(reterr,
-                 "the disk is full (free some space, or restore the previous memory limit and "
-                 "storage.shards to keep %" PRIu32 " shards)",
-                 server->dir.shards);
-    }
-    return err;
-}
-
 /* Check and log the memory budget, and give the data directory a number of shards that fits it. */
 static enum pyr_err apply_memory_plan(struct server *server, struct pyr_error *reterr)
 {
@@ -310,7 +288,14 @@ static enum pyr_err apply_memory_plan(struct server *server, struct pyr_error *r
         LOGGER_NUMBER("mib", plan->bytes_max / MIB), LOGGER_STRING("source", plan->source),
         LOGGER_NUMBER("write_cache_mib", plan->cache_bytes / MIB));
 
-    TRY(change_shards(server, shards, reterr));
+    server->reshard_report = (struct shard_report){.was_clean = true};
+    struct shard_options options = shard_options_of(server, stored);
+    enum pyr_err err = reshard_run(server->loop, &options, shards, &server->reshard_report, reterr);
+    if (err == PYR_ERR_DISK_FULL) {
+        err_wrap(reterr, "the disk is full (free some space, or restore the previous memory limit "
+                         "and storage.shards)");
+    }
+    TRY(err);
     if (configured == 0 && shards != stored) {
         LOG(server->options.logger, LOGGER_WARNING, "shards_reduced", LOGGER_NUMBER("from", stored),
             LOGGER_NUMBER("to", shards),
