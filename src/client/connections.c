@@ -421,7 +421,8 @@ static void on_handshake(struct client *client,
                       (int)response->message.count, (const char *)response->message.data);
         client->last_error = error;
         client->was_rejected = true;
-        if (error.code == PYR_ERR_INVALID) { /* For example, the port requires TLS. */
+        /* PYR_ERR_INVALID means, for example, that the port requires TLS. */
+        if (error.code == PYR_ERR_INVALID || error.code == PYR_ERR_VERSION) {
             client->setup_error = error;
         }
         /* Delay reconnecting. If the node has never completed a handshake (version 0),

@@ -18,12 +18,6 @@ enum pyr_err cluster_access_alter(const struct controller_ctx *ctx,
                                                .is_tombstone = entry->is_deletion,
                                                .as.access = *entry};
         TRY(access_check(entry, reterr));
-        if (metadata_image_counts(ctx->meta).feature_level < FEATURE_LEVEL_KAFKA_ACCESS &&
-            (access_check_native(entry, NULL) != PYR_OK || access_is_subject_acl(entry))) {
-            return err_set(reterr, PYR_ERR_INVALID,
-                           "version 0.2.0 cannot store this kind of ACL or quota; upgrade all "
-                           "nodes, and run 'pyralog cluster upgrade'");
-        }
         if (!entry->is_deletion && !metadata_image_has_access(ctx->meta, entry) &&
             ++count > WIRE_ACCESS_ENTRIES_MAX) {
             return err_set(

@@ -81,20 +81,11 @@ enum metadata_record_kind {
 
 /* The formats that the nodes of a cluster may write; see node/shard/feature_level.h. */
 enum feature_level {
-    /* This version does not serve below FEATURE_LEVEL_MIN, but the metadata log of an upgraded
-     * cluster may still hold cluster records with levels from 0 on. */
-    FEATURE_LEVEL_BASE = 0,
-    FEATURE_LEVEL_MIN = 3,      /* Those of version 0.2.0. */
-    FEATURE_LEVEL_ACCOUNTS = 4, /* Stored state has accounts, and no fixed limits. */
-    /* `__offsets` has classic members of KIP-848 groups, classic groups in a join phase, and
-     * session timeouts outside the default bounds. */
-    FEATURE_LEVEL_GROUP_RECORDS = FEATURE_LEVEL_ACCOUNTS,
-    FEATURE_LEVEL_KAFKA_ACCESS = FEATURE_LEVEL_ACCOUNTS, /* See access_check_native. */
-    FEATURE_LEVEL_MAX = FEATURE_LEVEL_ACCOUNTS
+    FEATURE_LEVEL_NONE = 0, /* The cluster's record is not known yet. */
+    FEATURE_LEVEL_MIN = 5,
+    FEATURE_LEVEL_ACCOUNTS = FEATURE_LEVEL_MIN,
+    FEATURE_LEVEL_MAX = FEATURE_LEVEL_MIN
 };
-
-/* How an operator brings a cluster to FEATURE_LEVEL_MIN. */
-#define FEATURE_LEVEL_ADVICE "run version 0.2.0 on all nodes, and then 'pyralog cluster upgrade'"
 
 /* The cluster's identity. */
 struct cluster_identity {

@@ -15,7 +15,7 @@ enum {
 /* Return the fields of a message of @kind, or NULL if a bundle of @version cannot contain it. */
 static const struct wire_body *body_in_bundle(uint32_t kind, uint8_t version)
 {
-    if ((kind != WIRE_APPEND && kind != WIRE_APPEND_RESPONSE) || version < WIRE_VERSION_BUNDLES) {
+    if (kind != WIRE_APPEND && kind != WIRE_APPEND_RESPONSE) {
         return NULL;
     }
     const struct wire_body *body = wire_kind_row(kind)->body;

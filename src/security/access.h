@@ -154,8 +154,7 @@ bool acl_covers(const struct wire_access *acl, struct bytes name);
 /** Return PYR_ERR_INVALID, with the reason, if the untrusted @entry must not be stored. */
 MUST_CHECK enum pyr_err access_check(const struct wire_access *entry, struct pyr_error *reterr);
 
-/** Like access_check, but also refuse the entries that only Kafka's tools may make. Version 0.2.0
- * cannot read those. */
+/** Like access_check, but also refuse the entries that only Kafka's tools may make. */
 MUST_CHECK enum pyr_err access_check_native(const struct wire_access *entry,
                                             struct pyr_error *reterr);
 

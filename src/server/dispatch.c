@@ -104,6 +104,8 @@ static enum pyr_err validate_handshake(struct network *network,
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "both nodes have id %d: node.node_id must be unique", node);
     }
+    TRY(wire_version_check("the connecting node", hello->as.hello.version_min,
+                           hello->as.hello.version_max, reterr));
     enum pyr_err err = check_member(network, hello->sender.node, reterr);
     if (err != PYR_OK) {
         broker_on_unknown_peer(network->node, &hello->sender);

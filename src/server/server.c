@@ -318,7 +318,6 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
                                                                          : server->plan.shards};
     TRY(err_check_errno(reterr, io_loop_create(server->io, &loop_options, &server->loop),
                         "create an event loop"));
-    TRY(identity_check_level(server->io, config->data_dir, reterr));
     TRY(create_parent_dirs(server->io, config->data_dir, reterr));
     TRY(dir_open(server->loop, &dir_options, &server->dir, reterr));
     server->is_dir_open = true;

@@ -104,7 +104,9 @@ static enum pyr_err frame_check(const struct frame *frame,
     if (!row) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "unknown message kind %u", header->kind);
     }
-    if (header->version > WIRE_VERSION || header->version < row->since) {
+    /* A client sends requests before it learns that the node has refused its handshake. */
+    bool is_too_old = header->version != WIRE_VERSION_BASE && header->version < WIRE_VERSION_MIN;
+    if (is_too_old || header->version > WIRE_VERSION || header->version < row->since) {
         return err_set(reterr, PYR_ERR_VERSION,
                        "%s has protocol version %u; supported are %d to %d", row->name,
                        header->version, WIRE_VERSION_MIN, WIRE_VERSION);

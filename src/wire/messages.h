@@ -11,10 +11,8 @@
  * payload is never touched. The functions are pure and do not allocate.
  *
  * Each frame states its protocol version, and two parties use the highest that both support
- * (wire_version_common). Newer fields are omitted and decode as zero. Handshakes always use version
- * 1. Version 9 is frozen since release 0.2.0: a new field needs a new version. The decoder
- * accepts lower numbers, because that release labels a client's request, and a message to a peer
- * that it has not heard from, with a version from 5 on.
+ * (wire_version_common). Newer fields are omitted and decode as zero. Handshakes always use
+ * WIRE_VERSION_BASE, so that a party can tell any other why it refuses it.
  *
  * Invariants:
  *   WIR-3  Decoding a message and encoding it again with the same protocol version yields the
@@ -63,18 +61,9 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
  * files. */
 #define WIRE_VERSION_BASE 1
 
-/* The protocol versions that a handshake can agree on. Release 0.2.0 has version 9. */
-#define WIRE_VERSION_MIN 9
-#define WIRE_VERSION     10
-
-/* The first version in which a forwarded change names its author. */
-#define WIRE_VERSION_AUTHORS 10
-
-/* The first version with BUNDLE messages. */
-#define WIRE_VERSION_BUNDLES 10
-
-/* The first version whose nodes support FEATURE_LEVEL_ACCOUNTS. */
-#define WIRE_VERSION_ACCOUNTS 10
+/* The protocol versions that a handshake can agree on. */
+#define WIRE_VERSION_MIN 11
+#define WIRE_VERSION     11
 
 /* Until the cluster is formed, nodes reject requests with PYR_ERR_BUSY and a message that starts
  * with this text. */
@@ -167,6 +156,13 @@ const char *wire_kind_name(uint32_t kind);
 
 /** Return the highest version supported both here and in the range @least to @most, or 0. */
 uint8_t wire_version_common(uint32_t least, uint32_t most);
+
+/** Fail with PYR_ERR_VERSION, and say which side is older, if this node supports none of
+ * the versions @least to @most of the other @party, such as "the client". */
+MUST_CHECK enum pyr_err wire_version_check(const char *party,
+                                           uint32_t least,
+                                           uint32_t most,
+                                           struct pyr_error *reterr);
 
 /** Return the oldest supported version that has the kind of @message and all of its nonzero fields.
  * The fields of array elements are not examined. */

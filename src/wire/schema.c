@@ -200,6 +200,28 @@ uint8_t wire_version_common(uint32_t least, uint32_t most)
     return common >= least && common >= WIRE_VERSION_MIN ? (uint8_t)common : 0;
 }
 
+enum pyr_err wire_version_check(const char *party,
+                                uint32_t least,
+                                uint32_t most,
+                                struct pyr_error *reterr)
+{
+    if (most < WIRE_VERSION_MIN) {
+        return err_set(
+            reterr, PYR_ERR_VERSION,
+            "%s is too old: it has protocol version %u, and the cluster needs at least %d; "
+            "use the same version of Pyralog on both sides",
+            party, most, WIRE_VERSION_MIN);
+    }
+    if (wire_version_common(least, most) == 0) {
+        return err_set(
+            reterr, PYR_ERR_VERSION,
+            "%s is too new: it needs protocol version %u, and the cluster has at most %d; "
+            "use the same version of Pyralog on both sides",
+            party, least, WIRE_VERSION);
+    }
+    return PYR_OK;
+}
+
 void wire_walk_begin(struct wire_walk *walk,
                      const struct wire_body *body,
                      const void *value,

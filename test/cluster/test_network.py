@@ -382,6 +382,7 @@ class ErrorFrames(Case):
         ping = wire.encode("PING", {"sent_ns": 9})
         cases = ((ping[:-1] + b"!", "PYR_ERR_CORRUPT", "checksum mismatch"),
                  (wire.encode("PING", {}, version=200), "PYR_ERR_VERSION", "protocol version 200"),
+                 (wire.encode("PING", {}, version=10), "PYR_ERR_VERSION", "protocol version 10"),
                  (wire.encode("PONG", {}), "PYR_ERR_INVALID", "not a client request"),
                  (struct.pack("<I", 3) + b"abc", "PYR_ERR_CORRUPT", "too few for a header"),
                  (struct.pack("<I", 1 << 30), "PYR_ERR_TOO_LARGE", "exceeds the limit"))

@@ -41,10 +41,12 @@ class Handshake(unittest.TestCase):
 
     def test_no_common_version(self):
         """nodes: a client with no common protocol version gets PYR_ERR_VERSION"""
-        with self.cluster.connect(1) as client:
-            client.version = 1
-            response, _ = client.ask("CLIENT_HELLO", version_min=99, version_max=100, client="from the future")
-        self.assertEqual(wire.TABLES.errors[response["error"]], "PYR_ERR_VERSION")
+        for least, most, text in (9, 10, "the client is too old"), (99, 100, "the client is too new"):
+            with self.cluster.connect(1) as client:
+                client.socket.sendall(wire.encode("CLIENT_HELLO", {"version_min": least, "version_max": most}))
+                response = client.response().fields
+            self.assertEqual(wire.TABLES.errors[response["error"]], "PYR_ERR_VERSION")
+            self.assertIn(text, response["message"])
 
 
 class Defaults(unittest.TestCase):

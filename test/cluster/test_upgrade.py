@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Starts a node on the data directory of a release, and restores and updates that release's backup.
+"""Checks that the backup of an earlier release is restored, and that its data directory is refused.
 
 See test/compat.
 """
@@ -79,26 +79,22 @@ class Case(unittest.TestCase):
         self.assertEqual(self.type("consume", "-p0", "--from=300", "orders"), "new\n")
 
     def check_data_directory(self):
+        """Check FLD-6."""
         data = self.directory / "data"
-        self.start(**{"node.data_dir": str(data)})
-        self.check_content()
-        self.assertEqual(self.objects("cluster", "upgrade"), [{"level": 4, "level_max": 4}])
-        self.cluster.stop()
-        subprocess.run([harness.program(), "log", "verify", data], check=True, stdout=subprocess.DEVNULL)
+        before = snapshot(data)
+        # A different shard count would make the node rewrite its WAL.
+        with harness.Cluster(1, {**SETTINGS, "storage.shards": 1, "node.data_dir": str(data)}) as cluster:
+            for words in ["serve", "--config", cluster.nodes[1].config], ["log", "repair", "--yes", data], ["log", "verify", data]:
+                done = subprocess.run([harness.program(), *words], input="", capture_output=True, text=True, check=False,
+                                      timeout=harness.READY_SECONDS_MAX)
+                self.assertNotEqual(done.returncode, 0)
+                self.assertRegex(done.stderr, "was not changed.*backup create.*backup restore.*migrate.*upgrade.md")
+        self.assertEqual(snapshot(data), before)
 
     def check_backup(self):
         self.start()
         self.type("backup", "restore", self.directory / "backup")
         self.check_content()
-
-    def check_backup_update(self, last_run):
-        backup = self.directory / "backup"
-        self.start(**{"node.data_dir": str(self.directory / "data")})
-        self.check_content()  # This appends one record.
-        before = subprocess.check_output([harness.program(), "backup", "verify", backup])
-        self.type("backup", "create", "--keep=2", backup)
-        for run, expected in ((last_run, before), (last_run + 1, before.replace(b"301", b"302"))):
-            self.assertEqual(subprocess.check_output([harness.program(), "backup", "verify", f"--run={run}", backup]), expected)
 
 
 class Upgrade(Case):
@@ -109,17 +105,13 @@ class Upgrade(Case):
         self.assertEqual(self.type("consume", "payments"), "paid\n")
 
     def test_data_directory(self):
-        """upgrade: a node recovers the data directory that version 0.2.0 left in a crash"""
+        """upgrade: the data directory that version 0.2.0 left in a crash is refused, and left untouched"""
         self.assertTrue(is_only_in_wal(self.directory / "data"))
         self.check_data_directory()
 
     def test_backup(self):
         """upgrade: a backup of version 0.2.0 is restored"""
         self.check_backup()
-
-    def test_backup_update(self):
-        """upgrade: a backup of version 0.2.0 is updated"""
-        self.check_backup_update(last_run=1)
 
 
 class UpgradeWithSchemas(Case):
@@ -131,7 +123,7 @@ class UpgradeWithSchemas(Case):
         self.assertEqual(self.type("consume", "refunds"), '{"cents":250}\n')
 
     def test_data_directory(self):
-        """upgrade: a node recovers the data directory that version 0.3.0 left in a crash"""
+        """upgrade: the data directory that version 0.3.0 left in a crash is refused, and left untouched"""
         self.assertTrue(is_only_in_wal(self.directory / "data"))
         self.check_data_directory()
 
@@ -145,31 +137,9 @@ class SecondUpgrade(Case):
 
     ARCHIVE = "node-0.2.0-upgraded.tar.gz"
 
-    def test_data_directory(self):
-        """upgrade: a node starts on a data directory that version 0.2.0 has upgraded"""
-        self.check_data_directory()
-
     def test_backup(self):
         """upgrade: a backup that version 0.2.0 has upgraded is restored"""
         self.check_backup()
-
-    def test_backup_update(self):
-        """upgrade: a backup that version 0.2.0 has upgraded is updated"""
-        self.check_backup_update(last_run=2)
-
-    def test_old_data_directory(self):
-        """upgrade: a data directory that version 0.2.0 has not upgraded is refused, and left untouched"""
-        data = self.directory / "data"
-        shutil.copy(self.directory / "before" / "pyralog.node", data)
-        before = snapshot(data)
-        # A different shard count would make the node rewrite its WAL.
-        with harness.Cluster(1, {**SETTINGS, "storage.shards": 1, "node.data_dir": str(data)}) as cluster:
-            node = cluster.nodes[1]
-            node.launch()
-            self.assertNotEqual(node.process.wait(harness.STOP_SECONDS_MAX), 0)
-            self.assertIn("run version 0.2.0 on all nodes, and then 'pyralog cluster upgrade'", node.log_tail())
-            node.kill()
-        self.assertEqual(snapshot(data), before)
 
     def test_old_backup(self):
         """upgrade: a backup that version 0.2.0 has not upgraded is refused, and left untouched"""
@@ -177,7 +147,7 @@ class SecondUpgrade(Case):
         shutil.copy(self.directory / "before" / "manifest.json", backup)
         shutil.rmtree(backup / "runs")
         before = snapshot(backup)
-        self.start(**{"node.data_dir": str(self.directory / "data")})
+        self.start()
         for command in "create", "restore":
             with self.assertRaisesRegex(AssertionError, "too old.*version 0.2.0"):
                 self.type("backup", command, backup)

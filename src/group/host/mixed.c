@@ -8,12 +8,7 @@
 #include "assign/consumer_protocol.h"
 #include "group/host/coordinator.h"
 #include "node/service/settings.h"
-#include "node/shard/feature_level.h"
 #include "node/shard/metadata_view.h"
-
-#define MIXED_NEEDS_UPGRADE                                                                      \
-    "the group's members use the other group protocol, and the cluster cannot mix the two yet; " \
-    "run 'pyralog cluster upgrade', or stop all members first"
 
 /* -- From topic ids to names -- */
 
@@ -171,10 +166,6 @@ static enum group_result admit_classic(const struct groups *groups,
         membership_member(group, joining->caller.member, joining->caller.instance);
     struct bytes common;
 
-    if (!service_has_feature(groups->hosted->broker, FEATURE_LEVEL_GROUP_RECORDS)) {
-        op->message = MIXED_NEEDS_UPGRADE;
-        return GROUP_NO_COMMON_PROTOCOL;
-    }
     if (service_setting(groups->hosted->broker, CLUSTER_CONFIG_MIGRATION_POLICY) ==
             MIGRATION_DISABLED &&
         !(replaced && member_is_classic(&replaced->record))) {
@@ -369,10 +360,6 @@ enum group_result members_upgrade(const struct groups *groups,
 
     if (!group_has_consumers(classic)) {
         op->message = "the group's members are not consumers; use another group id";
-        return GROUP_WRONG_KIND;
-    }
-    if (!service_has_feature(groups->hosted->broker, FEATURE_LEVEL_GROUP_RECORDS)) {
-        op->message = MIXED_NEEDS_UPGRADE;
         return GROUP_WRONG_KIND;
     }
     if (policy == MIGRATION_DOWNGRADE || policy == MIGRATION_DISABLED) {

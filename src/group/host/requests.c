@@ -10,7 +10,6 @@
 #include "group/group_record.h"
 #include "group/host/coordinator.h"
 #include "node/service/settings.h"
-#include "node/shard/feature_level.h"
 #include "node/shard/metadata_view.h"
 #include "txn/host/partition.h"
 
@@ -640,12 +639,7 @@ static struct group_join_request join_request_of(struct groups *groups, struct g
     const struct wire_group_join *args = &op->args.group_join;
     struct broker_shard *broker = groups->hosted->broker;
     const struct group_config config = service_group_config(broker, op->group);
-    struct group_bounds bounds = config.classic;
 
-    if (!service_has_feature(broker, FEATURE_LEVEL_GROUP_RECORDS)) {
-        bounds.session_ms_min = MAX(bounds.session_ms_min, GROUP_SESSION_MS_MIN);
-        bounds.session_ms_max = MIN(bounds.session_ms_max, GROUP_SESSION_MS_MAX);
-    }
     if (args->is_new && op->member.count == 0) {
         group_generate_member_id(op, &broker->prng);
     }
@@ -660,7 +654,7 @@ static struct group_join_request join_request_of(struct groups *groups, struct g
         .type = args->type,
         .protocols = args->protocols,
         .protocol_count = args->protocol_count,
-        .bounds = bounds,
+        .bounds = config.classic,
         .delay_ms = (uint32_t)config.classic_delay_ms};
 }
 

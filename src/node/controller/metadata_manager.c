@@ -583,10 +583,6 @@ static void read_view_status(struct broker_shard *broker, struct view_status *re
                metadata_image_counts(manager->meta).nodes == 0) {
         reason = "the node has not loaded the cluster metadata yet; check that a majority of the "
                  "nodes is up";
-    } else if (manager->is_current &&
-               metadata_image_counts(manager->meta).feature_level < FEATURE_LEVEL_MIN) {
-        /* This node has joined with an empty directory, which identity_check_level() accepts. */
-        reason = "the cluster's feature level is too low for this node; " FEATURE_LEVEL_ADVICE;
     }
     memset(ret_status, 0, sizeof *ret_status);
     if (reason) {

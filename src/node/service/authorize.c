@@ -214,14 +214,6 @@ bool op_name_author(struct op *op, struct bytes *ret_author)
     return !op->results.has_failed;
 }
 
-/* Return whether the controller is known to run version 0.2.0, which cannot store an author. */
-static bool controller_drops_authors(struct broker_shard *broker)
-{
-    const struct peer *peer = broker_find_peer(broker, service_metadata(broker)->controller);
-
-    return peer && peer->version > 0 && peer->version < WIRE_VERSION_AUTHORS;
-}
-
 bool author_may(struct broker_shard *broker, struct bytes author, struct acl_action action)
 {
     const struct access_control *access = broker->node->access;
@@ -231,7 +223,7 @@ bool author_may(struct broker_shard *broker, struct bytes author, struct acl_act
         return true;
     }
     if (author.count == 0) {
-        return controller_drops_authors(broker);
+        return false;
     }
     string_copy(author, user, sizeof user);
     char *separator = strrchr(user, '@');

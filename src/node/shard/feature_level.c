@@ -5,10 +5,7 @@
 
 enum feature_level feature_level_of_version(uint32_t version)
 {
-    if (version >= WIRE_VERSION_ACCOUNTS) {
-        return FEATURE_LEVEL_ACCOUNTS;
-    }
-    return version >= WIRE_VERSION_MIN ? FEATURE_LEVEL_MIN : FEATURE_LEVEL_BASE;
+    return version >= WIRE_VERSION_MIN ? FEATURE_LEVEL_MIN : FEATURE_LEVEL_NONE;
 }
 
 bool service_has_feature(const struct broker_shard *broker, enum feature_level level)

@@ -6,7 +6,8 @@
  * starts at the highest level that its nodes support. After an upgrade, an operator raises it, and
  * until then every node can return to the old version.
  *
- * A node does not serve below FEATURE_LEVEL_MIN. A new format needs a new level and a new protocol
+ * A node opens no data directory below FEATURE_LEVEL_MIN, and has no protocol version in common
+ * with a node that is limited to such a level. A new format needs a new level and a new protocol
  * version (feature_level_of_version), and must not be written until service_has_feature() returns
  * true.
  *

@@ -14,8 +14,6 @@
 #include "segment/file_write.h"
 #include "segment/writer.h"
 
-#define FILE_NAME "pyralog.node"
-
 static const uint8_t magic[4] = {'P', 'N', 'O', 'D'};
 
 enum {
@@ -35,6 +33,10 @@ enum {
     CRC_BYTES = 4,
     FILE_BYTES_MAX = HEAD_BYTES + (CLUSTER_FOUNDERS_MAX * VOTER_BYTES) + CRC_BYTES,
 };
+
+ASSERT_STATIC(IDENTITY_VERSION + FEATURE_LEVEL_MIN == DIR_NODE_VERSION_MIN &&
+                  FILE_BYTES_MAX <= DIR_NODE_BYTES_MAX,
+              "dir_open() refuses the directories below the lowest feature level");
 
 /* Decode @file, whose checksum was verified. Return false if its fields are inconsistent. */
 static bool identity_decode(struct bytes file, struct identity *ret_identity)
@@ -102,7 +104,7 @@ static enum pyr_err blank_check(const struct dir *dir, struct pyr_error *reterr)
         return err_set(
             reterr, PYR_ERR_CORRUPT,
             "node identity file '%s/%s' is missing, but this directory has been part of a cluster",
-            dir->path, FILE_NAME);
+            dir->path, DIR_NODE_NAME);
     }
     return PYR_OK;
 }
@@ -142,7 +144,7 @@ enum pyr_err identity_load(const struct dir *dir,
                            struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
-    dir_path(dir, FILE_NAME, path);
+    dir_path(dir, DIR_NODE_NAME, path);
     enum pyr_err err = identity_read(dir->io, path, ret_identity, reterr);
     if (err == PYR_ERR_NOT_FOUND) {
         *ret_identity = (struct identity){0};
@@ -151,30 +153,13 @@ enum pyr_err identity_load(const struct dir *dir,
     return err;
 }
 
-enum pyr_err identity_check_level(struct io *io, const char *dir, struct pyr_error *reterr)
-{
-    char path[PATH_BYTES_MAX];
-    struct identity identity = {0};
-    bool fits = snprintf(path, sizeof path, "%s/%s", dir, FILE_NAME) < (int)sizeof path;
-
-    /* A directory that has not joined a cluster holds no data. */
-    if (fits && identity_read(io, path, &identity, NULL) == PYR_OK &&
-        identity.state == IDENTITY_FORMED && identity.feature_level < FEATURE_LEVEL_MIN) {
-        return err_set(reterr, PYR_ERR_VERSION,
-                       "data directory '%s' is too old (feature level %d), and was not "
-                       "changed; " FEATURE_LEVEL_ADVICE,
-                       dir, (int)identity.feature_level);
-    }
-    return PYR_OK;
-}
-
 enum pyr_err identity_save(const struct dir *dir,
                            const struct identity *identity,
                            struct pyr_error *reterr)
 {
     uint8_t data[FILE_BYTES_MAX];
     struct bytes file = {data, identity_encode(identity, data)};
-    return segment_file_replace(dir->io, dir->path, FILE_NAME, file, reterr);
+    return segment_file_replace(dir->io, dir->path, DIR_NODE_NAME, file, reterr);
 }
 
 enum pyr_err identity_save_poll(struct file_write **slot,
@@ -184,7 +169,9 @@ enum pyr_err identity_save_poll(struct file_write **slot,
                                 struct pyr_error *reterr)
 {
     uint8_t data[FILE_BYTES_MAX];
-    const struct file_write_options options = {.loop = loop, .dir = dir->path, .name = FILE_NAME};
+    const struct file_write_options options = {.loop = loop,
+                                               .dir = dir->path,
+                                               .name = DIR_NODE_NAME};
     size_t bytes = identity_encode(identity, data);
     return file_write_poll(slot, &options, (struct bytes){data, bytes}, reterr);
 }

@@ -62,13 +62,6 @@ MUST_CHECK enum pyr_err identity_load(const struct dir *dir,
                                       struct identity *ret_identity,
                                       struct pyr_error *reterr);
 
-/** Fail with PYR_ERR_VERSION if the data directory @dir is below FEATURE_LEVEL_MIN. This only
- * reads, and must precede dir_open(), so that the older version finds the directory as it left it.
- * Other problems are left to identity_start(). Blocks. */
-MUST_CHECK enum pyr_err identity_check_level(struct io *io,
-                                             const char *dir,
-                                             struct pyr_error *reterr);
-
 /** Write @identity durably to @dir. Blocks. */
 MUST_CHECK enum pyr_err identity_save(const struct dir *dir,
                                       const struct identity *identity,

@@ -16,6 +16,7 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
+#include "base/endian.h"
 #include "io/by_path.h"
 
 #define MARKER_NEW_NAME  "pyralog.store.new"
@@ -357,6 +358,35 @@ static enum pyr_err open_locked(struct dir *dir, uint32_t shards, struct pyr_err
     return PYR_OK;
 }
 
+/* Check FLD-6. Every version of pyralog.node has its number at the same position, and ends with a
+ * checksum. A damaged file is left for the node to report, so that offline tools still work. */
+static enum pyr_err check_node_version(const struct dir *dir, struct pyr_error *reterr)
+{
+    enum { VERSION_POSITION = 4, VERSION_END = 6, CHECKSUM_BYTES = 4 };
+
+    char path[PATH_BYTES_MAX];
+    uint8_t data[DIR_NODE_BYTES_MAX];
+    size_t bytes = 0;
+
+    dir_path(dir, DIR_NODE_NAME, path);
+    int error = io_path_read(dir->io, path, (struct bytes_mut){data, sizeof data}, 0, &bytes);
+    if (error != 0 || bytes < VERSION_END + CHECKSUM_BYTES) {
+        return err_check_errno(reterr, error == ENOENT ? 0 : error, "read '%s'", path);
+    }
+    const struct bytes body = {data, bytes - CHECKSUM_BYTES};
+    bool is_intact = get_le32(data + body.count) == checksum_crc32c(0, body);
+    if (!is_intact || get_le16(data + VERSION_POSITION) >= DIR_NODE_VERSION_MIN) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_VERSION,
+                   "data directory '%.100s' has formats that this program no longer reads, and was "
+                   "not changed. Run it with the old program, and start a new cluster in empty "
+                   "directories. Then run the old 'pyralog backup create --server=OLD DIR' and the "
+                   "new 'pyralog backup restore --server=NEW DIR', or the new 'pyralog migrate "
+                   "--from=OLD_KAFKA --server=NEW --cutover'. See docs/guides/upgrade.md",
+                   dir->path);
+}
+
 enum pyr_err dir_open(struct io_loop *loop,
                       const struct dir_options *options,
                       struct dir *ret_dir,
@@ -382,6 +412,9 @@ enum pyr_err dir_open(struct io_loop *loop,
     }
     if (content == CONTENT_EMPTY && options->must_exist) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "no Pyralog data in '%s'", dir.path);
+    }
+    if (content == CONTENT_STORE) {
+        TRY(check_node_version(&dir, reterr));
     }
     TRY(lock_acquire(&dir, loop, reterr)); /* FLD-2 */
     enum pyr_err err = open_locked(&dir, options->shards, reterr);

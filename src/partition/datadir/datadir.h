@@ -3,6 +3,7 @@
  * The data directory: its marker file, lock and layout.
  *
  *   <data>/pyralog.store             marker file: format version, storage id, shard count
+ *   <data>/pyralog.node              only on a node: its identity (node/shard/identity.h)
  *   <data>/lock                      held while open; contains the holder's process id
  *   <data>/wal/<generation>.<shard>/ the WALs; the marker file names the current generation
  *   <data>/<topic>-<partition>/      one log
@@ -23,6 +24,7 @@
  *   FLD-4  the marker file is durable before anything depends on it
  *   FLD-5  if moving a store's files to quarantine is interrupted, the directory can be neither
  *          opened as the old store nor used for a new one
+ *   FLD-6  the directory of a node whose formats are too old is refused before anything is written
  *
  * Threads: the opening thread. See docs/reference/formats/datadir.md.
  */
@@ -36,6 +38,11 @@
 #define DIR_MARKER_NAME      "pyralog.store"
 #define DIR_LOCK_NAME        "lock"
 #define DIR_QUARANTINE_NAME  "quarantine"
+#define DIR_NODE_NAME        "pyralog.node"
+
+/* The oldest supported version of pyralog.node, and a limit on the size of that file. */
+#define DIR_NODE_VERSION_MIN 6
+#define DIR_NODE_BYTES_MAX   512
 
 /* An open data directory. */
 struct dir {

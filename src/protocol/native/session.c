@@ -235,11 +235,6 @@ static void respond_at_once(struct native_request *request, const struct wire_me
         body->version = wire_version_common(message->as.client_hello.version_min,
                                             message->as.client_hello.version_max);
         request->session->version = (uint8_t)body->version;
-        if (body->version == 0) {
-            body->error = PYR_ERR_VERSION;
-            body->message =
-                bytes_of_text("the client and this node have no protocol version in common");
-        }
         if (node->identity->state == IDENTITY_FORMED) {
             memcpy(body->cluster.value, node->identity->cluster.value, CLUSTER_ID_BYTES);
         }
@@ -273,6 +268,10 @@ static enum pyr_err decode_request(struct broker_shard *broker,
     if (kind != WIRE_CLIENT_HELLO && kind != WIRE_PING && !wire_op_of(kind)) {
         return err_set(reterr, PYR_ERR_INVALID, "received %s, which is not a client request",
                        wire_kind_name(ret_message->kind));
+    }
+    if (kind == WIRE_CLIENT_HELLO) {
+        const struct wire_client_hello *hello = &ret_message->as.client_hello;
+        return wire_version_check("the client", hello->version_min, hello->version_max, reterr);
     }
     return PYR_OK;
 }
@@ -328,13 +327,8 @@ static void session_receive(struct protocol_session *session, const struct broke
         return;
     }
     request->kind = (uint16_t)message.kind;
-    /* Clients send the oldest version that has a request's fields, but these responses grew. */
-    bool has_grown = message.kind == WIRE_GROUP_LIST || message.kind == WIRE_GROUP_DESCRIBE ||
-                     message.kind == WIRE_OFFSETS_FETCH || message.kind == WIRE_TABLE_READ ||
-                     message.kind == WIRE_TABLE_STAT || message.kind == WIRE_GROUP_CONFIG_LIST ||
-                     message.kind == WIRE_TXN_LIST || message.kind == WIRE_TXN_DESCRIBE ||
-                     message.kind == WIRE_METADATA;
-    request->version = has_grown ? MAX(session->version, message.version) : message.version;
+    /* Clients send the oldest version that has a request's fields, but a response may have more. */
+    request->version = MAX(session->version, message.version);
     request->correlation = message.correlation;
     session_charge(&session->session, QUOTA_REQUESTS, 1);
     if (message.kind == WIRE_CLIENT_HELLO || message.kind == WIRE_PING) {

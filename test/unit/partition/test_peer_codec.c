@@ -188,13 +188,12 @@ TEST(bundle, returns_its_messages_in_order)
     CHECK(rest.count == 0 && !bundle_take(&rest, &found));
 }
 
-TEST(bundle, takes_only_small_appends_and_responses_for_new_peers)
+TEST(bundle, takes_only_small_appends_and_responses)
 {
     struct wire_message append = wire_form(CONSENSUS_APPEND, "batches");
     const struct wire_message vote = wire_form(CONSENSUS_VOTE, "");
 
     CHECK_INT(bundle_message_bytes(&vote, WIRE_VERSION), 0);
-    CHECK_INT(bundle_message_bytes(&append, WIRE_VERSION_BUNDLES - 1), 0);
     append.payload.count = BUNDLE_BATCH_BYTES_MAX + 1;
     CHECK_INT(bundle_message_bytes(&append, WIRE_VERSION), 0);
 }

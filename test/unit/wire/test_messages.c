@@ -42,7 +42,8 @@ TEST(wire_messages, round_trip)
         kinds += row != NULL;
         for (uint32_t round = 0; row && round < ROUNDS; round++) {
             struct prng prng = prng_of(case_seed(round), kind);
-            uint8_t version = (uint8_t)prng_between(&prng, row->since, WIRE_VERSION);
+            uint8_t version =
+                (uint8_t)prng_between(&prng, MAX(row->since, WIRE_VERSION_MIN), WIRE_VERSION);
             struct wire_arena arena = {(uint8_t *)drawn_space, sizeof drawn_space, 0};
             struct wire_message message;
             random_message(&prng, kind, version, &arena, &message);

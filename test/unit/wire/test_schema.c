@@ -79,8 +79,8 @@ TEST(wire_walk, skips_fields_of_newer_versions)
 
 TEST(wire_version_common, is_the_newest_of_both)
 {
-    CHECK_INT(wire_version_common(1, 8), 0);
-    CHECK_INT(wire_version_common(1, 9), 9);
+    CHECK_INT(wire_version_common(1, WIRE_VERSION_MIN - 1), 0);
+    CHECK_INT(wire_version_common(1, WIRE_VERSION_MIN), WIRE_VERSION_MIN);
     CHECK_INT(wire_version_common(1, 200), WIRE_VERSION);
     CHECK_INT(wire_version_common(WIRE_VERSION, UINT32_MAX), WIRE_VERSION);
     CHECK_INT(wire_version_common(WIRE_VERSION + 1, 200), 0);
@@ -113,12 +113,4 @@ TEST(wire_ops, have_the_fields_that_their_target_needs)
                   wire_field_find(&request, "group", WIRE_TYPE_TEXT));
         }
     }
-}
-
-TEST(wire_version_needed, is_that_of_the_newest_field_in_use)
-{
-    struct wire_message message = {.kind = WIRE_TXN_MARKER, .as.txn_marker.is_commit = true};
-    CHECK_INT(wire_version_needed(&message), 9);
-    memset(&message.as.txn_marker.next, 1, sizeof message.as.txn_marker.next);
-    CHECK_INT(wire_version_needed(&message), 10);
 }

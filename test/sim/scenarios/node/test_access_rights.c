@@ -171,58 +171,6 @@ SLOW_TEST(access_rights, a_dead_letter_needs_the_rights_of_the_user_who_asked_fo
     cluster_sim_destroy(world.cluster);
 }
 
-/* Restart each node in turn, with peer protocol versions up to @version. */
-static void restart_nodes(uint8_t version)
-{
-    for (int32_t number = 0; number < NODES; number++) {
-        cluster_sim_crash(world.cluster, number);
-        cluster_sim_set_version(world.cluster, number, version);
-        cluster_sim_start(world.cluster, number);
-        cluster_sim_run(world.cluster, 3 * NS_PER_S);
-    }
-}
-
-/* SHR-7: the protocol of version 0.2.0 does not tell the controller who made a change. */
-SLOW_TEST(access_rights, dead_letter_settings_without_an_author_have_no_rights)
-{
-    open_queue(WIRE_VERSION_MIN);
-    alter(allow(ACL_ALTER_CONFIGS, ACL_GROUP, GROUP), 0);
-    alter(allow(ACL_WRITE, ACL_TOPIC, DEAD_LETTERS), 0);
-    configure_group("ann", GROUP_CONFIG_DEAD_LETTER_TOPIC, DEAD_LETTERS);
-    configure_group("ann", GROUP_CONFIG_DEAD_LETTER_COPY, "true");
-    restart_nodes(WIRE_VERSION);
-
-    CHECK_INT(acquire_as(ACCESS_ADMIN), STATUS_OK);
-    CHECK_INT(reject_as(ACCESS_ADMIN), STATUS_OK);
-    CHECK_INT(record_count(DEAD_LETTERS), 0);
-
-    configure_group(ACCESS_ADMIN, GROUP_CONFIG_DEAD_LETTER_TOPIC, DEAD_LETTERS);
-    cluster_sim_run(world.cluster, 5 * NS_PER_S);
-    CHECK_INT(record_count(DEAD_LETTERS), 1);
-    cluster_sim_destroy(world.cluster);
-}
-
-/* Nobody could name an author yet, so waiting would stall the queue during a rolling upgrade. */
-SLOW_TEST(access_rights, dead_letters_need_no_author_while_the_controller_is_old)
-{
-    open_queue(WIRE_VERSION_MIN);
-    restart_nodes(WIRE_VERSION);
-    struct broker_shard *broker = cluster_sim_broker(world.cluster, 0, 0);
-    const struct acl_action action = {ACL_WRITE, ACL_TOPIC, bytes_of_text(DEAD_LETTERS)};
-    CHECK(!author_may(broker, (struct bytes){0}, action));
-
-    restart_nodes(WIRE_VERSION_MIN);
-
-    int32_t controller =
-        service_metadata(cluster_sim_broker(world.cluster, 0, 0))->controller.value;
-    int32_t number = controller % NODES;
-    for (uint32_t shard = 0; shard < cluster_sim_shard_count(world.cluster, number); shard++) {
-        broker = cluster_sim_broker(world.cluster, number, shard);
-        CHECK(author_may(broker, (struct bytes){0}, action));
-    }
-    cluster_sim_destroy(world.cluster);
-}
-
 TEST(access_rights, a_share_consumer_needs_to_write_to_the_dead_letter_topic)
 {
     open_queue(WIRE_VERSION);

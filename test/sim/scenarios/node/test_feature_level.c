@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests the cluster's feature level (node/shard/feature_level.h, node/controller/upgrade.c). The
- * tests forge a level that is too low for this version, and one that is too high.
+ * Tests the cluster's feature level (node/shard/feature_level.h, node/controller/upgrade.c). This
+ * version has only one level, so the tests forge a lower one. compat/rolling_upgrade.py runs two.
  */
 #include "base/time_units.h"
 #include "lib/case.h"
@@ -20,7 +20,6 @@ static void check_level(struct cluster_sim *cluster, enum feature_level level)
         struct broker_shard *broker = cluster_sim_broker(cluster, number, 0);
         struct identity stored;
         CHECK_INT(metadata_image_counts(broker->manager->meta).feature_level, level);
-        CHECK(view_is_ready(service_metadata(broker)) == (level >= FEATURE_LEVEL_MIN));
         CHECK_INT(identity_load(broker_node_of(broker)->dir, &stored, NULL), PYR_OK);
         CHECK_INT(stored.feature_level, FEATURE_LEVEL_MAX); /* It never falls. */
     }
@@ -34,15 +33,18 @@ static enum pyr_err raise_level(struct cluster_sim *cluster, bool is_dry_run)
     return ask_topic_change(cluster, NODES, &request);
 }
 
-static void restart_as(struct cluster_sim *cluster, uint8_t version)
+/* Make the other nodes believe that their handshakes with node @old have agreed on @version. */
+static void forge_version(struct cluster_sim *cluster, int32_t old, uint8_t version)
 {
-    cluster_sim_crash(cluster, LAST);
-    cluster_sim_set_version(cluster, LAST, version);
-    cluster_sim_start(cluster, LAST);
+    for (int32_t number = 0; number < NODES; number++) {
+        if (number != old) {
+            struct broker_shard *broker = cluster_sim_broker(cluster, number, 0);
+            broker_find_peer(broker, (struct node_id){old + 1})->version = version;
+        }
+    }
 }
 
-/* Make the cluster look like one that an older version has formed, and that the nodes have joined
- * with empty directories. */
+/* Make the cluster look like one that an older version has formed. */
 static void lower_level(struct cluster_sim *cluster)
 {
     int32_t controller = service_metadata(cluster_sim_broker(cluster, 0, 0))->controller.value;
@@ -53,7 +55,7 @@ static void lower_level(struct cluster_sim *cluster)
     struct metadata_record record = {.kind = METADATA_RECORD_CLUSTER};
 
     CHECK(!manager->has_pending_change && metadata_image_cluster(manager->meta, &record.as.self));
-    record.as.self.feature_level = FEATURE_LEVEL_BASE;
+    record.as.self.feature_level = FEATURE_LEVEL_NONE;
     CHECK_INT(cluster_write_record(&ctx, &record, &manager->change, NULL), PYR_OK);
     CHECK_INT(hosted_append(manager->log, manager->change.batch, manager->change.expected_end,
                             &manager->append_result, NULL),
@@ -68,7 +70,7 @@ TEST(feature_level, rises_only_when_asked_and_all_nodes_are_up)
     lower_level(cluster);
 
     CHECK_INT(raise_level(cluster, true), PYR_OK);
-    check_level(cluster, FEATURE_LEVEL_BASE);
+    check_level(cluster, FEATURE_LEVEL_NONE);
 
     cluster_sim_crash(cluster, LAST);
     CHECK_INT(raise_level(cluster, false), PYR_ERR_CONDITION);
@@ -84,18 +86,14 @@ TEST(feature_level, keeps_records_from_an_old_node)
 {
     struct cluster_sim *cluster = cluster_sim_bootstrap(NODES, 1);
     check_level(cluster, FEATURE_LEVEL_MAX);
-    for (int32_t number = 0; number < LAST; number++) {
-        cluster_sim_broker(cluster, number, 0)->node->identity->feature_level =
-            FEATURE_LEVEL_MAX + 1;
-    }
 
-    restart_as(cluster, WIRE_VERSION_MIN);
+    forge_version(cluster, LAST, WIRE_VERSION_BASE);
     cluster_sim_run(cluster, 5 * NS_PER_S);
     CHECK_INT(ask_create(cluster, LAST, ASK_TOPIC, 1), PYR_OK);
     cluster_sim_run(cluster, 5 * NS_PER_S);
     CHECK_INT(service_metadata(cluster_sim_broker(cluster, LAST, 0))->topic_count, 0);
 
-    restart_as(cluster, WIRE_VERSION);
+    forge_version(cluster, LAST, WIRE_VERSION);
     cluster_sim_run(cluster, 5 * NS_PER_S);
     CHECK_INT(service_metadata(cluster_sim_broker(cluster, LAST, 0))->topic_count, 1);
     cluster_sim_destroy(cluster);

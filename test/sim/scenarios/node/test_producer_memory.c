@@ -263,14 +263,3 @@ TEST(producer_memory, keeps_its_account_over_a_restart)
     CHECK(agreed_bytes(ANN) > 0);
     cluster_sim_destroy(world.cluster);
 }
-
-/* The snapshots of version 0.2.0 have no accounts. */
-TEST(producer_memory, expires_without_an_account_below_the_feature_level)
-{
-    begin(WIRE_VERSION_MIN);
-    int32_t number = restart_follower();
-    CHECK(charged_bytes(number, PRODUCER_ACCOUNT_UNKNOWN) > 0);
-    skip_time(73);
-    CHECK_INT(charged_bytes(number, PRODUCER_ACCOUNT_UNKNOWN), 0);
-    cluster_sim_destroy(world.cluster);
-}
