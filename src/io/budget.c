@@ -25,9 +25,6 @@
 /* What the kernel needs of even the smallest control group, such as for page tables and sockets. */
 #define KERNEL_BYTES (4 * MIB)
 
-/* Allocations of this size count toward the next trimming of the heap. */
-#define TRIM_ALLOCATION_BYTES_MIN ((uint64_t)(4 * KIB))
-
 /* Allocations of this size are the first to fail near the limit. */
 #define LARGE_ALLOCATION_BYTES ((uint64_t)(64 * KIB))
 
@@ -111,28 +108,6 @@ bool budget_fits(const struct budget *budget, uint64_t bytes)
     int64_t total = atomic_load_explicit(&budget->bytes, memory_order_relaxed);
 
     return total + (int64_t)bytes <= budget->bytes_max - margin;
-}
-
-bool budget_needs_trim(struct budget *budget, uint64_t bytes)
-{
-    if (bytes < TRIM_ALLOCATION_BYTES_MIN) { /* Small blocks reuse the holes in the heap. */
-        return false;
-    }
-    /* Freed memory leaves the budget's total at once, but stays resident until the next trim. */
-    int64_t total = atomic_load_explicit(&budget->bytes, memory_order_relaxed);
-    int64_t trimmed = atomic_load_explicit(&budget->trimmed_total_bytes, memory_order_relaxed);
-    int64_t resident = MAX(total, trimmed);
-    if (resident < budget->bytes_max / 8 * 5) {
-        return false;
-    }
-    int64_t spare = budget->bytes_max - KERNEL_BYTES - resident;
-    uint64_t untrimmed = atomic_fetch_add(&budget->untrimmed_bytes, bytes) + bytes;
-    if ((int64_t)untrimmed < MAX(spare / 4, STEP_BYTES_MAX)) {
-        return false;
-    }
-    budget->trimmed_total_bytes = total;
-    budget->untrimmed_bytes = 0;
-    return true;
 }
 
 void budget_count(struct budget *budget, _Atomic uint64_t *unpublished, int64_t bytes)

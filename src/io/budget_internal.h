@@ -8,7 +8,6 @@
 #include <stdatomic.h>
 
 #include "io/budget.h"
-#include "io/memory.h"
 
 enum { BUDGET_BUCKETS = 1024 };
 
@@ -23,11 +22,6 @@ struct budget {
     _Atomic int64_t uses[MEMORY_USE_COUNT];
     _Atomic int64_t classes[MEMORY_CLASS_COUNT];
     _Atomic uint64_t refusals;
-
-    /* For budget_needs_trim(), which decides when to return free heap pages to the kernel. */
-    _Atomic int64_t trimmed_total_bytes; /* The value of `bytes` at the last trim. */
-    _Atomic uint64_t untrimmed_bytes;    /* Allocated since the last trim. */
-    io_burst_fn *on_burst;
 
     /* The largest request that a small holder was refused, and until when that counts. */
     _Atomic int64_t wanted_bytes;
@@ -48,10 +42,6 @@ void budget_deinit(struct io *io);
 
 /** Return whether an allocation of @bytes stays within the limit (BGT-1). */
 bool budget_fits(const struct budget *budget, uint64_t bytes);
-
-/** Return whether to trim the heap before an allocation of @bytes. Freed memory stays resident, and
- * a burst can strand more of it between two measurements than a nearly full node has to spare. */
-bool budget_needs_trim(struct budget *budget, uint64_t bytes);
 
 /** Add @bytes to the total. @unpublished is the counter of the caller's core. */
 void budget_count(struct budget *budget, _Atomic uint64_t *unpublished, int64_t bytes);

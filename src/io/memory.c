@@ -161,9 +161,6 @@ void *io_alloc_for(struct io *io, size_t count, size_t alignment, bool is_zeroed
     ASSERT(alignment > 0);
     ASSERT((alignment & (alignment - 1)) == 0);
 
-    if (io->budget.on_burst && budget_needs_trim(&io->budget, count)) {
-        io->budget.on_burst(io);
-    }
     if (must_fail(io, count)) {
         return NULL;
     }
@@ -219,11 +216,6 @@ void io_discard_pages(struct bytes_mut span)
 void io_trim_heap(void)
 {
     (void)malloc_trim(0);
-}
-
-void io_watch_bursts(struct io *io, io_burst_fn *on_burst)
-{
-    io->budget.on_burst = on_burst;
 }
 
 uint64_t io_failed_allocations(const struct io *io)

@@ -25,13 +25,6 @@ void io_discard_pages(struct bytes_mut span);
 /** Give the free pages of the process's heaps back to the kernel. Can take milliseconds. */
 void io_trim_heap(void);
 
-/** Runs on the allocating thread, and must not call io_alloc(). */
-typedef void io_burst_fn(struct io *io);
-
-/** Call @on_burst whenever @io is nearly full and has allocated a part of what remains, so that the
- * owner of the process can trim its heaps in time. Call this before other threads use @io. */
-void io_watch_bursts(struct io *io, io_burst_fn *on_burst);
-
 /** Return how many allocations from @io have failed, usually at the limit of its budget. */
 uint64_t io_failed_allocations(const struct io *io);
 

@@ -65,25 +65,10 @@ static uint64_t measure_overhead(struct io *io)
     return resident > known ? resident - known : 0;
 }
 
-/* The holes that a burst leaves between small blocks are too small to be trimmed, and must count
- * before the burst goes on. Two threads may count the same holes, until process_memory_step()
- * corrects that. */
-static void measure_burst(struct io *io)
-{
-    io_trim_heap();
-    uint64_t before = budget_read(io).external[MEMORY_EXTERNAL_OVERHEAD];
-    uint64_t overhead = measure_overhead(io);
-
-    if (overhead > before) {
-        budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, (int64_t)(overhead - before));
-    }
-}
-
 void process_memory_begin(struct io *io)
 {
     if (!HAS_SANITIZER) {
         budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, (int64_t)(budget_limit(io) / 8));
-        io_watch_bursts(io, measure_burst);
     }
 }
 

@@ -20,8 +20,7 @@ struct process_memory {
 void process_memory_configure(uint64_t bytes);
 
 /** Assume a large overhead until the first process_memory_step(). Nothing measures it while the
- * node recovers, and too small a budget must end in an error, not in a kill. From now on, bursts of
- * allocations in a nearly full node also raise the overhead between two steps. */
+ * node recovers, and too small a budget must end in an error, not in a kill. */
 void process_memory_begin(struct io *io);
 
 /** Measure the overhead and update the budget of @io, if that is due. If the overhead is a burden,

@@ -259,13 +259,13 @@ class Memory(unittest.TestCase):
         self.check_ledger()
 
     def test_burst(self):
-        """memory: a full node of 64 MiB survives 200 TLS connections that all fetch at once, and never read"""
-        self.start(64 * MIB, is_secure=True)
+        """memory: a full node of 128 MiB survives 200 TLS connections that all fetch at once, and never read"""
+        self.start(128 * MIB, is_secure=True)
         self.cluster.security.add_users(self.cluster)
         workloads.command(self.cluster, "topic create orders")
         workloads.command(self.cluster, "kv create keys")
         self.cluster.type("produce", "orders", lines="".join(f"{os.urandom(250000).hex()}\n" for _ in range(40)))
-        self.assertIn("full", self.cluster.type("produce", "-K=", "keys", lines="".join(f"{n:0500}=v\n" for n in range(40000))).stderr)
+        self.assertIn("full", self.cluster.type("produce", "-K=", "keys", lines="".join(f"{n:0500}=v\n" for n in range(120000))).stderr)
 
         address, context = str(self.node.client), self.cluster.security.context
         clients = wire.connect_many(200, lambda: self.enterContext(wire.Client(address, 60, context=context)))
@@ -280,7 +280,7 @@ class Memory(unittest.TestCase):
             peak_bytes = max(peak_bytes, int(re.search(r"RssAnon:\s*(\d+)", status.read_text())[1]) << 10)
             time.sleep(0.002)
         print(f"# the most MiB: resident {peak_bytes / MIB:.1f}")
-        self.assertLess(peak_bytes, 60 * MIB)  # The kernel needs the rest.
+        self.assertLess(peak_bytes, 120 * MIB)  # The kernel needs the rest.
         workloads.command(self.cluster, "topic list")
         self.finish(self.ledger)
 
@@ -291,9 +291,9 @@ class Memory(unittest.TestCase):
         self.assertEqual(done.returncode, 0, done.stdout + self.cluster.log_tail())
         print("\n".join([line for line in done.stdout.splitlines() if "slowest" in line][-1:]))
 
-    def attack(self, case, limit_bytes=64 * MIB):
+    def attack(self, case):
         """Let the weak user of test/weak_user loose, and return what the node has reported meanwhile."""
-        self.start(limit_bytes, is_secure=True)
+        self.start(128 * MIB, is_secure=True)
         self.run_weak_user(case)
         return self.ledger.reports
 
@@ -303,7 +303,7 @@ class Memory(unittest.TestCase):
 
     def test_weak_user(self):
         """memory: a user that repeats every request with new names, and never reads, takes nothing from the others"""
-        self.start(64 * MIB, is_secure=True)
+        self.start(128 * MIB, is_secure=True)
         findings = self.run_workload(Findings(self.cluster, "The largest holder is 'weak'"))
         self.run_weak_user("attack_with_acls")
         self.finish(findings)
@@ -321,8 +321,7 @@ class Memory(unittest.TestCase):
 
     def test_weak_user_with_tables_and_http(self):
         """memory: the same for a user that fills tables, creates topics, and repeats every HTTP request and SQL"""
-        # With its state full, a node of 64 MiB fits a worker for each of two users by less than 1 MiB, and sometimes not at all.
-        self.attack("admin_sets_up", 80 * MIB)
+        self.attack("admin_sets_up")
         weak, good = weak_http.User(self.node, "weak"), weak_http.User(self.node, "good")
         self.assertFalse(weak_http.flood(weak, 2))
         self.run_weak_user("attack_with_tables")

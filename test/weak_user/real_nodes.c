@@ -250,7 +250,7 @@ TEST(attack, with_acls)
     admin_set_up(true);
     flood_with_each_kind(30);
     /* One kind that is cheap to send takes whatever the others have left. */
-    (void)weak_user_flood(kind_named("OffsetCommit"), 4500, OFFSETS_METADATA_BYTES_MAX);
+    (void)weak_user_flood(kind_named("OffsetCommit"), 16000, OFFSETS_METADATA_BYTES_MAX);
     flood_with_each_kind(15);
     good_user_create();
     stall_with_each_kind();

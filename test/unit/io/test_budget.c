@@ -18,7 +18,6 @@ enum { ALICE = 1, BOB = 2, CAROL = 1 + 1024 /* In the same bucket as ALICE. */ }
 static struct sim_disk *disk;
 static struct sim *sim;
 static struct io *io;
-static uint32_t burst_count;
 
 static void start(void)
 {
@@ -174,41 +173,6 @@ TEST(budget, allocations_fail_at_the_limit_and_large_ones_first)
     io_free(io, large);
     io_free(io, small);
     budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, -123 * MIB);
-    stop();
-}
-
-static void count_burst(struct io *burst_io)
-{
-    CHECK(burst_io == io);
-    burst_count++;
-}
-
-/* Return how many bytes can be allocated, and freed at once, until the heap is trimmed. */
-static int64_t allocate_until_trim(void)
-{
-    int64_t bytes = 0;
-
-    for (burst_count = 0; burst_count == 0 && bytes < LIMIT; bytes += STEP) {
-        io_free(io, io_alloc_raw(io, STEP, 1));
-    }
-    return bytes;
-}
-
-/* Freed memory stays resident, so it gives the node no space until the heap has been trimmed. */
-TEST(budget, the_heap_is_trimmed_soon_after_a_full_node_frees_memory)
-{
-    start();
-    io_watch_bursts(io, count_burst);
-    budget_count_external(io, MEMORY_EXTERNAL_LIBRARIES, 120 * MIB);
-    CHECK_INT(allocate_until_trim(), MIB);
-
-    budget_count_external(io, MEMORY_EXTERNAL_LIBRARIES, -20 * MIB);
-    CHECK_INT(allocate_until_trim(), MIB);
-    CHECK_INT(allocate_until_trim(), 6 * MIB);
-
-    budget_count_external(io, MEMORY_EXTERNAL_LIBRARIES, -100 * MIB);
-    CHECK_INT(allocate_until_trim(), 6 * MIB);
-    CHECK_INT(allocate_until_trim(), LIMIT); /* With ample memory, it is never trimmed. */
     stop();
 }
 
