@@ -225,6 +225,15 @@ static int64_t held_bytes(struct budget *budget, uint32_t account, enum memory_c
     return bytes;
 }
 
+uint64_t budget_held(struct io *io, uint32_t account, enum memory_use use)
+{
+    (void)pthread_mutex_lock(&io->budget.lock);
+    const struct account *found = *find_account(&io->budget, account);
+    uint64_t bytes = found ? found->held.uses[use] : 0;
+    (void)pthread_mutex_unlock(&io->budget.lock);
+    return bytes;
+}
+
 /* -- Sharing. Free memory is negative while the node uses its headroom. -- */
 
 static int64_t free_bytes(const struct budget *budget)
@@ -292,6 +301,28 @@ static int64_t share_slack(struct io *io, enum memory_class class, int64_t held)
     return (SHARE_FACTOR * free) - held;
 }
 
+uint64_t budget_allowance(uint64_t held, uint64_t free)
+{
+    uint64_t share = SHARE_FACTOR * free;
+
+    return share > held ? (share - held) / (SHARE_FACTOR + 1) : 0;
+}
+
+/* Return whether an account that holds @held bytes of @class may take @bytes more. */
+static bool share_admits(struct io *io, enum memory_class class, int64_t held, uint64_t bytes)
+{
+    return share_slack(io, class, held) >=
+           (int64_t)MIN(bytes, BUDGET_UNLIMITED) * (SHARE_FACTOR + 1);
+}
+
+bool budget_is_ample(struct io *io, enum memory_use use, uint64_t bytes)
+{
+    enum memory_class class = memory_uses[use].class;
+
+    /* No account holds more than the whole class. */
+    return share_admits(io, class, io->budget.classes[class], bytes);
+}
+
 uint64_t budget_available(struct io *io, uint32_t account, enum memory_use use)
 {
     enum memory_class class = memory_uses[use].class;
@@ -304,14 +335,12 @@ bool budget_admits(struct io *io, uint32_t account, enum memory_use use, uint64_
 {
     struct budget *budget = &io->budget;
     enum memory_class class = memory_uses[use].class;
-    int64_t needed = (int64_t)MIN(bytes, BUDGET_UNLIMITED) * (SHARE_FACTOR + 1);
 
-    /* With ample memory, the account could hold the whole class, and need not be looked up. */
-    if (share_slack(io, class, budget->classes[class]) >= needed) {
+    if (budget_is_ample(io, use, bytes)) {
         return true;
     }
     int64_t held = held_bytes(budget, account, class);
-    if (share_slack(io, class, held) >= needed) {
+    if (share_admits(io, class, held, bytes)) {
         return true;
     }
     budget->refusals++;
@@ -338,11 +367,7 @@ bool budget_admits_margin(struct io *io, uint32_t account, enum memory_use use, 
     int64_t margin = (int64_t)budget_margin_bytes(io);
     ASSERT(memory_uses[use].class == MEMORY_CLASS_STATE);
 
-    (void)pthread_mutex_lock(&budget->lock);
-    const struct account *found = *find_account(budget, account);
-    int64_t held = found ? (int64_t)found->held.uses[use] : 0;
-    (void)pthread_mutex_unlock(&budget->lock);
-
+    int64_t held = (int64_t)budget_held(io, account, use);
     int64_t available = MIN(margin - held, margin + free_cluster_state_bytes(budget));
     return available >= (int64_t)MIN(bytes, BUDGET_UNLIMITED);
 }

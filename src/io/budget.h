@@ -99,6 +99,17 @@ void budget_charge(struct io *io, uint32_t account, enum memory_use use, int64_t
 /** Show @account as @name in reports for as long as it holds any memory. */
 void budget_name_account(struct io *io, uint32_t account, struct bytes name);
 
+/** The rule: return how much more a holder of @held may take while @free is free. Other limits that
+ * users share, such as the number of topics, follow it too. */
+uint64_t budget_allowance(uint64_t held, uint64_t free);
+
+/** Return how many bytes @account holds for @use. */
+uint64_t budget_held(struct io *io, uint32_t account, enum memory_use use);
+
+/** Return whether so much memory is free that any account may take @bytes for @use, which is state
+ * or work. This takes no lock. */
+bool budget_is_ample(struct io *io, enum memory_use use, uint64_t bytes);
+
 /** Return how many more bytes @account may take for @use, which is state or work. */
 uint64_t budget_available(struct io *io, uint32_t account, enum memory_use use);
 

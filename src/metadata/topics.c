@@ -210,8 +210,7 @@ static enum pyr_err check_topic_memory(const struct controller_ctx *ctx,
 }
 
 /* Return how many more topics or partitions the owner of @topic may have. It has @owned, and the
- * cluster's limit leaves @remaining. As with memory (io/budget.h), an owner may have at most
- * seven times what then remains. */
+ * cluster's limit leaves @remaining. */
 static uint32_t owner_allowance(const struct cluster_topic *topic,
                                 uint32_t owned,
                                 uint32_t remaining)
@@ -219,7 +218,7 @@ static uint32_t owner_allowance(const struct cluster_topic *topic,
     if (topic_account(topic) == budget_account_of(bytes_of_text(SHARED_ACCOUNT_NAME))) {
         return remaining;
     }
-    return 7 * remaining > owned ? ((7 * remaining) - owned) / 8 : 0;
+    return (uint32_t)budget_allowance(owned, remaining);
 }
 
 /* Check the partition limits for @topic. @new_count is the number of partitions being added. */

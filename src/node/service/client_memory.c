@@ -35,11 +35,7 @@ static uint64_t newcomer_bytes(struct io *io)
 
 bool client_memory_is_ample(struct io *io, uint64_t bytes)
 {
-    uint64_t available = newcomer_bytes(io);
-
-    /* An account may take an eighth of its holdings less than that, and cannot hold what is
-     * free. */
-    return available >= bytes + ((budget_limit(io) - available) / 8);
+    return budget_is_ample(io, MEMORY_REQUESTS, bytes);
 }
 
 size_t session_memory_grant(struct io *io, const struct session *session, size_t bytes)
@@ -152,12 +148,7 @@ static uint64_t margin_for_frame(const struct connection_memory *memory, uint64_
     if (bytes <= CLIENT_SMALL_FRAME_BYTES || client_memory_is_ample(io, bytes + margin_max)) {
         return 0;
     }
-    uint64_t most = newcomer_bytes(io);
-    uint64_t available = budget_available(io, memory->account, MEMORY_REQUESTS);
-    uint64_t held = 8 * (most - MIN(available, most));
-    uint64_t requests = budget_read(io).uses[MEMORY_REQUESTS];
-
-    held = MIN(held, requests); /* Otherwise idle connections could keep a frame out forever. */
+    uint64_t held = budget_held(io, memory->account, MEMORY_REQUESTS);
     return MIN(held / 4 * 3, margin_max);
 }
 
