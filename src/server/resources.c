@@ -34,6 +34,8 @@ struct controller {
 };
 
 static const struct controller memory_v2 = {"0::", "/sys/fs/cgroup", "memory.max", NULL};
+/* Above memory.high, the kernel throttles a process so much that it stops serving. */
+static const struct controller memory_high_v2 = {"0::", "/sys/fs/cgroup", "memory.high", NULL};
 static const struct controller memory_v1 = {":memory:", "/sys/fs/cgroup/memory",
                                             "memory.limit_in_bytes", NULL};
 static const struct controller cpu_v2 = {"0::", "/sys/fs/cgroup", "cpu.max", "cpu.max"};
@@ -151,9 +153,9 @@ struct host host_detect(const char *root)
     if (pages > 0 && page_bytes > 0) {
         apply_memory_limit(&host, (uint64_t)pages * (uint64_t)page_bytes, HOST_PHYSICAL);
     }
-    apply_memory_limit(
-        &host, least_of(controller_bound(&memory_v2, root), controller_bound(&memory_v1, root)),
-        HOST_CGROUP);
+    apply_memory_limit(&host, controller_bound(&memory_v2, root), HOST_CGROUP);
+    apply_memory_limit(&host, controller_bound(&memory_high_v2, root), HOST_CGROUP);
+    apply_memory_limit(&host, controller_bound(&memory_v1, root), HOST_CGROUP);
     struct rlimit limit;
     if (getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY) {
         apply_memory_limit(&host, limit.rlim_cur, HOST_ADDRESS_SPACE);

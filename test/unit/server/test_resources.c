@@ -44,6 +44,18 @@ TEST(host, uses_the_lowest_limit_of_ancestor_cgroups)
     CHECK_TEXT(host_source_name(host.memory_source), "the control group's limit");
 }
 
+TEST(host, stays_below_memory_high)
+{
+    const char *root = case_dir();
+    put(root, "proc/self/cgroup", "0::/pyralog.slice/node.service\n");
+    put(root, "sys/fs/cgroup/pyralog.slice/node.service/memory.max", "67108864\n");
+    put(root, "sys/fs/cgroup/pyralog.slice/node.service/memory.high", "max\n");
+    CHECK_INT(host_detect(root).memory_bytes, 67108864);
+
+    put(root, "sys/fs/cgroup/pyralog.slice/memory.high", "33554432\n");
+    CHECK_INT(host_detect(root).memory_bytes, 33554432);
+}
+
 /* In a container, the cgroup path is the host's, but the mount root is the container's own
  * cgroup. */
 TEST(host, finds_the_bound_of_a_container)
