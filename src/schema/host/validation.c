@@ -18,8 +18,9 @@
 
 enum { REFRESH_TIMEOUT_MS = 2000 };
 
-/* A deleted version is accepted for this long, or while the registry cannot be read. */
-#define REFRESH_INTERVAL_NS (10 * NS_PER_S)
+/* The age of the last read at which a write waits for a new one. A deleted version is accepted for
+ * this long, or while the registry cannot be read. */
+#define READ_AGE_NS_MAX (10 * NS_PER_S)
 
 struct refresh_task {
     struct task task;
@@ -152,6 +153,14 @@ static void start_refresh(struct hosted_partition *hosted, struct schema_validat
 
 /* -- Checking writes -- */
 
+/* Keep the write in its queue. Its client sees the message only if the write times out. */
+static enum status wait_for_registry(struct pyr_error *reterr)
+{
+    (void)err_set(reterr, PYR_ERR_BUSY,
+                  "timed out waiting for the schema registry; the batch was not written");
+    return STATUS_BUSY;
+}
+
 /* Return STATUS_OK once the sets are newer than @produce, which has a record that they lack. */
 static enum status await_refresh(struct hosted_partition *hosted,
                                  struct schema_validation *validation,
@@ -172,9 +181,7 @@ static enum status await_refresh(struct hosted_partition *hosted,
         return STATUS_OK;
     }
     start_refresh(hosted, validation);
-    (void)err_set(reterr, PYR_ERR_BUSY,
-                  "timed out waiting for the schema registry; the batch was not written");
-    return STATUS_BUSY;
+    return wait_for_registry(reterr);
 }
 
 static enum status check_batch_schemas(struct hosted_partition *hosted,
@@ -248,9 +255,12 @@ static enum status check_schemas(struct hosted_partition *hosted,
     if (produce->is_restored || produce->is_dead_letter) {
         return STATUS_OK;
     }
-    if (validation->finished_count > 0 &&
-        hosted->broker->now_ns > validation->finished_ns + REFRESH_INTERVAL_NS) {
-        start_refresh(hosted, validation);
+    uint64_t age_ns = hosted->broker->now_ns - validation->finished_ns;
+    if (validation->finished_count > 0 && age_ns > READ_AGE_NS_MAX / 2) {
+        start_refresh(hosted, validation); /* Early, so that a busy partition never waits. */
+    }
+    if (validation->finished_count > 0 && age_ns > READ_AGE_NS_MAX) {
+        return wait_for_registry(reterr);
     }
     if (produce->op.kind == OP_TABLE_WRITE) {
         return check_table_schemas(hosted, validation, (struct table_write_op *)produce, reterr);

@@ -157,15 +157,14 @@ TEST(schemas, are_required_and_known_ones_outlast_the_registry)
 
     register_id(&world, 1, true);
     run_ms(data, 11000);
+    CHECK_INT(produce_id(data, 1), PYR_ERR_INVALID); /* Even the first write after a pause. */
     CHECK_INT(produce_id(data, 2), PYR_OK);
-    run_ms(data, 100);
-    CHECK_INT(produce_id(data, 1), PYR_ERR_INVALID);
     CHECK(bytes_equal(look_up_schema(data, (struct wire_schema_lookup){.id = 1}).layout,
                       ask_text("layout")));
 
     cluster_sim_slow_disk(data->cluster, data->leader, 20 * NS_PER_MS);
     for (int round = 0; round < 8; round++) { /* A refresh can end while a job checks a batch. */
-        run_ms(data, 11000);
+        run_ms(data, 6000);
         CHECK_INT(produce_id(data, 2), PYR_OK);
     }
     run_ms(data, 100);
