@@ -37,6 +37,8 @@ static enum pyr_err decode_field(struct sql_cursor *cursor,
     if (!catalog->decoder) {
         return sql_no_memory(reterr);
     }
+    catalog->decoder->is_canceled = sql_is_canceled;
+    catalog->decoder->ctx = catalog;
     const struct decoded *decoded = decoder_decode(catalog->decoder, kind, *field, header);
     if (!decoded->is_decoded) {
         catalog->versions.is_complete &=

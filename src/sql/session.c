@@ -629,16 +629,9 @@ void pyr_sql_finalize(struct pyr_sql_statement *statement)
 
 static int report_progress(void *ctx)
 {
-    const struct pyr_sql *sql = ctx;
-    struct sql_scan largest = {.rows = 0};
+    struct pyr_sql *sql = ctx;
 
-    for (size_t index = 0; index < sql->catalog.scan_count; index++) {
-        const struct sql_scan *scan = &sql->catalog.scans[index];
-        if (scan->starts == 1 && scan->rows_estimated >= largest.rows_estimated) {
-            largest = *scan;
-        }
-    }
-    return !sql->options.on_progress(sql->options.ctx, largest.rows, largest.rows_estimated);
+    return sql_is_canceled(&sql->catalog);
 }
 
 void pyr_sql_options_init(struct pyr_sql_options *options)

@@ -52,6 +52,24 @@ enum pyr_err sql_report_progress(struct sql_catalog *catalog,
     return continues ? PYR_OK : err_set(reterr, PYR_ERR_CLOSED, "interrupted");
 }
 
+bool sql_is_canceled(void *ctx)
+{
+    const struct sql_catalog *catalog = ctx;
+    const struct pyr_sql_options *options = catalog->options;
+    struct sql_scan largest = {.rows = 0};
+
+    if (!options || !options->on_progress) {
+        return false;
+    }
+    for (size_t index = 0; index < catalog->scan_count; index++) {
+        const struct sql_scan *scan = &catalog->scans[index];
+        if (scan->starts == 1 && scan->rows_estimated >= largest.rows_estimated) {
+            largest = *scan;
+        }
+    }
+    return !options->on_progress(options->ctx, largest.rows, largest.rows_estimated);
+}
+
 /* Pass @error to SQLite through @message, and return the status for the callback. */
 static int report(struct sql_catalog *catalog, const struct pyr_error *error, char **message)
 {

@@ -296,6 +296,10 @@ MUST_CHECK enum pyr_err sql_report_progress(struct sql_catalog *catalog,
                                             uint64_t rows_estimated,
                                             struct pyr_error *reterr);
 
+/** Report the progress of the largest scan of the catalog @ctx, and return whether the application
+ * wants the statement to stop. */
+bool sql_is_canceled(void *ctx);
+
 /** Read the first or the next row of @cursor's plan from its source. */
 MUST_CHECK enum pyr_err sql_cursor_read(struct sql_cursor *cursor,
                                         bool is_first,

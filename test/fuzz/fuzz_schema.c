@@ -67,7 +67,8 @@ static void try_decoding(const struct layout *layout,
     struct outbuf out = {.io = region->io, .bytes_max = OUTPUT_BYTES};
     struct pyr_error error = {.code = PYR_OK};
     struct json_node *tree = NULL;
-    enum pyr_err err = codec_decode(layout, data, &out, &error);
+    enum pyr_err err =
+        codec_decode(layout, data, &(struct codec_steps){CODEC_STEPS_BASE}, &out, &error);
 
     fuzz_check_error(err, &error);
     if (err == PYR_OK && layout->format != SCHEMA_JSON) {
@@ -92,7 +93,8 @@ static void try_layout(struct region *region,
         ASSERT(!is_trusted || region->has_failed);
         return;
     }
-    enum pyr_err err = codec_encode(&layout, bytes_of_text(""), json, &encoded, &error);
+    enum pyr_err err = codec_encode(&layout, bytes_of_text(""), json,
+                                    &(struct codec_steps){CODEC_STEPS_BASE}, &encoded, &error);
     fuzz_check_error(err, &error);
     try_decoding(&layout, region, outbuf_bytes(&encoded), is_trusted);
     try_decoding(&layout, region, rest, is_trusted);

@@ -151,7 +151,7 @@ enum pyr_err records_produce(struct http_request *request, struct pyr_error *ret
 
 /* -- Fetching -- */
 
-/* Write a key or a value, and return its size. */
+/* Write a key or a value, and return its size or, if that is more, the work of decoding it. */
 static size_t put_field(struct json *json,
                         struct decoder *decoder,
                         enum field_kind kind,
@@ -161,21 +161,20 @@ static size_t put_field(struct json *json,
     static const char *const names[FIELD_KIND_COUNT][3] = {
         {"key", "key_schema_id", "key_error"},
         {"value", "value_schema_id", "value_error"}};
-    const struct decoded *decoded = decoder && decoder_may_apply(field, header)
-                                        ? decoder_decode(decoder, kind, field, header)
-                                        : NULL;
 
-    if (!decoded) {
+    if (!decoder || !decoder_may_apply(field, header)) {
         json_put_portable(json, names[kind][0], field);
         return field.count;
     }
+    uint64_t work_before = decoder->work;
+    const struct decoded *decoded = decoder_decode(decoder, kind, field, header);
     json_put_portable(json, names[kind][0], decoded->data);
     if (decoded->is_decoded) {
         json_put_int(json, names[kind][1], decoded->id);
     } else if (decoded->error.code != PYR_OK) {
         json_put_text(json, names[kind][2], decoded->error.message);
     }
-    return decoded->data.count;
+    return MAX(decoded->data.count, decoder->work - work_before);
 }
 
 size_t records_put_entry(struct json *json,
@@ -403,7 +402,7 @@ static bool tail_next(struct http_request *request)
         json_finish(&json);
         (void)fputs("\n", request->out);
     }
-    for (size_t index = 0; index < batch.record_count; index++) {
+    for (size_t index = 0; index < batch.record_count && !ferror(request->out); index++) {
         (void)fputs("data: ", request->out);
         (void)records_put_record(&(struct json){.file = request->out}, http_decoder(request),
                                  &batch, &batch.records[index]);

@@ -26,14 +26,15 @@ void records_put_receipt(FILE *out,
                          const struct pyr_receipt *receipt,
                          int64_t count);
 
-/** Write @record of @batch as a JSON object. Return the size of its key, value and headers.
- * @decoder may be NULL, to write the key and the value as they are. */
+/** Write @record of @batch as a JSON object. Return the size of its key, value and headers,
+ * or the work of decoding them if that is more. @decoder may be NULL, to write the key and the
+ * value as they are. */
 size_t records_put_record(struct json *json,
                           struct decoder *decoder,
                           const struct pyr_batch *batch,
                           const struct pyr_record *record);
 
-/** Write @entry of a table as a JSON object, and return the size of what was written. Keys are
+/** Write @entry of a table as a JSON object, and return its size in the same way. Keys are
  * never decoded, because they are given as bytes to find an entry. @decoder may be NULL. */
 size_t records_put_entry(struct json *json,
                          struct decoder *decoder,

@@ -11,8 +11,14 @@
 
 enum { LOOKUP_TIMEOUT_MS = 5000 };
 
-/* A few bytes can stand for any amount of JSON, such as a long array of nulls. */
+/* The output of one value may have this size, plus this multiple of its input. */
 enum { DECODED_BYTES_BASE = 1 << 20, DECODED_FACTOR = 1024 };
+
+enum {
+    DEBT_MAX = 4 << 20,         /* The debt above which values get the tight limit. */
+    LOOKUP_WORK = 4 << 10,      /* The work that a lookup counts as, besides its layout. */
+    CANCEL_CHECK_WORK = 1 << 18 /* The work between two calls of `is_canceled`. */
+};
 
 #define FAILURE_RETRY_NS NS_PER_S
 #define OUTAGE_RETRY_NS  (5 * NS_PER_S)
@@ -144,7 +150,10 @@ static enum pyr_err load_layout(struct decoder *decoder,
                                 const struct schema_query *query,
                                 struct pyr_error *reterr)
 {
-    struct outbuf stored = {.io = decoder->io, .bytes_max = decoder->bytes_max};
+    struct outbuf stored = {.io = decoder->io,
+                            .bytes_max = decoder->bytes_max,
+                            .admit = admit_bytes,
+                            .ctx = decoder};
     struct cached_layout loaded = {.id = query->id,
                                    .used = ++decoder->use_count,
                                    .region = {.io = decoder->io, .bytes_max = decoder->bytes_max}};
@@ -157,6 +166,7 @@ static enum pyr_err load_layout(struct decoder *decoder,
                   ? err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a compiled schema")
                   : layout_get(data, &loaded.region, &loaded.layout, reterr);
     }
+    decoder->work += LOOKUP_WORK + stored.count;
     outbuf_free(&stored);
     if (err == PYR_OK && !admit_bytes(decoder, loaded.region.bytes)) {
         err = err_set(reterr, PYR_ERR_BUSY, "no memory is free for the compiled schema; retry");
@@ -225,6 +235,71 @@ static enum pyr_err find_layout(struct decoder *decoder,
     return err_set(reterr, error.code, "%s", error.message);
 }
 
+/* -- Bounding the work -- */
+
+/* The decoding or encoding of one value. */
+struct conversion {
+    size_t input_bytes;
+    int64_t steps_max;
+    struct codec_steps steps;
+};
+
+static enum pyr_err check_canceled(struct decoder *decoder, struct pyr_error *reterr)
+{
+    if (!decoder->is_canceled || decoder->work < decoder->checked_work + CANCEL_CHECK_WORK) {
+        return PYR_OK;
+    }
+    if (decoder->is_canceled(decoder->ctx)) {
+        return err_set(reterr, PYR_ERR_CLOSED, "the request was canceled");
+    }
+    decoder->checked_work = decoder->work;
+    return PYR_OK;
+}
+
+/* Empty @out, and set the limits for a value of @bytes. */
+static struct conversion begin_conversion(const struct decoder *decoder,
+                                          size_t bytes,
+                                          struct outbuf *out)
+{
+    size_t input_bytes = SCHEMA_PREFIX_BYTES + bytes;
+    size_t output_bytes_max = DECODED_BYTES_BASE + (DECODED_FACTOR * bytes);
+    struct codec_steps steps = codec_steps_for(input_bytes);
+
+    if (decoder->debt > DEBT_MAX) {
+        output_bytes_max = CODEC_STEPS_PER_BYTE * input_bytes;
+        steps.left = (int64_t)output_bytes_max;
+    }
+    out->bytes_max = MIN(output_bytes_max, decoder->bytes_max);
+    if (out->capacity > out->bytes_max) { /* A buffer checks its limit only when it grows. */
+        outbuf_free(out);
+    }
+    outbuf_clear(out);
+    return (struct conversion){input_bytes, steps.left, steps};
+}
+
+/* Count the work of @conversion, which has written @out, and return its result @err. */
+static enum pyr_err end_conversion(struct decoder *decoder,
+                                   const struct conversion *conversion,
+                                   const struct outbuf *out,
+                                   enum pyr_err err,
+                                   struct pyr_error *reterr)
+{
+    uint64_t step_count = (uint64_t)(conversion->steps_max - conversion->steps.left);
+
+    if (err == PYR_ERR_TOO_LARGE && decoder->debt > DEBT_MAX) {
+        err_wrap(reterr, "the limits are lower, because earlier values took too long");
+    }
+    decoder->work += step_count + out->count;
+    if (err == PYR_OK) {
+        decoder->debt += step_count;
+        decoder->debt -= MIN(decoder->debt, DECODED_FACTOR * conversion->input_bytes);
+    } else {
+        decoder->debt += step_count + out->count;
+        decoder->debt -= MIN(decoder->debt, CODEC_STEPS_PER_BYTE * conversion->input_bytes);
+    }
+    return err;
+}
+
 /* -- Decoding -- */
 
 struct bytes decoder_header(const struct pyr_record *record, enum field_kind kind)
@@ -249,6 +324,7 @@ static enum pyr_err decode_framed(struct decoder *decoder,
 {
     struct bytes data = framing->data;
 
+    TRY(check_canceled(decoder, reterr));
     TRY(find_layout(decoder, &framing->id, reterr));
     if (framing->header_rest.count > 0) {
         outbuf_clear(&decoder->scratch);
@@ -259,9 +335,9 @@ static enum pyr_err decode_framed(struct decoder *decoder,
         }
         data = outbuf_bytes(&decoder->scratch);
     }
-    outbuf_clear(out);
-    out->bytes_max = MIN(DECODED_BYTES_BASE + (DECODED_FACTOR * data.count), decoder->bytes_max);
-    return codec_decode(&decoder->latest->layout, data, out, reterr);
+    struct conversion conversion = begin_conversion(decoder, data.count, out);
+    enum pyr_err err = codec_decode(&decoder->latest->layout, data, &conversion.steps, out, reterr);
+    return end_conversion(decoder, &conversion, out, err, reterr);
 }
 
 static void blame_schema(const struct schema_id *id, struct pyr_error *error)
@@ -347,19 +423,22 @@ enum pyr_err decoder_encode(struct decoder *decoder,
                             struct pyr_error *reterr)
 {
     const struct schema_id id = {.number = decoder->chosen_ids[kind]};
-    struct outbuf *out = &decoder->scratch;
+    struct outbuf *out = &decoder->outputs[kind];
     uint8_t prefix[SCHEMA_PREFIX_BYTES] = {0};
 
     if (id.number == 0 || !field->data) {
         return PYR_OK;
     }
+    TRY(check_canceled(decoder, reterr));
     TRY_WRAP(find_layout(decoder, &id, reterr), reterr, "schema %" PRId32, id.number);
     put_be32(prefix + 1, (uint32_t)id.number);
-    outbuf_clear(out);
+    struct conversion conversion = begin_conversion(decoder, field->count, out);
     outbuf_put(out, (struct bytes){prefix, sizeof prefix});
-    TRY_WRAP(codec_encode(&decoder->latest->layout, bytes_of_text(decoder->chosen_messages[kind]),
-                          *field, out, reterr),
-             reterr, "the %s does not match schema %" PRId32, kind == FIELD_KEY ? "key" : "value",
+    enum pyr_err err =
+        codec_encode(&decoder->latest->layout, bytes_of_text(decoder->chosen_messages[kind]),
+                     *field, &conversion.steps, out, reterr);
+    TRY_WRAP(end_conversion(decoder, &conversion, out, err, reterr), reterr,
+             "the %s does not match schema %" PRId32, kind == FIELD_KEY ? "key" : "value",
              id.number);
     *field = region_copy(&decoder->encoded, outbuf_bytes(out));
     if (decoder->encoded.has_failed) {

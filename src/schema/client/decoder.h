@@ -5,6 +5,11 @@
  * Any binary data can start like that framing, so the decoder also remembers the ids that it has
  * not found, and limits how often it asks for new ones.
  *
+ * A few bytes can stand for any amount of work, such as a long array of nulls. Each value has a
+ * generous limit. Values that use it without a result put the decoder in debt, and the values after
+ * them get a tight limit until their size has paid for that. So wasted work stays in proportion to
+ * the whole input, however many values it has.
+ *
  * Threads: one at a time. Calls block while they fetch a layout.
  */
 #pragma once
@@ -69,6 +74,14 @@ struct decoder {
     struct reader_budget budget; /* The caller may set it, to be charged for the memory. */
     size_t charged_bytes;
     bool was_refused; /* The budget has refused memory, so a field may have stayed undecoded. */
+
+    /* The caller may set this. The decoder asks it every few milliseconds of work, and fails with
+     * PYR_ERR_CLOSED while it returns true. */
+    bool (*is_canceled)(void *ctx);
+    void *ctx;
+    uint64_t work;         /* The sum of all steps, bytes of output and bytes of layouts so far. */
+    uint64_t checked_work; /* The value of `work` when `is_canceled` last returned false. */
+    uint64_t debt;         /* The wasted work that the size of the input does not cover. */
 
     /* For encoding. An id of 0 leaves that kind of field as it is. */
     int32_t chosen_ids[FIELD_KIND_COUNT];

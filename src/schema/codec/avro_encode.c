@@ -20,7 +20,7 @@ struct avro_output_level {
 
 struct avro_encoder {
     struct outbuf *out;
-    struct codec_steps steps;
+    struct codec_steps *steps;
     bool is_default; /* The value is in a schema, where bytes are characters and not base64. */
     uint32_t depth;
     struct avro_output_level levels[CODEC_DEPTH_MAX];
@@ -188,7 +188,7 @@ static enum pyr_err encode_avro_scalar(struct avro_encoder *encoder,
     struct outbuf *out = encoder->out;
     const struct layout_member *symbol = NULL;
 
-    TRY(codec_step(&encoder->steps, 1 + type->member_count + value->text.count, reterr));
+    TRY(codec_step(encoder->steps, 1 + type->member_count + value->text.count, reterr));
     switch ((uint32_t)type->kind) {
     case KIND_NULL:
         return value->kind == JSON_NULL ? PYR_OK : json_refuse(reterr, value, "expected null");
@@ -244,7 +244,7 @@ static enum pyr_err check_container(struct avro_encoder *encoder,
     if (type->kind != KIND_RECORD) {
         return PYR_OK;
     }
-    TRY(codec_step(&encoder->steps, (uint64_t)type->member_count * (1 + (value->count / 8)),
+    TRY(codec_step(encoder->steps, (uint64_t)type->member_count * (1 + (value->count / 8)),
                    reterr));
     JSON_FOREACH (member, encoder->is_default ? NULL : value) {
         if (!layout_find_member(type, member->name)) {
@@ -310,7 +310,7 @@ static const struct layout_member *find_fitting_branch(struct avro_encoder *enco
                                                        const struct json_node *value,
                                                        int rank)
 {
-    for (uint32_t index = 0; index < type->member_count && encoder->steps.left >= 0; index++) {
+    for (uint32_t index = 0; index < type->member_count && encoder->steps->left >= 0; index++) {
         const struct layout_member *branch = &type->members[index];
         if (branch_rank(branch->type, value) == rank && fits_branch(encoder, branch->type, value)) {
             return branch;
@@ -354,7 +354,7 @@ static enum pyr_err begin_avro_output(struct avro_encoder *encoder,
 {
     if (type->kind == KIND_UNION) {
         const struct layout_member *branch = choose_branch(encoder, type, &value);
-        TRY(codec_step(&encoder->steps, type->member_count, reterr));
+        TRY(codec_step(encoder->steps, type->member_count, reterr));
         if (!branch) {
             return json_refuse(reterr, value, "the value fits no branch of the union");
         }
@@ -418,7 +418,7 @@ static enum pyr_err run_avro_encoder(struct avro_encoder *encoder,
 
 enum pyr_err avro_encode(const struct layout_type *type,
                          const struct json_node *value,
-                         struct codec_steps steps,
+                         struct codec_steps *steps,
                          struct outbuf *out,
                          struct pyr_error *reterr)
 {
@@ -431,7 +431,8 @@ bool avro_encode_default(const struct layout_type *type,
                          const struct json_node *value,
                          struct outbuf *out)
 {
-    struct avro_encoder encoder = {.out = out, .steps = codec_steps_for(0), .is_default = true};
+    struct codec_steps steps = codec_steps_for(0);
+    struct avro_encoder encoder = {.out = out, .steps = &steps, .is_default = true};
 
     return run_avro_encoder(&encoder, type, value, NULL) == PYR_OK && !out->has_failed;
 }

@@ -151,10 +151,23 @@ static enum pyr_err check_space(const struct outbuf *out,
 {
     if (out->has_failed) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "the converted value exceeds %zu KiB, or the free memory",
-                       out->bytes_max >> 10);
+                       "the converted value exceeds %zu bytes, or the free memory", out->bytes_max);
     }
     return err;
+}
+
+/* Parse @json into @region, if the owner of @out admits the memory. */
+static enum pyr_err parse_value(struct bytes json,
+                                const struct outbuf *out,
+                                struct region *region,
+                                struct json_node **ret_value,
+                                struct pyr_error *reterr)
+{
+    if (out->admit && !out->admit(out->ctx, json_tree_bytes(json))) {
+        (void)err_set(reterr, PYR_ERR_BUSY, "no memory is free to parse the value; retry");
+        return PYR_ERR_BUSY;
+    }
+    return json_tree_parse(json, region, ret_value, reterr);
 }
 
 /* A value of a JSON Schema is JSON text already. It is not checked against the schema. */
@@ -162,7 +175,7 @@ static enum pyr_err copy_json(struct bytes data, struct outbuf *out, struct pyr_
 {
     struct region region = {.io = out->io, .bytes_max = TREE_FACTOR * out->bytes_max};
     struct json_node *value = NULL;
-    enum pyr_err err = json_tree_parse(data, &region, &value, reterr);
+    enum pyr_err err = parse_value(data, out, &region, &value, reterr);
 
     if (err == PYR_OK) {
         json_tree_put(out, value);
@@ -173,6 +186,7 @@ static enum pyr_err copy_json(struct bytes data, struct outbuf *out, struct pyr_
 
 enum pyr_err codec_decode(const struct layout *layout,
                           struct bytes data,
+                          struct codec_steps *steps,
                           struct outbuf *out,
                           struct pyr_error *reterr)
 {
@@ -186,13 +200,13 @@ enum pyr_err codec_decode(const struct layout *layout,
     if (!message) {
         return err_set(reterr, PYR_ERR_INVALID, "the data names no message type of the schema");
     }
-    return check_space(out, protobuf_decode(message, data, out, reterr), reterr);
+    return check_space(out, protobuf_decode(message, data, steps, out, reterr), reterr);
 }
 
 static enum pyr_err encode_tree(const struct layout *layout,
                                 struct bytes message,
                                 const struct json_node *value,
-                                struct codec_steps steps,
+                                struct codec_steps *steps,
                                 struct outbuf *out,
                                 struct pyr_error *reterr)
 {
@@ -210,6 +224,7 @@ static enum pyr_err encode_tree(const struct layout *layout,
 enum pyr_err codec_encode(const struct layout *layout,
                           struct bytes message,
                           struct bytes json,
+                          struct codec_steps *steps,
                           struct outbuf *out,
                           struct pyr_error *reterr)
 {
@@ -219,12 +234,9 @@ enum pyr_err codec_encode(const struct layout *layout,
     if (layout->format == SCHEMA_JSON) {
         return copy_json(json, out, reterr);
     }
-    if (out->admit && !out->admit(out->ctx, json_tree_bytes(json))) {
-        return err_set(reterr, PYR_ERR_BUSY, "no memory is free to encode the value; retry");
-    }
-    enum pyr_err err = json_tree_parse(json, &region, &value, reterr);
+    enum pyr_err err = parse_value(json, out, &region, &value, reterr);
     if (err == PYR_OK) {
-        err = encode_tree(layout, message, value, codec_steps_for(json.count), out, reterr);
+        err = encode_tree(layout, message, value, steps, out, reterr);
     }
     region_clear(&region);
     return check_space(out, err, reterr);

@@ -13,10 +13,26 @@
 /* How deeply records, arrays and maps may be nested in one value. */
 enum { CODEC_DEPTH_MAX = 100 };
 
+/* The work that may remain, so that a schema with many fields cannot multiply its input. A step is
+ * work that need not write any output, such as the search for a field. */
+struct codec_steps {
+    int64_t left;
+};
+
+enum { CODEC_STEPS_BASE = 1 << 20, CODEC_STEPS_PER_BYTE = 64 };
+
+/** Return the steps that an input of @bytes may take. */
+static inline struct codec_steps codec_steps_for(size_t bytes)
+{
+    return (struct codec_steps){CODEC_STEPS_BASE + (CODEC_STEPS_PER_BYTE * (int64_t)bytes)};
+}
+
 /** Append the untrusted @data to @out as JSON. Fails with PYR_ERR_INVALID if it does not match
- * @layout, and with PYR_ERR_TOO_LARGE if @out is full. @out then has partial output. */
+ * @layout, and with PYR_ERR_TOO_LARGE if @out is full or @steps are used up. @out then has partial
+ * output. */
 MUST_CHECK enum pyr_err codec_decode(const struct layout *layout,
                                      struct bytes data,
+                                     struct codec_steps *steps,
                                      struct outbuf *out,
                                      struct pyr_error *reterr);
 
@@ -25,6 +41,7 @@ MUST_CHECK enum pyr_err codec_decode(const struct layout *layout,
 MUST_CHECK enum pyr_err codec_encode(const struct layout *layout,
                                      struct bytes message,
                                      struct bytes json,
+                                     struct codec_steps *steps,
                                      struct outbuf *out,
                                      struct pyr_error *reterr);
 
@@ -34,17 +51,6 @@ bool avro_encode_default(const struct layout_type *type,
                          struct outbuf *out);
 
 /* -- For codec.c. These may return PYR_OK although @out has failed. -- */
-
-/* The work that may remain, so that a schema with many fields cannot multiply a large input. */
-struct codec_steps {
-    int64_t left;
-};
-
-/** Return the steps that an input of @bytes may take. */
-static inline struct codec_steps codec_steps_for(size_t bytes)
-{
-    return (struct codec_steps){(1 << 20) + (64 * (int64_t)bytes)};
-}
 
 /** Take @count of @steps. Fails with PYR_ERR_TOO_LARGE if they are used up. */
 static inline enum pyr_err codec_step(struct codec_steps *steps,
@@ -92,19 +98,20 @@ MUST_CHECK enum pyr_err avro_decode(const struct layout_type *type,
 /** Encode Avro. */
 MUST_CHECK enum pyr_err avro_encode(const struct layout_type *type,
                                     const struct json_node *value,
-                                    struct codec_steps steps,
+                                    struct codec_steps *steps,
                                     struct outbuf *out,
                                     struct pyr_error *reterr);
 
 /** Decode a Protobuf message of @type, without its position. */
 MUST_CHECK enum pyr_err protobuf_decode(const struct layout_type *type,
                                         struct bytes data,
+                                        struct codec_steps *steps,
                                         struct outbuf *out,
                                         struct pyr_error *reterr);
 
 /** Encode a Protobuf message of @type, without its position. */
 MUST_CHECK enum pyr_err protobuf_encode(const struct layout_type *type,
                                         const struct json_node *value,
-                                        struct codec_steps steps,
+                                        struct codec_steps *steps,
                                         struct outbuf *out,
                                         struct pyr_error *reterr);

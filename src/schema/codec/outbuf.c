@@ -15,7 +15,9 @@ static const char base64_digits[] =
 void outbuf_free(struct outbuf *out)
 {
     io_free(out->io, out->data);
-    *out = (struct outbuf){.io = out->io, .bytes_max = out->bytes_max};
+    out->data = NULL;
+    out->capacity = 0;
+    outbuf_clear(out);
 }
 
 bool outbuf_grow(struct outbuf *out, size_t count)

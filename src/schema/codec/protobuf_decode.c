@@ -32,7 +32,7 @@ struct message_level {
 struct protobuf_decoder {
     struct outbuf *out;
     struct pyr_error *error;
-    struct codec_steps steps;
+    struct codec_steps *steps;
     uint32_t depth;
     struct message_level levels[CODEC_DEPTH_MAX];
 };
@@ -118,7 +118,7 @@ static bool find_next(struct protobuf_decoder *decoder,
             break;
         }
         level->rest = rest;
-        decoder->steps.left--;
+        decoder->steps->left--;
         if (found.number == (uint64_t)number) {
             *ret_found = found;
             return true;
@@ -152,7 +152,7 @@ static void put_protobuf_integer(struct protobuf_decoder *decoder,
     bits = info->is_zigzag ? (bits >> 1) ^ (0 - (bits & 1)) : bits;
     int64_t value = info->bits == 32 ? (int32_t)bits : (int64_t)bits;
     for (uint32_t index = 0; type->kind == KIND_ENUM && index < type->member_count; index++) {
-        decoder->steps.left -= index % 16 == 0;
+        decoder->steps->left -= index % 16 == 0;
         if (type->members[index].number == value) {
             outbuf_put_string(decoder->out, type->members[index].name);
             return;
@@ -357,6 +357,7 @@ static enum pyr_err advance_message(struct protobuf_decoder *decoder, struct mes
 
 enum pyr_err protobuf_decode(const struct layout_type *type,
                              struct bytes data,
+                             struct codec_steps *steps,
                              struct outbuf *out,
                              struct pyr_error *reterr)
 {
@@ -364,13 +365,13 @@ enum pyr_err protobuf_decode(const struct layout_type *type,
 
     decoder.out = out;
     decoder.error = reterr;
-    decoder.steps = codec_steps_for(data.count);
+    decoder.steps = steps;
     decoder.depth = 0;
     TRY(begin_protobuf_value(&decoder, type, (struct occurrence){.bytes = data}));
     while (decoder.depth > 0 && !out->has_failed) {
         struct message_level *level = &decoder.levels[decoder.depth - 1];
         const struct layout_member *fields = level->type->members;
-        TRY(codec_step(&decoder.steps, 1, reterr));
+        TRY(codec_step(steps, 1, reterr));
         TRY_WRAP(level->is_repeating ? advance_repeated(&decoder, level, &fields[level->field - 1])
                                      : advance_message(&decoder, level),
                  reterr, "field '%.*s'", TEXT_ARGS(fields[level->field - 1].name));

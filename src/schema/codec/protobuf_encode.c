@@ -19,7 +19,7 @@ struct protobuf_output_level {
 struct protobuf_encoder {
     struct outbuf *out;
     struct pyr_error *error;
-    struct codec_steps steps;
+    struct codec_steps *steps;
     uint32_t depth;
     struct protobuf_output_level levels[CODEC_DEPTH_MAX];
 };
@@ -99,7 +99,7 @@ static enum pyr_err encode_protobuf_scalar(struct protobuf_encoder *encoder,
     struct outbuf *out = encoder->out;
     size_t start = out->count;
 
-    TRY(codec_step(&encoder->steps, 1 + type->member_count, encoder->error));
+    TRY(codec_step(encoder->steps, 1 + type->member_count, encoder->error));
     if (layout_kinds[type->kind].bits > 0) {
         return encode_protobuf_integer(encoder, type, value);
     }
@@ -227,7 +227,7 @@ static enum pyr_err check_names(struct protobuf_encoder *encoder,
                                 const struct layout_type *type,
                                 const struct json_node *object)
 {
-    TRY(codec_step(&encoder->steps, (uint64_t)type->member_count * (1 + (object->count / 8)),
+    TRY(codec_step(encoder->steps, (uint64_t)type->member_count * (1 + (object->count / 8)),
                    encoder->error));
     JSON_FOREACH (member, object) {
         uint32_t index = 0;
@@ -249,7 +249,7 @@ static enum pyr_err check_oneof(struct protobuf_encoder *encoder,
 {
     for (const struct layout_member *other = level->type->members; other < field; other++) {
         bool is_rival = bytes_equal(other->oneof, field->oneof);
-        TRY(codec_step(&encoder->steps, 1 + (is_rival ? level->value->count : 0), encoder->error));
+        TRY(codec_step(encoder->steps, 1 + (is_rival ? level->value->count : 0), encoder->error));
         if (is_rival && value_of(level->value, other)) {
             return json_refuse(encoder->error, level->value,
                                "only one of '%.*s' and '%.*s' may be set", TEXT_ARGS(other->name),
@@ -362,7 +362,7 @@ static enum pyr_err advance_protobuf_output(struct protobuf_encoder *encoder)
 
 enum pyr_err protobuf_encode(const struct layout_type *type,
                              const struct json_node *value,
-                             struct codec_steps steps,
+                             struct codec_steps *steps,
                              struct outbuf *out,
                              struct pyr_error *reterr)
 {

@@ -106,7 +106,8 @@ void check_verdicts(enum schema_format format, const struct verdict *verdicts, s
 static const char *decoded_text(struct fixture *fixture, struct bytes data)
 {
     outbuf_clear(&fixture->result);
-    if (codec_decode(&fixture->layout, data, &fixture->result, &fixture->error) != PYR_OK) {
+    if (codec_decode(&fixture->layout, data, &(struct codec_steps){CODEC_STEPS_BASE},
+                     &fixture->result, &fixture->error) != PYR_OK) {
         return fixture->error.message;
     }
     return with_quotes(fixture, outbuf_bytes(&fixture->result));
@@ -123,7 +124,7 @@ static void check_sample(struct fixture *fixture, const struct sample *sample)
     enum pyr_err err =
         codec_encode(&fixture->layout, bytes_of_text(""),
                      bytes_of_text(with_quotes(fixture, bytes_of_text(sample->json))),
-                     &fixture->result, &fixture->error);
+                     &(struct codec_steps){CODEC_STEPS_BASE}, &fixture->result, &fixture->error);
     if (!sample->hex) {
         CHECK_INT(err, PYR_ERR_INVALID);
         CHECK_TEXT(strstr(fixture->error.message, sample->decoded) ? sample->decoded

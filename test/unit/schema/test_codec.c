@@ -63,15 +63,16 @@ TEST(avro, bounds_the_work_for_hostile_data) /* REG-4 */
 {
     static const uint8_t many[] = {0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f, 0};
     uint8_t deep[1000];
+    struct codec_steps steps = codec_steps_for(sizeof deep);
     struct fixture fixture = fixture_open();
 
     CHECK_INT(fixture_compile(&fixture, SCHEMA_AVRO, "{'type':'array','items':'null'}"), PYR_OK);
-    CHECK(codec_decode(&fixture.layout, (struct bytes){many, sizeof many}, &fixture.result, NULL) !=
-          PYR_OK);
+    CHECK(codec_decode(&fixture.layout, (struct bytes){many, sizeof many}, &steps, &fixture.result,
+                       NULL) != PYR_OK);
     CHECK_INT(fixture_compile(&fixture, SCHEMA_AVRO, LIST), PYR_OK);
     memset(deep, 2, sizeof deep);
-    CHECK_INT(codec_decode(&fixture.layout, (struct bytes){deep, sizeof deep}, &fixture.result,
-                           &fixture.error),
+    CHECK_INT(codec_decode(&fixture.layout, (struct bytes){deep, sizeof deep}, &steps,
+                           &fixture.result, &fixture.error),
               PYR_ERR_INVALID);
     CHECK(strstr(fixture.error.message, "nested"));
     for (size_t count = 0; count < fixture.stored.count; count++) {

@@ -72,6 +72,36 @@ TEST(decoder, keeps_recent_layouts_and_reads_headers)
     fixture_close(&source.fixture);
 }
 
+static bool is_always_canceled(void *ctx)
+{
+    (void)ctx;
+    return true;
+}
+
+TEST(decoder, bounds_the_work_of_many_hostile_values) /* REG-4 */
+{
+    static const uint8_t endless[] = {0, 0, 0, 0, 1, 0x80, 0xa8, 0xc3, 0x01, 0};
+    static const uint8_t ordinary[] = {0, 0, 0, 0, 1, 6, 0};
+    const struct bytes hostile = {endless, sizeof endless};
+    const struct bytes none = {0};
+    struct counting_source source;
+    struct decoder *decoder = open_decoder(&source);
+
+    CHECK_INT(fixture_compile(&source.fixture, SCHEMA_AVRO, "{'type':'array','items':'null'}"),
+              PYR_OK);
+    for (int count = 0; count < 200; count++) {
+        CHECK_INT(decoder_decode(decoder, FIELD_VALUE, hostile, none)->error.code,
+                  PYR_ERR_TOO_LARGE);
+    }
+    CHECK(decoder->work < 6 << 20);
+    CHECK(decoder_decode(decoder, FIELD_VALUE, (struct bytes){ordinary, sizeof ordinary}, none)
+              ->is_decoded);
+    decoder->is_canceled = is_always_canceled;
+    CHECK_INT(decoder_decode(decoder, FIELD_VALUE, hostile, none)->error.code, PYR_ERR_CLOSED);
+    decoder_destroy(decoder);
+    fixture_close(&source.fixture);
+}
+
 TEST(decoder, asks_rarely_about_binary_data_and_during_an_outage)
 {
     struct counting_source source;
