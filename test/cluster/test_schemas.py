@@ -278,6 +278,21 @@ class Records(WithRegistry):
             self.assertEqual(self.ok("POST", "/api/v1/sql", {"statement": statement}, cluster=other)["rows"], [["Rome"]])
             self.assertIn("Rome", self.run_ok("sql", f"--schema-registry={url}", statement, cluster=other))
 
+    def test_external_access(self):
+        """encoding: a user who may not write to a topic learns nothing about the schemas of another registry"""
+        self.register("salaries", record(("secret_field", "int")))
+        with harness.Cluster(1, {"schemas.registry_url": f"http://{self.cluster.nodes[1].http}"}, with_proxy=False, is_secure=True) as other:
+            other.start()
+            other.security.add_users(other)
+            self.run_ok("user", "create", "bob", f"--new-password-file={other.security.password_file}", cluster=other)
+            self.run_ok("acl", "add", "bob", "--operation=read", "--topic=pay", cluster=other)
+            self.run_ok("kv", "create", "pay", cluster=other)
+            for method, path, body in [("POST", "topics/pay/records", {"value": "{}"}), ("PUT", "tables/pay/keys/k", {"value": "{}"}),
+                                       ("POST", "tables/pay/batch", {"changes": [{"key": "k", "value": "{}"}]})]:
+                request = method, f"/api/v1/{path}", body | {"value_schema": "salaries"}
+                self.assertIn("secret_field", str(self.send(*request, cluster=other)))
+                self.assertRegex(str(self.send(*request, cluster=other, user="bob")), "403.*'write' on topic 'pay'")
+
     def test_migration(self):
         """migrate: --from-registry keeps ids, references, deletions and levels, and gives out no id until the cutover"""
         with harness.Cluster(1, with_proxy=False) as source, harness.Cluster(1, with_proxy=False) as target:

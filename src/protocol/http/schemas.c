@@ -102,6 +102,8 @@ static enum pyr_err create_decoder(struct http_request *request, struct pyr_erro
         return PYR_ERR_NO_MEMORY;
     }
     schemas->decoder->budget = *request->budget;
+    schemas->decoder->is_canceled = has_client_gone;
+    schemas->decoder->ctx = request;
     return PYR_OK;
 }
 
@@ -118,6 +120,25 @@ enum pyr_err http_schemas_open(struct http_request *request, struct pyr_error *r
 struct decoder *http_decoder(const struct http_request *request)
 {
     return request->schemas ? request->schemas->decoder : NULL;
+}
+
+/* The errors of encoding describe the schema, and an external registry is asked with the node's
+ * login. So the user must be allowed to write before a schema is even looked up. */
+static enum pyr_err authorize_encoding(const struct http_request *request, struct pyr_error *reterr)
+{
+    struct wire_message message = {.kind = WIRE_SCHEMA_ACCESS,
+                                   .as.schema_access.topic = bytes_of_text(request->args[0])};
+    struct pyr_error error; /* A call that succeeds after a retry must leave @reterr unchanged. */
+
+    if (strlen(request->args[0]) > WIRE_NAME_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "the topic name '%.64s...' is too long",
+                       request->args[0]);
+    }
+    if (request->login &&
+        client_run(request->client->client, NULL, &message, NULL, &error) != PYR_OK) {
+        return err_set(reterr, error.code, "%s", error.message);
+    }
+    return PYR_OK;
 }
 
 static bool take_schema(struct http_request *request,
@@ -138,7 +159,8 @@ static bool take_schema(struct http_request *request,
     } else {
         schema = cJSON_GetStringValue(body_take(body, name, cJSON_String, error));
     }
-    if (!schema || error->code != PYR_OK || create_decoder(request, error) != PYR_OK) {
+    if (!schema || error->code != PYR_OK || authorize_encoding(request, error) != PYR_OK ||
+        create_decoder(request, error) != PYR_OK) {
         return false;
     }
     error->code = decoder_choose(http_decoder(request), kind, schema, request->args[0],

@@ -201,6 +201,24 @@ void schema_lookup_start(struct broker_shard *broker, struct op *op)
     queue_push(&lookups->queue, op);
 }
 
+/* Return whether the user of @op may write to @topic, or that is empty. Otherwise fail @op. */
+static bool admit_writer(struct broker_shard *broker, struct op *op, struct bytes topic)
+{
+    struct pyr_error error;
+
+    if (topic.count == 0 ||
+        session_may(op->session, broker, (struct acl_action){ACL_WRITE, ACL_TOPIC, topic})) {
+        return true;
+    }
+    (void)err_set(&error, PYR_ERR_DENIED,
+                  "permission denied: user '%s' needs an ACL that allows 'write' on topic '%.*s'",
+                  op->session->user, (int)topic.count, (const char *)topic.data);
+    /* Clients do not retry a denial, and a node that is behind may lack the ACL. */
+    op_fail_as(broker, op, service_metadata(broker)->is_current ? STATUS_TOPIC_DENIED : STATUS_BUSY,
+               error.message);
+    return false;
+}
+
 void schema_access_start(struct broker_shard *broker, struct op *op)
 {
     struct message_op *message = (struct message_op *)op;
@@ -219,6 +237,9 @@ void schema_access_start(struct broker_shard *broker, struct op *op)
     uint32_t *count = &response.as.schema_access_response.row_count;
     ASSERT_STATIC(WIRE_ACCESS_ENTRIES_MAX * sizeof *rows <= BROKER_ROWS_BYTES, "all ACLs fit");
 
+    if (!admit_writer(broker, op, message->args.schema_access.topic)) {
+        return;
+    }
     for (uint32_t index = 0; lists && index < table.count; index++) {
         const struct wire_access *entry = &table.entries[index];
         if (access_is_subject_acl(entry) &&
