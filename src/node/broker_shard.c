@@ -32,7 +32,8 @@
 
 /* See broker_stay_listed. This is the default of Kafka's broker.heartbeat.interval.ms. */
 #define STAY_LISTED_NS (2 * NS_PER_S)
-/* The time that the announcement of the shutdown then gets to reach the other nodes. */
+/* The time that the announcement of the shutdown then gets to reach the other nodes, and that the
+ * last clients get to ask for metadata. */
 #define ANNOUNCE_NS (200 * NS_PER_MS)
 
 /* -- Messages -- */
@@ -316,6 +317,7 @@ void broker_stay_listed(struct broker_shard *broker)
 
     if (broker->leaders && broker->peer_count > 0) {
         broker->shutdown.listed_until_ns = io_now_mono_ns(broker->io) + STAY_LISTED_NS;
+        broker->shutdown.serving_until_ns = broker->shutdown.listed_until_ns + ANNOUNCE_NS;
     }
 }
 
@@ -333,12 +335,15 @@ bool broker_is_serving(const struct broker_shard *broker)
     return !broker->is_halted && (!broker->manager || broker->hosted_count > 0);
 }
 
+bool broker_is_unlisted(const struct broker_shard *broker)
+{
+    return leaders_announces_stop(broker);
+}
+
 bool broker_is_stopped(const struct broker_shard *broker)
 {
-    bool is_unlisted = broker->shutdown.listed_until_ns == 0 ||
-                       broker->now_ns >= broker->shutdown.listed_until_ns + ANNOUNCE_NS;
-
-    return broker->is_stopping && broker->hosted_count == 0 && is_unlisted;
+    return broker->is_stopping && broker->hosted_count == 0 &&
+           broker->now_ns >= broker->shutdown.serving_until_ns;
 }
 
 void broker_halt(struct broker_shard *broker)

@@ -64,6 +64,10 @@ void broker_stay_listed(struct broker_shard *broker);
  * for completion. */
 void broker_stop(struct broker_shard *broker);
 
+/** Return whether the stopping node has left the list of brokers. Its host must then accept no more
+ * connections: librdkafka retries an interrupted request for metadata only on the same node. */
+bool broker_is_unlisted(const struct broker_shard *broker);
+
 /** Return whether the shutdown has finished, so that closing interrupts nothing. */
 bool broker_is_stopped(const struct broker_shard *broker);
 

@@ -113,8 +113,9 @@ struct broker_upcalls {
 };
 
 struct shard_shutdown {
-    uint64_t since_ns;        /* When it was requested. */
-    uint64_t listed_until_ns; /* If not 0, it is announced only at this time. */
+    uint64_t since_ns;         /* When it was requested. */
+    uint64_t listed_until_ns;  /* When it is announced to the other nodes; 0 means at once. */
+    uint64_t serving_until_ns; /* Until when the node still refers clients to the other nodes. */
 };
 
 /* Built by: broker_shard.c. */

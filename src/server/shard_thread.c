@@ -320,6 +320,9 @@ static void work(struct worker *worker)
     }
     broker_stop(worker->broker);
     while (!broker_is_stopped(worker->broker) && atomic_load(&worker->wanted) < WORKER_DRAINED) {
+        if (broker_is_unlisted(worker->broker)) {
+            processor_stop_accepting(worker->options.processor);
+        }
         run_iteration(worker);
     }
     set_state(worker, WORKER_QUIET);

@@ -391,12 +391,17 @@ bool processor_sees_kafka_clients(const struct processor *processor)
     return processor->server->kafka_count > 0;
 }
 
-void processor_stop(struct processor *processor)
+void processor_stop_accepting(struct processor *processor)
 {
-    processor->is_stopping = true;
     if (listener_count_of(processor) > 0) {
         close_listeners(processor->server);
     }
+}
+
+void processor_stop(struct processor *processor)
+{
+    processor->is_stopping = true;
+    processor_stop_accepting(processor);
     LIST_FOREACH (node, &processor->channels) {
         struct channel *channel = container_of(node, struct channel, link);
         if (channel->state == CHANNEL_OPEN) {

@@ -104,6 +104,9 @@ void processor_receive(struct processor *processor, uint64_t now_ns);
 /** Write the queued responses, and close the connections that have ended. */
 void processor_flush(struct processor *processor);
 
+/** Close the listeners, if @processor has any. Its connections stay open. */
+void processor_stop_accepting(struct processor *processor);
+
 /** Free the network buffers that @processor and the transport keep for reuse. */
 void processor_release_buffers(struct processor *processor);
 

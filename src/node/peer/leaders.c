@@ -222,7 +222,7 @@ static void row_add(struct leader_table *table, const struct leader_report *repo
                                                            .replica_count = report->in_sync_count};
 }
 
-static bool announces_stop(const struct broker_shard *broker)
+bool leaders_announces_stop(const struct broker_shard *broker)
 {
     return broker->is_stopping && broker->now_ns >= broker->shutdown.listed_until_ns;
 }
@@ -239,7 +239,7 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
     body.disk_state = link->disk_state;
     body.wall_ms = io_now_wall_ms(broker->io);
     peer_memory_describe(broker, &body);
-    body.is_stopping = announces_stop(broker);
+    body.is_stopping = leaders_announces_stop(broker);
     body.leaders = table->rows;
     body.leader_count = table->row_count;
     body.wants_list = link->is_alive && link->request_ns != 0 && link->request_ns <= broker->now_ns;
@@ -255,13 +255,14 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
 static void send_changes(struct broker_shard *broker)
 {
     struct leader_table *table = broker->leaders;
-    bool has_changes = table->row_count > 0 || table->has_announced_stop != announces_stop(broker);
+    bool has_changes =
+        table->row_count > 0 || table->has_announced_stop != leaders_announces_stop(broker);
 
     for (uint32_t index = 0; has_changes && index < broker->peer_count; index++) {
         rows_send(broker, index, (struct wire_leaders){0});
     }
     table->row_count = 0;
-    table->has_announced_stop = announces_stop(broker);
+    table->has_announced_stop = leaders_announces_stop(broker);
 }
 
 static void send_page(struct broker_shard *broker, uint32_t index)

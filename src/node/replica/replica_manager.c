@@ -344,10 +344,10 @@ static bool is_transferring(const struct hosted_partition *hosted)
 }
 
 /* A stopping node needs current metadata to refer its clients elsewhere (broker_stay_listed). */
-static bool is_needed_while_listed(const struct hosted_partition *hosted)
+static bool is_needed_for_clients(const struct hosted_partition *hosted)
 {
     return hosted_is_metadata(hosted) &&
-           hosted->broker->now_ns < hosted->broker->shutdown.listed_until_ns;
+           hosted->broker->now_ns < hosted->broker->shutdown.serving_until_ns;
 }
 
 /* During shutdown, close the replicas that have no leadership to hand over, or all replicas if time
@@ -359,7 +359,7 @@ static bool close_replicas(struct broker_shard *broker, bool is_late)
 
     for (struct hosted_partition *one = broker->all; one; one = next) {
         next = one->all_next;
-        if (is_late || (!is_transferring(one) && !is_needed_while_listed(one))) {
+        if (is_late || (!is_transferring(one) && !is_needed_for_clients(one))) {
             has_busy |= hosted_close(one) != PYR_OK;
         }
     }

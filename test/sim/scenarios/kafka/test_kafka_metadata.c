@@ -229,7 +229,11 @@ TEST(kafka_metadata, lists_a_stopping_node_until_its_clients_have_moved)
     CHECK(answer.topics[0].leader > 0 && answer.topics[0].leader != gone + 1);
     CHECK(!broker_is_stopped(cluster_sim_broker(cluster, gone, 0)));
     CHECK(service_metadata(cluster_sim_broker(cluster, gone, 0))->is_current);
+    CHECK(!broker_is_unlisted(cluster_sim_broker(cluster, gone, 0)));
     cluster_sim_run(cluster, 650 * NS_PER_MS);
+    /* A client that connected just before the listeners closed still gets current metadata. */
+    CHECK(broker_is_unlisted(cluster_sim_broker(cluster, gone, 0)));
+    CHECK(service_metadata(cluster_sim_broker(cluster, gone, 0))->is_current);
     CHECK_INT(ask_for(cluster, asked, ASK_TOPIC, false).broker_count, NODES - 1);
     cluster_sim_destroy(cluster);
 }
