@@ -121,5 +121,5 @@ uint32_t hosted_live_voters(const struct hosted_partition *hosted);
 /** Return how many voters of @hosted are up, including this node. */
 int32_t hosted_live_voter_count(const struct hosted_partition *hosted);
 
-/** Return whether this node tells the others that it is stopping, so that they no longer list it. */
+/** Return whether this node tells the others that it is stopping, so that they unlist it. */
 bool leaders_announces_stop(const struct broker_shard *broker);

@@ -224,6 +224,12 @@ static void dispatch_to_partition(struct hosted_partition *hosted, struct op *op
     }
 }
 
+/* A stopping node still tells its clients where its partitions have moved. */
+static bool runs_during_shutdown(const struct broker_shard *broker, const struct op *op)
+{
+    return op->kind == OP_NODE_STATUS || (op->kind == OP_METADATA && !broker->is_halted);
+}
+
 void op_dispatch(struct broker_shard *broker, struct op *op)
 {
     const struct op_rules *rule = op_rules_of(op);
@@ -239,7 +245,7 @@ void op_dispatch(struct broker_shard *broker, struct op *op)
         (void)err_set(&error, PYR_ERR_INVALID,
                       "log '%s' is internal and cannot be written by clients", hosted->name);
         op_fail_as(broker, op, STATUS_INTERNAL_TOPIC, error.message);
-    } else if (broker->is_stopping && op->kind != OP_NODE_STATUS) {
+    } else if (broker->is_stopping && !runs_during_shutdown(broker, op)) {
         op_fail_as(broker, op, STATUS_NOT_LEADER, "the node is stopping");
     } else if (hosted) {
         dispatch_to_partition(hosted, op);

@@ -214,6 +214,15 @@ TEST(kafka_metadata, lists_a_silent_node_for_nine_seconds)
     cluster_sim_destroy(cluster);
 }
 
+/* Check that the node @number names @leader, and keeps the connection open. */
+static void check_refers_to(struct cluster_sim *cluster, int32_t number, int32_t leader)
+{
+    const struct answer answer = ask_for(cluster, number, ASK_TOPIC, false);
+
+    CHECK(answer.has_response && !answer.is_closed);
+    CHECK_INT(answer.topics[0].leader, leader);
+}
+
 TEST(kafka_metadata, lists_a_stopping_node_until_its_clients_have_moved)
 {
     struct cluster_sim *cluster = start_cluster();
@@ -228,12 +237,12 @@ TEST(kafka_metadata, lists_a_stopping_node_until_its_clients_have_moved)
     CHECK_INT(answer.broker_count, NODES);
     CHECK(answer.topics[0].leader > 0 && answer.topics[0].leader != gone + 1);
     CHECK(!broker_is_stopped(cluster_sim_broker(cluster, gone, 0)));
-    CHECK(service_metadata(cluster_sim_broker(cluster, gone, 0))->is_current);
+    check_refers_to(cluster, gone, answer.topics[0].leader);
     CHECK(!broker_is_unlisted(cluster_sim_broker(cluster, gone, 0)));
-    cluster_sim_run(cluster, 650 * NS_PER_MS);
+    cluster_sim_run(cluster, 550 * NS_PER_MS);
     /* A client that connected just before the listeners closed still gets current metadata. */
     CHECK(broker_is_unlisted(cluster_sim_broker(cluster, gone, 0)));
-    CHECK(service_metadata(cluster_sim_broker(cluster, gone, 0))->is_current);
+    check_refers_to(cluster, gone, answer.topics[0].leader);
     CHECK_INT(ask_for(cluster, asked, ASK_TOPIC, false).broker_count, NODES - 1);
     cluster_sim_destroy(cluster);
 }
