@@ -28,7 +28,7 @@
 
 #define CHANNEL_PREFIX_BYTES_MAX  PROTOCOL_HEAD_BYTES
 #define CHANNEL_ADDRESS_BYTES_MAX 56 /* An IPv6 address in brackets, and a port. */
-#define SOCKET_SERVER_LISTENERS   (2 + LISTENERS_MAX)
+#define SOCKET_SERVER_LISTENERS   (2 * (2 + LISTENERS_MAX)) /* For IPv4 and IPv6. */
 #define SOCKET_SERVER_HOSTS       1024 /* Buckets for counting connections by IP address. */
 
 enum channel_state {

@@ -863,6 +863,7 @@ static enum pyr_err start_listeners(struct server *server, struct pyr_error *ret
                            reterr));
     }
     TRY(named_listeners_start(&server->listeners, server->clients, server->options.logger, reterr));
+    socket_server_add_ipv6_loopback(server->clients, &protocol_kafka);
     return start_http(server, reterr);
 }
 

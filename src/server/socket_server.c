@@ -516,6 +516,26 @@ enum pyr_err socket_server_listen(struct socket_server *server,
     return err_set_errno(reterr, errno, "listen at '%s'", address);
 }
 
+void socket_server_add_ipv6_loopback(struct socket_server *server, const struct protocol *protocol)
+{
+    const uint32_t count = server->listener_count;
+
+    for (uint32_t index = 0; index < count; index++) {
+        const struct client_listener *listener = &server->listeners[index];
+        const struct socket_address bound = socket_local_address(listener->stream.fd);
+        if (listener->options.protocol != protocol || !socket_is_ipv4_localhost(&bound)) {
+            continue;
+        }
+        char address[sizeof "[::1]:65535"];
+        struct pyr_error error;
+        (void)snprintf(address, sizeof address, "[::1]:%u", socket_port(&bound));
+        if (socket_server_listen(server, &listener->options, address, &error) != PYR_OK) {
+            LOG(server->options.logger, LOGGER_DEBUG, "ipv6_loopback_skipped",
+                LOGGER_STRING("reason", error.message));
+        }
+    }
+}
+
 void socket_server_destroy(struct socket_server *server)
 {
     if (!server) {

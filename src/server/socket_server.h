@@ -77,6 +77,11 @@ MUST_CHECK enum pyr_err socket_server_listen(struct socket_server *server,
                                              const char *address,
                                              struct pyr_error *reterr);
 
+/** Make each listener of @protocol that serves 127.0.0.1 serve ::1 too, unless the machine has no
+ * IPv6 or the port is taken. "localhost" often resolves to ::1 first, and kcat tries no second
+ * address. Call this once, after all calls of socket_server_listen. */
+void socket_server_add_ipv6_loopback(struct socket_server *server, const struct protocol *protocol);
+
 /** Free @server (NULL does nothing). No processor may be running or have a session. */
 void socket_server_destroy(struct socket_server *server);
 

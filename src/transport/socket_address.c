@@ -179,6 +179,15 @@ uint16_t socket_port(const struct socket_address *address)
     return six.sin6_family == AF_UNIX ? 0 : ntohs(six.sin6_port);
 }
 
+bool socket_is_ipv4_localhost(const struct socket_address *address)
+{
+    struct sockaddr_in four;
+    memcpy(&four, &address->storage, sizeof four);
+    uint32_t host = ntohl(four.sin_addr.s_addr);
+
+    return four.sin_family == AF_INET && (host == INADDR_LOOPBACK || host == INADDR_ANY);
+}
+
 void socket_address_text(const struct socket_address *address, char *text, size_t text_bytes)
 {
     char host[INET6_ADDRSTRLEN] = "";

@@ -57,6 +57,9 @@ struct socket_address socket_local_address(int fd);
 /** Return the port of @address, or 0 for a Unix socket. */
 uint16_t socket_port(const struct socket_address *address);
 
+/** Return whether a listener at @address accepts connections to 127.0.0.1. */
+bool socket_is_ipv4_localhost(const struct socket_address *address);
+
 /** Format @address into @text. */
 void socket_address_text(const struct socket_address *address, char *text, size_t text_bytes);
 

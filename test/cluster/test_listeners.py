@@ -4,6 +4,7 @@ import contextlib
 import hmac
 import json
 import signal
+import socket
 import ssl
 import struct
 import subprocess
@@ -98,6 +99,16 @@ class Addresses(unittest.TestCase):
         expect(cluster.nodes[1].kafka, {number: node.kafka for number, node in cluster.nodes.items()})
         expect(ports[1], {1: ports[1], 3: moved})
         wait_finding(cluster, "the listener 'outside', whose clients cannot use the partitions that node 3 leads")
+
+    def test_localhost(self):
+        """listeners: a node on 127.0.0.1 serves a client for which localhost is ::1"""
+        try:
+            socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+        except OSError:
+            self.skipTest("this machine has no IPv6")
+        cluster = self.enterContext(harness.Cluster(1, with_proxy=False))
+        cluster.start()
+        self.assertIn("1 brokers", execute("kcat", "-L", "-m", "60", "-b", f"[::1]:{cluster.nodes[1].kafka.number}").stdout)
 
     def test_quota_of_client_id(self):
         """listeners: without logins, a quota for a client id applies and is visible, and one for a user gets a warning"""
