@@ -455,8 +455,16 @@ for kind in "classic", "consumer", "share":
     key(f"groups.{kind}_members_max", 1)(joins_give([0, 81], kind, kind))
 key("groups.classic_session_ms_min", 8000)(joins_give([26], "classic"))
 key("groups.classic_session_ms_max", 6000)(joins_give([26], "classic"))
-key("groups.protocols", "classic,share")(joins_give([35, 0], "consumer", "share"))
 key("groups.migration_policy", "downgrade")(joins_give([0, 69], "classic", "consumer"))
+
+
+@key("groups.protocols", "classic,share")
+def refuses_and_hides_consumer_groups(cluster):
+    def described():
+        resource = {"resource_type": 4, "resource_name": "1", "configuration_keys": ["group.coordinator.rebalance.protocols"]}
+        return kafka_call(cluster, "describe_configs", resources=[resource])["results"][0]["configs"][0]["value"]
+    is_refused = joins_give([35, 0], "consumer", "share")(cluster)
+    return lambda: is_refused() and described() == "classic,share"
 
 
 @key("groups.classic_delay_ms", 3000)

@@ -66,7 +66,6 @@ static void add_constants(struct kafka_facts *facts)
         enum topic_config_type type;
     } texts[] = {
         {"process.roles", "broker,controller", TOPIC_CONFIG_TYPE_LIST},
-        {"group.coordinator.rebalance.protocols", "classic,consumer,share", TOPIC_CONFIG_TYPE_LIST},
         {"group.consumer.assignors", "uniform,range", TOPIC_CONFIG_TYPE_LIST},
         {"group.share.assignors", "simple", TOPIC_CONFIG_TYPE_LIST},
         {"controlled.shutdown.enable", "true", TOPIC_CONFIG_TYPE_BOOLEAN},
@@ -123,6 +122,16 @@ static void add_topic_facts(struct kafka_facts *facts, const struct cluster_topi
                replica_count_of(facts->call, OFFSETS_TOPIC, defaults));
     add_number(facts, "transaction.state.log.replication.factor",
                replica_count_of(facts->call, TXN_TOPIC, defaults));
+}
+
+static void add_group_protocols(struct kafka_facts *facts)
+{
+    int64_t choice = service_setting(facts->call->broker, CLUSTER_CONFIG_GROUP_PROTOCOLS);
+    const struct topic_config_value value =
+        cluster_config_format(CLUSTER_CONFIG_GROUP_PROTOCOLS, choice, false);
+
+    add_fact(facts, "group.coordinator.rebalance.protocols",
+             kafka_copy(facts->call, bytes_of_text(value.text)), TOPIC_CONFIG_TYPE_LIST);
 }
 
 /* -- Listeners -- */
@@ -221,6 +230,7 @@ const struct kafka_facts *kafka_broker_facts(struct kafka_call *call,
                  TOPIC_CONFIG_TYPE_BOOLEAN);
     }
     add_topic_facts(facts, defaults);
+    add_group_protocols(facts);
     add_constants(facts);
     return facts;
 }
