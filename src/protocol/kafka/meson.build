@@ -6,7 +6,7 @@ kafka_codec_dep = declare_dependency(link_with: kafka_codec_lib, include_directo
   dependencies: [base_dep, io_dep])
 
 # Connections. Their test links them without the handlers.
-kafka_session_lib = static_library('kafka_session', 'call.c', 'errors.c', 'handshake.c', 'sasl.c', 'session.c',
+kafka_session_lib = static_library('kafka_session', 'call.c', 'errors.c', 'handshake.c', 'hash_set.c', 'sasl.c', 'session.c',
   include_directories: includes, implicit_include_directories: false, dependencies: [kafka_codec_dep, features_dep], kwargs: module)
 
 kafka_lib = static_library('kafka',

@@ -20,6 +20,7 @@
 #include "config/config_limits.h"
 #include "metadata/records.h"
 #include "node/peer/peer_memory.h"
+#include "node/service/client_memory.h"
 #include "node/service/partition_ops.h"
 #include "protocol/kafka/session.h"
 #include "protocol/kafka/transactions.h"
@@ -43,47 +44,49 @@ struct partition_write {
     struct produce_op produce;
     const struct kafka_produce_response_topic *topic; /* Its name is null if its id is unknown. */
     /* Hashes of the producer id and the partition, by the topic's name and by its id, since a
-     * client may switch between the two. Both are 0 if the producer is not idempotent. */
-    uint32_t writers[2];
+     * client may switch between the two. Both are 0 if the batch needs no tracking. */
+    uint64_t writers[2];
 };
 
 /* -- First batches -- */
 
-static bool has_first_batch(struct kafka_call *call, uint32_t writer)
-{
-    const uint32_t *slots = call_state_of(call)->session->first_batches;
-    return slots && slots[writer % KAFKA_FIRST_BATCHES_MAX] == writer;
-}
-
-static void remember_first_batch(struct kafka_call *call, uint32_t writer)
+/* Without memory, the connection closes, and the client resends its batches in order. */
+static void remember_first_batch(struct kafka_call *call, uint64_t writer)
 {
     struct call_state *state = call_state_of(call);
     struct kafka_session *session = state->session;
+    struct hash_set *set = &session->first_batches;
+    struct io *io = state->region.io;
+    size_t bytes = hash_set_bytes(set);
+    size_t bytes_max =
+        session_request_limit(io, &session->service, bytes, client_request_bytes_max(io));
 
-    if (!session->first_batches) {
-        session->first_batches =
-            io_alloc(state->region.io, KAFKA_FIRST_BATCHES_MAX * sizeof writer, _Alignof(uint32_t));
-    }
-    if (!session->first_batches) {
+    if (!hash_set_add(set, io, writer, bytes_max)) {
         longjmp(*state->on_no_memory, 1);
     }
-    session->first_batches[writer % KAFKA_FIRST_BATCHES_MAX] = writer;
+    session->host->charge(session->connection, (int64_t)(hash_set_bytes(set) - bytes));
 }
 
-/* Empty slots are freed, because they would take half of an idle connection's planned memory. */
-static void forget_first_batch(struct kafka_call *call, uint32_t writer)
+static void forget_first_batch(struct kafka_call *call, const struct partition_write *write)
 {
-    static const uint32_t empty[KAFKA_FIRST_BATCHES_MAX] = {0};
-    struct kafka_session *session = call_state_of(call)->session;
-
-    if (!has_first_batch(call, writer)) {
+    if (write->writers[0] == 0) {
         return;
     }
-    session->first_batches[writer % KAFKA_FIRST_BATCHES_MAX] = 0;
-    if (memcmp(session->first_batches, empty, sizeof empty) == 0) {
-        io_free(io_loop_io(session->loop), session->first_batches);
-        session->first_batches = NULL;
+    struct kafka_session *session = call_state_of(call)->session;
+    struct hash_set *set = &session->first_batches;
+    size_t bytes = hash_set_bytes(set);
+
+    for (size_t at = 0; at < COUNT_OF(write->writers); at++) {
+        hash_set_remove(set, io_loop_io(session->loop), write->writers[at]);
     }
+    session->host->charge(session->connection, -(int64_t)(bytes - hash_set_bytes(set)));
+}
+
+static uint64_t hash_writer(uint64_t seed, struct bytes topic)
+{
+    uint64_t hash = checksum_hash64(seed, topic);
+
+    return MAX(hash, 1);
 }
 
 /* Keep a producer's later batches from overtaking its first one (sequence 0). If @write is a first
@@ -93,23 +96,27 @@ static void track_first_batch(struct kafka_call *call, struct partition_write *w
 {
     const uint8_t *batch = write->produce.batch.data;
     int64_t producer = (int64_t)get_be64(batch + BATCH_PRODUCER_ID_POSITION);
-    if (producer < 0) {
+    bool is_first = get_be32(batch + BATCH_BASE_SEQUENCE_POSITION) == 0;
+    const struct hash_set *set = &call_state_of(call)->session->first_batches;
+    if (producer < 0 || (!is_first && set->count == 0)) {
         return;
     }
+    /* The set's address is a seed that the client does not know. */
     const int64_t key[] = {producer, index};
-    uint32_t hash = checksum_crc32c(0, (struct bytes){(const uint8_t *)key, sizeof key});
+    uint64_t hash =
+        checksum_hash64((uintptr_t)set, (struct bytes){(const uint8_t *)key, sizeof key});
     const struct bytes name = write->topic->name;
     const struct topic_id routed = cluster_log_topic(&write->produce.op.log, &index);
     const struct bytes id = {name.data ? routed.value : write->topic->topic_id.value,
                              TOPIC_ID_BYTES};
-    uint32_t *writers = write->writers;
-    writers[1] = checksum_crc32c(hash, id);
-    writers[0] = name.data ? checksum_crc32c(hash, name) : writers[1];
-    if (get_be32(batch + BATCH_BASE_SEQUENCE_POSITION) == 0) {
+    uint64_t *writers = write->writers;
+    writers[1] = hash_writer(hash, id);
+    writers[0] = name.data ? hash_writer(hash, name) : writers[1];
+    if (is_first) {
         remember_first_batch(call, writers[0]);
     } else {
         write->produce.is_strict =
-            has_first_batch(call, writers[0]) || has_first_batch(call, writers[1]);
+            hash_set_contains(set, writers[0]) || hash_set_contains(set, writers[1]);
     }
 }
 
@@ -206,9 +213,7 @@ static void on_produced(struct kafka_call *call, struct op *op, void *ctx)
     row->base_offset = write->produce.offset.value;
     row->log_append_time_ms = write->produce.append_time_ms;
     row->log_start_offset = write->produce.bounds.start.value;
-    for (size_t at = 0; at < COUNT_OF(write->writers); at++) {
-        forget_first_batch(call, write->writers[at]);
-    }
+    forget_first_batch(call, write);
 }
 
 /* Make the checks that are specific to Kafka's protocol. On failure, return the error code and set

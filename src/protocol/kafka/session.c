@@ -111,7 +111,8 @@ static void free_session_if_unused(struct kafka_session *session)
     io_timer_stop(session->loop, &session->resume);
     share_closers_run(&session->share_closers);
     session_deinit(&session->service);
-    io_free(io, session->first_batches);
+    host->charge(connection, -(int64_t)hash_set_bytes(&session->first_batches));
+    hash_set_clear(&session->first_batches, io);
     io_free(io, session->reason);
     io_free(io, session);
     host->closed(connection);

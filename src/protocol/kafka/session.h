@@ -17,15 +17,12 @@
 #include "node/service/partition_ops.h"
 #include "protocol/kafka/call.h"
 #include "protocol/kafka/codec.h"
+#include "protocol/kafka/hash_set.h"
 #include "protocol/protocol.h"
 #include "share/host/sessions.h"
 
 /* The longest client id or software name that a log line shows. */
 #define KAFKA_LOGGED_NAME_BYTES 64
-
-/* A producer's later batches must not overtake its first batch (sequence 0). So each connection
- * tracks the idempotent producers whose first batch has not succeeded yet, up to this many. */
-#define KAFKA_FIRST_BATCHES_MAX 128
 
 /* How often a request retries while the node is short of memory for processing requests. */
 #define KAFKA_MEMORY_POLL_MS 20
@@ -56,8 +53,9 @@ struct kafka_session {
     bool has_bare_sasl;    /* After SaslHandshake v0, SASL messages come without a Kafka header. */
     bool is_reauthenticating; /* A further SaslHandshake has begun a new login (KIP-368). */
 
-    uint32_t *first_batches; /* KAFKA_FIRST_BATCHES_MAX slots, or NULL if all are empty. */
-    uint64_t refused_ns;     /* When a batch last got a retriable error, or 0; see produce.c. */
+    /* The idempotent producers whose first batch has not succeeded yet; see produce.c. */
+    struct hash_set first_batches;
+    uint64_t refused_ns; /* When a batch last got a retriable error, or 0; see produce.c. */
     char software[KAFKA_LOGGED_NAME_BYTES]; /* From ApiVersions; empty until then. */
     char *reason; /* Why the connection must close; NULL if there was no memory for the text. */
 };

@@ -3,7 +3,7 @@
  * Tests the cases of Kafka's Produce and Fetch that depend on exact timing, on a simulated node.
  *
  * Covers protocol/kafka/produce.c, protocol/kafka/fetch.c, protocol/kafka/offsets.c,
- * protocol/kafka/fetch_session.c and protocol/kafka/route.c.
+ * protocol/kafka/fetch_session.c, protocol/kafka/hash_set.c and protocol/kafka/route.c.
  */
 #include "base/time_units.h"
 #include "lib/case.h"
@@ -267,6 +267,25 @@ TEST(kafka_records, second_batch_does_not_overtake_a_refused_first_one)
     CHECK_INT(connection.offset, 1);
     CHECK_INT(produce(&connection, 0, 0), KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER);
     CHECK_INT(produce(&connection, 1, 500), KAFKA_NONE); /* No first batch was refused here. */
+    close_all(&connection, 1);
+}
+
+TEST(kafka_records, remembers_every_refused_first_batch)
+{
+    enum { REFUSED_COUNT = 500 };
+    struct connection connection;
+    connect_to(&connection, cluster_sim_bootstrap(1, 1));
+    cluster_sim_run(connection.cluster, 5 * NS_PER_S);
+    for (int32_t partition = 0; partition < REFUSED_COUNT; partition++) {
+        CHECK_INT(produce(&connection, partition, 0), KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
+    }
+    create_partitions(connection.cluster, PARTITIONS_MAX, (struct wire_settings){0});
+
+    for (int32_t partition = 0; partition < PARTITIONS_MAX; partition++) {
+        CHECK(produce(&connection, partition, 1) != KAFKA_NONE);
+        CHECK_INT(produce(&connection, partition, 0), KAFKA_NONE);
+        CHECK_INT(connection.offset, 0);
+    }
     close_all(&connection, 1);
 }
 
