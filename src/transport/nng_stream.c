@@ -24,7 +24,6 @@
  * See src/platform/posix/posix_tcpconn.c and src/core/aio.c in nng 1.5.2, 1.10 and 1.12.
  */
 #include <arpa/inet.h>
-#include <limits.h>
 #include <netdb.h>
 #include <nng/nng.h>
 #include <pthread.h>
@@ -59,6 +58,9 @@ static void ensure_nng_initialized(void)
 
 /* While it searches, find_descriptor checks this often that the connection still exists. */
 enum { RECHECK_DESCRIPTORS = 256 };
+
+/* The kernel's default for fs.nr_open. Some container runtimes allow a thousand times as many. */
+enum { DESCRIPTORS_MAX = 1 << 20 };
 
 /* The two ends of a TCP connection, which no other open socket shares. */
 struct connection_ends {
@@ -102,7 +104,7 @@ static bool has_ends(int fd, const struct connection_ends *ends)
 
 /* Return the descriptor of @nng, or -1 if its connection has been reset. The kernel assigns the
  * lowest free number, so a new socket is usually just below the number that is free now. The search
- * goes down from there to 0, and then upward. */
+ * goes down from there to 0, and then upward to the limit on open files. */
 static int find_descriptor(nng_stream *nng)
 {
     struct connection_ends ends;
@@ -111,7 +113,8 @@ static int find_descriptor(nng_stream *nng)
         (void)close(free_fd);
     }
 
-    for (int step = 0; step < INT_MAX; step++) {
+    long limit = sysconf(_SC_OPEN_MAX);
+    for (int step = 0; step < MIN(limit, DESCRIPTORS_MAX); step++) {
         if (step % RECHECK_DESCRIPTORS == 0 && !read_ends(nng, &ends)) {
             break;
         }
