@@ -50,12 +50,17 @@ cold_module = module + {'override_options': unity + off_data_path}
 # A unit includes its files by absolute path, which must not end up in messages.
 add_project_arguments('-ffile-prefix-map=@0@/='.format(meson.project_build_root()), language: 'c')
 
+# The parser of Protobuf schemas is the only C++ file. A program that contains it is linked as C++.
+has_cpp = not get_option('protobuf').disabled() and add_languages('cpp', required: get_option('protobuf'), native: false)
 if is_hardened
-  add_project_arguments(cc.get_supported_arguments(
-    '-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=2', '-fstack-protector-strong',
-    '-fstack-clash-protection', '-fcf-protection'), language: 'c')
-  add_project_link_arguments(cc.get_supported_link_arguments(
-    '-Wl,-z,relro', '-Wl,-z,now', '-Wl,-z,noexecstack', '-Wl,-z,separate-code'), language: 'c')
+  foreach language : has_cpp ? ['c', 'cpp'] : ['c']
+    compiler = meson.get_compiler(language)
+    add_project_arguments(compiler.get_supported_arguments(
+      '-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=2', '-fstack-protector-strong',
+      '-fstack-clash-protection', '-fcf-protection'), language: language)
+    add_project_link_arguments(compiler.get_supported_link_arguments(
+      '-Wl,-z,relro', '-Wl,-z,now', '-Wl,-z,noexecstack', '-Wl,-z,separate-code'), language: language)
+  endforeach
 endif
 if get_option('fuzz')
   add_project_arguments('-fsanitize=fuzzer-no-link', language: 'c')
@@ -84,6 +89,15 @@ dep_zlib = dependency('zlib', include_type: 'system')
 dep_zstd = dependency('libzstd', required: get_option('zstd'), include_type: 'system')
 dep_sqlite = dependency('sqlite3', version: '>=3.38', required: get_option('sqlite'), include_type: 'system')
 dep_nng = cc.find_library('nng', has_headers: 'nng/nng.h') # Its package has no pkg-config file.
+nng_parts = []
+foreach part : ['MAJOR', 'MINOR', 'PATCH']
+  nng_parts += cc.get_define(f'NNG_@part@_VERSION', prefix: '#include <nng/nng.h>')
+endforeach
+nng_version = '.'.join(nng_parts)
+if nng_version.version_compare('<1.5.2') or nng_version.version_compare('>=1.13')
+  error(f'Found nng @nng_version@, but Pyralog needs 1.5.2 to 1.12. It relies on behavior that nng does not promise: before you',
+    'allow another version, check the list in src/transport/nng_stream.c and run the test transport_nng.')
+endif
 dep_math = cc.find_library('m', required: false)
 dep_snappy = cc.find_library('snappy', has_headers: 'snappy-c.h', required: get_option('snappy'))
 
@@ -95,8 +109,6 @@ is_static = get_option('static')
 dep_curl_on_demand = is_static ? dep_curl : [dep_curl.partial_dependency(compile_args: true), dependency('dl')]
 dep_rdkafka_on_demand = is_static ? dep_rdkafka : [dep_rdkafka.partial_dependency(compile_args: true), dependency('dl')]
 
-# The parser of Protobuf schemas is the only C++ file.
-has_cpp = not get_option('protobuf').disabled() and add_languages('cpp', required: get_option('protobuf'), native: false)
 dep_protobuf = dependency(has_cpp ? 'protobuf' : '', version: ['>=3.15', '<3.22'], required: get_option('protobuf').enabled(),
   method: 'pkg-config', include_type: 'system')
 # Debian has the parser in libprotobuf, but its header in libprotoc-dev.

@@ -84,7 +84,7 @@ class BuildExtension(build_ext):
     def build_extension(self, extension):
         if not Path(sysconfig.get_path("include"), "Python.h").exists():
             sys.exit("pyralog: Python's C headers are missing. On Debian, install the package python3-dev.")
-        extension.extra_link_args = build_library()
+        extension.extra_link_args = [*build_library(), "-Wl,-z,relro,-z,now"]
         ffi = cffi.FFI()
         ffi.cdef(read_declarations())
         ffi.set_source(extension.name, SOURCE)

@@ -17,6 +17,9 @@ SECONDS_MAX = 120
 C99 = ["cc", "-std=c99", "-pedantic", "-Wall", "-Wextra", "-Werror"]
 CXX = ["g++", "-x", "c++", "-std=c++20", "-pedantic", "-Wall", "-Wextra", "-Werror",
        "-Wno-missing-field-initializers"]
+# What readelf shows of a hardened file.
+HARDENING = {"position independence": r"Type: +DYN", "RELRO": "GNU_RELRO", "immediate binding, for full RELRO": r"FLAGS.*NOW",
+             "a stack that is not executable": r"GNU_STACK.* RW ", "the stack protector": "__stack_chk_fail"}
 
 
 class Case(unittest.TestCase):
@@ -41,6 +44,16 @@ class Case(unittest.TestCase):
         command = " ".join(str(word) for word in words)
         self.assertEqual(done.returncode, status, f"{command}\n{done.stdout}")
         return done.stdout
+
+    def assert_hardened(self, tree):
+        """Check each program and shared library below the directory @tree."""
+        files = [path for path in tree.rglob("*") if path.is_file() and not path.is_symlink() and path.read_bytes()[:4] == b"\x7fELF"]
+        self.assertTrue(files)
+        missing = []
+        for path in files:
+            text = self.run_program(["readelf", "--wide", "--file-header", "--segments", "--dynamic", "--symbols", path])
+            missing += [f"{path.name} lacks {name}" for name, pattern in HARDENING.items() if not re.search(pattern, text)]
+        self.assertEqual(missing, [])
 
 
 def functions():

@@ -55,6 +55,7 @@ class Archive(Case):
         self.assertLess(path.stat().st_size, ARCHIVE_BYTES_MAX)
         with tarfile.open(path) as archive:
             archive.extractall(self.directory)
+        self.assert_hardened(self.directory)
         return self.directory / path.name.removesuffix(".tar.gz")
 
     def wrap(self, name, *words):

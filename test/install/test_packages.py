@@ -22,6 +22,12 @@ class Packages(Case):
         """packages: lintian reports no error and no warning"""
         self.run_program(["lintian", "--fail-on=error,warning", *map(package, NAMES)], timeout=900)
 
+    def test_hardening(self):
+        """packages: every program and library is hardened"""
+        for name in NAMES:
+            self.run_program(["dpkg-deb", "--extract", package(name), self.directory])
+        self.assert_hardened(self.directory)
+
     def start_unit(self, chroot, network):
         unit = dict(re.findall(r"^(\w+)=(.*)$", (chroot.root / UNIT).read_text(), re.M))
         self.assertNotIn("DynamicUser", unit)

@@ -67,6 +67,10 @@ class Tree(Case):
         self.assertRegex(unit, r"(?m)^ExecStart=/usr/\S*bin/pyralog serve ")
         self.assertEqual(sorted(path.name for path in self.destination.iterdir()), ["usr"])
 
+    def test_hardening(self):
+        """installed: every program and library is hardened"""
+        self.assert_hardened(self.prefix)
+
     def test_nothing_internal_is_installed(self):
         """installed: no internal header, archive or program is installed"""
         names = sorted(path.name for path in self.prefix.rglob("*") if path.suffix in (".h", ".a"))

@@ -39,6 +39,11 @@ class Wheel(Case):
         chroot.shell("venv/bin/pyralog topic create orders", **user)
         server.stop()
 
+    def test_hardening(self):
+        """wheel: the program and the extension module are hardened"""
+        run("/usr/bin/python3", "-m", "zipfile", "--extract", released("wheel", f"pyralog-*_{os.uname().machine}.whl"), self.directory)
+        self.assert_hardened(self.directory)
+
     def test_arm64(self):
         """wheel: under QEMU, Debian's Python for ARM64 writes a log with the wheel for that architecture"""
         def unpack_python(path):
