@@ -17,28 +17,28 @@
 /* -- Listing -- */
 
 struct owner_search {
-    uint32_t account;
+    uint64_t account;
     struct user_state *state;
 };
 
 /* An empty @owner, which is an unknown one, yields ACCOUNT_NODE. */
-static uint32_t parse_owner(struct bytes owner)
+static uint64_t parse_owner(struct bytes owner)
 {
-    char text[sizeof "0x12345678"];
+    char text[sizeof "0x0123456789abcdef"];
     char *end = NULL;
 
     if (owner.count == 0) {
         return ACCOUNT_NODE;
     }
     (void)snprintf(text, sizeof text, "%.*s", (int)owner.count, (const char *)owner.data);
-    unsigned long hash = strncmp(text, "0x", 2) == 0 ? strtoul(text, &end, 16) : 0;
+    uint64_t hash = strncmp(text, "0x", 2) == 0 ? strtoull(text, &end, 16) : 0;
     bool is_hash = owner.count == sizeof text - 1 && end == text + owner.count;
-    return is_hash ? (uint32_t)hash : budget_account_of(owner);
+    return is_hash ? hash : account_of_user(owner);
 }
 
 /* Add an item to the result of @search, if it has the right @account. */
 static enum pyr_err add_owned(const struct owner_search *search,
-                              uint32_t account,
+                              uint64_t account,
                               enum owned_kind kind,
                               struct bytes name,
                               const char *activity,

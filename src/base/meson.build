@@ -7,6 +7,7 @@ base_sources = files(
   'parse.c',
   'prng.c',
   'mpsc_queue.c',
+  'sha256.c',
   'strbuf.c',
   'timer_heap.c',
   'varint.c')

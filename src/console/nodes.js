@@ -92,7 +92,7 @@ function memory(page, content, get) {
   const share = (held) => meter(held / budget, bytes(held));
   const stats = h(".stats.with-notes");
   const accounts = new Table([
-    column("User or address", (row) => row.name ?? `0x${row.id.toString(16).padStart(8, "0")}`),
+    column("User or address", (row) => row.name ?? row.id),
     column("Holds", (row) => row.bytes, share),
     column("For", (row) =>
       largestFirst(row.uses).map(([use, held]) => `${use} ${bytes(held)}`).join(", ")),

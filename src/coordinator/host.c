@@ -17,13 +17,13 @@
 struct reservation {
     struct list_node link;
     int64_t end; /* Of the record that needs the memory. */
-    uint32_t account;
+    uint64_t account;
     enum memory_use use;
     size_t bytes;
 };
 
 void coordinator_host_reserve(struct coordinator_host *host,
-                              uint32_t account,
+                              uint64_t account,
                               enum memory_use use,
                               size_t bytes)
 {

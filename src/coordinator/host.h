@@ -105,7 +105,7 @@ void coordinator_host_enqueue(struct hosted_partition *hosted,
 /** Charge @bytes to @account until @host has applied the record that it has just appended.
  * Otherwise the budget would admit many writes in flight against the same free memory. */
 void coordinator_host_reserve(struct coordinator_host *host,
-                              uint32_t account,
+                              uint64_t account,
                               enum memory_use use,
                               size_t bytes);
 

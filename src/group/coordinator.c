@@ -50,7 +50,7 @@ static struct group *group_find(const struct coordinator *coordinator, struct by
 
 struct group *group_create(struct coordinator *coordinator,
                            struct bytes name,
-                           uint32_t owner,
+                           uint64_t owner,
                            uint64_t now_ns)
 {
     struct group *group =
@@ -408,7 +408,7 @@ bool coordinator_join(struct coordinator *coordinator,
 
 /* Store the leader's @count assignments. Members that are not listed get an empty one. */
 static enum group_result store_assignments(struct group *group,
-                                           uint32_t account,
+                                           uint64_t account,
                                            const struct wire_group_assignment *shares,
                                            uint32_t count)
 {

@@ -99,7 +99,7 @@ struct group_caller {
     struct bytes type;
     struct bytes protocol;
     uint64_t now_ns;
-    uint32_t account;
+    uint64_t account;
     bool is_transactional; /* The sender is a producer that commits offsets in a transaction. */
 };
 
@@ -255,7 +255,7 @@ void coordinator_saved(struct coordinator *coordinator, struct group *group, uin
 MUST_CHECK enum pyr_err coordinator_load(struct coordinator *coordinator,
                                          struct bytes name,
                                          struct bytes record,
-                                         uint32_t owner,
+                                         uint64_t owner,
                                          uint64_t now_ns,
                                          struct pyr_error *reterr);
 
@@ -270,7 +270,7 @@ struct group_view {
     struct bytes protocol; /* The protocol chosen for this generation. */
     struct bytes leader;   /* The member id of the group leader. */
     uint32_t member_count;
-    uint32_t owner;
+    uint64_t owner;
     bool is_saving; /* The group's record is being written. */
 };
 

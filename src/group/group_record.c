@@ -292,7 +292,7 @@ static enum pyr_err body_get(struct group *group,
 enum pyr_err coordinator_load(struct coordinator *coordinator,
                               struct bytes name,
                               struct bytes record,
-                              uint32_t owner,
+                              uint64_t owner,
                               uint64_t now_ns,
                               struct pyr_error *reterr)
 {

@@ -52,7 +52,7 @@ struct group {
     bool is_saving;
     enum group_state state;
     int32_t generation;
-    uint32_t owner;
+    uint64_t owner;
     size_t reserved_bytes; /* The memory that the group may use without asking the budget. */
     size_t stored_bytes;   /* The part of it that is charged with the group's stored record. */
     size_t charged_bytes;  /* The rest, which the coordinator has charged. */
@@ -90,7 +90,7 @@ struct coordinator {
  * coordinator_step, it is freed. */
 struct group *group_create(struct coordinator *coordinator,
                            struct bytes name,
-                           uint32_t owner,
+                           uint64_t owner,
                            uint64_t now_ns);
 
 /** Free @group and its members. */
@@ -110,7 +110,7 @@ size_t group_member_join_bytes(const struct group_member *member);
 /** Make space in @group for @added bytes of members' data instead of @freed, and for a new member
  * if @is_new. Returns GROUP_OK, GROUP_FULL, or GROUP_NO_SPACE if the budget refuses @account. */
 enum group_result group_reserve(struct group *group,
-                                uint32_t account,
+                                uint64_t account,
                                 size_t added,
                                 size_t freed,
                                 bool is_new);
@@ -119,7 +119,7 @@ enum group_result group_reserve(struct group *group,
 void group_note_stored(struct group *group);
 
 /** Make @owner the owner of @group, and charge it for a reservation of @bytes. */
-void group_charge(struct group *group, uint32_t owner, size_t bytes);
+void group_charge(struct group *group, uint64_t owner, size_t bytes);
 
 /** Return whether @member has exactly the protocols and metadata of @request. */
 bool group_member_has_same_protocols(const struct group_member *member,

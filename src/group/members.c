@@ -247,7 +247,7 @@ static size_t add_margin(size_t bytes)
     return bytes + (bytes / 4);
 }
 
-void group_charge(struct group *group, uint32_t owner, size_t bytes)
+void group_charge(struct group *group, uint64_t owner, size_t bytes)
 {
     struct io *io = group->coordinator->io;
     size_t charged_bytes = bytes - MIN(group->stored_bytes, bytes);
@@ -260,7 +260,7 @@ void group_charge(struct group *group, uint32_t owner, size_t bytes)
 }
 
 enum group_result group_reserve(struct group *group,
-                                uint32_t account,
+                                uint64_t account,
                                 size_t added,
                                 size_t freed,
                                 bool is_new)

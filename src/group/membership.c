@@ -244,7 +244,7 @@ static size_t membership_memory_bytes(size_t bytes)
 }
 
 /* Make @owner the owner of @group, and bring its charge up to date. */
-static void charge_membership(struct membership *group, uint32_t owner)
+static void charge_membership(struct membership *group, uint64_t owner)
 {
     size_t reserved = membership_memory_bytes(group->reserved_bytes);
     size_t stored = membership_memory_bytes(group->stored_bytes);
@@ -258,7 +258,7 @@ static void charge_membership(struct membership *group, uint32_t owner)
     }
 }
 
-bool membership_reserve(struct membership *group, uint32_t account, size_t bytes)
+bool membership_reserve(struct membership *group, uint64_t account, size_t bytes)
 {
     size_t held = account == group->owner ? membership_memory_bytes(group->reserved_bytes) : 0;
 

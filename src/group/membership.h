@@ -64,7 +64,7 @@ struct membership {
     struct list_node active;
     struct bytes name;
     enum group_kind kind;
-    uint32_t owner;
+    uint64_t owner;
     int32_t epoch;
     int32_t target_epoch;
     struct list members;
@@ -122,7 +122,7 @@ struct member_request {
      * before". The caller adds `topics` and `metadata_end` if it has resolved the subscription. */
     struct member_record given;
     struct bytes owned; /* The partitions that the member has, in any order; or null. */
-    uint32_t account;
+    uint64_t account;
     uint32_t session_ms;
     uint32_t interval_ms;
     struct group_bounds bounds;
@@ -217,7 +217,7 @@ void member_start_rebalance(struct membership_member *member, uint64_t now_ns);
 
 /** Raise @group->reserved_bytes to at least @bytes. If that takes more memory, @account becomes
  * the owner. Returns false if the budget refuses it. */
-bool membership_reserve(struct membership *group, uint32_t account, size_t bytes);
+bool membership_reserve(struct membership *group, uint64_t account, size_t bytes);
 
 /** Lower @group->reserved_bytes to at most @bytes. */
 void membership_trim(struct membership *group, size_t bytes);

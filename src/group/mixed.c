@@ -199,7 +199,7 @@ static bool is_fully_assigned(const struct membership *group)
 
 enum group_result mixed_finish_upgrade(struct membership *group,
                                        enum group_state state,
-                                       uint32_t account)
+                                       uint64_t account)
 {
     size_t bytes = 0;
     enum group_result result = target_measure(group, NULL, (struct bytes){0}, &bytes);

@@ -63,7 +63,7 @@ bool mixed_adopt(struct membership *group,
  * charge it to @account. After a failure, the caller must unload @group. */
 enum group_result mixed_finish_upgrade(struct membership *group,
                                        enum group_state state,
-                                       uint32_t account);
+                                       uint64_t account);
 
 /** Return a summary of the classic group that replaces the downgrading @group. */
 struct group_view mixed_classic_view(const struct membership *group);

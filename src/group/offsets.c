@@ -54,7 +54,7 @@ struct offsets {
 /* A group's entry in `groups`. */
 struct group_summary {
     uint32_t rows; /* Includes the pending offsets. */
-    uint32_t owner;
+    uint64_t owner;
     int64_t time_ms; /* The time of the group's last write. */
 };
 
@@ -148,7 +148,7 @@ static struct group_summary find_group(const struct offsets *offsets, struct byt
 /* -- Charges -- */
 
 struct charge {
-    uint32_t account;
+    uint64_t account;
     enum memory_use use;
     size_t bytes;
 };
@@ -161,7 +161,7 @@ static size_t offset_bytes(size_t key_bytes, size_t value_bytes, bool is_share)
 /* Return the charge for the valid @row. It includes the copy of the members that a leader loads. */
 static struct charge row_charge(const struct kv_view *row)
 {
-    uint32_t owner = (uint32_t)row->version;
+    uint64_t owner = (uint64_t)row->version;
     size_t bytes = row->key.count + row->value.count;
 
     if (row->key.data[0] == ROW_KIND) {
@@ -247,7 +247,7 @@ static enum pyr_err set_group(struct offsets *offsets,
 }
 
 /* Return the account that wrote @record of @group. Version 0.2.0 names it only in some records. */
-static uint32_t owner_of(const struct offsets *offsets,
+static uint64_t owner_of(const struct offsets *offsets,
                          struct bytes group,
                          const struct record_view *record)
 {
@@ -255,8 +255,8 @@ static uint32_t owner_of(const struct offsets *offsets,
 
     if (record->header_count > 0 &&
         record_header_find(record, bytes_of_text(OWNER_HEADER), &header) &&
-        header.value.count == sizeof(uint32_t)) {
-        return get_le32(header.value.data);
+        header.value.count == sizeof(uint64_t)) {
+        return get_le64(header.value.data);
     }
     return offsets_owner(offsets, group);
 }
@@ -264,7 +264,7 @@ static uint32_t owner_of(const struct offsets *offsets,
 /* Return @summary after @owner has written @record, which is not a deletion. */
 static struct group_summary count_write(struct group_summary summary,
                                         const struct record_view *record,
-                                        uint32_t owner)
+                                        uint64_t owner)
 {
     summary.rows++;
     summary.owner = owner;
@@ -275,7 +275,7 @@ static struct group_summary count_write(struct group_summary summary,
 /* Put the valid @record into `rows`, or delete its key there. */
 static enum pyr_err set_row(struct offsets *offsets,
                             const struct record_view *record,
-                            uint32_t owner,
+                            uint64_t owner,
                             struct pyr_error *reterr)
 {
     struct kv_view row;
@@ -285,8 +285,9 @@ static enum pyr_err set_row(struct offsets *offsets,
     if (record_is_null(record->value)) {
         (void)kv_map_delete(&offsets->rows, record->key);
     } else {
-        TRY(kv_map_put(&offsets->rows, record->key, record->value, owner, reterr));
-        after = row_charge(&(struct kv_view){record->key, record->value, .version = owner});
+        TRY(kv_map_put(&offsets->rows, record->key, record->value, (int64_t)owner, reterr));
+        after =
+            row_charge(&(struct kv_view){record->key, record->value, .version = (int64_t)owner});
     }
     replace_charge(offsets, before, after);
     return PYR_OK;
@@ -295,7 +296,7 @@ static enum pyr_err set_row(struct offsets *offsets,
 /* Make the valid @record, which @owner has written, take effect. */
 static enum pyr_err store(struct offsets *offsets,
                           const struct record_view *record,
-                          uint32_t owner,
+                          uint64_t owner,
                           struct pyr_error *reterr)
 {
     struct bytes group = offsets_key_group(record->key);
@@ -553,11 +554,11 @@ bool offsets_is_pending(const struct offsets *offsets,
 /* Add @record with a header that names its @owner, unless that is 0. */
 static enum pyr_err add_with_owner(struct builder *builder,
                                    struct record record,
-                                   uint32_t owner,
+                                   uint64_t owner,
                                    struct pyr_error *reterr)
 {
     uint8_t value[sizeof owner];
-    put_le32(value, owner);
+    put_le64(value, owner);
     const struct record_header header = {bytes_of_text(OWNER_HEADER), {value, sizeof value}};
 
     record.headers = &header;
@@ -599,7 +600,7 @@ static size_t cost_bytes(const struct commit_cost *cost)
     return MAX(cost->stored_bytes, cost->pending_bytes);
 }
 
-static bool admit_commit(struct io *io, uint32_t owner, const struct commit_cost *cost)
+static bool admit_commit(struct io *io, uint64_t owner, const struct commit_cost *cost)
 {
     if (cost->stored_bytes == 0 && /* GRP-7 */
         (cost->pending_bytes == 0 ||
@@ -744,7 +745,7 @@ int64_t offsets_written_ms(const struct offsets *offsets, struct bytes group)
     return find_group(offsets, group).time_ms;
 }
 
-uint32_t offsets_owner(const struct offsets *offsets, struct bytes group)
+uint64_t offsets_owner(const struct offsets *offsets, struct bytes group)
 {
     return find_group(offsets, group).owner;
 }

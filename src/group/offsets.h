@@ -46,7 +46,7 @@
 
 /* Upper bounds on the encoding overhead per batch and per record. */
 #define OFFSETS_BATCH_HEAD_BYTES ((size_t)256)
-#define OFFSETS_ROW_HEAD_BYTES   ((size_t)64)
+#define OFFSETS_ROW_HEAD_BYTES   ((size_t)68)
 
 struct offsets;
 
@@ -117,7 +117,7 @@ struct group_commit {
     size_t row_count;
     /* The current time, by the clock that the `__offsets` log uses for retention. */
     int64_t now_ms;
-    uint32_t owner;        /* The account that is charged for the records. */
+    uint64_t owner;        /* The account that is charged for the records. */
     bool is_transactional; /* The caller will add the batch to the transaction of `producer_id`. */
     int64_t producer_id;
 };
@@ -191,7 +191,7 @@ bool offsets_has_members(const struct offsets *offsets, struct bytes group);
 int64_t offsets_written_ms(const struct offsets *offsets, struct bytes group);
 
 /** Return the owner of @group, or 0 if it has none. */
-uint32_t offsets_owner(const struct offsets *offsets, struct bytes group);
+uint64_t offsets_owner(const struct offsets *offsets, struct bytes group);
 
 /** Advance @group to the next group name in order. Start with an empty name. Returns false at the
  * end. The name is valid until the next offsets_apply. */

@@ -36,7 +36,7 @@ static struct pending_offset record_of(const struct pending_offsets *pending,
     make_keys(&keys, producer_id, key);
     (void)kv_map_get(&pending->by_producer, keys.by_producer, &listed);
     return (struct pending_offset){producer_id, view->version, key, view->value,
-                                   (uint32_t)listed.version};
+                                   (uint64_t)listed.version};
 }
 
 size_t pending_offset_bytes(size_t key_bytes, size_t value_bytes)
@@ -61,8 +61,8 @@ enum pyr_err pending_offsets_put(struct pending_offsets *pending,
     struct map_keys keys;
 
     make_keys(&keys, record->producer_id, record->key);
-    TRY(kv_map_put(&pending->by_producer, keys.by_producer, (struct bytes){0}, record->owner,
-                   reterr));
+    TRY(kv_map_put(&pending->by_producer, keys.by_producer, (struct bytes){0},
+                   (int64_t)record->owner, reterr));
     TRY(kv_map_put(&pending->by_producer, keys.producer, (struct bytes){0},
                    pending_offsets_count(pending, record->producer_id) + 1, reterr));
     return kv_map_put(&pending->by_key, keys.by_key, record->value, record->position, reterr);

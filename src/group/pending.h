@@ -23,7 +23,7 @@ struct pending_offset {
     int64_t position; /* The record's offset in `__offsets`. */
     struct bytes key;
     struct bytes value;
-    uint32_t owner;
+    uint64_t owner;
 };
 
 /** Return the memory that a record takes at most. */

@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/checksum.h"
 #include "base/time_units.h"
 #include "io/ops.h"
 
@@ -140,13 +139,20 @@ uint64_t budget_cluster_limit(const struct io *io)
 
 /* -- Accounts -- */
 
-uint32_t budget_account_of(struct bytes name)
+static const char *const internal_account_names[] = {
+    [ACCOUNT_PRODUCERS] = "(producers)",
+    [ACCOUNT_TOPICS] = "(topics)",
+};
+
+static void set_account_name(struct account *account, struct bytes name)
 {
-    return checksum_crc32c(0, name);
+    const struct account_name shortened = account_name_of(name);
+
+    memcpy(account->held.name, shortened.text, sizeof account->held.name);
 }
 
 /* Return the link that points to the account @id, or the NULL at the end of its bucket. */
-static struct account **find_account(struct budget *budget, uint32_t id)
+static struct account **find_account(struct budget *budget, uint64_t id)
 {
     struct account **link = &budget->accounts[id % BUDGET_BUCKETS];
 
@@ -161,13 +167,16 @@ static struct account **find_account(struct budget *budget, uint32_t id)
  * lost, so a release is cut to what the account holds. */
 static void update_account(struct budget *budget,
                            struct account **link,
-                           uint32_t id,
+                           uint64_t id,
                            enum memory_use use,
                            int64_t bytes)
 {
     if (!*link && bytes > 0 && (*link = calloc(1, sizeof **link))) {
         (*link)->held.id = id;
         budget->bytes += (int64_t)sizeof **link;
+        if (id < COUNT_OF(internal_account_names)) {
+            set_account_name(*link, bytes_of_text(internal_account_names[id]));
+        }
     }
     struct account *account = *link;
     if (!account) {
@@ -184,7 +193,7 @@ static void update_account(struct budget *budget,
     }
 }
 
-void budget_charge(struct io *io, uint32_t account, enum memory_use use, int64_t bytes)
+void budget_charge(struct io *io, uint64_t account, enum memory_use use, int64_t bytes)
 {
     struct budget *budget = &io->budget;
     if (bytes == 0) {
@@ -201,19 +210,31 @@ void budget_charge(struct io *io, uint32_t account, enum memory_use use, int64_t
     }
 }
 
-void budget_name_account(struct io *io, uint32_t account, struct bytes name)
+void budget_name_account(struct io *io, uint64_t account, struct bytes name)
 {
     (void)pthread_mutex_lock(&io->budget.lock);
     struct account *found = *find_account(&io->budget, account);
-    if (found) {
-        struct strbuf text = strbuf_of(found->held.name, sizeof found->held.name);
-        strbuf_put_bytes(&text, name);
+    if (found && name.count > 0) {
+        set_account_name(found, name);
     }
     (void)pthread_mutex_unlock(&io->budget.lock);
 }
 
+struct account_name budget_account_name(struct io *io, uint64_t account)
+{
+    struct account_name name = {0};
+
+    (void)pthread_mutex_lock(&io->budget.lock);
+    const struct account *found = *find_account(&io->budget, account);
+    if (found) {
+        memcpy(name.text, found->held.name, sizeof name.text);
+    }
+    (void)pthread_mutex_unlock(&io->budget.lock);
+    return name;
+}
+
 /* Return what @account holds of @class. The node's own account counts as empty. */
-static int64_t held_bytes(struct budget *budget, uint32_t account, enum memory_class class)
+static int64_t held_bytes(struct budget *budget, uint64_t account, enum memory_class class)
 {
     if (account == ACCOUNT_NODE) {
         return 0;
@@ -225,7 +246,7 @@ static int64_t held_bytes(struct budget *budget, uint32_t account, enum memory_c
     return bytes;
 }
 
-uint64_t budget_held(struct io *io, uint32_t account, enum memory_use use)
+uint64_t budget_held(struct io *io, uint64_t account, enum memory_use use)
 {
     (void)pthread_mutex_lock(&io->budget.lock);
     const struct account *found = *find_account(&io->budget, account);
@@ -323,7 +344,7 @@ bool budget_is_ample(struct io *io, enum memory_use use, uint64_t bytes)
     return share_admits(io, class, io->budget.classes[class], bytes);
 }
 
-uint64_t budget_available(struct io *io, uint32_t account, enum memory_use use)
+uint64_t budget_available(struct io *io, uint64_t account, enum memory_use use)
 {
     enum memory_class class = memory_uses[use].class;
     int64_t slack = share_slack(io, class, held_bytes(&io->budget, account, class));
@@ -331,7 +352,7 @@ uint64_t budget_available(struct io *io, uint32_t account, enum memory_use use)
     return slack > 0 ? (uint64_t)slack / (SHARE_FACTOR + 1) : 0;
 }
 
-bool budget_admits(struct io *io, uint32_t account, enum memory_use use, uint64_t bytes)
+bool budget_admits(struct io *io, uint64_t account, enum memory_use use, uint64_t bytes)
 {
     struct budget *budget = &io->budget;
     enum memory_class class = memory_uses[use].class;
@@ -361,7 +382,7 @@ uint64_t budget_margin_bytes(const struct io *io)
     return budget_cluster_limit(io) / MARGIN_DIVISOR;
 }
 
-bool budget_admits_margin(struct io *io, uint32_t account, enum memory_use use, uint64_t bytes)
+bool budget_admits_margin(struct io *io, uint64_t account, enum memory_use use, uint64_t bytes)
 {
     struct budget *budget = &io->budget;
     int64_t margin = (int64_t)budget_margin_bytes(io);
@@ -372,7 +393,7 @@ bool budget_admits_margin(struct io *io, uint32_t account, enum memory_use use, 
     return available >= (int64_t)MIN(bytes, BUDGET_UNLIMITED);
 }
 
-uint64_t budget_excess(struct io *io, uint32_t account, enum memory_use use)
+uint64_t budget_excess(struct io *io, uint64_t account, enum memory_use use)
 {
     enum memory_class class = memory_uses[use].class;
     if (share_slack(io, class, io->budget.classes[class]) >= 0) {

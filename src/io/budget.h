@@ -36,17 +36,13 @@
 #pragma once
 
 #include "base/limits.h"
+#include "io/account.h"
 #include "io/io.h"
 
 #define BUDGET_UNLIMITED ((uint64_t)INT64_MAX / 16)
 
 /* The smallest limit with which a node works. */
 #define BUDGET_BYTES_MIN (48 * MIB)
-
-/* The account for memory that the node holds on its own behalf. */
-#define ACCOUNT_NODE 0U
-
-#define ACCOUNT_NAME_BYTES_MAX 64 /* Longer names are shortened. */
 
 enum memory_class { MEMORY_CLASS_STATE, MEMORY_CLASS_WORK, MEMORY_CLASS_CACHE, MEMORY_CLASS_COUNT };
 
@@ -87,35 +83,35 @@ void budget_count_external(struct io *io, enum memory_external kind, int64_t byt
 
 /* -- Accounts -- */
 
-/** Return the account of the user or, without logins, the client address @name. Logs store this
- * number, so it must never change. */
-uint32_t budget_account_of(struct bytes name);
-
 /** Add @bytes, which may be negative, to what @account holds for @use. This never fails, and does
  * not change the total. It takes a lock, except for ACCOUNT_NODE, so a hot path charges in
  * batches. */
-void budget_charge(struct io *io, uint32_t account, enum memory_use use, int64_t bytes);
+void budget_charge(struct io *io, uint64_t account, enum memory_use use, int64_t bytes);
 
-/** Show @account as @name in reports for as long as it holds any memory. */
-void budget_name_account(struct io *io, uint32_t account, struct bytes name);
+/** Show @account as @name in reports for as long as it holds any memory. An empty @name changes
+ * nothing. */
+void budget_name_account(struct io *io, uint64_t account, struct bytes name);
+
+/** Return the name of @account, which is empty if the account holds nothing or was never named. */
+struct account_name budget_account_name(struct io *io, uint64_t account);
 
 /** The rule: return how much more a holder of @held may take while @free is free. Other limits that
  * users share, such as the number of topics, follow it too. */
 uint64_t budget_allowance(uint64_t held, uint64_t free);
 
 /** Return how many bytes @account holds for @use. */
-uint64_t budget_held(struct io *io, uint32_t account, enum memory_use use);
+uint64_t budget_held(struct io *io, uint64_t account, enum memory_use use);
 
 /** Return whether so much memory is free that any account may take @bytes for @use, which is state
  * or work. This takes no lock. */
 bool budget_is_ample(struct io *io, enum memory_use use, uint64_t bytes);
 
 /** Return how many more bytes @account may take for @use, which is state or work. */
-uint64_t budget_available(struct io *io, uint32_t account, enum memory_use use);
+uint64_t budget_available(struct io *io, uint64_t account, enum memory_use use);
 
 /** Return whether @account may take @bytes more for @use, which is state or work. If a small holder
  * is refused work, caches and large holders make space for it during the next second. */
-MUST_CHECK bool budget_admits(struct io *io, uint32_t account, enum memory_use use, uint64_t bytes);
+MUST_CHECK bool budget_admits(struct io *io, uint64_t account, enum memory_use use, uint64_t bytes);
 
 /** Return whether @bytes fit into the lower half of the headroom. This is for the small requests of
  * a client that holds nothing, so that an operator can always log in, look and delete. */
@@ -128,13 +124,13 @@ uint64_t budget_margin_bytes(const struct io *io);
 /** Return whether @account may take @bytes more for @use within the margin, however much else it
  * holds. This is only for state that ends by itself, such as that of an open transaction. */
 MUST_CHECK bool budget_admits_margin(struct io *io,
-                                     uint32_t account,
+                                     uint64_t account,
                                      enum memory_use use,
                                      uint64_t bytes);
 
 /** Return how many bytes @account holds beyond its share of the class of @use, or 0. The holder
  * must then give up what it can, such as waiting requests, stalled connections and idle state. */
-uint64_t budget_excess(struct io *io, uint32_t account, enum memory_use use);
+uint64_t budget_excess(struct io *io, uint64_t account, enum memory_use use);
 
 /* -- Caches. They charge MEMORY_CACHES to ACCOUNT_NODE. -- */
 
@@ -169,7 +165,7 @@ struct budget_totals {
 };
 
 struct budget_account {
-    uint32_t id;
+    uint64_t id;
     char name[ACCOUNT_NAME_BYTES_MAX]; /* Empty if unknown. */
     uint64_t bytes;
     uint64_t uses[MEMORY_USE_COUNT];

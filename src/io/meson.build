@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Without implicit includes: <assert.h> of a system header must not find base/assert.h.
 io_lib = static_library('io',
+  'account.c',
   'affinity.c',
   'budget.c',
   'file_posix.c',

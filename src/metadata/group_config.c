@@ -17,7 +17,7 @@ enum { VALUE_BYTES_MAX = 48 };
 enum { AUTHOR_KEY = 255 };
 
 /* Likewise for the account that owns the overrides, in hexadecimal digits. */
-enum { OWNER_KEY = 254, OWNER_DIGITS = 8 };
+enum { OWNER_KEY = 254, OWNER_DIGITS = 16 };
 
 struct group_setting_row {
     const char *name;
@@ -242,11 +242,11 @@ struct bytes group_config_dead_letter_author(struct bytes overrides)
     return author ? bytes_of_text(author) : (struct bytes){0};
 }
 
-uint32_t group_config_owner(struct bytes overrides)
+uint64_t group_config_owner(struct bytes overrides)
 {
     const char *owner = find_group_override(overrides, OWNER_KEY);
 
-    return owner ? (uint32_t)strtoul(owner, NULL, 16) : ACCOUNT_NODE;
+    return owner ? strtoull(owner, NULL, 16) : ACCOUNT_NODE;
 }
 
 size_t group_config_memory_bytes(struct bytes group, struct bytes overrides)
@@ -338,7 +338,7 @@ static size_t put_group_override(struct bytes_mut data,
 static enum pyr_err choose_owner(const struct metadata_image *meta,
                                  const struct group_alteration *alteration,
                                  struct bytes overrides,
-                                 uint32_t *ret_owner,
+                                 uint64_t *ret_owner,
                                  struct pyr_error *reterr)
 {
     const struct bytes group = alteration->group;
@@ -354,7 +354,7 @@ static enum pyr_err choose_owner(const struct metadata_image *meta,
     if (!budget_admits(metadata_image_io(meta), alteration->account, MEMORY_SETTINGS,
                        group_config_memory_bytes(group, overrides) - held)) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "no memory for more group settings: the user (account 0x%08" PRIx32
+                       "no memory for more group settings: the user (account 0x%016" PRIx64
                        ") has used up its share; delete what it no longer needs (see 'pyralog "
                        "user state'), or raise limits.memory",
                        alteration->account);
@@ -393,11 +393,11 @@ static enum pyr_err add_record(const struct metadata_image *meta,
         count = put_group_override(space, count, AUTHOR_KEY, values->author);
     }
     if (count > 0) {
-        uint32_t owner = ACCOUNT_NODE;
+        uint64_t owner = ACCOUNT_NODE;
         char digits[OWNER_DIGITS + 1];
         TRY(choose_owner(meta, alteration, (struct bytes){data, count + OWNER_DIGITS + 2}, &owner,
                          reterr));
-        (void)snprintf(digits, sizeof digits, "%08" PRIx32, owner);
+        (void)snprintf(digits, sizeof digits, "%016" PRIx64, owner);
         count = put_group_override(space, count, OWNER_KEY, bytes_of_text(digits));
     }
     const struct metadata_record record = {.kind = METADATA_RECORD_GROUP_CONFIG,

@@ -74,7 +74,7 @@ struct group_alteration {
     struct bytes group;
     struct topic_config_changes changes;
     struct bytes author; /* As "user@host:port" or "superuser"; empty if unknown. */
-    uint32_t account;
+    uint64_t account;
     struct group_config config; /* As in effect now. The changes must keep within its bounds. */
 };
 
@@ -103,7 +103,7 @@ struct group_setting group_config_describe(const struct group_config *config,
 struct bytes group_config_dead_letter_author(struct bytes overrides);
 
 /** Return the account that is charged for @overrides, or ACCOUNT_NODE if they name none. */
-uint32_t group_config_owner(struct bytes overrides);
+uint64_t group_config_owner(struct bytes overrides);
 
 /** Return what the @overrides of @group take on each node; 0 if they are empty. */
 size_t group_config_memory_bytes(struct bytes group, struct bytes overrides);

@@ -43,14 +43,9 @@ enum pyr_err metadata_image_create(struct io *io,
 /* -- Charges. They follow the metadata, not the open replicas, so that the controller sees the cost
  * of each change before it decides on the next one. -- */
 
-static void charge_metadata(const struct metadata_image *meta, uint32_t account, int64_t bytes)
+static void charge_metadata(const struct metadata_image *meta, uint64_t account, int64_t bytes)
 {
-    const struct bytes shared = bytes_of_text(SHARED_ACCOUNT_NAME);
-
     budget_charge(meta->io, account, MEMORY_PARTITIONS, bytes);
-    if (account == budget_account_of(shared)) {
-        budget_name_account(meta->io, account, shared);
-    }
 }
 
 /* Return how much memory @partition of @topic takes on this node. */
@@ -107,8 +102,7 @@ __attribute__((noinline)) static void charge_record(const struct metadata_image 
                         change *
                             (int64_t)partition_memory_bytes(meta, &topic, &record->as.partition));
     } else if (record->kind == METADATA_RECORD_ACCESS) {
-        charge_metadata(meta, budget_account_of(bytes_of_text(SHARED_ACCOUNT_NAME)),
-                        change * (int64_t)ACCESS_MEMORY_BYTES);
+        charge_metadata(meta, ACCOUNT_TOPICS, change * (int64_t)ACCESS_MEMORY_BYTES);
     } else if (record->kind == METADATA_RECORD_GROUP_CONFIG) {
         const struct cluster_group_config *config = &record->as.group_config;
         budget_charge(meta->io, group_config_owner(config->overrides), MEMORY_SETTINGS,
@@ -218,7 +212,7 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
     }
 }
 
-struct owner_counts metadata_image_owner_counts(const struct metadata_image *meta, uint32_t account)
+struct owner_counts metadata_image_owner_counts(const struct metadata_image *meta, uint64_t account)
 {
     struct owner_counts counts = {0};
     struct kv_view found;
@@ -241,7 +235,7 @@ static enum pyr_err count_for_owner(struct metadata_image *meta,
         topic_state(topic) == CLUSTER_TOPIC_PURGED) {
         return PYR_OK;
     }
-    uint32_t account = topic_account(topic);
+    uint64_t account = topic_account(topic);
     const struct bytes key = {(const uint8_t *)&account, sizeof account};
     struct owner_counts counts = metadata_image_owner_counts(meta, account);
 

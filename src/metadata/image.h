@@ -281,7 +281,7 @@ struct owner_counts {
 
 /** Return what @account (io/budget.h) owns. */
 struct owner_counts metadata_image_owner_counts(const struct metadata_image *meta,
-                                                uint32_t account);
+                                                uint64_t account);
 
 /* The partitions assigned to a node, including those of deleted topics. */
 struct cluster_load {

@@ -77,22 +77,21 @@ static enum pyr_err put_override(struct cluster_topic *topic,
 
 /* -- The owner -- */
 
-void topic_set_owner(struct cluster_topic *topic, uint32_t account)
+void topic_set_owner(struct cluster_topic *topic, uint64_t account)
 {
-    char digits[sizeof "12345678"];
+    char digits[sizeof "0123456789abcdef"];
 
-    (void)snprintf(digits, sizeof digits, "%08" PRIx32, account);
+    (void)snprintf(digits, sizeof digits, "%016" PRIx64, account);
     enum pyr_err err = put_override(topic, TOPIC_OWNER_KEY, digits, NULL);
     ASSERT(err == PYR_OK); /* The defaults leave enough space. */
 }
 
-uint32_t topic_account(const struct cluster_topic *topic)
+uint64_t topic_account(const struct cluster_topic *topic)
 {
     const char *owner = override_text(topic, TOPIC_OWNER_KEY);
 
-    return owner && topic->state != CLUSTER_TOPIC_PURGED
-               ? (uint32_t)strtoul(owner, NULL, 16)
-               : budget_account_of(bytes_of_text(SHARED_ACCOUNT_NAME));
+    return owner && topic->state != CLUSTER_TOPIC_PURGED ? strtoull(owner, NULL, 16)
+                                                         : ACCOUNT_TOPICS;
 }
 
 /* -- Values -- */

@@ -36,15 +36,12 @@ struct cluster_topic topic_from_defaults(const struct topic_defaults *defaults,
 /** Give @topic @count replicas, and majority quorums. */
 void topic_set_replication_factor(struct cluster_topic *topic, int32_t count);
 
-/* The account (io/budget.h) that pays for users, ACLs, and topics without an owner. */
-#define SHARED_ACCOUNT_NAME "(topics)"
-
 /** Make @account the owner of the new @topic, which has only its defaults so far. */
-void topic_set_owner(struct cluster_topic *topic, uint32_t account);
+void topic_set_owner(struct cluster_topic *topic, uint64_t account);
 
 /** Return the account that pays for @topic, its partitions and its table: that of its owner, or the
  * shared one if it has none or has been purged. */
-uint32_t topic_account(const struct cluster_topic *topic);
+uint64_t topic_account(const struct cluster_topic *topic);
 
 /** Return the text that @key was set to on @topic, or NULL. The result points into @topic. */
 const char *topic_config_override(const struct cluster_topic *topic, enum topic_config key);

@@ -193,7 +193,7 @@ static enum pyr_err check_topic_memory(const struct controller_ctx *ctx,
                                        int32_t count,
                                        struct pyr_error *reterr)
 {
-    uint32_t account = topic_account(topic);
+    uint64_t account = topic_account(topic);
     uint64_t fitting = budget_available(metadata_image_io(ctx->meta), account, MEMORY_PARTITIONS) /
                        (PARTITION_MEMORY_BYTES + REPLICA_MEMORY_BYTES);
 
@@ -201,7 +201,7 @@ static enum pyr_err check_topic_memory(const struct controller_ctx *ctx,
         return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_TOO_LARGE,
-                   "its owner (account 0x%08" PRIx32 ") has memory for %" PRIu64
+                   "its owner (account 0x%016" PRIx64 ") has memory for %" PRIu64
                    " more partitions, not for %" PRId32
                    "; retry if a topic was just deleted, delete what the owner no longer needs "
                    "(see 'pyralog user state'), or raise "
@@ -215,7 +215,7 @@ static uint32_t owner_allowance(const struct cluster_topic *topic,
                                 uint32_t owned,
                                 uint32_t remaining)
 {
-    if (topic_account(topic) == budget_account_of(bytes_of_text(SHARED_ACCOUNT_NAME))) {
+    if (topic_account(topic) == ACCOUNT_TOPICS) {
         return remaining;
     }
     return (uint32_t)budget_allowance(owned, remaining);

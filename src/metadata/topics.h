@@ -85,7 +85,7 @@ struct cluster_create_request {
     const char *name;
     /* An internal topic such as `__offsets`, which users cannot alter or delete. */
     bool is_internal;
-    uint32_t owner; /* The creator's account, or ACCOUNT_NODE if it is unknown. */
+    uint64_t owner; /* The creator's account, or ACCOUNT_NODE if it is unknown. */
     int32_t partition_count;
     int32_t replication_factor;
     const struct wire_settings *fields; /* For these two, see struct topic_edit. */

@@ -29,10 +29,6 @@
 /* How long a batch may be in flight after the leader has refused the previous one. */
 #define PRODUCER_PIPELINE_NS UINT64_C(10000000000)
 
-/* The producers and open transactions that version 0.2.0 can hold for one log. */
-#define LEGACY_PRODUCERS_MAX    4096U
-#define LEGACY_TRANSACTIONS_MAX 2048
-
 /* A truncation rolls back producer state with an undo log, which has one entry per uncommitted
  * batch. The undo log starts with space for STATE_UNDOS_FIRST entries. If it needs more than
  * STATE_UNDOS_MAX, a truncation rebuilds the state from the log instead. An empty undo log is freed

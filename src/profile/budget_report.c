@@ -46,8 +46,10 @@ void profile_put_budget(const struct profile_request *request, struct json *json
 
     json_begin_array(json, "accounts");
     for (const struct budget_account *one = accounts; one < accounts + count; one++) {
+        char id[sizeof "0x0123456789abcdef"];
+        (void)snprintf(id, sizeof id, "0x%016" PRIx64, one->id);
         json_begin_object(json, NULL);
-        json_put_uint(json, "id", one->id);
+        json_put_text(json, "id", id);
         json_put_text(json, "name", one->name[0] != '\0' ? one->name : NULL);
         json_put_uint(json, "bytes", one->bytes);
         put_uses(json, one->uses);
@@ -76,7 +78,7 @@ static void print_account(FILE *out, const struct budget_account *account)
     struct strbuf name = strbuf_of(data, sizeof data);
 
     if (account->name[0] == '\0') {
-        strbuf_format(&name, "0x%08" PRIx32, account->id);
+        strbuf_format(&name, "0x%016" PRIx64, account->id);
     } else {
         strbuf_put_printable(&name, bytes_of_text(account->name));
     }

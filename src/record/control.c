@@ -16,8 +16,10 @@ static size_t value_bytes(uint16_t type)
     switch (type) {
     case CONTROL_CLOCK:
     case CONTROL_TOKEN:
+    case CONTROL_ACCOUNT:
         return 2 + 8;
     case CONTROL_START:
+    case CONTROL_EXPIRY:
         return 2 + 8 + 8;
     case CONTROL_REJECTION:
         return 2 + 2 + 4;
@@ -25,10 +27,6 @@ static size_t value_bytes(uint16_t type)
         return 2 + 8 + 8 + 4;
     case CONTROL_TIER:
         return 2 + CONTROL_TIER_BYTES;
-    case CONTROL_ACCOUNT:
-        return 2 + 4;
-    case CONTROL_EXPIRY:
-        return 2 + 4 + 8;
     default:
         return 0;
     }
@@ -92,11 +90,11 @@ static void encode_value(const struct control *control, uint8_t *to)
         control_put_tier(to, &control->as.tier);
         return;
     case CONTROL_ACCOUNT:
-        put_be32(to, control->as.account);
+        put_be64(to, control->as.account);
         return;
     case CONTROL_EXPIRY:
-        put_be32(to, control->as.expiry.account);
-        put_be64(to + 4, (uint64_t)control->as.expiry.limit_ms);
+        put_be64(to, control->as.expiry.account);
+        put_be64(to + 8, (uint64_t)control->as.expiry.limit_ms);
         return;
     case CONTROL_CONFIG:
         memcpy(to, control->as.config.data, control->as.config.count);
@@ -173,10 +171,10 @@ static bool decode_value(const uint8_t *from,
     case CONTROL_TIER:
         return control_get_tier(from, &control->as.tier);
     case CONTROL_ACCOUNT:
-        control->as.account = get_be32(from);
+        control->as.account = get_be64(from);
         return true;
     case CONTROL_EXPIRY:
-        control->as.expiry = (struct control_expiry){get_be32(from), (int64_t)get_be64(from + 4)};
+        control->as.expiry = (struct control_expiry){get_be64(from), (int64_t)get_be64(from + 8)};
         return true;
     case CONTROL_CONFIG: /* Validated later, when the membership configuration is decoded. */
         return true;

@@ -20,8 +20,8 @@
  *   105   configuration      voters, learners and quorum rules; see
  *                            partition/state/config_history.h
  *   106   tier mark          the fields of struct tier_mark, in order (48)
- *   107   account            account (4) that pays for the memory of new producers
- *   108   producer expiry    account (4), milliseconds since 1970 (8); the account's producers
+ *   107   account            account (8) that pays for the memory of new producers
+ *   108   producer expiry    account (8), milliseconds since 1970 (8); the account's producers
  *                            that last wrote before that time are forgotten
  *
  * For forward compatibility, a control batch with an unknown type, version or length is ignored.
@@ -82,7 +82,7 @@ struct control_gap {
 
 /* Forgets the producers of `account` that last wrote before `limit_ms`. */
 struct control_expiry {
-    uint32_t account;
+    uint64_t account;
     int64_t limit_ms;
 };
 
@@ -98,7 +98,7 @@ struct control {
         struct control_rejection rejection;
         struct control_gap gap;
         struct tier_mark tier;
-        uint32_t account;
+        uint64_t account;
         struct control_expiry expiry;
         /* The encoded membership configuration; points into the batch or the caller's memory. */
         struct bytes config;

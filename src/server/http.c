@@ -78,7 +78,7 @@ struct exchange {
     struct list_node link;
     size_t held_bytes; /* Of bodies and decompressed batches. */
     uint64_t held_since_ns;
-    uint32_t account; /* Valid while `held_bytes` is not 0. */
+    uint64_t account; /* Valid while `held_bytes` is not 0. */
     bool is_admitted; /* The request counts against requests_max. */
 };
 
@@ -272,7 +272,8 @@ static enum grant memory_take(struct exchange *exchange, size_t bytes)
     enum grant grant = GRANT_OK;
     (void)pthread_mutex_lock(&http->lock);
     if (exchange->held_bytes == 0) {
-        exchange->account = budget_account_of(owner);
+        exchange->account =
+            exchange->request.user ? account_of_user(owner) : account_of_host(owner);
         exchange->held_since_ns = io_now_mono_ns(io);
     }
     /* Handlers also need memory for their calls to the cluster, without which none could finish. */

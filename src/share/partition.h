@@ -71,7 +71,7 @@ struct share_events {
 /* To initialize, set the first three fields, zero the rest, and call share_partition_load(). */
 struct share_partition {
     struct io *io;
-    uint32_t account; /* Is charged for the runs beyond SHARE_RUNS_FREE. */
+    uint64_t account; /* Is charged for the runs beyond SHARE_RUNS_FREE. */
     struct share_rules rules;
     struct share_events events;
     uint64_t sequence; /* Rises with each change that must be stored. */

@@ -20,7 +20,7 @@
 /* The memory of one replica. The owner sets the first three fields. */
 struct table_memory {
     struct io *io;
-    uint32_t account;
+    uint64_t account;
     uint64_t topic_bytes_max; /* The topic's own limit, or 0. */
 
     uint64_t key_bytes;   /* Charged as MEMORY_TABLES. Eviction cannot free them. */

@@ -24,9 +24,9 @@ enum {
     AT_CONNECTION_EPOCH = 72,
     AT_TIMEOUT = 76,
     AT_OWNER = 80,
-    AT_PARTITION_COUNT = 84,
-    AT_DROPPED_NUMBER = 88,
-    AT_PARTITIONS = 96,
+    AT_PARTITION_COUNT = 88,
+    AT_DROPPED_NUMBER = 92,
+    AT_PARTITIONS = 100,
 };
 
 enum {
@@ -68,7 +68,7 @@ static void encode_value(const struct txn *txn, uint8_t *data)
     put_le64(data + AT_CONNECTION, txn->connection.opened_ns);
     put_le32(data + AT_CONNECTION_EPOCH, (uint32_t)txn->connection.coordinator_epoch);
     put_le32(data + AT_TIMEOUT, (uint32_t)txn->timeout_ms);
-    put_le32(data + AT_OWNER, txn->owner);
+    put_le64(data + AT_OWNER, txn->owner);
     put_le32(data + AT_PARTITION_COUNT, txn->partition_count);
     if (partition_bytes > 0) {
         memcpy(data + AT_PARTITIONS, txn->partitions, partition_bytes);
@@ -102,7 +102,7 @@ static struct txn decode_value(struct bytes id, struct bytes value)
                         .connection = {(int32_t)get_le32(data + AT_CONNECTION_EPOCH),
                                        get_le64(data + AT_CONNECTION)},
                         .timeout_ms = (int32_t)get_le32(data + AT_TIMEOUT),
-                        .owner = get_le32(data + AT_OWNER),
+                        .owner = get_le64(data + AT_OWNER),
                         .partition_count = count,
                         .partitions = (const void *)(data + AT_PARTITIONS),
                         .client =

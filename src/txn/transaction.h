@@ -36,7 +36,7 @@ struct txn_connection {
 struct txn {
     struct bytes id;
     struct bytes client;
-    uint32_t owner;   /* The account (io/budget.h) of the latest producer. */
+    uint64_t owner;   /* The account (io/budget.h) of the latest producer. */
     uint8_t state;    /* An enum txn_state. */
     bool is_forced;   /* The latest transaction was aborted without a request from its producer. */
     int64_t producer; /* -1 if the id does not exist. */
@@ -75,7 +75,7 @@ enum txn_action {
 struct txn_request {
     enum txn_action action;
     struct wire_txn args; /* Untrusted. */
-    uint32_t owner;
+    uint64_t owner;
     struct txn_connection connection; /* Zero unless the producer itself has sent the request. */
     int64_t now_ms;
     int64_t wall_ms;

@@ -103,9 +103,9 @@ static struct io *io_of(int32_t node)
     return io_loop_io(broker_loop(cluster_sim_broker(world.cluster, node, 0)));
 }
 
-static uint32_t weak_account(void)
+static uint64_t weak_account(void)
 {
-    return budget_account_of(bytes_of_text(WEAK_USER));
+    return account_of_user(bytes_of_text(WEAK_USER));
 }
 
 static int64_t state_of_weak_user(int32_t node)
@@ -172,7 +172,7 @@ static bool has_uncharged_growth(const struct ledger *before,
 /* Pretend that the weak user has nearly all the state that it may have on @node. */
 static void add_state_ballast(int32_t node)
 {
-    uint32_t account = weak_account();
+    uint64_t account = weak_account();
     uint64_t available = budget_available(io_of(node), account, MEMORY_TABLES);
     int64_t bytes = MAX((int64_t)available - SPARE_STATE_BYTES, 0);
 

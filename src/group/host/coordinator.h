@@ -214,7 +214,7 @@ struct bytes group_shorten(struct bytes text, size_t bytes_max);
 void group_generate_member_id(struct group_op *op, struct prng *prng);
 
 /** Load the group @name, which then counts against @owner, if it has a membership record. */
-void group_load(struct groups *groups, struct bytes name, uint32_t owner);
+void group_load(struct groups *groups, struct bytes name, uint64_t owner);
 
 /** Queue the struct group_op @op on @hosted, whose coordinator passes it to @process. */
 void group_enqueue(struct hosted_partition *hosted, struct op *op, group_process_fn *process);

@@ -158,7 +158,7 @@ static bool refuse(struct groups *groups,
 
 struct group_commit groups_commit_of(const struct groups *groups, const struct group_op *op)
 {
-    uint32_t owner =
+    uint64_t owner =
         op->op.kind == OP_SHARE_STATE ? offsets_owner(groups->offsets, op->group) : op->op.account;
 
     return (struct group_commit){.group = op->group,
@@ -578,7 +578,7 @@ bool groups_delete(struct groups *groups, struct group_op *op)
 
 /* -- Members and commits -- */
 
-void group_load(struct groups *groups, struct bytes name, uint32_t owner)
+void group_load(struct groups *groups, struct bytes name, uint64_t owner)
 {
     struct bytes record;
     struct pyr_error error;

@@ -10,12 +10,12 @@
 /* At least as many as /debug/memory lists. */
 enum { NAMED_ACCOUNTS_MAX = 16 };
 
-static void find_account_name(struct broker_shard *broker, uint32_t account)
+static void find_account_name(struct broker_shard *broker, uint64_t account)
 {
     const struct access_table users = service_metadata(broker)->access;
     struct bytes name = bytes_of_text(ACCESS_ADMIN);
 
-    for (uint32_t index = 0; budget_account_of(name) != account; index++) {
+    for (uint32_t index = 0; account_of_user(name) != account; index++) {
         if (index == users.count) {
             return;
         }
@@ -56,7 +56,7 @@ void memory_holders_describe(struct broker_shard *broker, struct reported_shard 
 
     struct strbuf name = strbuf_of(shard->holder, sizeof shard->holder);
     if (holder.name[0] == '\0') {
-        strbuf_format(&name, "0x%08" PRIx32, holder.id);
+        strbuf_format(&name, "0x%016" PRIx64, holder.id);
     } else {
         strbuf_put_printable(&name, bytes_of_text(holder.name));
     }

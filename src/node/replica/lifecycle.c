@@ -163,13 +163,6 @@ static struct node_id other_node(void *ctx, uint64_t turn)
     return others[count > 0 ? turn % count : 0];
 }
 
-static bool needs_legacy_state(void *ctx)
-{
-    const struct hosted_partition *hosted = ctx;
-
-    return !service_has_feature(hosted->broker, FEATURE_LEVEL_ACCOUNTS);
-}
-
 static enum pyr_err open_start(struct broker_shard *broker,
                                const char *name,
                                const struct partition_options *options,
@@ -196,7 +189,6 @@ static enum pyr_err open_start(struct broker_shard *broker,
         .is_down = heartbeats_have_stopped,
         .can_catch_up = can_catch_up,
         .other_node = other_node,
-        .needs_legacy_state = needs_legacy_state,
     };
     struct hosted_partition *hosted =
         io_alloc(broker->io, sizeof *hosted, _Alignof(struct hosted_partition));

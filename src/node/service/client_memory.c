@@ -84,20 +84,20 @@ static void charge_connection(const struct connection_memory *memory, int64_t si
     budget_charge(memory->io, memory->account, MEMORY_REQUESTS, sign * request_bytes);
 }
 
-static void charge_owner(struct connection_memory *memory, struct bytes owner)
+static void charge_owner(struct connection_memory *memory, uint64_t account, struct bytes name)
 {
-    memory->account = budget_account_of(owner);
+    memory->account = account;
     charge_connection(memory, 1);
-    budget_name_account(memory->io, memory->account, owner);
+    budget_name_account(memory->io, memory->account, name);
 }
 
 void connection_memory_open(struct connection_memory *memory,
                             struct io *io,
-                            struct bytes owner,
+                            struct bytes host,
                             uint32_t idle_bytes)
 {
     *memory = (struct connection_memory){.io = io, .idle_bytes = idle_bytes};
-    charge_owner(memory, owner);
+    charge_owner(memory, account_of_host(host), host);
 }
 
 void connection_memory_close(struct connection_memory *memory)
@@ -111,7 +111,8 @@ void connection_memory_follow(struct connection_memory *memory, const struct ses
 {
     if (session_account(session) != memory->account) {
         charge_connection(memory, -1);
-        charge_owner(memory, session->user ? bytes_of_text(session->user) : session_host(session));
+        charge_owner(memory, session_account(session),
+                     session->user ? bytes_of_text(session->user) : session_host(session));
     }
 }
 

@@ -22,7 +22,7 @@
 
 struct connection_memory {
     struct io *io;
-    uint32_t account;
+    uint64_t account;
     uint32_t idle_bytes;    /* What the connection takes without any request. */
     uint64_t bytes;         /* What its requests and responses take now. */
     uint64_t charged_bytes; /* What the account is charged for them; at least `bytes`. */
@@ -61,10 +61,10 @@ size_t session_request_limit(struct io *io,
 
 /* -- Connections -- */
 
-/** Charge @idle_bytes for a new connection to the account of @owner, a user or a host. */
+/** Charge @idle_bytes for a new connection to the account of @host. */
 void connection_memory_open(struct connection_memory *memory,
                             struct io *io,
-                            struct bytes owner,
+                            struct bytes host,
                             uint32_t idle_bytes);
 
 /** Release the charge of a connection whose requests have all ended. */

@@ -37,7 +37,7 @@ struct fetch_memory {
  * then an array of the byte ranges to return, then any data that had to be copied. */
 struct fetch_result {
     struct op_mail mail; /* Carries the result back to its shard when it is released. */
-    uint32_t account;
+    uint64_t account;
     size_t bytes;
     /* The part of `bytes` that is charged to `account`. The front end charges a small result with
      * its connection, which takes no lock. */

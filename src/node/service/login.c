@@ -50,19 +50,19 @@ struct bytes session_host(const struct session *session)
     return (struct bytes){(const uint8_t *)session->address, count};
 }
 
-uint32_t session_account(const struct session *session)
+uint64_t session_account(const struct session *session)
 {
     return session->account;
 }
 
 void session_update_account(struct session *session)
 {
-    session->account =
-        budget_account_of(session->user ? bytes_of_text(session->user) : session_host(session));
+    session->account = session->user ? account_of_user(bytes_of_text(session->user))
+                                     : account_of_host(session_host(session));
 }
 
 /* Return the name of @account that the client of @op may see, or an empty one. */
-static struct bytes find_owner(const struct op *op, struct broker_shard *broker, uint32_t account)
+static struct bytes find_owner(const struct op *op, struct broker_shard *broker, uint64_t account)
 {
     const struct session *session = op->session;
     const struct access_table table = service_metadata(broker)->access;
@@ -74,24 +74,24 @@ static struct bytes find_owner(const struct op *op, struct broker_shard *broker,
         return (struct bytes){0};
     }
     for (uint32_t index = 0; index < table.count; index++) {
-        if (budget_account_of(table.entries[index].user) == account) {
+        if (account_of_user(table.entries[index].user) == account) {
             return table.entries[index].user;
         }
     }
     return (struct bytes){0};
 }
 
-struct bytes owner_names_find(struct owner_names *names, uint32_t account)
+struct bytes owner_names_find(struct owner_names *names, uint64_t account)
 {
     const struct session *session = names->op->session;
-    char hash[sizeof "0x12345678"];
+    char hash[sizeof "0x0123456789abcdef"];
 
     if (account == ACCOUNT_NODE || session->is_kafka || session->is_internal) {
         return (struct bytes){0};
     }
     if (account != names->account) {
         const struct bytes name = find_owner(names->op, names->broker, account);
-        (void)snprintf(hash, sizeof hash, "0x%08" PRIx32, account);
+        (void)snprintf(hash, sizeof hash, "0x%016" PRIx64, account);
         names->account = account;
         names->name = region_copy(&names->op->results, name.count > 0 ? name : bytes_of_text(hash));
     }

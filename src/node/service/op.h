@@ -197,14 +197,14 @@ bool op_name_author(struct op *op, struct bytes *ret_author);
 struct owner_names {
     struct op *op;
     struct broker_shard *broker;
-    uint32_t account; /* The latest lookup, because most rows repeat it. */
+    uint64_t account; /* The latest lookup, because most rows repeat it. */
     struct bytes name;
 };
 
 /** Return the name of @account (io/budget.h), stored with the results. Logs hold only its hash, so
  * this is "0x" and that hash, unless the account is the caller's or, if the caller may list users,
  * that of a user. It is empty for ACCOUNT_NODE, and for Kafka's clients, which cannot show it. */
-struct bytes owner_names_find(struct owner_names *names, uint32_t account);
+struct bytes owner_names_find(struct owner_names *names, uint64_t account);
 
 /** Return whether the ACLs allow @action now to @author, which op_name_author has made earlier. The
  * node uses this for work that it does on a user's behalf. An empty @author is unknown and may do

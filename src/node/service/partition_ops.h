@@ -28,7 +28,7 @@ struct txn_write {
     int64_t producer_id; /* For OP_PRODUCE, the service takes this and the epoch from the batch. */
     int16_t producer_epoch;
     bool adds_partition; /* The write itself adds the partition to the transaction (KIP-890). */
-    uint32_t account;    /* Private: that of the write's operation. */
+    uint64_t account;    /* Private: that of the write's operation. */
     int64_t number; /* Private: the transaction's number, or 0 if the coordinator was not asked. */
     /* Private: the producer's latest transaction whose marker a deleted topic missed, or 0. */
     int64_t dropped_number;

@@ -64,7 +64,7 @@ struct session {
 
     /* Private to the service. */
     struct list ops; /* The submitted operations that have not completed. */
-    uint32_t account;
+    uint64_t account;
     uint32_t long_poll_count;
     bool is_trusted;  /* The user is a superuser, or authentication is off. */
     bool is_internal; /* The operations come from other nodes, which have authorized them. */
@@ -103,7 +103,7 @@ struct op_mail {
 struct op {
     /* Arguments. */
     enum op_kind kind;
-    uint32_t account; /* Set by service_submit(): that of the session. Any shard may read it. */
+    uint64_t account; /* Set by service_submit(): that of the session. Any shard may read it. */
     void (*done)(struct op *op);
     void *ctx;         /* For the front end. */
     struct log_id log; /* The partition, if the operation addresses one. */
@@ -175,7 +175,7 @@ void session_init(struct session *session, struct broker_shard *broker, const ch
 
 /** Return the account (io/budget.h) that pays for what @session holds: that of its user or, without
  * a login, of its host. */
-uint32_t session_account(const struct session *session);
+uint64_t session_account(const struct session *session);
 
 /** Free the memory of @session, which has no pending operation. */
 void session_deinit(struct session *session);
@@ -218,7 +218,7 @@ bool service_is_overloaded(const struct broker_shard *broker);
 struct fetch_session_cache *service_fetch_sessions(struct broker_shard *broker);
 
 /* The size of the memory that service_op_create returns. */
-#define OP_BLOCK_BYTES 1488
+#define OP_BLOCK_BYTES 1520
 
 /** Return a zeroed block of OP_BLOCK_BYTES that starts with a struct op, or NULL if out of memory.
  * The block comes from a pool in @broker; callers may also allocate operations themselves. The

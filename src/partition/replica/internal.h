@@ -153,7 +153,7 @@ struct replica {
     uint64_t state_retry_ns;
     /* When the leader next looks for expired producers, by the log's clock. */
     int64_t producers_due_ms;
-    uint32_t refused_account; /* The last account whose new producer the budget has refused. */
+    uint64_t refused_account; /* The last account whose new producer the budget has refused. */
     uint64_t refused_until_ns;
     struct replica_install *install; /* Copying of segments from peers, or NULL if not running. */
     /* Corruption has made the configuration unreadable. The replica takes no part in consensus
@@ -466,16 +466,13 @@ MUST_CHECK enum pyr_err propose_new_control(struct replica *replica,
 
 /* -- producer_memory.c -- */
 
-/** Return whether version 0.2.0 may still have to load the producer state of @replica. */
-bool replica_needs_legacy_state(const struct replica *replica);
-
 /** Return whether the leader has memory for the producer state of the valid @batch. */
 bool replica_admit_batch(struct replica *replica, const struct batch_sequence *batch);
 
 /** Like replica_admit_batch(), for a marker of producer @id. A marker that ends an open transaction
  * is always admitted. @account names the owner of the transaction, and is changed if another
  * account has to pay. */
-bool replica_admit_marker(struct replica *replica, int64_t id, uint32_t *account);
+bool replica_admit_marker(struct replica *replica, int64_t id, uint64_t *account);
 
 /** If @replica leads, append the expiry records that are due. @replica may be NULL. */
 void replica_expire_producers(struct replica *replica);

@@ -18,15 +18,9 @@
 
 /* -- Admission -- */
 
-bool replica_needs_legacy_state(const struct replica *replica)
-{
-    return replica->options.needs_legacy_state &&
-           replica->options.needs_legacy_state(replica->options.ctx);
-}
-
 enum pyr_err replica_set_producer_account(struct replica *replica,
                                           int64_t id,
-                                          uint32_t account,
+                                          uint64_t account,
                                           struct pyr_error *reterr)
 {
     const struct producers *producers = &replica->state.producers;
@@ -45,7 +39,7 @@ enum pyr_err replica_set_producer_account(struct replica *replica,
 
 /* After a refusal, the producer's second batch may still be in flight. If that one were admitted,
  * the retry of the first would look like an old duplicate, and its records would be lost. */
-static bool admit_new_producer(struct replica *replica, uint32_t account, int32_t sequence)
+static bool admit_new_producer(struct replica *replica, uint64_t account, int32_t sequence)
 {
     uint64_t now_ns = replica_now_ns(replica);
 
@@ -64,13 +58,8 @@ bool replica_admit_batch(struct replica *replica, const struct batch_sequence *b
     struct io *io = replica->state.io;
     uint32_t index = producer_table_find(&producers->table, batch->id);
     const struct producer_row row = producer_table_row(&producers->table, index);
-    uint32_t account = producer_lacks_account(&row) ? producers->header.account : row.account;
+    uint64_t account = producer_lacks_account(&row) ? producers->header.account : row.account;
 
-    if (batch->is_transactional && !row.txn.is_open &&
-        producers->header.txns.open_count >= LEGACY_TRANSACTIONS_MAX &&
-        replica_needs_legacy_state(replica)) {
-        return false;
-    }
     if (index == 0) {
         return admit_new_producer(replica, account, batch->sequence_first);
     }
@@ -85,32 +74,32 @@ bool replica_admit_batch(struct replica *replica, const struct batch_sequence *b
 /* Return whether the shared account can take another producer that its owner cannot pay for. */
 static bool admit_to_shared_account(struct io *io)
 {
-    return budget_admits_margin(io, PRODUCER_ACCOUNT_UNKNOWN, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX);
+    return budget_admits_margin(io, ACCOUNT_PRODUCERS, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX);
 }
 
 /* The log must remember even a producer that wrote nothing here, to reject its late batches (PRD-7)
  * and repeated markers (PRD-8). A full account must still be able to end such a transaction. */
-bool replica_admit_marker(struct replica *replica, int64_t id, uint32_t *account)
+bool replica_admit_marker(struct replica *replica, int64_t id, uint64_t *account)
 {
     struct io *io = replica->state.io;
 
     if (*account == ACCOUNT_NODE) {
-        *account = PRODUCER_ACCOUNT_UNKNOWN;
+        *account = ACCOUNT_PRODUCERS;
     }
     if (producer_table_find(&replica->state.producers.table, id) != 0 ||
         budget_admits(io, *account, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX)) {
         return true;
     }
-    *account = PRODUCER_ACCOUNT_UNKNOWN;
+    *account = ACCOUNT_PRODUCERS;
     return admit_to_shared_account(io);
 }
 
 /* -- Expiry -- */
 
-static bool is_short_of_memory(struct io *io, uint32_t account)
+static bool is_short_of_memory(struct io *io, uint64_t account)
 {
     return budget_available(io, account, MEMORY_PRODUCERS) < budget_margin_bytes(io) ||
-           (account == PRODUCER_ACCOUNT_UNKNOWN && !admit_to_shared_account(io));
+           (account == ACCOUNT_PRODUCERS && !admit_to_shared_account(io));
 }
 
 /* Return the time below which the producers of the account of @oldest expire at @now_ms, or 0 if

@@ -115,8 +115,6 @@ struct replica_options {
     /** Optional. Return another node that probably has a replica of this log, or node 0. Successive
      * values of @turn go through all such nodes. Used to repair an unreadable configuration. */
     struct node_id (*other_node)(void *ctx, uint64_t turn);
-    /** Optional. Return whether version 0.2.0 may still have to load the log's producer state. */
-    bool (*needs_legacy_state)(void *ctx);
 };
 
 /* Counters since the replica was opened. */
@@ -389,7 +387,7 @@ struct replica_response {
  * PRODUCER_NO_ID. */
 MUST_CHECK enum pyr_err replica_set_producer_account(struct replica *replica,
                                                      int64_t id,
-                                                     uint32_t account,
+                                                     uint64_t account,
                                                      struct pyr_error *reterr);
 
 /**

@@ -341,8 +341,7 @@ static bool has_reached_snapshot(const struct replica *replica)
 
 uint8_t *replica_snapshot_encode(const struct replica *replica, bool is_for_peer, size_t *ret_count)
 {
-    const struct snapshot_options options = {.is_legacy = replica_needs_legacy_state(replica),
-                                             .is_for_peer = is_for_peer};
+    const struct snapshot_options options = {.is_for_peer = is_for_peer};
 
     return partition_state_encode(&replica->state, &replica->partition->id,
                                   &replica->consensus.epochs, options, ret_count);

@@ -44,6 +44,6 @@ struct open_transactions replica_open_transactions(const struct replica *replica
  */
 MUST_CHECK enum pyr_err replica_append_marker(struct replica *replica,
                                               const struct marker *marker,
-                                              uint32_t account,
+                                              uint64_t account,
                                               struct replica_response *ret_response,
                                               struct pyr_error *reterr);

@@ -278,12 +278,12 @@ static enum pyr_err append_marker(struct replica *replica,
 
 enum pyr_err replica_append_marker(struct replica *replica,
                                    const struct marker *marker,
-                                   uint32_t account,
+                                   uint64_t account,
                                    struct replica_response *ret_response,
                                    struct pyr_error *reterr)
 {
     struct bytes_mut space;
-    uint32_t payer = account;
+    uint64_t payer = account;
 
     TRY(check_can_validate(replica, reterr));
     if (!replica_admit_marker(replica, marker->producer_id, &payer)) {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A queue is a circular list through a head cell, which has a negative id. The head of an account's
- * queue exists while that queue has producers, and is found by hashing like a producer. Cell 0 is
+ * queue exists while that queue has producers, and is found by hashing its account. Cell 0 is
  * the head of the open transactions, and also of a second list that links the heads of all
  * accounts. It is in no hash chain, so index 0 can end a chain.
  *
@@ -20,6 +20,9 @@ enum {
     DETAIL_OVERHEAD_BYTES = 32,
 };
 
+/* The highest offset of a batch that needs no detail. */
+#define CELL_OFFSET_MAX ((INT64_C(1) << 48) - 1)
+
 enum cell_list { LIST_QUEUE, LIST_ACCOUNTS };
 
 struct cell_links {
@@ -31,26 +34,32 @@ struct cell_links {
 struct producer_detail {
     int64_t offset_end;
     struct producer_txn txn;
+    int16_t epoch;
     uint8_t count;
     uint8_t next_slot;
     uint8_t slot_count;
     struct producer_entry entries[];
 };
 
+/* The only batch of a producer without a detail. Its epoch and first sequence number are 0. */
+struct only_batch {
+    uint32_t offset_low;     /* The lower 32 bits of its offset. */
+    uint32_t internal_count; /* How far its record offset is below its offset. */
+};
+
 struct producer_cell {
     int64_t id;
+    uint64_t account;
 
     union {
-        int64_t offset_first;           /* Of the only batch, which starts at sequence number 0. */
+        struct only_batch batch;
         struct producer_detail *detail; /* If `record_count` is 0. */
         struct cell_links accounts;     /* In the head of a queue. */
     } as;
 
-    uint32_t internal_count; /* How far the record offset of the only batch is below its offset. */
+    uint16_t offset_high; /* The upper bits of the offset of the only batch. */
     uint16_t record_count;
-    int16_t epoch;
     uint32_t stamp_s;
-    uint32_t account;
     struct cell_links queue;
     uint32_t chain;  /* The next cell in the same hash bucket. */
     uint32_t bucket; /* The first cell of the bucket with this index. It stays if the cell moves. */
@@ -63,9 +72,9 @@ static struct producer_cell *cell_at(const struct producer_table *table, uint32_
     return &table->pages[index / PAGE_CELLS][index % PAGE_CELLS];
 }
 
-static int64_t head_id_of(uint32_t account)
+static int64_t only_batch_offset(const struct producer_cell *cell)
 {
-    return INT64_MIN + account;
+    return (int64_t)((uint64_t)cell->offset_high << 32 | cell->as.batch.offset_low);
 }
 
 static bool is_head(const struct producer_cell *cell)
@@ -81,7 +90,7 @@ static struct producer_detail *detail_of(const struct producer_cell *cell)
 /* -- Charges -- */
 
 struct cell_charge {
-    uint32_t account;
+    uint64_t account;
     enum memory_use use;
     int64_t bytes;
 };
@@ -129,29 +138,49 @@ static uint32_t parent_bucket(uint32_t index)
     return index - (UINT32_C(1) << (31 - __builtin_clz(index)));
 }
 
-static uint32_t *bucket_of(const struct producer_table *table, int64_t id)
+static uint64_t cell_key(const struct producer_cell *cell)
 {
-    uint64_t hash = ((uint64_t)id ^ table->seed) * UINT64_C(0x9e3779b97f4a7c15);
+    return is_head(cell) ? cell->account : (uint64_t)cell->id;
+}
+
+static uint32_t *bucket_of(const struct producer_table *table, uint64_t key)
+{
+    uint64_t hash = (key ^ table->seed) * UINT64_C(0x9e3779b97f4a7c15);
     hash = (hash ^ (hash >> 32)) * UINT64_C(0xd6e8feb86659fd93);
     uint32_t index = (uint32_t)(hash >> 32) & (UINT32_MAX >> __builtin_clz(table->cell_count));
 
     return &cell_at(table, index < table->cell_count ? index : parent_bucket(index))->bucket;
 }
 
-uint32_t producer_table_find(const struct producer_table *table, int64_t id)
+/* Return the index of the head or of the producer that has @key, or 0. */
+static uint32_t find_cell(const struct producer_table *table, uint64_t key, bool wants_head)
 {
-    uint32_t index = table->cell_count > 0 ? *bucket_of(table, id) : 0;
+    uint32_t index = table->cell_count > 0 ? *bucket_of(table, key) : 0;
 
-    while (index != 0 && cell_at(table, index)->id != id) {
-        index = cell_at(table, index)->chain;
+    while (index != 0) {
+        const struct producer_cell *cell = cell_at(table, index);
+        if (is_head(cell) == wants_head && cell_key(cell) == key) {
+            break;
+        }
+        index = cell->chain;
     }
     return index;
+}
+
+static uint32_t find_head(const struct producer_table *table, uint64_t account)
+{
+    return find_cell(table, account, true);
+}
+
+uint32_t producer_table_find(const struct producer_table *table, int64_t id)
+{
+    return find_cell(table, (uint64_t)id, false);
 }
 
 static void chain_cell(struct producer_table *table, uint32_t index)
 {
     struct producer_cell *cell = cell_at(table, index);
-    uint32_t *bucket = bucket_of(table, cell->id);
+    uint32_t *bucket = bucket_of(table, cell_key(cell));
 
     cell->chain = *bucket;
     *bucket = index;
@@ -159,7 +188,7 @@ static void chain_cell(struct producer_table *table, uint32_t index)
 
 static void unchain_cell(struct producer_table *table, uint32_t index)
 {
-    uint32_t *link = bucket_of(table, cell_at(table, index)->id);
+    uint32_t *link = bucket_of(table, cell_key(cell_at(table, index)));
 
     while (*link != index) {
         ASSERT(*link != 0);
@@ -255,7 +284,7 @@ static bool add_page(struct producer_table *table)
 }
 
 /* Add a cell that is in no list and is not charged yet. Return 0 if out of memory. */
-static uint32_t add_cell(struct producer_table *table, int64_t id, uint32_t account)
+static uint32_t add_cell(struct producer_table *table, int64_t id, uint64_t account)
 {
     uint32_t index = table->cell_count;
 
@@ -325,9 +354,9 @@ static bool ensure_head(struct producer_table *table,
         cell_at(table, 0)->id = PRODUCER_NO_ID;
         table->cell_count = 1;
     }
-    uint32_t head = row->txn.is_open ? 0 : producer_table_find(table, head_id_of(row->account));
+    uint32_t head = row->txn.is_open ? 0 : find_head(table, row->account);
     if (head == 0 && !row->txn.is_open) {
-        head = add_cell(table, head_id_of(row->account), row->account);
+        head = add_cell(table, PRODUCER_NO_ID, row->account);
         if (head == 0) {
             return false;
         }
@@ -339,9 +368,9 @@ static bool ensure_head(struct producer_table *table,
 }
 
 /* Drop the head of the queue of @account if that queue is empty. */
-static void drop_empty_head(struct producer_table *table, uint32_t account)
+static void drop_empty_head(struct producer_table *table, uint64_t account)
 {
-    uint32_t head = producer_table_find(table, head_id_of(account));
+    uint32_t head = find_head(table, account);
 
     if (head != 0 && cell_at(table, head)->queue.newer == head) {
         (void)unlink_cell(table, LIST_ACCOUNTS, head);
@@ -369,9 +398,9 @@ uint32_t producer_table_oldest_open(const struct producer_table *table)
     return table->cell_count > 0 ? producer_table_newer(table, 0) : 0;
 }
 
-uint32_t producer_table_oldest(const struct producer_table *table, uint32_t account)
+uint32_t producer_table_oldest(const struct producer_table *table, uint64_t account)
 {
-    uint32_t head = producer_table_find(table, head_id_of(account));
+    uint32_t head = find_head(table, account);
 
     return head != 0 ? producer_table_newer(table, head) : 0;
 }
@@ -395,7 +424,7 @@ static int64_t sort_key(const struct producer_cell *cell)
     const struct producer_detail *detail = detail_of(cell);
 
     if (!detail) {
-        return cell->as.offset_first;
+        return only_batch_offset(cell);
     }
     return detail->txn.is_open ? detail->txn.first.raw : detail->offset_end - 1;
 }
@@ -464,17 +493,17 @@ struct producer_row producer_table_row(const struct producer_table *table, uint3
     struct producer_row row = {.id = cell->id,
                                .stamp_s = cell->stamp_s,
                                .account = cell->account,
-                               .epoch = cell->epoch,
                                .count = 1,
                                .next_slot = 1};
 
     if (detail) {
         row.offset_end = detail->offset_end;
         row.txn = detail->txn;
+        row.epoch = detail->epoch;
         row.count = detail->count;
         row.next_slot = detail->next_slot;
     } else {
-        row.offset_end = cell->as.offset_first + cell->record_count;
+        row.offset_end = only_batch_offset(cell) + cell->record_count;
     }
     return row;
 }
@@ -499,9 +528,10 @@ static struct producer_entry entry_of(const struct producer_cell *cell, uint8_t 
     if (cell->record_count == 0) {
         return cell->as.detail->entries[slot];
     }
-    return (struct producer_entry){.offset_first = cell->as.offset_first,
-                                   .offset_end = cell->as.offset_first + cell->record_count,
-                                   .record_offset = {cell->as.offset_first - cell->internal_count},
+    int64_t offset = only_batch_offset(cell);
+    return (struct producer_entry){.offset_first = offset,
+                                   .offset_end = offset + cell->record_count,
+                                   .record_offset = {offset - cell->as.batch.internal_count},
                                    .sequence_count = cell->record_count};
 }
 
@@ -516,6 +546,7 @@ struct producer_entry producer_table_entry(const struct producer_table *table,
 static bool fits_cell(const struct producer_row *row, const struct producer_entry *entry)
 {
     return entry && row->count == 1 && row->next_slot == 1 && !row->txn.is_used &&
+           row->epoch == 0 && entry->offset_first <= CELL_OFFSET_MAX &&
            row->offset_end == entry->offset_end && entry->refusal == 0 &&
            entry->sequence_first == 0 && entry->sequence_count <= UINT16_MAX &&
            entry->offset_end - entry->offset_first == entry->sequence_count &&
@@ -560,8 +591,10 @@ static bool store_row(struct io *io,
                       uint8_t slot)
 {
     if (!detail_of(cell) && fits_cell(row, entry)) {
-        cell->as.offset_first = entry->offset_first;
-        cell->internal_count = (uint32_t)(entry->offset_first - entry->record_offset.value);
+        cell->offset_high = (uint16_t)(entry->offset_first >> 32);
+        cell->as.batch.offset_low = (uint32_t)entry->offset_first;
+        cell->as.batch.internal_count =
+            (uint32_t)(entry->offset_first - entry->record_offset.value);
         cell->record_count = (uint16_t)entry->sequence_count;
     } else {
         struct producer_detail *detail =
@@ -571,13 +604,13 @@ static bool store_row(struct io *io,
         }
         detail->offset_end = row->offset_end;
         detail->txn = row->txn;
+        detail->epoch = row->epoch;
         detail->count = row->count;
         detail->next_slot = row->next_slot;
         if (entry) {
             detail->entries[slot] = *entry;
         }
     }
-    cell->epoch = row->epoch;
     cell->stamp_s = row->stamp_s;
     cell->account = row->account;
     return true;
@@ -587,7 +620,7 @@ static bool store_row(struct io *io,
  * the queue of @head. */
 static void move_in_queues(struct producer_table *table,
                            uint32_t index,
-                           uint32_t old_account,
+                           uint64_t old_account,
                            uint32_t head,
                            int64_t older_id)
 {
@@ -638,7 +671,7 @@ bool producer_table_put(struct producer_table *table,
 
 void producer_table_remove(struct producer_table *table, uint32_t index)
 {
-    uint32_t account = cell_at(table, index)->account;
+    uint64_t account = cell_at(table, index)->account;
     ASSERT(!is_head(cell_at(table, index)));
 
     (void)unlink_cell(table, LIST_QUEUE, index);

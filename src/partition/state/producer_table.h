@@ -19,15 +19,12 @@
  */
 #pragma once
 
+#include "io/account.h"
 #include "io/io.h"
 #include "partition/partition_limits.h"
 #include "record/marker.h"
 
 enum { PRODUCER_NO_ID = -1 };
-
-/* The account that pays for producers whose user the log does not know. Unlike ACCOUNT_NODE, it has
- * only a share of the budget. */
-#define PRODUCER_ACCOUNT_UNKNOWN 1U
 
 /* A remembered batch. */
 struct producer_entry {
@@ -54,9 +51,9 @@ struct producer_row {
     int64_t id; /* PRODUCER_NO_ID if there is no such producer. The other fields are then 0. */
     int64_t offset_end; /* End offset of its last batch or marker. */
     struct producer_txn txn;
+    uint64_t account;
     uint32_t stamp_s; /* The log's clock at that offset, in seconds since 1970. */
-    uint32_t account;
-    int16_t epoch; /* Producer epoch of its last batch or marker. */
+    int16_t epoch;    /* Producer epoch of its last batch or marker. */
     /* Number of remembered batches, all from the producer's latest epoch. It is 0 if a marker
      * started that epoch. */
     uint8_t count;
@@ -108,7 +105,7 @@ static inline uint8_t producer_slot(const struct producer_row *row, int position
 uint32_t producer_table_oldest_open(const struct producer_table *table);
 
 /** Return the first producer in the queue of @account, or 0. */
-uint32_t producer_table_oldest(const struct producer_table *table, uint32_t account);
+uint32_t producer_table_oldest(const struct producer_table *table, uint64_t account);
 
 /** Return the producer that follows the one at @index in its queue, or 0. */
 uint32_t producer_table_newer(const struct producer_table *table, uint32_t index);

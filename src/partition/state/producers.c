@@ -54,7 +54,7 @@ void producers_reset(struct producers *producers, int64_t offset_start)
     producers->header = (struct producers_header){.offset_end = offset_start,
                                                   .evicted.id = PRODUCER_NO_ID,
                                                   .clock.stamp_ms = -1,
-                                                  .account = PRODUCER_ACCOUNT_UNKNOWN};
+                                                  .account = ACCOUNT_PRODUCERS};
 }
 
 void producers_init(struct producers *producers, struct io *io, uint64_t seed, int64_t offset_start)
@@ -422,7 +422,7 @@ void producers_apply_clock(struct producers *producers, int64_t stamp_ms, int64_
     }
 }
 
-void producers_apply_account(struct producers *producers, uint32_t account, int64_t offset_end)
+void producers_apply_account(struct producers *producers, uint64_t account, int64_t offset_end)
 {
     (void)begin_batch(producers, offset_end);
     producers->header.account = account;
@@ -440,7 +440,7 @@ void producers_note_forgotten(struct producers_header *header, const struct prod
 }
 
 /* Open transactions are not in the queue of their account (PRD-9). */
-static void expire_account(struct producers *producers, uint32_t account, int64_t limit_ms)
+static void expire_account(struct producers *producers, uint64_t account, int64_t limit_ms)
 {
     struct producer_table *table = &producers->table;
 
@@ -457,14 +457,14 @@ static void expire_account(struct producers *producers, uint32_t account, int64_
 }
 
 void producers_apply_expiry(struct producers *producers,
-                            uint32_t account,
+                            uint64_t account,
                             int64_t limit_ms,
                             int64_t offset_end)
 {
     (void)begin_batch(producers, offset_end);
     producers->expiry_end = offset_end;
     expire_account(producers, account, limit_ms);
-    expire_account(producers, PRODUCER_ACCOUNT_UNKNOWN, limit_ms);
+    expire_account(producers, ACCOUNT_PRODUCERS, limit_ms);
 }
 
 void producers_commit(struct producers *producers, int64_t offset_end)

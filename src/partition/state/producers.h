@@ -122,7 +122,7 @@ struct producers_header {
     struct producer_txns txns;
     struct producer_evicted evicted;
     struct producer_clock clock;
-    uint32_t account; /* The account that pays for new producers. */
+    uint64_t account; /* The account that pays for new producers. */
 };
 
 /* The producer state before one batch, kept to undo that batch if the log is truncated. */
@@ -164,7 +164,7 @@ static inline int64_t producer_stamp_ms(const struct producer_row *row)
 /** Return whether the next batch of the producer of @row assigns it to the log's account. */
 static inline bool producer_lacks_account(const struct producer_row *row)
 {
-    return row->id == PRODUCER_NO_ID || row->account == PRODUCER_ACCOUNT_UNKNOWN;
+    return row->id == PRODUCER_NO_ID || row->account == ACCOUNT_PRODUCERS;
 }
 
 /** Move the undo records, which roll back producer state when the log is truncated, to the array
@@ -249,13 +249,13 @@ const struct producer_txns *producers_committed_txns(const struct producers *pro
 void producers_apply_clock(struct producers *producers, int64_t stamp_ms, int64_t offset_end);
 
 /** Apply a control batch that ends at @offset_end and makes @account pay for new producers. */
-void producers_apply_account(struct producers *producers, uint32_t account, int64_t offset_end);
+void producers_apply_account(struct producers *producers, uint64_t account, int64_t offset_end);
 
 /** Apply an expiry record that ends at @offset_end: forget the producers of @account that last
  * wrote before @limit_ms. Replicas may differ in whether they know a producer's account, so this
- * also covers PRODUCER_ACCOUNT_UNKNOWN. */
+ * also covers ACCOUNT_PRODUCERS. */
 void producers_apply_expiry(struct producers *producers,
-                            uint32_t account,
+                            uint64_t account,
                             int64_t limit_ms,
                             int64_t offset_end);
 
@@ -272,13 +272,11 @@ MUST_CHECK bool producers_truncate(struct producers *producers, int64_t offset_e
 
 /* -- Encoding for snapshots; see docs/reference/formats/snapshot.md -- */
 
-enum { PRODUCERS_HEADER_BYTES = 56 }; /* The part that all versions have. */
+enum { PRODUCERS_HEADER_BYTES = 68 };
 
 /* What to encode. Producers that do not fit are evicted from the encoding, oldest first. */
 struct producers_plan {
     int64_t offset; /* Encode the state as it was at this offset. */
-    /* Use the format of version 0.2.0, which has no accounts and LEGACY_PRODUCERS_MAX producers. */
-    bool is_legacy;
     size_t bytes_max;
 
     /* Set by producers_plan_encoding(). */

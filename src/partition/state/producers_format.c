@@ -10,13 +10,7 @@
 #include "partition/state/producers_internal.h"
 
 enum {
-    PRODUCERS_VERSION_PLAIN = 1,
-    PRODUCERS_VERSION_TXNS = 2,
-    PRODUCERS_VERSION_COMPACT = 3,
-
-    LEGACY_ROW_BYTES = 24,
-    LEGACY_ENTRY_BYTES = 40,
-    LEGACY_TXN_BYTES = 48,
+    PRODUCERS_VERSION = 4,
     GROUP_FIELDS = 6,
     REFUSAL_MAX = 2,
 };
@@ -29,7 +23,7 @@ struct producer_history {
     struct producer_entry entries[PRODUCER_BATCHES_REMEMBERED];
 };
 
-/* The compact version stores a producer as groups of numbers. Each number is a varint that holds
+/* A producer is stored as groups of numbers. Each number is a varint that holds
  * the difference from the same field in the previous group of its kind. */
 struct field_group {
     uint64_t fields[GROUP_FIELDS];
@@ -93,7 +87,7 @@ static void write_group(struct row_writer *writer,
     *previous = group;
 }
 
-static void write_compact_row(struct row_writer *writer, const struct producer_history *history)
+static void write_producer_row(struct row_writer *writer, const struct producer_history *history)
 {
     const struct producer_row *row = &history->row;
 
@@ -104,49 +98,6 @@ static void write_compact_row(struct row_writer *writer, const struct producer_h
     }
     if (row->txn.is_used) {
         write_group(writer, &writer->previous.txn, group_of_txn(row));
-    }
-}
-
-static size_t legacy_row_bytes(const struct producers_header *header, size_t entry_count)
-{
-    return LEGACY_ROW_BYTES + (entry_count * LEGACY_ENTRY_BYTES) +
-           (header->txns.is_used ? LEGACY_TXN_BYTES : 0);
-}
-
-static void write_legacy_row(struct row_writer *writer, const struct producer_history *history)
-{
-    const struct producer_row *row = &history->row;
-    size_t position_bytes = writer->bytes;
-
-    writer->bytes += legacy_row_bytes(&writer->header, row->count);
-    if (!writer->data) {
-        return;
-    }
-    uint8_t *to = writer->data + position_bytes;
-    memset(to, 0, LEGACY_ROW_BYTES);
-    put_le64(to, (uint64_t)row->id);
-    put_le64(to + 8, (uint64_t)MIN(producer_stamp_ms(row), writer->header.clock.stamp_ms));
-    put_le16(to + 16, (uint16_t)row->epoch);
-    put_le16(to + 18, row->count);
-    to += LEGACY_ROW_BYTES;
-    for (int position = 0; position < row->count; position++) {
-        const struct producer_entry *entry = &history->entries[producer_slot(row, position)];
-        put_le64(to, (uint64_t)entry->offset_first);
-        put_le64(to + 8, (uint64_t)entry->offset_end);
-        put_le32(to + 16, (uint32_t)entry->sequence_first);
-        put_le32(to + 20, (uint32_t)entry->sequence_count);
-        put_le64(to + 24, entry->refusal);
-        put_le64(to + 32, (uint64_t)entry->record_offset.value);
-        to += LEGACY_ENTRY_BYTES;
-    }
-    if (writer->header.txns.is_used) {
-        put_le64(to, (uint64_t)row->offset_end);
-        put_le64(to + 8, (uint64_t)row->txn.first.raw);
-        put_le64(to + 16, (uint64_t)row->txn.first.record.value);
-        put_le64(to + 24, (uint64_t)row->txn.start_ms);
-        put_le64(to + 32, (uint64_t)row->txn.number);
-        put_le32(to + 40, (uint32_t)row->txn.coordinator_epoch);
-        put_le32(to + 44, stored_txn_of(&row->txn));
     }
 }
 
@@ -201,7 +152,7 @@ static struct row_writer write_rows(const struct producers *producers,
                                     uint8_t *data)
 {
     struct producer_history history;
-    struct row_writer writer = {.bytes = PRODUCERS_HEADER_BYTES + (plan->is_legacy ? 0 : 8),
+    struct row_writer writer = {.bytes = PRODUCERS_HEADER_BYTES,
                                 .header = header_at(producers, plan->offset)};
 
     writer.data = data;
@@ -213,11 +164,7 @@ static struct row_writer write_rows(const struct producers *producers,
             producers_note_forgotten(&writer.header, &history.row);
             continue;
         }
-        if (plan->is_legacy) {
-            write_legacy_row(&writer, &history);
-        } else {
-            write_compact_row(&writer, &history);
-        }
+        write_producer_row(&writer, &history);
         writer.row_count++;
     }
     return writer;
@@ -225,7 +172,6 @@ static struct row_writer write_rows(const struct producers *producers,
 
 bool producers_plan_encoding(const struct producers *producers, struct producers_plan *plan)
 {
-    uint32_t count_max = plan->is_legacy ? LEGACY_PRODUCERS_MAX : UINT32_MAX;
     int64_t too_low = -1;
     int64_t enough = plan->offset + 1;
 
@@ -237,15 +183,14 @@ bool producers_plan_encoding(const struct producers *producers, struct producers
     plan->omitted_end = 0;
     do {
         const struct row_writer counted = write_rows(producers, plan, NULL);
-        bool fits = counted.bytes <= plan->bytes_max && counted.row_count <= count_max;
+        bool fits = counted.bytes <= plan->bytes_max;
         if (fits) {
             enough = plan->omitted_end;
             plan->bytes = counted.bytes;
         } else {
             too_low = plan->omitted_end;
         }
-        if (fits &&
-            (counted.bytes > plan->bytes_max / 8 * 7 || counted.row_count > count_max / 8 * 7)) {
+        if (fits && counted.bytes > plan->bytes_max / 8 * 7) {
             break;
         }
         plan->omitted_end = too_low + ((enough - too_low) / 2);
@@ -262,7 +207,7 @@ void producers_encode(const struct producers *producers,
     const struct producers_header *header = &writer.header;
     ASSERT(writer.bytes == plan->bytes);
 
-    put_le32(data, header->txns.is_used ? PRODUCERS_VERSION_TXNS : PRODUCERS_VERSION_PLAIN);
+    put_le32(data, PRODUCERS_VERSION);
     put_le32(data + 4, writer.row_count);
     put_le64(data + 8, (uint64_t)header->offset_end);
     put_le64(data + 16, (uint64_t)header->clock.stamp_ms);
@@ -270,11 +215,8 @@ void producers_encode(const struct producers *producers,
     put_le64(data + 32, (uint64_t)header->evicted.id);
     put_le64(data + 40, (uint64_t)header->evicted.offset_end);
     put_le64(data + 48, (uint64_t)header->txns.forgotten_id);
-    if (!plan->is_legacy) {
-        put_le32(data, PRODUCERS_VERSION_COMPACT);
-        put_le32(data + 56, header->account);
-        put_le32(data + 60, header->txns.is_used);
-    }
+    put_le64(data + 56, header->account);
+    put_le32(data + 64, header->txns.is_used);
 }
 
 /* -- Decoding -- */
@@ -306,14 +248,14 @@ static void check_group(struct row_reader *reader,
     reader->is_corrupt |= memcmp(fields, decoded.fields, sizeof decoded.fields) != 0;
 }
 
-static void read_compact_row(struct row_reader *reader, struct producer_history *ret_history)
+static void read_producer_row(struct row_reader *reader, struct producer_history *ret_history)
 {
     struct producer_row *row = &ret_history->row;
     const uint64_t *fields = read_group(reader, &reader->previous.row);
 
     *row = (struct producer_row){.id = (int64_t)fields[0],
                                  .stamp_s = (uint32_t)fields[1],
-                                 .account = (uint32_t)fields[2],
+                                 .account = fields[2],
                                  .epoch = (int16_t)fields[3],
                                  .count = (uint8_t)MIN(fields[4], PRODUCER_BATCHES_REMEMBERED),
                                  .txn.is_used = fields[5] != STORED_TXN_NONE,
@@ -339,50 +281,6 @@ static void read_compact_row(struct row_reader *reader, struct producer_history 
         row->txn.number = (int64_t)fields[4];
         row->txn.coordinator_epoch = (int32_t)fields[5];
         check_group(reader, fields, group_of_txn(row));
-    }
-}
-
-static void read_legacy_row(struct row_reader *reader,
-                            const struct producers_header *header,
-                            struct producer_history *ret_history)
-{
-    struct producer_row *row = &ret_history->row;
-    const uint8_t *from = reader->rest.data;
-    size_t count = reader->rest.count >= LEGACY_ROW_BYTES ? get_le32(from + 18) : SIZE_MAX;
-
-    if (count > PRODUCER_BATCHES_REMEMBERED ||
-        legacy_row_bytes(header, count) > reader->rest.count) {
-        reader->is_corrupt = true;
-        return;
-    }
-    reader->rest = bytes_after(reader->rest, legacy_row_bytes(header, count));
-    *row = (struct producer_row){.id = (int64_t)get_le64(from),
-                                 .stamp_s = producer_stamp_of((int64_t)get_le64(from + 8)),
-                                 .account = PRODUCER_ACCOUNT_UNKNOWN,
-                                 .epoch = (int16_t)get_le16(from + 16),
-                                 .count = (uint8_t)count};
-    from += LEGACY_ROW_BYTES;
-    for (size_t slot = 0; slot < count; slot++, from += LEGACY_ENTRY_BYTES) {
-        ret_history->entries[slot] =
-            (struct producer_entry){.offset_first = (int64_t)get_le64(from),
-                                    .offset_end = (int64_t)get_le64(from + 8),
-                                    .sequence_first = (int32_t)get_le32(from + 16),
-                                    .sequence_count = (int32_t)get_le32(from + 20),
-                                    .refusal = from[24],
-                                    .record_offset = {(int64_t)get_le64(from + 32)}};
-        row->offset_end = ret_history->entries[slot].offset_end;
-    }
-    uint32_t txn = header->txns.is_used ? get_le32(from + 44) : STORED_TXN_NONE;
-    reader->is_corrupt |= txn > STORED_TXN_OPEN;
-    if (txn != STORED_TXN_NONE) {
-        row->offset_end = (int64_t)get_le64(from);
-        row->txn = (struct producer_txn){
-            .first = {(int64_t)get_le64(from + 8), {(int64_t)get_le64(from + 16)}},
-            .start_ms = (int64_t)get_le64(from + 24),
-            .number = (int64_t)get_le64(from + 32),
-            .coordinator_epoch = (int32_t)get_le32(from + 40),
-            .is_used = true,
-            .is_open = txn == STORED_TXN_OPEN};
     }
 }
 
@@ -444,20 +342,18 @@ static enum pyr_err read_header(struct row_reader *reader, struct producers_head
 {
     const uint8_t *from = reader->rest.data;
     uint32_t version = get_le32(from);
-    bool is_compact = version == PRODUCERS_VERSION_COMPACT;
-    size_t bytes = PRODUCERS_HEADER_BYTES + (is_compact ? 8 : 0);
 
-    if (version == 0 || version > PRODUCERS_VERSION_COMPACT || reader->rest.count < bytes) {
-        return version > PRODUCERS_VERSION_COMPACT ? PYR_ERR_VERSION : PYR_ERR_CORRUPT;
+    if (version != PRODUCERS_VERSION) {
+        return version > PRODUCERS_VERSION ? PYR_ERR_VERSION : PYR_ERR_CORRUPT;
     }
-    reader->rest = bytes_after(reader->rest, bytes);
+    reader->rest = bytes_after(reader->rest, PRODUCERS_HEADER_BYTES);
     *header = (struct producers_header){
         .offset_end = (int64_t)get_le64(from + 8),
         .clock = {(int64_t)get_le64(from + 16), (int64_t)get_le64(from + 24)},
         .evicted = {(int64_t)get_le64(from + 32), (int64_t)get_le64(from + 40)},
         .txns.forgotten_id = (int64_t)get_le64(from + 48),
-        .txns.is_used = is_compact ? get_le32(from + 60) != 0 : version == PRODUCERS_VERSION_TXNS,
-        .account = is_compact ? get_le32(from + 56) : PRODUCER_ACCOUNT_UNKNOWN};
+        .txns.is_used = get_le32(from + 64) != 0,
+        .account = get_le64(from + 56)};
 
     const struct producer_clock *clock = &header->clock;
     const struct producer_evicted *evicted = &header->evicted;
@@ -481,11 +377,7 @@ static enum pyr_err read_producers(struct producers *producers, struct bytes dat
     }
     TRY(read_header(&reader, &producers->header));
     for (uint32_t count = get_le32(data.data + 4); count > 0; count--) {
-        if (get_le32(data.data) == PRODUCERS_VERSION_COMPACT) {
-            read_compact_row(&reader, &history);
-        } else {
-            read_legacy_row(&reader, &producers->header, &history);
-        }
+        read_producer_row(&reader, &history);
         TRY(reader.is_corrupt ? PYR_ERR_CORRUPT : add_history(producers, &history));
     }
     producer_table_sort(&producers->table);

@@ -94,7 +94,6 @@ uint8_t *partition_state_encode(const struct partition_state *state,
         return NULL;
     }
     struct producers_plan plan = {.offset = conditions.offset_end,
-                                  .is_legacy = options.is_legacy,
                                   .bytes_max = options.is_for_peer ? BATCH_BYTES_MAX
                                                                    : SNAPSHOT_BYTES_MAX - MIB};
     uint8_t *data = producers_plan_encoding(&state->producers, &plan)

@@ -120,7 +120,6 @@ bool partition_state_equal(const struct partition_state *left, const struct part
 #define SNAPSHOT_BYTES_MAX ((size_t)INT32_MAX)
 
 struct snapshot_options {
-    bool is_legacy; /* Version 0.2.0 must be able to read the snapshot. */
     /* The snapshot must fit into a message. It also cannot wait for an expiry record to commit,
      * because that commit may need the peer. */
     bool is_for_peer;

@@ -48,7 +48,7 @@ struct worker {
     struct worker_call *call;
     struct worker_header header;
     char user[ACCOUNT_NAME_BYTES_MAX]; /* The name of `account`, for messages. */
-    uint32_t account;
+    uint64_t account;
     struct worker_slot *slot; /* Another worker may take it over. */
     uint64_t charged_bytes;
     struct relay *relay;
@@ -71,12 +71,12 @@ static void find_account(struct worker *worker)
     if (!request->user && colon) {
         name.count = (size_t)(colon - request->address);
     }
-    worker->account = budget_account_of(name);
+    worker->account = request->user ? account_of_user(name) : account_of_host(name);
     (void)snprintf(worker->user, sizeof worker->user, "%.*s", (int)name.count,
                    (const char *)name.data);
 }
 
-static size_t count_slots(const struct worker_slot *slots, uint32_t account)
+static size_t count_slots(const struct worker_slot *slots, uint64_t account)
 {
     size_t count = 0;
 
@@ -88,7 +88,7 @@ static size_t count_slots(const struct worker_slot *slots, uint32_t account)
 
 /* Return a free slot, or else one of the account that has the most, if that leaves it no fewer than
  * @account. Otherwise return NULL. */
-static struct worker_slot *choose_slot(struct worker_slot *slots, uint32_t account)
+static struct worker_slot *choose_slot(struct worker_slot *slots, uint64_t account)
 {
     struct worker_slot *chosen = NULL;
     size_t count_min = count_slots(slots, account) + 2;
@@ -184,7 +184,7 @@ static const struct worker_slot *slot_at(const struct http_api *api, size_t inde
     return &api->worker_slots[index / HTTP_WORKERS_MAX][index % HTTP_WORKERS_MAX];
 }
 
-static uint64_t sum_worker_bytes(const struct http_api *api, uint32_t account)
+static uint64_t sum_worker_bytes(const struct http_api *api, uint64_t account)
 {
     uint64_t bytes = 0;
 

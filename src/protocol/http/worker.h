@@ -30,7 +30,7 @@ enum { WORKER_RELAY_FD = 3, WORKER_SERVICE_FD, WORKER_FD_END };
 
 struct worker_slot {
     const void *worker; /* NULL if the slot is free. */
-    uint32_t account;
+    uint64_t account;
     uint64_t taken_ns; /* When the worker took the slot. */
     uint64_t bytes;    /* The worker's memory, which is charged to `account`. */
 };

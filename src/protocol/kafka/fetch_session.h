@@ -58,7 +58,7 @@ struct fetch_session {
 
     /* Private to fetch_session.c. */
     struct kafka_session *connection;
-    uint32_t account;
+    uint64_t account;
     struct fetch_entry **buckets;
     uint32_t bucket_count;
     uint32_t entry_count;

@@ -368,7 +368,7 @@ static enum pyr_err check_leader(const struct hosted_partition *hosted, struct p
 
 static enum pyr_err create_share(struct hosted_partition *hosted,
                                  struct bytes group,
-                                 uint32_t account,
+                                 uint64_t account,
                                  struct hosted_share **ret_share,
                                  struct pyr_error *reterr)
 {
@@ -419,7 +419,7 @@ struct hosted_share *share_host_get(struct hosted_partition *hosted,
     if (share) {
         return share;
     }
-    uint32_t account = op->session->is_internal ? ACCOUNT_NODE : op->account;
+    uint64_t account = op->session->is_internal ? ACCOUNT_NODE : op->account;
     if (!budget_admits(hosted->broker->io, account, MEMORY_SHARE_STATE, LOADED_BYTES)) {
         coordinator_explain_refusal(op, "share partitions");
         op_complete(hosted->broker, op, STATUS_NO_MEMORY);

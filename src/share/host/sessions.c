@@ -94,7 +94,7 @@ static void end_session(struct share_sessions *sessions, struct bytes key)
     struct kv_view view;
 
     if (kv_map_get(&sessions->map, key, &view)) {
-        budget_charge(sessions->map.io, (uint32_t)session_head(view.value).account, MEMORY_SESSIONS,
+        budget_charge(sessions->map.io, session_head(view.value).account, MEMORY_SESSIONS,
                       -session_bytes(view.value));
         (void)kv_map_delete(&sessions->map, key);
     }
@@ -148,7 +148,7 @@ static enum status update_session(struct share_sessions *sessions,
     const struct bytes value = {(const uint8_t *)next,
                                 sizeof *next + request->slots.count * sizeof *next->slots};
     struct io *io = sessions->map.io;
-    uint32_t account = (uint32_t)next->account;
+    uint64_t account = next->account;
     int64_t added =
         session_bytes(value) - (request->epoch == SHARE_EPOCH_OPEN ? 0 : session_bytes(old.value));
     if (request->slots.count > SHARE_SESSION_PARTITIONS_MAX ||

@@ -46,7 +46,7 @@ struct share_session_op {
     struct bytes group;
     uint64_t owner; /* Identifies the member in ops.h. */
     uint64_t key;
-    uint32_t account;
+    uint64_t account;
     uint64_t connection;
 
     /* Arguments. */

@@ -49,7 +49,7 @@ struct bytes table_value_defer(struct table_read_op *read, const struct kv_entry
 struct value_loader {
     struct task task;
     struct table_read_op *read; /* NULL once it is complete. */
-    uint32_t account;           /* That of the reader, which pays for `copy`. */
+    uint64_t account;           /* That of the reader, which pays for `copy`. */
     bool has_stopped;
     uint32_t retry_count;
     struct pyr_error error;

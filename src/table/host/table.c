@@ -143,7 +143,7 @@ static enum pyr_err admit_engine(const struct table_host *table, struct pyr_erro
 
     return fits ? PYR_OK
                 : err_set(reterr, PYR_ERR_NO_MEMORY,
-                          "the owner of table '%s' (account 0x%08" PRIx32
+                          "the owner of table '%s' (account 0x%016" PRIx64
                           ") has no memory left for it",
                           table->hosted->name, memory->account);
 }

@@ -45,7 +45,7 @@ enum { TABLE_DELETIONS_MAX = 256, TABLE_DELETION_KEY_BYTES = 55 };
 struct table_settings {
     bool is_enabled;
     uint64_t bytes_max; /* 0 if only the node's memory budget limits the table. */
-    uint32_t account;   /* That of the topic's owner. */
+    uint64_t account;   /* That of the topic's owner. */
     char indexes[TABLE_INDEXES_BYTES_MAX + 1];
 };
 

@@ -46,7 +46,7 @@ struct tier_reader {
     struct hosted_partition *hosted;
     struct task *task; /* The task to wake, or NULL to wake the partition. */
     uint64_t session;  /* The id of the session for which blocks are reserved, or 0. */
-    uint32_t account;  /* ACCOUNT_NODE unless the reader serves a client. */
+    uint64_t account;  /* ACCOUNT_NODE unless the reader serves a client. */
     /* Names the key. PYR_ERR_NOT_FOUND is a missing object, and PYR_ERR_CORRUPT a damaged one. */
     struct pyr_error error;
 

@@ -22,7 +22,7 @@ enum item_state { ITEM_QUEUED, ITEM_LOADING, ITEM_LOADED, ITEM_FAILED, ITEM_STAT
 /* The items of one account in a pool. */
 struct tier_holder {
     struct list_node link;
-    uint32_t account;
+    uint64_t account;
     struct list queued; /* The item to load next is first. */
     uint32_t counts[ITEM_STATES];
     uint64_t bytes; /* Queued items do not count. */
@@ -100,7 +100,7 @@ struct tier_cache {
 void tier_item_move(struct tier_item *item, enum item_state state, bool is_front);
 
 /** Add a pin of a reader of @account to @item, which may pass to that account. */
-void tier_item_pin(struct tier_item *item, uint32_t account);
+void tier_item_pin(struct tier_item *item, uint64_t account);
 
 /** Remove a pin from @item. */
 void tier_item_unpin(struct tier_item *item);
@@ -115,7 +115,7 @@ struct tier_item *tier_item_find(const struct hosted_partition *hosted,
 
 /** Queue a new item of @account for @entry. Return NULL if out of memory. */
 struct tier_item *tier_item_create(const struct hosted_partition *hosted,
-                                   uint32_t account,
+                                   uint64_t account,
                                    enum item_kind kind,
                                    const struct tier_entry *entry);
 

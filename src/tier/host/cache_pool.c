@@ -55,7 +55,7 @@ void tier_pool_free_idle_holders(struct tier_pool *pool)
 }
 
 /* Return the holder of @account in @pool, or NULL if out of memory. */
-static struct tier_holder *holder_of(struct tier_pool *pool, uint32_t account)
+static struct tier_holder *holder_of(struct tier_pool *pool, uint64_t account)
 {
     struct tier_holder *holder = NULL;
 
@@ -136,7 +136,7 @@ void tier_item_move(struct tier_item *item, enum item_state state, bool is_front
 
 /* Return the holder that @item has once a reader of @account pins it. A queued item goes to the
  * shorter queue, so that no reader waits behind the other requests of another account. */
-static struct tier_holder *next_holder(const struct tier_item *item, uint32_t account)
+static struct tier_holder *next_holder(const struct tier_item *item, uint64_t account)
 {
     bool is_queued = item->state == ITEM_QUEUED;
     if (item->holder->account == account || (item->pin_count > 0 && !is_queued)) {
@@ -150,7 +150,7 @@ static struct tier_holder *next_holder(const struct tier_item *item, uint32_t ac
     return holder;
 }
 
-void tier_item_pin(struct tier_item *item, uint32_t account)
+void tier_item_pin(struct tier_item *item, uint64_t account)
 {
     struct tier_holder *holder = next_holder(item, account);
     bool is_moving = holder != item->holder;
@@ -222,7 +222,7 @@ struct tier_item *tier_item_find(const struct hosted_partition *hosted,
 }
 
 struct tier_item *tier_item_create(const struct hosted_partition *hosted,
-                                   uint32_t account,
+                                   uint64_t account,
                                    enum item_kind kind,
                                    const struct tier_entry *entry)
 {
@@ -402,7 +402,7 @@ static struct tier_item *find_victim(const struct tier_item *wanted, bool is_for
 static bool is_affordable(const struct tier_item *wanted, bool is_for_read_ahead)
 {
     struct io *io = wanted->pool->broker->io;
-    uint32_t account = wanted->holder->account;
+    uint64_t account = wanted->holder->account;
 
     if (is_for_read_ahead) {
         return wanted->entry.bytes <= budget_available(io, account, MEMORY_CACHE_PINS) / 2;

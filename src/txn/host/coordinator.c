@@ -97,7 +97,7 @@ static struct txn_charge growth_of(const struct txn *txn, const struct txn *next
 }
 
 /* A full account gets no new ids, but those that it has can still run transactions. */
-static bool admit_growth(struct io *io, uint32_t owner, struct txn_charge growth)
+static bool admit_growth(struct io *io, uint64_t owner, struct txn_charge growth)
 {
     if (growth.id_bytes == 0 &&
         (growth.open_bytes == 0 ||
@@ -133,7 +133,7 @@ static enum status store_decision(struct txn_host *txns,
     }
     ASSERT(keeps_outcome(txn->state, decision->next.state)); /* TXC-1 */
     ASSERT(!decision->uses_spare || txns->spare_producer >= 0);
-    uint32_t owner = decision->next.owner;
+    uint64_t owner = decision->next.owner;
     const struct txn_charge growth = growth_of(txn, &decision->next);
     if (!admit_growth(txns->host.hosted->broker->io, owner, growth)) {
         return STATUS_TXN_FULL;

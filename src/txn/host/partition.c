@@ -48,7 +48,7 @@ struct marker_wait {
     struct list_node link;
     struct op *op;
     struct marker marker;
-    uint32_t account;
+    uint64_t account;
     struct replica_response response;
 };
 

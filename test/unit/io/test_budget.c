@@ -8,7 +8,7 @@
 #include "lib/case.h"
 #include "sim/io/io.h"
 
-enum { ALICE = 1, BOB = 2, CAROL = 1 + 1024 /* In the same bucket as ALICE. */ };
+enum { ALICE = 11, BOB = 12, CAROL = ALICE + 1024 /* In the same bucket as ALICE. */ };
 
 #define LIMIT       (128 * MIB)
 #define USABLE      (112 * MIB)
@@ -28,14 +28,14 @@ static void start(void)
 }
 
 /* Change what @account holds, as if it allocated or freed @bytes. */
-static void hold(uint32_t account, enum memory_use use, int64_t bytes)
+static void hold(uint64_t account, enum memory_use use, int64_t bytes)
 {
     budget_count_external(io, MEMORY_EXTERNAL_LIBRARIES, bytes);
     budget_charge(io, account, use, bytes);
 }
 
 /* Let @account take all that it may, and return how much that was. */
-static int64_t fill(uint32_t account, enum memory_use use)
+static int64_t fill(uint64_t account, enum memory_use use)
 {
     int64_t bytes = 0;
 

@@ -451,7 +451,7 @@ static enum pyr_err create_owned(struct fixture *fixture, struct cluster_create_
     return PYR_OK;
 }
 
-static uint64_t charge_of(const struct fixture *fixture, uint32_t account)
+static uint64_t charge_of(const struct fixture *fixture, uint64_t account)
 {
     struct budget_account accounts[3];
     uint32_t count = budget_read_accounts(fixture->io, accounts, COUNT_OF(accounts));
@@ -468,7 +468,7 @@ static uint64_t charge_of(const struct fixture *fixture, uint32_t account)
 TEST(topic_owner, pays_until_the_topic_is_purged)
 {
     struct fixture *fixture = fixture_create(1, 3, 0);
-    const uint32_t shared = budget_account_of(bytes_of_text(SHARED_ACCOUNT_NAME));
+    const uint64_t shared = ACCOUNT_TOPICS;
     const struct cluster_alter_request reset = {.selector.name = "orders",
                                                 .partition_count = 6,
                                                 .configs.replaces_all = true};
@@ -522,7 +522,7 @@ TEST(topic_owner, leaves_space_for_other_owners_and_for_internal_topics)
          growth.partition_count++) {
         CHECK(fixture_commit(fixture, &result) && growth.partition_count < 1000);
     }
-    CHECK(strstr(error.message, "its owner (account 0x0000a11c) has memory for 0 more"));
+    CHECK(strstr(error.message, "its owner (account 0x000000000000a11c) has memory for 0 more"));
 
     struct cluster_create_request creation = {.name = "more", .owner = ALICE};
     CHECK_INT(create_owned(fixture, creation), PYR_ERR_TOO_LARGE);

@@ -22,7 +22,7 @@ struct step {
     enum { STEP_BATCH, STEP_CLOCK, STEP_ACCOUNT, STEP_EXPIRY } kind;
     struct batch_sequence batch; /* A control batch has only offsets. */
     int64_t time_ms;
-    uint32_t account;
+    uint64_t account;
 };
 
 struct history {
@@ -71,7 +71,7 @@ static void end(void)
 /* The model's state of one producer. */
 struct known {
     bool has_row;
-    uint32_t account;
+    uint64_t account;
     int16_t epoch;
     int64_t stamp_ms;
     int newest;                             /* Index of its last step. */
@@ -84,7 +84,7 @@ struct model {
     int64_t lost_id;
     int64_t lost_end;
     int64_t stamp_ms;
-    uint32_t account;
+    uint64_t account;
 };
 
 static int32_t model_next(const struct batch_sequence *batch)
@@ -100,7 +100,7 @@ static void model_expire(struct model *model,
     for (int id = 0; id < IDS; id++) {
         struct known *known = &model->known[id];
         if (!known->has_row || known->stamp_ms >= step->time_ms ||
-            (known->account != step->account && known->account != PRODUCER_ACCOUNT_UNKNOWN)) {
+            (known->account != step->account && known->account != ACCOUNT_PRODUCERS)) {
             continue;
         }
         if (model->stamp_ms - known->stamp_ms < PRODUCER_EXPIRY_MS) {
@@ -115,7 +115,7 @@ static void model_batch(struct model *model, const struct history *history, int 
 {
     const struct batch_sequence *batch = &history->steps[index].batch;
     struct known *known = &model->known[batch->id];
-    if (!known->has_row || known->account == PRODUCER_ACCOUNT_UNKNOWN) {
+    if (!known->has_row || known->account == ACCOUNT_PRODUCERS) {
         known->account = model->account;
     }
     if (!known->has_row || known->epoch != batch->epoch ||
@@ -135,7 +135,7 @@ static void model_batch(struct model *model, const struct history *history, int 
 
 static void model_replay(struct model *model, const struct history *history)
 {
-    *model = (struct model){.lost_id = -1, .stamp_ms = -1, .account = PRODUCER_ACCOUNT_UNKNOWN};
+    *model = (struct model){.lost_id = -1, .stamp_ms = -1, .account = ACCOUNT_PRODUCERS};
     for (int index = 0; index < history->count; index++) {
         const struct step *step = &history->steps[index];
         if (step->kind == STEP_BATCH) {
@@ -321,7 +321,7 @@ static struct batch_sequence draw_batch(struct prng *prng, const struct history 
 static void walk_append(struct prng *prng, struct producers *producers, struct history *history)
 {
     struct step step = {.batch = draw_batch(prng, history),
-                        .account = PRODUCER_ACCOUNT_UNKNOWN + (uint32_t)prng_below(prng, ACCOUNTS)};
+                        .account = ACCOUNT_PRODUCERS + (prng_below(prng, ACCOUNTS) << 62)};
     struct model model;
     model_replay(&model, history);
     if (prng_chance(prng, 1, 4)) {
@@ -345,12 +345,9 @@ static void walk_append(struct prng *prng, struct producers *producers, struct h
 }
 
 /* Encode @producers into @data, which has STATE_BYTES_MAX bytes. */
-static struct bytes encode(const struct producers *producers,
-                           int64_t offset,
-                           bool is_legacy,
-                           uint8_t *data)
+static struct bytes encode(const struct producers *producers, int64_t offset, uint8_t *data)
 {
-    struct producers_plan plan = {offset, is_legacy, STATE_BYTES_MAX, 0, 0};
+    struct producers_plan plan = {.offset = offset, .bytes_max = STATE_BYTES_MAX};
     CHECK(producers_plan_encoding(producers, &plan));
     producers_encode(producers, &plan, data);
     return (struct bytes){data, plan.bytes};
@@ -370,7 +367,7 @@ static void check_round_trip(struct producers *producers,
     before = *history;
     history_truncate(&before, offset);
     struct producers *decoded = fixture_init(1, UNDOS);
-    CHECK_INT(producers_decode(decoded, encode(producers, offset, false, data)), PYR_OK);
+    CHECK_INT(producers_decode(decoded, encode(producers, offset, data)), PYR_OK);
     check_equal(decoded, &before);
 
     producers_init(&replayed.producers, io, 0, 0);
@@ -462,12 +459,12 @@ static void set_clock(struct producers *producers, int64_t time_ms)
     producers_apply_clock(producers, time_ms, producers->header.offset_end + 1);
 }
 
-static void set_account(struct producers *producers, uint32_t account)
+static void set_account(struct producers *producers, uint64_t account)
 {
     producers_apply_account(producers, account, producers->header.offset_end + 1);
 }
 
-static void expire(struct producers *producers, uint32_t account, int64_t limit_ms)
+static void expire(struct producers *producers, uint64_t account, int64_t limit_ms)
 {
     producers_apply_expiry(producers, account, limit_ms, producers->header.offset_end + 1);
 }
@@ -640,6 +637,28 @@ TEST(producers, take_fifty_bytes_for_one_batch_and_give_them_back)
     end();
 }
 
+TEST(producers, remember_a_single_batch_at_any_offset)
+{
+    struct producers *producers = begin();
+
+    for (int64_t bits = 30; bits < 60; bits++) {
+        const int64_t offset = (INT64_C(1) << bits) + 5;
+        const struct producer_entry entry = {offset, offset + 1, {offset - 3}, .sequence_count = 1};
+        const struct producer_row row = {.id = bits,
+                                         .offset_end = entry.offset_end,
+                                         .account = ANN,
+                                         .count = 1,
+                                         .next_slot = 1};
+        CHECK(producer_table_put(&producers->table, &row, &entry, 0, PRODUCER_AFTER_ALL));
+
+        uint32_t index = producer_table_find(&producers->table, bits);
+        CHECK_INT(producer_table_row(&producers->table, index).offset_end, offset + 1);
+        CHECK_INT(producer_table_entry(&producers->table, index, 0).record_offset.value,
+                  offset - 3);
+    }
+    end();
+}
+
 /* -- Encodings -- */
 
 /* Encode @producers as @plan says, and return the result of decoding that. */
@@ -660,22 +679,18 @@ static struct producers *copy_by(const struct producers *producers, struct produ
 TEST(producers, fit_an_encoding_to_its_reader)
 {
     struct producers *producers = begin();
-    struct producers_plan plans[] = {{.bytes_max = SIZE_MAX},
-                                     {.bytes_max = SIZE_MAX, .is_legacy = true},
-                                     {.bytes_max = 15 * (size_t)LEGACY_PRODUCERS_MAX}};
+    struct producers_plan whole = {.bytes_max = SIZE_MAX};
+    struct producers_plan small = {.bytes_max = 60000};
     append_many(producers);
     append(producers, batch_of(1, 0, 3, 1));
-    CHECK(producers_equal(copy_by(producers, &plans[0]), producers));
-    CHECK(plans[0].bytes < 16 * (size_t)MANY);
+    CHECK(producers_equal(copy_by(producers, &whole), producers));
+    CHECK(whole.bytes < 16 * (size_t)MANY);
 
-    for (size_t index = 1; index < COUNT_OF(plans); index++) {
-        const struct producers *copy = copy_by(producers, &plans[index]);
-        CHECK(copy->table.producer_count > LEGACY_PRODUCERS_MAX / 4 * 3);
-        CHECK(copy->table.producer_count <= LEGACY_PRODUCERS_MAX || !plans[index].is_legacy);
-        CHECK_INT(verdict_of(copy, batch_of(1, 0, 0, 3)), PRODUCER_DUPLICATE);
-        CHECK_INT(verdict_of(copy, batch_of(MANY - 1, 0, 0, 3)), PRODUCER_DUPLICATE);
-        CHECK_INT(verdict_of(copy, strict(batch_of(2, 0, 0, 3), 0)), PRODUCER_UNKNOWN);
-    }
+    const struct producers *copy = copy_by(producers, &small);
+    CHECK(copy->table.producer_count > 3000);
+    CHECK_INT(verdict_of(copy, batch_of(1, 0, 0, 3)), PRODUCER_DUPLICATE);
+    CHECK_INT(verdict_of(copy, batch_of(MANY - 1, 0, 0, 3)), PRODUCER_DUPLICATE);
+    CHECK_INT(verdict_of(copy, strict(batch_of(2, 0, 0, 3), 0)), PRODUCER_UNKNOWN);
     end();
 }
 
@@ -695,41 +710,39 @@ static bool is_decodable(struct bytes data)
 TEST(producers, reject_damaged_encodings)
 {
     static uint8_t data[STATE_BYTES_MAX];
-    (void)begin();
-    for (int format = 0; format < 2; format++) {
-        struct producers *producers = fixture_init(0, UNDOS);
-        struct batch_sequence opening = batch_of(2, 1, 0, 2);
-        opening.is_transactional = true;
-        set_clock(producers, 1000);
-        append(producers, batch_of(1, 1, 0, 2));
-        append(producers, batch_of(1, 1, 2, 1));
-        append(producers, opening);
-        CHECK(producers_apply_marker(producers, &(struct marker){.producer_id = 3}, 7));
-        size_t count = encode(producers, 7, format == 1, data).count;
-        for (size_t bytes = 0; bytes <= count; bytes++) {
-            CHECK(is_decodable((struct bytes){data, bytes}) == (bytes == count));
-        }
-        CHECK_INT(producers->header.txns.oldest.raw, 4);
-        for (size_t bit = 0; bit < count * 8; bit++) {
-            data[bit / 8] ^= (uint8_t)(1U << (bit % 8));
-            (void)is_decodable((struct bytes){data, count});
-            data[bit / 8] ^= (uint8_t)(1U << (bit % 8));
-        }
-        data[0] = 4;
-        CHECK_INT(producers_decode(producers, (struct bytes){data, count}), PYR_ERR_VERSION);
+    struct producers *producers = begin();
+    struct batch_sequence opening = batch_of(2, 1, 0, 2);
+    opening.is_transactional = true;
+    set_clock(producers, 1000);
+    append(producers, batch_of(1, 1, 0, 2));
+    append(producers, batch_of(1, 1, 2, 1));
+    append(producers, opening);
+    CHECK(producers_apply_marker(producers, &(struct marker){.producer_id = 3}, 7));
+    size_t count = encode(producers, 7, data).count;
+    for (size_t bytes = 0; bytes <= count; bytes++) {
+        CHECK(is_decodable((struct bytes){data, bytes}) == (bytes == count));
     }
+    CHECK_INT(producers->header.txns.oldest.raw, 4);
+    for (size_t bit = 0; bit < count * 8; bit++) {
+        data[bit / 8] ^= (uint8_t)(1U << (bit % 8));
+        (void)is_decodable((struct bytes){data, count});
+        data[bit / 8] ^= (uint8_t)(1U << (bit % 8));
+    }
+    data[0]++;
+    CHECK_INT(producers_decode(producers, (struct bytes){data, count}), PYR_ERR_VERSION);
     end();
 }
 
 /* Covers duplicate producers, overlapping batches and sequence gaps. */
 TEST(producers, reject_inconsistent_encodings)
 {
-    enum { ENTRY = 56 + 24 + 40, ROW = ENTRY + 40 };
+    /* The positions of the second batch and the second producer. Every varint takes one byte. */
+    enum { ENTRY = PRODUCERS_HEADER_BYTES + 12, ROW = ENTRY + 6 };
 
     static const struct {
         size_t position;
         uint8_t byte;
-    } changes[] = {{ROW, 1}, {ENTRY, 1}, {ENTRY + 16, 3}};
+    } changes[] = {{ROW, 0}, {ENTRY, 2}, {ENTRY + 3, 6}};
 
     static uint8_t data[STATE_BYTES_MAX];
     struct producers *producers = begin();
@@ -738,8 +751,8 @@ TEST(producers, reject_inconsistent_encodings)
         append(producers, batch_of(id, 1, 2, 1));
     }
     for (size_t index = 0; index < COUNT_OF(changes); index++) {
-        const struct bytes encoded = encode(producers, 6, true, data);
-        CHECK_INT(encoded.count, ROW + ROW - 56);
+        const struct bytes encoded = encode(producers, 6, data);
+        CHECK_INT(encoded.count, ROW + ROW - PRODUCERS_HEADER_BYTES);
         CHECK(data[changes[index].position] != changes[index].byte);
         data[changes[index].position] = changes[index].byte;
         CHECK_INT(producers_decode(fixture_init(1, UNDOS), encoded), PYR_ERR_CORRUPT);

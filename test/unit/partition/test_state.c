@@ -138,7 +138,7 @@ static void put_random(struct partition_state *state, struct prng *prng, int32_t
         put_control(state, &control, epoch);
     } else {
         control.type = CONTROL_ACCOUNT;
-        control.as.account = (uint32_t)prng_below(prng, 4);
+        control.as.account = prng_below(prng, 4) << 62;
         put_control(state, &control, epoch);
     }
 }
@@ -456,28 +456,23 @@ TEST(state, encodes_the_golden_bytes)
         0x0707,
         0, /* Log id. */
         4,
-        1025 | 120ULL << 32, /* Offset, epoch, size of the producer state. */
+        1025 | 80ULL << 32, /* Offset, epoch, size of the producer state. */
         2,
         42, /* End of the data, fencing token. */
         1,
         1,
         2, /* Log start (raw and record offset), internal entries. */
-        1 | 1ULL << 32,
+        4 | 1ULL << 32,
         2, /* Producer state: version, one row, end offset. */
         UINT64_MAX,
         0, /* No clock. */
         UINT64_MAX,
         0,
         0, /* No eviction. */
-        9,
-        UINT64_MAX,
-        1 | 1 << 16, /* Producer 9, no time, epoch 1, one batch. */
-        0,
-        2,
-        2ULL << 32,
-        0,
-        0, /* Its offsets, sequence numbers, refusal and record offset. */
+        1, /* The log's account. */
     };
+    /* No transactions, and then the producer and its batch as varints. */
+    static const uint8_t rows[] = {0, 0, 0, 0, 18, 0, 2, 2, 2, 0, 0, 4, 0, 0, 4, 0};
     struct partition_state state;
     const struct control token = {.type = CONTROL_TOKEN, .as.token = 42};
     const struct control start = {.type = CONTROL_START, .as.start = 1, .record_start = {1}};
@@ -489,21 +484,13 @@ TEST(state, encodes_the_golden_bytes)
     put_control(&state, &start, 1025);
     model_commit(&state, 4);
     size_t count = 0;
-    uint8_t *data = partition_state_encode(&state, &log_id, &model.epochs,
-                                           (struct snapshot_options){.is_legacy = true}, &count);
+    uint8_t *data = encode(&state, &count);
 
-    CHECK_INT(count, sizeof golden + 4);
+    CHECK_INT(count, sizeof golden + sizeof rows + 4);
     for (size_t index = 0; index < sizeof golden / 8; index++) {
         CHECK(get_le64(data + 8 * index) == golden[index]);
     }
-    io_free(io, data);
-
-    /* The log's account, no transactions, and then the producer and its batch as varints. */
-    static const uint8_t compact[] = {1, 0, 0, 0, 0, 0, 0, 0, 18, 0, 2, 2, 2, 0, 0, 4, 0, 0, 4, 0};
-    data = encode(&state, &count);
-    CHECK_INT(count, 136 + sizeof compact + 4);
-    CHECK_INT(data[80], 3);
-    CHECK_BYTES(data + 136, compact, sizeof compact);
+    CHECK_BYTES(data + sizeof golden, rows, sizeof rows);
     io_free(io, data);
     partition_state_clear(&state);
     model_end();

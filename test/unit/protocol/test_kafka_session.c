@@ -187,9 +187,9 @@ struct bytes session_host(const struct session *session)
     return bytes_of_text(session->address);
 }
 
-uint32_t session_account(const struct session *session)
+uint64_t session_account(const struct session *session)
 {
-    return budget_account_of(session_host(session));
+    return account_of_host(session_host(session));
 }
 
 static void on_send(void *connection, struct response *response)

@@ -96,7 +96,7 @@ static uint64_t held_bytes(int32_t node, const char *client)
     uint32_t count = budget_read_accounts(io_of(node), accounts, COUNT_OF(accounts));
 
     for (uint32_t index = 0; index < count; index++) {
-        if (accounts[index].id == budget_account_of(ask_text(client))) {
+        if (accounts[index].id == account_of_host(ask_text(client))) {
             return accounts[index].bytes;
         }
     }
@@ -270,7 +270,7 @@ static enum status open_share_session(const char *client, int serial, uint32_t s
     struct share_session_op op = {.op.kind = OP_SHARE_SESSION,
                                   .group = ask_text("queue"),
                                   .key = (uint64_t)serial,
-                                  .account = budget_account_of(ask_text(client)),
+                                  .account = account_of_host(ask_text(client)),
                                   .added = {slots, slot_count}};
 
     for (uint32_t index = 0; index < slot_count; index++) {

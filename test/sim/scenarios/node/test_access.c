@@ -318,7 +318,7 @@ TEST(access, one_user_cannot_keep_the_memory_for_fetch_sessions)
     /* When the node needs memory, only the larger holder gives way. */
     budget_count_external(
         io, MEMORY_EXTERNAL_OVERHEAD,
-        (int64_t)budget_available(io, budget_account_of(bytes_of_text("ann")), MEMORY_SESSIONS));
+        (int64_t)budget_available(io, account_of_user(bytes_of_text("ann")), MEMORY_SESSIONS));
     cluster_sim_run(world.cluster, NS_PER_S);
     CHECK(cache->evicted_count > 0 && cache->session_count > 1);
     fetch_in_session(admin, 0);

@@ -83,13 +83,13 @@ static enum status produce(const char *host, int64_t id, int32_t sequence)
     return status;
 }
 
-static uint32_t account_of(const char *host)
+static uint64_t account_of(const char *host)
 {
-    return budget_account_of(bytes_of_text(host));
+    return account_of_host(bytes_of_text(host));
 }
 
 /* Return what node @number charges to @account for producers. */
-static uint64_t charged_bytes(int32_t number, uint32_t account)
+static uint64_t charged_bytes(int32_t number, uint64_t account)
 {
     struct budget_account accounts[8];
     uint32_t count = budget_read_accounts(hosted_on(number)->broker->io, accounts, 8);
@@ -208,7 +208,7 @@ TEST(producer_memory, the_markers_of_a_full_account_delay_no_other)
     int64_t bytes = fill_share_of_ann(&id);
     int64_t taken = (int64_t)budget_margin_bytes(io) - 2048;
 
-    budget_charge(io, PRODUCER_ACCOUNT_UNKNOWN, MEMORY_PRODUCERS, taken);
+    budget_charge(io, ACCOUNT_PRODUCERS, MEMORY_PRODUCERS, taken);
     int64_t first_id = id;
     while (append_marker(ANN, id) == REPLICA_APPENDED) {
         CHECK(++id < first_id + 100);
@@ -219,7 +219,7 @@ TEST(producer_memory, the_markers_of_a_full_account_delay_no_other)
 
     skip_time(1);
     CHECK_INT(append_marker(ANN, id), REPLICA_APPENDED);
-    budget_charge(io, PRODUCER_ACCOUNT_UNKNOWN, MEMORY_PRODUCERS, -taken);
+    budget_charge(io, ACCOUNT_PRODUCERS, MEMORY_PRODUCERS, -taken);
     release_charge(bytes);
     cluster_sim_destroy(world.cluster);
 }
@@ -235,8 +235,8 @@ TEST(producer_memory, is_freed_after_a_day_in_an_idle_partition)
     cluster_sim_destroy(world.cluster);
 }
 
-/* Restart a follower from a snapshot, after ANN has written. Return its number. */
-static int32_t restart_follower(void)
+/* Restart a follower from a snapshot, after ANN has written. */
+static void restart_follower(void)
 {
     int32_t number = (world.leader + 1) % NODES;
 
@@ -251,13 +251,12 @@ static int32_t restart_follower(void)
     cluster_sim_start(world.cluster, number);
     cluster_sim_run(world.cluster, 3 * NS_PER_S);
     CHECK_INT(replica_counts(hosted_on(number)->replica)->snapshots_loaded, 1);
-    return number;
 }
 
 TEST(producer_memory, keeps_its_account_over_a_restart)
 {
     begin(WIRE_VERSION);
-    (void)restart_follower();
+    restart_follower();
     CHECK_INT(produce(ANN, 2, 0), STATUS_OK);
     cluster_sim_run(world.cluster, NS_PER_S);
     CHECK(agreed_bytes(ANN) > 0);

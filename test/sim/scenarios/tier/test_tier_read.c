@@ -582,7 +582,7 @@ static uint64_t pinned_bytes(struct io *io, const char *name)
     struct budget_account accounts[8];
 
     for (uint32_t index = budget_read_accounts(io, accounts, COUNT_OF(accounts)); index-- > 0;) {
-        if (accounts[index].id == budget_account_of(bytes_of_text(name))) {
+        if (accounts[index].id == account_of_host(bytes_of_text(name))) {
             return accounts[index].uses[MEMORY_CACHE_PINS];
         }
     }
