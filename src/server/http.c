@@ -89,6 +89,11 @@ static void report_refusal(const struct http *http, const char *reason)
     }
 }
 
+void http_log_warning(struct logger *logger, const char *event, const char *text)
+{
+    LOG(logger, LOGGER_WARNING, event, LOGGER_STRING("text", text));
+}
+
 /* -- Connections -- */
 
 static bool connections_remove(struct http *http, const struct MHD_Connection *connection)

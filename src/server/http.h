@@ -47,6 +47,9 @@ MUST_CHECK enum pyr_err http_open(const struct http_options *options,
                                   struct http **ret_http,
                                   struct pyr_error *reterr);
 
+/** The `warn` of a struct http_api. */
+void http_log_warning(struct logger *logger, const char *event, const char *text);
+
 /** Return the listening address, such as "127.0.0.1:9194". It is valid as long as @http. */
 const char *http_address(const struct http *http);
 

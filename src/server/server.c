@@ -671,8 +671,9 @@ static enum pyr_err start_api(struct server *server, struct pyr_error *reterr)
     server->api.http_address = server->http_advertised;
     server->api.tls = server->tls;
     server->api.needs_login = access->is_enabled;
-    server->registry.api = &server->api;
-    server->registry.access = access;
+    server->api.warn = http_log_warning;
+    server->api.logger = server->options.logger;
+    TRY(registry_open(&server->registry, &server->api, &server->node, reterr));
     TRY(http_use_registry(&server->api, config->registry_url, config->registry_login_file,
                           config->registry_ca_file, reterr));
     return access->is_enabled ? http_logins_open(&options, &server->logins, reterr) : PYR_OK;

@@ -261,6 +261,25 @@ class Records(WithRegistry):
         self.run_ok("kv", "add-index", "--index=cents:number:amount.cents", "bills")
         self.assertEqual(self.ok("POST", "/api/v1/sql", {"statement": 'SELECT count(*) FROM bills WHERE "amount.cents" = -5'})["rows"], [[2]])
 
+    def test_old_layouts(self):
+        """decoding: a schema that an older version compiled is compiled again, and stays readable if its text is now refused"""
+        self.register("site", record(("name", "string"), name="Site"))
+        fixed = self.register("fixed", record(("right", "Site")), references=[{"name": "Site", "subject": "site", "version": 1}])
+        refused = self.register("refused", record(("wrong", "string")))
+        self.run_ok("topic", "create", "--partitions=1", "old")
+        lines = ['{"right":{"name":"a"}}', '{"wrong":"b"}']
+        keys = "/api/v1/tables/__schemas/keys"
+        for number, line in zip((fixed, refused), lines, strict=True):
+            self.run_ok("produce", f"--value-schema={number}", "old", lines=line)
+            self.ok("DELETE", f"{keys}/layout/{number:010}/compiler")  # Version 0.3.0 did not write this key.
+        wrong = self.ok("GET", f"{keys}/layout/{refused:010}")
+        self.ok("PUT", f"{keys}/layout/{fixed:010}", {name: wrong[name] for name in wrong if name.startswith("value")})
+        self.ok("PUT", f"{keys}/schema/{refused:010}", {"value": json.dumps({"schemaType": "AVRO", "schema": "{"})})
+        harness.wait_for("both are compiled", lambda: self.run_ok("consume", "old") and all(
+            self.send("GET", f"{keys}/layout/{number:010}/compiler")[0] == 200 for number in (fixed, refused)))
+        self.assertEqual(self.run_ok("consume", "old").splitlines(), lines)
+        harness.wait_for("a warning", lambda: f"schema {refused} stays as" in self.cluster.nodes[1].log.read_text())
+
     def test_external(self):
         """decoding: commands, HTTP and the confined SQL worker can use another registry"""
         url = f"http://{self.cluster.nodes[1].http}"

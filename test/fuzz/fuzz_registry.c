@@ -82,7 +82,10 @@ static void check_row(const struct fake_row *row, struct region *region)
         ASSERT(find_row(key_of_version(use.subject, use.number)));
     } else if (is_kind(row, "guid/")) {
         ASSERT(find_row(key_of_id("schema", key_number(row->value))));
-    } else if (is_kind(row, "layout/") || is_kind(row, "reference/")) {
+    } else if (is_kind(row, "layout/")) {
+        const struct bytes layout_key = {row->key.data, strlen(key_of_id("layout", 1).text)};
+        ASSERT(find_row(key_of_id("schema", key_number(layout_key))));
+    } else if (is_kind(row, "reference/")) {
         ASSERT(find_row(key_of_id("schema", key_number(row->key))));
     }
 }
@@ -141,7 +144,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     static struct access_control access;
     struct pyr_client *client = fake_cluster_reset();
     struct http_api api = {.io = client->io, .lock = PTHREAD_MUTEX_INITIALIZER};
-    struct registry registry = {&api, &access, client};
+    struct registry registry = {.api = &api, .access = &access, .client = client};
     struct region region = {.io = api.io, .bytes_max = SIZE_MAX};
     struct bytes rest = {data, count};
 

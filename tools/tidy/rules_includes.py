@@ -52,7 +52,7 @@ MAY_INCLUDE = {
     "schema/codec": ["base", "record", "io"],
     "schema/parse": ["base", "io", "schema/codec"],
     "schema/client": ["base", "record", "security", "transport", "client", "admin", "schema/codec"],
-    "schema/registry": ["base", "security", "metadata", "node", "client", "protocol", "schema/parse", *_DECODING],
+    "schema/registry": ["base", "io", "security", "metadata", "node", "client", "protocol", "schema/parse", *_DECODING],
 
     # Libraries. client/table merges scans in the key order of kv, and embed passes calls on served tables to it.
     "client": ["base", "record", "assign", "wire", "security", "transport", "io", "trace", "kv"],

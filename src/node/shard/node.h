@@ -107,6 +107,15 @@ struct remote_options {
     struct bytes endpoint, region; /* As configured, for `pyralog cluster add`. */
 };
 
+/* Replaces the stored layout of one schema at a time, on another thread (schema/host/lookup.c). */
+struct schema_compiler {
+    /* The schema to compile. Shard 0 sets it while it is 0, and then calls `wake`. The compiler
+     * clears it when the attempt has ended, well or not. */
+    _Atomic int32_t id;
+    void (*wake)(void *ctx);
+    void *ctx;
+};
+
 /* Settings shared by all shards of a node. Must outlive them. */
 struct broker_node {
     struct feature_list features;
@@ -123,6 +132,8 @@ struct broker_node {
     uint64_t silence_grace_ns;           /* The silence timeout minus the election timeout. */
     uint64_t heartbeat_ns;               /* Heartbeat interval. */
     uint64_t (*anonymous_bytes)(void);   /* Measures the process's memory; may be NULL. */
+
+    struct schema_compiler *_Atomic schema_compiler; /* NULL until the HTTP server starts. */
 
     /* Advertised to peers. */
     const char *cluster_name;

@@ -65,6 +65,13 @@ enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *re
     return PYR_OK;
 }
 
+void http_api_warn(const struct http_api *api, const char *event, const char *text)
+{
+    if (api->warn) {
+        api->warn(api->logger, event, text);
+    }
+}
+
 void http_api_stop(struct http_api *api)
 {
     (void)pthread_mutex_lock(&api->lock);

@@ -18,6 +18,7 @@
 
 struct client_login;
 struct io;
+struct logger;
 
 /* The only entry is the OpenAPI description. */
 extern const struct embedded_file http_api_files[];
@@ -38,6 +39,9 @@ struct http_api {
     struct tls_context *tls;    /* The node's own; NULL without TLS. */
     bool needs_login;
     struct external_registry registry;
+    /** Write a warning to the node's @logger. May be NULL. */
+    void (*warn)(struct logger *logger, const char *event, const char *text);
+    struct logger *logger;
     pthread_mutex_t lock; /* Guards the fields below. */
     struct pyr_client *client;
     bool is_stopping;
@@ -58,6 +62,9 @@ MUST_CHECK enum pyr_err http_api_open_client(const struct http_api *api,
 
 /** Prepare @request for a handler: set its client, and parse its body into `state` (see body.h). */
 MUST_CHECK enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *reterr);
+
+/** Log @text as the warning @event, which must be a string constant. */
+void http_api_warn(const struct http_api *api, const char *event, const char *text);
 
 /** Make the running and future handlers of @api fail soon. */
 void http_api_stop(struct http_api *api);

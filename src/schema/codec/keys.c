@@ -39,6 +39,28 @@ struct registry_key key_of_id(const char *kind, int64_t id)
     return key;
 }
 
+struct registry_key key_of_compiler(int32_t id)
+{
+    struct registry_key key;
+    struct strbuf text = begin_key(&key, "layout");
+
+    put_key_number(&text, id);
+    strbuf_put(&text, "/compiler");
+    return key;
+}
+
+bool compiler_is_current(struct bytes value)
+{
+    char data[32];
+    struct strbuf version = strbuf_of(data, sizeof data);
+
+    if (!value.data) {
+        return false;
+    }
+    strbuf_put_bytes(&version, value);
+    return strverscmp(data, PYR_VERSION) >= 0;
+}
+
 struct registry_key key_of_guid(const uint8_t *guid)
 {
     struct registry_key key;

@@ -6,6 +6,7 @@
  *     next-id                                      the lowest id that was never used
  *     schema/ID                                    the schema, as JSON
  *     layout/ID                                    its layout
+ *     layout/ID/compiler                           the version of Pyralog that last compiled it
  *     guid/GUID                                    the ID of the schema with this GUID or hash
  *     version/SUBJECT <tab> VERSION                a struct subject_version
  *     use/ID/SUBJECT <tab> VERSION                 "live" or "deleted": the versions of a schema
@@ -39,6 +40,12 @@ enum { SUBJECT_VERSION_BYTES = 4 + (2 * SCHEMA_GUID_BYTES) + 1 };
 
 /** Return "@kind/ID". */
 struct registry_key key_of_id(const char *kind, int64_t id);
+
+/** Return the key that says which version of Pyralog has compiled the schema @id. */
+struct registry_key key_of_compiler(int32_t id);
+
+/** Return whether @value, which that key has, is this version of Pyralog or a newer one. */
+bool compiler_is_current(struct bytes value);
 
 /** Return the key of @guid. */
 struct registry_key key_of_guid(const uint8_t *guid);

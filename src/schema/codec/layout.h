@@ -2,9 +2,9 @@
 /*
  * A layout is a compiled schema: the graph of its types, with all references resolved.
  *
- * A confined worker builds the layout once, when the schema is registered (schema/parse). The
- * registry stores it next to the schema's text. Everything that decodes or encodes records loads
- * the stored form, and so needs neither the parsers nor libprotobuf.
+ * A confined worker builds the layout (schema/parse), and the registry stores it as a cache of the
+ * schema's text. Everything that decodes or encodes records loads the stored form, and so needs
+ * neither the parsers nor libprotobuf.
  *
  * The stored form is in docs/reference/formats/schemas.md. It is untrusted, because the worker is.
  *

@@ -5,10 +5,17 @@
  * A client may have a layout if it may read a subject that has the schema, and needs no permission
  * on the registry's table. A shard serves one lookup at a time, so many waiting ones hold no memory
  * but their own.
+ *
+ * A layout is a cache of its schema's text. If an older version of Pyralog has compiled it, the
+ * lookup asks the node's compiler to replace it, and reads it again. If that fails or takes long,
+ * the client gets the old layout.
  */
 #include "base/time_units.h"
 #include "node/shard/metadata_view.h"
 #include "schema/host/host.h"
+
+#define COMPILER_WAIT_NS_MAX NS_PER_S
+#define COMPILER_POLL_NS     (5 * NS_PER_MS)
 
 struct lookup_task {
     struct task task;
@@ -16,6 +23,9 @@ struct lookup_task {
     struct registry_scan scan;
     bool is_used;    /* A subject has the schema. */
     bool is_allowed; /* The client may read one of those. */
+    bool is_current; /* The layout needs no new compilation. */
+    bool has_asked_compiler;
+    uint64_t compiler_deadline_ns;
 };
 
 static bool may_read_subject(const struct lookup_task *lookup, struct bytes subject)
@@ -54,10 +64,14 @@ static void visit_use(struct task *task, struct bytes key, struct bytes value)
 
 static void visit_layout(struct task *task, struct bytes key, struct bytes value)
 {
-    struct message_op *op = ((struct lookup_task *)task)->op;
-    (void)key;
+    struct lookup_task *lookup = (struct lookup_task *)task;
+    struct wire_schema_lookup_response *result = &lookup->op->result.schema_lookup_response;
 
-    op->result.schema_lookup_response.layout = region_copy(&op->op.results, value);
+    if (bytes_equal(key, bytes_of_text(lookup->scan.prefix.text))) {
+        result->layout = region_copy(&lookup->op->op.results, value);
+    } else if (bytes_equal(key, bytes_of_text(key_of_compiler(result->id).text))) {
+        lookup->is_current = compiler_is_current(value);
+    }
 }
 
 /* -- Steps -- */
@@ -114,6 +128,7 @@ static enum task_result begin_lookup(struct task *task)
     lookup->op->result.schema_lookup_response.id = MAX(args->id, 0);
     lookup->scan = (struct registry_scan){0};
     lookup->is_used = lookup->is_allowed = false;
+    lookup->is_current = lookup->has_asked_compiler = false;
     if (args->guid.count == SCHEMA_GUID_BYTES) {
         prepare_scan(lookup, key_of_guid(args->guid.data), visit_guid);
     } else if (args->subject.count > 0 && !may_read_subject(lookup, args->subject)) {
@@ -153,14 +168,56 @@ static enum task_result check_schema_uses(struct task *task)
     return TASK_NEXT;
 }
 
+static enum task_result respond_with_layout(struct lookup_task *lookup)
+{
+    bool is_found = lookup->op->result.schema_lookup_response.layout.data != NULL;
+
+    return end_lookup(lookup, is_found ? STATUS_OK : STATUS_NOT_FOUND,
+                      "it has just been deleted from the schema registry");
+}
+
 static enum task_result read_schema_layout(struct task *task)
+{
+    struct lookup_task *lookup = (struct lookup_task *)task;
+    uint64_t now_ns = task->broker->now_ns;
+
+    TASK_TRY(run_lookup_scan(lookup));
+    if (lookup->is_current || !task->broker->node->schema_compiler) {
+        return respond_with_layout(lookup);
+    }
+    uint64_t left_ns = MAX(lookup->op->op.deadline_ns, now_ns) - now_ns;
+    lookup->compiler_deadline_ns = now_ns + MIN(left_ns / 2, COMPILER_WAIT_NS_MAX);
+    return TASK_NEXT;
+}
+
+static enum task_result await_compiler(struct task *task)
+{
+    struct lookup_task *lookup = (struct lookup_task *)task;
+    struct schema_compiler *compiler = task->broker->node->schema_compiler;
+    int32_t id = lookup->op->result.schema_lookup_response.id;
+    bool is_idle = compiler->id == 0;
+
+    if (is_idle && lookup->has_asked_compiler) {
+        prepare_scan(lookup, key_of_id("layout", id), visit_layout);
+        return TASK_NEXT;
+    }
+    if (is_idle) {
+        lookup->has_asked_compiler = true;
+        compiler->id = id;
+        compiler->wake(compiler->ctx);
+    }
+    if (task->broker->now_ns >= lookup->compiler_deadline_ns) {
+        return respond_with_layout(lookup);
+    }
+    return task_sleep(task, task->broker->now_ns + COMPILER_POLL_NS);
+}
+
+static enum task_result read_new_layout(struct task *task)
 {
     struct lookup_task *lookup = (struct lookup_task *)task;
 
     TASK_TRY(run_lookup_scan(lookup));
-    bool is_found = lookup->op->result.schema_lookup_response.layout.data != NULL;
-    return end_lookup(lookup, is_found ? STATUS_OK : STATUS_NOT_FOUND,
-                      "it has just been deleted from the schema registry");
+    return respond_with_layout(lookup);
 }
 
 static void stop_lookups(struct task *task)
@@ -180,7 +237,8 @@ static const struct task_kind lookup_task_kind = {
     .activity = "looking up schemas",
     .scope = TASK_SCOPE_SHARD,
     .bytes = sizeof(struct lookup_task),
-    .steps = {begin_lookup, find_schema_id, check_schema_uses, read_schema_layout},
+    .steps = {begin_lookup, find_schema_id, check_schema_uses, read_schema_layout, await_compiler,
+              read_new_layout},
     .stop = stop_lookups,
 };
 

@@ -104,6 +104,7 @@ static enum pyr_err delete_one(const struct deletion *deletion,
     }
     storage_put(call, key_of_id("schema", id), (struct bytes){0});
     storage_put(call, key_of_id("layout", id), (struct bytes){0});
+    storage_put(call, key_of_compiler(id), (struct bytes){0});
     TRY(remove_guid(call, id, schema, "guid", reterr));
     return remove_guid(call, id, schema, "hash", reterr);
 }

@@ -88,7 +88,14 @@ struct subject_settings {
     bool normalizes;
 };
 
+typedef enum pyr_err handler_fn(struct registry_call *call, struct pyr_error *reterr);
+
 /* -- routes.c -- */
+
+/** Serve @call, whose request has no route and no `out`, with @handler and storage_change. */
+MUST_CHECK enum pyr_err registry_run_change(struct registry_call *call,
+                                            handler_fn *handler,
+                                            struct pyr_error *reterr);
 
 /** Fail the request with the code @number and a printf-formatted message. */
 enum pyr_err registry_refuse(struct registry_call *call,
@@ -210,6 +217,13 @@ MUST_CHECK enum pyr_err version_put_object(struct registry_call *call,
                                            struct outbuf *out,
                                            const struct subject_version *version,
                                            struct pyr_error *reterr);
+
+/* -- register.c -- */
+
+/** Add the writes that replace the layout of the schema @id, unless it is current. */
+MUST_CHECK enum pyr_err schema_recompile(struct registry_call *call,
+                                         int32_t id,
+                                         struct pyr_error *reterr);
 
 /* -- settings.c -- */
 

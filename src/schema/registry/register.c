@@ -378,6 +378,48 @@ enum pyr_err registry_test_compatibility(struct registry_call *call, struct pyr_
     return PYR_OK;
 }
 
+/* -- Layouts -- */
+
+/* Add the writes that store the layout of @candidate for the schema @id. */
+static void write_layout(const struct candidate *candidate, int32_t id)
+{
+    struct registry_call *call = candidate->call;
+    struct outbuf *layout = &call->response; /* It is still empty. */
+
+    (void)outbuf_decode_base64(layout, json_text(json_get(candidate->compiled, "layout")));
+    storage_put(call, key_of_id("layout", id), outbuf_bytes(layout));
+    storage_put(call, key_of_compiler(id), bytes_of_text(PYR_VERSION));
+    layout->count = 0;
+}
+
+enum pyr_err schema_recompile(struct registry_call *call, int32_t id, struct pyr_error *reterr)
+{
+    struct candidate candidate = {.call = call, .settings.level = "NONE"};
+    struct bytes version;
+
+    TRY(storage_get(call, key_of_compiler(id), &version, reterr));
+    if (compiler_is_current(version)) {
+        return PYR_OK;
+    }
+    TRY(schema_read(call, id, &candidate.given, reterr));
+    enum pyr_err err = check_candidate(&candidate, NULL, 0, reterr);
+    if (err == PYR_OK) {
+        write_layout(&candidate, id);
+        outbuf_put_text(&call->response, "the layout was replaced"); /* For the audit log. */
+    }
+    if (err == PYR_OK || call->error_number == 0) {
+        return err;
+    }
+    /* This version refuses a text that an older one accepted. Its records must stay readable, and
+     * each lookup must not cost another worker. */
+    err_wrap(reterr, "schema %" PRId32 " stays as an older version of Pyralog compiled it", id);
+    http_api_warn(call->registry->api, "schema_not_compiled", reterr->message);
+    call->error_number = 0;
+    storage_put(call, key_of_compiler(id), bytes_of_text(PYR_VERSION));
+    outbuf_put_text(&call->response, "the layout was kept");
+    return PYR_OK;
+}
+
 /* -- Registering -- */
 
 static void put_guid(struct outbuf *out, const char *name, const uint8_t *guid)
@@ -415,9 +457,7 @@ static enum pyr_err write_schema(const struct candidate *candidate,
     TRY(registry_charge(call, reterr));
     TRY(json_tree_parse(stored, &call->region, ret_schema, reterr));
     text->count = 0;
-    (void)outbuf_decode_base64(text, json_text(json_get(candidate->compiled, "layout")));
-    storage_put(call, key_of_id("layout", id->number), outbuf_bytes(text));
-    text->count = 0;
+    write_layout(candidate, id->number);
 
     /* An import can bring the same schema with several ids. The first keeps the hash and GUID. */
     (void)snprintf(number, sizeof number, "%010" PRId32, id->number);

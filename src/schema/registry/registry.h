@@ -11,18 +11,33 @@
  */
 #pragma once
 
+#include <semaphore.h>
+
+#include "node/shard/node.h"
 #include "protocol/http/api.h"
 
-struct access_control;
-
-/* The context of the routes. The caller sets the first two fields, and zeroes the rest. */
+/* The context of the routes. */
 struct registry {
     struct http_api *api;
     const struct access_control *access;
     struct pyr_client *client; /* The node's own. The lock of `api` guards it. */
+
+    /* For compiler.c. */
+    struct schema_compiler compiler;
+    pthread_t thread;
+    bool has_thread;
+    sem_t wakeup;
+    _Atomic bool is_closing;
 };
 
 extern const struct http_route registry_routes[];
+
+/** Initialize the zeroed @registry, and offer its compiler to @node. The caller must call
+ * registry_close, even after an error. */
+MUST_CHECK enum pyr_err registry_open(struct registry *registry,
+                                      struct http_api *api,
+                                      struct broker_node *node,
+                                      struct pyr_error *reterr);
 
 /** The `prepare` of the routes. */
 MUST_CHECK enum pyr_err registry_prepare(struct http_request *request, struct pyr_error *reterr);
@@ -33,5 +48,5 @@ void registry_put_error(struct http_request *request, const struct pyr_error *er
 /** Make the running handlers fail soon. Call http_api_stop first. */
 void registry_stop(struct registry *registry);
 
-/** Close the client of @registry. No handler may be running. */
+/** Stop the compiler and close the client of @registry. No handler or shard may be running. */
 void registry_close(struct registry *registry);

@@ -274,8 +274,6 @@ static enum pyr_err call_begin(struct registry_call *call, struct pyr_error *ret
     return storage_open(call, reterr);
 }
 
-typedef enum pyr_err handler_fn(struct registry_call *call, struct pyr_error *reterr);
-
 static enum pyr_err run_read(struct registry_call *call,
                              handler_fn *handler,
                              struct pyr_error *reterr)
@@ -296,7 +294,7 @@ static enum pyr_err serve_call(struct registry_call *call,
     if (err == PYR_OK) {
         err = runner(call, handler, reterr);
     }
-    if (err == PYR_OK) {
+    if (err == PYR_OK && call->request->out) {
         (void)fwrite(outbuf_bytes(&call->response).data, 1, call->response.count,
                      call->request->out);
     }
@@ -304,16 +302,18 @@ static enum pyr_err serve_call(struct registry_call *call,
     return err;
 }
 
+enum pyr_err registry_run_change(struct registry_call *call,
+                                 handler_fn *handler,
+                                 struct pyr_error *reterr)
+{
+    return serve_call(call, storage_change, handler, reterr);
+}
+
 void registry_stop(struct registry *registry)
 {
     if (registry->client) {
         client_abort(registry->client->client);
     }
-}
-
-void registry_close(struct registry *registry)
-{
-    pyr_client_close(registry->client);
 }
 
 /* -- The table of routes -- */

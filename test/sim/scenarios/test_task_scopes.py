@@ -32,6 +32,7 @@ SCENARIOS = [
     ("table_host", "keys_displace"),
     ("table_host", "too_large_a_table_holds"),
     ("table_host", "are_required"),
+    ("table_host", "are_compiled_again"),
     ("tier_upload", "cuts_the_newest"),
     ("tier_upload", "sends_no_objects"),
     ("tier_upload", "keeps_a_trim"),

@@ -8,6 +8,7 @@
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "metadata/topics.h"
+#include "node/shard/node.h"
 #include "schema/codec/keys.h"
 #include "sim/scenarios/table/table_fixture.h"
 
@@ -133,6 +134,54 @@ static struct wire_schema_lookup_response look_up_schema(struct world *world,
     return ask(world, world->leader,
                (struct wire_message){.kind = WIRE_SCHEMA_LOOKUP, .as.schema_lookup = args})
         .as.schema_lookup_response;
+}
+
+/* A compiler that changes nothing. It ends its job at once, unless it hangs. */
+struct fake_compiler {
+    struct schema_compiler compiler;
+    int job_count;
+    bool hangs;
+};
+
+static void wake_fake_compiler(void *ctx)
+{
+    struct fake_compiler *fake = ctx;
+
+    fake->job_count++;
+    if (!fake->hangs) {
+        fake->compiler.id = 0;
+    }
+}
+
+TEST(schemas, are_compiled_again_only_by_a_newer_version)
+{
+    static const struct {
+        const char *version;
+        bool hangs;
+        int job_count;
+    } rounds[] = {{PYR_VERSION, false, 0},
+                  {"100.0.0", false, 0},
+                  {"0.2.10", false, 1},
+                  {"0.2.10", true, 2},
+                  {"0.2.10", true, 2}};
+    struct fake_compiler fake = {.compiler = {.wake = wake_fake_compiler, .ctx = &fake}};
+    struct registry_world world;
+    struct world *data = &world.data;
+
+    create_data(data);
+    create_registry(&world);
+    register_id(&world, 1, false);
+    struct broker_node *node =
+        bytes_unconst(broker_node_of(cluster_sim_broker(data->cluster, data->leader, 0)));
+    node->schema_compiler = &fake.compiler;
+    for (size_t index = 0; index < COUNT_OF(rounds); index++) {
+        fake.hangs = rounds[index].hangs;
+        set_key(&world, key_of_compiler(1), ask_text(rounds[index].version));
+        CHECK(bytes_equal(look_up_schema(data, (struct wire_schema_lookup){.id = 1}).layout,
+                          ask_text("layout")));
+        CHECK_INT(fake.job_count, rounds[index].job_count);
+    }
+    cluster_sim_destroy(data->cluster);
 }
 
 TEST(schemas, are_required_and_known_ones_outlast_the_registry)
