@@ -25,7 +25,6 @@ TOPIC = "bench"
 RUN_IN_RECORDS = 8_000_000  # At 110 bytes each, these fill 13 WAL files.
 # A case of pyralog-load that appends a million records, and then reads them over and over.
 READ_RECORDS = "--count=1000000 --batch=1000 --async=8; --mode=read"
-SYNCS = ["always", "batch", "os", "as configured"]
 CONFIGS = harness.ROOT / "configs"
 
 
@@ -63,7 +62,7 @@ def up(count, directory, sync="always", config=None, more=None, is_table=False, 
         if is_table:
             cluster.type("topic", "create", TOPIC, "--table", "--partitions=1", f"--sync={sync}").check_returncode()
         else:
-            clients.create_topic(cluster, TOPIC, partitions, {"sync": SYNCS.index("as configured" if config else sync)})
+            clients.create_topic(cluster, TOPIC, partitions, {} if config else {"pyralog.sync": sync})
         row = harness.wait_for("the topic is led", lambda: led(cluster))
         policy = "batch" if settings.get("storage.segment_config.sync_on_write") is False else sync
         environment = environment_of(cluster, row, settings.get("topics.defaults.sync", policy), "all" if config or sync == "always" else "leader")

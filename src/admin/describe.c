@@ -21,41 +21,44 @@ bool topic_is_tiered(const struct wire_topic *topic)
 const char *topic_sync(const struct wire_topic *topic)
 {
     static const char *const names[] = {"always", "batch", "os"};
-    return topic->settings.sync < COUNT_OF(names) ? names[topic->settings.sync] : "unknown";
+    return names[topic_number_of(topic, TOPIC_CONFIG_SYNC)];
 }
 
-enum batch_codec topic_codec(const struct wire_settings *settings)
+enum batch_codec topic_codec(const struct wire_topic *topic)
 {
-    return (enum batch_codec)(settings->compression > 0 ? settings->compression - 1 : 0);
+    return (enum batch_codec)topic_number_of(topic, TOPIC_CONFIG_COMPRESSION);
 }
 
 void topic_put_json(struct json *json, const struct wire_topic *topic)
 {
-    const struct wire_settings *settings = &topic->settings;
     json_put_string(json, "topic", topic->name);
     json_put_hex(json, "id", (struct bytes){topic->topic.value, sizeof topic->topic.value});
     json_put_text(json, "sync", topic_sync(topic));
-    json_put_text(json, "compression_type", batch_codec_name(topic_codec(settings)));
+    json_put_text(json, "compression_type", batch_codec_name(topic_codec(topic)));
     json_put_uint(json, "version", topic->version);
     json_put_uint(json, "partition_count", topic->partition_count);
-    json_put_uint(json, "replication_factor", settings->replication_factor);
+    json_put_uint(json, "replication_factor", topic->replication_factor);
     json_put_text(json, "cleanup_policy",
-                  topic_config_format(TOPIC_CONFIG_CLEANUP, settings->cleanup_policy).text);
+                  topic_config_format(TOPIC_CONFIG_CLEANUP,
+                                      (int64_t)topic_number_of(topic, TOPIC_CONFIG_CLEANUP))
+                      .text);
     for (enum topic_config key = 0; key < TOPIC_CONFIG_TABLE; key++) {
         const struct topic_config_info *info = topic_config_info(key);
-        const char *name = topic_field_json_name(key);
+        const char *name = topic_json_name(key);
         if (name && info->unit == TOPIC_CONFIG_UNIT_RATIO) {
             json_put_raw(json, name, topic_setting_of(topic, key).value.text);
         } else if (name && !info->choices) {
-            json_put_uint(json, name, topic_field_get(settings, key));
+            json_put_uint(json, name, topic_number_of(topic, key));
         }
     }
     topic_put_configs(json, topic);
-    if (settings->table == WIRE_TABLE_ON) {
+    if (topic_is_table(topic)) {
         json_begin_object(json, "table");
-        json_put_text(json, "partitioner", partitioner_name(settings->table_partitioner));
-        json_put_uint(json, "memory_bytes", settings->table_memory_bytes);
-        json_put_string(json, "indexes", settings->table_indexes);
+        json_put_text(json, "partitioner",
+                      topic_setting_of(topic, TOPIC_CONFIG_TABLE_PARTITIONER).value.text);
+        json_put_uint(json, "memory_bytes", topic_number_of(topic, TOPIC_CONFIG_TABLE_MEMORY));
+        json_put_text(json, "indexes",
+                      topic_setting_of(topic, TOPIC_CONFIG_TABLE_INDEXES).value.text);
         json_end(json);
     }
 }
@@ -113,7 +116,7 @@ static void put_partition(struct json *json, const struct snapshot_partition *pa
         json_end(json);
     }
     if (partition->topic->partition_count > 1 &&
-        partition->row->replica_count != partition->topic->settings.replication_factor) {
+        partition->row->replica_count != partition->topic->replication_factor) {
         json_put_uint(json, "write_quorum", partition->row->replica_count / 2 + 1);
     }
     json_begin_array(json, "replicas");

@@ -21,8 +21,8 @@ bool topic_is_tiered(const struct wire_topic *topic);
 /** Return the name of the sync policy of @topic. */
 const char *topic_sync(const struct wire_topic *topic);
 
-/** Return the codec that the topic @settings select. */
-enum batch_codec topic_codec(const struct wire_settings *settings);
+/** Return the codec with which the leaders of @topic compress batches. */
+enum batch_codec topic_codec(const struct wire_topic *topic);
 
 /** Write the name and settings of @topic into the open object. */
 void topic_put_json(struct json *json, const struct wire_topic *topic);

@@ -358,9 +358,9 @@ static void resolve_voters(struct view *view)
     }
     uint32_t voters = view->voter_count > 0 ? view->voter_count : count;
     view->meta_row.replica_count = count;
-    view->meta_topic.settings = (struct wire_settings){.replication_factor = voters,
-                                                       .write_quorum = voters / 2 + 1,
-                                                       .read_quorum = voters / 2 + 1};
+    view->meta_topic.replication_factor = voters;
+    view->meta_topic.write_quorum = voters / 2 + 1;
+    view->meta_topic.read_quorum = voters / 2 + 1;
 }
 
 static int names_compare(const void *left, const void *right, void *partitions)

@@ -3,6 +3,26 @@
 
 #include "config/value.h"
 
+const char *topic_json_name(enum topic_config key)
+{
+    static const char *const names[TOPIC_CONFIG_COUNT] = {
+        [TOPIC_CONFIG_CLEANUP] = "cleanup_policy",
+        [TOPIC_CONFIG_RETENTION_MS] = "retention_ms",
+        [TOPIC_CONFIG_RETENTION_BYTES] = "retention_bytes",
+        [TOPIC_CONFIG_SEGMENT_BYTES] = "segment_bytes",
+        [TOPIC_CONFIG_MIN_COMPACTION_LAG_MS] = "min_compaction_lag_ms",
+        [TOPIC_CONFIG_MAX_COMPACTION_LAG_MS] = "max_compaction_lag_ms",
+        [TOPIC_CONFIG_DELETE_RETENTION_MS] = "delete_retention_ms",
+        [TOPIC_CONFIG_DIRTY_RATIO] = "min_cleanable_dirty_ratio",
+        [TOPIC_CONFIG_COMPRESSION] = "compression_type",
+        [TOPIC_CONFIG_WRITE_QUORUM] = "write_quorum",
+        [TOPIC_CONFIG_READ_QUORUM] = "read_quorum",
+        [TOPIC_CONFIG_SYNC] = "sync",
+        [TOPIC_CONFIG_SYNC_INTERVAL_MS] = "sync_interval_ms",
+    };
+    return names[key];
+}
+
 static void put_values(struct json *json,
                        const char *name,
                        const struct wire_topic *topic,
@@ -24,7 +44,8 @@ void topic_put_configs(struct json *json, const struct wire_topic *topic)
     json_begin_array(json, "configs_without_effect");
     for (uint32_t index = 0; index < topic->config_count; index++) {
         enum topic_config key = topic_config_find(topic->configs[index].name);
-        if (key < TOPIC_CONFIG_COUNT && !topic_setting_of(topic, key).has_effect) {
+        bool is_set = topic->configs[index].action == TOPIC_CONFIG_ACTION_SET;
+        if (is_set && key < TOPIC_CONFIG_COUNT && !topic_setting_of(topic, key).has_effect) {
             json_put_text(json, NULL, topic_config_info(key)->name);
         }
     }

@@ -5,7 +5,11 @@
 #pragma once
 
 #include "base/json.h"
-#include "wire/topic_fields.h"
+#include "wire/topic_row.h"
+
+/** Return the name of the JSON field that shows the common setting @key as a number or word, or
+ * NULL if the setting appears only in "configs" or "table". */
+const char *topic_json_name(enum topic_config key);
 
 /** Write the field "configs", the settings that were set on @topic, and
  * "configs_without_effect". */

@@ -11,7 +11,7 @@
 #include "client/consumer/group_member.h"
 #include "io/budget.h"
 #include "metadata/group_config.h"
-#include "wire/topic_fields.h"
+#include "wire/topic_row.h"
 #include "wire/txn.h"
 
 /* -- Listing -- */
@@ -122,9 +122,8 @@ static enum pyr_err find_owned_topics(struct client *client,
 
     for (uint32_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
         const struct wire_topic *topic = &cluster->topics[index];
-        err =
-            add_owned(search, topic->account, OWNED_TOPIC, topic->name,
-                      topic->settings.table == WIRE_TABLE_ON ? "serves a table" : "exists", reterr);
+        err = add_owned(search, topic->account, OWNED_TOPIC, topic->name,
+                        topic_is_table(topic) ? "serves a table" : "exists", reterr);
     }
     client_call_release(client, &call);
     return err;

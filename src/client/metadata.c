@@ -16,6 +16,7 @@
 #include "client/api.h"
 #include "client/internal.h"
 #include "io/grow.h"
+#include "wire/topic_row.h"
 
 uint32_t client_shard(const char *topic, uint32_t number)
 {
@@ -87,9 +88,10 @@ static void topic_update(struct client *client,
     /* The partition count only grows unless the topic was recreated; a lower count is stale. */
     if (is_complete && (is_new || row->partition_count > topic->partition_count)) {
         topic->partition_count = row->partition_count;
-        topic->partitioner = row->settings.table == WIRE_TABLE_ON
-                                 ? (enum pyr_table_partitioner)row->settings.table_partitioner
-                                 : PYR_TABLE_MURMUR2;
+        topic->partitioner =
+            topic_is_table(row)
+                ? (enum pyr_table_partitioner)topic_number_of(row, TOPIC_CONFIG_TABLE_PARTITIONER)
+                : PYR_TABLE_MURMUR2;
     }
     topic->is_known = is_complete;
     topic->is_missing = false;

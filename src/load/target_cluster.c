@@ -22,6 +22,7 @@
 #include "load/target.h"
 #include "record/compress.h"
 #include "record/public_record.h"
+#include "wire/topic_row.h"
 
 enum {
     CONNECTIONS_PER_NODE_MAX = 64,
@@ -427,26 +428,28 @@ static void describe_guarantees(struct cluster_target *cluster, const struct wir
         [PYR_ACKS_NONE] = "as soon as the record is sent, without waiting for a response",
     };
     const struct load_options *options = cluster->options;
-    const struct wire_settings *settings = &topic->settings;
     struct target_description *words = &cluster->target.description;
-    const char *verb = settings->write_quorum == 1 ? "has it" : "have it";
+    const char *verb = topic->write_quorum == 1 ? "has it" : "have it";
 
     (void)snprintf(words->place, sizeof words->place,
                    "topic %s of %s: %" PRIu32 " partition%s, %" PRIu32 " replica%s", options->topic,
                    options->cluster, topic->partition_count, topic->partition_count == 1 ? "" : "s",
-                   settings->replication_factor, settings->replication_factor == 1 ? "" : "s");
+                   topic->replication_factor, topic->replication_factor == 1 ? "" : "s");
     (void)snprintf(words->sync, sizeof words->sync, "%s", topic_sync(topic));
     if (options->acks != PYR_ACKS_ALL) {
         (void)snprintf(words->acknowledged, sizeof words->acknowledged, "%s", early[options->acks]);
         return;
     }
-    int bytes = snprintf(words->acknowledged, sizeof words->acknowledged,
-                         "when %" PRIu32 " of %" PRIu32 " replicas %s %s", settings->write_quorum,
-                         settings->replication_factor, verb,
-                         settings->sync == PYR_SYNC_ALWAYS ? "on stable storage" : "in memory");
-    if (settings->sync != PYR_SYNC_ALWAYS) {
+    int bytes =
+        snprintf(words->acknowledged, sizeof words->acknowledged,
+                 "when %" PRIu32 " of %" PRIu32 " replicas %s %s", topic->write_quorum,
+                 topic->replication_factor, verb,
+                 topic_number_of(topic, TOPIC_CONFIG_SYNC) == PYR_SYNC_ALWAYS ? "on stable storage"
+                                                                              : "in memory");
+    if (topic_number_of(topic, TOPIC_CONFIG_SYNC) != PYR_SYNC_ALWAYS) {
         (void)snprintf(words->acknowledged + bytes, sizeof words->acknowledged - (size_t)bytes,
-                       ", synced within %" PRIu32 " ms", settings->sync_interval_ms);
+                       ", synced within %" PRIu32 " ms",
+                       (uint32_t)topic_number_of(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS));
     }
 }
 
@@ -466,13 +469,15 @@ static enum pyr_err topic_describe(struct cluster_target *cluster, struct pyr_er
         if (topic->partition_count < options->partitions) {
             err = err_set(reterr, PYR_ERR_INVALID, "--partitions: topic '%s' has %" PRIu32,
                           options->topic, topic->partition_count);
-        } else if (options->sync_text && topic->settings.sync != (uint8_t)options->sync) {
+        } else if (options->sync_text &&
+                   topic_number_of(topic, TOPIC_CONFIG_SYNC) != (uint8_t)options->sync) {
             err = err_set(reterr, PYR_ERR_INVALID,
                           "--sync: topic '%s' already has the policy %s; remove --sync or use "
                           "another --topic",
                           options->topic, topic_sync(topic));
-        } else if (options->retention_bytes > 0 && topic->settings.retention_bytes == 0 &&
-                   topic->settings.retention_ms == 0) {
+        } else if (options->retention_bytes > 0 &&
+                   topic_number_of(topic, TOPIC_CONFIG_RETENTION_BYTES) == 0 &&
+                   topic_number_of(topic, TOPIC_CONFIG_RETENTION_MS) == 0) {
             err =
                 err_set(reterr, PYR_ERR_INVALID,
                         "topic '%s' has no retention limit, so this run could fill the disks; use "

@@ -9,7 +9,6 @@
 #include "io/budget.h"
 #include "record/compress.h"
 #include "record/tier_mark.h"
-#include "wire/topic_fields.h"
 
 /* The key under which the overrides hold the topic's owner, in hexadecimal digits. It is no
  * setting, and version 0.2.0 keeps it without reading it. */
@@ -130,6 +129,12 @@ int64_t topic_config_number(const struct cluster_topic *topic, enum topic_config
     return (int64_t)MIN(topic->numbers[index], (uint64_t)INT64_MAX);
 }
 
+bool topic_config_has_configured_default(const struct cluster_topic *topic, enum topic_config key)
+{
+    return topic_number_index(key) >= 0 &&
+           topic_config_number(topic, key) != parse_override(topic, key);
+}
+
 /* Store @number as the value of @key, if the record of @topic has a place for it. */
 static void store_number(struct cluster_topic *topic, enum topic_config key, int64_t number)
 {
@@ -144,13 +149,19 @@ static void store_number(struct cluster_topic *topic, enum topic_config key, int
     }
 }
 
+static bool is_free_text(enum topic_config key)
+{
+    const struct topic_config_info *info = topic_config_info(key);
+    return info->unit == TOPIC_CONFIG_UNIT_TEXT && !info->choices;
+}
+
 struct topic_config_value topic_config_value(const struct cluster_topic *topic,
                                              enum topic_config key)
 {
     const struct topic_config_info *info = topic_config_info(key);
     const char *text = topic_config_override(topic, key);
 
-    if (text || (info->unit == TOPIC_CONFIG_UNIT_TEXT && !info->choices)) {
+    if (text || is_free_text(key)) {
         return topic_config_text(bytes_of_text(text ? text : info->standard));
     }
     return topic_config_format(key, topic_config_number(topic, key));
@@ -264,6 +275,16 @@ struct editor {
     bool is_changed[TOPIC_CONFIG_COUNT];
 };
 
+static bool is_in_effect(const struct cluster_topic *topic,
+                         enum topic_config key,
+                         struct bytes text)
+{
+    const struct topic_config_value value =
+        is_free_text(key) ? topic_config_value(topic, key)
+                          : topic_config_format(key, topic_config_number(topic, key));
+    return bytes_equal(text, bytes_of_text(value.text));
+}
+
 static enum pyr_err apply_change(struct editor *editor,
                                  enum topic_config key,
                                  const struct wire_config_change *change,
@@ -276,6 +297,10 @@ static enum pyr_err apply_change(struct editor *editor,
         key == TOPIC_CONFIG_TIER_SOURCE && editor->edit->is_creation && change->value.count > 0;
     if (topic_config_info(key)->is_internal && !attaches) {
         return PYR_OK; /* Tools write back the values that they read. */
+    }
+    if (change->action == TOPIC_CONFIG_ACTION_ENSURE && !editor->is_changed[key] &&
+        is_in_effect(topic, key, change->value)) {
+        return PYR_OK;
     }
     editor->is_changed[key] = true;
     if (change->action == TOPIC_CONFIG_ACTION_DELETE) {
@@ -301,27 +326,6 @@ static enum pyr_err apply_text(struct editor *editor,
 {
     const struct wire_config_change change = topic_config_pair(topic_config_info(key)->name, text);
     return apply_change(editor, key, &change, reterr);
-}
-
-/* A native request has all fields, changed or not, so only those that differ become overrides. */
-static enum pyr_err apply_fields(struct editor *editor, struct pyr_error *reterr)
-{
-    const struct topic_edit *edit = editor->edit;
-
-    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
-        struct topic_config_value wanted;
-        if (!topic_field_decode(edit->fields, key, edit->is_creation, &wanted)) {
-            continue;
-        }
-        struct topic_config_value current =
-            key == TOPIC_CONFIG_TABLE_INDEXES
-                ? topic_config_value(editor->topic, key)
-                : topic_config_format(key, topic_config_number(editor->topic, key));
-        if (strcmp(wanted.text, current.text) != 0) {
-            TRY(apply_text(editor, key, wanted.text, reterr));
-        }
-    }
-    return PYR_OK;
 }
 
 static enum pyr_err apply_configs(struct editor *editor, struct pyr_error *reterr)
@@ -370,22 +374,19 @@ static enum pyr_err derive_retention(struct editor *editor,
                                      enum topic_config key,
                                      struct pyr_error *reterr)
 {
-    const struct wire_settings *fields = editor->edit->fields;
     struct cluster_topic *topic = editor->topic;
     int64_t limit = requested_number(editor, key);
 
     if (!applies_retention(topic)) {
         bool is_named = editor->is_changed[key] && topic_config_override(topic, key);
-        bool is_in_fields = fields && fields->cleanup_policy == PYR_CLEANUP_COMPACT &&
-                            topic_field_get(fields, key) == (uint64_t)limit;
-        if (fields && limit > 0 && (is_named || is_in_fields)) {
+        if (editor->edit->is_native && limit > 0 && is_named) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "cleanup policy 'compact' allows no retention limit; remove the limit "
                            "or use 'compact,delete'");
         }
         store_number(topic, key, 0);
     } else if (!applies_retention(&editor->before) && !editor->is_changed[key] && limit > 0) {
-        if (fields && !editor->edit->is_creation) {
+        if (editor->edit->is_native && !editor->edit->is_creation) {
             return apply_text(editor, key, "-1", reterr);
         }
         store_number(topic, key, limit);
@@ -408,7 +409,7 @@ static enum pyr_err derive_write_quorum(struct editor *editor, struct pyr_error 
         return PYR_OK;
     }
     /* A native client that lowers the write quorum asks for fewer acknowledgements. */
-    if (editor->edit->fields && !editor->is_changed[TOPIC_CONFIG_MIN_IN_SYNC] &&
+    if (editor->edit->is_native && !editor->is_changed[TOPIC_CONFIG_MIN_IN_SYNC] &&
         rules->write_quorum < editor->before.rules.write_quorum) {
         remove_override(editor->topic, TOPIC_CONFIG_MIN_IN_SYNC);
         return PYR_OK;
@@ -452,18 +453,14 @@ static bool exceeds(const struct cluster_topic *topic,
     return limit > 0 && (number == -1 || number > limit);
 }
 
-/* Turn tiered storage on or off. A topic from before version 0.2.0 may have remote.storage.enable
- * without being tiered, so a stored value takes effect only when a request sets it again. */
+/* Turn tiered storage on or off. */
 static enum pyr_err derive_tiering(struct editor *editor, struct pyr_error *reterr)
 {
     const enum topic_config key = TOPIC_CONFIG_REMOTE_STORAGE;
     struct cluster_topic *topic = editor->topic;
     int64_t phase = topic_config_number(topic, TOPIC_CONFIG_TIER_PHASE);
-    bool is_repeated =
-        editor->edit->configs.replaces_all && topic_config_number(&editor->before, key) != 0;
     bool was_on = tier_mode_of((uint32_t)phase) == TIER_ON;
-    bool is_on = topic_config_number(topic, key) != 0 &&
-                 (was_on || (editor->is_changed[key] && !is_repeated));
+    bool is_on = topic_config_number(topic, key) != 0;
     const char *refusal = NULL;
 
     if (is_on && topic_config_number(topic, TOPIC_CONFIG_CLEANUP) != PYR_CLEANUP_DELETE) {
@@ -523,10 +520,8 @@ static enum pyr_err check_settings(const struct cluster_topic *topic,
                        "the partitioner of a table cannot change, because its keys would no "
                        "longer be found; export it and import it into a new table");
     }
-    int64_t batch_bytes = topic_config_number(topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES);
-    if (batch_bytes != topic_config_number(before, TOPIC_CONFIG_MAX_MESSAGE_BYTES)) {
-        TRY(topic_config_check_batch_limit(batch_bytes, reterr));
-    }
+    TRY(topic_config_check_batch_limit(topic_config_number(topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES),
+                                       reterr));
     if (!compress_is_built_in(codec)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "compression codec %d (%s) is not built into this node; use lz4 or gzip",
@@ -542,13 +537,10 @@ enum pyr_err topic_settings_change(struct cluster_topic *topic,
 {
     struct editor editor = {.topic = topic, .edit = edit, .before = *topic};
 
-    if (edit->fields) {
-        TRY(apply_fields(&editor, reterr));
-    }
     TRY(apply_configs(&editor, reterr));
     /* A native client need not give the only cleanup policy that a new table can have. */
-    if (edit->is_creation && edit->fields && edit->fields->cleanup_policy == PYR_CLEANUP_DEFAULT &&
-        !editor.is_changed[TOPIC_CONFIG_CLEANUP] &&
+    if (edit->is_creation && edit->is_native &&
+        !topic_config_is_named(&edit->configs, TOPIC_CONFIG_CLEANUP) &&
         topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0) {
         TRY(apply_text(&editor, TOPIC_CONFIG_CLEANUP, "compact", reterr));
     }

@@ -7,9 +7,9 @@
  * change of overrides. The other settings keep the defaults that applied when the topic was
  * created.
  *
- * The topic's record also holds the numbers of the older settings (`rules` and `numbers`). They
- * preserve those defaults, and nodes of version 0.2.0 read them. A newer setting whose default is
- * not the built-in one becomes an override instead.
+ * The topic's record also holds the numbers of the most common settings (`rules` and `numbers`),
+ * which preserve those defaults. Any other setting whose default is not the built-in one becomes an
+ * override instead.
  *
  * Invariants:
  *   TCF-1  The numbers in a topic's record agree with its overrides.
@@ -53,6 +53,9 @@ struct topic_config_value topic_config_value(const struct cluster_topic *topic,
 /** Return the number that is in effect for @key on @topic; see wire/topic_config.h. */
 int64_t topic_config_number(const struct cluster_topic *topic, enum topic_config key);
 
+/** Return whether @key, which has no override on @topic, differs from its built-in default. */
+bool topic_config_has_configured_default(const struct cluster_topic *topic, enum topic_config key);
+
 /** Return min.insync.replicas of @topic, capped at its replication factor; 1 if it is unset. */
 int32_t topic_config_quorum_min(const struct cluster_topic *topic);
 
@@ -87,8 +90,8 @@ struct pyr_compaction topic_config_compaction(const struct cluster_topic *topic)
 /* An untrusted request to change the settings of a topic. */
 struct topic_edit {
     const struct cluster_topic *defaults; /* A setting that is reset gets its value from here. */
-    const struct wire_settings *fields;   /* NULL unless the client is a native one. */
-    struct topic_config_changes configs;  /* These take precedence over `fields`. */
+    struct topic_config_changes configs;
+    bool is_native; /* The request follows the rules of native clients where Kafka's differ. */
     bool is_creation;
     bool has_store; /* The cluster has an object store, so tiered storage can be turned on. */
 };
@@ -99,6 +102,5 @@ MUST_CHECK enum pyr_err topic_settings_change(struct cluster_topic *topic,
                                               const struct topic_edit *edit,
                                               struct pyr_error *reterr);
 
-/** Refuse @bytes as a new value of max.message.bytes if no batch can be that large. The setting's
- * range is wider, because earlier versions have stored such values. */
+/** Refuse @bytes as a new value of max.message.bytes if no batch can be that large. */
 MUST_CHECK enum pyr_err topic_config_check_batch_limit(int64_t bytes, struct pyr_error *reterr);

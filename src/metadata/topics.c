@@ -293,23 +293,12 @@ static struct topic_id generate_topic_id(const struct controller_ctx *ctx)
     return id;
 }
 
-static bool names_setting(const struct topic_config_changes *configs, enum topic_config key)
-{
-    bool is_named = false;
-    for (uint32_t index = 0; index < configs->count; index++) {
-        is_named |= topic_config_find(configs->items[index].name) == key;
-    }
-    return is_named;
-}
-
 /* Return whether @creation, the request of a native client, sets a quorum. */
 static bool names_quorums(const struct cluster_create_request *creation)
 {
-    const struct wire_settings *fields = creation->fields;
-
-    return names_setting(&creation->configs, TOPIC_CONFIG_WRITE_QUORUM) ||
-           names_setting(&creation->configs, TOPIC_CONFIG_READ_QUORUM) ||
-           fields->write_quorum > 0 || fields->read_quorum > 0 || fields->unclean_election;
+    return topic_config_is_named(&creation->configs, TOPIC_CONFIG_WRITE_QUORUM) ||
+           topic_config_is_named(&creation->configs, TOPIC_CONFIG_READ_QUORUM) ||
+           creation->unclean_election;
 }
 
 /* Kafka's clients remember leader epochs by topic name, and hang or skip records if they fall. */
@@ -327,8 +316,7 @@ static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
                                   struct pyr_error *reterr)
 {
     static const struct topic_defaults built_in;
-    const struct wire_settings *fields = creation->fields;
-    const struct topic_edit edit = {.fields = fields,
+    const struct topic_edit edit = {.is_native = creation->is_native,
                                     .configs = creation->configs,
                                     .is_creation = true};
     uint32_t node_count = cluster_active_node_count(ctx->meta);
@@ -336,11 +324,11 @@ static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
                                                        : cluster_default_topic(ctx);
 
     /* The configured quorums were chosen together, so they apply either all or not at all. */
-    if (creation->replication_factor != 0 || (fields && names_quorums(creation))) {
+    if (creation->replication_factor != 0 || (creation->is_native && names_quorums(creation))) {
         int32_t usual = MIN((int32_t)node_count, REPLICATION_FACTOR_DEFAULT);
         topic_set_replication_factor(
             &topic, creation->replication_factor != 0 ? creation->replication_factor : usual);
-        topic.rules.unclean_election = fields && fields->unclean_election;
+        topic.rules.unclean_election = creation->unclean_election;
     }
     if (creation->partition_count != 0) {
         topic.partition_count = creation->partition_count;
@@ -431,7 +419,7 @@ static enum pyr_err alter_partitions(const struct controller_ctx *ctx,
 {
     int32_t wanted = alteration->partition_count;
     int32_t before = topic->partition_count;
-    if (wanted == before && !alteration->fields) {
+    if (wanted == before && !alteration->is_native) {
         return err_set(reterr, PYR_ERR_INVALID, "it already has %s; the new count must be higher",
                        plural((uint64_t)before, "partition").text);
     }
@@ -449,7 +437,7 @@ static enum pyr_err alter_partitions(const struct controller_ctx *ctx,
                        "longer be found; export it and import it into a new table");
     }
     if (topic_is_migrating(topic) &&
-        !names_setting(&alteration->configs, TOPIC_CONFIG_MIGRATION_SOURCE)) {
+        !topic_config_is_named(&alteration->configs, TOPIC_CONFIG_MIGRATION_SOURCE)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "it is a copy that `pyralog migrate` is writing; add the partitions to the "
                        "source instead");
@@ -484,9 +472,6 @@ static enum pyr_err alter_replicas(const struct controller_ctx *ctx,
     const struct cluster_topic *topic = &result->topic;
     bool grows = topic->partition_count > before->partition_count;
     const struct cluster_assignment *assignment = &alteration->assignment;
-    /* A native request that merely repeats the current factor also repeats the write quorum. */
-    bool names_factor = alteration->replication_factor != 0 &&
-                        (!alteration->fields || alteration->fields->write_quorum == 0);
 
     if (assignment->partition_count > 0 && !grows) {
         TRY(blame(ctx, REQUEST_PART_ASSIGNMENT,
@@ -494,7 +479,7 @@ static enum pyr_err alter_replicas(const struct controller_ctx *ctx,
         return blame(ctx, REQUEST_PART_ASSIGNMENT,
                      cluster_partitions_reassign(ctx, topic, assignment, result, reterr));
     }
-    if (names_factor || topic->rules.voter_count != before->rules.voter_count) {
+    if (alteration->replication_factor != 0) {
         TRY(cluster_topic_apply_replication_factor(ctx, topic, result, reterr));
     } else {
         TRY(blame(ctx, REQUEST_PART_CONFIG, check_replica_counts(ctx->meta, topic, reterr)));
@@ -513,21 +498,16 @@ static enum pyr_err alter_topic(const struct controller_ctx *ctx,
                                 struct controller_result *result,
                                 struct pyr_error *reterr)
 {
-    const struct topic_edit edit = {.fields = alteration->fields, .configs = alteration->configs};
+    const struct topic_edit edit = {.is_native = alteration->is_native,
+                                    .configs = alteration->configs};
     struct cluster_topic topic = *before;
 
     TRY(check_replication_factor(ctx, alteration->replication_factor, reterr));
-    if (edit.fields && edit.fields->unclean_election != topic.rules.unclean_election) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "changing unclean_election is not supported; create a new topic instead");
-    }
     if (alteration->replication_factor != 0 &&
         alteration->replication_factor != topic.rules.voter_count) {
         topic_set_replication_factor(&topic, alteration->replication_factor);
     }
     TRY(configure(ctx, &topic, edit, reterr));
-    if (topic_config_quorum_min(before) <= before->rules.write_quorum) {
-    }
     bool is_same = topic.rules.voter_count == before->rules.voter_count &&
                    topic.rules.write_quorum == before->rules.write_quorum &&
                    topic.rules.read_quorum == before->rules.read_quorum;

@@ -88,7 +88,8 @@ struct cluster_create_request {
     uint64_t owner; /* The creator's account, or ACCOUNT_NODE if it is unknown. */
     int32_t partition_count;
     int32_t replication_factor;
-    const struct wire_settings *fields; /* For these two, see struct topic_edit. */
+    bool unclean_election;
+    bool is_native; /* For these two, see struct topic_edit. */
     struct topic_config_changes configs;
     struct cluster_assignment assignment;
 };
@@ -100,14 +101,14 @@ struct cluster_topic_selector {
     const char *name;
 };
 
-/* A request to alter a topic. A count of zero is left unchanged. Only a request with `fields` may
+/* A request to alter a topic. A count of zero is left unchanged. Only a native request may
  * repeat the current partition count. */
 struct cluster_alter_request {
     struct cluster_topic_selector selector;
     uint64_t version; /* The expected version of the topic, or 0 for any. */
     int32_t partition_count;
     int32_t replication_factor;
-    const struct wire_settings *fields; /* For these two, see struct topic_edit. */
+    bool is_native; /* For these two, see struct topic_edit. */
     struct topic_config_changes configs;
     /* The replicas of the added partitions. If the request changes the replication factor instead,
      * the new replicas of all partitions. */

@@ -11,6 +11,7 @@
 #include "kv/field.h"
 #include "sql/advisor.h"
 #include "sql/text.h"
+#include "wire/topic_row.h"
 
 enum {
     SAMPLE_ROWS = 100,
@@ -92,14 +93,15 @@ enum pyr_err sql_vtab_check(struct sql_vtab *vtab, struct pyr_error *reterr)
     enum pyr_err err =
         client_topic_open_fresh(client->client, vtab->name, &call, &vtab->topic, reterr);
     if (err == PYR_OK) {
-        const struct wire_settings *settings = &call.response.as.metadata_response.topics->settings;
+        const struct wire_topic *topic = call.response.as.metadata_response.topics;
+        const struct topic_setting indexes = topic_setting_of(topic, TOPIC_CONFIG_TABLE_INDEXES);
         struct log_id log = client_partition_log(
             client->client, client_topic_partition(client->client, vtab->topic, 0));
         uint32_t crc =
-            checksum_crc32c(settings->table, (struct bytes){log.value, LOG_ID_TOPIC_BYTES});
-        crc = checksum_crc32c(crc, settings->table_indexes);
+            checksum_crc32c(topic_is_table(topic), (struct bytes){log.value, LOG_ID_TOPIC_BYTES});
+        crc = checksum_crc32c(crc, bytes_of_text(indexes.value.text));
         vtab->definition_crc = held ? vtab->definition_crc : crc;
-        vtab->is_compacted = settings->cleanup_policy >= PYR_CLEANUP_COMPACT;
+        vtab->is_compacted = topic_is_compacted(topic);
         if (crc != vtab->definition_crc) {
             err = err_set(reterr, PYR_ERR_CLOSED,
                           "'%s' was recreated, or its indexes changed; run the query again",

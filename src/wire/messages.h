@@ -28,9 +28,6 @@
 #include "wire/frame.h"
 #include "wire/wire_limits.h"
 
-/* Whether a topic is a table. */
-enum { WIRE_TABLE_UNCHANGED = 0, WIRE_TABLE_OFF = 1, WIRE_TABLE_ON = 2 };
-
 /* Consistency levels of FETCH and of table reads. */
 enum { WIRE_LEVEL_LOCAL = 0, WIRE_LEVEL_LEADER = 1, WIRE_LEVEL_QUORUM = 2 };
 

@@ -58,6 +58,16 @@ enum topic_config topic_config_find(struct bytes name)
     return key;
 }
 
+bool topic_config_is_named(const struct topic_config_changes *changes, enum topic_config key)
+{
+    for (uint32_t index = 0; index < changes->count; index++) {
+        if (topic_config_find(changes->items[index].name) == key) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool topic_config_is_ignored(const struct wire_config_change *change)
 {
     enum topic_config key = topic_config_find(change->name);
@@ -70,6 +80,13 @@ struct wire_config_change topic_config_pair(const char *name, const char *value)
     return (struct wire_config_change){bytes_of_text(name), bytes_of_text(value ? value : ""),
                                        value ? TOPIC_CONFIG_ACTION_SET
                                              : TOPIC_CONFIG_ACTION_DELETE};
+}
+
+struct wire_config_change topic_config_ensure(enum topic_config key, const char *value)
+{
+    return (struct wire_config_change){.name = bytes_of_text(infos[key].name),
+                                       .value = bytes_of_text(value),
+                                       .action = TOPIC_CONFIG_ACTION_ENSURE};
 }
 
 struct topic_config_value topic_config_text(struct bytes text)
@@ -152,11 +169,23 @@ static enum pyr_err parse_words(const struct topic_config_info *info,
     return PYR_OK;
 }
 
+/* strtod() expects the decimal separator of the application's locale, so it gets the text without
+ * its decimal point. */
 static enum pyr_err parse_ratio(const char *text, int64_t *ret_percent, struct pyr_error *reterr)
 {
+    struct topic_config_value digits = topic_config_text(bytes_of_text(text));
+    char *point = digits.text + strspn(digits.text, "+-0123456789");
+    double scale = 1;
     char *end = NULL;
-    double ratio = strtod(text, &end);
-    if (end == text || *end != '\0' || !(ratio >= 0 && ratio <= 1)) {
+
+    if (*point == '.' && !strchr(point + 1, '.')) {
+        memmove(point, point + 1, strlen(point));
+        for (size_t count = strspn(point, "0123456789"); count > 0; count--) {
+            scale *= 10;
+        }
+    }
+    double ratio = strtod(digits.text, &end) / scale;
+    if (end == digits.text || *end != '\0' || !(ratio >= 0 && ratio <= 1)) {
         return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a number from 0 to 1", text);
     }
     *ret_percent = percent_of_ratio(ratio);
@@ -237,7 +266,8 @@ enum pyr_err topic_config_edit(enum topic_config key,
     struct strbuf text = strbuf_of(
         value->text, key == TOPIC_CONFIG_TABLE_INDEXES ? sizeof value->text : VALUE_BYTES_MAX + 1);
 
-    if (!is_list && change->action != TOPIC_CONFIG_ACTION_SET) {
+    if (!is_list && change->action != TOPIC_CONFIG_ACTION_SET &&
+        change->action != TOPIC_CONFIG_ACTION_ENSURE) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "only a list can be appended to or subtracted from");
     }

@@ -89,12 +89,14 @@ struct topic_config_value {
     char text[TABLE_INDEXES_BYTES_MAX + 1];
 };
 
-/* The numbers are those of Kafka's IncrementalAlterConfigs. */
+/* The numbers are those of Kafka's IncrementalAlterConfigs, which lacks the last action. */
 enum topic_config_action {
     TOPIC_CONFIG_ACTION_SET,
     TOPIC_CONFIG_ACTION_DELETE,   /* Return to the default. */
     TOPIC_CONFIG_ACTION_APPEND,   /* Add items to a list. */
     TOPIC_CONFIG_ACTION_SUBTRACT, /* Remove items from a list. */
+    /* Set the value unless it is already in effect, so that a default stays a default. */
+    TOPIC_CONFIG_ACTION_ENSURE,
 };
 
 struct topic_config_changes {
@@ -112,12 +114,18 @@ const char *topic_config_group_name(enum topic_config_group group);
 /** Return the key of the setting @name, or TOPIC_CONFIG_COUNT if there is none. */
 enum topic_config topic_config_find(struct bytes name);
 
+/** Return whether one of the @changes is for @key. */
+bool topic_config_is_named(const struct topic_config_changes *changes, enum topic_config key);
+
 /** Return whether @change gives a value to a setting that never has an effect. */
 bool topic_config_is_ignored(const struct wire_config_change *change);
 
 /** Return the change that sets @name to @value, or resets it if @value is NULL. It points to
  * both. */
 struct wire_config_change topic_config_pair(const char *name, const char *value);
+
+/** Return the change with TOPIC_CONFIG_ACTION_ENSURE for @key and @value, to which it points. */
+struct wire_config_change topic_config_ensure(enum topic_config key, const char *value);
 
 /** Return a copy of @text, truncated if it is longer than any valid value. */
 struct topic_config_value topic_config_text(struct bytes text);

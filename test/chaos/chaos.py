@@ -54,10 +54,10 @@ COMPACTION_COUNTS = re.compile(r"(\d+) (records compacted|tombstones purged|read
 FORCE_AFTER_SECONDS = 8  # Wait this long for a partition before running `pyralog why`.
 # Topics that may lose records: (producer class, topic settings, properties for the checker).
 LOSSY_TOPICS = {
-    "news": (clients.Producer, {"retention_ms": KEEP_MS, "segment_bytes": 32 << 10}, {"keep_ms": KEEP_MS}),
-    "states": (clients.KeyedProducer, {"cleanup_policy": 2, "segment_bytes": 32 << 10, "tombstone_retention_ms": TOMBSTONE_MS},
+    "news": (clients.Producer, {"retention.ms": KEEP_MS, "segment.bytes": 32 << 10}, {"keep_ms": KEEP_MS}),
+    "states": (clients.KeyedProducer, {"cleanup.policy": "compact", "segment.bytes": 32 << 10, "delete.retention.ms": TOMBSTONE_MS},
                {"is_compacted": True, "tombstone_ms": TOMBSTONE_MS}),
-    reassigner.RELAXED_TOPIC: (clients.RelaxedProducer, {"sync": 1, "sync_interval_ms": 20, "segment_bytes": 32 << 10}, {}),
+    reassigner.RELAXED_TOPIC: (clients.RelaxedProducer, {"pyralog.sync": "batch", "pyralog.sync.interval.ms": 20, "segment.bytes": 32 << 10}, {}),
 }
 
 

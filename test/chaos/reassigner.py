@@ -73,11 +73,11 @@ def resize(cluster, rng, names):
     topic = rng.choice(found["topics"])
     copies = rng.randrange(SPREAD, len(cluster.nodes) + 1)
     write = rng.randrange(2, copies)
-    settings = {**topic["settings"], "replication_factor": copies, "write_quorum": write,
-                "read_quorum": copies - write + 1}
+    settings = {"pyralog.write.quorum": write, "pyralog.read.quorum": copies - write + 1}
     if topic["name"] == RELAXED_TOPIC:
-        settings["sync"] = rng.choice((0, 1, 1, 2))
-    done = ask(cluster, rng, "TOPIC_ALTER", request=os.urandom(16), topic=topic["topic"], version=0, settings=settings)
+        settings["pyralog.sync"] = rng.choice(("always", "batch", "batch", "os"))
+    done = ask(cluster, rng, "TOPIC_ALTER", request=os.urandom(16), topic=topic["topic"], replication_factor=copies,
+               configs=wire.config_rows(settings))
     return [topic["name"], f"N = {copies}, W = {write}"] if done else []
 
 

@@ -48,7 +48,8 @@ SLACK_S = 60  # How much later than its timeout a response may arrive on a slow 
 PARTITIONS_MAX = 8  # Larger valid counts would only make the run slow.
 TOPIC_PARTITIONS_MAX = 10000
 GZIP, CONTROL = 1, 0x20
-TABLE_ON = 2
+TOPIC_SETTINGS = [("segment.bytes", (1, 4096, 65536)), ("retention.ms", (-1, 1, 2 ** 63 - 1)), ("cleanup.policy", ("delete", "compact")),
+                  ("pyralog.sync", ("always", "batch")), ("pyralog.write.quorum", (1, 2, 9)), ("pyralog.table", ("true", "false"))]
 TABLE_INDEXES = "t:text,n:number,b:bytes:1:2"
 RANGES = {"u8": (0, 255), "u32": (0, 2**32 - 1), "u64": (0, 2**64 - 1), "i32": (-2**31, 2**31 - 1), "i64": (-2**63, 2**63 - 1),
           "node": (-2**31, 2**31 - 1), "error": (0, 2**32 - 1), "flag": (0, 1)}
@@ -123,7 +124,7 @@ class Generator:
         self.budget = 20 << 20 if rng.random() < 0.1 else 1 << 20
         self.group = int(self.member["group"][-1]) if self.member else rng.randrange(3)
         names = [name for name in sorted(self.topics) if not (kind.name in DESTRUCTIVE and name.startswith(("kept", "table")))]
-        tables = [name for name in names if self.topics[name]["settings"]["table"] == TABLE_ON]
+        tables = [name for name in names if wire.settings_of(self.topics[name]).get("pyralog.table") == "true"]
         self.topic = self.topics[rng.choice(tables if kind.name.startswith("TABLE") and tables and rng.random() < 0.9 else names)]
         self.partition = rng.choice(self.topic["partitions"])
         if kind.name.startswith(("GROUP", "OFFSETS", "SHARE_STATE", "SHARE_RESET")) and rng.random() < 0.95:
@@ -161,6 +162,8 @@ class Generator:
         if field.body == "replica_node" and not is_extreme:
             count = min(len(self.partition["replicas"]), len(self.nodes))
             return [{"node": node} for node in rng.sample(self.nodes, count)]
+        if field.body == "config_change" and kind.startswith("TOPIC") and not is_extreme:
+            return wire.config_rows({name: rng.choice(values) for name, values in rng.sample(TOPIC_SETTINGS, 2)})
         count = rng.choice((0, field.most, field.most // 3, 50)) if is_extreme else rng.randint(1, 3)
         if field.body.startswith("table_seen") and rng.random() < 0.8:  # Most read sets would fail the write.
             count = 0
@@ -185,7 +188,7 @@ class Generator:
             "group": [f"group-{self.group}"], "member": ["a", "b", "c"], "instance": ["", "", "", "i", "j"], "type": ["consumer"],
             "generation": [self.generations[f"group-{self.group}"]], "session_ms": [1000], "rebalance_ms": [0, 50],
             "is_new": [1, 1, 0], "is_back": [1, 1, 0], "partition": range(4), "partition_count": range(4), "subject": [""],
-            "producer": [-1], "version_min": [1], "version_max": [TABLES.version], "segment_bytes": [0, 4096, 65536]}
+            "producer": [-1], "version_min": [1], "version_max": [TABLES.version]}
         if kind.startswith("TABLE"):
             producer, epoch = self.producers[-1] if self.producers else (-1, 0)
             keys = ["", "k", "key1", "key2", "key\udcff", "7", "-1e9"]
@@ -352,9 +355,9 @@ class Fuzzer:
         self.connect()
         names = ("kept-0", "kept-1", "scratch-0", "table-0", "__offsets")
         for name in names:
-            table = {"table": TABLE_ON, "table_indexes": TABLE_INDEXES} if name.startswith("table") else {}
+            table = {"pyralog.table": "true", "pyralog.table.indexes": TABLE_INDEXES} if name.startswith("table") else {}
             self.call("TOPIC_CREATE", ("PYR_ERR_EXISTS",), name=name, partition_count=3, timeout_ms=SLACK_S * 1000,
-                      settings={"segment_bytes": 65536, **table})
+                      configs=wire.config_rows({"segment.bytes": 65536, **table}))
         harness.wait_for("the topics exist", lambda: set(names) <= set(self.refresh()))
         self.call("PRODUCER_ID", producer=-1)
 

@@ -15,8 +15,8 @@ import wire
 TOPIC = "accounts"
 PARTITION_COUNT = 2
 INDEX = "group"  # As in test/history/workload.h.
-SETTINGS = {"cleanup_policy": 2, "segment_bytes": 64 << 10, "dirty_percent": 1, "tombstone_retention_ms": 1000,
-            "table": 2, "table_memory_bytes": 2 << 20, "table_indexes": f"{INDEX}:bytes:8:2"}
+SETTINGS = {"cleanup.policy": "compact", "segment.bytes": 64 << 10, "min.cleanable.dirty.ratio": 0.01, "delete.retention.ms": 1000,
+            "pyralog.table": "true", "pyralog.table.memory.bytes": 2 << 20, "pyralog.table.indexes": f"{INDEX}:bytes:8:2"}
 SECONDS_MAX = 120
 TAIL_BYTES = 16384
 

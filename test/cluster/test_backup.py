@@ -26,7 +26,7 @@ from test_kafka_admin import Admin
 SECONDS_MAX = 120
 RESTORE = 3  # The value of `acks` for a restored batch.
 GZIP, APPEND_TIME, TRANSACTIONAL, CONTROL = 1, 0x08, 0x10, 0x20
-COMPACTED = {"cleanup_policy": 2, "segment_bytes": 4096, "tombstone_retention_ms": 3600000, "dirty_percent": 1}
+COMPACTED = {"cleanup.policy": "compact", "segment.bytes": 4096, "delete.retention.ms": 3600000, "min.cleanable.dirty.ratio": 0.01}
 
 
 def sparse(deltas, last_delta, attributes=0, producer=(-1, -1, -1)):
@@ -76,6 +76,12 @@ def partition_state(cluster, topic, number=0):
         return None
 
     return harness.wait_for("the offsets are known", attempt, SECONDS_MAX)
+
+
+def settings_of(cluster, topic):
+    """Return the value of each setting of @topic, whether it was set or inherited."""
+    lines = run(cluster, "topic", "describe", "--settings", topic).splitlines()
+    return dict(line.removesuffix(" (no effect)").removesuffix(" (default)").split("=", 1) for line in lines)
 
 
 def topics_of(cluster):
@@ -135,7 +141,8 @@ class Backup(unittest.TestCase):
         run(source, "topic", "trim", f"--before={2 ** 31 + 3}", "orders-1")
         run(source, "group", "reset", "--to=200", "billing", "orders-0")
         run(source, "group", "reset", "--to=end", "billing", "orders-1")
-        clients.create_topic(source, "users", 1, {**COMPACTED, "table": 2, "table_partitioner": 2, "table_indexes": "all:text"})
+        clients.create_topic(source, "users", 1, {**COMPACTED, "pyralog.table": "true", "pyralog.table.partitioner": "crc32",
+                                                  "pyralog.table.indexes": "all:text"})
         self.write("users", [(b"hot", b"0"), (b"cold", b"1"), (b"gone", b"2"), (b"hot", b"3")])
 
         def is_compacted():
@@ -153,8 +160,9 @@ class Backup(unittest.TestCase):
         run(target, "backup", "restore", "--replicas=3", self.directory)
         self.check_fails(target.type("backup", "restore", self.directory), "already exists")
         for name in ("orders", "users"):
-            wanted = {**topics_of(source)[name]["settings"], "replication_factor": 3, "write_quorum": 2, "read_quorum": 2}
-            harness.wait_for(f"the settings are {wanted}", lambda: topics_of(target).get(name, {}).get("settings") == wanted, SECONDS_MAX)
+            wanted = settings_of(source, name) | dict.fromkeys(("pyralog.write.quorum", "pyralog.read.quorum", "min.insync.replicas"), "2")
+            self.assertEqual(settings_of(target, name), wanted)
+            self.assertEqual(objects(target, "topic", "describe", name)[0]["replication_factor"], 3)
         self.assertEqual(self.group_offsets("billing"), [200, 2 ** 31 + 14])
         for is_restarted in (False, True):
             if is_restarted:
@@ -348,7 +356,7 @@ class Backup(unittest.TestCase):
         check_noticed("history-0: the log was truncated")
 
         run(self.source, "topic", "delete", "history")
-        clients.create_topic(self.source, "history", 1, {**COMPACTED, "tombstone_retention_ms": 1})
+        clients.create_topic(self.source, "history", 1, {**COMPACTED, "delete.retention.ms": 1})
         self.write("history", [(b"victim", b"1")])
         check_noticed("deleted and created again")
 
@@ -538,8 +546,8 @@ class Backup(unittest.TestCase):
 
     def test_restored_batches(self):
         """backup: a node accepts gaps only in a well-formed restored batch at the expected offset"""
-        clients.create_topic(self.source, "strict", 1, {"cleanup_policy": 2})
-        clients.create_topic(self.source, "served", 1, {"table": 2})
+        clients.create_topic(self.source, "strict", 1, {"cleanup.policy": "compact"})
+        clients.create_topic(self.source, "served", 1, {"pyralog.table": "true"})
         invalid = [sparse([2, 1], 5), sparse([1, 1], 5), sparse([6], 5), sparse([], -1), sparse([], 5, GZIP), sparse([1], 5, CONTROL),
                    sparse([1], 5, TRANSACTIONAL), sparse([1], 5, producer=(7, 0, 0)), wire.batch_of([b"no key"]),
                    wire.seal(b"garbage garbage", 1, 1)]

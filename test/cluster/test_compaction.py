@@ -11,7 +11,7 @@ from life_workloads import command, flush
 
 SECONDS_MAX = 120
 SEGMENT_BYTES = 32 << 10
-SETTINGS = {"cleanup_policy": 2, "segment_bytes": SEGMENT_BYTES, "tombstone_retention_ms": 100}
+SETTINGS = {"cleanup.policy": "compact", "segment.bytes": SEGMENT_BYTES, "delete.retention.ms": 100}
 KEYS = 20
 
 

@@ -325,7 +325,7 @@ def create_topic(cluster, name, partitions, settings=None, seconds_max=120):
         try:
             with cluster.connect(node, RESPONSE_TIMEOUT_S) as client:
                 client.call("TOPIC_CREATE", request=request, name=name, partition_count=partitions,
-                            settings=settings or {}, timeout_ms=REQUEST_TIMEOUT_MS)
+                            configs=wire.config_rows(settings or {}), timeout_ms=REQUEST_TIMEOUT_MS)
                 return
         except (OSError, wire.WireError) as error:
             problem = error

@@ -38,6 +38,7 @@ NUMBERS = {"u8": "<B", "u32": "<I", "u64": "<Q", "i32": "<i", "i64": "<q", "erro
 Field = collections.namedtuple("Field", "name type body most since")
 Kind = collections.namedtuple("Kind", "number name body has_payload since")
 Sender = collections.namedtuple("Sender", "cluster storage node incarnation run")
+ENSURE = 4  # The action that sets a topic's setting, unless the value is already in effect.
 Message = collections.namedtuple("Message", "kind version shard correlation sender fields payload")
 Record = collections.namedtuple("Record", "offset timestamp_ms key value is_control")
 
@@ -252,6 +253,16 @@ def records_of(batches):
 
 
 # -- A client --
+
+def config_rows(settings):
+    """Return the field `configs` of a request that gives a topic the @settings, a map from names to values."""
+    return [{"name": name, "value": str(value), "action": ENSURE} for name, value in settings.items()]
+
+
+def settings_of(topic):
+    """Return the settings that the row @topic of a METADATA response lists, as a map from names to texts."""
+    return {row["name"]: row["value"] for row in topic["configs"]}
+
 
 class Client:
     """A blocking connection to one node. Methods raise WireError or OSError on failure."""

@@ -7,6 +7,7 @@
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/service/access_ops.h"
+#include "wire/topic_config.h"
 
 #define SPARE_TOPIC "spare"
 
@@ -108,12 +109,16 @@ static void run_steps(struct client *client, struct subject subject, const struc
     }
 }
 
-static struct wire_message creation_of(const char *name, uint32_t partition_count, uint8_t table)
+static struct wire_message creation_of(const char *name, uint32_t partition_count, bool is_table)
 {
+    static struct wire_config_change table;
+
+    table = topic_config_pair("pyralog.table", "true");
     return (struct wire_message){.kind = WIRE_TOPIC_CREATE,
                                  .as.topic_create = {.name = bytes_of_text(name),
                                                      .partition_count = partition_count,
-                                                     .settings.table = table,
+                                                     .configs = &table,
+                                                     .config_count = is_table ? 1 : 0,
                                                      .timeout_ms = 30000}};
 }
 
@@ -172,7 +177,7 @@ void good_user_create(void)
 
     client_init(&client, GOOD_USER, false);
     client.patience_ns += site.nodes > 1 ? 3 * NS_PER_S : 0; /* For the table's first election. */
-    (void)ask_natively(&client, creation_of(table.name, 1, WIRE_TABLE_ON));
+    (void)ask_natively(&client, creation_of(table.name, 1, true));
     find_topic(&client, &table);
     for (int count = 0; count < 10; count++) {
         write_key(&client, &table);
@@ -281,15 +286,15 @@ void admin_set_up(bool has_acls)
     choices = prng_of(1, 0);
     add_user(WEAK_USER, has_acls);
     add_user(GOOD_USER, true);
-    (void)administer(creation_of(SPARE_TOPIC, 1, 0));
-    (void)administer(creation_of(SHARED_TOPIC, SHARED_PARTITIONS, 0));
-    (void)administer(creation_of(known_topics[KNOWN_OFFSETS].name, 0, 0));
-    (void)administer(creation_of(known_topics[KNOWN_TRANSACTIONS].name, 0, 0));
+    (void)administer(creation_of(SPARE_TOPIC, 1, false));
+    (void)administer(creation_of(SHARED_TOPIC, SHARED_PARTITIONS, false));
+    (void)administer(creation_of(known_topics[KNOWN_OFFSETS].name, 0, false));
+    (void)administer(creation_of(known_topics[KNOWN_TRANSACTIONS].name, 0, false));
     client_close(&admin);
 
     client_init(&owner, has_acls ? WEAK_USER : ACCESS_ADMIN, false);
     owner.patience_ns = admin.patience_ns;
-    (void)ask_natively(&owner, creation_of(WEAK_TABLE, 1, WIRE_TABLE_ON));
+    (void)ask_natively(&owner, creation_of(WEAK_TABLE, 1, true));
     client_close(&owner);
     admin_find_topics();
 
@@ -464,7 +469,7 @@ void weak_user_fill_tables(void)
     for (size_t index = 0; index < FILLED_TABLES; index++) {
         names[index] = new_subject(WEAK_USER, 0);
         tables[index].name = names[index].name;
-        (void)ask_natively(&client, creation_of(tables[index].name, 1, WIRE_TABLE_ON));
+        (void)ask_natively(&client, creation_of(tables[index].name, 1, true));
         find_topic(&client, &tables[index]);
         write_key(&client, &tables[index]); /* This waits until the table is ready. */
     }

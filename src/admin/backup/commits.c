@@ -164,7 +164,7 @@ static enum pyr_err scan_response(struct marker_scan *scan,
                                   struct pyr_error *reterr)
 {
     const struct wire_fetch_response *response = &message->as.fetch_response;
-    bool is_compacted = scan->topic->settings.cleanup_policy != PYR_CLEANUP_DELETE;
+    bool is_compacted = topic_is_compacted(scan->topic);
     struct batch_iter iter = {.rest = message->payload};
     struct batch_header last;
 

@@ -379,7 +379,7 @@ static enum pyr_err topic_copy_partition(struct creation *creation,
                             client_topic_partition(creation->backup->client, topic->open, number),
                         .entry = topic->last_started,
                         .goal = commits_goal(&creation->search, topic->row, number),
-                        .is_compacted = topic->row->settings.cleanup_policy != PYR_CLEANUP_DELETE};
+                        .is_compacted = topic_is_compacted(topic->row)};
     commits_prepare(copy.entry);
     enum pyr_err err = copy_partition(creation, &copy, reterr);
     if (err == PYR_OK) {
@@ -400,7 +400,7 @@ static void topic_complete(struct creation *creation, cJSON *topic, const struct
     manifest_set(topic, "groups", groups ? groups : cJSON_CreateArray());
     groups = cJSON_DetachItemFromObjectCaseSensitive(creation->share_offsets, name);
     manifest_set(topic, "share_groups", groups ? groups : cJSON_CreateArray());
-    manifest_set(topic, "settings", manifest_of_settings(&row->settings));
+    manifest_set(topic, "settings", manifest_of_settings(row));
     manifest_set(topic, "configs", manifest_of_configs(row));
     manifest_set(topic, "is_tiered", cJSON_CreateBool(topic_is_tiered(row)));
     manifest_set_number(topic, "time_ms", io_now_wall_ms(backup->io));
@@ -690,13 +690,10 @@ static enum pyr_err manifest_open(struct backup *backup,
 /* Drop the files of @owner that have only records below @start. */
 static void prune_files(cJSON *owner, int64_t start)
 {
-    size_t seen = 0;
     size_t count = 0;
-    for (const cJSON *file = manifest_first(owner, "files"); file; file = file->next) {
-        seen++;
-        /* A backup that version 0.2.0 has upgraded has files without an `end`. */
-        count = manifest_number(manifest_get(file, "end") ? file : owner, "end") <= start ? seen
-                                                                                          : count;
+    for (const cJSON *file = manifest_first(owner, "files");
+         file && manifest_number(file, "end") <= start; file = file->next) {
+        count++;
     }
     for (; count > 0; count--) {
         cJSON_DeleteItemFromArray(manifest_get(owner, "files"), 0);

@@ -9,7 +9,6 @@
 #include "admin/backup/internal.h"
 #include "admin/format.h"
 #include "base/checksum.h"
-#include "wire/topic_fields.h"
 
 /* The first line of a manifest holds the checksum of all other lines. */
 #define CHECKSUM_LINE "{\"checksum\": \"%016" PRIx64 "\",\n"
@@ -93,60 +92,6 @@ void manifest_set_number(cJSON *object, const char *name, int64_t value)
     bool is_exact = value >= -EXACT_NUMBER_MAX && value <= EXACT_NUMBER_MAX;
     manifest_set(object, name,
                  is_exact ? cJSON_CreateNumber((double)value) : cJSON_CreateString(text));
-}
-
-cJSON *manifest_of_settings(const struct wire_settings *settings)
-{
-    cJSON *object = cJSON_CreateObject();
-    manifest_set_number(object, "replication_factor", settings->replication_factor);
-    manifest_set_number(object, "unclean_election", settings->unclean_election);
-    for (enum topic_config key = 0; key < TOPIC_CONFIG_TABLE_INDEXES; key++) {
-        if (topic_field_name(key)) {
-            manifest_set_number(object, topic_field_name(key),
-                                (int64_t)topic_field_get(settings, key));
-        }
-    }
-    manifest_set(object, "table_indexes",
-                 cJSON_CreateString(topic_config_text(settings->table_indexes).text));
-    return object;
-}
-
-cJSON *manifest_of_configs(const struct wire_topic *topic)
-{
-    cJSON *object = cJSON_CreateObject();
-    for (uint32_t index = 0; index < topic->config_count; index++) {
-        const struct wire_config_change *row = &topic->configs[index];
-        enum topic_config key = topic_config_find(row->name);
-        /* A restore may change the replication factor, so it takes the quorums from `settings`. It
-         * also cannot set a retention limit that the cleanup policy disables, and a restored topic
-         * is no longer part of a migration. */
-        if (key == TOPIC_CONFIG_WRITE_QUORUM || key == TOPIC_CONFIG_READ_QUORUM ||
-            key == TOPIC_CONFIG_MIGRATION_SOURCE ||
-            (key < TOPIC_CONFIG_COUNT && topic_config_info(key)->is_internal) ||
-            ((key == TOPIC_CONFIG_RETENTION_MS || key == TOPIC_CONFIG_RETENTION_BYTES) &&
-             !topic_setting_of(topic, key).has_effect)) {
-            continue;
-        }
-        manifest_set(object, topic_config_text(row->name).text,
-                     cJSON_CreateString(topic_config_text(row->value).text));
-    }
-    return object;
-}
-
-struct wire_settings manifest_settings(const cJSON *topic)
-{
-    const cJSON *object = manifest_get(topic, "settings");
-    struct wire_settings settings = {
-        .replication_factor = (uint32_t)manifest_number(object, "replication_factor"),
-        .unclean_election = manifest_number(object, "unclean_election") != 0,
-        .table_indexes = bytes_of_text(manifest_text(object, "table_indexes"))};
-    for (enum topic_config key = 0; key < TOPIC_CONFIG_TABLE_INDEXES; key++) {
-        if (topic_field_name(key)) {
-            topic_field_put(&settings, key,
-                            (uint64_t)manifest_number(object, topic_field_name(key)));
-        }
-    }
-    return settings;
 }
 
 /* The commands use the counters of @manifest in arithmetic, and as the sizes of arrays. */

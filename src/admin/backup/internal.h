@@ -26,6 +26,7 @@
 #include <pthread.h>
 
 #include "admin/backup/backup.h"
+#include "client/admin/topics.h"
 #include "record/batch.h"
 
 #define BACKUP_MANIFEST "manifest.json"
@@ -142,11 +143,13 @@ void manifest_set_number(cJSON *object, const char *name, int64_t value);
 /** Return the `configs` of @topic as a new JSON object. */
 cJSON *manifest_of_configs(const struct wire_topic *topic);
 
-/** Return @settings as a new JSON object. */
-cJSON *manifest_of_settings(const struct wire_settings *settings);
+/** Return the `settings` of @topic as a new JSON object. */
+cJSON *manifest_of_settings(const struct wire_topic *topic);
 
-/** Return the settings of @topic, which point into it. */
-struct wire_settings manifest_settings(const cJSON *topic);
+/** If the `settings` of @topic have @key, add it to @change, which may then point into @topic. */
+void manifest_take_setting(const cJSON *topic,
+                           enum topic_config key,
+                           struct client_topic_change *change);
 
 /** Read and check the manifest file @name. The caller must free it with cJSON_Delete. Errors:
  * PYR_ERR_NOT_FOUND, PYR_ERR_CORRUPT, PYR_ERR_VERSION and those of the file system. */

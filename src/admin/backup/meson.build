@@ -9,4 +9,5 @@ backup_dep = declare_dependency(dependencies: backup_deps, link_with: static_lib
   'directory.c',
   'restore.c',
   'runs.c',
+  'settings.c',
   implicit_include_directories: false, dependencies: backup_deps, kwargs: cold_module))

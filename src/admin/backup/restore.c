@@ -23,7 +23,6 @@
 #include "metadata/topics.h"
 
 enum {
-    WIRE_COMPRESSION_NONE = 1,
     CONFIGS_MAX = 2 * TOPIC_CONFIG_COUNT, /* A newer version may have more settings. */
     RETRY_PAUSE_MS = 20,
 };
@@ -198,42 +197,32 @@ static void restore_groups(struct backup *backup,
     free(offsets);
 }
 
-/* Return the final settings of @topic in a cluster of @node_count nodes. */
-static struct wire_settings settings_for(const struct backup *backup,
-                                         const cJSON *topic,
-                                         uint32_t node_count)
-{
-    struct wire_settings settings = manifest_settings(topic);
-    uint32_t replicas = import_choose_replicas((uint32_t)backup->options.replicas,
-                                               settings.replication_factor, node_count);
-    if (replicas != settings.replication_factor) {
-        settings.replication_factor = replicas;
-        settings.write_quorum = settings.read_quorum = 0; /* A majority. */
-    }
-    return settings;
-}
-
-/* Create @name as a log that syncs every batch, and neither changes nor deletes any. */
-static enum pyr_err create_plain(struct backup *backup,
-                                 const char *name,
-                                 uint32_t partition_count,
-                                 const struct wire_settings *final,
+/* Create @topic as a log that syncs every batch, and neither changes nor deletes any. */
+static enum pyr_err create_plain(const struct restore *restore,
+                                 const cJSON *topic,
                                  struct pyr_error *reterr)
 {
-    const struct wire_settings plain = {.replication_factor = final->replication_factor,
-                                        .write_quorum = final->write_quorum,
-                                        .read_quorum = final->read_quorum,
-                                        .unclean_election = final->unclean_election,
-                                        .sync = PYR_SYNC_ALWAYS,
-                                        .compression = WIRE_COMPRESSION_NONE,
-                                        .segment_bytes = final->segment_bytes,
-                                        .retention_ms = PYR_FOREVER,
-                                        .retention_bytes = PYR_FOREVER,
-                                        .cleanup_policy = PYR_CLEANUP_DELETE};
-    const struct client_topic_change change = {.name = name,
-                                               .partition_count = partition_count,
-                                               .fields = &plain,
-                                               .may_exist = backup->options.may_resume};
+    const struct backup *backup = restore->backup;
+    const cJSON *settings = manifest_get(topic, "settings");
+    uint32_t saved_replicas = (uint32_t)manifest_number(settings, "replication_factor");
+    struct client_topic_change change = {
+        .name = topic->string,
+        .partition_count = (uint32_t)cJSON_GetArraySize(manifest_get(topic, "partitions")),
+        .replication_factor = import_choose_replicas((uint32_t)backup->options.replicas,
+                                                     saved_replicas, restore->node_count),
+        .unclean_election = manifest_number(settings, "unclean_election") != 0,
+        .may_exist = backup->options.may_resume};
+
+    if (change.replication_factor == saved_replicas) { /* Otherwise the quorums are majorities. */
+        manifest_take_setting(topic, TOPIC_CONFIG_WRITE_QUORUM, &change);
+        manifest_take_setting(topic, TOPIC_CONFIG_READ_QUORUM, &change);
+    }
+    manifest_take_setting(topic, TOPIC_CONFIG_SEGMENT_BYTES, &change);
+    client_topic_ensure(&change, TOPIC_CONFIG_SYNC, "always");
+    client_topic_ensure(&change, TOPIC_CONFIG_COMPRESSION, "producer");
+    client_topic_ensure(&change, TOPIC_CONFIG_RETENTION_MS, "-1");
+    client_topic_ensure(&change, TOPIC_CONFIG_RETENTION_BYTES, "-1");
+    client_topic_ensure(&change, TOPIC_CONFIG_CLEANUP, "delete");
     return client_topic_create(backup->client, &change, reterr);
 }
 
@@ -258,15 +247,23 @@ static uint32_t changes_of(const cJSON *item, struct wire_config_change changes[
 static enum pyr_err apply_settings(struct client *client,
                                    struct client_topic *open,
                                    const cJSON *topic,
-                                   const struct wire_settings *settings,
                                    struct pyr_error *reterr)
 {
     const struct log_id log = client_partition_log(client, client_topic_partition(client, open, 0));
-    struct wire_config_change configs[CONFIGS_MAX];
-    uint32_t count = changes_of(manifest_first(topic, "configs"), configs);
-    struct wire_message message = {
-        .kind = WIRE_TOPIC_ALTER,
-        .as.topic_alter = {.settings = *settings, .configs = configs, .config_count = count}};
+    struct wire_config_change configs[TOPIC_CONFIG_COUNT + CONFIGS_MAX];
+    struct client_topic_change saved = {0};
+
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        /* The topic was created with its quorums. */
+        if (key != TOPIC_CONFIG_WRITE_QUORUM && key != TOPIC_CONFIG_READ_QUORUM) {
+            manifest_take_setting(topic, key, &saved);
+        }
+    }
+    memcpy(configs, saved.configs, sizeof saved.configs);
+    uint32_t count = saved.config_count;
+    count += changes_of(manifest_first(topic, "configs"), configs + count);
+    struct wire_message message = {.kind = WIRE_TOPIC_ALTER,
+                                   .as.topic_alter = {.configs = configs, .config_count = count}};
     memcpy(message.as.topic_alter.topic.value, log.value, LOG_ID_TOPIC_BYTES);
     return client_run(client, NULL, &message, NULL, reterr);
 }
@@ -332,11 +329,10 @@ static enum pyr_err restore_attached(struct backup *backup,
     return PYR_OK;
 }
 
-/* Restore the records, the @settings and the group offsets of @topic into the topic @open. */
+/* Restore the records, the settings and the group offsets of @topic into the topic @open. */
 static enum pyr_err fill_topic(struct restore *restore,
                                const cJSON *topic,
                                struct client_topic *open,
-                               const struct wire_settings *settings,
                                struct pyr_error *reterr)
 {
     struct backup *backup = restore->backup;
@@ -367,7 +363,7 @@ static enum pyr_err fill_topic(struct restore *restore,
                  "partition %" PRIu32, number);
     }
     TRY(end > 0 ? restore_tiering(backup, topic, reterr) : PYR_OK);
-    TRY(apply_settings(client, open, topic, settings, reterr));
+    TRY(apply_settings(client, open, topic, reterr));
     if (!backup->has_original) { /* Its groups would seem to lag on the copy. */
         restore_groups(backup, topic, open, false);
         restore_groups(backup, topic, open, true);
@@ -382,13 +378,11 @@ static enum pyr_err restore_topic(struct restore *restore,
 {
     struct backup *backup = restore->backup;
     struct client_topic *open = NULL;
-    const struct wire_settings settings = settings_for(backup, topic, restore->node_count);
-    uint32_t count = (uint32_t)cJSON_GetArraySize(manifest_get(topic, "partitions"));
 
     bool is_attached = cJSON_IsTrue(manifest_get(topic, "is_attached"));
-    TRY(is_attached ? PYR_OK : create_plain(backup, topic->string, count, &settings, reterr));
+    TRY(is_attached ? PYR_OK : create_plain(restore, topic, reterr));
     TRY(client_topic_open(backup->client, topic->string, 0, &open, reterr));
-    enum pyr_err err = fill_topic(restore, topic, open, &settings, reterr);
+    enum pyr_err err = fill_topic(restore, topic, open, reterr);
     client_topic_close(backup->client, open);
     return err;
 }

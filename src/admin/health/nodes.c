@@ -474,7 +474,7 @@ static void report_blocked_removal(const struct diagnosis *diagnosis, const stru
             !view_replica(one, node->node)) {
             continue;
         }
-        uint32_t replica_count = MIN(staying, one->topic->settings.replication_factor);
+        uint32_t replica_count = MIN(staying, one->topic->replication_factor);
         REPORT(diagnosis, RULE_REMOVAL_BLOCKED, node->node, one->name,
                plural(one->row->replica_count, "replica").text, plural(staying, "node").text,
                format_number(replica_count).text, format_printable(one->topic->name).text);

@@ -12,6 +12,7 @@
 #include "base/time_units.h"
 #include "metadata/topics.h"
 #include "quorum/sizes.h"
+#include "wire/topic_row.h"
 
 /* Maximum number of partitions that the report lists by name for one problem. */
 enum { NAMED_MAX = 3 };
@@ -24,11 +25,11 @@ static const struct node_id no_node;
  * voters. */
 static struct quorum_rules rules_of(const struct snapshot_partition *partition)
 {
-    const struct wire_settings *settings = &partition->topic->settings;
-    const struct quorum_rules rules = {.voter_count = (int32_t)settings->replication_factor,
-                                       .write_quorum = (int32_t)settings->write_quorum,
-                                       .read_quorum = (int32_t)settings->read_quorum,
-                                       .unclean_election = settings->unclean_election};
+    const struct wire_topic *topic = partition->topic;
+    const struct quorum_rules rules = {.voter_count = (int32_t)topic->replication_factor,
+                                       .write_quorum = (int32_t)topic->write_quorum,
+                                       .read_quorum = (int32_t)topic->read_quorum,
+                                       .unclean_election = topic->unclean_election};
     return partition->topic->partition_count > 1
                ? quorum_rules_for(rules, (int32_t)partition->row->replica_count)
                : rules;
@@ -477,8 +478,9 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
     bool is_stuck = leader && before && leader->status.committed == before->status.committed &&
                     before->status.end > before->status.committed;
     /* With a relaxed sync policy, records are committed only when their fsync is due. */
-    const struct wire_settings *settings = &partition->topic->settings;
-    bool may_wait = settings->sync != 0 && settings->sync_interval_ms > CONFIRM_MS / 2;
+    const struct wire_topic *topic = partition->topic;
+    bool may_wait = topic_number_of(topic, TOPIC_CONFIG_SYNC) != 0 &&
+                    topic_number_of(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS) > CONFIRM_MS / 2;
     if (!is_stuck || may_wait || trouble_of(diagnosis->now, partition) != TROUBLE_NONE) {
         return;
     }

@@ -275,7 +275,7 @@ static enum pyr_err update_topic(struct migration *migration,
                             reterr);
     }
     uint32_t original_replicas = (uint32_t)topic->original->partitions->replica_cnt;
-    uint32_t replicas = row ? row->settings.replication_factor
+    uint32_t replicas = row ? row->replication_factor
                             : import_choose_replicas(migration->options.replicas, original_replicas,
                                                      listing->node_count);
     uint64_t hash =

@@ -14,7 +14,7 @@
 #include "base/time_units.h"
 #include "cli/cluster/view.h"
 #include "io/io.h"
-#include "wire/topic_fields.h"
+#include "wire/topic_row.h"
 
 /* Maximum number of partitions listed. */
 enum { NAMED_MAX = 20 };

@@ -12,7 +12,7 @@
 #include "cli/data/consume.h"
 #include "client/admin/groups.h"
 #include "metadata/group_config.h"
-#include "wire/topic_fields.h"
+#include "wire/topic_row.h"
 
 enum { NUMBER_BYTES = 24 };
 

@@ -131,20 +131,19 @@ static enum pyr_err take_options(const struct cli_session *session,
     return take_named(options, change, reterr);
 }
 
-/* Apply --compact to @change, which creates or alters a topic that has the settings @current. */
-static void take_compact(struct client_topic_change *change, const struct wire_settings *current)
+/* Apply --compact to @change, which alters the topic @current, or creates it if that is zeroed. */
+static void take_compact(struct client_topic_change *change, const struct wire_topic *current)
 {
-    const struct wire_topic changed = {.settings = *current,
-                                       .configs = change->configs,
+    const struct topic_config_changes configs = {.items = change->configs,
+                                                 .count = change->config_count};
+    const struct wire_topic changed = {.configs = change->configs,
                                        .config_count = change->config_count};
     bool has_limit = false;
 
     for (enum topic_config key = TOPIC_CONFIG_RETENTION_MS; key <= TOPIC_CONFIG_RETENTION_BYTES;
          key++) {
-        int64_t limit = 0;
-        has_limit |= topic_config_parse(key, topic_setting_of(&changed, key).value.text, &limit,
-                                        NULL) == PYR_OK &&
-                     limit > 0;
+        has_limit |=
+            topic_number_of(topic_config_is_named(&configs, key) ? &changed : current, key) > 0;
     }
     if (!topic_setting_of(&changed, TOPIC_CONFIG_CLEANUP).is_set) {
         client_topic_set(change, TOPIC_CONFIG_CLEANUP, has_limit ? "compact,delete" : "compact");
@@ -165,12 +164,12 @@ static void print_state(struct cli_session *session, const char *word)
     }
 }
 
-static void warn_about_quorums(const char *name, const struct wire_settings *settings)
+static void warn_about_quorums(const char *name, const struct wire_topic *topic)
 {
-    const struct quorum_rules rules = {.voter_count = (int32_t)settings->replication_factor,
-                                       .write_quorum = (int32_t)settings->write_quorum,
-                                       .read_quorum = (int32_t)settings->read_quorum,
-                                       .unclean_election = settings->unclean_election};
+    const struct quorum_rules rules = {.voter_count = (int32_t)topic->replication_factor,
+                                       .write_quorum = (int32_t)topic->write_quorum,
+                                       .read_quorum = (int32_t)topic->read_quorum,
+                                       .unclean_election = topic->unclean_election};
     char buffer[PYR_ERROR_MESSAGE_MAX];
     struct strbuf text = strbuf_of(buffer, sizeof buffer);
     if (quorum_rules_check(&rules, NULL) == PYR_OK && quorum_put_warning(&rules, &text)) {
@@ -206,7 +205,7 @@ static enum pyr_err print_result(struct cli_session *session,
                           topic_config_info(info->required_key)->name, info->required_words);
         }
     }
-    warn_about_quorums(change->name, &session->metadata->topics->settings);
+    warn_about_quorums(change->name, session->metadata->topics);
     if (session->is_json) {
         topic_put_json(cli_json(session), session->metadata->topics);
     } else {
@@ -224,7 +223,7 @@ static enum pyr_err create_run(struct cli_session *session, struct pyr_error *re
 
     TRY(take_options(session, &change, reterr));
     if (options->is_compacted) {
-        take_compact(&change, &(struct wire_settings){0});
+        take_compact(&change, &(struct wire_topic){0});
     }
     TRY(cli_connect(session, reterr));
     TRY(client_topic_create(session->client, &change, reterr));
@@ -240,7 +239,7 @@ static void warn_about_factor(const struct client_topic_change *change,
                                      .config_count = change->config_count};
     uint32_t count = change->replication_factor;
 
-    if (count == 0 || count == before->settings.replication_factor) {
+    if (count == 0 || count == before->replication_factor) {
         return;
     }
     for (size_t index = 0; index < sizeof keys / sizeof *keys; index++) {
@@ -271,7 +270,7 @@ static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *ret
     TRY(cli_connect(session, reterr));
     TRY(cli_get_metadata(session, change.name, reterr));
     if (options->is_compacted) {
-        take_compact(&change, &session->metadata->topics->settings);
+        take_compact(&change, session->metadata->topics);
     }
     bool is_copy = topic_is_copy(session->metadata->topics);
     TRY(client_topic_alter(session->client, &change, reterr));

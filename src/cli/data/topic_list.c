@@ -9,6 +9,7 @@
 #include "cli/commands.h"
 #include "cli/common/topic_print.h"
 #include "metadata/topics.h"
+#include "wire/topic_row.h"
 
 static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
 {
@@ -26,7 +27,7 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
         const struct tally tally = tally_of_topic(view, topic, first);
         first += topic->partition_count;
         if ((cluster_topic_is_internal(topic->name) && !session->args.common.lists_internal) ||
-            (only_tables && topic->settings.table != WIRE_TABLE_ON)) {
+            (only_tables && !topic_is_table(topic))) {
             continue;
         }
         if (json) {
@@ -43,9 +44,8 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
         (void)printf("%-24.*s %10s %10" PRIu32 " %8" PRIu32 " %12" PRIu32 "  %s%s\n",
                      (int)topic->name.count, (const char *)topic->name.data,
                      tally.are_sums_unknown ? "unknown" : format_bytes(tally.bytes).text,
-                     topic->partition_count, topic->settings.replication_factor,
-                     topic->settings.write_quorum, topic_sync(topic),
-                     topic_is_copy(topic) ? "  (read-only copy)" : "");
+                     topic->partition_count, topic->replication_factor, topic->write_quorum,
+                     topic_sync(topic), topic_is_copy(topic) ? "  (read-only copy)" : "");
     }
     if (!json && listed == 0) {
         (void)printf(only_tables ? "no tables; create one with pyralog kv create\n"

@@ -51,32 +51,33 @@ static size_t cluster_bytes(const struct wire_metadata_response *response)
 
 static struct pyr_topic_options options_of(const struct wire_topic *topic)
 {
-    const struct wire_settings *settings = &topic->settings;
+    const struct topic_setting indexes = topic_setting_of(topic, TOPIC_CONFIG_TABLE_INDEXES);
     struct pyr_topic_options options = {
         .partitions = topic->partition_count,
-        .replicas = settings->replication_factor,
-        .write_quorum = settings->write_quorum,
-        .read_quorum = settings->read_quorum,
-        .unclean_election = settings->unclean_election,
-        .sync = (enum pyr_sync)settings->sync,
-        .sync_interval_ms = settings->sync_interval_ms,
-        .segment_bytes = settings->segment_bytes,
-        .retention_ms = settings->retention_ms,
-        .retention_bytes = settings->retention_bytes,
-        .cleanup_policy = (enum pyr_cleanup)settings->cleanup_policy,
-        .compaction = {settings->min_compaction_lag_ms, settings->max_compaction_lag_ms,
-                       settings->tombstone_retention_ms, settings->dirty_percent / 100.0},
-        .table = {settings->table == WIRE_TABLE_ON,
-                  (enum pyr_table_partitioner)settings->table_partitioner,
-                  settings->table_memory_bytes, ""},
+        .replicas = topic->replication_factor,
+        .write_quorum = topic->write_quorum,
+        .read_quorum = topic->read_quorum,
+        .unclean_election = topic->unclean_election,
+        .sync = (enum pyr_sync)topic_number_of(topic, TOPIC_CONFIG_SYNC),
+        .sync_interval_ms = (uint32_t)topic_number_of(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS),
+        .segment_bytes = topic_number_of(topic, TOPIC_CONFIG_SEGMENT_BYTES),
+        .retention_ms = topic_number_of(topic, TOPIC_CONFIG_RETENTION_MS),
+        .retention_bytes = topic_number_of(topic, TOPIC_CONFIG_RETENTION_BYTES),
+        .cleanup_policy = (enum pyr_cleanup)topic_number_of(topic, TOPIC_CONFIG_CLEANUP),
+        .compaction = {topic_number_of(topic, TOPIC_CONFIG_MIN_COMPACTION_LAG_MS),
+                       topic_number_of(topic, TOPIC_CONFIG_MAX_COMPACTION_LAG_MS),
+                       topic_number_of(topic, TOPIC_CONFIG_DELETE_RETENTION_MS),
+                       (double)topic_number_of(topic, TOPIC_CONFIG_DIRTY_RATIO) / 100.0},
+        .table = {topic_is_table(topic),
+                  (enum pyr_table_partitioner)topic_number_of(topic,
+                                                              TOPIC_CONFIG_TABLE_PARTITIONER),
+                  topic_number_of(topic, TOPIC_CONFIG_TABLE_MEMORY), ""},
         .version = topic->version};
 
-    if (settings->tombstone_retention_ms == INT64_MAX) {
+    if (options.compaction.delete_retention_ms == INT64_MAX) {
         options.compaction.delete_retention_ms = PYR_FOREVER;
     }
-    if (settings->table_indexes.count > 0) { /* The decoder has checked the length. */
-        memcpy(options.table.indexes, settings->table_indexes.data, settings->table_indexes.count);
-    }
+    memcpy(options.table.indexes, indexes.value.text, strlen(indexes.value.text));
     return options;
 }
 
@@ -172,51 +173,58 @@ void pyr_topic_options_init(struct pyr_topic_options *options)
     *options = (struct pyr_topic_options){.partitions = 1, .sync = PYR_SYNC_DEFAULT};
 }
 
-static struct wire_settings settings_of(const struct pyr_topic_options *options)
-{
-    const struct pyr_table_options *table = &options->table;
-    return (struct wire_settings){
-        .replication_factor = options->replicas,
-        .write_quorum = options->write_quorum,
-        .read_quorum = options->read_quorum,
-        .unclean_election = options->unclean_election,
-        .sync = (uint8_t)options->sync,
-        .sync_interval_ms = options->sync_interval_ms,
-        .segment_bytes = options->segment_bytes,
-        .retention_ms = options->retention_ms,
-        .retention_bytes = options->retention_bytes,
-        .cleanup_policy = (uint8_t)options->cleanup_policy,
-        .min_compaction_lag_ms = options->compaction.min_compaction_lag_ms,
-        .max_compaction_lag_ms = options->compaction.max_compaction_lag_ms,
-        .tombstone_retention_ms = options->compaction.delete_retention_ms,
-        .dirty_percent = percent_of_ratio(options->compaction.min_cleanable_dirty_ratio),
-        .table = table->is_enabled ? WIRE_TABLE_ON : WIRE_TABLE_OFF,
-        .table_partitioner = (uint8_t)table->partitioner,
-        .table_memory_bytes = table->memory_bytes,
-        .table_indexes = {(const uint8_t *)table->indexes,
-                          strnlen(table->indexes, TABLE_INDEXES_BYTES_MAX)}};
-}
-
-void client_topic_set(struct client_topic_change *change, enum topic_config key, const char *text)
+/* Return the row of @change for @key, which is added if there is none. */
+static struct wire_config_change *config_row(struct client_topic_change *change,
+                                             enum topic_config key)
 {
     uint32_t index = 0;
     while (index < change->config_count && topic_config_find(change->configs[index].name) != key) {
         index++;
     }
+    change->config_count = MAX(change->config_count, index + 1);
+    return &change->configs[index];
+}
+
+/* Store the text for @number in @change, and return it. */
+static const char *keep_number(struct client_topic_change *change,
+                               enum topic_config key,
+                               int64_t number)
+{
+    struct strbuf text = strbuf_of(change->numbers[key], sizeof change->numbers[key]);
+    strbuf_put(&text, topic_config_format(key, number).text);
+    return change->numbers[key];
+}
+
+void client_topic_set(struct client_topic_change *change, enum topic_config key, const char *text)
+{
     if (key == TOPIC_CONFIG_COMPRESSION && text && strcmp(text, "none") == 0) {
         text = "producer"; /* Kafka's word for the same. */
     }
-    change->configs[index] = topic_config_pair(topic_config_info(key)->name, text);
-    change->config_count = MAX(change->config_count, index + 1);
+    *config_row(change, key) = topic_config_pair(topic_config_info(key)->name, text);
 }
 
 void client_topic_set_number(struct client_topic_change *change,
                              enum topic_config key,
                              int64_t number)
 {
-    struct strbuf text = strbuf_of(change->numbers[key], sizeof change->numbers[key]);
-    strbuf_put(&text, topic_config_format(key, number).text);
-    client_topic_set(change, key, text.data);
+    client_topic_set(change, key, keep_number(change, key, number));
+}
+
+void client_topic_ensure(struct client_topic_change *change,
+                         enum topic_config key,
+                         const char *text)
+{
+    *config_row(change, key) = topic_config_ensure(key, text);
+}
+
+void client_topic_ensure_number(struct client_topic_change *change,
+                                enum topic_config key,
+                                uint64_t number)
+{
+    if (number > INT64_MAX) {
+        number = topic_config_info(key)->zero == TOPIC_CONFIG_ZERO_UNLIMITED ? 0 : INT64_MAX;
+    }
+    client_topic_ensure(change, key, keep_number(change, key, (int64_t)number));
 }
 
 enum pyr_err client_topic_set_named(struct client_topic_change *change,
@@ -239,14 +247,12 @@ enum pyr_err client_topic_create(struct client *client,
                                  const struct client_topic_change *change,
                                  struct pyr_error *reterr)
 {
-    const struct wire_settings defaults = {.replication_factor = change->replication_factor,
-                                           .unclean_election = change->unclean_election,
-                                           .sync = PYR_SYNC_DEFAULT};
     struct wire_message message = {
         .kind = WIRE_TOPIC_CREATE,
         .as.topic_create = {.name = bytes_of_text(change->name),
                             .partition_count = change->partition_count,
-                            .settings = change->fields ? *change->fields : defaults,
+                            .replication_factor = change->replication_factor,
+                            .unclean_election = change->unclean_election,
                             .configs = change->configs,
                             .config_count = change->config_count}};
 
@@ -296,8 +302,10 @@ static enum pyr_err probe_indexes(struct client *client,
     const struct wire_metadata_response *response = &call.response.as.metadata_response;
 
     enum pyr_err err = client_topic_open_fresh(client, name, &call, &topic, reterr);
-    if (err == PYR_OK && response->topics->settings.table == WIRE_TABLE_ON) {
-        err = table_indexes_parse(response->topics->settings.table_indexes, &indexes, reterr);
+    if (err == PYR_OK && topic_is_table(response->topics)) {
+        const struct topic_setting list =
+            topic_setting_of(response->topics, TOPIC_CONFIG_TABLE_INDEXES);
+        err = table_indexes_parse(bytes_of_text(list.value.text), &indexes, reterr);
     }
     client_call_release(client, &call);
     for (size_t index = 0; err == PYR_OK && index < indexes.count; index++) {
@@ -326,8 +334,6 @@ static enum pyr_err await_indexes(struct client *client, const char *name, struc
         name, error.message);
 }
 
-/* Request @change of @topic. TOPIC_ALTER must have all fields, so it repeats the current ones on
- * the condition that the topic has not changed since. */
 static enum pyr_err request_alter(struct client *client,
                                   const struct client_topic_change *change,
                                   const struct wire_topic *topic,
@@ -336,23 +342,15 @@ static enum pyr_err request_alter(struct client *client,
     struct wire_message message = {
         .kind = WIRE_TOPIC_ALTER,
         .as.topic_alter = {.topic = topic->topic,
-                           .version =
-                               change->fields || change->version ? change->version : topic->version,
+                           .version = change->version,
                            .partition_count = change->partition_count,
-                           .settings = change->fields ? *change->fields : topic->settings,
+                           .replication_factor = change->replication_factor,
                            .configs = change->configs,
                            .config_count = change->config_count}};
-    struct wire_settings *fields = &message.as.topic_alter.settings;
-    bool sets_indexes = !bytes_equal(fields->table_indexes, topic->settings.table_indexes);
+    const struct topic_config_changes configs = {.items = change->configs,
+                                                 .count = change->config_count};
+    bool sets_indexes = topic_config_is_named(&configs, TOPIC_CONFIG_TABLE_INDEXES);
 
-    if (change->replication_factor > 0) {
-        fields->replication_factor = change->replication_factor;
-        fields->write_quorum = fields->read_quorum = 0;
-    }
-    for (uint32_t index = 0; index < change->config_count; index++) {
-        sets_indexes |=
-            topic_config_find(change->configs[index].name) == TOPIC_CONFIG_TABLE_INDEXES;
-    }
     TRY(client_run(client, NULL, &message, NULL, reterr));
     if (change->partition_count > topic->partition_count) {
         TRY(client_topic_await_leaders(client, change->name, reterr));
@@ -364,20 +362,73 @@ enum pyr_err client_topic_alter(struct client *client,
                                 const struct client_topic_change *change,
                                 struct pyr_error *reterr)
 {
-    uint64_t deadline_ns = client_deadline_ns(client, 0);
-    enum pyr_err err = PYR_OK;
+    struct client_call call;
 
     TRY(api_check_topic(change->name, reterr));
-    do { /* A reassignment or another client may change the topic between the two requests. */
-        struct client_call call;
-        err = api_fetch_metadata(client, change->name, &call, reterr);
-        if (err == PYR_OK) {
-            err = request_alter(client, change, call.response.as.metadata_response.topics, reterr);
-        }
-        client_call_release(client, &call);
-    } while (err == PYR_ERR_CONDITION && !change->fields && change->version == 0 &&
-             client_deadline_ns(client, 1) < deadline_ns);
+    enum pyr_err err = api_fetch_metadata(client, change->name, &call, reterr);
+    if (err == PYR_OK) {
+        err = request_alter(client, change, call.response.as.metadata_response.topics, reterr);
+    }
+    client_call_release(client, &call);
     return err;
+}
+
+static bool is_retention_limit(uint64_t number)
+{
+    return number > 0 && number < INT64_MAX;
+}
+
+/* Add @options to @change, except for the replica count and the indexes. For a new topic, a zero
+ * selects the cluster's default. */
+static enum pyr_err take_topic_options(struct client_topic_change *change,
+                                       const struct pyr_topic_options *options,
+                                       bool is_new,
+                                       struct pyr_error *reterr)
+{
+    const struct pyr_compaction *compaction = &options->compaction;
+
+    const struct {
+        uint64_t number;
+        enum topic_config key;
+        bool omits_zero;
+    } rows[] = {
+        {options->cleanup_policy, TOPIC_CONFIG_CLEANUP, true},
+        {options->write_quorum, TOPIC_CONFIG_WRITE_QUORUM, true},
+        {options->read_quorum, TOPIC_CONFIG_READ_QUORUM, true},
+        {options->sync_interval_ms, TOPIC_CONFIG_SYNC_INTERVAL_MS, true},
+        {options->segment_bytes, TOPIC_CONFIG_SEGMENT_BYTES, is_new},
+        {options->retention_ms, TOPIC_CONFIG_RETENTION_MS, is_new},
+        {options->retention_bytes, TOPIC_CONFIG_RETENTION_BYTES, is_new},
+        {compaction->min_compaction_lag_ms, TOPIC_CONFIG_MIN_COMPACTION_LAG_MS, is_new},
+        {compaction->max_compaction_lag_ms, TOPIC_CONFIG_MAX_COMPACTION_LAG_MS, is_new},
+        {compaction->delete_retention_ms, TOPIC_CONFIG_DELETE_RETENTION_MS, is_new},
+        {percent_of_ratio(compaction->min_cleanable_dirty_ratio), TOPIC_CONFIG_DIRTY_RATIO, is_new},
+        {options->table.is_enabled, TOPIC_CONFIG_TABLE, is_new},
+        {options->table.partitioner, TOPIC_CONFIG_TABLE_PARTITIONER, is_new},
+        {options->table.memory_bytes, TOPIC_CONFIG_TABLE_MEMORY, is_new},
+    };
+
+    if (options->cleanup_policy == PYR_CLEANUP_COMPACT &&
+        (is_retention_limit(options->retention_ms) ||
+         is_retention_limit(options->retention_bytes))) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "cleanup policy 'compact' allows no retention limit; remove the limit "
+                       "or use 'compact,delete'");
+    }
+    if (!memchr(options->table.indexes, '\0', sizeof options->table.indexes)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the option table.indexes does not end with a NUL byte");
+    }
+    change->partition_count = options->partitions;
+    for (size_t index = 0; index < COUNT_OF(rows); index++) {
+        if (rows[index].number != 0 || !rows[index].omits_zero) {
+            client_topic_ensure_number(change, rows[index].key, rows[index].number);
+        }
+    }
+    if (options->sync != PYR_SYNC_DEFAULT) {
+        client_topic_ensure_number(change, TOPIC_CONFIG_SYNC, options->sync);
+    }
+    return PYR_OK;
 }
 
 static enum pyr_err set_configs(struct client_topic_change *change,
@@ -400,12 +451,12 @@ enum pyr_err pyr_topic_create_with(struct pyr_client *client,
                                    struct pyr_error *reterr)
 {
     struct client_topic_change change = {.name = name};
-    struct wire_settings fields;
 
     if (options) {
-        fields = settings_of(options);
-        change.fields = &fields;
-        change.partition_count = options->partitions;
+        TRY(take_topic_options(&change, options, true, reterr));
+        change.replication_factor = options->replicas;
+        change.unclean_election = options->unclean_election;
+        client_topic_ensure(&change, TOPIC_CONFIG_TABLE_INDEXES, options->table.indexes);
     }
     TRY(api_check_fork(client, reterr));
     TRY(set_configs(&change, configs, count, reterr));
@@ -420,18 +471,49 @@ enum pyr_err pyr_topic_create(struct pyr_client *client,
     return pyr_topic_create_with(client, name, options, NULL, 0, reterr);
 }
 
+/* Give @topic, which is called @name, all of the @options. */
+static enum pyr_err request_options(struct client *client,
+                                    const char *name,
+                                    const struct pyr_topic_options *options,
+                                    const struct wire_topic *topic,
+                                    struct pyr_error *reterr)
+{
+    const struct topic_setting indexes = topic_setting_of(topic, TOPIC_CONFIG_TABLE_INDEXES);
+    struct client_topic_change change = {.name = name, .version = options->version};
+
+    if (options->unclean_election != topic->unclean_election) {
+        return err_set(
+            reterr, PYR_ERR_UNSUPPORTED,
+            "topic '%s': changing unclean_election is not supported; create a new topic instead",
+            name);
+    }
+    TRY(take_topic_options(&change, options, false, reterr));
+    /* Options that were merely read back must not undo a reassignment that resized a partition. */
+    if (options->replicas != topic->replication_factor || options->write_quorum == 0) {
+        change.replication_factor = options->replicas;
+    }
+    if (strcmp(options->table.indexes, indexes.value.text) != 0) {
+        client_topic_set(&change, TOPIC_CONFIG_TABLE_INDEXES, options->table.indexes);
+    }
+    return request_alter(client, &change, topic, reterr);
+}
+
 enum pyr_err pyr_topic_alter(struct pyr_client *client,
                              const char *name,
                              const struct pyr_topic_options *options,
                              struct pyr_error *reterr)
 {
-    const struct wire_settings fields = settings_of(options);
-    const struct client_topic_change change = {.name = name,
-                                               .partition_count = options->partitions,
-                                               .fields = &fields,
-                                               .version = options->version};
+    struct client_call call;
+
     TRY(api_check_fork(client, reterr));
-    return client_topic_alter(client->client, &change, reterr);
+    TRY(api_check_topic(name, reterr));
+    enum pyr_err err = api_fetch_metadata(client->client, name, &call, reterr);
+    if (err == PYR_OK) {
+        err = request_options(client->client, name, options,
+                              call.response.as.metadata_response.topics, reterr);
+    }
+    client_call_release(client->client, &call);
+    return err;
 }
 
 enum pyr_err pyr_topic_configure(struct pyr_client *client,

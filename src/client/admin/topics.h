@@ -6,7 +6,7 @@
 #pragma once
 
 #include "client/client.h"
-#include "wire/topic_fields.h"
+#include "wire/topic_row.h"
 
 /* A count of 0 selects the default for a new topic, and leaves an existing topic unchanged. */
 struct client_topic_change {
@@ -14,11 +14,8 @@ struct client_topic_change {
     uint32_t partition_count;
     uint32_t replication_factor; /* Changing it resets the quorums, unless `configs` names them. */
     bool unclean_election;       /* Only for a new topic. */
-    /* Optional: all fields of a public struct or a backup. They replace `replication_factor` and
-     * `unclean_election`, and `configs` takes precedence over them. */
-    const struct wire_settings *fields;
-    uint64_t version; /* The version that the altered topic must have, or 0. */
-    bool may_exist;   /* Creating an existing topic succeeds, and changes nothing. */
+    uint64_t version;            /* The version that the altered topic must have, or 0. */
+    bool may_exist;              /* Creating an existing topic succeeds, and changes nothing. */
 
     /* The functions below fill these. The struct must not be copied afterward. */
     struct wire_config_change configs[TOPIC_CONFIG_COUNT];
@@ -34,6 +31,16 @@ void client_topic_set(struct client_topic_change *change, enum topic_config key,
 void client_topic_set_number(struct client_topic_change *change,
                              enum topic_config key,
                              int64_t number);
+
+/** Like client_topic_set, but leave @key alone if @text is already in effect. */
+void client_topic_ensure(struct client_topic_change *change,
+                         enum topic_config key,
+                         const char *text);
+
+/** Like client_topic_ensure, with the text for @number, which may be PYR_FOREVER. */
+void client_topic_ensure_number(struct client_topic_change *change,
+                                enum topic_config key,
+                                uint64_t number);
 
 /** Like client_topic_set, for the setting @name. PYR_ERR_INVALID: there is no such setting. */
 MUST_CHECK enum pyr_err client_topic_set_named(struct client_topic_change *change,

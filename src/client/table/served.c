@@ -3,6 +3,7 @@
 
 #include "io/io.h"
 #include "record/partitioner.h"
+#include "wire/topic_row.h"
 
 /* Create a handle for the open @topic, whose metadata is @row. */
 static enum pyr_err served_create(struct pyr_client *client,
@@ -13,7 +14,7 @@ static enum pyr_err served_create(struct pyr_client *client,
 {
     const char *name = client_topic_name(topic);
     uint32_t count = client_topic_partitions(client->client, topic);
-    if (row->settings.table != WIRE_TABLE_ON) {
+    if (!topic_is_table(row)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "topic '%s' is not a table; a compacted topic becomes one with `pyralog "
                        "topic alter %s --table`",
@@ -31,14 +32,17 @@ static enum pyr_err served_create(struct pyr_client *client,
     }
     table->client = client;
     table->topic = topic;
-    table->partitioner = (enum pyr_table_partitioner)row->settings.table_partitioner;
+    table->partitioner =
+        (enum pyr_table_partitioner)topic_number_of(row, TOPIC_CONFIG_TABLE_PARTITIONER);
     table->partition_count = count;
     for (uint32_t index = 0; index < count; index++) {
         struct served_partition *partition = &table->partitions[index];
         partition->route = client_topic_partition(client->client, topic, index);
         partition->log = client_partition_log(client->client, partition->route);
     }
-    enum pyr_err err = table_indexes_parse(row->settings.table_indexes, &table->indexes, reterr);
+    const struct topic_setting indexes = topic_setting_of(row, TOPIC_CONFIG_TABLE_INDEXES);
+    enum pyr_err err =
+        table_indexes_parse(bytes_of_text(indexes.value.text), &table->indexes, reterr);
     if (err != PYR_OK) {
         io_free(client->io, table);
         return err;

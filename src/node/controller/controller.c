@@ -106,14 +106,17 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
     if (op->kind == OP_TOPIC_CREATE && cluster_topic_has_coordinators(bytes_of_text(name))) {
         ASSERT_STATIC(TXN_PARTITIONS == OFFSETS_PARTITIONS, "both topics have the same settings");
         /* The segment size is the default, except in tests that want the log compacted early. */
-        const struct wire_settings compacted = {.cleanup_policy = PYR_CLEANUP_COMPACT,
-                                                .segment_bytes =
-                                                    manager->broker->node->metadata_segment_bytes};
-        const struct cluster_create_request creation = {.request = selector.request,
-                                                        .name = name,
-                                                        .is_internal = true,
-                                                        .partition_count = OFFSETS_PARTITIONS,
-                                                        .fields = &compacted};
+        const struct topic_config_value segment_bytes = topic_config_format(
+            TOPIC_CONFIG_SEGMENT_BYTES, (int64_t)manager->broker->node->metadata_segment_bytes);
+        const struct wire_config_change fixed[] = {
+            topic_config_ensure(TOPIC_CONFIG_CLEANUP, "compact"),
+            topic_config_ensure(TOPIC_CONFIG_SEGMENT_BYTES, segment_bytes.text)};
+        const struct cluster_create_request creation = {
+            .request = selector.request,
+            .name = name,
+            .is_internal = true,
+            .partition_count = OFFSETS_PARTITIONS,
+            .configs = {.items = fixed, .count = COUNT_OF(fixed)}};
         return cluster_topic_create(ctx, &creation, &manager->change, reterr);
     }
     if (op->kind == OP_TOPIC_CREATE) {
@@ -123,7 +126,8 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
                                                         .partition_count = args->partition_count,
                                                         .replication_factor =
                                                             args->replication_factor,
-                                                        .fields = topic->fields,
+                                                        .unclean_election = topic->unclean_election,
+                                                        .is_native = topic->is_native,
                                                         .configs = configs,
                                                         .assignment = assignment};
         return cluster_topic_create(ctx, &creation, &manager->change, reterr);
@@ -134,7 +138,7 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
                                                          .partition_count = args->partition_count,
                                                          .replication_factor =
                                                              args->replication_factor,
-                                                         .fields = topic->fields,
+                                                         .is_native = topic->is_native,
                                                          .configs = configs,
                                                          .assignment = assignment};
         return cluster_topic_alter(ctx, &alteration, &manager->change, reterr);

@@ -29,7 +29,8 @@ struct topic_op {
     bool is_direct;
     uint64_t bytes_per_s; /* See struct cluster_reassignment. */
     uint64_t version;     /* The version that the altered topic must have, or 0 for any. */
-    const struct wire_settings *fields; /* See struct topic_edit. */
+    bool unclean_election;
+    bool is_native; /* See struct topic_edit. */
 
     /* Results. */
     const struct cluster_topic *result; /* The topic after the change; NULL if there is none. */

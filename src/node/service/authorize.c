@@ -295,10 +295,9 @@ enum status op_check_acl(const struct op *op, struct acl_action action, struct p
  * alter_replicas in metadata/topics.c. */
 static bool resizes(const struct topic_op *alter, const struct view_topic *topic)
 {
-    bool names_factor = !alter->fields || alter->fields->write_quorum == 0;
     bool differs = alter->args.replication_factor != topic->topic.rules.voter_count;
 
-    for (int32_t index = 0; names_factor && index < topic->topic.partition_count; index++) {
+    for (int32_t index = 0; index < topic->topic.partition_count; index++) {
         differs |=
             (int32_t)topic->partitions[index].replica_count != alter->args.replication_factor;
     }
@@ -315,7 +314,7 @@ static enum status check_alter(const struct topic_op *alter,
     if (action.name.count == 0) {
         return STATUS_OK; /* No topic has an empty name, so this only asks for current metadata. */
     }
-    /* A native request carries all settings, changed or not. */
+    /* A native request may repeat the current counts. */
     const struct cluster_topic *old = alter->is_direct && topic ? &topic->topic : NULL;
     bool adds_partitions = alter->args.partition_count != 0 &&
                            (!old || alter->args.partition_count != old->partition_count);

@@ -284,15 +284,13 @@ static enum pyr_err take_topic_change(cJSON *body,
     change->partition_count = (uint32_t)MAX(partitions, 0);
     change->replication_factor = (uint32_t)MAX(replicas, 0);
     for (enum topic_config key = 0; key < TOPIC_CONFIG_TABLE; key++) {
-        if (!topic_field_name(key)) {
+        if (!topic_json_name(key)) {
             continue;
         }
-        /* Version 0.2.0 used the names of the message's fields, with ratios in percent. */
-        take_field(body, topic_field_name(key), key, change, reterr);
         if (topic_config_info(key)->unit == TOPIC_CONFIG_UNIT_RATIO) {
-            take_ratio(body, topic_field_json_name(key), key, change, reterr);
+            take_ratio(body, topic_json_name(key), key, change, reterr);
         } else {
-            take_field(body, topic_field_json_name(key), key, change, reterr);
+            take_field(body, topic_json_name(key), key, change, reterr);
         }
     }
     if (cJSON_IsObject(table)) {

@@ -162,9 +162,9 @@ static void topic_in(struct topic_op *topic, const struct wire_message *message)
 {
     const struct wire_body *body = wire_kind_row(message->kind)->body;
     const struct wire_partition_move *move = &message->as.partition_move;
-    const struct wire_settings *fields = NULL;
 
     topic->is_direct = true;
+    topic->is_native = true;
     for (uint32_t index = 0; index < body->field_count; index++) {
         copy_to_admin(&body->fields[index], (const char *)&message->as, &topic->args);
     }
@@ -174,15 +174,9 @@ static void topic_in(struct topic_op *topic, const struct wire_message *message)
         topic->args.assigned_count = move->node_count;
         topic->bytes_per_s = move->bytes_per_s;
     } else if (message->kind == WIRE_TOPIC_CREATE) {
-        fields = &message->as.topic_create.settings;
+        topic->unclean_election = message->as.topic_create.unclean_election;
     } else if (message->kind == WIRE_TOPIC_ALTER) {
-        fields = &message->as.topic_alter.settings;
         topic->version = message->as.topic_alter.version;
-    }
-    if (fields) {
-        const struct bytes given = {(const void *)fields, sizeof *fields};
-        topic->fields = (const void *)region_copy(&topic->op.results, given).data;
-        topic->args.replication_factor = (int32_t)fields->replication_factor;
     }
 }
 

@@ -7,12 +7,11 @@
 #include "node/internal.h"
 #include "node/shard/metadata_view.h"
 #include "protocol/native/request.h"
-#include "wire/topic_fields.h"
 
 /* The response points to the cached metadata's arrays of node ids instead of copying them. */
 ASSERT_STATIC(sizeof(struct wire_replica_node) == sizeof(struct node_id), "layouts must match");
 
-/* Fill the `settings` and `configs` of @row. */
+/* Fill the quorums and the `configs` of @row. */
 static void settings_out(struct region *rows,
                          const struct cluster_topic *topic,
                          struct wire_topic *row)
@@ -20,21 +19,18 @@ static void settings_out(struct region *rows,
     struct wire_config_change found[TOPIC_CONFIG_COUNT];
     uint32_t count = 0;
 
-    row->settings.replication_factor = (uint32_t)topic->rules.voter_count;
-    row->settings.unclean_election = topic->rules.unclean_election;
+    row->replication_factor = (uint32_t)topic->rules.voter_count;
+    row->write_quorum = (uint32_t)topic->rules.write_quorum;
+    row->read_quorum = (uint32_t)topic->rules.read_quorum;
+    row->unclean_election = topic->rules.unclean_election;
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         const char *text = topic_config_override(topic, key);
-        if (topic_field_name(key)) {
-            topic_field_encode(&row->settings, key, topic_config_number(topic, key),
-                               bytes_of_text(text ? text : ""));
-        }
         if (text) {
             found[count++] = topic_config_pair(topic_config_info(key)->name, text);
-        } else if (key == TOPIC_CONFIG_SEGMENT_MS && topic_config_number(topic, key) > 0) {
-            /* This is the only inherited default that has neither a field nor an override. */
-            found[count] = topic_config_pair(topic_config_info(key)->name, NULL);
-            found[count++].value =
-                region_copy(rows, bytes_of_text(topic_config_value(topic, key).text));
+        } else if (topic_config_has_configured_default(topic, key)) {
+            const struct topic_config_value value = topic_config_value(topic, key);
+            found[count] = topic_config_ensure(key, "");
+            found[count++].value = region_copy(rows, bytes_of_text(value.text));
         }
     }
     struct wire_config_change *configs =

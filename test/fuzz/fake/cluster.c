@@ -20,6 +20,7 @@ static struct {
 /* The arrays of a METADATA response. */
 struct metadata_rows {
     struct wire_topic topic;
+    struct wire_config_change configs[2];
     struct wire_partition partitions[PARTITIONS_MAX];
     uint8_t name[TOPIC_NAME_BYTES_MAX];
 };
@@ -75,15 +76,17 @@ static void describe_topic(struct bytes name, struct metadata_rows *rows)
     const struct topic_id id = {{1}};
 
     memcpy(rows->name, name.data, name.count);
-    rows->topic = (struct wire_topic){
-        .error = starts_with(name, "missing") ? PYR_ERR_NOT_FOUND : PYR_OK,
-        .name = {rows->name, name.count},
-        .settings = {.replication_factor = 1,
-                     .compression = 1,
-                     .cleanup_policy = PYR_CLEANUP_COMPACT,
-                     .table = starts_with(name, "table") ? WIRE_TABLE_ON : WIRE_TABLE_OFF},
-        .partitions = rows->partitions,
-        .partition_count = cluster.partition_count};
+    rows->configs[0] = topic_config_pair("cleanup.policy", "compact");
+    rows->configs[1] =
+        topic_config_pair("pyralog.table", starts_with(name, "table") ? "true" : "false");
+    rows->topic =
+        (struct wire_topic){.error = starts_with(name, "missing") ? PYR_ERR_NOT_FOUND : PYR_OK,
+                            .name = {rows->name, name.count},
+                            .replication_factor = 1,
+                            .configs = rows->configs,
+                            .config_count = COUNT_OF(rows->configs),
+                            .partitions = rows->partitions,
+                            .partition_count = cluster.partition_count};
     for (uint32_t number = 0; number < cluster.partition_count; number++) {
         rows->partitions[number] = (struct wire_partition){.number = number,
                                                            .log = cluster_log_id(&id, (int)number),

@@ -19,6 +19,7 @@
 #include "base/prng.h"
 #include "node/broker_shard.h"
 #include "protocol/protocol.h"
+#include "sim/cluster/topic_request.h"
 #include "sim/io/io.h"
 #include "wire/messages.h"
 

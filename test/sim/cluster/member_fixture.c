@@ -45,8 +45,7 @@ void fixture_start(void)
                                                         .nodes = NODES,
                                                         .prng = prng_of(1, index)};
     }
-    struct wire_message request =
-        txn_client_create_request(SIM_TXN_LEFT, (struct wire_settings){0});
+    struct wire_message request = txn_client_create_request(SIM_TXN_LEFT, (struct sim_settings){0});
     CHECK_INT(ask_topic_change(fixture.cluster, NODES, &request), PYR_OK);
     CHECK_INT(ASK(CreateTopics, )->error, KAFKA_NONE);
     CHECK_INT(ASK(IncrementalAlterConfigs, )->error, KAFKA_NONE);

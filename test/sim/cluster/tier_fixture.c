@@ -116,7 +116,6 @@ enum pyr_err tiered_alter(struct tiered *fixture, const char *settings)
         .kind = WIRE_TOPIC_ALTER,
         .as.topic_alter = {.request = {{9, ++fixture->request_count}},
                            .topic = topic->topic,
-                           .settings = topic->settings,
                            .timeout_ms = TIMEOUT_MS,
                            .configs = changes,
                            .config_count = parse_settings(settings, changes)}};

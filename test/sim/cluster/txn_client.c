@@ -32,16 +32,17 @@ const char *txn_client_topic(enum sim_txn_log log)
     return names[log];
 }
 
-struct wire_message txn_client_create_request(enum sim_txn_log log, struct wire_settings settings)
+struct wire_message txn_client_create_request(enum sim_txn_log log, struct sim_settings settings)
 {
     settings.cleanup_policy = log >= SIM_TXN_COMPACTED ? PYR_CLEANUP_COMPACT : PYR_CLEANUP_DELETE;
-    settings.table = log == SIM_TXN_TABLE ? WIRE_TABLE_ON : 0;
-    return (struct wire_message){.kind = WIRE_TOPIC_CREATE,
-                                 .as.topic_create = {.request = {{3, (uint8_t)log}},
-                                                     .name = bytes_of_text(txn_client_topic(log)),
-                                                     .partition_count = 1,
-                                                     .settings = settings,
-                                                     .timeout_ms = 500}};
+    settings.table = log == SIM_TXN_TABLE ? SIM_TABLE_ON : 0;
+    struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
+                                   .as.topic_create = {.request = {{3, (uint8_t)log}},
+                                                       .name = bytes_of_text(txn_client_topic(log)),
+                                                       .partition_count = 1,
+                                                       .timeout_ms = 500}};
+    sim_put_settings(&request, settings);
+    return request;
 }
 
 static bool is_for_partition(int16_t api)

@@ -93,7 +93,7 @@ struct txn_client {
 const char *txn_client_topic(enum sim_txn_log log);
 
 /** Return the native request that creates the topic of @log, with @settings. */
-struct wire_message txn_client_create_request(enum sim_txn_log log, struct wire_settings settings);
+struct wire_message txn_client_create_request(enum sim_txn_log log, struct sim_settings settings);
 
 /** Return the partition whose leader serves @request, as a random node knows it, or NULL. It is
  * valid until the simulation runs. */

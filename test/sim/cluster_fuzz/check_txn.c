@@ -152,7 +152,7 @@ static struct wire_message create_request(const struct fuzz_txns *txns)
 {
     const struct fuzz_options *options = txns->fuzz->options;
     enum sim_txn_log log = txns->right.is_missing ? SIM_TXN_RIGHT : txns->topic_count;
-    const struct wire_settings settings = {
+    const struct sim_settings settings = {
         .sync = options->is_relaxed ? PARTITION_POLICY_BATCH : 0,
         .segment_bytes = options->txn_segment_bytes,
         .tombstone_retention_ms = options->txn_tombstone_ms,

@@ -185,11 +185,11 @@ static struct wire_message message_of(const struct fuzz *fuzz,
     struct bytes text = {(const uint8_t *)change->name, strlen(change->name)};
     struct wire_uuid id;
     struct wire_message message = {.kind = WIRE_TOPIC_CREATE};
-    struct wire_settings settings = {.sync = change->sync,
-                                     .sync_interval_ms = change->sync_interval_ms,
-                                     .segment_bytes = change->segment_bytes,
-                                     .tombstone_retention_ms = fuzz->options->tombstone_ms,
-                                     .dirty_percent = DIRTY_PERCENT};
+    struct sim_settings settings = {.sync = change->sync,
+                                    .sync_interval_ms = change->sync_interval_ms,
+                                    .segment_bytes = change->segment_bytes,
+                                    .tombstone_retention_ms = fuzz->options->tombstone_ms,
+                                    .dirty_percent = DIRTY_PERCENT};
     memcpy(id.value, request->id.value, sizeof id.value);
     switch (request->action) {
     case CLUSTER_ACTION_CREATE:
@@ -198,16 +198,16 @@ static struct wire_message message_of(const struct fuzz *fuzz,
             (struct wire_topic_create){.request = id,
                                        .name = text,
                                        .partition_count = (uint32_t)change->partition_count,
-                                       .settings = settings,
                                        .timeout_ms = timeout_ms};
+        sim_put_settings(&message, settings);
         break;
     case CLUSTER_ACTION_ALTER:
         message.kind = WIRE_TOPIC_ALTER;
         message.as.topic_alter =
             (struct wire_topic_alter){.request = id,
                                       .partition_count = (uint32_t)change->partition_count,
-                                      .settings = settings,
                                       .timeout_ms = timeout_ms};
+        sim_put_settings(&message, settings);
         memcpy(message.as.topic_alter.topic.value, change->topic.value, TOPIC_ID_BYTES);
         break;
     case CLUSTER_ACTION_DELETE:

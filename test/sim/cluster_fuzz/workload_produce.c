@@ -185,12 +185,12 @@ static bool stream_begin(struct fuzz *fuzz,
         &topic->partitions[prng_below(&fuzz->prng, topic->partition_count)];
     struct fuzz_stream *stream = &fuzz->streams[fuzz->stream_count];
     char name[NAME_BYTES + 12];
-    *stream =
-        (struct fuzz_stream){.number = fuzz->stream_count,
-                             .partition = (int32_t)partition->number,
-                             .log = partition->log,
-                             .leader = partition->leader,
-                             .is_compacted = topic->settings.cleanup_policy == PYR_CLEANUP_COMPACT};
+    *stream = (struct fuzz_stream){.number = fuzz->stream_count,
+                                   .partition = (int32_t)partition->number,
+                                   .log = partition->log,
+                                   .leader = partition->leader,
+                                   .is_compacted = topic_number_of(topic, TOPIC_CONFIG_CLEANUP) ==
+                                                   PYR_CLEANUP_COMPACT};
     memcpy(stream->name, writer->name, NAME_BYTES);
     (void)snprintf(name, sizeof name, "%s-%u", writer->name, partition->number);
     stream->key = dir_shard_key(name);

@@ -117,19 +117,20 @@ static void client_begin(struct fuzz *fuzz, struct table_client *client)
 static struct wire_message create_request(const struct fuzz *fuzz)
 {
     const struct fuzz_options *options = fuzz->options;
-    const struct wire_settings settings = {.cleanup_policy = PYR_CLEANUP_COMPACT,
-                                           .segment_bytes = options->table_segment_bytes,
-                                           .tombstone_retention_ms = options->table_tombstone_ms,
-                                           .dirty_percent = options->table_fillers > 0 ? 1 : 0,
-                                           .table = WIRE_TABLE_ON,
-                                           .table_memory_bytes = options->table_memory_bytes,
-                                           .table_indexes = bytes_of_text(WORKLOAD_INDEXES)};
-    return (struct wire_message){.kind = WIRE_TOPIC_CREATE,
-                                 .as.topic_create = {.request = {{2}},
-                                                     .name = bytes_of_text(TABLE_TOPIC),
-                                                     .partition_count = options->table_partitions,
-                                                     .settings = settings,
-                                                     .timeout_ms = TIMEOUT_MS}};
+    const struct sim_settings settings = {.cleanup_policy = PYR_CLEANUP_COMPACT,
+                                          .segment_bytes = options->table_segment_bytes,
+                                          .tombstone_retention_ms = options->table_tombstone_ms,
+                                          .dirty_percent = options->table_fillers > 0 ? 1 : 0,
+                                          .table = SIM_TABLE_ON,
+                                          .table_memory_bytes = options->table_memory_bytes,
+                                          .table_indexes = bytes_of_text(WORKLOAD_INDEXES)};
+    struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
+                                   .as.topic_create = {.request = {{2}},
+                                                       .name = bytes_of_text(TABLE_TOPIC),
+                                                       .partition_count = options->table_partitions,
+                                                       .timeout_ms = TIMEOUT_MS}};
+    sim_put_settings(&request, settings);
+    return request;
 }
 
 void table_read_request(const struct table_request *request,

@@ -223,7 +223,6 @@ static void alter_topic(struct fuzz *fuzz, const struct wire_topic *topic)
     struct wire_message message = {.kind = WIRE_TOPIC_ALTER,
                                    .as.topic_alter = {.topic = topic->topic,
                                                       .version = topic->version,
-                                                      .settings = topic->settings,
                                                       .timeout_ms = TIMEOUT_MS,
                                                       .configs = changes,
                                                       .config_count = COUNT_OF(changes)}};
@@ -231,7 +230,8 @@ static void alter_topic(struct fuzz *fuzz, const struct wire_topic *topic)
     for (uint32_t index = 0; index < topic->config_count; index++) {
         is_tiered |= bytes_equal(topic->configs[index].name, changes[0].name);
     }
-    if (topic->settings.cleanup_policy == PYR_CLEANUP_DELETE && (is_own || !is_tiered)) {
+    if (topic_number_of(topic, TOPIC_CONFIG_CLEANUP) == PYR_CLEANUP_DELETE &&
+        (is_own || !is_tiered)) {
         prng_fill(&tier->prng,
                   (struct bytes_mut){message.as.topic_alter.request.value, REQUEST_ID_BYTES});
         post(fuzz, fuzz_controller(fuzz), &message, 0);
@@ -240,7 +240,7 @@ static void alter_topic(struct fuzz *fuzz, const struct wire_topic *topic)
 
 static void create_topic(struct fuzz *fuzz)
 {
-    const struct wire_settings settings = {
+    const struct sim_settings settings = {
         .segment_bytes = 4 * KIB,
         .retention_bytes = fuzz->tier->loss == LOSS_BYTES ? RETENTION_BYTES : 0,
         .retention_ms = fuzz->tier->loss == LOSS_AGE ? RETENTION_MS : 0};
@@ -248,8 +248,8 @@ static void create_topic(struct fuzz *fuzz)
                                    .as.topic_create = {.request = {{5}},
                                                        .name = bytes_of_text(TOPIC),
                                                        .partition_count = 1,
-                                                       .settings = settings,
                                                        .timeout_ms = TIMEOUT_MS}};
+    sim_put_settings(&message, settings);
     post(fuzz, fuzz_controller(fuzz), &message, 0);
 }
 

@@ -16,10 +16,11 @@ static enum stop_impact impact_with(int32_t reporter, const char *more, const ch
 {
     const struct wire_config_change config = {.name = bytes_of_text("min.insync.replicas"),
                                               .value = bytes_of_text(in_sync_min)};
-    const struct wire_topic topic = {
-        .configs = &config,
-        .config_count = 1,
-        .settings = {.replication_factor = NODES, .write_quorum = 2, .read_quorum = 2}};
+    const struct wire_topic topic = {.configs = &config,
+                                     .config_count = 1,
+                                     .replication_factor = NODES,
+                                     .write_quorum = 2,
+                                     .read_quorum = 2};
     const struct wire_partition row = {.replica_count = NODES};
     struct view_replica replicas[NODES];
     struct snapshot_partition partition = {.topic = &topic,
@@ -88,7 +89,7 @@ static void check_full_disk(uint64_t backlog_bytes, const char *first_kind, cons
         .row = &named,
         .is_up = true,
         .counters = {.is_disk_low = 1, .disk_free_bytes = 1000, .storage.full_ns = 1}};
-    const struct wire_topic topic = {.settings = {.replication_factor = 1, .write_quorum = 1}};
+    const struct wire_topic topic = {.replication_factor = 1, .write_quorum = 1};
     const struct wire_partition row = {.replica_count = 1};
     struct view_replica replica = {.node = {1},
                                    .has_response = true,
@@ -131,7 +132,8 @@ static struct findings *diagnose_single_replica(const char *name, uint32_t node_
                                        {.row = &rows[1], .is_up = true}};
     const struct wire_partition row = {.replica_count = 1};
     const struct wire_topic topic = {.name = bytes_of_text(name),
-                                     .settings = {.replication_factor = 1, .write_quorum = 1}};
+                                     .replication_factor = 1,
+                                     .write_quorum = 1};
     struct view_replica replica = {.node = {1},
                                    .has_response = true,
                                    .status.role = REPORTED_LEADER};

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests of topic configurations (metadata/topic_settings.c), through the controller's operations.
- * Also covers wire/topic_config.c, wire/topic_fields.c and record/table_indexes.c.
+ * Also covers wire/topic_config.c, wire/topic_row.c and record/table_indexes.c.
  * test/cluster/test_topic_settings.py covers the front ends, with admin/topic_json.c.
  */
 #include <stdio.h>
@@ -11,7 +11,7 @@
 #include "metadata/decommission.h"
 #include "metadata_case.h"
 #include "pyralog/client.h"
-#include "wire/topic_fields.h"
+#include "wire/topic_row.h"
 
 struct config_case {
     struct fixture *fixture;
@@ -376,28 +376,6 @@ TEST(topic_config, turns_tiering_on_and_off)
     fixture_destroy(test.fixture);
 }
 
-TEST(topic_config, ignores_tiering_that_an_old_version_stored)
-{
-    static struct config_case test;
-    static struct controller_result result;
-    static struct metadata_record record = {.kind = METADATA_RECORD_TOPIC};
-    const struct wire_config_change on = set("remote.storage.enable", "true");
-    case_begin(&test);
-    test.ctx.has_store = true;
-    CHECK_INT(create(&test, (struct cluster_create_request){.configs = {&on, 1, false}}), PYR_OK);
-    record.as.topic = test.topic;
-    record.as.topic.overrides.bytes = 1 + sizeof "true"; /* Without the phase. */
-    CHECK_INT(cluster_write_record(&test.ctx, &record, &result, NULL), PYR_OK);
-    CHECK(fixture_commit(test.fixture, &result));
-
-    CHECK_INT(change(&test, set("retention.ms", "9")), PYR_OK);
-    CHECK_INT(alter(&test, (struct cluster_alter_request){.configs = {&on, 1, true}}), PYR_OK);
-    CHECK_VALUE(&test, TIER_PHASE, "0");
-    CHECK_INT(change(&test, on), PYR_OK);
-    CHECK_VALUE(&test, TIER_PHASE, "1");
-    fixture_destroy(test.fixture);
-}
-
 TEST(topic_config, attaches_a_topic_once_and_keeps_its_tombstone)
 {
     static const char *const invalid[] = {"x", "000000000000000000000000:2:0:1",
@@ -434,8 +412,7 @@ TEST(topic_config, holds_for_resized_partitions)
 {
     static struct config_case test;
     static struct controller_result result;
-    struct wire_settings fields = {.replication_factor = 3, .write_quorum = 2};
-    const struct cluster_alter_request same = {.replication_factor = 3, .fields = &fields};
+    const struct cluster_alter_request same = {.replication_factor = 3, .is_native = true};
     const struct cluster_alter_request shrink_all = {
         .replication_factor = 1,
         .assignment = {.nodes = (struct node_id[]){{1}, {2}},
@@ -456,23 +433,25 @@ TEST(topic_config, holds_for_resized_partitions)
         PYR_ERR_CONDITION);
     CHECK(strstr(test.error.message, "partition 'orders-0' has 5 replicas"));
 
-    CHECK_INT(alter(&test, same), PYR_OK); /* This only repeats the current settings. */
     CHECK_INT(change(&test, set("pyralog.write.quorum", "3")), PYR_ERR_INVALID);
-    fields.write_quorum = 0;
     CHECK_INT(alter(&test, same), PYR_OK);
     CHECK_INT(change(&test, set("pyralog.write.quorum", "3")), PYR_OK);
     CHECK_INT(resize(&test, 2), PYR_ERR_INVALID);
     fixture_destroy(test.fixture);
 }
 
-/* Checks TCF-1: the requests of native clients carry settings instead of names. */
+/* Checks TCF-1. Native clients also send the values that they do not mean to change. */
 TEST(topic_config, follows_native_changes)
 {
     struct config_case test;
     case_begin(&test);
     set_default(&test, TOPIC_CONFIG_SEGMENT_BYTES, 8192);
-    struct wire_settings fields = {.segment_bytes = 8192, .retention_bytes = 9000};
-    CHECK_INT(create(&test, (struct cluster_create_request){.fields = &fields}), PYR_OK);
+    const struct wire_config_change initial[] = {
+        topic_config_ensure(TOPIC_CONFIG_SEGMENT_BYTES, "8192"),
+        topic_config_ensure(TOPIC_CONFIG_RETENTION_BYTES, "9000")};
+    const struct cluster_create_request creation = {.is_native = true,
+                                                    .configs = {initial, COUNT_OF(initial), false}};
+    CHECK_INT(create(&test, creation), PYR_OK);
     CHECK(!topic_config_override(&test.topic, TOPIC_CONFIG_SEGMENT_BYTES));
     CHECK_VALUE(&test, SEGMENT_BYTES, "8192");
     CHECK_TEXT(topic_config_override(&test.topic, TOPIC_CONFIG_RETENTION_BYTES), "9000");
@@ -481,12 +460,14 @@ TEST(topic_config, follows_native_changes)
     CHECK_INT(change(&test, set("max.message.bytes", "100")), PYR_OK);
     CHECK_INT(change(&test, set("min.insync.replicas", "3")), PYR_OK);
 
-    fields = (struct wire_settings){.write_quorum = 1,
-                                    .segment_bytes = 8192,
-                                    .cleanup_policy = PYR_CLEANUP_DELETE,
-                                    .tombstone_retention_ms = 1,
-                                    .dirty_percent = 7};
-    CHECK_INT(alter(&test, (struct cluster_alter_request){.fields = &fields}), PYR_OK);
+    const struct wire_config_change later[] = {
+        topic_config_ensure(TOPIC_CONFIG_WRITE_QUORUM, "1"),
+        topic_config_ensure(TOPIC_CONFIG_CLEANUP, "delete"),
+        topic_config_ensure(TOPIC_CONFIG_DELETE_RETENTION_MS, "1"),
+        topic_config_ensure(TOPIC_CONFIG_DIRTY_RATIO, "0.07")};
+    const struct cluster_alter_request alteration = {.is_native = true,
+                                                     .configs = {later, COUNT_OF(later), false}};
+    CHECK_INT(alter(&test, alteration), PYR_OK);
 
     CHECK_VALUE(&test, CLEANUP, "delete");
     CHECK_VALUE(&test, RETENTION_BYTES, "-1");

@@ -76,7 +76,8 @@ TEST(cluster_topic_create, fails_on_a_stale_image)
 
 TEST(cluster_topic_create, reports_invalid_requests)
 {
-    static const struct wire_settings tiny_segments = {.segment_bytes = 1};
+    static struct wire_config_change tiny_segments;
+    tiny_segments = topic_config_pair("segment.bytes", "1");
 
     static const struct {
         struct cluster_create_request creation;
@@ -101,7 +102,7 @@ TEST(cluster_topic_create, reports_invalid_requests)
          PYR_ERR_INVALID,
          "topic 'a': 5 replicas need as many nodes, but the cluster has only 3; add nodes or lower "
          "the replication factor"},
-        {{.name = "a", .fields = &tiny_segments},
+        {{.name = "a", .configs = {&tiny_segments, 1, false}},
          PYR_ERR_INVALID,
          "topic 'a': invalid segment.bytes: '1' is below 4096"},
     };
@@ -121,10 +122,10 @@ TEST(cluster_topic_create, protects_internal_topics)
 {
     struct fixture *fixture = fixture_create(1, 3, 0);
     struct controller_ctx ctx = fixture_controller_ctx(fixture);
+    const struct wire_config_change relaxed = topic_config_pair("pyralog.sync", "batch");
     struct cluster_create_request creation = {.name = "__offsets",
                                               .is_internal = true,
-                                              .fields =
-                                                  &(struct wire_settings){.sync = PYR_SYNC_BATCH}};
+                                              .configs = {&relaxed, 1, false}};
     struct controller_result result;
     CHECK_INT(cluster_topic_create(&ctx, &creation, &result, NULL), PYR_OK);
     CHECK(fixture_commit(fixture, &result));
@@ -151,22 +152,19 @@ TEST(cluster_topic_alter, applies_supported_changes)
     struct cluster_topic topic;
     CHECK_INT(fixture_create_topic(fixture, "orders", 2, 0, &topic), PYR_OK);
     CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &topic));
-    const struct wire_settings fields = {.sync = PYR_SYNC_BATCH,
-                                         .segment_bytes = 8192,
-                                         .retention_ms = 1000,
-                                         .retention_bytes = 65536,
-                                         .cleanup_policy = PYR_CLEANUP_COMPACT_DELETE};
+    const struct wire_config_change changes[] = {
+        topic_config_pair("pyralog.sync", "batch"), topic_config_pair("segment.bytes", "8192"),
+        topic_config_pair("retention.ms", "1000"), topic_config_pair("retention.bytes", "65536"),
+        topic_config_pair("cleanup.policy", "compact,delete")};
     struct cluster_alter_request good = {.selector.topic = topic.id,
                                          .version = topic.version,
-                                         .fields = &fields};
-    struct cluster_alter_request refused[4] = {good, good, good, good};
+                                         .configs = {changes, COUNT_OF(changes), false}};
+    struct cluster_alter_request refused[] = {good, good, good};
     refused[0].partition_count = 1;
-    refused[1].fields = &(struct wire_settings){.unclean_election = true};
-    refused[2].replication_factor = 5;
-    refused[3].replication_factor = 8;
+    refused[1].replication_factor = 5;
+    refused[2].replication_factor = 8;
     static const char *const messages[] = {
         "topic 'orders': it has 2 partitions, and the partition count cannot be reduced",
-        "topic 'orders': changing unclean_election is not supported; create a new topic instead",
         "topic 'orders': not enough live nodes for 5 replicas: found 3",
         "topic 'orders': 8 replicas: at most 7 are supported",
     };
@@ -176,7 +174,7 @@ TEST(cluster_topic_alter, applies_supported_changes)
         struct controller_ctx ctx = fixture_controller_ctx(fixture);
         struct pyr_error error = {0};
         CHECK_INT(cluster_topic_alter(&ctx, &refused[index], &result, &error),
-                  index < 2 ? PYR_ERR_UNSUPPORTED : PYR_ERR_INVALID);
+                  index == 0 ? PYR_ERR_UNSUPPORTED : PYR_ERR_INVALID);
         CHECK_TEXT(error.message, messages[index]);
     }
     struct controller_ctx ctx = fixture_controller_ctx(fixture);
@@ -243,14 +241,15 @@ TEST(cluster_topic_alter, keeps_the_initial_quorums)
     struct fixture *fixture = fixture_create(1, 3, 0);
     struct cluster_topic topic;
     CHECK_INT(fixture_create_topic(fixture, "orders", 2, 0, &topic), PYR_OK);
-    struct wire_settings fields = {0};
-    struct cluster_alter_request alteration = {.selector.topic = topic.id, .fields = &fields};
+    struct wire_config_change quorum;
+    struct cluster_alter_request alteration = {.selector.topic = topic.id,
+                                               .configs = {&quorum, 1, false}};
     struct controller_result result;
     struct pyr_error error = {0};
 
     for (int32_t write = 3; write >= 2; write--) {
         struct controller_ctx ctx = fixture_controller_ctx(fixture);
-        fields.write_quorum = (uint32_t)write;
+        quorum = topic_config_pair("pyralog.write.quorum", write == 3 ? "3" : "2");
         CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, NULL), PYR_OK);
         CHECK(fixture_commit(fixture, &result));
         CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &topic));
@@ -260,7 +259,7 @@ TEST(cluster_topic_alter, keeps_the_initial_quorums)
     }
 
     struct controller_ctx ctx = fixture_controller_ctx(fixture);
-    fields.write_quorum = 4;
+    quorum = topic_config_pair("pyralog.write.quorum", "4");
     CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, &error), PYR_ERR_INVALID);
     fixture_destroy(fixture);
 }

@@ -247,6 +247,7 @@ TEST(wire_check_limits, allows_the_metadata_of_the_largest_cluster)
     enum { PER_TOPIC = CLUSTER_PARTITIONS_MAX / CLUSTER_TOPICS_MAX, AVERAGE_NAME_BYTES = 150 };
 
     static const uint8_t name[TOPIC_NAME_BYTES_MAX];
+    static const struct wire_config_change config = {.value = {name, sizeof name}};
     static struct wire_replica_node nodes[REPLICATION_FACTOR_MAX];
     static struct wire_partition partitions[PER_TOPIC];
     static struct wire_topic topics[CLUSTER_TOPICS_MAX];
@@ -271,6 +272,8 @@ TEST(wire_check_limits, allows_the_metadata_of_the_largest_cluster)
     CHECK_INT(wire_check_limits(&message, NULL), PYR_ERR_TOO_LARGE);
     for (size_t index = 0; index < CLUSTER_TOPICS_MAX; index++) {
         topics[index].name.count = TOPIC_NAME_BYTES_MAX;
+        topics[index].configs = &config;
+        topics[index].config_count = 1;
     }
     CHECK_INT(wire_check_limits(&message, NULL), PYR_ERR_TOO_LARGE);
 }

@@ -51,7 +51,7 @@ TEST(wire_format, prints_paths_of_nested_fields)
     const char *text = print(&message, sizeof line);
 
     CHECK(strstr(text, " topics=1 topics[0].error=PYR_OK "));
-    CHECK(strstr(text, " topics[0].settings.write_quorum=0 "));
+    CHECK(strstr(text, " topics[0].write_quorum=0 "));
     CHECK(strstr(text, " topics[0].partitions[1].log=cd000000000000000000000000000000 "));
     CHECK(strstr(text, " topics[0].partitions[1].replicas[1].node=3"));
 }

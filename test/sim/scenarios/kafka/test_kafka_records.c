@@ -159,20 +159,20 @@ static void send_request(struct connection *connection,
 
 static void create_partitions(struct cluster_sim *cluster,
                               int32_t count,
-                              struct wire_settings settings)
+                              struct sim_settings settings)
 {
     struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
                                   .as.topic_create = {.name = ask_text(ASK_TOPIC),
                                                       .partition_count = (uint32_t)count,
-                                                      .settings = settings,
                                                       .timeout_ms = WAIT_MS}};
+    sim_put_settings(&create, settings);
     CHECK_INT(ask_topic_change(cluster, cluster_sim_broker(cluster, 0, 0)->peer_count > 0 ? 3 : 1,
                                &create),
               PYR_OK);
     cluster_sim_run(cluster, 5 * NS_PER_S);
 }
 
-static void create_topic(struct cluster_sim *cluster, struct wire_settings settings)
+static void create_topic(struct cluster_sim *cluster, struct sim_settings settings)
 {
     create_partitions(cluster, 2, settings);
 }
@@ -255,7 +255,7 @@ TEST(kafka_records, second_batch_does_not_overtake_a_refused_first_one)
     connect_to(&connection, cluster_sim_bootstrap(1, 1));
     cluster_sim_run(connection.cluster, 5 * NS_PER_S);
     CHECK_INT(produce(&connection, 0, 0), KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
-    create_topic(connection.cluster, (struct wire_settings){0});
+    create_topic(connection.cluster, (struct sim_settings){0});
 
     CHECK_INT(produce(&connection, 0, 1), KAFKA_NOT_LEADER_OR_FOLLOWER);
 
@@ -279,7 +279,7 @@ TEST(kafka_records, remembers_every_refused_first_batch)
     for (int32_t partition = 0; partition < REFUSED_COUNT; partition++) {
         CHECK_INT(produce(&connection, partition, 0), KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
     }
-    create_partitions(connection.cluster, PARTITIONS_MAX, (struct wire_settings){0});
+    create_partitions(connection.cluster, PARTITIONS_MAX, (struct sim_settings){0});
 
     for (int32_t partition = 0; partition < PARTITIONS_MAX; partition++) {
         CHECK(produce(&connection, partition, 1) != KAFKA_NONE);
@@ -295,7 +295,7 @@ TEST(kafka_records, gap_after_a_refused_batch_is_retriable)
     struct connection connection;
     connect_to(&connection, cluster_sim_bootstrap(3, 6));
     struct cluster_sim *cluster = connection.cluster;
-    create_topic(cluster, (struct wire_settings){0});
+    create_topic(cluster, (struct sim_settings){0});
     move_leader(cluster, 0);
     cluster_sim_run(cluster, 10 * NS_PER_S);
     CHECK_INT(produce(&connection, 0, 0), KAFKA_NONE);
@@ -319,7 +319,7 @@ TEST(kafka_records, gap_at_a_new_leader_is_retriable)
     struct connection connection;
     connect_to(&connection, cluster_sim_bootstrap(3, 6));
     struct cluster_sim *cluster = connection.cluster;
-    create_topic(cluster, (struct wire_settings){0});
+    create_topic(cluster, (struct sim_settings){0});
     move_leader(cluster, 0);
     CHECK_INT(produce(&connection, 0, 0), KAFKA_NONE);
     move_leader(cluster, 1);
@@ -342,7 +342,7 @@ TEST(kafka_records, min_bytes_counts_all_partitions)
     struct connection *consumer = &both[1];
     connect_to(&both[0], cluster_sim_bootstrap(1, 2));
     connect_to(consumer, both[0].cluster);
-    create_topic(consumer->cluster, (struct wire_settings){0});
+    create_topic(consumer->cluster, (struct sim_settings){0});
 
     fetch(consumer, 5 * BATCH_HEADER_BYTES + 1); /* More than four of these batches. */
     for (int32_t count = 0; count < 5; count++) {
@@ -365,7 +365,7 @@ TEST(kafka_records, answers_a_repeated_partition_once)
 {
     struct connection connection;
     connect_to(&connection, cluster_sim_bootstrap(1, 4));
-    create_topic(connection.cluster, (struct wire_settings){0});
+    create_topic(connection.cluster, (struct sim_settings){0});
     CHECK_INT(produce(&connection, 0, -1), KAFKA_NONE);
 
     fetch_with(&connection, "001010", MIB, (struct kafka_fetch_request){.max_bytes = MIB});
@@ -386,7 +386,7 @@ TEST(kafka_records, first_partition_exceeds_the_limits_on_any_shard)
     struct connection connections[SHARDS];
     cluster_sim_start(cluster, 0);
     cluster_sim_run(cluster, 10 * NS_PER_S);
-    create_topic(cluster, (struct wire_settings){0});
+    create_topic(cluster, (struct sim_settings){0});
 
     for (uint32_t shard = 0; shard < SHARDS; shard++) {
         struct connection *connection = &connections[shard];
@@ -411,9 +411,9 @@ TEST(kafka_records, compaction_keeps_a_tombstone_that_ends_the_log)
 {
     struct connection connection;
     connect_to(&connection, cluster_sim_bootstrap(1, 3));
-    create_topic(connection.cluster, (struct wire_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
-                                                            .max_compaction_lag_ms = 1000,
-                                                            .tombstone_retention_ms = 1000});
+    create_topic(connection.cluster, (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
+                                                           .max_compaction_lag_ms = 1000,
+                                                           .tombstone_retention_ms = 1000});
     for (int32_t count = 0; count < 3; count++) {
         CHECK_INT(produce(&connection, 0, -1), KAFKA_NONE);
     }
@@ -439,9 +439,9 @@ TEST(kafka_records, fetch_continues_past_a_segment_that_compaction_has_emptied)
 {
     struct connection connection;
     connect_to(&connection, cluster_sim_bootstrap(1, 7));
-    create_topic(connection.cluster, (struct wire_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
-                                                            .max_compaction_lag_ms = 60000,
-                                                            .tombstone_retention_ms = 1000});
+    create_topic(connection.cluster, (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
+                                                           .max_compaction_lag_ms = 60000,
+                                                           .tombstone_retention_ms = 1000});
     CHECK_INT(produce(&connection, 0, -1), KAFKA_NONE);
     cluster_sim_run(connection.cluster, 70 * NS_PER_S);
     CHECK_INT(produce(&connection, 0, -1), KAFKA_NONE);
@@ -464,7 +464,7 @@ TEST(kafka_records, native_trim_follows_the_cleanup_policy)
         struct wire_message response;
         int32_t leader = -1;
         connect_to(&connection, cluster_sim_bootstrap(1, 8));
-        create_topic(connection.cluster, (struct wire_settings){.cleanup_policy = (uint8_t)policy});
+        create_topic(connection.cluster, (struct sim_settings){.cleanup_policy = (uint8_t)policy});
         CHECK_INT(produce(&connection, 0, -1), KAFKA_NONE);
         CHECK(ask_partition(connection.cluster, 0, ASK_TOPIC, &trim.as.log_trim.log, &leader));
 
@@ -540,7 +540,7 @@ static struct connection *start_session(struct connection both[2], int16_t versi
                                                          .shards = {SESSION_SHARDS}});
     cluster_sim_start(cluster, 0);
     cluster_sim_run(cluster, 10 * NS_PER_S);
-    create_partitions(cluster, count, (struct wire_settings){0});
+    create_partitions(cluster, count, (struct sim_settings){0});
     connect_to(&both[0], cluster);
     connect_to(&both[1], cluster);
     open_session(&both[1], version, count);
@@ -713,7 +713,7 @@ TEST(fetch_session, finds_a_recreated_topic_by_name_but_not_by_id)
         cluster_sim_run(consumer->cluster, NS_PER_S);
         CHECK_INT(consumer->error,
                   version == 12 ? KAFKA_UNKNOWN_TOPIC_OR_PARTITION : KAFKA_UNKNOWN_TOPIC_ID);
-        create_topic(consumer->cluster, (struct wire_settings){0});
+        create_topic(consumer->cluster, (struct sim_settings){0});
         CHECK_INT(produce(both, 1, -1), KAFKA_NONE);
         poll_session(consumer, 0);
         CHECK_INT(consumer->record_count, version == 12);
@@ -726,7 +726,7 @@ TEST(fetch_session, a_follower_serves_records_but_leaves_an_offset_out_of_range_
 {
     struct connection client;
     connect_to(&client, cluster_sim_bootstrap(3, 6));
-    create_topic(client.cluster, (struct wire_settings){0});
+    create_topic(client.cluster, (struct sim_settings){0});
     move_leader(client.cluster, 0);
     CHECK_INT(produce(&client, 0, -1), KAFKA_NONE);
     move_leader(client.cluster, 1);
@@ -745,7 +745,7 @@ TEST(fetch_session, a_leader_change_ends_the_wait_and_errors_name_the_new_leader
 {
     struct connection client;
     connect_to(&client, cluster_sim_bootstrap(3, 6));
-    create_topic(client.cluster, (struct wire_settings){0});
+    create_topic(client.cluster, (struct sim_settings){0});
     move_leader(client.cluster, 0);
     open_session(&client, 16, 1);
     poll_session(&client, WAIT_MS);

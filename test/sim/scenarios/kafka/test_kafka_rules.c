@@ -22,11 +22,10 @@ struct fixture {
 static struct fixture fixture_open(uint64_t seed)
 {
     struct fixture fixture = {.cluster = cluster_sim_bootstrap(NODES, seed)};
-    struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
-                                  .as.topic_create = {.name = ask_text(ASK_TOPIC),
-                                                      .partition_count = 1,
-                                                      .settings.segment_bytes = 64 * KIB,
-                                                      .timeout_ms = 5000}};
+    struct wire_message create = {
+        .kind = WIRE_TOPIC_CREATE,
+        .as.topic_create = {.name = ask_text(ASK_TOPIC), .partition_count = 1, .timeout_ms = 5000}};
+    sim_put_settings(&create, (struct sim_settings){.segment_bytes = 64 * KIB});
     CHECK_INT(ask_topic_change(fixture.cluster, NODES, &create), PYR_OK);
     cluster_sim_run(fixture.cluster, 5 * NS_PER_S);
     CHECK(ask_partition(fixture.cluster, 0, ASK_TOPIC, &fixture.log, &fixture.leader));

@@ -535,7 +535,7 @@ TEST(access, some_arguments_need_a_further_permission)
 
     CHECK_INT(call(connect_as(0, "ann"), write), PYR_ERR_DENIED);
     for (uint32_t replicas = NODES - 1; replicas <= NODES; replicas++) {
-        change.as.topic_alter.settings.replication_factor = replicas;
+        change.as.topic_alter.replication_factor = replicas;
         CHECK_INT(call(connect_as(0, "ann"), change) == PYR_ERR_DENIED, replicas != NODES);
     }
     cluster_sim_destroy(world.cluster);

@@ -236,11 +236,12 @@ static int64_t delete_missing_key(int64_t producer)
 
 TEST(access_rights, a_deletion_shows_only_a_reader_whether_the_key_existed)
 {
-    const struct wire_topic_create table = {
-        .name = bytes_of_text("stock"),
-        .partition_count = 1,
-        .settings = {.table = WIRE_TABLE_ON, .cleanup_policy = PYR_CLEANUP_COMPACT},
-        .timeout_ms = 5000};
+    const struct wire_config_change served = topic_config_pair("pyralog.table", "true");
+    const struct wire_topic_create table = {.name = bytes_of_text("stock"),
+                                            .partition_count = 1,
+                                            .configs = &served,
+                                            .config_count = 1,
+                                            .timeout_ms = 5000};
     world_open();
     CHECK_INT(
         administer((struct wire_message){.kind = WIRE_TOPIC_CREATE, .as.topic_create = table}),

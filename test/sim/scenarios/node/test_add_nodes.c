@@ -364,7 +364,7 @@ static void single_grow(const struct growing *growing, const struct log_id *log)
     const struct topic_id topic = cluster_log_topic(log, &(int32_t){0});
     struct wire_message request = {
         .kind = WIRE_TOPIC_ALTER,
-        .as.topic_alter = {.request = {{9}}, .settings.replication_factor = 3, .timeout_ms = 5000}};
+        .as.topic_alter = {.request = {{9}}, .replication_factor = 3, .timeout_ms = 5000}};
     memcpy(request.as.topic_alter.topic.value, topic.value, sizeof topic.value);
     grow(growing, 1, 3);
     CHECK_INT(ask_produce(growing->cluster, 0, log, "b").error, PYR_OK);
@@ -530,7 +530,7 @@ static void alter_topic0(const struct growing *growing, uint8_t replicas, uint32
 {
     struct wire_message request = {.kind = WIRE_TOPIC_ALTER,
                                    .as.topic_alter = {.partition_count = partitions,
-                                                      .settings.replication_factor = replicas,
+                                                      .replication_factor = replicas,
                                                       .timeout_ms = 5000}};
     memcpy(request.as.topic_alter.topic.value, topic_of(growing, "topic0")->topic.id.value,
            TOPIC_ID_BYTES);

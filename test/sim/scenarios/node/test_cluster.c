@@ -410,13 +410,12 @@ TEST(cluster_sim, assigns_new_topics_to_the_replacement_disk)
 {
     const int32_t nodes = 3;
     struct cluster_sim *cluster = cluster_sim_bootstrap(nodes, 24);
-    struct wire_message request = {
-        .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.request = {{1}},
-                            .name = ask_text(TOPIC),
-                            .settings = {.write_quorum = 1, .read_quorum = 3},
-                            .partition_count = 1,
-                            .timeout_ms = 5000}};
+    struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
+                                   .as.topic_create = {.request = {{1}},
+                                                       .name = ask_text(TOPIC),
+                                                       .partition_count = 1,
+                                                       .timeout_ms = 5000}};
+    sim_put_settings(&request, (struct sim_settings){.write_quorum = 1, .read_quorum = 3});
     cluster_sim_run(cluster, 5 * S);
 
     disk_lose(cluster, 2);
@@ -452,9 +451,9 @@ TEST(cluster_sim, changes_quorums_of_a_topic)
     CHECK_INT(ask_create(cluster, nodes, TOPIC, 1), PYR_OK);
     cluster_sim_run(cluster, 5 * S);
     CHECK(ask_partition(cluster, 0, TOPIC, &log, &leader));
-    struct wire_message request = {
-        .kind = WIRE_TOPIC_ALTER,
-        .as.topic_alter = {.request = {{2}}, .settings = {.write_quorum = 3}, .timeout_ms = 5000}};
+    struct wire_message request = {.kind = WIRE_TOPIC_ALTER,
+                                   .as.topic_alter = {.request = {{2}}, .timeout_ms = 5000}};
+    sim_put_settings(&request, (struct sim_settings){.write_quorum = 3});
     const struct topic_id topic = cluster_log_topic(&log, &(int32_t){0});
     memcpy(request.as.topic_alter.topic.value, topic.value, sizeof topic.value);
 
@@ -700,13 +699,13 @@ TEST(cluster_sim, syncs_late_and_keeps_its_leader)
     struct cluster_sim *cluster = cluster_sim_bootstrap(nodes, 9);
     struct log_id log;
     int32_t leader = -1;
-    struct wire_message request = {
-        .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.request = {{1}},
-                            .name = ask_text(TOPIC),
-                            .partition_count = 1,
-                            .settings = {.sync = PARTITION_POLICY_BATCH, .sync_interval_ms = 4000},
-                            .timeout_ms = 5000}};
+    struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
+                                   .as.topic_create = {.request = {{1}},
+                                                       .name = ask_text(TOPIC),
+                                                       .partition_count = 1,
+                                                       .timeout_ms = 5000}};
+    sim_put_settings(
+        &request, (struct sim_settings){.sync = PARTITION_POLICY_BATCH, .sync_interval_ms = 4000});
     CHECK_INT(ask_topic_change(cluster, nodes, &request), PYR_OK);
     cluster_sim_run(cluster, 10 * S);
     CHECK(ask_partition(cluster, 0, TOPIC, &log, &leader));

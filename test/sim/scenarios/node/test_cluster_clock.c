@@ -47,11 +47,10 @@ static void append(struct cluster_sim *cluster)
 static struct cluster_sim *restart_after(int32_t nodes, const int *days)
 {
     struct cluster_sim *cluster = cluster_sim_bootstrap(nodes, 1);
-    struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
-                                  .as.topic_create = {.name = ask_text(ASK_TOPIC),
-                                                      .partition_count = 1,
-                                                      .settings.retention_ms = DAY_MS,
-                                                      .timeout_ms = 5000}};
+    struct wire_message create = {
+        .kind = WIRE_TOPIC_CREATE,
+        .as.topic_create = {.name = ask_text(ASK_TOPIC), .partition_count = 1, .timeout_ms = 5000}};
+    sim_put_settings(&create, (struct sim_settings){.retention_ms = DAY_MS});
     CHECK_INT(ask_topic_change(cluster, nodes, &create), PYR_OK);
     cluster_sim_run(cluster, 5 * NS_PER_S);
     append(cluster);

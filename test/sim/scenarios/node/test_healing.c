@@ -47,15 +47,15 @@ static int32_t leader_of(const struct fixture *fixture)
 }
 
 /* Start a cluster with a topic that has @settings, and return its leader. */
-static int32_t start(struct fixture *fixture, struct wire_settings settings)
+static int32_t start(struct fixture *fixture, struct sim_settings settings)
 {
     int32_t leader = -1;
     struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
                                   .as.topic_create = {.request = {{1}},
                                                       .name = ask_text(ASK_TOPIC),
                                                       .partition_count = 1,
-                                                      .settings = settings,
                                                       .timeout_ms = 5000}};
+    sim_put_settings(&create, settings);
     *fixture = (struct fixture){0};
     fixture->cluster =
         cluster_sim_create(&(struct cluster_sim_options){.nodes = NODES,
@@ -141,7 +141,7 @@ static void restart_all(struct fixture *fixture)
 SLOW_TEST(healing, only_an_intact_replica_leads_until_the_others_are_repaired)
 {
     struct fixture fixture;
-    int32_t preferred = start(&fixture, (struct wire_settings){0});
+    int32_t preferred = start(&fixture, (struct sim_settings){0});
     produce(&fixture, preferred, 20, 0);
     restart_all(&fixture);
     cluster_sim_run(fixture.cluster, 40 * NS_PER_S);
@@ -171,7 +171,7 @@ SLOW_TEST(healing, only_an_intact_replica_leads_until_the_others_are_repaired)
 SLOW_TEST(healing, lookup_by_time_starts_the_repair_of_a_bad_sector)
 {
     struct fixture fixture;
-    produce(&fixture, start(&fixture, (struct wire_settings){0}), 20, 0);
+    produce(&fixture, start(&fixture, (struct sim_settings){0}), 20, 0);
     restart_all(&fixture);
     int32_t leader = leader_of(&fixture);
     break_sector(&fixture, leader);
@@ -191,8 +191,8 @@ SLOW_TEST(healing, lookup_by_time_starts_the_repair_of_a_bad_sector)
 SLOW_TEST(healing, follower_with_a_slow_disk_copies_a_compacted_log_once)
 {
     struct fixture fixture;
-    int32_t leader = start(&fixture, (struct wire_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
-                                                            .max_compaction_lag_ms = 3000});
+    int32_t leader = start(&fixture, (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
+                                                           .max_compaction_lag_ms = 3000});
     int32_t slow = (leader + 1) % NODES;
     cluster_sim_crash(fixture.cluster, slow);
     produce(&fixture, leader, 100, 100 * NS_PER_MS);

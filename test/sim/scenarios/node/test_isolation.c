@@ -43,13 +43,14 @@ static void world_begin(struct world *world, bool is_compacted)
                                   .as.topic_create = {.request = {{1}},
                                                       .name = ask_text(ASK_TOPIC),
                                                       .partition_count = 1,
-                                                      .settings.segment_bytes = 16384,
                                                       .timeout_ms = 5000}};
+    struct sim_settings settings = {.segment_bytes = 16384};
     if (is_compacted) {
-        create.as.topic_create.settings.cleanup_policy = PYR_CLEANUP_COMPACT;
-        create.as.topic_create.settings.dirty_percent = 1;
-        create.as.topic_create.settings.tombstone_retention_ms = 1000;
+        settings.cleanup_policy = PYR_CLEANUP_COMPACT;
+        settings.dirty_percent = 1;
+        settings.tombstone_retention_ms = 1000;
     }
+    sim_put_settings(&create, settings);
     *world = (struct world){.cluster = cluster_sim_create(&options),
                             .prng = prng_of(case_seed(5), 0),
                             .is_compacted = is_compacted};

@@ -40,7 +40,7 @@ static struct wire_message alter_request(struct cluster_sim *cluster, uint32_t r
     struct wire_topic_alter *asked = &message.as.topic_alter;
     put_be32(asked->request.value, request);
     memcpy(asked->topic.value, topic.id.value, TOPIC_ID_BYTES);
-    asked->settings.retention_ms = 3600000 + request;
+    sim_put_settings(&message, (struct sim_settings){.retention_ms = 3600000 + request});
     return message;
 }
 

@@ -290,14 +290,14 @@ TEST(cluster_sim, gives_a_readded_replica_a_new_identity)
 }
 
 /* Create the topic with @settings. */
-static void create(struct cluster_sim *cluster, int32_t nodes, const struct wire_settings *settings)
+static void create(struct cluster_sim *cluster, int32_t nodes, const struct sim_settings *settings)
 {
     struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
                                    .as.topic_create = {.request = {{9}},
                                                        .name = ask_text(ASK_TOPIC),
                                                        .partition_count = 1,
-                                                       .settings = *settings,
                                                        .timeout_ms = 5000}};
+    sim_put_settings(&request, *settings);
     CHECK_INT(ask_topic_change(cluster, nodes, &request), PYR_OK);
     cluster_sim_run(cluster, 5 * S);
 }
@@ -308,7 +308,7 @@ TEST(cluster_sim, moves_a_sole_replica)
     const int32_t nodes = 3;
     struct cluster_sim *cluster = cluster_sim_bootstrap(nodes, 33);
     char values[TEXT_BYTES];
-    create(cluster, nodes, &(struct wire_settings){.replication_factor = 1});
+    create(cluster, nodes, &(struct sim_settings){.replication_factor = 1});
     const struct assignment assignment = get_assignment(cluster, 0);
     CHECK_INT(assignment.count, 1);
     CHECK_INT(ask_produce(cluster, assignment.nodes[0], &assignment.log, "a").error, PYR_OK);
@@ -338,7 +338,7 @@ TEST(cluster_sim, moves_a_trimmed_log)
 {
     const int32_t nodes = 4;
     struct cluster_sim *cluster = cluster_sim_bootstrap(nodes, 34);
-    create(cluster, nodes, &(struct wire_settings){.retention_ms = 8000});
+    create(cluster, nodes, &(struct sim_settings){.retention_ms = 8000});
     struct assignment assignment = get_assignment(cluster, 0);
     for (int32_t step = 0; step < 60; step++) {
         CHECK(ask_append(cluster, nodes, &assignment.log, "x") >= 0);
@@ -364,7 +364,7 @@ TEST(cluster_sim, keeps_a_readded_replica_across_restarts)
     const int32_t nodes = 3;
     struct cluster_sim *cluster = cluster_sim_bootstrap(nodes, 35);
     char values[TEXT_BYTES];
-    create(cluster, nodes, &(struct wire_settings){.replication_factor = 1});
+    create(cluster, nodes, &(struct sim_settings){.replication_factor = 1});
     const struct assignment assignment = get_assignment(cluster, 0);
     const int32_t host = assignment.nodes[0];
     const int32_t other = (host + 1) % nodes;
@@ -401,7 +401,7 @@ TEST(cluster_sim, keeps_a_replica_that_follows_a_half_removed_one)
     const int32_t nodes = 3;
     struct cluster_sim *cluster = cluster_sim_bootstrap(nodes, 35);
     char values[TEXT_BYTES];
-    create(cluster, nodes, &(struct wire_settings){.replication_factor = 1});
+    create(cluster, nodes, &(struct sim_settings){.replication_factor = 1});
     const struct assignment assignment = get_assignment(cluster, 0);
     const int32_t host = assignment.nodes[0];
     const int32_t other = (host + 1) % nodes;
@@ -439,7 +439,7 @@ TEST(cluster_sim, takes_back_a_moved_replica_with_its_old_disk)
     const int32_t nodes = 3;
     struct cluster_sim *cluster = cluster_sim_bootstrap(nodes, 35);
     char values[TEXT_BYTES];
-    create(cluster, nodes, &(struct wire_settings){.replication_factor = 1});
+    create(cluster, nodes, &(struct sim_settings){.replication_factor = 1});
     const struct assignment assignment = get_assignment(cluster, 0);
     const int32_t first = assignment.nodes[0];
     const int32_t host = (first + 1) % nodes;
@@ -476,7 +476,7 @@ TEST(cluster_sim, refuses_writes_on_a_backup_of_a_single_node)
     cluster_sim_configure(cluster, 1);
     cluster_sim_start(cluster, 0);
     cluster_sim_run(cluster, 5 * S);
-    create(cluster, 1, &(struct wire_settings){.replication_factor = 1});
+    create(cluster, 1, &(struct sim_settings){.replication_factor = 1});
     const struct log_id log = get_assignment(cluster, 0).log;
     CHECK_INT(ask_produce(cluster, 0, &log, "a").error, PYR_OK);
     cluster_sim_crash(cluster, 0);
@@ -614,16 +614,15 @@ TEST(cluster_sim, changes_the_replication_factor)
     struct cluster_sim *cluster = cluster_sim_bootstrap(nodes, 38);
     char expected[TEXT_BYTES] = {0};
     char values[TEXT_BYTES];
-    create(cluster, nodes, &(struct wire_settings){.replication_factor = 2});
+    create(cluster, nodes, &(struct sim_settings){.replication_factor = 2});
     const struct log_id log = get_assignment(cluster, 0).log;
     const struct topic_id topic = cluster_log_topic(&log, &(int32_t){0});
 
     for (size_t step = 0; step < sizeof counts / sizeof *counts; step++) {
-        struct wire_message request = {
-            .kind = WIRE_TOPIC_ALTER,
-            .as.topic_alter = {.request = {{(uint8_t)(step + 20)}},
-                               .settings = {.replication_factor = counts[step]},
-                               .timeout_ms = 5000}};
+        struct wire_message request = {.kind = WIRE_TOPIC_ALTER,
+                                       .as.topic_alter = {.request = {{(uint8_t)(step + 20)}},
+                                                          .replication_factor = counts[step],
+                                                          .timeout_ms = 5000}};
         memcpy(request.as.topic_alter.topic.value, topic.value, sizeof topic.value);
         CHECK_INT(ask_topic_change(cluster, nodes, &request), PYR_OK);
         await_move(cluster, nodes, 0);

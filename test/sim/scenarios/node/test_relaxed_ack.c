@@ -30,13 +30,13 @@ struct fixture {
 static struct fixture fixture_create(uint64_t seed, enum partition_policy policy)
 {
     struct fixture relaxed = {.cluster = cluster_sim_bootstrap(NODES, seed)};
-    struct wire_message request = {
-        .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.request = {{1}},
-                            .name = ask_text(ASK_TOPIC),
-                            .partition_count = 1,
-                            .settings = {.sync = (uint8_t)policy, .sync_interval_ms = 4000},
-                            .timeout_ms = 5000}};
+    struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
+                                   .as.topic_create = {.request = {{1}},
+                                                       .name = ask_text(ASK_TOPIC),
+                                                       .partition_count = 1,
+                                                       .timeout_ms = 5000}};
+    sim_put_settings(&request,
+                     (struct sim_settings){.sync = (uint8_t)policy, .sync_interval_ms = 4000});
     CHECK_INT(ask_topic_change(relaxed.cluster, NODES, &request), PYR_OK);
     cluster_sim_run(relaxed.cluster, 10 * S);
     CHECK(ask_partition(relaxed.cluster, 0, ASK_TOPIC, &relaxed.log, &relaxed.leader));
@@ -113,11 +113,10 @@ TEST(relaxed_ack, acks_before_fsync_and_leader_reads_wait)
 TEST(relaxed_ack, starts_after_the_flag_is_durable)
 {
     struct fixture relaxed = fixture_create(5, PARTITION_POLICY_ALWAYS);
-    struct wire_message alter = {
-        .kind = WIRE_TOPIC_ALTER,
-        .as.topic_alter = {.request = {{2}},
-                           .settings = {.sync = PARTITION_POLICY_BATCH, .sync_interval_ms = 20},
-                           .timeout_ms = 5000}};
+    struct wire_message alter = {.kind = WIRE_TOPIC_ALTER,
+                                 .as.topic_alter = {.request = {{2}}, .timeout_ms = 5000}};
+    sim_put_settings(&alter,
+                     (struct sim_settings){.sync = PARTITION_POLICY_BATCH, .sync_interval_ms = 20});
     const struct topic_id topic = cluster_log_topic(&relaxed.log, &(int32_t){0});
     memcpy(alter.as.topic_alter.topic.value, topic.value, sizeof topic.value);
     for (int32_t number = 0; number < NODES; number++) {

@@ -33,20 +33,20 @@ void settle(struct world *world, int32_t number)
     CHECK(world->leader >= 0);
 }
 
-void create(struct world *world, const char *name, struct wire_settings settings)
+void create(struct world *world, const char *name, struct sim_settings settings)
 {
     struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
                                    .as.topic_create = {.request = {{++world->request}},
                                                        .name = ask_text(name),
                                                        .partition_count = 1,
-                                                       .settings = settings,
                                                        .timeout_ms = 5000}};
+    sim_put_settings(&request, settings);
     CHECK_INT(ask_topic_change(world->cluster, NODES, &request), PYR_OK);
 }
 
-void world_begin(struct world *world, struct wire_settings settings)
+void world_begin(struct world *world, struct sim_settings settings)
 {
-    settings.table = settings.table ? settings.table : WIRE_TABLE_ON;
+    settings.table = settings.table ? settings.table : SIM_TABLE_ON;
     settings.cleanup_policy = PYR_CLEANUP_COMPACT;
     settings.replication_factor = NODES;
     const struct cluster_sim_options options = {.nodes = NODES,
@@ -67,10 +67,10 @@ void world_begin(struct world *world, struct wire_settings settings)
 
 void alter(struct world *world)
 {
-    struct wire_message request = {.kind = WIRE_TOPIC_ALTER,
-                                   .as.topic_alter = {.request = {{++world->request}},
-                                                      .settings = world->settings,
-                                                      .timeout_ms = 5000}};
+    struct wire_message request = {
+        .kind = WIRE_TOPIC_ALTER,
+        .as.topic_alter = {.request = {{++world->request}}, .timeout_ms = 5000}};
+    sim_put_settings(&request, world->settings);
     int32_t number = 0;
     memcpy(request.as.topic_alter.topic.value, cluster_log_topic(&world->log, &number).value,
            TOPIC_ID_BYTES);

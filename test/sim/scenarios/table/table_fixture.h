@@ -13,7 +13,7 @@ struct world {
     struct cluster_sim *cluster;
     int32_t leader;
     struct log_id log;
-    struct wire_settings settings;
+    struct sim_settings settings;
     struct wire_table_write next; /* The producer fields of the next write. */
     uint8_t request;
     char text[TEXT_BYTES];
@@ -31,10 +31,10 @@ struct hosted_partition *hosted_on(struct world *world, int32_t number);
 void settle(struct world *world, int32_t number);
 
 /** Create the topic @name with one partition. */
-void create(struct world *world, const char *name, struct wire_settings settings);
+void create(struct world *world, const char *name, struct sim_settings settings);
 
 /** Start a cluster with a topic that has @settings, and is a table unless they say otherwise. */
-void world_begin(struct world *world, struct wire_settings settings);
+void world_begin(struct world *world, struct sim_settings settings);
 
 /** Give the topic the settings in @world. */
 void alter(struct world *world);

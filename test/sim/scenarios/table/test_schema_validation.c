@@ -26,7 +26,7 @@ static void create_data(struct world *world)
                                                 .shards = {1, 2, 3}};
 
     *world = (struct world){.cluster = cluster_sim_create(&options),
-                            .settings = {.table = WIRE_TABLE_ON,
+                            .settings = {.table = SIM_TABLE_ON,
                                          .cleanup_policy = PYR_CLEANUP_COMPACT,
                                          .replication_factor = 1,
                                          .write_quorum = 1,
@@ -63,7 +63,6 @@ static void require_schemas(struct world *world)
         {ask_text("confluent.value.schema.validation"), ask_text("true"), 0}};
     struct wire_message request = {.kind = WIRE_TOPIC_ALTER,
                                    .as.topic_alter = {.request = {{++world->request}},
-                                                      .settings = world->settings,
                                                       .configs = changes,
                                                       .config_count = COUNT_OF(changes),
                                                       .timeout_ms = 5000}};

@@ -14,7 +14,7 @@
 TEST(table_host, reads_at_each_level)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){0});
+    world_begin(&world, (struct sim_settings){0});
     int32_t follower = (world.leader + 1) % NODES;
     CHECK_INT(put(&world, "a", "1"), 0);
     CHECK_TEXT(get(&world, world.leader, WIRE_LEVEL_LEADER, "a"), "=1@0");
@@ -43,7 +43,7 @@ TEST(table_host, reads_at_each_level)
 TEST(table_host, scans_in_pages_and_by_index)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){0});
+    world_begin(&world, (struct sim_settings){0});
     put(&world, "a", "{\"n\":3}");
     put(&world, "b", "{\"n\":20}");
     put(&world, "c", "{\"n\":1}");
@@ -74,16 +74,16 @@ TEST(table_host, scans_in_pages_and_by_index)
 TEST(table_host, follows_the_topic_settings)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){.table = WIRE_TABLE_OFF});
+    world_begin(&world, (struct sim_settings){.table = SIM_TABLE_OFF});
     produce(&world, "a", ask_text("1"));
     CHECK(!table_of(hosted_on(&world, 0)));
     CHECK_INT(stat_of(&world, 0).error, PYR_ERR_BUSY);
     CHECK_INT(attempt(&world, world.next, put_of("b", "2")).error, PYR_ERR_BUSY);
-    world.settings.table = WIRE_TABLE_ON;
+    world.settings.table = SIM_TABLE_ON;
     alter(&world);
     CHECK_TEXT(contents(&world, 0), "a=1@0");
 
-    world.settings = (struct wire_settings){.table = WIRE_TABLE_OFF, .replication_factor = NODES};
+    world.settings = (struct sim_settings){.table = SIM_TABLE_OFF, .replication_factor = NODES};
     alter(&world);
     CHECK(!table_of(hosted_on(&world, 0)));
     cluster_sim_destroy(world.cluster);
@@ -92,7 +92,7 @@ TEST(table_host, follows_the_topic_settings)
 TEST(table_host, conditions_see_uncommitted_records_and_reads_do_not)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){0});
+    world_begin(&world, (struct sim_settings){0});
     int32_t deposed = world.leader;
     put(&world, "a", "1");
     isolate(&world, deposed, true);
@@ -121,7 +121,7 @@ TEST(table_host, conditions_see_uncommitted_records_and_reads_do_not)
 TEST(table_host, pinned_read_notices_a_deletion_after_failovers)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){0});
+    world_begin(&world, (struct sim_settings){0});
     int32_t first = world.leader;
     put(&world, "a", "1");
     struct wire_table_query pinned = query_of(&world, WIRE_LEVEL_LEADER);
@@ -152,7 +152,7 @@ TEST(table_host, read_waits_for_the_end_of_the_compacted_log)
 {
     static const uint8_t filler[LARGE_BYTES];
     struct world world;
-    world_begin(&world, (struct wire_settings){.segment_bytes = 4096, .dirty_percent = 1});
+    world_begin(&world, (struct sim_settings){.segment_bytes = 4096, .dirty_percent = 1});
     int32_t follower = (world.leader + 1) % NODES;
     isolate(&world, follower, true);
     put(&world, "x", "old");
@@ -188,7 +188,7 @@ TEST(table_host, read_waits_for_the_end_of_the_compacted_log)
 TEST(table_host, repeated_increment_returns_the_first_result)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){0});
+    world_begin(&world, (struct sim_settings){0});
     CHECK_INT(apply(&world, add_of("n", 5)).sum, 5);
     const struct wire_table_write first = world.next;
     CHECK_INT(apply(&world, add_of("n", 2)).sum, 7);
@@ -212,7 +212,7 @@ TEST(table_host, repeated_increment_returns_the_first_result)
 TEST(table_host, delayed_attempt_of_a_rejected_write_has_no_effect)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){0});
+    world_begin(&world, (struct sim_settings){0});
     struct wire_table_change change = put_of("a", "late");
     change.condition = PYR_KV_IF_PRESENT;
     const struct wire_table_write rejected = world.next;
@@ -234,7 +234,7 @@ TEST(table_host, checks_read_sets_and_rejects_bad_writes)
 {
     static uint8_t large[BATCH_BYTES_MAX];
     struct world world;
-    world_begin(&world, (struct wire_settings){0});
+    world_begin(&world, (struct sim_settings){0});
     put(&world, "a", "1");
     struct wire_table_seen_range range = {.key_count = 1, .version_end = 1};
     world.next.seen_ranges = &range;
@@ -261,7 +261,7 @@ TEST(table_host, checks_read_sets_and_rejects_bad_writes)
 TEST(table_host, leader_deletes_expired_keys)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){0});
+    world_begin(&world, (struct sim_settings){0});
     struct wire_table_change change = put_of("a", "1");
     change.ttl_ms = 30000;
     CHECK_INT(apply(&world, change).error, PYR_OK);
@@ -302,7 +302,7 @@ TEST(table_host, scan_resumes_among_expired_keys)
     static struct wire_table_change changes[RUN_KEYS];
     static char keys[RUN_KEYS][8];
     struct world world;
-    world_begin(&world, (struct wire_settings){.table_indexes = ask_text("v:bytes:0:1")});
+    world_begin(&world, (struct sim_settings){.table_indexes = ask_text("v:bytes:0:1")});
     put(&world, "a", "1");
     put(&world, "z", "3");
     for (int run = 0; run < 10; run++) {
@@ -339,7 +339,7 @@ TEST(table_host, versions_survive_compaction_and_restart)
 {
     char expected[TEXT_BYTES];
     struct world world;
-    world_begin(&world, (struct wire_settings){.segment_bytes = 4096, .dirty_percent = 1});
+    world_begin(&world, (struct sim_settings){.segment_bytes = 4096, .dirty_percent = 1});
     struct wire_table_change failing = put_of("absent", "");
     failing.condition = PYR_KV_IF_PRESENT;
     for (int round = 0; round < 300; round++) { /* Rejections are internal entries. */
@@ -362,7 +362,7 @@ TEST(table_host, full_table_rejects_writes_and_recovers_with_a_higher_limit)
 {
     static char key[LARGE_BYTES];
     struct world world;
-    world_begin(&world, (struct wire_settings){.table_memory_bytes = 4 * MIB});
+    world_begin(&world, (struct sim_settings){.table_memory_bytes = 4 * MIB});
     memset(key, 'k', sizeof key - 1);
     int count = 0;
     do {
@@ -408,7 +408,7 @@ static int fill(struct world *world, int count)
 SLOW_TEST(table_host, full_table_refuses_only_new_keys_from_producers)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){.table_memory_bytes = 3 * MIB});
+    world_begin(&world, (struct sim_settings){.table_memory_bytes = 3 * MIB});
     int count = fill(&world, 0);
     CHECK(count > 10 * RUN_KEYS);
 

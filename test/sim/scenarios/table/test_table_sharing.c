@@ -78,16 +78,15 @@ static struct served create(struct cluster_sim *cluster,
                             uint32_t partitions,
                             const char *indexes)
 {
-    struct wire_message request = {
-        .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.request = {{(uint8_t)name[0]}},
-                            .name = ask_text(name),
-                            .partition_count = partitions,
-                            .settings = {.table = WIRE_TABLE_ON,
-                                         .cleanup_policy = PYR_CLEANUP_COMPACT,
-                                         .replication_factor = NODES,
-                                         .table_indexes = ask_text(indexes)},
-                            .timeout_ms = 5000}};
+    struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
+                                   .as.topic_create = {.request = {{(uint8_t)name[0]}},
+                                                       .name = ask_text(name),
+                                                       .partition_count = partitions,
+                                                       .timeout_ms = 5000}};
+    sim_put_settings(&request, (struct sim_settings){.table = SIM_TABLE_ON,
+                                                     .cleanup_policy = PYR_CLEANUP_COMPACT,
+                                                     .replication_factor = NODES,
+                                                     .table_indexes = ask_text(indexes)});
     struct served table = {.cluster = cluster};
     CHECK_INT(ask_topic_change(cluster, NODES, &request), PYR_OK);
     cluster_sim_run(cluster, 4 * NS_PER_S);
@@ -268,13 +267,11 @@ TEST(table_sharing, a_follower_stalls_only_far_beyond_the_ceiling_for_state)
 
 static void set_table_mode(const struct served *table, uint8_t mode)
 {
-    struct wire_message request = {
-        .kind = WIRE_TOPIC_ALTER,
-        .as.topic_alter = {.request = {{mode}},
-                           .settings = {.table = mode,
-                                        .cleanup_policy = PYR_CLEANUP_COMPACT,
-                                        .replication_factor = NODES},
-                           .timeout_ms = 5000}};
+    struct wire_message request = {.kind = WIRE_TOPIC_ALTER,
+                                   .as.topic_alter = {.request = {{mode}}, .timeout_ms = 5000}};
+    sim_put_settings(&request, (struct sim_settings){.table = mode,
+                                                     .cleanup_policy = PYR_CLEANUP_COMPACT,
+                                                     .replication_factor = NODES});
 
     memcpy(request.as.topic_alter.topic.value, cluster_log_topic(&table->log, &(int32_t){0}).value,
            TOPIC_ID_BYTES);
@@ -288,9 +285,9 @@ TEST(table_sharing, a_topic_that_becomes_a_table_stays_within_the_share_of_its_o
     const struct served table = create(cluster, "table", 1, "");
     int64_t charged = leave_free(cluster, 0, 2 * MIB);
 
-    set_table_mode(&table, WIRE_TABLE_OFF);
+    set_table_mode(&table, SIM_TABLE_OFF);
     CHECK_INT(produce(&table, (struct shape){0, 3000, KEY_BYTES_MAX, 1}), PYR_OK);
-    set_table_mode(&table, WIRE_TABLE_ON);
+    set_table_mode(&table, SIM_TABLE_ON);
     CHECK_INT(host_on(&table, 0)->failure.code, PYR_ERR_NO_MEMORY);
     CHECK(budget_of(cluster, 0).state_bytes_free > 0);
 
@@ -307,11 +304,11 @@ TEST(table_sharing, too_large_a_table_holds_no_memory_before_or_after_a_restart)
     const struct served table = create(cluster, "table", 1, "");
 
     /* The keys would fit in the memory that a restarted node has for admitted records. */
-    set_table_mode(&table, WIRE_TABLE_OFF);
+    set_table_mode(&table, SIM_TABLE_OFF);
     for (int first = 0; first < 7000; first += 1000) {
         CHECK_INT(produce(&table, (struct shape){first, 1000, KEY_BYTES_MAX, 1}), PYR_OK);
     }
-    set_table_mode(&table, WIRE_TABLE_ON);
+    set_table_mode(&table, SIM_TABLE_ON);
     for (int round = 0; round < 2; round++) {
         CHECK_INT(host_on(&table, 0)->failure.code, PYR_ERR_NO_MEMORY);
         CHECK_INT(budget_of(cluster, 0).uses[MEMORY_TABLES], 0);

@@ -86,9 +86,9 @@ static void get_big(struct world *world, int version)
 TEST(table_host, reads_evicted_values_from_the_log)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){.table_memory_bytes = 16 * MIB,
-                                               .segment_bytes = 256 * KIB,
-                                               .dirty_percent = 1});
+    world_begin(&world, (struct sim_settings){.table_memory_bytes = 16 * MIB,
+                                              .segment_bytes = 256 * KIB,
+                                              .dirty_percent = 1});
     put_big(&world, 0, BIG_KEYS);
     CHECK_INT(stat_of(&world, world.leader).values_on_disk, 0);
     world.settings.table_memory_bytes = 2 * MIB;
@@ -114,7 +114,7 @@ TEST(table_host, reads_evicted_values_from_the_log)
 TEST(table_host, restarts_from_a_snapshot)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){.table_memory_bytes = 3 * MIB});
+    world_begin(&world, (struct sim_settings){.table_memory_bytes = 3 * MIB});
     put_big(&world, 0, BIG_KEYS + 100);
     run_ms(&world, 2000);
     int64_t saved = stat_of(&world, 1).snapshot_version;
@@ -133,8 +133,8 @@ TEST(table_host, restarts_from_a_snapshot)
 TEST(table_host, conditions_and_transactions_need_no_evicted_value)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){.table_memory_bytes = 2 * MIB,
-                                               .table_indexes = ask_text("v:bytes:0:8")});
+    world_begin(&world, (struct sim_settings){.table_memory_bytes = 2 * MIB,
+                                              .table_indexes = ask_text("v:bytes:0:8")});
     CHECK_INT(apply(&world, add_of("counter", 5)).sum, 5);
     put_big(&world, 0, BIG_KEYS);
     const struct kv_table *keys = table_of(hosted_on(&world, world.leader))->engine.table;
@@ -194,7 +194,7 @@ static void start(struct world *world, int32_t number)
 TEST(table_host, restart_after_a_clean_stop_applies_only_a_short_tail)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){.table_memory_bytes = 2 * MIB});
+    world_begin(&world, (struct sim_settings){.table_memory_bytes = 2 * MIB});
     put_big(&world, 0, 2 * BIG_KEYS);
     run_ms(&world, 2000);
     int32_t number = world.leader;
@@ -238,7 +238,7 @@ TEST(table_host, ignores_a_snapshot_that_is_damaged_or_does_not_match)
     char path[PATH_BYTES_MAX];
     uint8_t encoded[KV_SNAPSHOT_HEADER_BYTES];
     struct world world;
-    world_begin(&world, (struct wire_settings){.table_memory_bytes = 2 * MIB});
+    world_begin(&world, (struct sim_settings){.table_memory_bytes = 2 * MIB});
     put_big(&world, 0, BIG_KEYS);
     run_ms(&world, 2000);
     int32_t number = (world.leader + 1) % NODES;
@@ -266,7 +266,7 @@ TEST(table_host, uses_a_snapshot_only_once_its_end_is_committed)
     char path[PATH_BYTES_MAX];
     uint8_t encoded[KV_SNAPSHOT_HEADER_BYTES];
     struct world world;
-    world_begin(&world, (struct wire_settings){.table_memory_bytes = 2 * MIB});
+    world_begin(&world, (struct sim_settings){.table_memory_bytes = 2 * MIB});
     put_big(&world, 0, BIG_KEYS);
     run_ms(&world, 2000);
 
@@ -300,7 +300,7 @@ TEST(table_host, failed_save_keeps_the_previous_snapshot)
 
     char path[PATH_BYTES_MAX];
     struct world world;
-    world_begin(&world, (struct wire_settings){.table_memory_bytes = 2 * MIB});
+    world_begin(&world, (struct sim_settings){.table_memory_bytes = 2 * MIB});
     put_big(&world, 0, BIG_KEYS);
     run_ms(&world, 2000);
     int32_t number = world.leader;

@@ -52,21 +52,21 @@ static void restart_all(struct world *world)
     settle(world);
 }
 
-static void world_begin(struct world *world, struct wire_settings settings)
+static void world_begin(struct world *world, struct sim_settings settings)
 {
     const struct cluster_sim_options options = {.nodes = NODES,
                                                 .seed = 31,
                                                 .link_ns = NS_PER_MS / 5,
                                                 .shards = {1, 1, 1}};
-    settings.table = WIRE_TABLE_ON;
+    settings.table = SIM_TABLE_ON;
     settings.cleanup_policy = PYR_CLEANUP_COMPACT;
     settings.replication_factor = NODES;
     struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
                                    .as.topic_create = {.request = {{1}},
                                                        .name = ask_text(ASK_TOPIC),
                                                        .partition_count = 1,
-                                                       .settings = settings,
                                                        .timeout_ms = 5000}};
+    sim_put_settings(&request, settings);
     *world = (struct world){.cluster = cluster_sim_create(&options)};
     cluster_sim_start_nodes(world->cluster, NODES);
     run_ms(world, 10000);
@@ -287,7 +287,7 @@ static void expect(struct world *world, const char *index, const char *expected)
 TEST(table_transactions, shows_only_committed_writes)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){.table_indexes = ask_text("v:bytes:0:1")});
+    world_begin(&world, (struct sim_settings){.table_indexes = ask_text("v:bytes:0:1")});
     struct writer slow = writer_of(&world, "slow");
     struct writer fast = writer_of(&world, "fast");
     put(&world, NULL, "a", "5");
@@ -312,7 +312,7 @@ TEST(table_transactions, shows_only_committed_writes)
 TEST(table_transactions, last_record_of_a_key_wins_before_and_after_compaction)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){.segment_bytes = 4096, .dirty_percent = 1});
+    world_begin(&world, (struct sim_settings){.segment_bytes = 4096, .dirty_percent = 1});
     struct writer first = writer_of(&world, "first");
     struct writer second = writer_of(&world, "second");
     put(&world, &first, "a", "1");
@@ -342,7 +342,7 @@ TEST(table_transactions, write_waits_only_for_its_keys)
 {
     struct world world;
     struct session session;
-    world_begin(&world, (struct wire_settings){0});
+    world_begin(&world, (struct sim_settings){0});
     struct writer writer = writer_of(&world, "writer");
     struct wire_table_change change = {.key = ask_text("a"),
                                        .value = ask_text("1"),
@@ -380,7 +380,7 @@ TEST(table_transactions, write_waits_only_for_its_keys)
 TEST(table_transactions, pins_and_read_sets_notice_a_commit)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){0});
+    world_begin(&world, (struct sim_settings){0});
     struct writer writer = writer_of(&world, "writer");
     put(&world, NULL, "a", "1");
     put(&world, NULL, "b", "1");
@@ -408,7 +408,7 @@ TEST(table_transactions, pins_and_read_sets_notice_a_commit)
 TEST(table_transactions, open_transaction_survives_a_snapshot)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){.table_memory_bytes = 3 * MIB});
+    world_begin(&world, (struct sim_settings){.table_memory_bytes = 3 * MIB});
     struct writer early = writer_of(&world, "early");
     struct writer late = writer_of(&world, "late");
     put(&world, &early, "a", "1");
@@ -439,7 +439,7 @@ TEST(table_transactions, open_transaction_survives_a_snapshot)
 TEST(table_transactions, pending_writes_have_a_memory_limit)
 {
     struct world world;
-    world_begin(&world, (struct wire_settings){.table_memory_bytes = 8 * MIB});
+    world_begin(&world, (struct sim_settings){.table_memory_bytes = 8 * MIB});
     struct writer writer = writer_of(&world, "writer");
     int count = 0;
     while (put_many(&world, &writer, count, BIG_COUNT, BIG_BYTES) == STATUS_OK) {

@@ -47,10 +47,10 @@ static void start_on(struct cluster_sim *cluster, int32_t nodes, uint32_t replic
         (struct txn_client){.cluster = fixture.cluster, .nodes = nodes, .prng = prng_of(1, 1)};
     fixture.other = fixture.client;
     for (uint32_t log = 0; log < SIM_TXN_LOGS; log++) {
-        const struct wire_settings settings = {.replication_factor = replicas,
-                                               .segment_bytes = 4 * KIB,
-                                               .tombstone_retention_ms = 1000,
-                                               .dirty_percent = 1};
+        const struct sim_settings settings = {.replication_factor = replicas,
+                                              .segment_bytes = 4 * KIB,
+                                              .tombstone_retention_ms = 1000,
+                                              .dirty_percent = 1};
         struct wire_message request = txn_client_create_request(log, settings);
         CHECK_INT(ask_topic_change(fixture.cluster, nodes, &request), PYR_OK);
     }

@@ -87,13 +87,13 @@ static void begin(void)
                                                 .seed = 47,
                                                 .link_ns = NS_PER_MS / 5,
                                                 .shards = {1, 1, 1}};
-    struct wire_message create = {
-        .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.request = {{1}},
-                            .name = ask_text(ASK_TOPIC),
-                            .partition_count = 1,
-                            .settings = {.sync = PARTITION_POLICY_BATCH, .sync_interval_ms = 4000},
-                            .timeout_ms = 5000}};
+    struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
+                                  .as.topic_create = {.request = {{1}},
+                                                      .name = ask_text(ASK_TOPIC),
+                                                      .partition_count = 1,
+                                                      .timeout_ms = 5000}};
+    sim_put_settings(
+        &create, (struct sim_settings){.sync = PARTITION_POLICY_BATCH, .sync_interval_ms = 4000});
     world.cluster = cluster_sim_create(&options);
     cluster_sim_start_nodes(world.cluster, NODES);
     run_ms(5000);
