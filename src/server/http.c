@@ -19,6 +19,7 @@
 #include "node/service/access_ops.h"
 #include "node/service/client_memory.h"
 #include "protocol/http/authorization.h"
+#include "protocol/http/body.h"
 #include "protocol/http/login.h"
 #include "protocol/http/schemas.h"
 #include "protocol/protocol_limits.h"
@@ -27,6 +28,9 @@ enum { TIMEOUT_S = 10, BODY_BYTES_MAX = 4 * MIB };
 
 /* A client that has held memory for SLOW_MS may be disconnected when others need it. */
 enum { SLOW_MS = 2000, MEMORY_WAIT_MS = 5000, MEMORY_POLL_MS = 20 };
+
+/* A request body is in memory as its text, and again as the strings that cJSON has parsed. */
+enum { UPLOAD_COPIES = 2 };
 
 enum grant { GRANT_OK, GRANT_LATER, GRANT_REFUSED };
 
@@ -41,13 +45,17 @@ struct http {
     struct MHD_Daemon *daemon;
     char address[CONFIG_TEXT_BYTES_MAX];
 
+    /* The locks of the queues are taken before `lock`. */
+    struct http_queue handlers[HTTP_ROUTE_PROBE]; /* For each kind of route. */
+    struct http_queue uploads;
+
     pthread_mutex_t lock;    /* Guards the fields below. */
     struct tls_relay *relay; /* NULL without TLS, and while the server stops. */
     /* The connections that may be closed to admit a new one, least recently active first. A
      * connection is not listed while its request counts against requests_max. */
     struct MHD_Connection *connections[HTTP_CONNECTIONS_MAX];
     size_t connection_count;
-    uint32_t requests[HTTP_ROUTE_PROBE];
+    size_t busy_count; /* The connections that are not listed for that reason. */
     struct list exchanges;
 };
 
@@ -57,6 +65,7 @@ struct body {
     char *data;
     size_t count;
     size_t capacity;
+    size_t charged_bytes;
     bool is_truncated;
 };
 
@@ -71,6 +80,11 @@ struct exchange {
     struct body page;
     size_t sent_bytes; /* The part of @page that has been sent. */
     struct reader_budget budget;
+    struct reader_budget patient_budget;
+    struct http_ticket handler_ticket;
+    struct http_ticket upload_ticket;
+    size_t announced_bytes; /* The request's Content-Length, or 0. */
+    bool is_over_share;     /* Why the request waits for a handler. */
     bool is_started;
     _Atomic bool is_running; /* The exchange is not waiting for its client. */
 
@@ -78,8 +92,6 @@ struct exchange {
     struct list_node link;
     size_t held_bytes; /* Of bodies and decompressed batches. */
     uint64_t held_since_ns;
-    uint64_t account; /* Valid while `held_bytes` is not 0. */
-    bool is_admitted; /* The request counts against requests_max. */
 };
 
 static void report_refusal(const struct http *http, const char *reason)
@@ -115,9 +127,7 @@ static void connections_touch(struct http *http, struct MHD_Connection *connecti
 {
     (void)connections_remove(http, connection);
     http->connections[http->connection_count++] = connection;
-    size_t busy = (size_t)http->requests[HTTP_ROUTE_NORMAL] + http->requests[HTTP_ROUTE_LONG] +
-                  http->requests[HTTP_ROUTE_SCRAPE];
-    if (http->connection_count + busy < HTTP_CONNECTIONS_MAX) {
+    if (http->connection_count + http->busy_count < HTTP_CONNECTIONS_MAX) {
         return;
     }
     const union MHD_ConnectionInfo *info =
@@ -157,55 +167,72 @@ static void on_connection(void *ctx,
     (void)pthread_mutex_unlock(&http->lock);
 }
 
-/* Return whether the user of @exchange would have more than three quarters of the handlers that
- * other users leave. The caller must hold the lock. */
-static bool exceeds_share(const struct exchange *exchange)
+/* Set whether the time until the next call counts as inactivity of the client. */
+static void set_timeout(struct MHD_Connection *connection, bool is_on)
 {
-    struct http *http = exchange->http;
-    enum http_route_kind kind = exchange->route->kind;
-    size_t own_count = 1;
-    size_t left_count = requests_max[kind];
-    LIST_FOREACH (link, &http->exchanges) {
-        const struct exchange *other = container_of(link, struct exchange, link);
-        if (!other->is_admitted || other->route->kind != kind) {
-            continue;
-        }
-        if (strcmp(other->request.user, exchange->request.user) == 0) {
-            own_count++;
-        } else {
-            left_count--;
-        }
-    }
-    return own_count > 1 && own_count > left_count * 3 / 4;
+    (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT,
+                                    is_on ? (unsigned)TIMEOUT_S : 0U);
 }
 
-/* Return PYR_OK if the handler of @exchange may run now. */
-static enum pyr_err exchange_admit(struct exchange *exchange,
-                                   struct MHD_Connection *connection,
-                                   struct pyr_error *reterr)
+/* -- Handlers -- */
+
+/* A user gets at most three quarters of the handlers that other users leave. */
+static bool try_admit_handler(struct http_queue *queue, struct http_ticket *ticket)
 {
-    struct http *http = exchange->http;
-    enum http_route_kind kind = exchange->route->kind;
-    bool can_wait = kind < HTTP_ROUTE_SCRAPE || exchange->request.login;
-    (void)pthread_mutex_lock(&http->lock);
-    bool is_open = connections_remove(http, connection);
-    bool is_over_share = exchange->request.user && exceeds_share(exchange);
-    if (is_open && can_wait && !is_over_share && http->requests[kind] < requests_max[kind]) {
-        http->requests[kind]++;
-        exchange->is_admitted = true;
-    } else if (is_open) {
-        connections_touch(http, connection);
-    }
-    (void)pthread_mutex_unlock(&http->lock);
-    if (is_over_share) {
+    struct exchange *exchange = container_of(ticket, struct exchange, handler_ticket);
+    size_t own_count = http_queue_account_count(queue, ticket);
+    size_t free_count = requests_max[exchange->route->kind] - queue->admitted_count;
+
+    exchange->is_over_share =
+        exchange->request.user && own_count > 0 && own_count >= (own_count + free_count) * 3 / 4;
+    return free_count > 0 && !exchange->is_over_share;
+}
+
+static enum pyr_err refuse_handler(struct exchange *exchange, struct pyr_error *reterr)
+{
+    if (exchange->is_over_share) {
         exchange->request.status = MHD_HTTP_TOO_MANY_REQUESTS;
         return err_set(reterr, PYR_ERR_BUSY,
                        "user '%s' has too many concurrent HTTP requests; send fewer at a time",
                        exchange->request.user);
     }
-    if (can_wait && !exchange->is_admitted) {
-        report_refusal(http, "too many concurrent HTTP requests; spread them over more nodes");
-        return err_set(reterr, PYR_ERR_BUSY, "too many concurrent HTTP requests; retry");
+    report_refusal(exchange->http,
+                   "too many concurrent HTTP requests; spread them over more nodes");
+    return err_set(reterr, PYR_ERR_BUSY, "too many concurrent HTTP requests; retry");
+}
+
+/* Wait until the handler of @exchange may run. */
+static enum pyr_err exchange_admit(struct exchange *exchange,
+                                   struct MHD_Connection *connection,
+                                   struct pyr_error *reterr)
+{
+    struct http *http = exchange->http;
+    const struct http_route *route = exchange->route;
+    (void)pthread_mutex_lock(&http->lock);
+    if (connections_remove(http, connection)) {
+        connections_touch(http, connection);
+    }
+    (void)pthread_mutex_unlock(&http->lock);
+    if (route->kind >= HTTP_ROUTE_SCRAPE && !exchange->request.login) { /* It never blocks. */
+        return PYR_OK;
+    }
+    /* Streams do not end by themselves, so one stream would wait for the others in vain. */
+    bool is_stream = route->content_type && strcmp(route->content_type, HTTP_EVENTS) == 0;
+    struct http_queue *queue = &http->handlers[route->kind];
+    struct http_ticket *ticket = &exchange->handler_ticket;
+    *ticket = (struct http_ticket){.request = &exchange->request, .try_admit = try_admit_handler};
+    if (!http_queue_enter(queue, ticket, is_stream ? 0 : HTTP_QUEUE_WAIT_MS)) {
+        return refuse_handler(exchange, reterr);
+    }
+    (void)pthread_mutex_lock(&http->lock);
+    bool is_open = connections_remove(http, connection);
+    if (is_open) {
+        http->busy_count++;
+    }
+    (void)pthread_mutex_unlock(&http->lock);
+    if (!is_open) {
+        http_queue_leave(queue, ticket);
+        return refuse_handler(exchange, reterr);
     }
     return PYR_OK;
 }
@@ -214,26 +241,17 @@ static enum pyr_err exchange_admit(struct exchange *exchange,
 static void exchange_dismiss(struct exchange *exchange, struct MHD_Connection *connection)
 {
     struct http *http = exchange->http;
-    (void)pthread_mutex_lock(&http->lock);
-    if (exchange->is_admitted) {
-        exchange->is_admitted = false;
-        http->requests[exchange->route->kind]--;
-        connections_touch(http, connection);
+    if (!exchange->handler_ticket.is_admitted) {
+        return;
     }
+    (void)pthread_mutex_lock(&http->lock);
+    http->busy_count--;
+    connections_touch(http, connection);
     (void)pthread_mutex_unlock(&http->lock);
+    http_queue_leave(&http->handlers[exchange->route->kind], &exchange->handler_ticket);
 }
 
 /* -- Memory -- */
-
-/* Return the user of @request or, without a login, the host of its client. */
-static struct bytes owner_of(const struct http_request *request)
-{
-    const char *colon = strrchr(request->address, ':');
-    size_t host_bytes = colon ? (size_t)(colon - request->address) : 0;
-
-    return request->user ? bytes_of_text(request->user)
-                         : (struct bytes){(const uint8_t *)request->address, host_bytes};
-}
 
 /* Try to free memory for @exchange, by disconnecting the slow client that holds the most in the
  * same account or in one that is over its share. Return whether waiting may help. The caller must
@@ -250,8 +268,8 @@ static bool memory_reclaim(const struct exchange *exchange)
         const struct exchange *other = container_of(link, struct exchange, link);
         size_t bytes = other->held_bytes;
         if (other == exchange || bytes == 0 ||
-            (other->account != exchange->account &&
-             budget_excess(io, other->account, MEMORY_REQUESTS) == 0)) {
+            (other->request.account != exchange->request.account &&
+             budget_excess(io, other->request.account, MEMORY_REQUESTS) == 0)) {
             continue;
         }
         is_largest = is_largest && bytes <= exchange->held_bytes;
@@ -268,25 +286,23 @@ static bool memory_reclaim(const struct exchange *exchange)
     return waiting_bytes > 0 || running_bytes == 0 || !is_largest;
 }
 
-/* Charge @bytes to the account of @exchange, if it may take them. */
-static enum grant memory_take(struct exchange *exchange, size_t bytes)
+/* Charge @bytes to the account of @exchange, if it could then still take @spare_bytes. */
+static enum grant memory_take(struct exchange *exchange, size_t bytes, size_t spare_bytes)
 {
+    const struct http_request *request = &exchange->request;
     struct http *http = exchange->http;
     struct io *io = http->options.io;
-    const struct bytes owner = owner_of(&exchange->request);
     enum grant grant = GRANT_OK;
     (void)pthread_mutex_lock(&http->lock);
     if (exchange->held_bytes == 0) {
-        exchange->account =
-            exchange->request.user ? account_of_user(owner) : account_of_host(owner);
         exchange->held_since_ns = io_now_mono_ns(io);
     }
     /* Handlers also need memory for their calls to the cluster, without which none could finish. */
-    if (budget_admits(io, exchange->account, MEMORY_REQUESTS,
-                      bytes + (client_usual_bytes(io) / 2))) {
+    spare_bytes += client_usual_bytes(io) / 2;
+    if (budget_admits(io, request->account, MEMORY_REQUESTS, bytes + spare_bytes)) {
         exchange->held_bytes += bytes;
-        budget_charge(io, exchange->account, MEMORY_REQUESTS, (int64_t)bytes);
-        budget_name_account(io, exchange->account, owner);
+        budget_charge(io, request->account, MEMORY_REQUESTS, (int64_t)bytes);
+        budget_name_account(io, request->account, bytes_of_text(request->owner.text));
     } else {
         grant = memory_reclaim(exchange) ? GRANT_LATER : GRANT_REFUSED;
     }
@@ -294,11 +310,24 @@ static enum grant memory_take(struct exchange *exchange, size_t bytes)
     return grant;
 }
 
+/* Charge @bytes to the account of @exchange, and wait for them if that may help. */
+static bool memory_await(struct exchange *exchange, size_t bytes)
+{
+    for (int waited_ms = 0; waited_ms < MEMORY_WAIT_MS; waited_ms += MEMORY_POLL_MS) {
+        enum grant grant = memory_take(exchange, bytes, 0);
+        if (grant != GRANT_LATER || !http_sleep(&exchange->request, MEMORY_POLL_MS)) {
+            return grant == GRANT_OK;
+        }
+    }
+    return false;
+}
+
 static void memory_release(struct exchange *exchange, size_t bytes)
 {
     (void)pthread_mutex_lock(&exchange->http->lock);
     exchange->held_bytes -= bytes;
-    budget_charge(exchange->http->options.io, exchange->account, MEMORY_REQUESTS, -(int64_t)bytes);
+    budget_charge(exchange->http->options.io, exchange->request.account, MEMORY_REQUESTS,
+                  -(int64_t)bytes);
     (void)pthread_mutex_unlock(&exchange->http->lock);
 }
 
@@ -308,37 +337,45 @@ static bool charge_batch(void *ctx, int64_t bytes)
         memory_release(ctx, (size_t)-bytes);
         return true;
     }
-    return memory_take(ctx, (size_t)bytes) == GRANT_OK;
+    return memory_take(ctx, (size_t)bytes, 0) == GRANT_OK;
+}
+
+static bool charge_patiently(void *ctx, int64_t bytes)
+{
+    if (bytes <= 0) {
+        memory_release(ctx, (size_t)-bytes);
+        return true;
+    }
+    return memory_await(ctx, (size_t)bytes);
 }
 
 /* -- Bodies -- */
-
-/* Return how much of a body of @bytes is charged. A small body is exempt,
- * so that probes and errors can always be sent. */
-static size_t charged_bytes(size_t bytes)
-{
-    return bytes > HTTP_PAGE_BYTES_MIN ? bytes : 0;
-}
 
 static size_t body_bytes_max(const struct http *http)
 {
     return MIN(HTTP_PAGE_BYTES_MAX, client_request_bytes_max(http->options.io));
 }
 
-/* Count @bytes of a body for @exchange, and wait for them if that may help. */
-static bool body_charge(struct exchange *exchange, size_t bytes)
+/* Note that @body has been charged @bytes in all. Bodies do not come from io_alloc(). */
+static void body_set_charge(struct body *body, size_t bytes)
 {
-    for (int waited_ms = 0; waited_ms < MEMORY_WAIT_MS; waited_ms += MEMORY_POLL_MS) {
-        enum grant grant = memory_take(exchange, bytes);
-        if (grant == GRANT_OK) { /* Bodies do not come from io_alloc(). */
-            budget_count_external(exchange->http->options.io, MEMORY_EXTERNAL_LIBRARIES,
-                                  (int64_t)bytes);
-        }
-        if (grant != GRANT_LATER || !http_sleep(&exchange->request, MEMORY_POLL_MS)) {
-            return grant == GRANT_OK;
-        }
+    budget_count_external(body->exchange->http->options.io, MEMORY_EXTERNAL_LIBRARIES,
+                          (int64_t)bytes - (int64_t)body->charged_bytes);
+    body->charged_bytes = bytes;
+}
+
+/* Raise the charge for @body to @bytes. A small body is exempt, so that probes and errors can
+ * always be sent. */
+static bool body_charge(struct body *body, size_t bytes)
+{
+    if (bytes <= MAX(HTTP_PAGE_BYTES_MIN, body->charged_bytes)) {
+        return true;
     }
-    return false;
+    if (!memory_await(body->exchange, bytes - body->charged_bytes)) {
+        return false;
+    }
+    body_set_charge(body, bytes);
+    return true;
 }
 
 static void body_clear(struct body *body)
@@ -347,10 +384,8 @@ static void body_clear(struct body *body)
         io_discard_pages((struct bytes_mut){(uint8_t *)body->data, body->count});
     }
     free(body->data);
-    size_t bytes = charged_bytes(body->count);
-    budget_count_external(body->exchange->http->options.io, MEMORY_EXTERNAL_LIBRARIES,
-                          -(int64_t)bytes);
-    memory_release(body->exchange, bytes);
+    memory_release(body->exchange, body->charged_bytes);
+    body_set_charge(body, 0);
     *body = (struct body){.exchange = body->exchange};
 }
 
@@ -359,7 +394,6 @@ static ssize_t body_write(void *ctx, const char *data, size_t bytes)
 {
     struct body *body = ctx;
     size_t count = body->count + bytes;
-    size_t charge = charged_bytes(count) - charged_bytes(body->count);
     body->is_truncated |= count > body_bytes_max(body->exchange->http);
     if (!body->is_truncated && count >= body->capacity) {
         char *larger = realloc(body->data, 2 * count + 1);
@@ -369,7 +403,7 @@ static ssize_t body_write(void *ctx, const char *data, size_t bytes)
             body->capacity = 2 * count + 1;
         }
     }
-    if (body->is_truncated || (charge > 0 && !body_charge(body->exchange, charge))) {
+    if (body->is_truncated || !body_charge(body, count)) {
         if (!body->is_truncated) {
             report_refusal(body->exchange->http,
                            "there is no memory for HTTP bodies; spread the requests over more "
@@ -382,6 +416,41 @@ static ssize_t body_write(void *ctx, const char *data, size_t bytes)
     memcpy(body->data + body->count, data, bytes);
     body->count = count;
     return (ssize_t)bytes;
+}
+
+/* An account's uploads leave twice their memory free, for the handlers that will consume them. */
+static bool try_admit_upload(struct http_queue *queue, struct http_ticket *ticket)
+{
+    struct exchange *exchange = container_of(ticket, struct exchange, upload_ticket);
+    size_t bytes = UPLOAD_COPIES * exchange->announced_bytes;
+    size_t other_bytes = 0;
+    LIST_FOREACH (link, &queue->admitted) {
+        const struct exchange *other = container_of(link, struct exchange, upload_ticket.link);
+        if (other->request.account == exchange->request.account) {
+            other_bytes += UPLOAD_COPIES * other->announced_bytes;
+        }
+    }
+    if (memory_take(exchange, bytes, 2 * other_bytes) != GRANT_OK) {
+        return false;
+    }
+    body_set_charge(&exchange->upload, bytes);
+    return true;
+}
+
+/* Wait for all the memory of a large upload, whose Content-Length is @length or NULL. Uploads that
+ * took theirs bit by bit could all run out halfway. */
+static void upload_admit(struct exchange *exchange, const char *length)
+{
+    struct http_ticket *ticket = &exchange->upload_ticket;
+    size_t bytes = length ? strtoul(length, NULL, 10) : 0;
+    if (bytes <= HTTP_PAGE_BYTES_MIN || bytes > BODY_BYTES_MAX ||
+        strcmp(exchange->request.method, "GET") == 0) {
+        return;
+    }
+    exchange->announced_bytes = bytes;
+    *ticket = (struct http_ticket){.request = &exchange->request, .try_admit = try_admit_upload};
+    exchange->upload.is_truncated =
+        !http_queue_enter(&exchange->http->uploads, ticket, HTTP_QUEUE_WAIT_MS);
 }
 
 /* -- Requests -- */
@@ -398,6 +467,8 @@ static void *on_target(void *ctx, const char *target, struct MHD_Connection *con
     exchange->upload.exchange = exchange->page.exchange = exchange;
     exchange->budget = (struct reader_budget){charge_batch, exchange};
     request->budget = &exchange->budget;
+    exchange->patient_budget = (struct reader_budget){charge_patiently, exchange};
+    request->patient_budget = &exchange->patient_budget;
     request->out = fopencookie(&exchange->page, "w", (cookie_io_functions_t){.write = body_write});
     if (!request->out) {
         free(exchange);
@@ -436,6 +507,7 @@ static void on_completed(void *ctx,
     (void)fclose(exchange->request.out);
     body_clear(&exchange->upload);
     body_clear(&exchange->page);
+    http_queue_leave(&exchange->http->uploads, &exchange->upload_ticket);
     (void)pthread_mutex_lock(&exchange->http->lock);
     list_remove(&exchange->link);
     (void)pthread_mutex_unlock(&exchange->http->lock);
@@ -458,6 +530,23 @@ static void store_remote_address(struct http_request *request, struct MHD_Connec
     socket_address_text(&remote, request->address, sizeof request->address);
 }
 
+/* Return @address without its port. */
+static struct bytes host_of(const char *address)
+{
+    const char *colon = strrchr(address, ':');
+
+    return (struct bytes){(const uint8_t *)address, colon ? (size_t)(colon - address) : 0};
+}
+
+static void store_account(struct http_request *request)
+{
+    const struct bytes name =
+        request->user ? bytes_of_text(request->user) : host_of(request->address);
+
+    request->account = request->user ? account_of_user(name) : account_of_host(name);
+    request->owner = account_name_of(name);
+}
+
 /* Log @request in. If a node has forwarded it, it gets the address of that node's client. */
 static enum pyr_err log_in(struct http *http,
                            struct http_request *request,
@@ -473,10 +562,7 @@ static enum pyr_err log_in(struct http *http,
         request->authorization =
             http_forwarded_parse(request->authorization, request->address, sizeof request->address);
     }
-    (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
-    enum pyr_err err = http_login_begin(http->options.logins, request, reterr);
-    (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, (unsigned)TIMEOUT_S);
-    return err;
+    return http_login_begin(http->options.logins, request, reterr);
 }
 
 /* Find the route, check the headers and log in, before the request body is read. */
@@ -520,6 +606,10 @@ static enum pyr_err exchange_start(struct exchange *exchange,
         tls_relay_refund(exchange->http->relay, request->socket);
     }
     (void)pthread_mutex_unlock(&exchange->http->lock);
+    store_account(request);
+    if (err == PYR_OK) {
+        upload_admit(exchange, header_of(connection, "Content-Length"));
+    }
     return err;
 }
 
@@ -559,19 +649,19 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
                                     struct pyr_error *reterr)
 {
     struct http_request *request = &exchange->request;
-    if (exchange->upload.is_truncated) {
+    struct body *upload = &exchange->upload;
+    request->body = (struct bytes){(const uint8_t *)upload->data, upload->count};
+    TRY(exchange_admit(exchange, connection, reterr));
+    if (upload->is_truncated ||
+        !body_charge(upload, (UPLOAD_COPIES * upload->count) + body_tree_bytes(request->body))) {
+        exchange_dismiss(exchange, connection);
         return err_set(reterr, PYR_ERR_BUSY,
                        "the request does not fit into the memory that is free for this user; "
                        "retry, or raise limits.memory");
     }
-    TRY(exchange_admit(exchange, connection, reterr));
-    request->body = (struct bytes){(const uint8_t *)exchange->upload.data, exchange->upload.count};
     request->last_event_id = header_of(connection, "Last-Event-ID");
     request->content_type = exchange->route->content_type;
-    /* The handler's time must not count as inactivity of the client. */
-    (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
     enum pyr_err err = run_handler(exchange, reterr);
-    (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, (unsigned)TIMEOUT_S);
     (void)fflush(request->out);
     if (!request->next) { /* A client that reads slowly does not keep its place. */
         exchange_dismiss(exchange, connection);
@@ -686,14 +776,18 @@ static enum MHD_Result on_request(void *ctx,
         exchange->is_started = true;
         exchange->request.method = strcmp(method, "HEAD") == 0 ? "GET" : method;
         if (error->code == PYR_OK) {
+            set_timeout(connection, false);
             error->code = exchange_start(exchange, connection, error);
+            set_timeout(connection, true);
         }
         return MHD_YES;
     }
     exchange->is_running = true;
     if (*upload_bytes == 0) {
         if (error->code == PYR_OK) {
+            set_timeout(connection, false);
             error->code = exchange_handle(exchange, connection, error);
+            set_timeout(connection, true);
         }
         exchange->is_running = false;
         return exchange_respond(exchange, connection);
@@ -760,6 +854,10 @@ enum pyr_err http_open(const struct http_options *options,
     const struct socket_address bound = socket_local_address(file);
     socket_address_text(&bound, http->address, sizeof http->address);
     (void)pthread_mutex_init(&http->lock, NULL);
+    (void)pthread_mutex_init(&http->uploads.lock, NULL);
+    for (size_t kind = 0; kind < COUNT_OF(http->handlers); kind++) {
+        (void)pthread_mutex_init(&http->handlers[kind].lock, NULL);
+    }
     /* libmicrohttpd's own limit is higher, because it counts connections that are being closed. */
     http->daemon = MHD_start_daemon(
         MHD_USE_THREAD_PER_CONNECTION | MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC |

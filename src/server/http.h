@@ -4,8 +4,8 @@
  *
  * libmicrohttpd runs a thread for each connection, so handlers may block. Connections are limited
  * in number, memory and time. At the limit, a new connection replaces the least recently active one
- * that has no running handler. Running handlers have lower limits, beyond which the server responds
- * with 503, so neither slow clients nor slow handlers can lock out a health check. A body stays in
+ * that has no running handler. Running handlers have lower limits, beyond which requests wait their
+ * turn, so neither slow clients nor slow handlers can lock out a health check. A body stays in
  * memory until the client has read it, so bodies and decompressed batches are charged to the
  * client's account (io/budget.h). When that is full, the server disconnects slow clients that hold
  * memory. One user gets only a share of the handlers, because a quota can make them wait long.

@@ -918,7 +918,7 @@ enum pyr_err server_start(const struct server_options *options,
     server->client_port.held = -1;
     server->kafka_port.held = -1;
     server->http_port.held = -1;
-    (void)pthread_mutex_init(&server->api.lock, NULL);
+    http_api_init(&server->api);
     server->io = io;
     server->start_ns = io_now_mono_ns(io);
     server->profiler = (struct profiler){&options->config->node, options->logger, NULL};

@@ -386,10 +386,9 @@ class HttpAuth(Secured):
         crowd = [self.connect() for _ in range(50)]
         for connection in crowd:
             connection.request("POST", API + "/topics/orders/records", b'{"value": "v"}', login)
-        harness.wait_for("the user is refused", lambda: len(select.select([one.sock for one in crowd], [], [], 0)[0]) >= 14)
         self.assertEqual(self.status(ADMIN, API + "/topics"), 200)
+        self.assertLess(len(select.select([one.sock for one in crowd], [], [], 0)[0]), 14)  # Those beyond its share wait.
         self.admin("DELETE", "/users/slow")
-        self.assertIn(429, [connection.getresponse().status for connection in crowd])
 
     def test_with_cli(self):
         """http: the commands that read the nodes' pages log in, and no secret of any test so far is in a bundle or a log"""

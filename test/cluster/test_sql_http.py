@@ -167,8 +167,9 @@ class SqlOverHttp(Statements):
         harness.wait_for("a worker", self.workers)
         os.kill(self.workers()[0], signal.SIGKILL)
         self.assertEqual(crashing.getresponse().status, 500)
+        harness.wait_for("a warning", lambda: "worker_died" in self.node.log.read_text())
         connections = self.start_frozen(5) + self.start_frozen(3, source="127.0.0.2")
-        self.assertIn("at most 8", self.sql("SELECT 1", 429))
+        self.assertIn("at most 8", self.sql("SELECT 1", 429, timeout_ms=200))
         self.ok("kv", "get", "users", "u1")
         self.sql("SELECT 1", source="127.0.0.3")
         self.check_displaced(connections)
@@ -194,16 +195,9 @@ class SmallNode(Statements):
         # This user has the largest and oldest worker, but less in all. A shortage puts it over its share too.
         bystanders = self.start_frozen(1, source="127.0.0.4")
         connections = []
-        while True:
-            before = set(self.workers())
-            connection = self.start(ENDLESS)
-            started = harness.wait_for("a worker or a refusal", lambda before=before, connection=connection: (
-                set(self.workers()) - before or select.select([connection.sock], [], [], 0)[0]))
-            if connection.sock in started:
-                break
-            os.kill(started.pop(), signal.SIGSTOP)
-            connections.append(connection)
-        self.assertIn("no memory for another SQL statement", connection.getresponse().read().decode())
+        while (response := self.start("SELECT 1", timeout_ms=2000).getresponse()).status != 429:
+            connections += self.start_frozen(1)
+        self.assertIn("no memory for another SQL statement", response.read().decode())
         self.sql("SELECT 1", source="127.0.0.2")
         # One more worker may just fit beside the first user's, but two do not.
         for source in ("127.0.0.2", "127.0.0.3"):

@@ -142,6 +142,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
 {
     static struct http_request request;
     static struct access_control access;
+    static const struct reader_budget budget = {.charge = charge_nothing};
     struct pyr_client *client = fake_cluster_reset();
     struct http_api api = {.io = client->io, .lock = PTHREAD_MUTEX_INITIALIZER};
     struct registry registry = {.api = &api, .access = &access, .client = client};
@@ -156,7 +157,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
         request = (struct http_request){.method = method,
                                         .body = line,
                                         .ctx = &registry,
-                                        .budget = &(struct reader_budget){.charge = charge_nothing},
+                                        .patient_budget = &budget,
                                         .status = 200,
                                         .socket = -1};
         struct strbuf text = strbuf_of(request.target, sizeof request.target);

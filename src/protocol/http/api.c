@@ -26,6 +26,12 @@ enum {
     TRANSACTIONS_LISTED_MAX = 10000,
 };
 
+void http_api_init(struct http_api *api)
+{
+    (void)pthread_mutex_init(&api->lock, NULL);
+    (void)pthread_mutex_init(&api->workers.queue.lock, NULL);
+}
+
 /* -- The client -- */
 
 enum pyr_err http_api_open_client(const struct http_api *api,
@@ -535,7 +541,7 @@ const struct http_route http_record_routes[] = {
     {"POST", "/api/v1/topics/{topic}/records", HTTP_JSON, records_produce, HTTP_ROUTE_NORMAL},
     {"GET", "/api/v1/topics/{topic}/partitions/{partition}/records", HTTP_JSON, records_fetch,
      HTTP_ROUTE_NORMAL},
-    {"GET", "/api/v1/topics/{topic}/tail", "text/event-stream", records_tail, HTTP_ROUTE_LONG},
+    {"GET", "/api/v1/topics/{topic}/tail", HTTP_EVENTS, records_tail, HTTP_ROUTE_LONG},
     {.pattern = NULL},
 };
 

@@ -30,7 +30,8 @@ struct external_registry {
     char authorization[HTTP_AUTHORIZATION_BYTES];
 };
 
-/* The context of the routes below. The caller sets all fields but the last three. */
+/* The context of the routes below. The caller sets the fields before `workers`, and calls
+ * http_api_init. */
 struct http_api {
     struct io *io;
     struct node_id node;        /* This node. */
@@ -42,10 +43,10 @@ struct http_api {
     /** Write a warning to the node's @logger. May be NULL. */
     void (*warn)(struct logger *logger, const char *event, const char *text);
     struct logger *logger;
+    struct worker_pool workers;
     pthread_mutex_t lock; /* Guards the fields below. */
     struct pyr_client *client;
     bool is_stopping;
-    struct worker_slot worker_slots[WORKER_KIND_COUNT][HTTP_WORKERS_MAX];
 };
 
 extern const struct http_route http_api_routes[];
@@ -53,6 +54,9 @@ extern const struct http_route http_record_routes[];
 
 /* The routes that show the state of nodes, which not every user may see. */
 extern const struct http_route http_node_routes[];
+
+/** Initialize the locks of @api. */
+void http_api_init(struct http_api *api);
 
 /** Open a client for handlers that logs in with @login. The caller must close it. */
 MUST_CHECK enum pyr_err http_api_open_client(const struct http_api *api,

@@ -5,8 +5,16 @@
 
 #include "base/json.h"
 
-/* Each value takes about 100 bytes in memory, however short its text is. */
-enum { VALUES_MAX = 20000 };
+/* However short its text is, each value takes a node of cJSON, two allocations for its name and its
+ * string, and perhaps an element in an array of the handler. */
+enum { VALUE_BYTES = 192, VALUES_MAX = 20000 };
+
+size_t body_tree_bytes(struct bytes json)
+{
+    size_t count = json.count > 0 ? json_count_values(json) : 0;
+
+    return count <= VALUES_MAX ? count * VALUE_BYTES : 0; /* Otherwise it is never parsed. */
+}
 
 static void body_release(void *state)
 {

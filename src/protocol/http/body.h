@@ -21,6 +21,9 @@ MUST_CHECK enum pyr_err body_check_value_count(const char *subject,
                                                struct bytes json,
                                                struct pyr_error *reterr);
 
+/** Return about how much memory a handler needs for the values of @json, without their strings. */
+size_t body_tree_bytes(struct bytes json);
+
 /** Parse the untrusted @json, which must be one object. The caller must free it with cJSON_Delete.
  * Error messages call the text @subject. */
 MUST_CHECK enum pyr_err body_parse_text(const char *subject,

@@ -17,6 +17,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "io/account.h"
 
 struct http_login;
 struct http_logins;
@@ -31,8 +32,9 @@ enum {
     HTTP_ADDRESS_BYTES = 64
 };
 
-#define HTTP_JSON "application/json"
-#define HTTP_TEXT "text/plain; charset=utf-8"
+#define HTTP_JSON   "application/json"
+#define HTTP_EVENTS "text/event-stream"
+#define HTTP_TEXT   "text/plain; charset=utf-8"
 
 struct http_request {
     const char *method;              /* "GET" for a HEAD request too. */
@@ -43,7 +45,9 @@ struct http_request {
     void *ctx;                 /* The context of the route's table. */
     struct pyr_client *client; /* For the routes of the API: a client of the cluster. */
     const struct reader_budget *budget; /* Every consumer of the request must use it. */
-    struct http_schemas *schemas;       /* See schemas.h. The server frees it. */
+    /* Like `budget`, but a charge waits a few seconds for memory. */
+    const struct reader_budget *patient_budget;
+    struct http_schemas *schemas; /* See schemas.h. The server frees it. */
 
     FILE *out;                /* The response body. Writes fail once it is too large. */
     const char *content_type; /* Initially that of the route. */
@@ -66,6 +70,8 @@ struct http_request {
     uint32_t cluster_operations;
 
     /* Set by the server and by route_parse. */
+    uint64_t account;          /* That of the user or, without a login, of the client's host. */
+    struct account_name owner; /* The name of `account`. */
     int socket;
     char address[HTTP_ADDRESS_BYTES]; /* The client's "host:port". */
     const char *authorization;        /* This header and the next are NULL if they are absent. */

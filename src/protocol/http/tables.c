@@ -475,6 +475,6 @@ const struct http_route http_table_routes[] = {
     {"POST", "/api/v1/tables/{table}/multi-get", HTTP_JSON, get_many, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/tables/{table}/batch", HTTP_JSON, write_batch, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/tables/{table}/increment", HTTP_JSON, increment_key, HTTP_ROUTE_NORMAL},
-    {"GET", "/api/v1/tables/{table}/watch", "text/event-stream", watch_table, HTTP_ROUTE_LONG},
+    {"GET", "/api/v1/tables/{table}/watch", HTTP_EVENTS, watch_table, HTTP_ROUTE_LONG},
     {.pattern = NULL},
 };

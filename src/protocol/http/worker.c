@@ -18,9 +18,8 @@
 #include "protocol/http/api.h"
 
 enum {
-    GRACE_MS = 2000, /* For a worker to start, or to report its statement and exit. */
+    GRACE_MS = 2000, /* For a worker to finish a short job, or to report its statement and exit. */
     WORKER_POLL_MS = 50,
-    SLOT_COUNT = WORKER_KIND_COUNT * HTTP_WORKERS_MAX,
 };
 
 /* The memory of a worker, including what it needs to start and what its relay needs. */
@@ -28,16 +27,18 @@ enum {
 #define WORKER_BYTES_MAX   ((uint64_t)(388 * MIB))
 #define WORKER_START_BYTES ((uint64_t)(4 * MIB))
 
+/* What a waiting worker leaves to the other requests of its account. */
+#define WORKER_SPARED_BYTES ((uint64_t)(2 * MIB))
+
 static const struct {
     const char *command;
     const char *job;    /* What a worker does, for messages. */
     const char *advice; /* What else the user can do. */
     bool uses_cluster;
-    bool waits_for_slot;
 } kinds[WORKER_KIND_COUNT] = {
     [WORKER_SQL] = {"sql", "SQL statement", "use pyralog sql", .uses_cluster = true},
     [WORKER_SCHEMA] = {"schema", "schema check", "send fewer schemas at a time",
-                       .waits_for_slot = true},
+                       .uses_cluster = false},
 };
 
 enum worker_end { WORKER_RUNNING, WORKER_EXITED, WORKER_TIMED_OUT, WORKER_DISPLACED };
@@ -47,9 +48,10 @@ struct worker {
     struct http_request *request;
     struct worker_call *call;
     struct worker_header header;
-    char user[ACCOUNT_NAME_BYTES_MAX]; /* The name of `account`, for messages. */
-    uint64_t account;
-    struct worker_slot *slot; /* Another worker may take it over. */
+    struct http_ticket ticket;
+    bool lacks_slot; /* Why the worker waits; otherwise it lacks memory. */
+    bool is_displaced;
+    uint64_t admitted_ns;
     uint64_t charged_bytes;
     struct relay *relay;
     pid_t pid;
@@ -60,176 +62,136 @@ struct worker {
     uint8_t buffer[16 << 10];
 };
 
-/* -- Sharing the slots and the memory -- */
+/* -- Sharing the slots and the memory. The caller holds the queue's lock. -- */
 
-static void find_account(struct worker *worker)
+static struct worker *worker_of(struct http_ticket *ticket)
 {
-    const struct http_request *request = worker->request;
-    const char *colon = strrchr(request->address, ':');
-    struct bytes name = bytes_of_text(request->user ? request->user : request->address);
-
-    if (!request->user && colon) {
-        name.count = (size_t)(colon - request->address);
-    }
-    worker->account = request->user ? account_of_user(name) : account_of_host(name);
-    (void)snprintf(worker->user, sizeof worker->user, "%.*s", (int)name.count,
-                   (const char *)name.data);
+    return container_of(ticket, struct worker, ticket);
 }
 
-static size_t count_slots(const struct worker_slot *slots, uint64_t account)
-{
-    size_t count = 0;
-
-    for (size_t index = 0; index < HTTP_WORKERS_MAX; index++) {
-        count += slots[index].worker && slots[index].account == account;
-    }
-    return count;
-}
-
-/* Return a free slot, or else one of the account that has the most, if that leaves it no fewer than
- * @account. Otherwise return NULL. */
-static struct worker_slot *choose_slot(struct worker_slot *slots, uint64_t account)
-{
-    struct worker_slot *chosen = NULL;
-    size_t count_min = count_slots(slots, account) + 2;
-
-    for (struct worker_slot *slot = slots; slot < slots + HTTP_WORKERS_MAX; slot++) {
-        if (!slot->worker) {
-            return slot;
-        }
-        size_t count = count_slots(slots, slot->account);
-        if (count >= count_min) {
-            chosen = slot;
-            count_min = count;
-        }
-    }
-    return chosen;
-}
-
-static bool take_slot(struct worker *worker)
-{
-    struct http_api *api = worker->api;
-
-    (void)pthread_mutex_lock(&api->lock);
-    worker->slot = choose_slot(api->worker_slots[worker->call->kind], worker->account);
-    if (worker->slot) {
-        *worker->slot = (struct worker_slot){.worker = worker,
-                                             .account = worker->account,
-                                             .taken_ns = kernel_now_mono_ns(NULL)};
-    }
-    (void)pthread_mutex_unlock(&api->lock);
-    return worker->slot != NULL;
-}
-
-/* The caller must hold the lock. */
 static void set_charge(struct worker *worker, uint64_t bytes)
 {
+    const struct http_request *request = worker->request;
     struct io *io = worker->api->io;
     int64_t change = (int64_t)bytes - (int64_t)worker->charged_bytes;
 
-    if (change != 0) {
-        budget_charge(io, worker->account, MEMORY_WORKERS, change);
-        budget_name_account(io, worker->account, bytes_of_text(worker->user));
-        budget_count_external(io, MEMORY_EXTERNAL_PROCESSES, change);
-        worker->charged_bytes = bytes;
-    }
-    if (worker->slot && worker->slot->worker == worker) {
-        worker->slot->bytes = bytes;
-    }
+    budget_charge(io, request->account, MEMORY_WORKERS, change);
+    budget_name_account(io, request->account, bytes_of_text(request->owner.text));
+    budget_count_external(io, MEMORY_EXTERNAL_PROCESSES, change);
+    worker->charged_bytes = bytes;
 }
 
-/* A worker takes a quarter of what its user may, so that the statement's own reads, and the
- * user's other clients, still fit. */
-static bool take_memory(struct worker *worker)
+/* A worker takes a quarter of what its user may, so that the statement's own reads, and the user's
+ * other clients, still fit.
+ *
+ * Busy clients take memory as soon as it is free, so that much may never be free at once. Unless a
+ * running worker will hand over its memory, one waiting worker therefore keeps what it can get. */
+static bool take_memory(struct worker_pool *pool, struct worker *worker)
 {
     struct io *io = worker->api->io;
+    uint64_t account = worker->request->account;
+    struct worker *collector = pool->collector ? worker_of(pool->collector) : worker;
+    uint64_t collected_bytes = collector->charged_bytes;
 
-    (void)pthread_mutex_lock(&worker->api->lock);
-    if (budget_admits(io, worker->account, MEMORY_WORKERS, WORKER_BYTES_MIN)) {
-        uint64_t bytes = budget_available(io, worker->account, MEMORY_WORKERS) / 4;
-        set_charge(worker, MAX(MIN(bytes, WORKER_BYTES_MAX), WORKER_BYTES_MIN));
+    set_charge(collector, 0); /* Any worker may start with that memory. */
+    pool->collector = NULL;
+    uint64_t available = budget_available(io, account, MEMORY_WORKERS);
+    if (budget_admits(io, account, MEMORY_WORKERS, WORKER_BYTES_MIN)) {
+        set_charge(worker, MAX(MIN(available / 4, WORKER_BYTES_MAX), WORKER_BYTES_MIN));
         worker->header.memory_bytes = worker->charged_bytes - WORKER_START_BYTES;
+        return true;
     }
-    (void)pthread_mutex_unlock(&worker->api->lock);
-    return worker->charged_bytes > 0;
+    if (pool->queue.admitted_count > 0) {
+        return false;
+    }
+    available -= MIN(available, WORKER_SPARED_BYTES);
+    if (collector == worker || available > collected_bytes) {
+        collector = worker;
+        collected_bytes = available;
+    }
+    set_charge(collector, collected_bytes);
+    pool->collector = &collector->ticket;
+    return false;
 }
+
+static bool try_admit_worker(struct http_queue *queue, struct http_ticket *ticket)
+{
+    struct worker *worker = worker_of(ticket);
+    size_t count = 0;
+
+    LIST_FOREACH (link, &queue->admitted) {
+        if (container_of(link, struct worker, ticket.link)->call->kind == worker->call->kind) {
+            count++;
+        }
+    }
+    worker->lacks_slot = count >= HTTP_WORKERS_MAX;
+    return !worker->lacks_slot && take_memory(&worker->api->workers, worker);
+}
+
+/* Return whether @worker, which has run for a while, must give up its slot and its memory. */
+static bool must_give_way(const struct http_queue *queue, const struct worker *worker)
+{
+    struct io *io = worker->api->io;
+    uint64_t account = worker->request->account;
+    size_t count = http_queue_account_count(queue, &worker->ticket);
+
+    if (count == 1) {
+        return false;
+    }
+    LIST_FOREACH (link, &queue->admitted) {
+        const struct worker *other = container_of(link, struct worker, ticket.link);
+        if (other->is_displaced || http_queue_account_count(queue, &other->ticket) > count) {
+            return false; /* Stopping that one may be enough. */
+        }
+    }
+    LIST_FOREACH (link, &queue->waiting) {
+        const struct worker *other = container_of(link, struct worker, ticket.link);
+        bool has_fewer = http_queue_account_count(queue, &other->ticket) + 2 <= count;
+        /* An account that has filled its share with requests must end those instead. */
+        uint64_t request_bytes = budget_held(io, other->request->account, MEMORY_REQUESTS);
+        if (has_fewer && (other->lacks_slot || request_bytes < worker->charged_bytes)) {
+            return true;
+        }
+    }
+    /* Requests end by themselves, so they are no reason to stop a worker. */
+    return budget_excess(io, account, MEMORY_WORKERS) > budget_read(io).uses[MEMORY_REQUESTS];
+}
+
+/* -- Waiting -- */
 
 static enum pyr_err admit_worker(struct worker *worker, struct pyr_error *reterr)
 {
-    enum worker_kind kind = worker->call->kind;
-    uint64_t patience_ms = kinds[kind].waits_for_slot ? worker->call->timeout_ms : 0;
-    uint64_t waited_ms = 0;
+    const struct worker_call *call = worker->call;
 
-    for (; !take_slot(worker); waited_ms += WORKER_POLL_MS) {
-        if (waited_ms >= patience_ms || !http_sleep(worker->request, WORKER_POLL_MS)) {
-            return err_set(reterr, PYR_ERR_BUSY, "a node runs at most %d %ss at once; retry",
-                           HTTP_WORKERS_MAX, kinds[kind].job);
-        }
+    worker->ticket =
+        (struct http_ticket){.request = worker->request, .try_admit = try_admit_worker};
+    if (http_queue_enter(&worker->api->workers.queue, &worker->ticket, call->timeout_ms)) {
+        worker->admitted_ns = kernel_now_mono_ns(NULL);
+        return PYR_OK;
     }
-    /* After a refusal, caches and larger accounts make space. */
-    for (; !take_memory(worker); waited_ms += WORKER_POLL_MS) {
-        if (waited_ms >= patience_ms + GRACE_MS || !http_sleep(worker->request, WORKER_POLL_MS)) {
-            return err_set(reterr, PYR_ERR_BUSY,
-                           "the node has no memory for another %s of '%s'; retry, raise "
-                           "limits.memory, or %s",
-                           kinds[kind].job, worker->user, kinds[kind].advice);
-        }
+    if (worker->lacks_slot) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "timed out after %d ms: a node runs at most %d %ss at once; retry",
+                       (int)call->timeout_ms, HTTP_WORKERS_MAX, kinds[call->kind].job);
     }
-    return PYR_OK;
-}
-
-/* Return slot @index, treating the SQL slots and the schema slots as one array. */
-static const struct worker_slot *slot_at(const struct http_api *api, size_t index)
-{
-    return &api->worker_slots[index / HTTP_WORKERS_MAX][index % HTTP_WORKERS_MAX];
-}
-
-static uint64_t sum_worker_bytes(const struct http_api *api, uint64_t account)
-{
-    uint64_t bytes = 0;
-
-    for (size_t index = 0; index < SLOT_COUNT; index++) {
-        const struct worker_slot *slot = slot_at(api, index);
-        bytes += slot->account == account ? slot->bytes : 0;
-    }
-    return bytes;
-}
-
-static bool is_over_share(const struct http_api *api, const struct worker_slot *slot)
-{
-    return slot->bytes > 0 && budget_excess(api->io, slot->account, MEMORY_WORKERS) > 0;
-}
-
-/* Return whether the worker in @slot must give up its memory now. A sudden shortage puts several
- * accounts over their shares at once, although the memory of one worker may end it. The caller must
- * hold the lock. */
-static bool must_give_way(const struct http_api *api, const struct worker_slot *slot)
-{
-    if (!is_over_share(api, slot)) {
-        return false;
-    }
-    uint64_t own_bytes = sum_worker_bytes(api, slot->account);
-    for (size_t index = 0; index < SLOT_COUNT; index++) {
-        const struct worker_slot *other = slot_at(api, index);
-        if (other->account == slot->account || !is_over_share(api, other)) {
-            continue;
-        }
-        uint64_t bytes = sum_worker_bytes(api, other->account);
-        if (bytes > own_bytes || (bytes == own_bytes && other->taken_ns < slot->taken_ns)) {
-            return false;
-        }
-    }
-    return true;
+    return err_set(reterr, PYR_ERR_BUSY,
+                   "timed out after %d ms: the node has no memory for another %s of '%s'; retry, "
+                   "raise limits.memory, or %s",
+                   (int)call->timeout_ms, kinds[call->kind].job, worker->request->owner.text,
+                   kinds[call->kind].advice);
 }
 
 static void release_worker(struct worker *worker)
 {
-    (void)pthread_mutex_lock(&worker->api->lock);
+    struct worker_pool *pool = &worker->api->workers;
+
+    (void)pthread_mutex_lock(&pool->queue.lock);
     set_charge(worker, 0);
-    if (worker->slot && worker->slot->worker == worker) {
-        worker->slot->worker = NULL;
+    if (pool->collector == &worker->ticket) {
+        pool->collector = NULL;
     }
-    (void)pthread_mutex_unlock(&worker->api->lock);
+    (void)pthread_mutex_unlock(&pool->queue.lock);
+    http_queue_leave(&pool->queue, &worker->ticket);
 }
 
 /* -- The process -- */
@@ -366,17 +328,21 @@ static bool worker_read(struct worker *worker)
 static enum worker_end check_worker(struct worker *worker)
 {
     struct http_api *api = worker->api;
-    enum worker_end end = WORKER_RUNNING;
+    struct http_queue *queue = &api->workers.queue;
 
     (void)pthread_mutex_lock(&api->lock);
-    if (api->is_stopping) {
-        end = WORKER_TIMED_OUT;
-    } else if (worker->slot->worker != worker || must_give_way(api, worker->slot)) {
-        end = WORKER_DISPLACED;
-        set_charge(worker, 0); /* At once, so that the user's other workers survive. */
-    }
+    bool is_stopping = api->is_stopping;
     (void)pthread_mutex_unlock(&api->lock);
-    return end;
+    if (is_stopping) {
+        return WORKER_TIMED_OUT;
+    }
+    if (kernel_now_mono_ns(NULL) < worker->admitted_ns + ((uint64_t)GRACE_MS * NS_PER_MS)) {
+        return WORKER_RUNNING;
+    }
+    (void)pthread_mutex_lock(&queue->lock);
+    worker->is_displaced = must_give_way(queue, worker);
+    (void)pthread_mutex_unlock(&queue->lock);
+    return worker->is_displaced ? WORKER_DISPLACED : WORKER_RUNNING;
 }
 
 /* Copy the response of @worker, until it exits or must be killed. */
@@ -412,6 +378,26 @@ static enum pyr_err take_outcome(const struct worker *worker, struct pyr_error *
                    outcome->message);
 }
 
+/* Tell the client and the node's log that @worker has ended by itself, with the wait @status. */
+static enum pyr_err report_death(const struct worker *worker, int status, struct pyr_error *reterr)
+{
+    const char *job = kinds[worker->call->kind].job;
+    const char *owner = worker->request->owner.text;
+
+    if (WIFSIGNALED(status)) {
+        (void)err_set(reterr, PYR_ERR_FAILED,
+                      "the worker of the %s of '%s' was ended by signal %d; retry, and if that "
+                      "happens again, look for an OOM kill or a crash in the node's kernel log",
+                      job, owner, WTERMSIG(status));
+    } else {
+        (void)err_set(reterr, PYR_ERR_FAILED,
+                      "the worker of the %s of '%s' exited early with status %d", job, owner,
+                      WEXITSTATUS(status));
+    }
+    http_api_warn(worker->api, "worker_died", reterr->message);
+    return PYR_ERR_FAILED;
+}
+
 static enum pyr_err supervise_worker(struct worker *worker, struct pyr_error *reterr)
 {
     struct worker_call *call = worker->call;
@@ -437,16 +423,9 @@ static enum pyr_err supervise_worker(struct worker *worker, struct pyr_error *re
         return err_set(reterr, PYR_ERR_BUSY,
                        "the %s was stopped because '%s' holds more than its share of the "
                        "node's workers or memory; retry, or %s",
-                       job, worker->user, kinds[call->kind].advice);
+                       job, worker->request->owner.text, kinds[call->kind].advice);
     }
-    if (WIFSIGNALED(status)) {
-        return err_set(reterr, PYR_ERR_FAILED,
-                       "the worker of the %s was ended by signal %d; retry, and if that happens "
-                       "again, look for an OOM kill or a crash in the kernel log of the node",
-                       job, WTERMSIG(status));
-    }
-    return err_set(reterr, PYR_ERR_FAILED, "the worker of the %s exited early with status %d", job,
-                   WEXITSTATUS(status));
+    return report_death(worker, status, reterr);
 }
 
 enum pyr_err worker_call_run(struct http_api *api,
@@ -468,7 +447,6 @@ enum pyr_err worker_call_run(struct http_api *api,
     worker->header.has_service = call->serve != NULL;
     (void)snprintf(worker->header.addresses, sizeof worker->header.addresses, "%s",
                    api->client_address);
-    find_account(worker);
 
     enum pyr_err err = admit_worker(worker, reterr);
     if (err == PYR_OK) {

@@ -11,12 +11,13 @@
  * result. Both run the same executable, even if an upgrade has replaced its file.
  *
  * All the memory that a worker may use counts against the budget and the caller's account while it
- * runs. When memory or slots run out, the account that has the most loses a worker. If accounts
- * have equal memory, the oldest worker is stopped, so that a short job can finish.
+ * runs. When memory or slots run out, requests wait (queue.h). Short jobs simply end, but the
+ * account that has the most workers loses a long job if others need its place. An account's only
+ * worker is never stopped.
  */
 #pragma once
 
-#include "protocol/http/route.h"
+#include "protocol/http/queue.h"
 #include "schema/codec/outbuf.h"
 
 struct http_api;
@@ -28,11 +29,10 @@ enum { HTTP_WORKERS_MAX = 8 };
 
 enum { WORKER_RELAY_FD = 3, WORKER_SERVICE_FD, WORKER_FD_END };
 
-struct worker_slot {
-    const void *worker; /* NULL if the slot is free. */
-    uint64_t account;
-    uint64_t taken_ns; /* When the worker took the slot. */
-    uint64_t bytes;    /* The worker's memory, which is charged to `account`. */
+struct worker_pool {
+    struct http_queue queue; /* Its lock guards the pool, and the charges of all workers. */
+    /* The waiting worker that is collecting its memory bit by bit, or NULL. */
+    struct http_ticket *collector;
 };
 
 struct worker_header {
@@ -46,7 +46,7 @@ struct worker_header {
 struct worker_call {
     enum worker_kind kind;
     struct bytes job;
-    uint64_t timeout_ms;
+    uint64_t timeout_ms;   /* For the wait, and again for the job. */
     struct outbuf *result; /* NULL: the result is the response to the request. */
     /* If set, it answers what the worker has sent to WORKER_SERVICE_FD, or returns false. */
     bool (*serve)(struct http_request *request, int socket);

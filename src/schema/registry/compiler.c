@@ -26,7 +26,9 @@ static void run_compiler_job(struct registry *registry)
     const struct reader_budget budget = {charge_node, registry->api->io};
     struct http_request request = {.method = "COMPILE",
                                    .ctx = registry,
-                                   .budget = &budget,
+                                   .patient_budget = &budget,
+                                   .account = ACCOUNT_NODE,
+                                   .owner = {"(node)"},
                                    .socket = -1};
     struct pyr_error error;
 
@@ -70,6 +72,8 @@ enum pyr_err registry_open(struct registry *registry,
     registry->access = node->access;
     registry->compiler.wake = wake_compiler;
     registry->compiler.ctx = registry;
+    (void)pthread_mutex_init(&registry->changes.lock, NULL);
+    (void)pthread_mutex_init(&registry->commits.lock, NULL);
     (void)sem_init(&registry->wakeup, 0, 0);
     int error = kernel_thread_start(&registry->thread, "pyr-compiler", run_compiler, registry);
     if (error != 0) {

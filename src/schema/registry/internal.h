@@ -65,6 +65,7 @@ struct registry_call {
     struct pyr_error scan_error;
 
     /* For a change. */
+    struct http_ticket commit_ticket;
     int32_t next_id;
     struct outbuf writes;   /* An array of struct pyr_kv_write. */
     struct outbuf response; /* Sent if the writes succeed. */
@@ -168,8 +169,7 @@ void storage_put(struct registry_call *call, struct registry_key key, struct byt
 /** Run @attempt, write its changes atomically, and send its response. If another change comes
  * between, start again. */
 MUST_CHECK enum pyr_err storage_change(struct registry_call *call,
-                                       enum pyr_err (*attempt)(struct registry_call *call,
-                                                               struct pyr_error *reterr),
+                                       handler_fn *attempt,
                                        struct pyr_error *reterr);
 
 /* -- versions.c -- */

@@ -216,6 +216,7 @@ static enum pyr_err run_schema_job(struct registry_call *call, struct pyr_error 
                               .timeout_ms = SCHEMA_CHECK_MS,
                               .result = &call->result};
 
+    http_queue_leave(&call->registry->commits, &call->commit_ticket); /* The job may be slow. */
     outbuf_clear(&call->result);
     TRY(registry_charge(call, reterr));
     enum pyr_err err = worker_call_run(call->registry->api, call->request, &run, reterr);

@@ -22,6 +22,9 @@ struct registry {
     const struct access_control *access;
     struct pyr_client *client; /* The node's own. The lock of `api` guards it. */
 
+    struct http_queue changes; /* These two are for storage.c. */
+    struct http_queue commits;
+
     /* For compiler.c. */
     struct schema_compiler compiler;
     pthread_t thread;

@@ -147,7 +147,7 @@ enum pyr_err registry_take_subject(struct registry_call *call,
 static bool admit_call_bytes(void *ctx, size_t more)
 {
     struct registry_call *call = ctx;
-    const struct reader_budget *budget = call->request->budget;
+    const struct reader_budget *budget = call->request->patient_budget;
     size_t bytes = more + call->body_region.bytes + call->region.bytes + call->writes.capacity +
                    call->response.capacity + call->job.capacity + call->result.capacity;
 
@@ -186,7 +186,7 @@ enum pyr_err registry_charge(struct registry_call *call, struct pyr_error *reter
 /* Free all but what registry_put_error needs. A client may take long to read the response. */
 static void call_clear(struct registry_call *call)
 {
-    const struct reader_budget *budget = call->request->budget;
+    const struct reader_budget *budget = call->request->patient_budget;
 
     pyr_kv_reader_close(call->reader);
     pyr_kv_close(call->kv);

@@ -4,6 +4,10 @@
  *
  * Every change reads NEXT_ID_KEY first, and rewrites it on the condition that it is unchanged. So
  * changes are serial, whichever nodes make them, and no id is given out twice (REG-1).
+ *
+ * Two queues keep the changes on one node from spoiling each other's attempts. An account makes one
+ * change at a time. A change that is ready to commit then waits for its turn among the accounts,
+ * and keeps the turn if it must start again, unless it needs another worker.
  */
 #include <inttypes.h>
 
@@ -166,6 +170,35 @@ static void audit_change(const struct registry_call *call, enum pyr_err err)
     }
 }
 
+static bool try_admit_change(struct http_queue *queue, struct http_ticket *ticket)
+{
+    return http_queue_account_count(queue, ticket) == 0;
+}
+
+static bool try_admit_commit(struct http_queue *queue, struct http_ticket *ticket)
+{
+    (void)ticket;
+    return queue->admitted_count == 0;
+}
+
+static enum pyr_err fail_crowded(struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_BUSY,
+                   "too many other changes to the schema registry came first; retry");
+}
+
+/* Return whether NEXT_ID_KEY is known to differ from @seen. */
+static bool has_changed(struct registry_call *call, const struct pyr_kv_entry *seen)
+{
+    struct pyr_kv_entry now;
+    struct pyr_error error;
+
+    if (read_entry(call, NEXT_ID_KEY, &now, &error) != PYR_OK || !now.value) {
+        return false;
+    }
+    return !seen->value || now.version != seen->version;
+}
+
 /* Write the changes, unless NEXT_ID_KEY differs from @seen; that is PYR_ERR_CONDITION. */
 static enum pyr_err commit_writes(struct registry_call *call,
                                   const struct pyr_kv_entry *seen,
@@ -176,6 +209,13 @@ static enum pyr_err commit_writes(struct registry_call *call,
                                        .version = seen->version};
     char number[16];
 
+    if (!call->commit_ticket.is_admitted &&
+        !http_queue_enter(&call->registry->commits, &call->commit_ticket, HTTP_QUEUE_WAIT_MS)) {
+        return fail_crowded(reterr);
+    }
+    if (has_changed(call, seen)) { /* A write that is rejected would cost an fsync. */
+        return err_set(reterr, PYR_ERR_CONDITION, "another change came first");
+    }
     (void)snprintf(number, sizeof number, "%010" PRId32, call->next_id);
     add_write(call, NEXT_ID_KEY, bytes_of_text(number), guard);
     TRY(registry_charge(call, reterr));
@@ -201,12 +241,8 @@ static enum pyr_err commit_writes(struct registry_call *call,
 /* A refusal may rest on reads from before and after another change. If so, withdraw it. */
 static bool is_refusal_stale(struct registry_call *call, const struct pyr_kv_entry *seen)
 {
-    struct pyr_kv_entry now;
-    struct pyr_error error;
-
     if (call->error_number == 0 || call->error_number == REFUSAL_TOO_LARGE ||
-        read_entry(call, NEXT_ID_KEY, &now, &error) != PYR_OK || !now.value ||
-        (seen->value && now.version == seen->version)) {
+        !has_changed(call, seen)) {
         return false;
     }
     call->error_number = 0;
@@ -214,10 +250,9 @@ static bool is_refusal_stale(struct registry_call *call, const struct pyr_kv_ent
     return true;
 }
 
-enum pyr_err storage_change(struct registry_call *call,
-                            enum pyr_err (*attempt)(struct registry_call *call,
-                                                    struct pyr_error *reterr),
-                            struct pyr_error *reterr)
+static enum pyr_err repeat_change(struct registry_call *call,
+                                  handler_fn *attempt,
+                                  struct pyr_error *reterr)
 {
     struct io *io = call->registry->api->io;
     uint64_t deadline_ns = io_now_mono_ns(io) + (CHANGE_MS * NS_PER_MS);
@@ -243,8 +278,25 @@ enum pyr_err storage_change(struct registry_call *call,
         uint64_t now_ns = io_now_mono_ns(io); /* Its low digits serve as a random number. */
         if (now_ns > deadline_ns ||
             !http_sleep(call->request, (uint32_t)(now_ns / NS_PER_US % pause_ms))) {
-            return err_set(reterr, PYR_ERR_BUSY,
-                           "too many other changes to the schema registry came first; retry");
+            return fail_crowded(reterr);
         }
     }
+}
+
+enum pyr_err storage_change(struct registry_call *call,
+                            handler_fn *attempt,
+                            struct pyr_error *reterr)
+{
+    struct registry *registry = call->registry;
+    struct http_ticket ticket = {.request = call->request, .try_admit = try_admit_change};
+
+    if (!http_queue_enter(&registry->changes, &ticket, HTTP_QUEUE_WAIT_MS)) {
+        return fail_crowded(reterr);
+    }
+    call->commit_ticket =
+        (struct http_ticket){.request = call->request, .try_admit = try_admit_commit};
+    enum pyr_err err = repeat_change(call, attempt, reterr);
+    http_queue_leave(&registry->commits, &call->commit_ticket);
+    http_queue_leave(&registry->changes, &ticket);
+    return err;
 }
