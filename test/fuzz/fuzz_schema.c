@@ -117,6 +117,9 @@ static void try_schemas(struct region *region,
     const struct json_node *again = check_pair(region, mode, printed, schema);
     ASSERT(region->has_failed || (again && !json_first(json_get(again, "messages"))));
     ASSERT(region->has_failed || bytes_equal(json_text(json_get(again, "schema")), printed));
+    /* A newer version compiles the printed text again, and must get the same types. */
+    ASSERT(region->has_failed || bytes_equal(json_text(json_get(again, "layout")),
+                                             json_text(json_get(result, "layout"))));
     ASSERT(outbuf_decode_base64(&stored, json_text(json_get(result, "layout"))));
     try_layout(region, outbuf_bytes(&stored), rest, true);
     outbuf_free(&stored);
