@@ -66,13 +66,28 @@ void session_set_client_id(struct session *session, struct bytes id)
     }
 }
 
+/* Return the key of a quota that @account has for itself, or that all share if it is ACCOUNT_NODE.
+ * The seed is secret, so that no client can aim at the key or the slot of another. The rate is part
+ * of the key, so that a changed quota starts without debt. */
+static uint64_t quota_key(const struct session *session,
+                          uint64_t account,
+                          enum quota_type type,
+                          uint64_t rate)
+{
+    const uint64_t parts[] = {account, type, rate};
+
+    return checksum_hash64(session->broker->node->boot_id,
+                           (struct bytes){(const uint8_t *)parts, sizeof parts});
+}
+
 static struct quota connection_quota_of(const struct session *session)
 {
     const struct wire_access *entry =
         access_find_connection_quota(service_metadata(session->broker)->access, session->address);
     uint64_t rate = entry ? entry->number : 0;
+    uint64_t account = account_of_host(session_host(session));
 
-    return (struct quota){rate, rate << 32 | checksum_crc32c(0, session_host(session)),
+    return (struct quota){rate, quota_key(session, account, QUOTA_CONNECTIONS, rate),
                           session->broker->node->access->client_slots, QUOTA_CONNECTIONS};
 }
 
@@ -102,16 +117,13 @@ static struct quota quota_of(const struct session *session, enum quota_type type
                    bytes_equal(entry->name, bytes_of_text(ACCESS_ANY)))) {
         return (struct quota){0};
     }
-    /* The rate is part of the key, so that a changed quota starts without debt. */
-    struct bytes user = session->user ? bytes_of_text(session->user) : session_host(session);
-    const uint64_t parts[] = {type, entry->number};
-    uint32_t owner = checksum_crc32c(entry->user.count > 0 ? checksum_crc32c(0, user) : 0,
-                                     (struct bytes){(const uint8_t *)parts, sizeof parts});
-    /* A client chooses its id, so the id must not be able to produce the key of another user. */
-    const char *client = entry->name.count > 0 && session->client_id ? session->client_id : "";
-    return (struct quota){entry->number,
-                          (uint64_t)owner << 32 | checksum_crc32c(owner, bytes_of_text(client)),
-                          entry->name.count > 0 ? access->client_slots : access->slots, type};
+    uint64_t account = entry->user.count > 0 ? session_account(session) : ACCOUNT_NODE;
+    uint64_t key = quota_key(session, account, type, entry->number);
+    if (entry->name.count == 0) {
+        return (struct quota){entry->number, key, access->slots, type};
+    }
+    key = checksum_hash64(key, bytes_of_text(id ? id : ""));
+    return (struct quota){entry->number, key, access->client_slots, type};
 }
 
 /* Return the slot for @key. If all the slots within reach are in use, it shares one. */

@@ -31,8 +31,9 @@ void share_session_op_init(struct share_session_op *request,
                            struct bytes member)
 {
     /* Clients do not know the seed, so they cannot choose ids that collide with another user's. */
+    uint64_t account = session->user ? session_account(session) : ACCOUNT_NODE;
     uint64_t user = checksum_hash64(session->broker->node->boot_id,
-                                    bytes_of_text(session->user ? session->user : ""));
+                                    (struct bytes){(const uint8_t *)&account, sizeof account});
 
     request->group = group;
     request->owner = checksum_hash64(user, member) | 1;

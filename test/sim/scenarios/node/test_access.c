@@ -728,6 +728,30 @@ TEST(access, throttles_a_user_over_all_connections)
 }
 
 /* 50 sessions on two shards each want 100 KB of 3 partitions, always in the same order. */
+TEST(access, keeps_the_quotas_of_names_with_one_crc_apart)
+{
+    static const char *const names[] = {"app-jkojhjoljmjhh-1", "admin-1"};
+    struct session sessions[COUNT_OF(names)];
+
+    world_open();
+    alter((struct wire_access){.kind = ACCESS_QUOTA,
+                               .user = bytes_of_text(ACCESS_ANY),
+                               .type = QUOTA_REQUESTS,
+                               .number = 10},
+          0);
+    for (size_t index = 0; index < COUNT_OF(names); index++) {
+        session_init(&sessions[index], cluster_sim_broker(world.cluster, 0, 0), "a:1");
+        session_set_certificate(&sessions[index], names[index]);
+    }
+    session_charge(&sessions[0], QUOTA_REQUESTS, 100);
+    for (size_t index = 0; index < COUNT_OF(names); index++) {
+        session_charge(&sessions[index], QUOTA_REQUESTS, 1);
+        CHECK((session_throttle_ms(&sessions[index]) > 0) == (index == 0));
+        session_deinit(&sessions[index]);
+    }
+    cluster_sim_destroy(world.cluster);
+}
+
 TEST(access, shares_a_byte_quota_among_connections_and_partitions)
 {
     enum { SESSIONS = 50, KEYS = 3, BYTES = 100000, PER_SECOND = 10, SECONDS = 40 };
