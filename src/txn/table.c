@@ -41,6 +41,39 @@ ASSERT_STATIC(sizeof(struct wire_txn_partition) == LOG_ID_BYTES &&
 
 /* -- Records -- */
 
+/* The first byte of a record's key. The id follows. */
+enum txn_key_kind { TXN_KEY_ID = 1, TXN_KEY_REMAINDER = 2 };
+
+enum { TXN_KEY_BYTES_MAX = 1 + WIRE_TXN_ID_BYTES_MAX };
+
+static enum txn_key_kind key_kind_of(const struct txn *txn)
+{
+    return txn->is_remainder ? TXN_KEY_REMAINDER : TXN_KEY_ID;
+}
+
+static struct bytes encode_key(uint8_t data[TXN_KEY_BYTES_MAX],
+                               enum txn_key_kind kind,
+                               struct bytes id)
+{
+    ASSERT(id.count <= WIRE_TXN_ID_BYTES_MAX);
+
+    data[0] = (uint8_t)kind;
+    if (id.count > 0) {
+        memcpy(data + 1, id.data, id.count);
+    }
+    return (struct bytes){data, 1 + id.count};
+}
+
+static bool find_record(const struct kv_map *map,
+                        enum txn_key_kind kind,
+                        struct bytes id,
+                        struct kv_view *ret_view)
+{
+    uint8_t key[TXN_KEY_BYTES_MAX];
+
+    return kv_map_get(map, encode_key(key, kind, id), ret_view);
+}
+
 static size_t value_bytes(const struct txn *txn)
 {
     return txn->producer < 0
@@ -109,7 +142,15 @@ static struct txn decode_value(struct bytes id, struct bytes value)
                             bytes_after(value, AT_PARTITIONS + ((size_t)count * LOG_ID_BYTES))};
 }
 
-static enum pyr_err check_record(struct bytes id, struct bytes value, struct pyr_error *reterr)
+static struct txn decode_record(struct bytes key, struct bytes value)
+{
+    struct txn txn = decode_value(bytes_after(key, 1), value);
+
+    txn.is_remainder = key.data[0] == TXN_KEY_REMAINDER;
+    return txn;
+}
+
+static enum pyr_err check_record(struct bytes key, struct bytes value, struct pyr_error *reterr)
 {
     const uint8_t *data = value.data;
 
@@ -125,10 +166,12 @@ static enum pyr_err check_record(struct bytes id, struct bytes value, struct pyr
          get_le64(data + AT_PRODUCER) <= INT64_MAX &&
          (get_le64(data + AT_START) | get_le64(data + AT_UPDATED)) <= INT64_MAX / 2 &&
          get_le32(data + AT_PARTITION_COUNT) <= (value.count - AT_PARTITIONS) / LOG_ID_BYTES);
-    if (!is_valid || id.count == 0 || id.count > WIRE_TXN_ID_BYTES_MAX) {
+    bool is_key_valid = key.count > 1 && key.count <= TXN_KEY_BYTES_MAX &&
+                        (key.data[0] == TXN_KEY_ID || key.data[0] == TXN_KEY_REMAINDER);
+    if (!is_valid || !is_key_valid) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "malformed transaction record with a key of %zu and a value of %zu bytes",
-                       id.count, value.count);
+                       key.count, value.count);
     }
     return PYR_OK;
 }
@@ -136,40 +179,36 @@ static enum pyr_err check_record(struct bytes id, struct bytes value, struct pyr
 /* -- The index -- */
 
 struct index_key {
-    uint8_t data[INDEX_HEAD_BYTES + WIRE_TXN_ID_BYTES_MAX];
+    uint8_t data[INDEX_HEAD_BYTES + TXN_KEY_BYTES_MAX];
 };
 
 static struct bytes make_key(struct index_key *key,
                              enum txn_order order,
                              int64_t position,
-                             struct bytes id)
+                             const struct txn *txn)
 {
-    ASSERT(id.count <= WIRE_TXN_ID_BYTES_MAX);
-
     key->data[0] = (uint8_t)order;
     put_be64(key->data + 1, (uint64_t)position);
-    if (id.count > 0) {
-        memcpy(key->data + INDEX_HEAD_BYTES, id.data, id.count);
-    }
-    return (struct bytes){key->data, INDEX_HEAD_BYTES + id.count};
+    size_t bytes = encode_key(key->data + INDEX_HEAD_BYTES, key_kind_of(txn), txn->id).count;
+    return (struct bytes){key->data, INDEX_HEAD_BYTES + bytes};
 }
 
 static struct bytes make_producer_key(struct index_key *key, const struct txn *txn)
 {
-    enum txn_order order = txn_is_remainder(txn->id) ? TXN_ORDER_REMAINDERS : TXN_ORDER_ALL;
+    enum txn_order order = txn->is_remainder ? TXN_ORDER_REMAINDERS : TXN_ORDER_ALL;
 
-    return make_key(key, order, txn->producer, txn->id);
+    return make_key(key, order, txn->producer, txn);
 }
 
 /* Return the key for the coordinator's next task for @txn, whose record is at @offset. */
 static struct bytes make_task_key(struct index_key *key, const struct txn *txn, int64_t offset)
 {
     if (txn->state == TXN_ONGOING) {
-        return make_key(key, TXN_ORDER_TIMEOUT, txn->start_ms + txn->timeout_ms, txn->id);
+        return make_key(key, TXN_ORDER_TIMEOUT, txn->start_ms + txn->timeout_ms, txn);
     }
     return txn_state_is_prepared(txn->state)
-               ? make_key(key, TXN_ORDER_PREPARED, offset, txn->id)
-               : make_key(key, TXN_ORDER_EXPIRY, txn->updated_ms + TXN_IDLE_MS, txn->id);
+               ? make_key(key, TXN_ORDER_PREPARED, offset, txn)
+               : make_key(key, TXN_ORDER_EXPIRY, txn->updated_ms + TXN_IDLE_MS, txn);
 }
 
 struct txn_charge txn_charge_of(const struct txn *txn)
@@ -222,7 +261,7 @@ static void remove_from_index(struct txn_table *table, const struct txn *txn, in
     struct index_key key;
 
     table->open_count -=
-        kv_map_delete(&table->index, make_key(&key, TXN_ORDER_OPEN, txn->producer, txn->id));
+        kv_map_delete(&table->index, make_key(&key, TXN_ORDER_OPEN, txn->producer, txn));
     (void)kv_map_delete(&table->index, make_producer_key(&key, txn));
     (void)kv_map_delete(&table->index, make_task_key(&key, txn, offset));
 }
@@ -234,16 +273,16 @@ static enum pyr_err replace_row(struct txn_table *table,
                                 struct pyr_error *reterr)
 {
     struct kv_view view = {0};
-    bool exists = kv_map_get(&table->rows, txn->id, &view);
-    const struct txn before = decode_value(txn->id, view.value);
+    bool exists = kv_map_get(&table->rows, record->key, &view);
+    const struct txn before = decode_record(record->key, view.value);
 
     if (exists) {
         remove_from_index(table, &before, view.version);
     }
     if (txn->producer < 0) {
-        (void)kv_map_delete(&table->rows, txn->id);
+        (void)kv_map_delete(&table->rows, record->key);
     } else {
-        TRY(kv_map_put(&table->rows, txn->id, record->value, record->offset, reterr));
+        TRY(kv_map_put(&table->rows, record->key, record->value, record->offset, reterr));
     }
     charge_change(table, &before, txn);
     return PYR_OK;
@@ -259,10 +298,10 @@ static enum pyr_err apply_record(struct txn_table *table,
     struct kv_view pending;
 
     TRY(check_record(record->key, record->value, reterr));
-    const struct txn txn = decode_value(record->key, record->value);
-    bool is_own = kv_map_get(&table->pending, txn.id, &pending);
+    const struct txn txn = decode_record(record->key, record->value);
+    bool is_own = kv_map_get(&table->pending, record->key, &pending);
     if (is_own && pending.version <= record->offset + 1) {
-        (void)kv_map_delete(&table->pending, txn.id);
+        (void)kv_map_delete(&table->pending, record->key);
     }
     TRY(replace_row(table, &txn, record, reterr));
     if (txn.producer < 0) {
@@ -271,9 +310,9 @@ static enum pyr_err apply_record(struct txn_table *table,
     if (!is_own) { /* The leader's clock would otherwise lose the time that each commit takes. */
         table->clock_offset_ms = txn.updated_ms - (int64_t)(now_ns / NS_PER_MS);
     }
-    if (txn_state_is_open(txn.state) && !txn_is_remainder(txn.id)) {
+    if (txn_state_is_open(txn.state) && !txn.is_remainder) {
         table->open_count++;
-        TRY(kv_map_put(&table->index, make_key(&key, TXN_ORDER_OPEN, txn.producer, txn.id), none, 0,
+        TRY(kv_map_put(&table->index, make_key(&key, TXN_ORDER_OPEN, txn.producer, &txn), none, 0,
                        reterr));
     }
     TRY(kv_map_put(&table->index, make_producer_key(&key, &txn), none, 0, reterr));
@@ -296,7 +335,7 @@ void txn_table_reset(struct txn_table *table, int64_t offset)
 
     for (bool has_row = kv_map_seek(&table->rows, (struct bytes){0}, &row); has_row;
          has_row = kv_map_next(&table->rows, &row)) {
-        const struct txn txn = decode_value(row.key, row.value);
+        const struct txn txn = decode_record(row.key, row.value);
         charge_change(table, &txn, &(struct txn){.producer = -1});
     }
     kv_map_clear(&table->rows);
@@ -333,20 +372,24 @@ struct txn txn_table_committed(const struct txn_table *table, struct bytes id)
 {
     struct kv_view view;
 
-    return decode_value(id, kv_map_get(&table->rows, id, &view) ? view.value : (struct bytes){0});
+    return decode_value(id, find_record(&table->rows, TXN_KEY_ID, id, &view) ? view.value
+                                                                             : (struct bytes){0});
 }
 
 bool txn_table_next(const struct txn_table *table, struct txn_cursor *cursor)
 {
     struct index_key key;
     struct kv_view view;
-    struct bytes after = make_key(&key, cursor->order, cursor->position, cursor->txn.id);
+    struct bytes after = make_key(&key, cursor->order, cursor->position, &cursor->txn);
 
     if (!kv_map_after(&table->index, after, &view) || view.key.data[0] != cursor->order) {
         return false;
     }
     cursor->position = (int64_t)get_be64(view.key.data + 1);
-    cursor->txn = txn_table_committed(table, bytes_after(view.key, INDEX_HEAD_BYTES));
+    const struct bytes row_key = bytes_after(view.key, INDEX_HEAD_BYTES);
+    bool has_row = kv_map_get(&table->rows, row_key, &view);
+    ASSERT(has_row);
+    cursor->txn = decode_record(row_key, view.value);
     return true;
 }
 
@@ -382,8 +425,8 @@ struct txn txn_table_latest(const struct txn_table *table, struct bytes id)
     struct kv_view view;
     ASSERT(txn_table_is_current(table));
 
-    return kv_map_get(&table->pending, id, &view) ? decode_value(id, view.value)
-                                                  : txn_table_committed(table, id);
+    return find_record(&table->pending, TXN_KEY_ID, id, &view) ? decode_value(id, view.value)
+                                                               : txn_table_committed(table, id);
 }
 
 int64_t txn_table_pending_end(const struct txn_table *table, struct bytes id)
@@ -393,7 +436,26 @@ int64_t txn_table_pending_end(const struct txn_table *table, struct bytes id)
     if (!txn_table_is_current(table)) {
         return table->untracked_end;
     }
-    return kv_map_get(&table->pending, id, &view) ? view.version : 0;
+    return find_record(&table->pending, TXN_KEY_ID, id, &view) ? view.version : 0;
+}
+
+bool txn_table_has_remainder(const struct txn_table *table, struct bytes id)
+{
+    struct kv_view view;
+    ASSERT(txn_table_is_current(table));
+
+    if (find_record(&table->pending, TXN_KEY_REMAINDER, id, &view)) {
+        return view.value.count > 0;
+    }
+    return find_record(&table->rows, TXN_KEY_REMAINDER, id, &view);
+}
+
+bool txn_table_remainder_is_pending(const struct txn_table *table, struct bytes id)
+{
+    struct kv_view view;
+
+    return !txn_table_is_current(table) ||
+           find_record(&table->pending, TXN_KEY_REMAINDER, id, &view);
 }
 
 enum pyr_err txn_table_write(struct txn_table *table,
@@ -407,7 +469,9 @@ enum pyr_err txn_table_write(struct txn_table *table,
     size_t bytes = value_bytes(next);
     size_t space = BATCH_HEADER_BYTES + RECORD_OVERHEAD_BYTES + next->id.count + bytes;
     uint8_t *memory = io_alloc_raw(table->rows.io, bytes + space, 1);
-    struct record record = {.timestamp = wall_ms, .key = next->id};
+    uint8_t key[TXN_KEY_BYTES_MAX];
+    struct record record = {.timestamp = wall_ms,
+                            .key = encode_key(key, key_kind_of(next), next->id)};
     struct builder builder;
     int64_t end = 0;
 
@@ -422,7 +486,8 @@ enum pyr_err txn_table_write(struct txn_table *table,
     enum pyr_err err = builder_add(&builder, &record, NULL);
     ASSERT(err == PYR_OK); /* The buffer was sized for the record. */
     err = append(ctx, builder_seal(&builder, &BATCH_IDENTITY_NONE), &end);
-    if (err == PYR_OK && kv_map_put(&table->pending, next->id, record.value, end, NULL) != PYR_OK) {
+    if (err == PYR_OK &&
+        kv_map_put(&table->pending, record.key, record.value, end, NULL) != PYR_OK) {
         table->untracked_end = end;
     }
     io_free(table->rows.io, memory);

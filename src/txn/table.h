@@ -26,7 +26,7 @@
 struct txn_table {
     struct kv_map rows;    /* The committed record of each id. */
     struct kv_map pending; /* The latest unapplied record of an id; empty for a deletion. */
-    struct kv_map index;   /* Keys only: an enum txn_order, a position in that order, and the id. */
+    struct kv_map index;   /* Keys only: an enum txn_order, a position in it, and a record's key. */
     int64_t offset_end;    /* The next offset to apply. */
     int64_t untracked_end; /* Unapplied records before this offset may be missing from `pending`. */
     int64_t clock_offset_ms;
@@ -99,6 +99,12 @@ struct txn txn_table_latest(const struct txn_table *table, struct bytes id);
 
 /** Return the end offset of the latest record of @id if that is not applied yet, or else 0. */
 int64_t txn_table_pending_end(const struct txn_table *table, struct bytes id);
+
+/** Return whether the remainder @id exists in the latest state, committed or not. */
+bool txn_table_has_remainder(const struct txn_table *table, struct bytes id);
+
+/** Return whether the remainder @id may have a record that is not applied yet. */
+bool txn_table_remainder_is_pending(const struct txn_table *table, struct bytes id);
 
 /* Appends @batch to the log, and sets *@ret_end to its end offset. */
 typedef enum pyr_err txn_append_fn(void *ctx, struct bytes_mut batch, int64_t *ret_end);

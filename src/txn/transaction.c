@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "txn/transaction.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/assert.h"
@@ -10,26 +8,6 @@
 
 /* The highest epoch that a producer can have (TXC-2). */
 enum { EPOCH_LAST = INT16_MAX - 1 };
-
-/* -- Remainders -- */
-
-/* U+10FFFF. Version 0.2.0 takes a remainder for an ordinary id, and looks up a producer by the
- * first of its ids. So this must sort after the real one. */
-#define REMAINDER_PREFIX "\xf4\x8f\xbf\xbf"
-
-struct bytes txn_remainder_id(int64_t producer, int64_t number, char text[TXN_REMAINDER_ID_BYTES])
-{
-    (void)snprintf(text, TXN_REMAINDER_ID_BYTES, REMAINDER_PREFIX "%" PRId64 "-%" PRId64, producer,
-                   number);
-    return bytes_of_text(text);
-}
-
-bool txn_is_remainder(struct bytes id)
-{
-    const struct bytes prefix = bytes_of_text(REMAINDER_PREFIX);
-
-    return id.count >= prefix.count && memcmp(id.data, prefix.data, prefix.count) == 0;
-}
 
 /* -- Producers -- */
 

@@ -35,6 +35,7 @@ struct txn_connection {
 /* The state of a transactional id. Times are on the clock of table.h unless noted. */
 struct txn {
     struct bytes id;
+    bool is_remainder; /* Remainders have their own namespace of ids. */
     struct bytes client;
     uint64_t owner;   /* The account (io/budget.h) of the latest producer. */
     uint8_t state;    /* An enum txn_state. */
@@ -111,14 +112,6 @@ struct txn_decision {
 
 /** Return the effect of @request on @txn. */
 struct txn_decision txn_decide(const struct txn *txn, const struct txn_request *request);
-
-enum { TXN_REMAINDER_ID_BYTES = 64 };
-
-/** Write the id for the remainder of transaction @number of @producer to @text, and return it. */
-struct bytes txn_remainder_id(int64_t producer, int64_t number, char text[TXN_REMAINDER_ID_BYTES]);
-
-/** Return whether @id is reserved for remainders. */
-bool txn_is_remainder(struct bytes id);
 
 /** Return whether the open transaction @txn includes @log. */
 bool txn_has_partition(const struct txn *txn, const struct log_id *log);

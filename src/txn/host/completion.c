@@ -10,6 +10,7 @@
  * has sent them all, or when the topics can no longer be restored.
  */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/mutant.h"
 #include "node/service/settings.h"
@@ -291,6 +292,7 @@ static bool append_remainder(const struct completion *completion, struct bytes i
     }
     ASSERT(remainder.state == TXN_PREPARE_COMMIT && remainder.number == completion->marker.number);
     remainder.id = id;
+    remainder.is_remainder = true;
     remainder.partitions = partitions;
     remainder.partition_count = 0;
     for (uint32_t index = 0; index < completion->target_count; index++) {
@@ -309,20 +311,21 @@ static enum task_result store_remainder(struct task *task)
 {
     struct completion *completion = (struct completion *)task;
     const struct txn_table *table = &completion->txns->table;
-    char text[TXN_REMAINDER_ID_BYTES];
+    char text[sizeof "9223372036854775807-9223372036854775807"];
 
     if (!completion->has_dropped || !completion->marker.is_commit || completion->is_remainder) {
         return TASK_NEXT;
     }
-    const struct bytes id =
-        txn_remainder_id(completion->marker.producer, completion->marker.number, text);
+    (void)snprintf(text, sizeof text, "%" PRId64 "-%" PRId64, completion->marker.producer,
+                   completion->marker.number);
+    const struct bytes id = bytes_of_text(text);
     if (!completion->has_remainder && txn_table_is_current(table)) {
-        if (txn_table_latest(table, id).producer < 0 && !append_remainder(completion, id)) {
+        if (!txn_table_has_remainder(table, id) && !append_remainder(completion, id)) {
             return fail_to_append(completion);
         }
         completion->has_remainder = true;
     }
-    bool is_committed = completion->has_remainder && txn_table_pending_end(table, id) == 0;
+    bool is_committed = completion->has_remainder && !txn_table_remainder_is_pending(table, id);
     return is_committed ? TASK_NEXT : task_await_partition(task);
 }
 
@@ -344,7 +347,7 @@ static enum task_result record_end(struct task *task)
     ASSERT(completion->done_count == completion->target_count); /* TXC-1 */
 
     if (completion->is_remainder) {
-        const struct txn deletion = {.id = completion->id, .producer = -1};
+        const struct txn deletion = {.id = completion->id, .is_remainder = true, .producer = -1};
         return txn_host_store(txns, &deletion) ? TASK_DONE : fail_to_append(completion);
     }
     enum txn_action action =
@@ -397,7 +400,7 @@ static bool completion_start(struct txn_host *txns, const struct txn *txn)
     int64_t age_ms = MAX(txn_table_now_ms(&txns->table, broker->now_ns) - txn->updated_ms, 0);
     completion->txns = txns;
     completion->targets = targets;
-    completion->is_remainder = txn_is_remainder(txn->id);
+    completion->is_remainder = txn->is_remainder;
     completion->id.data = memcpy((uint8_t *)targets + bytes, txn->id.data, txn->id.count);
     completion->id.count = txn->id.count;
     completion->marker = (struct wire_txn_marker){.timeout_ms = TXN_MARKER_TIMEOUT_MS,
@@ -450,7 +453,7 @@ static const struct completion *find_completion(const struct txn_host *txns, con
 {
     LIST_FOREACH (link, &txns->completions.all) {
         const struct completion *completion = container_of(link, struct completion, link);
-        if (bytes_equal(completion->id, txn->id)) {
+        if (completion->is_remainder == txn->is_remainder && bytes_equal(completion->id, txn->id)) {
             return completion;
         }
     }

@@ -71,7 +71,7 @@ bool txn_host_store(struct txn_host *txns, const struct txn *txn)
     struct hosted_partition *hosted = txns->host.hosted;
     struct txn next = *txn;
     ASSERT(coordinator_host_is_serving(&txns->host));
-    ASSERT(txn_is_remainder(txn->id)); /* Any other id changes only through txn_decide. */
+    ASSERT(txn->is_remainder); /* Any other id changes only through txn_decide. */
 
     next.updated_ms = txn_table_now_ms(&txns->table, hosted->broker->now_ns);
     return txn_table_write(&txns->table, &next, partition_now_ms(hosted->partition),
@@ -529,10 +529,6 @@ static enum pyr_err check_id(const struct message_op *op, struct pyr_error *rete
         return err_set(reterr, PYR_ERR_INVALID,
                        "a transactional id must have 1 to %d bytes, not %zu", WIRE_TXN_ID_BYTES_MAX,
                        id.count);
-    }
-    if (txn_is_remainder(id)) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "a transactional id must not start with the character U+10FFFF");
     }
     int32_t wanted = partitioner_partition(id, TXN_PARTITIONS);
     (void)cluster_log_topic(&op->op.log, &number);

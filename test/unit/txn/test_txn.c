@@ -286,6 +286,31 @@ TEST(txn, limits_partitions_and_timeout)
     fixture_destroy(test);
 }
 
+TEST(txn, keeps_a_remainder_apart_from_an_id_of_the_same_name)
+{
+    struct fixture *test = fixture_create(false, 0);
+    const struct bytes id = test->request.args.id;
+    struct txn_cursor cursor = {.order = TXN_ORDER_REMAINDERS};
+
+    commit_log(test);
+    CHECK(!txn_table_has_remainder(&test->leader, id));
+    struct txn remainder = latest(test);
+    remainder.is_remainder = true;
+    remainder.state = TXN_PREPARE_COMMIT;
+    store(test, &remainder);
+    CHECK(txn_table_remainder_is_pending(&test->leader, id));
+    CHECK_INT(txn_table_pending_end(&test->leader, id), 0);
+    commit_log(test);
+    CHECK(txn_table_next(&test->follower, &cursor) && cursor.txn.is_remainder);
+    CHECK(!txn_table_next(&test->follower, &cursor));
+
+    store(test, &(struct txn){.id = id, .is_remainder = true, .producer = -1});
+    CHECK(!txn_table_has_remainder(&test->leader, id));
+    commit_log(test);
+    CHECK_INT(txn_table_committed(&test->follower, id).state, TXN_ONGOING);
+    fixture_destroy(test);
+}
+
 /* TXC-3: if the leader has no memory to track a record, it decides nothing until that commits. */
 TEST(txn, waits_for_an_untracked_record)
 {
