@@ -55,8 +55,8 @@ struct pyr_group_entry {
     enum pyr_group_state state;
     uint32_t member_count;
     enum pyr_group_type type;
-    /* The user or address that wrote to the group last. It is "0x" and a hash of that name if the
-     * node cannot tell the name, or the caller may not see it. Empty if unknown. */
+    /* The user or address that wrote to the group last. It is for display, and a long name is
+     * shortened. It is empty unless the caller is that owner, or may describe the cluster. */
     const char *owner;
 };
 

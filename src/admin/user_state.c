@@ -9,7 +9,7 @@
 #include "client/admin/groups.h"
 #include "client/api.h"
 #include "client/consumer/group_member.h"
-#include "io/budget.h"
+#include "io/account.h"
 #include "metadata/group_config.h"
 #include "wire/topic_row.h"
 #include "wire/txn.h"
@@ -21,21 +21,6 @@ struct owner_search {
     struct user_state *state;
 };
 
-/* An empty @owner, which is an unknown one, yields ACCOUNT_NODE. */
-static uint64_t parse_owner(struct bytes owner)
-{
-    char text[sizeof "0x0123456789abcdef"];
-    char *end = NULL;
-
-    if (owner.count == 0) {
-        return ACCOUNT_NODE;
-    }
-    (void)snprintf(text, sizeof text, "%.*s", (int)owner.count, (const char *)owner.data);
-    uint64_t hash = strncmp(text, "0x", 2) == 0 ? strtoull(text, &end, 16) : 0;
-    bool is_hash = owner.count == sizeof text - 1 && end == text + owner.count;
-    return is_hash ? hash : account_of_user(owner);
-}
-
 /* Add an item to the result of @search, if it has the right @account. */
 static enum pyr_err add_owned(const struct owner_search *search,
                               uint64_t account,
@@ -45,7 +30,11 @@ static enum pyr_err add_owned(const struct owner_search *search,
                               struct pyr_error *reterr)
 {
     struct user_state *state = search->state;
-    if (account == ACCOUNT_NODE || account != search->account) {
+    if (account == ACCOUNT_NODE) {
+        state->has_hidden_owners = true;
+        return PYR_OK;
+    }
+    if (account != search->account) {
         return PYR_OK;
     }
     struct owned_item *item = calloc(1, sizeof *item + name.count + 1);
@@ -72,29 +61,19 @@ static enum pyr_err find_owned_ids(struct client *client,
 
     for (size_t index = 0; err == PYR_OK && index < list.count; index++) {
         const struct wire_txn_row *row = list.rows[index];
-        err = add_owned(search, parse_owner(row->owner), OWNED_TXN_ID, row->id,
+        err = add_owned(search, row->account, OWNED_TXN_ID, row->id,
                         txn_state_is_open(row->state) ? "has an open transaction" : "idle", reterr);
     }
     transactions_release(&list);
     return err;
 }
 
-static enum pyr_err find_owned_groups(struct pyr_client *client,
-                                      const struct owner_search *search,
-                                      struct pyr_error *reterr)
+static enum pyr_err add_owned_group(void *search,
+                                    const struct wire_group_row *row,
+                                    struct pyr_error *reterr)
 {
-    struct pyr_groups *groups = NULL;
-    enum pyr_err err = PYR_OK;
-
-    TRY(pyr_groups_read(client, &groups, reterr));
-    for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
-        const struct pyr_group_entry *group = &groups->groups[index];
-        err = add_owned(search, parse_owner(bytes_of_text(group->owner)), OWNED_GROUP,
-                        bytes_of_text(group->name),
-                        group->member_count > 0 ? "has members" : "idle", reterr);
-    }
-    pyr_groups_free(groups);
-    return err;
+    return add_owned(search, row->account, OWNED_GROUP, row->group,
+                     row->members > 0 ? "has members" : "idle", reterr);
 }
 
 static enum pyr_err find_owned_configs(void *search,
@@ -104,9 +83,7 @@ static enum pyr_err find_owned_configs(void *search,
     for (uint32_t index = 0; index < page->row_count; index++) {
         const struct wire_group_setting *row = &page->rows[index];
         if (index == 0 || !bytes_equal(row->group, row[-1].group)) {
-            const struct bytes owner = client_owner_at(page->owners, page->owner_count, index);
-            TRY(add_owned(search, parse_owner(owner), OWNED_GROUP_CONFIG, row->group, "set",
-                          reterr));
+            TRY(add_owned(search, row->account, OWNED_GROUP_CONFIG, row->group, "set", reterr));
         }
     }
     return PYR_OK;
@@ -130,14 +107,14 @@ static enum pyr_err find_owned_topics(struct client *client,
 }
 
 enum pyr_err user_state_read(struct pyr_client *client,
-                             const char *owner,
+                             uint64_t account,
                              struct user_state *state,
                              struct pyr_error *reterr)
 {
-    struct owner_search search = {parse_owner(bytes_of_text(owner)), state};
+    struct owner_search search = {account, state};
 
     TRY(find_owned_ids(client->client, &search, reterr));
-    TRY(find_owned_groups(client, &search, reterr));
+    TRY(client_groups_visit(client, add_owned_group, &search, reterr));
     TRY(client_group_configs_visit(client->client, find_owned_configs, &search, reterr));
     return find_owned_topics(client->client, &search, reterr);
 }

@@ -4,7 +4,6 @@
  * owns, and deletes all but the topics, for `pyralog user state` and `pyralog user purge`. They
  * outlive the user.
  *
- * An owner is given by its name, or as listings show it if they lack the name: "0x" and its hash.
  * Only what the caller may describe is found.
  *
  * Threads: blocks the calling thread. Memory: heap.
@@ -32,13 +31,14 @@ struct user_state {
     struct owned_item *first; /* Ordered by kind. */
     struct owned_item *last;
     size_t counts[OWNED_KIND_COUNT];
-    size_t kept_count; /* The items that user_state_purge has left, because they are in use. */
+    size_t kept_count;      /* The items that user_state_purge has left, because they are in use. */
+    bool has_hidden_owners; /* The cluster has items whose owner the caller may not see. */
 };
 
-/** Fill the zeroed @state with what @owner owns. The caller must call user_state_release, even on
+/** Fill the zeroed @state with what @account owns. The caller must call user_state_release, even on
  * failure. */
 MUST_CHECK enum pyr_err user_state_read(struct pyr_client *client,
-                                        const char *owner,
+                                        uint64_t account,
                                         struct user_state *state,
                                         struct pyr_error *reterr);
 

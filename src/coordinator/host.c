@@ -62,16 +62,16 @@ static void release_reservations(struct coordinator_host *host, int64_t end)
 void coordinator_explain_refusal(struct op *op, const char *subject)
 {
     const struct session *session = op->session;
-    const struct bytes name = session->user ? bytes_of_text(session->user) : session_host(session);
+    const struct account_name name = account_name_of(session_account_name(session));
     struct pyr_error error;
 
     if (session->is_internal) { /* The node acts for an owner whose name it does not know. */
         return;
     }
     (void)err_set(&error, PYR_ERR_BUSY,
-                  "no memory for more %s: '%.*s' has used up its share; delete what it no longer "
+                  "no memory for more %s: %s has used up its share; delete what it no longer "
                   "needs (see 'pyralog user state'), or raise limits.memory",
-                  subject, (int)MIN(name.count, ACCOUNT_NAME_BYTES_MAX), (const char *)name.data);
+                  subject, account_describe(op->account, name.text).text);
     op_set_message(op, error.message);
 }
 

@@ -430,7 +430,9 @@ static enum pyr_err add_records(const struct membership *group,
 {
     const struct group_commit commit = {.group = group->name,
                                         .now_ms = now_ms,
-                                        .owner = group->owner};
+                                        .owner = group->owner,
+                                        .owner_name =
+                                            budget_account_name(group->all->io, group->owner)};
     const struct group_record_head head = {.kind = group->kind,
                                            .state = (uint8_t)state_of(group),
                                            .generation = group->epoch,

@@ -38,7 +38,8 @@ enum {
 
 ASSERT_STATIC((int)ROW_KEY_BYTES_MAX <= PENDING_KEY_BYTES_MAX, "any offset can be pending");
 
-/* The record header that names the account which is charged for the record. */
+/* The record header that holds the account which is charged for the record, and may
+ * continue with its name. */
 #define OWNER_HEADER "owner"
 
 struct offsets {
@@ -246,19 +247,39 @@ static enum pyr_err set_group(struct offsets *offsets,
     return PYR_OK;
 }
 
-/* Return the account that wrote @record of @group. Version 0.2.0 names it only in some records. */
+/* Return whether @record names an owner, and set *@ret_value to the value of that header. */
+static bool find_owner_header(const struct record_view *record, struct bytes *ret_value)
+{
+    struct record_header header;
+
+    if (record->header_count == 0 ||
+        !record_header_find(record, bytes_of_text(OWNER_HEADER), &header) ||
+        header.value.count < sizeof(uint64_t)) {
+        return false;
+    }
+    *ret_value = header.value;
+    return true;
+}
+
+/* Return the account that wrote @record or, if it names none, the owner of its @group. */
 static uint64_t owner_of(const struct offsets *offsets,
                          struct bytes group,
                          const struct record_view *record)
 {
-    struct record_header header;
+    struct bytes value;
 
-    if (record->header_count > 0 &&
-        record_header_find(record, bytes_of_text(OWNER_HEADER), &header) &&
-        header.value.count == sizeof(uint64_t)) {
-        return get_le64(header.value.data);
+    return find_owner_header(record, &value) ? get_le64(value.data) : offsets_owner(offsets, group);
+}
+
+/* Pass the name of the owner of the applied @record on to the budget. */
+static void name_owner(const struct offsets *offsets, const struct record_view *record)
+{
+    struct bytes value;
+
+    if (find_owner_header(record, &value) && value.count > sizeof(uint64_t)) {
+        budget_name_account(offsets->io, get_le64(value.data),
+                            bytes_after(value, sizeof(uint64_t)));
     }
-    return offsets_owner(offsets, group);
 }
 
 /* Return @summary after @owner has written @record, which is not a deletion. */
@@ -444,6 +465,7 @@ static enum pyr_err apply_batch(struct offsets *offsets,
     struct record_view record;
     while (err == PYR_OK && kv_replay_next(&replay, &record)) {
         err = apply(offsets, header, &record, reterr);
+        name_owner(offsets, &record);
     }
     enum pyr_err end_err =
         kv_replay_end(&replay, &offsets->offset_end, err == PYR_OK ? reterr : NULL);
@@ -551,18 +573,24 @@ bool offsets_is_pending(const struct offsets *offsets,
     return pending_offsets_next(&offsets->pending, row_key_bytes(&key), &pending);
 }
 
-/* Add @record with a header that names its @owner, unless that is 0. */
+/* Add @record with a header for the owner of @commit, if it has one. To save space, only a group's
+ * own record and the first record of a batch include the name. */
 static enum pyr_err add_with_owner(struct builder *builder,
                                    struct record record,
-                                   uint64_t owner,
+                                   const struct group_commit *commit,
                                    struct pyr_error *reterr)
 {
-    uint8_t value[sizeof owner];
-    put_le64(value, owner);
-    const struct record_header header = {bytes_of_text(OWNER_HEADER), {value, sizeof value}};
+    bool has_name = builder->record_count == 0 || record.key.data[0] == MEMBERS_KIND;
+    size_t name_bytes = has_name ? strlen(commit->owner_name.text) : 0;
+    uint8_t value[sizeof commit->owner + sizeof commit->owner_name];
+
+    put_le64(value, commit->owner);
+    memcpy(value + sizeof commit->owner, commit->owner_name.text, name_bytes);
+    const struct record_header header = {bytes_of_text(OWNER_HEADER),
+                                         {value, sizeof commit->owner + name_bytes}};
 
     record.headers = &header;
-    record.header_count = owner != 0;
+    record.header_count = commit->owner != ACCOUNT_NODE;
     return builder_add(builder, &record, reterr);
 }
 
@@ -677,7 +705,7 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
         struct record record = {.timestamp = commit->now_ms,
                                 .key = row_key_bytes(&key),
                                 .value = {value, ROW_VALUE_BYTES_MIN + row->metadata.count}};
-        TRY(add_with_owner(&builder, record, commit->owner, reterr));
+        TRY(add_with_owner(&builder, record, commit, reterr));
     }
     *ret_batch = (struct offsets_batch){.expected_end = -1, .added_bytes = added_bytes};
     if (commit->row_count > 0) {
@@ -848,9 +876,11 @@ enum pyr_err offsets_expire(const struct offsets *offsets,
     if (!offsets_has_members(offsets, group) || !offsets_members(offsets, group, &members)) {
         return offsets_delete_group(offsets, group, now_ms, memory, ret_batch, reterr);
     }
+    uint64_t owner = offsets_owner(offsets, group);
     const struct group_commit rewrite = {.group = group,
                                          .now_ms = now_ms,
-                                         .owner = offsets_owner(offsets, group)};
+                                         .owner = owner,
+                                         .owner_name = budget_account_name(offsets->io, owner)};
     TRY(offsets_store_members(&rewrite, members, memory, ret_batch, reterr));
     ret_batch->expected_end = offsets->offset_end;
     return PYR_OK;
@@ -912,7 +942,7 @@ enum pyr_err offsets_add_row(struct builder *builder,
 {
     struct row_key key = offsets_row_key(commit->group, row);
     const struct record record = {commit->now_ms, row_key_bytes(&key), .value = value};
-    return add_with_owner(builder, record, commit->owner, reterr);
+    return add_with_owner(builder, record, commit, reterr);
 }
 
 enum pyr_err offsets_add_member(struct builder *builder,
@@ -924,7 +954,7 @@ enum pyr_err offsets_add_member(struct builder *builder,
     uint8_t space[MEMBER_KEY_BYTES_MAX];
     const struct record record = {commit->now_ms, offsets_member_key(commit->group, id, space),
                                   .value = value};
-    return add_with_owner(builder, record, commit->owner, reterr);
+    return add_with_owner(builder, record, commit, reterr);
 }
 
 enum pyr_err offsets_add_group(struct builder *builder,
@@ -934,7 +964,7 @@ enum pyr_err offsets_add_group(struct builder *builder,
 {
     struct row_key key = offsets_members_key(commit->group);
     const struct record record = {commit->now_ms, row_key_bytes(&key), .value = value};
-    return add_with_owner(builder, record, commit->owner, reterr);
+    return add_with_owner(builder, record, commit, reterr);
 }
 
 enum pyr_err offsets_add_head(struct builder *builder,

@@ -38,6 +38,7 @@
 
 #include "group/group_record.h"
 #include "group/member_record.h"
+#include "io/account.h"
 #include "kv/skiplist.h"
 #include "metadata/group_config.h"
 #include "metadata/topics.h"
@@ -45,7 +46,7 @@
 #include "wire/messages.h"
 
 /* Upper bounds on the encoding overhead per batch and per record. */
-#define OFFSETS_BATCH_HEAD_BYTES ((size_t)256)
+#define OFFSETS_BATCH_HEAD_BYTES ((size_t)320)
 #define OFFSETS_ROW_HEAD_BYTES   ((size_t)68)
 
 struct offsets;
@@ -117,7 +118,8 @@ struct group_commit {
     size_t row_count;
     /* The current time, by the clock that the `__offsets` log uses for retention. */
     int64_t now_ms;
-    uint64_t owner;        /* The account that is charged for the records. */
+    uint64_t owner; /* The account that is charged for the records. */
+    struct account_name owner_name;
     bool is_transactional; /* The caller will add the batch to the transaction of `producer_id`. */
     int64_t producer_id;
 };

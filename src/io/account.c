@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "io/account.h"
 
+#include <inttypes.h>
+#include <string.h>
+
 #include "base/sha256.h"
 #include "base/strbuf.h"
 
@@ -42,4 +45,38 @@ struct account_name account_name_of(struct bytes name)
     strbuf_put_bytes(&text, (struct bytes){name.data, count});
     strbuf_put(&text, "...");
     return result;
+}
+
+static bool is_shortened_name(const char *name)
+{
+    size_t count = strlen(name);
+
+    return count >= 3 && strcmp(name + count - 3, "...") == 0;
+}
+
+struct account_label account_label_of(uint64_t account, const char *name)
+{
+    struct account_label label;
+    struct strbuf text = strbuf_of(label.text, sizeof label.text);
+
+    strbuf_put_printable(&text, bytes_of_text(name));
+    if (name[0] == '\0' || is_shortened_name(name)) {
+        strbuf_format(&text, "0x%016" PRIx64, account);
+    }
+    return label;
+}
+
+struct account_label account_describe(uint64_t account, const char *name)
+{
+    static const char *const kinds[] = {
+        [ACCOUNT_KIND_INTERNAL] = "the shared account",
+        [ACCOUNT_KIND_HOST] = "address",
+        [ACCOUNT_KIND_USER] = "user",
+    };
+    struct account_label label;
+    struct strbuf text = strbuf_of(label.text, sizeof label.text);
+    const char *kind = name[0] == '\0' ? "account" : kinds[account_kind_of(account)];
+
+    strbuf_format(&text, "%s '%s'", kind, account_label_of(account, name).text);
+    return label;
 }

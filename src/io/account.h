@@ -48,3 +48,28 @@ enum account_kind account_kind_of(uint64_t account);
 
 /** Return @name as the name of an account. If it is too long, it ends with "...". */
 struct account_name account_name_of(struct bytes name);
+
+/* Returned by value, so that its text can be a printf argument. */
+struct account_label {
+    char text[(4 * ACCOUNT_NAME_BYTES_MAX) + 32];
+};
+
+/** Return how listings show @account: as its @name, made printable. If that is empty or was
+ * shortened, the label ends with the number, such as 0x9c2f07a1d3b84e65. */
+struct account_label account_label_of(uint64_t account, const char *name);
+
+/** Like account_label_of(), for a sentence: "user 'alice'", or "address '10.0.0.7'". */
+struct account_label account_describe(uint64_t account, const char *name);
+
+/* A client that may be told who owns something. */
+struct account_viewer {
+    uint64_t account; /* The client's own. */
+    bool sees_all;    /* The client may list the cluster's users. */
+};
+
+/** Return whether @viewer may see the name of @account. The same goes for its number, with which a
+ * guess of the name can be checked. */
+static inline bool account_is_visible(uint64_t account, struct account_viewer viewer)
+{
+    return viewer.sees_all || viewer.account == account;
+}

@@ -12,13 +12,6 @@
 /* The maximum length of a value, except the name of a topic. */
 enum { VALUE_BYTES_MAX = 48 };
 
-/* The key under which the overrides hold the author of the dead-letter settings. It is no setting,
- * and version 0.2.0 skips it. */
-enum { AUTHOR_KEY = 255 };
-
-/* Likewise for the account that owns the overrides, in hexadecimal digits. */
-enum { OWNER_KEY = 254, OWNER_DIGITS = 16 };
-
 struct group_setting_row {
     const char *name;
     size_t at; /* The offset of the field in struct group_config. */
@@ -235,27 +228,17 @@ struct group_setting group_config_describe(const struct group_config *config,
     return setting;
 }
 
-struct bytes group_config_dead_letter_author(struct bytes overrides)
-{
-    const char *author = find_group_override(overrides, AUTHOR_KEY);
-
-    return author ? bytes_of_text(author) : (struct bytes){0};
-}
-
-uint64_t group_config_owner(struct bytes overrides)
-{
-    const char *owner = find_group_override(overrides, OWNER_KEY);
-
-    return owner ? strtoull(owner, NULL, 16) : ACCOUNT_NODE;
-}
-
-size_t group_config_memory_bytes(struct bytes group, struct bytes overrides)
+size_t group_config_memory_bytes(const struct cluster_group_config *stored)
 {
     /* The image has one copy, and the view has two while it is rebuilt. The group's coordinator
      * also keeps the name. */
-    enum { OVERHEAD_BYTES = 256 };
+    enum { OVERHEAD_BYTES = 256 + (3 * sizeof stored->owner) };
 
-    return overrides.count > 0 ? OVERHEAD_BYTES + (4 * group.count) + (3 * overrides.count) : 0;
+    if (stored->overrides.count == 0) {
+        return 0;
+    }
+    return OVERHEAD_BYTES + (4 * stored->group.count) +
+           (3 * (stored->overrides.count + stored->author.count));
 }
 
 /* -- Changes -- */
@@ -332,34 +315,30 @@ static size_t put_group_override(struct bytes_mut data,
     return count + value.count + 2;
 }
 
-/* Choose who pays for the new overrides of the group of @alteration, including the space
- * for their owner. Only a change that makes them larger is charged to its own account, or can be
- * refused. */
+/* Set the owner of the new settings @next. Only a change that makes them larger is charged to its
+ * @requester, or can be refused. */
 static enum pyr_err choose_owner(const struct metadata_image *meta,
-                                 const struct group_alteration *alteration,
-                                 struct bytes overrides,
-                                 uint64_t *ret_owner,
+                                 const struct cluster_owner *requester,
+                                 struct cluster_group_config *next,
                                  struct pyr_error *reterr)
 {
-    const struct bytes group = alteration->group;
-    const struct bytes old = metadata_image_group_overrides(meta, group);
-    size_t old_bytes = old.count + (find_group_override(old, OWNER_KEY) ? 0 : OWNER_DIGITS + 2);
+    const struct cluster_group_config old = metadata_image_group_config(meta, next->group);
+    size_t old_bytes = group_config_memory_bytes(&old);
+    size_t bytes = group_config_memory_bytes(next);
 
-    if (overrides.count <= old_bytes) {
-        *ret_owner = group_config_owner(old);
+    if (bytes <= old_bytes) {
+        next->owner = old.owner;
         return PYR_OK;
     }
-    size_t held =
-        group_config_owner(old) == alteration->account ? group_config_memory_bytes(group, old) : 0;
-    if (!budget_admits(metadata_image_io(meta), alteration->account, MEMORY_SETTINGS,
-                       group_config_memory_bytes(group, overrides) - held)) {
+    size_t held = old.owner.account == requester->account ? old_bytes : 0;
+    if (!budget_admits(metadata_image_io(meta), requester->account, MEMORY_SETTINGS,
+                       bytes - held)) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "no memory for more group settings: the user (account 0x%016" PRIx64
-                       ") has used up its share; delete what it no longer needs (see 'pyralog "
-                       "user state'), or raise limits.memory",
-                       alteration->account);
+                       "no memory for more group settings: %s has used up its share; delete what "
+                       "it no longer needs (see 'pyralog user state'), or raise limits.memory",
+                       account_describe(requester->account, requester->name.text).text);
     }
-    *ret_owner = alteration->account;
+    next->owner = *requester;
     return PYR_OK;
 }
 
@@ -370,7 +349,7 @@ static enum pyr_err add_record(const struct metadata_image *meta,
                                struct controller_result *result,
                                struct pyr_error *reterr)
 {
-    uint8_t data[CLUSTER_VALUE_BYTES_MAX - 1];
+    uint8_t data[CLUSTER_GROUP_CONFIG_BYTES_MAX];
     const struct bytes_mut space = {data, sizeof data};
     size_t count = 0;
     ASSERT_STATIC((GROUP_CONFIG_COUNT + 1) * (VALUE_BYTES_MAX + 2) + TOPIC_NAME_BYTES_MAX <=
@@ -382,27 +361,20 @@ static enum pyr_err add_record(const struct metadata_image *meta,
             count = put_group_override(space, count, key, values->settings[key]);
         }
     }
-    if (count > 0 && values->author.count > 0) {
-        if (count + values->author.count + 2 + OWNER_DIGITS + 2 > sizeof data ||
-            memchr(values->author.data, '\0', values->author.count)) {
-            return err_set(reterr, PYR_ERR_INVALID,
-                           "cannot store the user's name with the group's settings: together they "
-                           "exceed %zu bytes, or the name contains a NUL",
-                           sizeof data);
-        }
-        count = put_group_override(space, count, AUTHOR_KEY, values->author);
+    const struct bytes author = values->author;
+    if (count + author.count > sizeof data ||
+        (author.count > 0 && memchr(author.data, '\0', author.count))) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "cannot store the user's name with the group's settings: together they "
+                       "exceed %zu bytes, or the name contains a NUL",
+                       sizeof data);
     }
-    if (count > 0) {
-        uint64_t owner = ACCOUNT_NODE;
-        char digits[OWNER_DIGITS + 1];
-        TRY(choose_owner(meta, alteration, (struct bytes){data, count + OWNER_DIGITS + 2}, &owner,
-                         reterr));
-        (void)snprintf(digits, sizeof digits, "%016" PRIx64, owner);
-        count = put_group_override(space, count, OWNER_KEY, bytes_of_text(digits));
-    }
-    const struct metadata_record record = {.kind = METADATA_RECORD_GROUP_CONFIG,
-                                           .is_tombstone = count == 0,
-                                           .as.group_config = {alteration->group, {data, count}}};
+    struct metadata_record record = {.kind = METADATA_RECORD_GROUP_CONFIG,
+                                     .is_tombstone = count == 0,
+                                     .as.group_config = {.group = alteration->group,
+                                                         .overrides = {data, count},
+                                                         .author = author}};
+    TRY(choose_owner(meta, &alteration->requester, &record.as.group_config, reterr));
     return controller_result_add(result, &record, reterr);
 }
 
@@ -417,14 +389,14 @@ enum pyr_err group_config_alter(const struct controller_ctx *ctx,
         return PYR_OK;
     }
     const struct topic_config_changes *changes = &alteration->changes;
-    struct bytes old = {0};
+    struct cluster_group_config old = {0};
     if (!changes->replaces_all) {
-        old = metadata_image_group_overrides(ctx->meta, alteration->group);
+        old = metadata_image_group_config(ctx->meta, alteration->group);
     }
-    struct group_values values = {.author = group_config_dead_letter_author(old)};
+    struct group_values values = {.author = old.author};
 
     for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
-        const char *text = find_group_override(old, key);
+        const char *text = find_group_override(old.overrides, key);
         values.settings[key] = text ? bytes_of_text(text) : (struct bytes){0};
     }
     for (uint32_t index = 0; index < changes->count; index++) {

@@ -74,7 +74,7 @@ struct group_alteration {
     struct bytes group;
     struct topic_config_changes changes;
     struct bytes author; /* As "user@host:port" or "superuser"; empty if unknown. */
-    uint64_t account;
+    struct cluster_owner requester;
     struct group_config config; /* As in effect now. The changes must keep within its bounds. */
 };
 
@@ -97,16 +97,8 @@ struct group_setting group_config_describe(const struct group_config *config,
                                            struct bytes overrides,
                                            uint32_t key);
 
-/** Return the author of the last request that set a dead-letter setting in @overrides. It points
- * into @overrides, and is empty if that request had none or deleted it, or version 0.2.0
- * stored it. */
-struct bytes group_config_dead_letter_author(struct bytes overrides);
-
-/** Return the account that is charged for @overrides, or ACCOUNT_NODE if they name none. */
-uint64_t group_config_owner(struct bytes overrides);
-
-/** Return what the @overrides of @group take on each node; 0 if they are empty. */
-size_t group_config_memory_bytes(struct bytes group, struct bytes overrides);
+/** Return the memory that @stored takes on each node; 0 if it has no overrides. */
+size_t group_config_memory_bytes(const struct cluster_group_config *stored);
 
 /** Make all of the untrusted changes of @alteration to its valid group, or none. A retry of the
  * request @id changes nothing. Fails with PYR_ERR_INVALID, or with PYR_ERR_TOO_LARGE if the budget

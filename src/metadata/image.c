@@ -48,6 +48,11 @@ static void charge_metadata(const struct metadata_image *meta, uint64_t account,
     budget_charge(meta->io, account, MEMORY_PARTITIONS, bytes);
 }
 
+static void name_owner(const struct metadata_image *meta, const struct cluster_owner *owner)
+{
+    budget_name_account(meta->io, owner->account, bytes_of_text(owner->name.text));
+}
+
 /* Return how much memory @partition of @topic takes on this node. */
 static uint64_t partition_memory_bytes(const struct metadata_image *meta,
                                        const struct cluster_topic *topic,
@@ -96,6 +101,7 @@ __attribute__((noinline)) static void charge_record(const struct metadata_image 
     if (record->kind == METADATA_RECORD_TOPIC) {
         charge_metadata(meta, topic_account(&record->as.topic),
                         change * (int64_t)topic_memory_bytes(meta, &record->as.topic));
+        name_owner(meta, &record->as.topic.owner);
     } else if (record->kind == METADATA_RECORD_PARTITION &&
                metadata_image_topic(meta, &record->as.partition.topic, &topic)) {
         charge_metadata(meta, topic_account(&topic),
@@ -105,9 +111,9 @@ __attribute__((noinline)) static void charge_record(const struct metadata_image 
         charge_metadata(meta, ACCOUNT_TOPICS, change * (int64_t)ACCESS_MEMORY_BYTES);
     } else if (record->kind == METADATA_RECORD_GROUP_CONFIG) {
         const struct cluster_group_config *config = &record->as.group_config;
-        budget_charge(meta->io, group_config_owner(config->overrides), MEMORY_SETTINGS,
-                      change *
-                          (int64_t)group_config_memory_bytes(config->group, config->overrides));
+        budget_charge(meta->io, config->owner.account, MEMORY_SETTINGS,
+                      change * (int64_t)group_config_memory_bytes(config));
+        name_owner(meta, &config->owner);
     }
 }
 

@@ -192,8 +192,9 @@ bool metadata_image_is_new_replica(const struct metadata_image *meta,
  * The entry points into @meta, and is valid until the next record is applied. */
 bool metadata_image_next_access(const struct metadata_image *meta, struct wire_access *entry);
 
-/** Return the overrides of the valid @group, which may be empty. They point into @meta. */
-struct bytes metadata_image_group_overrides(const struct metadata_image *meta, struct bytes group);
+/** Return the settings of the valid @group, whose overrides may be empty. They point into @meta. */
+struct cluster_group_config metadata_image_group_config(const struct metadata_image *meta,
+                                                        struct bytes group);
 
 /** Like metadata_image_next_access, for the groups that have settings, sorted by name. */
 bool metadata_image_next_group_config(const struct metadata_image *meta,

@@ -15,7 +15,7 @@
 
 /* Measured memory: of a topic, a partition and a user or ACL in the metadata of every node, and of
  * an open replica with its statistics. */
-#define TOPIC_MEMORY_BYTES     ((uint64_t)1024)
+#define TOPIC_MEMORY_BYTES     ((uint64_t)1152)
 #define PARTITION_MEMORY_BYTES ((uint64_t)512)
 #define ACCESS_MEMORY_BYTES    ((uint64_t)512)
 #define REPLICA_MEMORY_BYTES   ((uint64_t)(18 * KIB))

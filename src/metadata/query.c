@@ -268,12 +268,13 @@ bool metadata_image_next_access(const struct metadata_image *meta, struct wire_a
     return find_next(meta, record, entry, sizeof *entry);
 }
 
-struct bytes metadata_image_group_overrides(const struct metadata_image *meta, struct bytes group)
+struct cluster_group_config metadata_image_group_config(const struct metadata_image *meta,
+                                                        struct bytes group)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_GROUP_CONFIG,
                                      .as.group_config = {.group = group}};
     (void)find(meta, record, &record.as.group_config, sizeof record.as.group_config);
-    return record.as.group_config.overrides;
+    return record.as.group_config;
 }
 
 bool metadata_image_next_group_config(const struct metadata_image *meta,

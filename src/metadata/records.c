@@ -188,9 +188,21 @@ static void code_overrides(struct codec *codec, struct topic_overrides *override
     require(codec, at == bytes);
 }
 
-static void code_group_overrides(struct codec *codec, struct bytes *overrides)
+static void code_owner(struct codec *codec, struct cluster_owner *owner)
 {
-    if (code_rest(codec, overrides, CLUSTER_VALUE_BYTES_MAX - 1)) {
+    CODE(codec, owner->account, 8);
+    code_text(codec, owner->name.text, sizeof owner->name.text - 1);
+}
+
+static void code_group_config(struct codec *codec, struct cluster_group_config *config)
+{
+    struct bytes *overrides = &config->overrides;
+
+    code_owner(codec, &config->owner);
+    CODE(codec, config->author.count, 2);
+    code_slice(codec, &config->author);
+    if (code_rest(codec, overrides, CLUSTER_GROUP_CONFIG_BYTES_MAX)) {
+        require(codec, config->author.count + overrides->count <= CLUSTER_GROUP_CONFIG_BYTES_MAX);
         require(codec, overrides->data[overrides->count - 1] == '\0');
     }
 }
@@ -198,6 +210,7 @@ static void code_group_overrides(struct codec *codec, struct bytes *overrides)
 static void code_topic(struct codec *codec, uint8_t version, struct cluster_topic *topic)
 {
     code_text(codec, topic->name, TOPIC_NAME_BYTES_MAX);
+    code_owner(codec, &topic->owner);
     CODE_RANGE(codec, topic->partition_count, 4, 1, TOPIC_PARTITIONS_MAX);
     code_rules(codec, &topic->rules);
     for (size_t index = 0; index < TOPIC_NUMBER_COUNT; index++) {
@@ -314,7 +327,7 @@ static void code_value(struct codec *codec, uint8_t version, struct metadata_rec
         code_text(codec, record->as.setting.value, CLUSTER_SETTING_BYTES_MAX);
         break;
     case METADATA_RECORD_GROUP_CONFIG:
-        code_group_overrides(codec, &record->as.group_config.overrides);
+        code_group_config(codec, &record->as.group_config);
         break;
     case METADATA_RECORD_ACCESS:
         code_access(codec, &record->as.access);

@@ -43,6 +43,7 @@
 #include "base/err.h"
 #include "base/log_id.h"
 #include "base/node_id.h"
+#include "io/account.h"
 #include "metadata/metadata_limits.h"
 #include "partition/log/partition.h"
 #include "quorum/config.h"
@@ -141,9 +142,16 @@ struct topic_overrides {
 /* An empty replica must find the epochs of a recreated topic plausible (QUO-2). */
 enum { TOPIC_ROUND_FLOOR_MAX = EPOCH_ROUNDS_AHEAD_MAX / 8 };
 
+/* The user or address that pays for a topic, or for the settings of a group. */
+struct cluster_owner {
+    uint64_t account; /* ACCOUNT_NODE if there is no owner. */
+    struct account_name name;
+};
+
 struct cluster_topic {
     struct topic_id id;
     char name[TOPIC_NAME_BYTES_MAX + 1];
+    struct cluster_owner owner; /* The creator; see topic_account(). */
     int32_t partition_count;
     /* Replication factor, write quorum, read quorum and unclean_election. */
     struct quorum_rules rules;
@@ -223,6 +231,10 @@ struct cluster_setting {
 struct cluster_group_config {
     struct bytes group;
     struct bytes overrides;
+    /* The client that last set a dead-letter setting, as "user@host:port" or "superuser". It is
+     * empty if that client is unknown. */
+    struct bytes author;
+    struct cluster_owner owner;
 };
 
 /* A decoded record. */
@@ -248,6 +260,10 @@ struct metadata_record {
 /* Buffer sizes that fit any key and any value. */
 #define CLUSTER_KEY_BYTES_MAX   600
 #define CLUSTER_VALUE_BYTES_MAX 1024
+
+/* Maximum size of a group's overrides and their author together. The rest of the value is for the
+ * version, the owner and two lengths. */
+#define CLUSTER_GROUP_CONFIG_BYTES_MAX (CLUSTER_VALUE_BYTES_MAX - 5 - sizeof(struct cluster_owner))
 
 /* An encoded record. */
 struct metadata_encoded_record {

@@ -10,12 +10,6 @@
 #include "record/compress.h"
 #include "record/tier_mark.h"
 
-/* The key under which the overrides hold the topic's owner, in hexadecimal digits. It is no
- * setting, and version 0.2.0 keeps it without reading it. */
-enum { TOPIC_OWNER_KEY = 254 };
-
-ASSERT_STATIC((int)TOPIC_CONFIG_COUNT <= TOPIC_OWNER_KEY, "no request can name the owner");
-
 /* -- Overrides -- */
 
 /* Return the position of the first override whose key is at least @key, or the end. */
@@ -76,21 +70,11 @@ static enum pyr_err put_override(struct cluster_topic *topic,
 
 /* -- The owner -- */
 
-void topic_set_owner(struct cluster_topic *topic, uint64_t account)
-{
-    char digits[sizeof "0123456789abcdef"];
-
-    (void)snprintf(digits, sizeof digits, "%016" PRIx64, account);
-    enum pyr_err err = put_override(topic, TOPIC_OWNER_KEY, digits, NULL);
-    ASSERT(err == PYR_OK); /* The defaults leave enough space. */
-}
-
 uint64_t topic_account(const struct cluster_topic *topic)
 {
-    const char *owner = override_text(topic, TOPIC_OWNER_KEY);
+    bool has_owner = topic->owner.account != ACCOUNT_NODE && topic->state != CLUSTER_TOPIC_PURGED;
 
-    return owner && topic->state != CLUSTER_TOPIC_PURGED ? strtoull(owner, NULL, 16)
-                                                         : ACCOUNT_TOPICS;
+    return has_owner ? topic->owner.account : ACCOUNT_TOPICS;
 }
 
 /* -- Values -- */

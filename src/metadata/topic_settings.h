@@ -36,9 +36,6 @@ struct cluster_topic topic_from_defaults(const struct topic_defaults *defaults,
 /** Give @topic @count replicas, and majority quorums. */
 void topic_set_replication_factor(struct cluster_topic *topic, int32_t count);
 
-/** Make @account the owner of the new @topic, which has only its defaults so far. */
-void topic_set_owner(struct cluster_topic *topic, uint64_t account);
-
 /** Return the account that pays for @topic, its partitions and its table: that of its owner, or the
  * shared one if it has none or has been purged. */
 uint64_t topic_account(const struct cluster_topic *topic);

@@ -186,6 +186,20 @@ static enum pyr_err check_replication_factor(const struct controller_ctx *ctx,
     return PYR_OK;
 }
 
+static struct account_label describe_owner(const struct controller_ctx *ctx,
+                                           const struct cluster_topic *topic)
+{
+    const struct cluster_owner *owner = &topic->owner;
+
+    if (owner->account == ACCOUNT_NODE) {
+        return (struct account_label){"the shared account '(topics)'"};
+    }
+    if (!account_is_visible(owner->account, ctx->requester)) {
+        return (struct account_label){"another user"};
+    }
+    return account_describe(owner->account, owner->name.text);
+}
+
 /* Check that the owner of @topic may have @count more partitions on every node, whichever user asks
  * for them. Internal topics are exempt, so that a node that is full still has its coordinators. */
 static enum pyr_err check_topic_memory(const struct controller_ctx *ctx,
@@ -201,12 +215,11 @@ static enum pyr_err check_topic_memory(const struct controller_ctx *ctx,
         return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_TOO_LARGE,
-                   "its owner (account 0x%016" PRIx64 ") has memory for %" PRIu64
-                   " more partitions, not for %" PRId32
+                   "its owner (%s) has memory for %" PRIu64 " more partitions, not for %" PRId32
                    "; retry if a topic was just deleted, delete what the owner no longer needs "
                    "(see 'pyralog user state'), or raise "
                    "limits.memory, which is %" PRIu64 " MiB on the smallest node",
-                   account, fitting, count, ctx->budget_bytes / MIB);
+                   describe_owner(ctx, topic).text, fitting, count, ctx->budget_bytes / MIB);
 }
 
 /* Return how many more topics or partitions the owner of @topic may have. It has @owned, and the
@@ -334,9 +347,7 @@ static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
         topic.partition_count = creation->partition_count;
     }
     memcpy(topic.name, creation->name, strlen(creation->name) + 1);
-    if (creation->owner != ACCOUNT_NODE) {
-        topic_set_owner(&topic, creation->owner); /* TOP-4 */
-    }
+    topic.owner = creation->owner; /* TOP-4 */
     TRY(check_new_topic(ctx, &topic, reterr));
     TRY(configure(ctx, &topic, edit, reterr));
     /* An attached topic keeps its id, which is part of its keys in the object store. */

@@ -67,6 +67,7 @@ struct controller_ctx {
      * configuration overrides is deleted. */
     struct topic_defaults defaults;
     const struct cluster_config *node_config; /* The node's own settings. May be NULL. */
+    struct account_viewer requester;          /* The client that gets the error messages. */
     /* Optional output: which field of a topic request (name, partition count, ...) caused the
      * request to be rejected. */
     enum request_part *ret_rejected;
@@ -85,7 +86,7 @@ struct cluster_create_request {
     const char *name;
     /* An internal topic such as `__offsets`, which users cannot alter or delete. */
     bool is_internal;
-    uint64_t owner; /* The creator's account, or ACCOUNT_NODE if it is unknown. */
+    struct cluster_owner owner;
     int32_t partition_count;
     int32_t replication_factor;
     bool unclean_election;

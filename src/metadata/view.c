@@ -141,12 +141,13 @@ uint32_t view_group_config_after(const struct metadata_view *view, struct bytes 
     return low;
 }
 
-struct bytes view_group_overrides(const struct metadata_view *view, struct bytes group)
+struct cluster_group_config view_group_config(const struct metadata_view *view, struct bytes group)
 {
     uint32_t after = view_group_config_after(view, group);
     bool is_found = after > 0 && bytes_equal(view->group_configs[after - 1]->group, group);
 
-    return is_found ? view->group_configs[after - 1]->overrides : (struct bytes){0};
+    return is_found ? *view->group_configs[after - 1]
+                    : (struct cluster_group_config){.group = group};
 }
 
 const struct cluster_node *view_node(const struct metadata_view *view, struct node_id id)
@@ -523,16 +524,18 @@ static void group_configs_add(struct draft *draft,
                               const struct cluster_group_config **rows,
                               struct cluster_group_config config)
 {
-    struct cluster_group_config *copy =
-        draft_alloc(draft, sizeof *copy + config.group.count + config.overrides.count);
+    struct cluster_group_config *copy = draft_alloc(
+        draft, sizeof *copy + config.group.count + config.overrides.count + config.author.count);
     if (!copy) {
         return;
     }
     uint8_t *memory = (uint8_t *)(copy + 1);
     *copy = config;
     copy->group.data = memcpy(memory, config.group.data, config.group.count);
-    copy->overrides.data =
-        memcpy(memory + config.group.count, config.overrides.data, config.overrides.count);
+    memory += config.group.count;
+    copy->overrides.data = memcpy(memory, config.overrides.data, config.overrides.count);
+    memory += config.overrides.count;
+    copy->author.data = memcpy(memory, config.author.data, config.author.count);
     rows[draft->next->view.group_config_count++] = copy;
 }
 
@@ -566,9 +569,9 @@ static void group_configs_update(struct draft *draft)
         if (is_replaced) {
             draft_retire(draft, old.group_configs[index++]);
         }
-        const struct bytes overrides = metadata_image_group_overrides(draft->meta, group);
-        if (overrides.count > 0) {
-            group_configs_add(draft, rows, (struct cluster_group_config){group, overrides});
+        const struct cluster_group_config config = metadata_image_group_config(draft->meta, group);
+        if (config.overrides.count > 0) {
+            group_configs_add(draft, rows, config);
         }
     }
     while (!draft->has_failed && index < old.group_config_count) {

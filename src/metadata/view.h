@@ -146,8 +146,8 @@ const struct view_partition *view_partition_by_log(const struct metadata_view *v
 /** Return the leader and the in-sync replicas of @partition. */
 struct view_leader view_leader(const struct view_partition *partition);
 
-/** Return the settings that the untrusted @group overrides, which may be empty. */
-struct bytes view_group_overrides(const struct metadata_view *view, struct bytes group);
+/** Return the settings of the untrusted @group, whose overrides may be empty. */
+struct cluster_group_config view_group_config(const struct metadata_view *view, struct bytes group);
 
 /** Return the index of the first element of `group_configs` whose group sorts after @group. */
 uint32_t view_group_config_after(const struct metadata_view *view, struct bytes group);

@@ -74,15 +74,8 @@ static void print_uses(FILE *out, const uint64_t uses[MEMORY_USE_COUNT])
 
 static void print_account(FILE *out, const struct budget_account *account)
 {
-    char data[4 * ACCOUNT_NAME_BYTES_MAX];
-    struct strbuf name = strbuf_of(data, sizeof data);
-
-    if (account->name[0] == '\0') {
-        strbuf_format(&name, "0x%016" PRIx64, account->id);
-    } else {
-        strbuf_put_printable(&name, bytes_of_text(account->name));
-    }
-    (void)fprintf(out, "%10.2f MiB  held by '%s'\n", as_mib(account->bytes), data);
+    (void)fprintf(out, "%10.2f MiB  held by %s\n", as_mib(account->bytes),
+                  account_describe(account->id, account->name).text);
     print_uses(out, account->uses);
 }
 

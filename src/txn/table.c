@@ -7,7 +7,8 @@
 #include "kv/replay.h"
 #include "record/builder.h"
 
-/* The positions of the fields in a record's value. The client follows the partitions. */
+/* The positions of the fields in a record's value. The owner's name and the client follow the
+ * partitions. */
 enum {
     AT_STATE = 1,
     AT_FLAGS = 2,
@@ -26,7 +27,8 @@ enum {
     AT_OWNER = 80,
     AT_PARTITION_COUNT = 88,
     AT_DROPPED_NUMBER = 92,
-    AT_PARTITIONS = 100,
+    AT_OWNER_NAME_BYTES = 100,
+    AT_PARTITIONS = 101,
 };
 
 enum {
@@ -76,9 +78,11 @@ static bool find_record(const struct kv_map *map,
 
 static size_t value_bytes(const struct txn *txn)
 {
-    return txn->producer < 0
-               ? 0
-               : AT_PARTITIONS + ((size_t)txn->partition_count * LOG_ID_BYTES) + txn->client.count;
+    if (txn->producer < 0) {
+        return 0;
+    }
+    return AT_PARTITIONS + ((size_t)txn->partition_count * LOG_ID_BYTES) + txn->owner_name.count +
+           txn->client.count;
 }
 
 static void encode_value(const struct txn *txn, uint8_t *data)
@@ -106,8 +110,13 @@ static void encode_value(const struct txn *txn, uint8_t *data)
     if (partition_bytes > 0) {
         memcpy(data + AT_PARTITIONS, txn->partitions, partition_bytes);
     }
+    uint8_t *names = data + AT_PARTITIONS + partition_bytes;
+    data[AT_OWNER_NAME_BYTES] = (uint8_t)txn->owner_name.count;
+    if (txn->owner_name.count > 0) {
+        memcpy(names, txn->owner_name.data, txn->owner_name.count);
+    }
     if (txn->client.count > 0) {
-        memcpy(data + AT_PARTITIONS + partition_bytes, txn->client.data, txn->client.count);
+        memcpy(names + txn->owner_name.count, txn->client.data, txn->client.count);
     }
 }
 
@@ -119,6 +128,7 @@ static struct txn decode_value(struct bytes id, struct bytes value)
         return (struct txn){.id = id, .producer = -1, .last_epoch = -1, .next_producer = -1};
     }
     uint32_t count = get_le32(data + AT_PARTITION_COUNT);
+    const struct bytes names = bytes_after(value, AT_PARTITIONS + ((size_t)count * LOG_ID_BYTES));
     return (struct txn){.id = id,
                         .state = data[AT_STATE],
                         .is_forced = (get_le16(data + AT_FLAGS) & FLAG_FORCED) != 0,
@@ -138,8 +148,8 @@ static struct txn decode_value(struct bytes id, struct bytes value)
                         .owner = get_le64(data + AT_OWNER),
                         .partition_count = count,
                         .partitions = (const void *)(data + AT_PARTITIONS),
-                        .client =
-                            bytes_after(value, AT_PARTITIONS + ((size_t)count * LOG_ID_BYTES))};
+                        .owner_name = {names.data, data[AT_OWNER_NAME_BYTES]},
+                        .client = bytes_after(names, data[AT_OWNER_NAME_BYTES])};
 }
 
 static struct txn decode_record(struct bytes key, struct bytes value)
@@ -160,12 +170,13 @@ static enum pyr_err check_record(struct bytes key, struct bytes value, struct py
                        "upgrade this node",
                        data[0], VERSION);
     }
-    bool is_valid =
-        value.count == 0 ||
-        (value.count >= AT_PARTITIONS && data[AT_STATE] < TXN_STATE_COUNT &&
-         get_le64(data + AT_PRODUCER) <= INT64_MAX &&
-         (get_le64(data + AT_START) | get_le64(data + AT_UPDATED)) <= INT64_MAX / 2 &&
-         get_le32(data + AT_PARTITION_COUNT) <= (value.count - AT_PARTITIONS) / LOG_ID_BYTES);
+    bool is_valid = value.count == 0 ||
+                    (value.count >= AT_PARTITIONS && data[AT_STATE] < TXN_STATE_COUNT &&
+                     get_le64(data + AT_PRODUCER) <= INT64_MAX &&
+                     (get_le64(data + AT_START) | get_le64(data + AT_UPDATED)) <= INT64_MAX / 2 &&
+                     ((uint64_t)get_le32(data + AT_PARTITION_COUNT) * LOG_ID_BYTES) +
+                             data[AT_OWNER_NAME_BYTES] <=
+                         value.count - AT_PARTITIONS);
     bool is_key_valid = key.count > 1 && key.count <= TXN_KEY_BYTES_MAX &&
                         (key.data[0] == TXN_KEY_ID || key.data[0] == TXN_KEY_REMAINDER);
     if (!is_valid || !is_key_valid) {
@@ -225,11 +236,11 @@ struct txn_charge txn_charge_of(const struct txn *txn)
     }
     size_t extra_partitions =
         MAX((size_t)txn->partition_count, (size_t)PARTITIONS_MIN) - PARTITIONS_MIN;
-    return (struct txn_charge){.id_bytes = (ENTRIES * (KV_MAP_ENTRY_BYTES + txn->id.count)) +
-                                           AT_PARTITIONS +
-                                           MAX(txn->client.count, (size_t)CLIENT_BYTES_MIN) +
-                                           ((size_t)PARTITIONS_MIN * PARTITION_BYTES),
-                               .open_bytes = extra_partitions * PARTITION_BYTES};
+    return (struct txn_charge){
+        .id_bytes = (ENTRIES * (KV_MAP_ENTRY_BYTES + txn->id.count)) + AT_PARTITIONS +
+                    MAX(txn->owner_name.count + txn->client.count, (size_t)CLIENT_BYTES_MIN) +
+                    ((size_t)PARTITIONS_MIN * PARTITION_BYTES),
+        .open_bytes = extra_partitions * PARTITION_BYTES};
 }
 
 /* Charge the owner of @txn for it if @sign is 1, or release that charge if @sign is -1. */
@@ -253,6 +264,9 @@ static void charge_change(struct txn_table *table,
         freed.open_bytes != added.open_bytes) {
         charge_owner(table->rows.io, after, 1);
         charge_owner(table->rows.io, before, -1);
+    }
+    if (before->owner != after->owner) {
+        budget_name_account(table->rows.io, after->owner, after->owner_name);
     }
 }
 

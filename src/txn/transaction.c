@@ -157,6 +157,7 @@ static enum txn_result init_producer(struct txn_decision *decision,
         return TXN_NEEDS_PRODUCER;
     }
     txn->owner = request->owner;
+    txn->owner_name = request->owner_name;
     txn->client = args->client;
     txn->timeout_ms = args->txn_timeout_ms;
     txn->connection = request->connection;

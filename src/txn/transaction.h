@@ -37,8 +37,9 @@ struct txn {
     struct bytes id;
     bool is_remainder; /* Remainders have their own namespace of ids. */
     struct bytes client;
-    uint64_t owner;   /* The account (io/budget.h) of the latest producer. */
-    uint8_t state;    /* An enum txn_state. */
+    uint64_t owner;          /* The account (io/budget.h) of the latest producer. */
+    struct bytes owner_name; /* Shorter than ACCOUNT_NAME_BYTES_MAX. */
+    uint8_t state;           /* An enum txn_state. */
     bool is_forced;   /* The latest transaction was aborted without a request from its producer. */
     int64_t producer; /* -1 if the id does not exist. */
     int16_t epoch;
@@ -77,6 +78,7 @@ struct txn_request {
     enum txn_action action;
     struct wire_txn args; /* Untrusted. */
     uint64_t owner;
+    struct bytes owner_name;
     struct txn_connection connection; /* Zero unless the producer itself has sent the request. */
     int64_t now_ms;
     int64_t wall_ms;

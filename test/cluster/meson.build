@@ -40,6 +40,7 @@ modules = {
   'network': ['SmallNode.test_requests_behind_unread_responses'],
   'object_store': [],
   'offsets': [],
+  'owners': [],
   'profiler': [],
   'protocol': [],
   'requests': [],

@@ -304,7 +304,7 @@ class Memory(unittest.TestCase):
     def test_weak_user(self):
         """memory: a user that repeats every request with new names, and never reads, takes nothing from the others"""
         self.start(128 * MIB, is_secure=True)
-        findings = self.run_workload(Findings(self.cluster, "The largest holder is 'weak'"))
+        findings = self.run_workload(Findings(self.cluster, "The largest holder is user 'weak'"))
         self.run_weak_user("attack_with_acls")
         self.finish(findings)
         findings.step()

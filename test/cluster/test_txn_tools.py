@@ -136,7 +136,7 @@ class Transactions(unittest.TestCase):
         self.write(other, "purged", [0])
         self.assertIn("has an ongoing transaction", self.cluster.type("txn", "delete", "other").stderr)
         command(self.cluster, "txn delete stuck")
-        self.assertRegex(command(self.cluster, "user purge 127.0.0.1"), r"STATE\ntransactional id +other +deleted\ngroup +audit +deleted\n(topic .* kept\n)+$")
+        self.assertRegex(command(self.cluster, "user purge --address 127.0.0.1"), r"STATE\ntransactional id +other +deleted\ngroup +audit +deleted\n(topic .* kept\n)+$")
         self.assertEqual(command(self.cluster, "txn list --all"), "no transactional ids\n")
 
     def test_open_during_maintenance(self):

@@ -148,10 +148,9 @@ class Users(unittest.TestCase):
             self.ok(f"group reset {group} left --to=start {login}")
             self.assertRegex(self.ok(f"group config {group} --set=share.delivery.count.limit=3 {eve}"), r"3 +eve\n")
         self.assertRegex(self.ok("group list"), r"left-1 .* eve\nleft-2 .* admin\n")
-        self.assertRegex(self.ok(f"group list {eve}"), r"left-1 .* eve\nleft-2 .* 0x[0-9a-f]{8}\n")
+        self.assertRegex(self.ok(f"group list {eve}"), r"left-1 .* eve\nleft-2 .* classic[ -]*\n")
         self.assertIn("topics (1), groups (1), group settings (2) and transactional ids (0)", self.execute("user delete eve").stderr)
-        number = re.search(r"left-1 .* (0x\w+)\n", self.ok("group list"))[1]
-        self.assertEqual(self.ok(f"user state {number}"), self.ok("user state eve"))
+        self.assertRegex(self.ok("group list"), r"left-1 .* eve\n")
         self.assertEqual([tuple(item.values()) for item in json.loads(self.ok("user purge eve --json"))["items"]],
                          [("group", "left-1", "deleted"), ("group settings", "left-1", "deleted"),
                           ("group settings", "left-2", "kept: the group exists"), ("topic", "left-behind", "kept")])

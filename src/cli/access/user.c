@@ -3,6 +3,7 @@
  * `pyralog user create`, `passwd`, `delete`, `list`, `quota`, `token`, `state` and `purge`, built
  * on admin/users.h and admin/user_state.h.
  */
+#include <stdlib.h>
 #include <string.h>
 
 #include "admin/format.h"
@@ -11,10 +12,13 @@
 #include "base/json.h"
 #include "cli/commands.h"
 #include "cli/common/terminal.h"
+#include "io/account.h"
 
 struct user_options {
     const char *new_password_file;
     const char *client_id;
+    bool is_address;
+    bool is_account;
     int64_t quotas[QUOTA_TYPE_COUNT]; /* -1 if the option was not given. */
 };
 
@@ -159,19 +163,68 @@ static enum pyr_err quota_run(struct cli_session *session, struct pyr_error *ret
     return PYR_OK;
 }
 
+/* Only an option selects another kind of account, because a user can have any name. */
+static enum pyr_err parse_account(const struct user_options *options,
+                                  const char *text,
+                                  uint64_t *ret_account,
+                                  struct pyr_error *reterr)
+{
+    enum { DIGITS = 16 };
+
+    if (options->is_address && options->is_account) {
+        return err_set(reterr, PYR_ERR_INVALID, "give either --address or --account, not both");
+    }
+    if (!options->is_account) {
+        const struct bytes name = bytes_of_text(text);
+        *ret_account = options->is_address ? account_of_host(name) : account_of_user(name);
+        return PYR_OK;
+    }
+    if (strlen(text) != 2 + DIGITS || strncmp(text, "0x", 2) != 0 ||
+        strspn(text + 2, "0123456789abcdefABCDEF") != DIGITS) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "'%s' is not an account number; expected 0x and %d hexadecimal digits", text,
+                       DIGITS);
+    }
+    *ret_account = strtoull(text, NULL, 16);
+    return PYR_OK;
+}
+
+static void print_empty_state(const struct cli_session *session,
+                              uint64_t account,
+                              const struct user_state *state)
+{
+    const struct user_options *options = session->options;
+    const char *name = options->is_account ? "" : session->args.operands[0];
+    bool resembles_address = name[0] == '[' || strspn(name, "0123456789.") == strlen(name);
+
+    (void)printf("%s owns no topics, groups, group settings or transactional ids\n",
+                 account_describe(account, name).text);
+    (void)fflush(stdout);
+    if (resembles_address && !options->is_address && !options->is_account) {
+        (void)fputs("note: for the clients at that address that do not log in, add --address\n",
+                    stderr);
+    }
+    if (state->has_hidden_owners) {
+        (void)fputs(
+            "note: seeing what other users own needs the permission to describe the cluster\n",
+            stderr);
+    }
+}
+
 static enum pyr_err run_user_state(struct cli_session *session, struct pyr_error *reterr)
 {
-    const char *user = session->args.operands[0];
     bool is_purge = session->command == &user_purge_command;
     struct user_state state = {0};
+    uint64_t account = ACCOUNT_NODE;
 
+    TRY(parse_account(session->options, session->args.operands[0], &account, reterr));
     TRY(cli_connect(session, reterr));
-    enum pyr_err err = user_state_read(session->api, user, &state, reterr);
+    enum pyr_err err = user_state_read(session->api, account, &state, reterr);
     if (err == PYR_OK && is_purge) {
         err = user_state_purge(session->api, &state, reterr);
     }
     if (err == PYR_OK && !state.first && !session->is_json) {
-        (void)printf("'%s' owns no topics, groups, group settings or transactional ids\n", user);
+        print_empty_state(session, account, &state);
     } else if (err == PYR_OK) {
         user_state_print(stdout, cli_json(session), &state);
     }
@@ -196,8 +249,9 @@ static void note_remaining_state(struct cli_session *session, const char *user)
 {
     struct user_state state = {0};
     struct pyr_error error;
+    uint64_t account = account_of_user(bytes_of_text(user));
 
-    if (user_state_read(session->api, user, &state, &error) == PYR_OK && state.first) {
+    if (user_state_read(session->api, account, &state, &error) == PYR_OK && state.first) {
         (void)fflush(stdout);
         (void)fprintf(stderr,
                       "note: the user still owns topics (%zu), groups (%zu), group settings (%zu) "
@@ -308,6 +362,14 @@ static enum pyr_err run_user_list(struct cli_session *session, struct pyr_error 
 
 static const struct args_option user_table[] = {CONNECT_ROWS("print JSON")};
 
+static const struct args_option owner_table[] = {
+    {"address", NULL, NULL, "USER is the IP address of clients that do not log in", ARGS_FLAG,
+     FIELD(is_address)},
+    {"account", NULL, NULL, "USER is an account number, such as 0x9c2f07a1d3b84e65", ARGS_FLAG,
+     FIELD(is_account)},
+    CONNECT_ROWS("print JSON"),
+};
+
 static const struct args_option password_table[] = {
     {"new-password-file", "FILE", NULL,
      "read the new password from this file, instead of prompting", ARGS_TEXT,
@@ -407,27 +469,25 @@ const struct args_command user_token_command = {
 const struct args_command user_state_command = {
     .words = "pyralog user state",
     .summary = "list the topics, groups and transactional ids of a user",
-    .usage = LINES("pyralog user state USER"),
+    .usage = LINES("pyralog user state [--address | --account] USER"),
     .about =
         LINES("Lists the topics, groups, group settings and transactional ids that count toward",
-              "the memory of USER, who may have been deleted. Without logins, USER is a",
-              "client's IP address. It can also be an owner such as 0x1c291ca3 from another",
-              "listing."),
-    .examples = LINES("pyralog user state alice", "pyralog user state 10.0.0.7"),
-    USER_COMMAND(user_table, "USER", run_user_state),
+              "the memory of USER, who may have been deleted."),
+    .examples = LINES("pyralog user state alice", "pyralog user state --address 10.0.0.7"),
+    USER_COMMAND(owner_table, "USER", run_user_state),
 };
 
 const struct args_command user_purge_command = {
     .words = "pyralog user purge",
     .summary = "delete the groups and transactional ids that a user owns",
-    .usage = LINES("pyralog user purge USER"),
+    .usage = LINES("pyralog user purge [--address | --account] USER"),
     .about =
         LINES("Deletes what pyralog user state lists, including the groups' offsets, and aborts",
               "the user's open transactions. This cannot be undone. Groups that have members",
               "are kept, and so are the settings of groups that remain. Topics are never",
               "deleted; use pyralog topic delete for them."),
     .examples = LINES("pyralog user purge alice"),
-    USER_COMMAND(user_table, "USER", run_user_state),
+    USER_COMMAND(owner_table, "USER", run_user_state),
 };
 
 #undef FIELD

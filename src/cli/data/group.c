@@ -160,7 +160,7 @@ static enum pyr_err config_run(struct cli_session *session, struct pyr_error *re
     const struct listing listing = listing_begin(stdout, cli_json(session), "settings", columns);
     for (uint32_t index = 0; index < list->row_count; index++) {
         LISTING_ROW(&listing, {.bytes = list->rows[index].name}, {.bytes = list->rows[index].value},
-                    {.bytes = client_owner_at(list->owners, list->owner_count, index)});
+                    {.bytes = list->rows[index].owner});
         if (bytes_equal(list->rows[index].name, bytes_of_text(GROUP_CONFIG_DEAD_LETTER_TOPIC))) {
             dead_letter_topic = topic_config_text(list->rows[index].value);
         }

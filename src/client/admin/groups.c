@@ -45,27 +45,53 @@ static enum pyr_err pages_fetch(struct client *client,
     }
 }
 
-static int entries_compare(const void *left, const void *right)
+/* The groups of the whole cluster. */
+struct group_listing {
+    struct group_page *pages;
+    struct wire_group_row *rows; /* Sorted by name. Their texts point into the pages. */
+    size_t count;
+};
+
+static int compare_group_rows(const void *left, const void *right)
 {
-    const struct pyr_group_entry *one = left;
-    const struct pyr_group_entry *other = right;
-    return strcmp(one->name, other->name);
+    const struct bytes one = ((const struct wire_group_row *)left)->group;
+    const struct bytes other = ((const struct wire_group_row *)right)->group;
+    int order = memcmp(one.data, other.data, MIN(one.count, other.count));
+
+    return order != 0 ? order : (one.count > other.count) - (one.count < other.count);
 }
 
-/* Copy @pages into one sorted result. */
-static enum pyr_err copy_groups(const struct group_page *pages,
+/* Collect and sort the rows of the pages of @listing. */
+static enum pyr_err sort_groups(struct group_listing *listing, struct pyr_error *reterr)
+{
+    size_t count = 0;
+
+    for (const struct group_page *page = listing->pages; page; page = page->next) {
+        count += page->call.response.as.group_list_response.group_count;
+    }
+    listing->rows = calloc(count + 1, sizeof *listing->rows);
+    if (!listing->rows) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group list");
+    }
+    for (const struct group_page *page = listing->pages; page; page = page->next) {
+        const struct wire_group_list_response *list = &page->call.response.as.group_list_response;
+        for (uint32_t index = 0; index < list->group_count; index++) {
+            listing->rows[listing->count++] = list->groups[index];
+        }
+    }
+    qsort(listing->rows, count, sizeof *listing->rows, compare_group_rows);
+    return PYR_OK;
+}
+
+/* Copy @listing into one allocation. */
+static enum pyr_err copy_groups(const struct group_listing *listing,
                                 struct pyr_groups **ret_groups,
                                 struct pyr_error *reterr)
 {
     size_t bytes = sizeof(struct pyr_groups);
-    size_t count = 0;
-    for (const struct group_page *page = pages; page; page = page->next) {
-        const struct wire_group_list_response *response =
-            &page->call.response.as.group_list_response;
-        for (uint32_t index = 0; index < response->group_count; index++, count++) {
-            bytes += sizeof(struct pyr_group_entry) + response->groups[index].group.count + 1 +
-                     client_owner_at(response->owners, response->owner_count, index).count + 1;
-        }
+    for (size_t index = 0; index < listing->count; index++) {
+        const struct wire_group_row *row = &listing->rows[index];
+        bytes += sizeof(struct pyr_group_entry) + row->group.count + 1 + row->owner.count + 1;
     }
     uint8_t *memory = malloc(bytes);
     if (!memory) {
@@ -73,24 +99,17 @@ static enum pyr_err copy_groups(const struct group_page *pages,
     }
     struct result_arena arena = {memory, memory + bytes};
     struct pyr_groups *groups = result_arena_alloc(&arena, 1, sizeof *groups);
-    struct pyr_group_entry *entries = result_arena_alloc(&arena, count, sizeof *entries);
-    *groups = (struct pyr_groups){.groups = entries, .group_count = count};
-    for (const struct group_page *page = pages; page; page = page->next) {
-        const struct wire_group_list_response *response =
-            &page->call.response.as.group_list_response;
-        for (uint32_t index = 0; index < response->group_count; index++) {
-            const struct wire_group_row *row = &response->groups[index];
-            const struct bytes owner =
-                client_owner_at(response->owners, response->owner_count, index);
-            *entries++ = (struct pyr_group_entry){.name = result_arena_string(&arena, row->group),
+    struct pyr_group_entry *entries = result_arena_alloc(&arena, listing->count, sizeof *entries);
+    *groups = (struct pyr_groups){.groups = entries, .group_count = listing->count};
+    for (size_t index = 0; index < listing->count; index++) {
+        const struct wire_group_row *row = &listing->rows[index];
+        entries[index] = (struct pyr_group_entry){.name = result_arena_string(&arena, row->group),
                                                   .state = (enum pyr_group_state)row->state,
                                                   .member_count = row->members,
                                                   .type = (enum pyr_group_type)row->kind,
-                                                  .owner = result_arena_string(&arena, owner)};
-        }
+                                                  .owner = result_arena_string(&arena, row->owner)};
     }
     ASSERT(arena.at == arena.end);
-    qsort(entries - count, count, sizeof *entries, entries_compare);
     *ret_groups = groups;
     return PYR_OK;
 }
@@ -104,31 +123,62 @@ static enum pyr_err groups_topic_open(struct pyr_client *client,
     return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
 }
 
+/* Fill the zeroed @listing. The caller must release it, even on failure. */
+static enum pyr_err group_listing_fetch(struct pyr_client *client,
+                                        struct group_listing *listing,
+                                        struct pyr_error *reterr)
+{
+    struct client *core = client->client;
+    struct client_topic *topic = NULL;
+    enum pyr_err err = PYR_OK;
+
+    TRY(groups_topic_open(client, &topic, reterr));
+    uint32_t count = topic ? client_topic_partitions(core, topic) : 0;
+    for (uint32_t number = 0; err == PYR_OK && number < count; number++) {
+        err =
+            pages_fetch(core, client_topic_partition(core, topic, number), &listing->pages, reterr);
+    }
+    client_topic_close(core, topic);
+    return err == PYR_OK ? sort_groups(listing, reterr) : err;
+}
+
+static void group_listing_release(struct client *client, struct group_listing *listing)
+{
+    while (listing->pages) {
+        struct group_page *page = listing->pages;
+        listing->pages = page->next;
+        client_call_release(client, &page->call);
+        free(page);
+    }
+    free(listing->rows);
+}
+
+enum pyr_err client_groups_visit(struct pyr_client *client,
+                                 group_row_fn *visit,
+                                 void *ctx,
+                                 struct pyr_error *reterr)
+{
+    struct group_listing listing = {0};
+    enum pyr_err err = group_listing_fetch(client, &listing, reterr);
+
+    for (size_t index = 0; err == PYR_OK && index < listing.count; index++) {
+        err = visit(ctx, &listing.rows[index], reterr);
+    }
+    group_listing_release(client->client, &listing);
+    return err;
+}
+
 enum pyr_err pyr_groups_read(struct pyr_client *client,
                              struct pyr_groups **ret_groups,
                              struct pyr_error *reterr)
 {
-    struct client *core = client->client;
-    struct client_topic *topic = NULL;
-    struct group_page *pages = NULL;
-    enum pyr_err err = PYR_OK;
+    struct group_listing listing = {0};
+    enum pyr_err err = group_listing_fetch(client, &listing, reterr);
 
-    TRY(groups_topic_open(client, &topic, reterr));
-    for (uint32_t number = 0; topic && number < client_topic_partitions(core, topic); number++) {
-        err = pages_fetch(core, client_topic_partition(core, topic, number), &pages, reterr);
-        if (err != PYR_OK) {
-            goto done;
-        }
+    if (err == PYR_OK) {
+        err = copy_groups(&listing, ret_groups, reterr);
     }
-    err = copy_groups(pages, ret_groups, reterr);
-done:
-    while (pages) {
-        struct group_page *page = pages;
-        pages = page->next;
-        client_call_release(core, &page->call);
-        free(page);
-    }
-    client_topic_close(core, topic);
+    group_listing_release(client->client, &listing);
     return err;
 }
 

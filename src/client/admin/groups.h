@@ -28,13 +28,17 @@ MUST_CHECK enum pyr_err client_group_reset(struct client *client,
                                            const struct client_group_offsets *targets,
                                            struct pyr_error *reterr);
 
-/** Return element @index of the @count @owners in a response. Version 0.2.0 sends none. */
-static inline struct bytes client_owner_at(const struct wire_owner *owners,
-                                           uint32_t count,
-                                           uint32_t index)
-{
-    return index < count ? owners[index].name : bytes_of_text("");
-}
+/* Receives one group, which is valid only during the call. */
+typedef enum pyr_err group_row_fn(void *ctx,
+                                  const struct wire_group_row *row,
+                                  struct pyr_error *reterr);
+
+/** Call @visit for each group that the user may describe, in the order of their names. Stops at the
+ * first error. */
+MUST_CHECK enum pyr_err client_groups_visit(struct pyr_client *client,
+                                            group_row_fn *visit,
+                                            void *ctx,
+                                            struct pyr_error *reterr);
 
 /* Receives the settings of some groups, which are valid only during the call. */
 typedef enum pyr_err group_configs_fn(void *ctx,

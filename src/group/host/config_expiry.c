@@ -46,7 +46,7 @@ static void forget_deleted_configs(struct config_expiry *expiry, const struct me
     for (bool has_next = kv_map_seek(&expiry->uses, (struct bytes){0}, &next); has_next;) {
         const struct bytes group = next.key;
         has_next = kv_map_next(&expiry->uses, &next);
-        if (view_group_overrides(view, group).count == 0) {
+        if (view_group_config(view, group).overrides.count == 0) {
             (void)kv_map_delete(&expiry->uses, group);
         }
     }

@@ -122,9 +122,12 @@ static bool group_write(struct groups *groups, const struct group *group, struct
     group_record_put(group, memory);
     struct offsets_batch batch;
     struct pyr_error error;
+    uint64_t owner = group_get_description(group).owner;
     const struct group_commit commit = {.group = group_name(group),
                                         .now_ms = partition_now_ms(hosted->partition),
-                                        .owner = group_get_description(group).owner};
+                                        .owner = owner,
+                                        .owner_name =
+                                            budget_account_name(hosted->broker->io, owner)};
     enum pyr_err err =
         offsets_store_members(&commit, (struct bytes){memory, bytes},
                               (struct bytes_mut){memory + bytes, space}, &batch, &error);

@@ -158,14 +158,19 @@ static bool refuse(struct groups *groups,
 
 struct group_commit groups_commit_of(const struct groups *groups, const struct group_op *op)
 {
-    uint64_t owner =
-        op->op.kind == OP_SHARE_STATE ? offsets_owner(groups->offsets, op->group) : op->op.account;
+    struct group_commit commit = {.group = op->group,
+                                  .now_ms = partition_now_ms(groups->hosted->partition),
+                                  .is_transactional = op->txn.id.count > 0,
+                                  .producer_id = op->txn.producer_id};
 
-    return (struct group_commit){.group = op->group,
-                                 .now_ms = partition_now_ms(groups->hosted->partition),
-                                 .owner = owner,
-                                 .is_transactional = op->txn.id.count > 0,
-                                 .producer_id = op->txn.producer_id};
+    if (op->op.kind == OP_SHARE_STATE) { /* A node writes this on behalf of the group. */
+        commit.owner = offsets_owner(groups->offsets, op->group);
+        commit.owner_name = budget_account_name(groups->hosted->broker->io, commit.owner);
+    } else {
+        commit.owner = op->op.account;
+        commit.owner_name = account_name_of(session_account_name(op->op.session));
+    }
+    return commit;
 }
 
 /* A group's offsets are counted in the applied log, so limit the growth that is in flight. */
@@ -491,26 +496,28 @@ bool groups_list(struct groups *groups, struct group_op *op)
     struct wire_group_list_response *page = &op->result.group_list_response;
     struct region *results = &op->op.results;
     struct bytes name = op->args.group_list.after;
-    struct owner_names names = {.op = &op->op, .broker = groups->hosted->broker};
+    struct owner_names names = owner_names_of(&op->op, groups->hosted->broker);
     uint32_t count = 0;
 
     while (count < WIRE_GROUPS_MAX && next_visible_group(groups, &op->op, &name)) {
         count++;
     }
     struct wire_group_row *rows = region_alloc(results, count, sizeof *rows);
-    struct wire_owner *owners = region_alloc(results, count, sizeof *owners);
     name = op->args.group_list.after;
-    while (rows && owners && page->group_count < count &&
-           next_visible_group(groups, &op->op, &name)) {
+    while (rows && page->group_count < count && next_visible_group(groups, &op->op, &name)) {
         struct wire_group_row *row = &rows[page->group_count++];
         const struct group_view view = summarize(groups, name);
-        *row = (struct wire_group_row){region_copy(results, name), region_copy(results, view.type),
-                                       (uint8_t)view.state, view.member_count, (uint8_t)view.kind};
-        owners[page->owner_count++].name =
+        const struct listed_owner owner =
             owner_names_find(&names, offsets_owner(groups->offsets, name));
+        *row = (struct wire_group_row){.group = region_copy(results, name),
+                                       .type = region_copy(results, view.type),
+                                       .state = (uint8_t)view.state,
+                                       .members = view.member_count,
+                                       .kind = (uint8_t)view.kind,
+                                       .account = owner.account,
+                                       .owner = owner.label};
     }
     page->groups = rows;
-    page->owners = owners;
     page->has_more = page->group_count == WIRE_GROUPS_MAX;
     op_complete(groups->hosted->broker, &op->op, STATUS_OK);
     return true;

@@ -10,30 +10,54 @@
 /* At least as many as /debug/memory lists. */
 enum { NAMED_ACCOUNTS_MAX = 16 };
 
-static void find_account_name(struct broker_shard *broker, uint64_t account)
+static void name_user(struct io *io, const uint64_t *unnamed, uint32_t count, struct bytes user)
 {
-    const struct access_table users = service_metadata(broker)->access;
-    struct bytes name = bytes_of_text(ACCESS_ADMIN);
-
-    for (uint32_t index = 0; account_of_user(name) != account; index++) {
-        if (index == users.count) {
-            return;
-        }
-        name = users.entries[index].user;
-    }
-    budget_name_account(broker->io, account, name);
-}
-
-static void name_largest_accounts(struct broker_shard *broker)
-{
-    struct budget_account accounts[NAMED_ACCOUNTS_MAX];
-    uint32_t count = budget_read_accounts(broker->io, accounts, NAMED_ACCOUNTS_MAX);
+    uint64_t account = account_of_user(user);
 
     for (uint32_t index = 0; index < count; index++) {
-        if (accounts[index].name[0] == '\0') {
-            find_account_name(broker, accounts[index].id);
+        if (unnamed[index] == account) {
+            budget_name_account(io, account, user);
         }
     }
+}
+
+/* Producers are stored without their user's name, so look for it among the users and ACLs. */
+static void name_largest_accounts(struct broker_shard *broker)
+{
+    const struct access_table table = service_metadata(broker)->access;
+    struct budget_account accounts[NAMED_ACCOUNTS_MAX];
+    uint32_t count = budget_read_accounts(broker->io, accounts, NAMED_ACCOUNTS_MAX);
+    uint64_t unnamed[NAMED_ACCOUNTS_MAX];
+    uint32_t unnamed_count = 0;
+
+    for (const struct budget_account *one = accounts; one < accounts + count; one++) {
+        if (one->name[0] == '\0' && account_kind_of(one->id) == ACCOUNT_KIND_USER) {
+            unnamed[unnamed_count++] = one->id;
+        }
+    }
+    if (unnamed_count == 0) {
+        return;
+    }
+    struct bytes user = bytes_of_text(ACCESS_ADMIN);
+    name_user(broker->io, unnamed, unnamed_count, user);
+    for (uint32_t index = 0; index < table.count; index++) {
+        if (!bytes_equal(table.entries[index].user, user)) { /* The entries are sorted by user. */
+            user = table.entries[index].user;
+            name_user(broker->io, unnamed, unnamed_count, user);
+        }
+    }
+}
+
+static const char *largest_use_name(const struct budget_account *holder)
+{
+    enum memory_use largest = 0;
+
+    for (enum memory_use use = 0; use < MEMORY_USE_COUNT; use++) {
+        if (holder->uses[use] > holder->uses[largest]) {
+            largest = use;
+        }
+    }
+    return budget_use_name(largest);
 }
 
 void memory_holders_describe(struct broker_shard *broker, struct reported_shard *shard)
@@ -46,34 +70,26 @@ void memory_holders_describe(struct broker_shard *broker, struct reported_shard 
     if (budget_read_accounts(broker->io, &holder, 1) == 0) {
         return;
     }
-    enum memory_use largest = 0;
-    for (enum memory_use use = 0; use < MEMORY_USE_COUNT; use++) {
-        largest = holder.uses[use] > holder.uses[largest] ? use : largest;
-    }
+    const struct account_label label = account_label_of(holder.id, holder.name);
     shard->holder_bytes = holder.bytes;
-    string_copy(bytes_of_text(budget_use_name(largest)), shard->holder_use,
+    string_copy(bytes_of_text(label.text), shard->holder, sizeof shard->holder);
+    string_copy(bytes_of_text(largest_use_name(&holder)), shard->holder_use,
                 sizeof shard->holder_use);
-
-    struct strbuf name = strbuf_of(shard->holder, sizeof shard->holder);
-    if (holder.name[0] == '\0') {
-        strbuf_format(&name, "0x%016" PRIx64, holder.id);
-    } else {
-        strbuf_put_printable(&name, bytes_of_text(holder.name));
-    }
 }
 
 static void warn_of_refusals(struct broker_shard *broker)
 {
-    struct reported_shard shard = {0};
+    const struct budget_totals totals = budget_read(broker->io);
+    struct budget_account holder;
     char data[PYR_ERROR_MESSAGE_MAX];
     struct strbuf text = strbuf_of(data, sizeof data);
 
-    memory_holders_describe(broker, &shard);
-    strbuf_format(&text, "It uses %" PRIu64 " of its %" PRIu64 " MiB.", shard.memory_bytes / MIB,
-                  shard.memory_bytes_max / MIB);
-    if (shard.holder_bytes > 0) {
-        strbuf_format(&text, " The largest holder is '%s' with %.1f MiB, mostly for %s.",
-                      shard.holder, (double)shard.holder_bytes / MIB, shard.holder_use);
+    strbuf_format(&text, "It uses %" PRIu64 " of its %" PRIu64 " MiB.", totals.bytes / MIB,
+                  totals.bytes_max / MIB);
+    if (budget_read_accounts(broker->io, &holder, 1) > 0) {
+        strbuf_format(&text, " The largest holder is %s with %.1f MiB, mostly for %s.",
+                      account_describe(holder.id, holder.name).text, (double)holder.bytes / MIB,
+                      largest_use_name(&holder));
     }
     health_warn(broker, "memory_short", data, broker->now_ns);
 }

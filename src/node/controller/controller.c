@@ -85,6 +85,11 @@ static struct request_id request_of(const struct wire_admin *args)
     return id;
 }
 
+static struct cluster_owner requester_of(const struct wire_admin *args)
+{
+    return (struct cluster_owner){args->account, account_name_of(args->account_name)};
+}
+
 enum pyr_err controller_change_topic(struct metadata_manager *manager,
                                      const struct controller_ctx *ctx,
                                      struct op *op,
@@ -122,7 +127,7 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
     if (op->kind == OP_TOPIC_CREATE) {
         const struct cluster_create_request creation = {.request = selector.request,
                                                         .name = name,
-                                                        .owner = args->account,
+                                                        .owner = requester_of(args),
                                                         .partition_count = args->partition_count,
                                                         .replication_factor =
                                                             args->replication_factor,
@@ -198,7 +203,7 @@ enum pyr_err controller_change_config(struct metadata_manager *manager,
     enum pyr_err err;
     if (op->kind == OP_GROUP_CONFIG_ALTER) {
         const struct group_alteration alteration = {
-            args->group, changes, args->author, args->account,
+            args->group, changes, args->author, requester_of(args),
             service_group_config(manager->broker, args->group)};
         TRY(group_name_check(args->group, reterr));
         err = group_config_alter(ctx, &request, &alteration, &manager->change, reterr);
@@ -245,6 +250,7 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
     if (topic) {
         topic->rejected = REQUEST_PART_NONE;
         ctx.ret_rejected = &topic->rejected;
+        ctx.requester = (struct account_viewer){topic->args.account, topic->args.sees_owners};
     }
     enum pyr_err err = op_handler_of(manager->broker, op)->evaluate(manager, &ctx, op, reterr);
     if (topic && topic->args.is_dry_run) {

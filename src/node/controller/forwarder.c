@@ -149,6 +149,8 @@ void forwarder_start(struct broker_shard *broker, struct op *op)
     }
     if (!op->session->is_internal) {
         topic->args.account = op->account;
+        topic->args.account_name = session_account_name(op->session);
+        topic->args.sees_owners = op_viewer(op, broker).sees_all;
     }
     if (topic->is_direct) {
         controller_enqueue(broker, op);

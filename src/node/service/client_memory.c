@@ -111,8 +111,7 @@ void connection_memory_follow(struct connection_memory *memory, const struct ses
 {
     if (session_account(session) != memory->account) {
         charge_connection(memory, -1);
-        charge_owner(memory, session_account(session),
-                     session->user ? bytes_of_text(session->user) : session_host(session));
+        charge_owner(memory, session_account(session), session_account_name(session));
     }
 }
 

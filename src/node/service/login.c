@@ -38,6 +38,9 @@ const char *const *session_mechanisms(const struct session *session)
     return &mechanisms[!access->has_tls ? SCRAM_256 : has_oauth ? OAUTHBEARER : TOKEN];
 }
 
+ASSERT_STATIC(sizeof(struct account_label) <= WIRE_OWNER_BYTES_MAX,
+              "any label fits into a listing");
+
 static bool uses(const struct login_op *login, enum mechanism mechanism)
 {
     return bytes_equal(login->args.login.mechanism, bytes_of_text(mechanisms[mechanism]));
@@ -61,41 +64,40 @@ void session_update_account(struct session *session)
                                      : account_of_host(session_host(session));
 }
 
-/* Return the name of @account that the client of @op may see, or an empty one. */
-static struct bytes find_owner(const struct op *op, struct broker_shard *broker, uint64_t account)
+struct bytes session_account_name(const struct session *session)
 {
-    const struct session *session = op->session;
-    const struct access_table table = service_metadata(broker)->access;
-
-    if (op->account == account) {
-        return session->user ? bytes_of_text(session->user) : session_host(session);
-    }
-    if (!session_may(op->session, broker, op_permission(OP_ACCESS_LIST, (struct bytes){0}))) {
-        return (struct bytes){0};
-    }
-    for (uint32_t index = 0; index < table.count; index++) {
-        if (account_of_user(table.entries[index].user) == account) {
-            return table.entries[index].user;
-        }
-    }
-    return (struct bytes){0};
+    return session->user ? bytes_of_text(session->user) : session_host(session);
 }
 
-struct bytes owner_names_find(struct owner_names *names, uint64_t account)
+struct account_viewer op_viewer(const struct op *op, struct broker_shard *broker)
 {
-    const struct session *session = names->op->session;
-    char hash[sizeof "0x0123456789abcdef"];
+    const struct acl_action list_users = op_permission(OP_ACCESS_LIST, (struct bytes){0});
 
-    if (account == ACCOUNT_NODE || session->is_kafka || session->is_internal) {
-        return (struct bytes){0};
+    return (struct account_viewer){op->account, session_may(op->session, broker, list_users)};
+}
+
+struct owner_names owner_names_of(struct op *op, struct broker_shard *broker)
+{
+    struct owner_names names = {.op = op, .io = broker->io};
+
+    if (!op->session->is_kafka && !op->session->is_internal) {
+        names.viewer = op_viewer(op, broker);
     }
-    if (account != names->account) {
-        const struct bytes name = find_owner(names->op, names->broker, account);
-        (void)snprintf(hash, sizeof hash, "0x%016" PRIx64, account);
-        names->account = account;
-        names->name = region_copy(&names->op->results, name.count > 0 ? name : bytes_of_text(hash));
+    return names;
+}
+
+struct listed_owner owner_names_find(struct owner_names *names, uint64_t account)
+{
+    if (account == ACCOUNT_NODE || !account_is_visible(account, names->viewer)) {
+        return (struct listed_owner){0};
     }
-    return names->name;
+    if (account != names->latest.account) {
+        const struct account_name name = budget_account_name(names->io, account);
+        const struct account_label label = account_label_of(account, name.text);
+        names->latest.account = account;
+        names->latest.label = region_copy(&names->op->results, bytes_of_text(label.text));
+    }
+    return names->latest;
 }
 
 /* -- The user of a session -- */

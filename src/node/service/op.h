@@ -193,18 +193,28 @@ MUST_CHECK enum status op_check_txn_id(const struct op *op,
  * apply to its client. Leave it unchanged if a node sent @op. Return false if out of memory. */
 bool op_name_author(struct op *op, struct bytes *ret_author);
 
-/* Names the owners in the results of `op`, which runs on `broker`. Zero the other fields. */
-struct owner_names {
-    struct op *op;
-    struct broker_shard *broker;
-    uint64_t account; /* The latest lookup, because most rows repeat it. */
-    struct bytes name;
+/** Return which owners the client of @op, which runs on @broker, may see. */
+struct account_viewer op_viewer(const struct op *op, struct broker_shard *broker);
+
+/* An owner in a listing. It is all zeros if there is none, or if the client may not see it. */
+struct listed_owner {
+    uint64_t account;
+    struct bytes label; /* See account_label_of(). It is stored with the operation's results. */
 };
 
-/** Return the name of @account (io/budget.h), stored with the results. Logs hold only its hash, so
- * this is "0x" and that hash, unless the account is the caller's or, if the caller may list users,
- * that of a user. It is empty for ACCOUNT_NODE, and for Kafka's clients, which cannot show it. */
-struct bytes owner_names_find(struct owner_names *names, uint64_t account);
+/* Names the owners in the results of one operation. */
+struct owner_names {
+    struct op *op;
+    struct io *io;
+    struct account_viewer viewer;
+    struct listed_owner latest; /* The latest lookup, because most rows repeat it. */
+};
+
+/** Begin to name the owners in the results of @op, which runs on @broker. */
+struct owner_names owner_names_of(struct op *op, struct broker_shard *broker);
+
+/** Return @account as the client may see it. Kafka's clients cannot show owners, and get none. */
+struct listed_owner owner_names_find(struct owner_names *names, uint64_t account);
 
 /** Return whether the ACLs allow @action now to @author, which op_name_author has made earlier. The
  * node uses this for work that it does on a user's behalf. An empty @author is unknown and may do

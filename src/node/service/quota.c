@@ -168,8 +168,7 @@ static void report_pause(const struct session *session, enum quota_type type)
     char data[PYR_ERROR_MESSAGE_MAX];
     struct strbuf text = strbuf_of(data, sizeof data);
     strbuf_put(&text, session->user ? "The latest is user '" : "The latest has the address '");
-    strbuf_put_printable(&text,
-                         session->user ? bytes_of_text(session->user) : session_host(session));
+    strbuf_put_printable(&text, session_account_name(session));
     if (session->client_id) {
         strbuf_put(&text, "', with client id '");
         strbuf_put_printable(&text, bytes_of_text(session->client_id));

@@ -177,6 +177,9 @@ void session_init(struct session *session, struct broker_shard *broker, const ch
  * a login, of its host. */
 uint64_t session_account(const struct session *session);
 
+/** Return the user or the host whose account that is. The result points into @session. */
+struct bytes session_account_name(const struct session *session);
+
 /** Free the memory of @session, which has no pending operation. */
 void session_deinit(struct session *session);
 

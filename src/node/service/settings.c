@@ -45,7 +45,7 @@ struct topic_config_value service_setting_text(struct broker_shard *broker,
 struct group_config service_group_config(struct broker_shard *broker, struct bytes group)
 {
     const struct metadata_view *view = service_metadata(broker);
-    return group_config_resolve(view_group_overrides(view, group), &view->config,
+    return group_config_resolve(view_group_config(view, group).overrides, &view->config,
                                 &broker->node->config);
 }
 

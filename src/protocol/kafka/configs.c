@@ -253,7 +253,7 @@ static void describe_group(const struct description *description)
     KAFKA_RESERVE(call, description->result, configs, GROUP_CONFIG_COUNT);
     for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {
         const struct group_setting setting =
-            group_config_describe(&config, view_group_overrides(view, name), key);
+            group_config_describe(&config, view_group_config(view, name).overrides, key);
         struct kafka_describe_configs_config *row =
             add_config(description, setting.name, bytes_of_text(setting.value.text), setting.type);
         if (row) {

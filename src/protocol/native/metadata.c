@@ -49,8 +49,7 @@ static void topic_fill(struct region *rows, const struct view_topic *topic, stru
     *row = (struct wire_topic){.name = topic->name,
                                .version = topic->topic.version,
                                .partitions = partitions,
-                               .partition_count = count,
-                               .account = topic_account(&topic->topic)};
+                               .partition_count = count};
     memcpy(row->topic.value, topic->topic.id.value, TOPIC_ID_BYTES);
     settings_out(rows, &topic->topic, row);
     for (uint32_t number = 0; partitions && number < count; number++) {
@@ -100,6 +99,7 @@ static void response_fill(struct region *rows,
 {
     const struct metadata_view *view = service_metadata(broker);
     const struct wire_metadata *args = &request->args;
+    const struct account_viewer viewer = op_viewer(&request->op.op, broker);
     uint32_t count = args->topic_count > 0 ? args->topic_count : view->topic_count;
     struct wire_node *nodes = region_alloc(rows, view->node_count, sizeof *nodes);
     struct wire_topic *topics = region_alloc(rows, count, sizeof *topics);
@@ -128,7 +128,9 @@ static void response_fill(struct region *rows,
             topic = view->topics[index];
         }
         if (topic) {
+            uint64_t account = topic_account(&topic->topic);
             topic_fill(rows, topic, row);
+            row->account = account_is_visible(account, viewer) ? account : ACCOUNT_NODE;
         }
         if (topic || args->topic_count > 0) {
             response->topic_count++;

@@ -188,8 +188,7 @@ static const char *permission_fault(const struct hosted_share *share, struct byt
 {
     struct broker_shard *broker = share->hosted->broker;
     const struct metadata_view *view = service_metadata(broker);
-    const struct bytes author =
-        group_config_dead_letter_author(view_group_overrides(view, bytes_of_text(share->group)));
+    const struct bytes author = view_group_config(view, bytes_of_text(share->group)).author;
     const struct bytes target = bytes_of_text(share->config.dead_letter_topic);
 
     if (view->config_version != share->config_version) { /* The author may be another one. */

@@ -141,11 +141,11 @@ static enum pyr_err admit_engine(const struct table_host *table, struct pyr_erro
     bool fits = is_empty ? budget_admits(memory->io, memory->account, MEMORY_TABLES, ENGINE_BYTES)
                          : memory->apply_bytes_max >= ENGINE_BYTES;
 
+    /* Every reader of the table gets this message, so it must not name the user. */
     return fits ? PYR_OK
                 : err_set(reterr, PYR_ERR_NO_MEMORY,
-                          "the owner of table '%s' (account 0x%016" PRIx64
-                          ") has no memory left for it",
-                          table->hosted->name, memory->account);
+                          "the user who created table '%s' has no memory left for it",
+                          table->hosted->name);
 }
 
 /* Replace the engine with an empty one that starts at @start. Sets table->failure. */

@@ -325,6 +325,7 @@ static enum status run_op(struct txn_host *txns, struct message_op *op)
 
     const struct session *session = op->op.session;
     struct txn_request request = {.action = action_of(op), .args = op->args.txn};
+    struct account_name owner_name;
     char data[WIRE_NAME_BYTES_MAX];
     struct strbuf client = strbuf_of(data, sizeof data);
 
@@ -338,6 +339,8 @@ static enum status run_op(struct txn_host *txns, struct message_op *op)
         strbuf_put_bytes(&client, session_host(session));
         request.args.client = bytes_of_text(data);
         request.owner = session_account(session);
+        owner_name = account_name_of(session_account_name(session));
+        request.owner_name = bytes_of_text(owner_name.text);
     }
     return run_request(txns, &request, &op->result.txn_response);
 }
@@ -396,6 +399,7 @@ static struct wire_txn_row make_row(const struct txn_host *txns,
                                     struct owner_names *owners)
 {
     struct op *op = owners->op;
+    const struct listed_owner owner = owner_names_find(owners, txn->owner);
     int64_t now_ms = txn_table_now_ms(&txns->table, txns->host.hosted->broker->now_ns);
 
     return (struct wire_txn_row){.id = region_copy(&op->results, txn->id),
@@ -408,7 +412,8 @@ static struct wire_txn_row make_row(const struct txn_host *txns,
                                  .start_ms = txn->state == TXN_EMPTY ? -1 : txn->start_wall_ms,
                                  .age_ms = txn->state == TXN_EMPTY ? 0 : now_ms - txn->start_ms,
                                  .partition_total = txn->partition_count,
-                                 .owner = owner_names_find(owners, txn->owner)};
+                                 .account = owner.account,
+                                 .owner = owner.label};
 }
 
 /* Return a row with the partitions that lack their marker, and that the client may see. */
@@ -417,8 +422,8 @@ static struct wire_txn_row make_full_row(const struct txn_host *txns,
                                          struct op *op)
 {
     struct broker_shard *broker = txns->host.hosted->broker;
-    struct wire_txn_row row =
-        make_row(txns, txn, &(struct owner_names){.op = op, .broker = broker});
+    struct owner_names owners = owner_names_of(op, broker);
+    struct wire_txn_row row = make_row(txns, txn, &owners);
     struct wire_txn_partition *all = region_alloc(&op->results, txn->partition_count, sizeof *all);
     uint32_t count = all ? txn_unmarked_partitions(txns, txn, all) : 0;
 
@@ -458,7 +463,7 @@ static enum status list_ids(const struct txn_host *txns, struct message_op *op)
         args->has_producer ? 1 : MIN(txns->table.rows.count, (uint64_t)WIRE_TXN_ROWS_MAX);
     struct wire_txn_row *rows = region_alloc(&op->op.results, limit, sizeof *rows);
     const struct txn *txn = &cursor.txn;
-    struct owner_names owners = {.op = &op->op, .broker = txns->host.hosted->broker};
+    struct owner_names owners = owner_names_of(&op->op, txns->host.hosted->broker);
     uint8_t resume[sizeof txn->producer];
 
     if (args->has_producer) {

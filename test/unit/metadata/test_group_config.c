@@ -28,7 +28,7 @@ static enum pyr_err set(struct fixture *cluster,
     const struct group_alteration alteration = {
         .group = bytes_of_text(group),
         .changes = {&change, name != NULL, !name},
-        .account = ACCOUNT,
+        .requester = {ACCOUNT, {"ann"}},
         .config = group_config_resolve((struct bytes){0}, &unset, &unset)};
     const struct request_id id = {0};
     struct controller_result result;
@@ -40,8 +40,8 @@ static enum pyr_err set(struct fixture *cluster,
 
 static struct group_config get(const struct fixture *cluster, const char *group)
 {
-    return group_config_resolve(metadata_image_group_overrides(cluster->meta, bytes_of_text(group)),
-                                &unset, &unset);
+    return group_config_resolve(
+        metadata_image_group_config(cluster->meta, bytes_of_text(group)).overrides, &unset, &unset);
 }
 
 TEST(group_config, changes_affect_one_setting_of_one_group)
@@ -76,7 +76,7 @@ TEST(group_config, bounds_refuse_new_values_and_limit_stored_ones)
     narrowed.is_set[CLUSTER_CONFIG_SHARE_SESSION_MS_MAX] = true;
     narrowed.numbers[CLUSTER_CONFIG_SHARE_SESSION_MS_MAX] = 8000;
     const struct bytes overrides =
-        metadata_image_group_overrides(cluster->meta, bytes_of_text("g"));
+        metadata_image_group_config(cluster->meta, bytes_of_text("g")).overrides;
     CHECK_INT(group_config_resolve(overrides, &narrowed, &unset).share_session_ms, 8000);
     fixture_destroy(cluster);
 }
@@ -113,7 +113,8 @@ TEST(group_config, a_view_copies_only_the_settings_that_have_changed)
         CHECK_INT(set(cluster, group, LOCK, values[prng_below(&prng, 3)]), PYR_OK);
         if (prng_chance(&prng, 1, 3)) {
             const struct metadata_view *view = publish(cluster, &views);
-            CHECK(view_group_overrides(view, bytes_of_text("g5-unchanged")).data == first.data);
+            CHECK(view_group_config(view, bytes_of_text("g5-unchanged")).overrides.data ==
+                  first.data);
         }
     }
     view_publisher_deinit(&views, cluster->io);
@@ -172,9 +173,9 @@ TEST(group_config, a_full_account_can_only_change_and_unset)
 
     budget_configure(io, (struct budget_options){64 * MIB, .is_exact = true});
     CHECK_INT(set(cluster, "old", LOCK, "1000"), PYR_OK);
-    CHECK_INT(
-        group_config_owner(metadata_image_group_overrides(cluster->meta, bytes_of_text("old"))),
-        ACCOUNT);
+    CHECK_INT(metadata_image_group_config(cluster->meta, bytes_of_text("old")).owner.account,
+              ACCOUNT);
+    CHECK_TEXT(budget_account_name(io, ACCOUNT).text, "ann");
     budget_charge(io, ACCOUNT, MEMORY_GROUPS, 15 * MIB);
     CHECK_INT(set(cluster, "new", LOCK, "1000"), PYR_ERR_TOO_LARGE);
     CHECK_INT(set(cluster, "old", RESET, "earliest"), PYR_ERR_TOO_LARGE);

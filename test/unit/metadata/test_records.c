@@ -46,12 +46,20 @@ static struct metadata_record sample(enum metadata_record_kind kind)
         decoded.as.topic = (struct cluster_topic){
             .id = topic,
             .name = "orders",
+            .owner = {0x8807060504030201, {"ann"}},
             .partition_count = 3,
             .rules = {3, 2, 2, true},
             .numbers = {PARTITION_POLICY_BATCH, 5, BATCH_CODEC_GZIP, PYR_CLEANUP_COMPACT_DELETE, 6,
                         7, 8, 9, 11, 12, 13, 14},
             .state = CLUSTER_TOPIC_DELETED,
             .since_ms = 10};
+    } else if (kind == METADATA_RECORD_GROUP_CONFIG) {
+        static const uint8_t overrides[] = {3, '7', 0};
+        decoded.as.group_config =
+            (struct cluster_group_config){.group = bytes_of_text("g"),
+                                          .overrides = {overrides, sizeof overrides},
+                                          .author = bytes_of_text("b@c"),
+                                          .owner = {0x8807060504030201, {"ann"}}};
     } else if (kind == METADATA_RECORD_PARTITION) {
         decoded.as.partition = (struct cluster_partition){.topic = topic,
                                                           .number = 5,
@@ -89,6 +97,8 @@ static const struct {
      "0102030405060708090a0b0c00000000",
      "01"
      "06006f7264657273"
+     "0102030405060788"
+     "0300616e6e"
      "03000000"
      "03020201"
      "01"
@@ -110,6 +120,12 @@ static const struct {
      "01000000000000000000000000000000"
      "02000000"
      "02000000000000000000000000000000"},
+    {METADATA_RECORD_GROUP_CONFIG, "0b67",
+     "01"
+     "0102030405060788"
+     "0300616e6e"
+     "0300624063"
+     "033700"},
     {METADATA_RECORD_REQUEST,
      "05"
      "03010000000000000000000000000000",

@@ -438,7 +438,8 @@ TEST(cluster_topic_restore, works_only_during_the_grace_period)
 
 /* -- Owners -- */
 
-enum { ALICE = 0x0000a11c, BOB = 0x70000b0b };
+#define ALICE account_of_user(bytes_of_text("alice"))
+#define BOB   account_of_user(bytes_of_text("bob"))
 
 static enum pyr_err create_owned(struct fixture *fixture, struct cluster_create_request creation)
 {
@@ -475,7 +476,7 @@ TEST(topic_owner, pays_until_the_topic_is_purged)
     struct controller_ctx ctx = fixture_controller_ctx(fixture);
     struct controller_result result;
     CHECK_INT(create_owned(fixture, (struct cluster_create_request){.name = "orders",
-                                                                    .owner = ALICE,
+                                                                    .owner = {ALICE, {"alice"}},
                                                                     .replication_factor = 1}),
               PYR_OK);
     CHECK_INT(cluster_topic_alter(&ctx, &reset, &result, NULL), PYR_OK);
@@ -510,22 +511,26 @@ TEST(topic_owner, leaves_space_for_other_owners_and_for_internal_topics)
 {
     struct fixture *fixture = fixture_create(1, 1, 0);
     struct cluster_alter_request growth = {.selector.name = "full", .partition_count = 1};
-    const struct controller_ctx ctx = fixture_controller_ctx(fixture);
+    struct controller_ctx ctx = fixture_controller_ctx(fixture);
     struct controller_result result;
     struct pyr_error error;
     budget_configure(fixture->io, (struct budget_options){.bytes_max = 64 * MIB});
-    CHECK_INT(
-        create_owned(fixture, (struct cluster_create_request){.name = "full", .owner = ALICE}),
-        PYR_OK);
+    CHECK_INT(create_owned(fixture, (struct cluster_create_request){.name = "full",
+                                                                    .owner = {ALICE, {"alice"}}}),
+              PYR_OK);
     for (growth.partition_count = 2; cluster_topic_alter(&ctx, &growth, &result, &error) == PYR_OK;
          growth.partition_count++) {
         CHECK(fixture_commit(fixture, &result) && growth.partition_count < 1000);
     }
-    CHECK(strstr(error.message, "its owner (account 0x000000000000a11c) has memory for 0 more"));
+    CHECK(strstr(error.message, "its owner (another user) has memory for 0 more"));
+    ctx.requester.account = ALICE;
+    CHECK_INT(cluster_topic_alter(&ctx, &growth, &result, &error), PYR_ERR_TOO_LARGE);
+    CHECK(strstr(error.message, "its owner (user 'alice') has memory for 0 more"));
+    CHECK_TEXT(budget_account_name(fixture->io, ALICE).text, "alice");
 
-    struct cluster_create_request creation = {.name = "more", .owner = ALICE};
+    struct cluster_create_request creation = {.name = "more", .owner = {ALICE, {"alice"}}};
     CHECK_INT(create_owned(fixture, creation), PYR_ERR_TOO_LARGE);
-    creation.owner = BOB;
+    creation.owner.account = BOB;
     CHECK_INT(create_owned(fixture, creation), PYR_OK);
     creation = (struct cluster_create_request){.name = OFFSETS_TOPIC,
                                                .is_internal = true,
@@ -541,7 +546,7 @@ TEST(topic_owner, cannot_take_all_partitions_of_the_cluster)
     struct fixture *fixture = fixture_create(1, 1, 0);
     char name[16] = "first";
     struct cluster_create_request creation = {.name = name,
-                                              .owner = ALICE,
+                                              .owner = {ALICE, {"alice"}},
                                               .partition_count = STEP};
 
     for (int serial = 0; create_owned(fixture, creation) == PYR_OK; serial++) {
@@ -549,7 +554,7 @@ TEST(topic_owner, cannot_take_all_partitions_of_the_cluster)
     }
     CHECK_INT(metadata_image_owner_counts(fixture->meta, ALICE).partitions,
               CLUSTER_PARTITIONS_MAX / 8 * 7);
-    creation.owner = BOB;
+    creation.owner.account = BOB;
     CHECK_INT(create_owned(fixture, creation), PYR_OK);
     fixture_destroy(fixture);
 }

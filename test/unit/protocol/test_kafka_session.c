@@ -187,6 +187,11 @@ struct bytes session_host(const struct session *session)
     return bytes_of_text(session->address);
 }
 
+struct bytes session_account_name(const struct session *session)
+{
+    return session_host(session);
+}
+
 uint64_t session_account(const struct session *session)
 {
     return account_of_host(session_host(session));

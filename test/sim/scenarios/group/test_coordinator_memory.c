@@ -13,6 +13,7 @@
 #include "io/usage.h"
 #include "lib/case.h"
 #include "node/service/admin_ops.h"
+#include "node/service/client_memory.h"
 #include "share/host/leader.h"
 #include "sim/cluster/client.h"
 #include "txn/host/coordinator.h"
@@ -561,6 +562,42 @@ TEST(coordinator_memory, followers_and_restarted_nodes_count_what_a_leader_needs
     world_close();
 }
 
+/* Each client has one kind of state, so each kind of record must carry the name. */
+TEST(coordinator_memory, restarted_nodes_know_the_name_of_every_owner)
+{
+    static const char *const clients[] = {"offsets", "classic", "consumer", "txn", "settings"};
+    struct connection_memory connections[3][COUNT_OF(clients)];
+
+    world_open(3);
+    for (int32_t node = 0; node < 3; node++) {
+        for (size_t index = 0; index < COUNT_OF(clients); index++) {
+            connection_memory_open(&connections[node][index], io_of(node), ask_text(clients[index]),
+                                   1);
+        }
+    }
+    CHECK_INT(commit(clients[0], 0), STATUS_OK);
+    CHECK_INT(join(clients[1], 1), STATUS_OK);
+    CHECK_INT(join_consumer_group(clients[2], 2), STATUS_OK);
+    CHECK_INT(init_txn(clients[3], 3), STATUS_OK);
+    CHECK_INT(configure(clients[4], 4), STATUS_OK);
+    pass_ms(500);
+    for (int32_t node = 0; node < 3; node++) {
+        for (size_t index = 0; index < COUNT_OF(clients); index++) {
+            connection_memory_close(&connections[node][index]);
+        }
+        cluster_sim_crash(world.cluster, node);
+        cluster_sim_start(world.cluster, node);
+    }
+    pass_ms(8000);
+    for (int32_t node = 0; node < 3; node++) {
+        for (size_t index = 0; index < COUNT_OF(clients); index++) {
+            uint64_t account = account_of_host(ask_text(clients[index]));
+            CHECK_TEXT(budget_account_name(io_of(node), account).text, clients[index]);
+        }
+    }
+    world_close();
+}
+
 TEST(coordinator_memory, a_listing_of_settings_resumes_and_names_the_owners)
 {
     struct message_op op = {.op = {.kind = OP_GROUP_CONFIG_LIST, .done = on_done}};
@@ -576,10 +613,10 @@ TEST(coordinator_memory, a_listing_of_settings_resumes_and_names_the_owners)
     cluster_sim_wake(world.cluster, 0);
     service_submit(&session, &op.op);
     pass_ms(100);
-    CHECK(!op.op.done && page->row_count == 2 && page->owner_count == 2 && !page->has_more);
+    CHECK(!op.op.done && page->row_count == 2 && !page->has_more);
     CHECK(bytes_equal(page->rows[0].group, name_of(2)));
-    CHECK(bytes_equal(page->owners[0].name, ask_text(HOG)));
-    CHECK(kv_has_prefix(page->owners[1].name, ask_text("0x")));
+    CHECK(bytes_equal(page->rows[0].owner, ask_text(HOG)));
+    CHECK(bytes_equal(page->rows[1].owner, ask_text(VICTIM)));
     service_release(&op.op);
     session_deinit(&session);
     world_close();
@@ -600,7 +637,7 @@ static bool has_config(int serial)
 {
     const struct metadata_view *view = service_metadata(cluster_sim_broker(world.cluster, 0, 0));
 
-    return view_group_overrides(view, name_of(serial)).count > 0;
+    return view_group_config(view, name_of(serial)).overrides.count > 0;
 }
 
 TEST(coordinator_memory, idle_share_groups_and_unused_settings_expire)
