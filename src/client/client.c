@@ -195,7 +195,8 @@ static enum pyr_err client_init(struct client *client,
     uint64_t memory_bytes =
         options->memory_bytes_max > 0 ? options->memory_bytes_max : CLIENT_MEMORY_BYTES_DEFAULT;
     /* A client inside a node must fit the node's memory budget. */
-    uint64_t window_bytes = MIN(memory_bytes / CLIENT_WINDOW_PARTS, budget_limit(io) / 16);
+    uint64_t window_bytes =
+        MIN(memory_bytes / CLIENT_WINDOW_PARTS, budget_fraction(io, FRACTION_CLIENT_WINDOW));
     const struct transport_options transport = {
         .io = io,
         .backend = options->backend,

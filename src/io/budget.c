@@ -12,11 +12,8 @@
 /* An account may hold this many times the memory that is free. */
 #define SHARE_FACTOR 7
 
-/* State may take five eighths of the limit, less this much for the node itself and for work. */
-#define STATE_MARGIN_BYTES (24 * MIB)
-
-/* The margin is this part of the smallest limit in the cluster. */
-#define MARGIN_DIVISOR 128
+/* State may take five eighths of the limit, less this much for the node's fixed structures. */
+#define STATE_DEDUCTION_BYTES ((uint64_t)(24 * MIB))
 
 /* A core's allocations reach the total in steps of at most this size. */
 #define STEP_BYTES_MAX (256 * KIB)
@@ -27,7 +24,7 @@
 /* Allocations of this size are the first to fail near the limit. */
 #define LARGE_ALLOCATION_BYTES ((uint64_t)(64 * KIB))
 
-ASSERT_STATIC(BUDGET_BYTES_MIN / 8 * 5 > STATE_MARGIN_BYTES, "the smallest node can hold state");
+ASSERT_STATIC(BUDGET_BYTES_MIN / 8 * 5 > STATE_DEDUCTION_BYTES, "the smallest node can hold state");
 
 /* An account exists while it holds memory. */
 struct account {
@@ -97,13 +94,23 @@ uint64_t budget_limit(const struct io *io)
     return (uint64_t)io->budget.bytes_max;
 }
 
+uint64_t budget_state_ceiling(uint64_t bytes_max)
+{
+    return (bytes_max / 8 * 5) - STATE_DEDUCTION_BYTES;
+}
+
+void budget_set_shards(struct io *io, uint32_t shards)
+{
+    io->budget.shards = shards;
+}
+
 bool budget_fits(const struct budget *budget, uint64_t bytes)
 {
     /* The kernel needs a part of a control group's memory. The rest of this margin lets the many
      * small allocations succeed that it takes to answer requests and to free memory. */
     int64_t margin = bytes >= LARGE_ALLOCATION_BYTES
-                         ? MAX(budget->bytes_max / 20, KERNEL_BYTES + MIB)
-                         : MAX(budget->bytes_max / 32, KERNEL_BYTES);
+                         ? MAX(budget->bytes_max / FRACTION_LAST_RESORT, KERNEL_BYTES + MIB)
+                         : MAX(budget->bytes_max / FRACTION_KERNEL, KERNEL_BYTES);
     int64_t total = atomic_load_explicit(&budget->bytes, memory_order_relaxed);
 
     return total + (int64_t)bytes <= budget->bytes_max - margin;
@@ -259,13 +266,13 @@ uint64_t budget_held(struct io *io, uint64_t account, enum memory_use use)
 
 static int64_t free_bytes(const struct budget *budget)
 {
-    return (budget->bytes_max / 8 * 7) - budget->bytes;
+    return budget->bytes_max - (budget->bytes_max / FRACTION_HEADROOM) - budget->bytes;
 }
 
 /* Return the memory that is free for state on this node. Work and caches give way to state. */
 static int64_t free_state_bytes(const struct budget *budget)
 {
-    int64_t ceiling = (budget->bytes_max / 8 * 5) - STATE_MARGIN_BYTES;
+    int64_t ceiling = (int64_t)budget_state_ceiling((uint64_t)budget->bytes_max);
     int64_t below_ceiling = ceiling - budget->classes[MEMORY_CLASS_STATE];
     int64_t attainable = free_bytes(budget) + budget->classes[MEMORY_CLASS_WORK] +
                          budget->classes[MEMORY_CLASS_CACHE];
@@ -366,7 +373,7 @@ bool budget_admits(struct io *io, uint64_t account, enum memory_use use, uint64_
     }
     budget->refusals++;
     if (class == MEMORY_CLASS_WORK && (uint64_t)held <= bytes &&
-        bytes <= (uint64_t)budget->bytes_max / 4) {
+        bytes <= budget_fraction(io, FRACTION_REQUEST)) {
         want_bytes(io, (int64_t)bytes);
     }
     return false;
@@ -374,12 +381,13 @@ bool budget_admits(struct io *io, uint64_t account, enum memory_use use, uint64_
 
 bool budget_admits_reserve(struct io *io, uint64_t bytes)
 {
-    return free_bytes(&io->budget) + (io->budget.bytes_max / 16) >= (int64_t)bytes;
+    return free_bytes(&io->budget) + (int64_t)budget_fraction(io, FRACTION_RESERVE) >=
+           (int64_t)bytes;
 }
 
 uint64_t budget_margin_bytes(const struct io *io)
 {
-    return budget_cluster_limit(io) / MARGIN_DIVISOR;
+    return memory_fraction_of(budget_cluster_limit(io), FRACTION_STATE_MARGIN);
 }
 
 bool budget_admits_margin(struct io *io, uint64_t account, enum memory_use use, uint64_t bytes)
@@ -428,6 +436,7 @@ struct budget_totals budget_read(struct io *io)
                                    .bytes = (uint64_t)MAX(bytes, 0),
                                    .state_bytes = (uint64_t)budget->classes[MEMORY_CLASS_STATE],
                                    .state_bytes_free = (uint64_t)MAX(state_bytes_free, 0),
+                                   .shards = budget->shards,
                                    .refusals = budget->refusals};
 
     for (size_t kind = 0; kind < MEMORY_EXTERNAL_COUNT; kind++) {

@@ -38,6 +38,7 @@
 #include "base/limits.h"
 #include "io/account.h"
 #include "io/io.h"
+#include "io/memory_parts.h"
 
 #define BUDGET_UNLIMITED ((uint64_t)INT64_MAX / 16)
 
@@ -77,6 +78,18 @@ void budget_configure(struct io *io, struct budget_options options);
 
 /** Return the limit of @io, which may be BUDGET_UNLIMITED. */
 uint64_t budget_limit(const struct io *io);
+
+/** Return @fraction of the limit of @io. */
+static inline uint64_t budget_fraction(const struct io *io, enum memory_fraction fraction)
+{
+    return memory_fraction_of(budget_limit(io), fraction);
+}
+
+/** Return the ceiling for state of a node whose limit is @bytes_max. */
+uint64_t budget_state_ceiling(uint64_t bytes_max);
+
+/** Set the number of @shards, on which the bounds of io/memory_parts.h depend. */
+void budget_set_shards(struct io *io, uint32_t shards);
 
 /** Add @bytes, which may be negative, to the memory of @kind. */
 void budget_count_external(struct io *io, enum memory_external kind, int64_t bytes);
@@ -162,6 +175,7 @@ struct budget_totals {
     uint64_t state_bytes;
     uint64_t state_bytes_free; /* On this node; other nodes may have less. */
     uint64_t refusals;         /* How often budget_admits has returned false. */
+    uint32_t shards;
 };
 
 struct budget_account {

@@ -30,6 +30,8 @@ struct budget {
     _Atomic int64_t peers_bytes_max; /* See struct budget_peers. */
     _Atomic int64_t peers_state_bytes_max;
 
+    _Atomic uint32_t shards;
+
     pthread_mutex_t lock; /* Guards the accounts. */
     struct account *accounts[BUDGET_BUCKETS];
 };

@@ -34,46 +34,15 @@ struct __attribute__((packed)) tag {
     uint8_t subsystem;
 };
 
-/* A source file belongs to the first subsystem that lists a part of its path. */
-static const struct {
-    const char *name;
-    const char *paths[3];
-} subsystems[USAGE_SUBSYSTEM_COUNT] = {
-    [USAGE_SUBSYSTEM_WRITE_CACHE] = {"write_cache", {"src/partition/cache/"}},
-    {"wal", {"src/wal/"}},
-    {"segment", {"src/segment/"}},
-    {"replication", {"src/partition/replica/", "src/node/peer/"}},
-    {"table", {"src/kv/", "src/embed/kv_"}},
-    {"partition", {"src/partition/", "src/embed/"}},
-    {"metadata", {"src/metadata/", "src/node/controller/"}},
-    {"group", {"src/group/"}},
-    {"request", {"src/node/service/", "src/protocol/", "src/io/region.c"}},
-    {"node", {"src/node/"}},
-    {"transport", {"src/transport/"}},
-    {"client", {"src/client/", "src/admin/", "src/schema/"}},
-    {"server", {"src/server/"}},
-    {"observability", {"src/stats/", "src/profile/", "src/trace/"}},
-    {"io", {"src/io/"}},
-    {"other", {""}},
-};
-
-const char *usage_subsystem_name(size_t subsystem)
-{
-    return subsystems[subsystem].name;
-}
-
 /* Return the subsystem of the source @file. Results are cached by the address of the string. */
 static uint8_t subsystem_of(struct usage_state *state, const char *file)
 {
     uint64_t key = (uint64_t)(uintptr_t)file << 8;
     _Atomic uint64_t *cached = &state->subsystem_of_file[(uintptr_t)file % USAGE_FILES_MAX];
     uint64_t entry = atomic_load_explicit(cached, memory_order_relaxed);
-    for (size_t index = 0; (entry & ~UINT64_C(0xff)) != key; index++) {
-        const char *path = subsystems[index / 3].paths[index % 3];
-        if (path && strstr(file, path)) {
-            entry = key | index / 3;
-            atomic_store_explicit(cached, entry, memory_order_relaxed);
-        }
+    if ((entry & ~UINT64_C(0xff)) != key) {
+        entry = key | memory_part_of(file);
+        atomic_store_explicit(cached, entry, memory_order_relaxed);
     }
     return entry & 0xff;
 }
@@ -110,7 +79,7 @@ static void count_allocation(struct io *io, struct tag *tag, void *frame)
     }
     struct usage_sampler *sampler = io->usage.sampler;
     if (sampler && is_sampled) {
-        tag->stack = sampler->find(sampler, false, subsystems[tag->subsystem].name, frame);
+        tag->stack = sampler->find(sampler, false, memory_part_name(tag->subsystem), frame);
         tag->stack[0] += sample_weight(tag->bytes);
         tag->stack[1] += sample_weight(tag->bytes);
     }
@@ -189,7 +158,7 @@ void io_free(struct io *io, void *memory)
     }
     struct tag *tag = tag_of(memory);
     ASAN_UNPOISON_MEMORY_REGION(tag, sizeof *tag);
-    ASSERT(tag->subsystem < USAGE_SUBSYSTEM_COUNT);
+    ASSERT(tag->subsystem < MEMORY_PART_COUNT);
     struct usage *local = usage_local(io);
     struct usage_memory *counters = &local->memory[tag->subsystem];
     int64_t footprint = footprint_of(tag->bytes);
@@ -226,7 +195,7 @@ uint64_t io_failed_allocations(const struct io *io)
 uint64_t io_freed_bytes(struct io *io)
 {
     uint64_t bytes = 0;
-    for (size_t index = 0; index < USAGE_SUBSYSTEM_COUNT; index++) {
+    for (size_t index = 0; index < MEMORY_PART_COUNT; index++) {
         bytes += usage_sum(io, &io->usage.shared.memory[index].freed_bytes);
     }
     return bytes;
@@ -240,7 +209,7 @@ void io_testing_fail_allocation(struct io *io, uint64_t nth)
 uint64_t io_testing_allocations(struct io *io)
 {
     uint64_t count = io->failed_allocations;
-    for (size_t index = 0; index < USAGE_SUBSYSTEM_COUNT; index++) {
+    for (size_t index = 0; index < MEMORY_PART_COUNT; index++) {
         count += usage_sum(io, &io->usage.shared.memory[index].allocations);
     }
     return count;
@@ -249,7 +218,7 @@ uint64_t io_testing_allocations(struct io *io)
 uint64_t io_testing_allocations_live(struct io *io)
 {
     uint64_t count = 0;
-    for (size_t index = 0; index < USAGE_SUBSYSTEM_COUNT; index++) {
+    for (size_t index = 0; index < MEMORY_PART_COUNT; index++) {
         count -= usage_sum(io, &io->usage.shared.memory[index].frees);
         count += usage_sum(io, &io->usage.shared.memory[index].allocations);
     }

@@ -74,7 +74,7 @@ void usage_read(struct io *io, struct usage *ret_usage)
     for (struct usage_source *source = state->sources; source; source = source->next) {
         source->add(source, ret_usage);
     }
-    for (size_t index = USAGE_SUBSYSTEM_WRITE_CACHE + 1; index < USAGE_SUBSYSTEM_COUNT; index++) {
+    for (size_t index = MEMORY_PART_WRITE_CACHE + 1; index < MEMORY_PART_COUNT; index++) {
         ret_usage->memory[index].growth_bytes_per_second = usage_watch_growth(&state->watch, index);
     }
     (void)pthread_mutex_unlock(&state->lock);
@@ -124,7 +124,7 @@ void usage_watch_feed(struct usage_watch *watch, struct io *io)
         memmove(watch->periods, watch->periods + 1, USAGE_PERIODS * sizeof *period);
         period->start_ns = now_ns;
     }
-    for (size_t index = 0; index < USAGE_SUBSYSTEM_COUNT; index++) {
+    for (size_t index = 0; index < MEMORY_PART_COUNT; index++) {
         uint64_t bytes = usage_measure_memory(io, index);
         if (is_new || bytes < period->lowest_bytes[index]) {
             period->lowest_bytes[index] = bytes;

@@ -19,18 +19,13 @@
 
 #include "base/strbuf.h"
 #include "io/io.h"
+#include "io/memory_parts.h"
 
 #define USAGE_BUCKETS   24
 #define USAGE_FILES_MAX 509
 #define USAGE_PERIODS   4
 #define USAGE_EDGES_MAX 128
 #define USAGE_CORES_MAX 256 /* Further cores share the counters of these. */
-
-/* The owner of an allocation, which follows from the source file that calls io_alloc(). */
-enum usage_subsystem {
-    USAGE_SUBSYSTEM_WRITE_CACHE,
-    USAGE_SUBSYSTEM_COUNT = 16, /* See the table in io/memory.c. */
-};
 
 /* A place where work waits. All instances count together, such as the locks of all connections. */
 enum usage_site {
@@ -126,7 +121,7 @@ struct usage_lookups {
 /* All members are 64-bit counters, so that the struct can be copied as an array. It is too
  * large for the stack. */
 struct usage {
-    struct usage_memory memory[USAGE_SUBSYSTEM_COUNT];
+    struct usage_memory memory[MEMORY_PART_COUNT];
     struct usage_waits sites[USAGE_SITE_COUNT];
     struct usage_ops files[USAGE_FILE_COUNT][USAGE_OP_COUNT];
     struct usage_lookups caches[USAGE_CACHE_COUNT];
@@ -170,7 +165,7 @@ struct usage_watch {
 
     struct usage_period {
         uint64_t start_ns;
-        uint64_t lowest_bytes[USAGE_SUBSYSTEM_COUNT];
+        uint64_t lowest_bytes[MEMORY_PART_COUNT];
     } periods[USAGE_PERIODS + 1]; /* Oldest first. The last one is still running. */
 };
 
@@ -261,9 +256,6 @@ void usage_lookup(struct io *io,
 /** Append a CSV line to @trace for each cache lookup, until it is full. Return false if a trace is
  * already running. A @trace of NULL stops the running one. */
 bool usage_set_trace(struct io *io, struct strbuf *trace);
-
-/** Return the name of @subsystem, such as "wal". */
-const char *usage_subsystem_name(size_t subsystem);
 
 /** Return the name of @site, such as "store". */
 const char *usage_site_name(size_t site);

@@ -55,7 +55,7 @@ static enum pyr_err decompress_records(struct kv_replay *replay,
                                        struct bytes *ret_records)
 {
     size_t bytes_max = 0;
-    size_t accepted = (size_t)(budget_limit(replay->io) / BATCH_DECOMPRESSED_BUDGET_SHARE);
+    size_t accepted = (size_t)budget_fraction(replay->io, FRACTION_DECOMPRESSED);
 
     TRY(compress_decoded_bytes_max(codec, compressed, &bytes_max, &replay->error));
     /* That may be an upper bound that exceeds the whole budget, so try what a leader accepts. */

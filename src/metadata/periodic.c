@@ -3,6 +3,7 @@
  * The controller's housekeeping: purging deleted topics and expiring stored request results.
  */
 #include "base/assert.h"
+#include "io/memory_parts.h"
 #include "metadata/topics.h"
 
 /* The controller stores the results of requests so that it can answer retries. One metadata batch
@@ -54,7 +55,8 @@ static enum pyr_err add_purge_records(const struct controller_ctx *ctx,
 /* Return how many purged topics to remember. They may take a sixty-fourth of a node's memory. */
 static uint64_t tombstones_max(const struct controller_ctx *ctx)
 {
-    uint64_t fitting = ctx->budget_bytes / 64 / TOPIC_MEMORY_BYTES;
+    uint64_t fitting =
+        memory_fraction_of(ctx->budget_bytes, FRACTION_TOMBSTONES) / TOPIC_MEMORY_BYTES;
 
     return ctx->budget_bytes > 0 ? MIN(fitting, CLUSTER_TOMBSTONES_MAX) : CLUSTER_TOMBSTONES_MAX;
 }

@@ -9,6 +9,7 @@
 #include "node/broker_shard.h"
 
 #include "base/time_units.h"
+#include "io/budget.h"
 #include "io/memory.h"
 #include "metadata/view_publisher.h"
 #include "node/controller/metadata_manager.h"
@@ -289,6 +290,7 @@ enum pyr_err broker_open(struct io_loop *loop,
     broker->tracing.prng = prng_of(options->seed, 1);
     broker->scratch = io_alloc_scratch(io, BROKER_SCRATCH_BYTES);
     broker->rows = io_alloc_scratch(io, BROKER_ROWS_BYTES);
+    budget_set_shards(io, shard.dir->shards);
     release_view(broker);
     leader_calls_open(broker);
     node_bind_handlers(broker);

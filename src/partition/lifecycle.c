@@ -47,7 +47,8 @@ static void shard_free(struct shard *shard)
  * the memory budget, or 0 for the default. */
 static uint32_t wal_flush_bytes(struct io_loop *loop, const struct dir *dir)
 {
-    uint64_t bytes = budget_limit(io_loop_io(loop)) / 32 / MAX(dir->shards, 1) / WAL_GATHER_DEFAULT;
+    uint64_t bytes = budget_fraction(io_loop_io(loop), FRACTION_WAL_BUFFERS) / MAX(dir->shards, 1) /
+                     WAL_GATHER_DEFAULT;
 
     return bytes < WAL_FLUSH_BYTES_TARGET_DEFAULT ? (uint32_t)align_up(bytes, BLOCK_BYTES) : 0;
 }

@@ -70,9 +70,6 @@
  * them. */
 #define CACHE_CHUNK_LARGE_STEP_BYTES ((size_t)(64 * KIB))
 
-/* By default, a node's write cache takes at most this part of its memory budget. */
-#define CACHE_BUDGET_SHARE 8
-
 /* Freed cache memory is kept for reuse, up to this many bytes or a thirty-second of the memory
  * budget, to avoid page faults. */
 #define CACHE_FREE_BYTES_MAX ((uint64_t)(64 * MIB))

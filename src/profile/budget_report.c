@@ -6,6 +6,7 @@
 
 #include "base/json.h"
 #include "io/budget.h"
+#include "io/usage.h"
 #include "profile/resources.h"
 
 enum { LISTED_ACCOUNTS_MAX = 16 };
@@ -43,6 +44,15 @@ void profile_put_budget(const struct profile_request *request, struct json *json
     }
     json_end(json);
     put_uses(json, totals.uses);
+
+    json_begin_object(json, "parts");
+    for (size_t part = 0; part < MEMORY_PART_COUNT; part++) {
+        json_begin_object(json, memory_part_name(part));
+        json_put_uint(json, "bytes", usage_measure_memory(request->io, part));
+        json_put_uint(json, "allowed_bytes", memory_part_allowance(part, &totals));
+        json_end(json);
+    }
+    json_end(json);
 
     json_begin_array(json, "accounts");
     for (const struct budget_account *one = accounts; one < accounts + count; one++) {

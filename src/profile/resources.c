@@ -98,7 +98,7 @@ static void name_growing_stack(const struct run *run, size_t subsystem, struct s
     for (uint32_t index = 0; index < table->row_count; index++) {
         const struct profile_row *row = &table->rows[index];
         int64_t growth = row->values[1] - run->in_use_before[index];
-        if (growth > most && strcmp(row->stack.label, usage_subsystem_name(subsystem)) == 0) {
+        if (growth > most && strcmp(row->stack.label, memory_part_name(subsystem)) == 0) {
             most = growth;
             stack = &row->stack;
         }
@@ -241,19 +241,19 @@ static void put_memory(struct run *run)
         profile_print_budget(run->request);
     }
     begin_table(run, "subsystems", columns);
-    for (size_t index = 0; index < USAGE_SUBSYSTEM_COUNT; index++) {
+    for (size_t index = 0; index < MEMORY_PART_COUNT; index++) {
         const struct usage_memory *memory = &run->after.memory[index];
         double rate =
             ratio(CHANGE(run, memory[index].allocated_bytes) * NS_PER_S, (double)run->duration_ns);
         if (memory->allocations > 0) {
-            put_row(run, &(struct row){{usage_subsystem_name(index)},
+            put_row(run, &(struct row){{memory_part_name(index)},
                                        {(double)(memory->allocated_bytes - memory->freed_bytes),
                                         (double)memory->peak_bytes,
                                         CHANGE(run, memory[index].allocations), rate}});
         }
     }
     begin_table(run, "growth", growth_columns);
-    for (size_t index = 0; index < USAGE_SUBSYSTEM_COUNT; index++) {
+    for (size_t index = 0; index < MEMORY_PART_COUNT; index++) {
         char data[512];
         struct strbuf stack = strbuf_of(data, sizeof data);
         uint64_t growth = run->request->duration_ms > 0
@@ -261,7 +261,7 @@ static void put_memory(struct run *run)
                               : run->after.memory[index].growth_bytes_per_second;
         if (growth > 0) {
             name_growing_stack(run, index, &stack);
-            put_row(run, &(struct row){{usage_subsystem_name(index), data}, {(double)growth}});
+            put_row(run, &(struct row){{memory_part_name(index), data}, {(double)growth}});
         }
     }
 }

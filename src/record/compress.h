@@ -61,9 +61,6 @@ MUST_CHECK enum pyr_err compress_decoded_bytes_max(enum batch_codec codec,
                                                    size_t *ret_bytes,
                                                    struct pyr_error *reterr);
 
-/* A batch may decompress to this fraction of the memory budget: twice the largest batch. */
-#define BATCH_DECOMPRESSED_BUDGET_SHARE 8
-
 /**
  * Decompress @compressed with @codec, which must not be BATCH_CODEC_NONE, into @out, and store the
  * resulting size in @ret_bytes.

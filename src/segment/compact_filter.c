@@ -72,7 +72,7 @@ static enum pyr_err decompress_records(struct segment_rewrite *rewrite,
     TRY(compress_decoded_bytes_max(codec, packed, &count, NULL));
     /* The count may be an upper bound that exceeds the whole budget. Only a batch from a time with
      * a larger budget needs more than a leader accepts now. */
-    size_t accepted = (size_t)(budget_limit(rewrite->io) / BATCH_DECOMPRESSED_BUDGET_SHARE);
+    size_t accepted = (size_t)budget_fraction(rewrite->io, FRACTION_DECOMPRESSED);
     if (count > accepted &&
         decompress_into_built(rewrite, codec, packed, accepted, ret_records) == PYR_OK) {
         return PYR_OK;

@@ -26,9 +26,8 @@
 #define CHANNEL_HEAD_BYTES ((uint32_t)(1 * KIB))
 
 /* A client connection is not read while it has this many requests without a response, or this many
- * bytes of such requests or of unsent responses. On a small node, neither size exceeds the memory
- * budget divided by CHANNEL_WINDOW_DIVISOR. */
-#define CHANNEL_WINDOW_DIVISOR    16
+ * bytes of such requests or of unsent responses. On a small node, neither size exceeds
+ * FRACTION_CLIENT_WINDOW. */
 #define CHANNEL_PENDING_MAX       (2 * CLIENT_CALLS_MAX)
 #define CHANNEL_PENDING_BYTES_MAX ((uint64_t)(2 * BATCH_BYTES_MAX))
 #define CHANNEL_UNSENT_BYTES_MAX  ((uint64_t)(8 * MIB))

@@ -514,7 +514,8 @@ enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
 {
     /* The windows keep the buffers within a small budget. The limit on all buffers stays high,
      * because a follower must accept any frame that its leader sends. */
-    uint64_t window_bytes = MIN(TRANSPORT_WINDOW_BYTES_DEFAULT, budget_limit(network->io) / 32);
+    uint64_t window_bytes =
+        MIN(TRANSPORT_WINDOW_BYTES_DEFAULT, budget_fraction(network->io, FRACTION_PEER_WINDOW));
     /* Each peer takes a connection for each of its shards, and a control connection. */
     uint32_t connections = (network->worker_count + 1) * CONFIG_NODES_MAX;
     const struct transport_options options = {

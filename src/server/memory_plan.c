@@ -57,7 +57,8 @@ struct memory_plan memory_plan(const struct config *config, const struct host *h
     plan.shards = default_shards(host, plan.bytes_max, (uint32_t)node->cluster_nodes.count);
     if (plan.cache_bytes == 0) {
         uint64_t useful = MAX(host->cores * CACHE_BYTES_PER_CORE, CACHE_BYTES_DEFAULT);
-        plan.cache_bytes = MIN(useful, align_down(plan.bytes_max / CACHE_BUDGET_SHARE, MIB));
+        plan.cache_bytes =
+            MIN(useful, align_down(memory_fraction_of(plan.bytes_max, FRACTION_WRITE_CACHE), MIB));
     }
     return plan;
 }

@@ -15,9 +15,6 @@
 #define BYTES_PER_HEAP ((uint64_t)(256 * MIB))
 #define HEAPS_TUNED    8
 
-/* The overhead may be this part of the budget before the node trims its heaps. */
-enum { OVERHEAD_SHARE = 8, OVERHEAD_SHARE_IF_SCARCE = 16 };
-
 #define MEASURE_INTERVAL_NS (250 * NS_PER_MS)
 
 /* A sanitizer's memory is no part of the node. */
@@ -68,7 +65,8 @@ static uint64_t measure_overhead(struct io *io)
 void process_memory_begin(struct io *io)
 {
     if (!HAS_SANITIZER) {
-        budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, (int64_t)(budget_limit(io) / 8));
+        budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD,
+                              (int64_t)budget_fraction(io, FRACTION_OVERHEAD));
     }
 }
 
@@ -84,7 +82,7 @@ void process_memory_step(struct process_memory *memory, struct io *io)
     uint64_t overhead = measure_overhead(io);
     bool is_scarce = totals.bytes - before + overhead > totals.bytes_max / 2;
 
-    if (overhead > totals.bytes_max / (is_scarce ? OVERHEAD_SHARE_IF_SCARCE : OVERHEAD_SHARE)) {
+    if (overhead > budget_fraction(io, FRACTION_OVERHEAD) / (is_scarce ? 2 : 1)) {
         io_trim_heap();
         overhead = measure_overhead(io);
     }

@@ -47,7 +47,8 @@ void request_pool_resize(struct request_pool *pool)
 {
     charge_cached(pool);
     uint64_t allowed = budget_cache_bytes(pool->io, pool->cached_bytes);
-    uint64_t useful = MIN(CHANNEL_CACHED_BYTES_MAX, budget_limit(pool->io) / 32);
+    uint64_t useful =
+        MIN(CHANNEL_CACHED_BYTES_MAX, budget_fraction(pool->io, FRACTION_FREE_BUFFERS));
 
     pool->cached_bytes_max = MIN(allowed, useful);
     if (pool->cached_bytes > pool->cached_bytes_max) {

@@ -459,7 +459,7 @@ enum pyr_err socket_server_create(const struct socket_server_options *options,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for client connections");
     }
     server->options = *options;
-    uint64_t window_bytes = budget_limit(options->io) / CHANNEL_WINDOW_DIVISOR;
+    uint64_t window_bytes = budget_fraction(options->io, FRACTION_CLIENT_WINDOW);
     server->frame_bytes_max = client_frame_bytes_max(options->io);
     server->pending_bytes_max = MIN(CHANNEL_PENDING_BYTES_MAX, window_bytes);
     server->unsent_bytes_max = MIN(CHANNEL_UNSENT_BYTES_MAX, window_bytes);

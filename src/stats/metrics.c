@@ -495,10 +495,10 @@ static void each_verb(struct metric_walk *walk)
 
 static void each_subsystem(struct metric_walk *walk)
 {
-    for (size_t subsystem = 0; subsystem < USAGE_SUBSYSTEM_COUNT; subsystem++) {
+    for (size_t subsystem = 0; subsystem < MEMORY_PART_COUNT; subsystem++) {
         struct usage_row row = {.memory = walk->usage.memory[subsystem]};
         row.bytes = row.memory.allocated_bytes - row.memory.freed_bytes;
-        visit(walk, &row, usage_subsystem_name(subsystem), "", "");
+        visit(walk, &row, memory_part_name(subsystem), "", "");
     }
 }
 

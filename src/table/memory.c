@@ -28,7 +28,8 @@ static uint64_t budget_bytes_max(const struct table_memory *memory)
 static uint64_t spare_bytes(struct io *io)
 {
     const struct budget_totals totals = budget_read(io);
-    uint64_t bytes_max = (totals.bytes_max / 4 * 3) - (BUDGET_BYTES_MIN / 2);
+    uint64_t bytes_max =
+        budget_state_ceiling(totals.bytes_max) + budget_fraction(io, FRACTION_STATE_EXCESS);
 
     return bytes_max - MIN(bytes_max, totals.state_bytes);
 }
@@ -102,7 +103,8 @@ enum pyr_err table_memory_limit_change(const struct table_memory *memory,
 
 uint64_t table_memory_pending_max(const struct table_memory *memory)
 {
-    return MAX(memory->bytes_max / 4, MIN(MIB, budget_limit(memory->io) / 256));
+    return MAX(memory->bytes_max / 4,
+               MIN(MIB, budget_fraction(memory->io, FRACTION_TABLE_CHANGES)));
 }
 
 void table_memory_lift_limit(const struct table_memory *memory, struct kv_table *keys)

@@ -28,12 +28,12 @@ void pool_init(struct pool *pool, struct io *io, struct pool_budget *budget, uin
 {
     ASSERT(budget->bytes_max > 0);
 
-    *pool =
-        (struct pool){.io = io,
-                      .budget = budget,
-                      .next = budget->pools,
-                      .kept_bytes_max = MIN(TRANSPORT_KEPT_BYTES_MAX, budget_limit(io) / 32),
-                      .received_bytes_max = budget->bytes_max / 4 * TRANSPORT_RECEIVED_QUARTERS};
+    *pool = (struct pool){
+        .io = io,
+        .budget = budget,
+        .next = budget->pools,
+        .kept_bytes_max = MIN(TRANSPORT_KEPT_BYTES_MAX, budget_fraction(io, FRACTION_FREE_BUFFERS)),
+        .received_bytes_max = budget->bytes_max / 4 * TRANSPORT_RECEIVED_QUARTERS};
     budget->pools = pool;
     if (pool_count > 1) {
         /* Several lanes have more receive windows to fill, so they get only half of the limit. */

@@ -145,7 +145,7 @@ static struct ledger read_ledger(int32_t node)
     }
     /* The write cache is charged in large steps, which would hide other growth. */
     usage_read(io_of(node), &usage);
-    const struct usage_memory *cache = &usage.memory[USAGE_SUBSYSTEM_WRITE_CACHE];
+    const struct usage_memory *cache = &usage.memory[MEMORY_PART_WRITE_CACHE];
     ledger.uncharged -= ledger.held + world.state_ballast[node] +
                         (int64_t)(cache->allocated_bytes - cache->freed_bytes);
     ledger.weak_state = state_of_weak_user(node) - world.state_ballast[node];

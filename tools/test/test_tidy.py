@@ -109,6 +109,13 @@ class Planted(unittest.TestCase):
         self.put("src/node/a.c", "int end = hosted->partition->offset_end;\n")
         self.finds("R71", "private to src/partition")
 
+    def test_memory_parts(self):
+        """memory that the table of parts does not know"""
+        self.put("src/io/memory_parts.def", 'MEMORY_PART(GONE, "gone", "gone/")\n')
+        self.add("    ring->data = io_alloc(io, budget_limit(io) / 8, 1);")
+        for text in "no file's path starts with src/gone/", "belongs to no part", "a fraction of the budget":
+            self.finds("R72", text)
+
     def test_good_tree(self):
         """a good tree passes"""
         self.assertEqual(self.found(), [])

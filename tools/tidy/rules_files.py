@@ -22,6 +22,8 @@ SCRIPT_SUFFIXES = {".py", ".sh", ".build", ".ini"}
 SCRIPT_DIRECTORIES = (".ci", "bench", "bindings", "examples", "include", "src", "test", "tools")
 # Directories outside src/ whose README.md must mention each C or Python file.
 README_DIRECTORIES = ("test/lib", "test/sim", "bench", "examples", "tools")
+ALLOCATES = re.compile(r"\b(io_alloc|io_alloc_raw|IO_RESIZE|IO_RESERVE|IO_ENSURE)\(\w")
+DIVIDES_BUDGET = re.compile(r"budget_(cluster_)?limit\([^ ]*\) / (?!MIB)[0-9A-Z]")
 
 
 def scripts(tree):
@@ -134,5 +136,22 @@ def root_files(tree):
                           "directory, or add it to the list in tools/tidy/rules_files.py")
 
 
+def memory_parts(tree):
+    """R72: each file that allocates belongs to a part of the node's memory, and only that table divides the budget."""
+    table = "src/io/memory_parts.def"
+    if (text := tree.read(table)) is None:
+        return
+    prefixes = tuple(f"src/{prefix}" for prefix in re.findall(r'"(\w+/[\w/.]*)"', text))
+    for prefix in prefixes:
+        if not any(path.startswith(prefix) for path in tree.sources):
+            yield Problem(table, 1, "R72", f"no file's path starts with {prefix}: update the row")
+    for source in tree.sources.values():
+        for number, line in enumerate(source.lines if source.path.startswith("src/") else [], 1):
+            if ALLOCATES.search(line) and not source.path.startswith(prefixes):
+                yield Problem(source.path, number, "R72", f"allocates memory that belongs to no part: list the file in {table}")
+            if DIVIDES_BUDGET.search(line):
+                yield Problem(source.path, number, "R72", f"takes a fraction of the budget: use budget_fraction() and a row of {table}")
+
+
 RULES = [license_line, opening_comment, file_length, function_length, columns, header_guard,
-         readmes, map_of_maps, root_files]
+         readmes, map_of_maps, root_files, memory_parts]

@@ -41,7 +41,8 @@ static void apply_metadata_batches(void *ctx, struct bytes batches)
     /* Opening that many replicas fills the memory so fast that the kernel may kill the node before
      * an allocation fails. */
     const struct budget_totals totals = budget_read(manager->broker->io);
-    if (totals.uses[MEMORY_PARTITIONS] > totals.bytes_max / 8 * 5) {
+    if (totals.uses[MEMORY_PARTITIONS] >
+        budget_state_ceiling(totals.bytes_max) + (BUDGET_BYTES_MIN / 2)) {
         health_on_no_memory(manager->broker);
     }
 }

@@ -58,7 +58,7 @@ static enum pyr_err validate(struct io *io,
      * limit. Other replicas must be able to decompress the batch too. */
     size_t workspace_bytes = compress_decode_workspace_bytes(batch_codec(&validation->header));
     uint64_t bytes_max = align_up(workspace_bytes, COMPRESS_WORKSPACE_ALIGNMENT) +
-                         (budget_cluster_limit(io) / BATCH_DECOMPRESSED_BUDGET_SHARE);
+                         memory_fraction_of(budget_cluster_limit(io), FRACTION_DECOMPRESSED);
     bool is_capped = validation->scratch_bytes > bytes_max;
     validation->scratch_bytes = (size_t)MIN(validation->scratch_bytes, bytes_max);
 

@@ -5,9 +5,6 @@
 
 #include "node/internal.h"
 
-/* A replica may hold a batch in a request or message, its cache, its WAL and several responses. */
-enum { BATCHES_PER_BUDGET = 16 };
-
 void peer_memory_describe(struct broker_shard *broker, struct wire_leaders *body)
 {
     const struct budget_totals totals = budget_read(broker->io);
@@ -45,7 +42,7 @@ void peer_memory_apply(struct broker_shard *broker, const struct cluster_peer *n
 
 uint64_t peer_memory_batch_bytes_max(const struct io *io)
 {
-    return budget_cluster_limit(io) / BATCHES_PER_BUDGET;
+    return memory_fraction_of(budget_cluster_limit(io), FRACTION_BATCH);
 }
 
 enum pyr_err peer_memory_check_batch(const struct broker_shard *broker,

@@ -12,12 +12,12 @@
 uint32_t client_frame_bytes_max(const struct io *io)
 {
     /* That is twice the largest batch. */
-    return (uint32_t)MIN(budget_limit(io) / 8, FRAME_BYTES_MAX);
+    return (uint32_t)MIN(budget_fraction(io, FRACTION_FRAME), FRAME_BYTES_MAX);
 }
 
 size_t client_request_bytes_max(const struct io *io)
 {
-    return (size_t)MIN(budget_limit(io) / 4, 64 * MIB);
+    return (size_t)MIN(budget_fraction(io, FRACTION_REQUEST), 64 * MIB);
 }
 
 size_t client_usual_bytes(const struct io *io)
@@ -143,7 +143,7 @@ void connection_memory_settle(struct connection_memory *memory)
 static uint64_t margin_for_frame(const struct connection_memory *memory, uint64_t bytes)
 {
     struct io *io = memory->io;
-    uint64_t margin_max = budget_limit(io) / 8;
+    uint64_t margin_max = budget_fraction(io, FRACTION_FRAME_COPIES);
 
     if (bytes <= CLIENT_SMALL_FRAME_BYTES || client_memory_is_ample(io, bytes + margin_max)) {
         return 0;

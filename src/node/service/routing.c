@@ -15,7 +15,6 @@ enum {
      * rounds of callbacks, and leaves the rest to the next step. */
     COMPLETION_ROUNDS_MAX = 4,
     SPARE_OPS_MAX = 4096,
-    SPARE_OPS_DIVISOR = 256, /* Spare operations take at most this fraction of the memory budget. */
 };
 
 /* -- Mail -- */
@@ -374,7 +373,7 @@ void service_op_destroy(struct op *op)
 
     service_release(op);
     if (service->spare_count >=
-        MIN(SPARE_OPS_MAX, budget_limit(op->origin->io) / SPARE_OPS_DIVISOR / OP_BLOCK_BYTES)) {
+        MIN(SPARE_OPS_MAX, budget_fraction(op->origin->io, FRACTION_SPARE_OPS) / OP_BLOCK_BYTES)) {
         io_free(op->origin->io, op);
         return;
     }

@@ -158,9 +158,10 @@ static void check_open_files(struct broker_shard *broker)
 void health_on_no_memory(struct broker_shard *broker)
 {
     const struct budget_totals totals = budget_read(broker->io);
+    uint64_t excess_max = budget_fraction(broker->io, FRACTION_STATE_EXCESS) + (8 * MIB);
 
     /* This is well above the ceiling for state, and above what a table may take beyond that. */
-    if (totals.state_bytes > (totals.bytes_max / 4 * 3) - (BUDGET_BYTES_MIN / 3)) {
+    if (totals.state_bytes > budget_state_ceiling(totals.bytes_max) + excess_max) {
         broker->health.excess_state_bytes = totals.state_bytes;
     }
 }

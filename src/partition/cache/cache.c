@@ -558,9 +558,10 @@ static enum pyr_err log_extend(struct cache *cache, struct cache_log *log, size_
 
 void cache_init(struct cache *cache, struct io *io, uint64_t bytes_max)
 {
-    *cache = (struct cache){.io = io,
-                            .bytes_max = bytes_max,
-                            .free_bytes_max = MIN(budget_limit(io) / 32, CACHE_FREE_BYTES_MAX)};
+    *cache = (struct cache){
+        .io = io,
+        .bytes_max = bytes_max,
+        .free_bytes_max = MIN(budget_fraction(io, FRACTION_FREE_BUFFERS), CACHE_FREE_BYTES_MAX)};
     arena_init(&cache->arenas, io, arena_bytes_of(bytes_max));
 }
 

@@ -207,7 +207,8 @@ static uint64_t map_bytes(const struct partition *partition, int64_t limit)
     uint64_t records =
         limit > partition->cleaned.end ? (uint64_t)(limit - partition->cleaned.end) : 0;
     const struct shard *shard = partition->shard;
-    uint64_t share = budget_limit(shard->io) / 32 / shard->options.dir->shards;
+    uint64_t share =
+        budget_fraction(shard->io, FRACTION_COMPACTION_MAPS) / shard->options.dir->shards;
     uint64_t bytes_max = MIN(share, COMPACT_MAP_BYTES);
 
     return records < bytes_max / 128 ? 128 * records : bytes_max;

@@ -61,7 +61,8 @@ static uint64_t uncommitted_share(const struct shard *shard, bool is_leader)
     uint64_t smallest = budget_cluster_limit(shard->io);
 
     if (is_leader && smallest < budget_limit(shard->io)) {
-        bytes = MIN(bytes, smallest / CACHE_BUDGET_SHARE / shard->options.dir->shards);
+        bytes = MIN(bytes, memory_fraction_of(smallest, FRACTION_WRITE_CACHE) /
+                               shard->options.dir->shards);
     }
     return bytes / UNCOMMITTED_SHARE;
 }

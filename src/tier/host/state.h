@@ -60,7 +60,8 @@ static inline uint64_t tier_memory_bytes(const struct broker_shard *broker)
 
     return node->remote.shard_memory_bytes > 0
                ? node->remote.shard_memory_bytes / 2
-               : MIN(budget_limit(broker->io) / 8 / node->dir->shards, useful_bytes);
+               : MIN(budget_fraction(broker->io, FRACTION_REMOTE_READS) / node->dir->shards,
+                     useful_bytes);
 }
 
 /** Return the size of the objects that @broker uploads. One is filled while another is sent. */
@@ -68,7 +69,8 @@ static inline uint64_t tier_object_bytes(const struct broker_shard *broker)
 {
     const struct broker_node *node = broker->node;
 
-    return MIN(node->remote.object_bytes, budget_limit(broker->io) / 16 / node->dir->shards);
+    return MIN(node->remote.object_bytes,
+               budget_fraction(broker->io, FRACTION_UPLOAD) / node->dir->shards);
 }
 
 /** Return the settings of the topic of @hosted, which are zero if it was never tiered. */

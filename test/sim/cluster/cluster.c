@@ -5,6 +5,7 @@
  */
 #include "sim/cluster/cluster.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,10 +14,14 @@
 #include "base/time_units.h"
 #include "features/features.h"
 #include "io/testing.h"
+#include "io/usage.h"
 #include "partition/shard/internal.h"
 #include "sim/cluster/internal.h"
 
 #define DIR "/data"
+
+#define CHECKED_BUDGET_BYTES ((uint64_t)(128 * MIB)) /* For each shard. */
+#define MEMORY_CHECK_EVENTS  61 /* The memory of a node is checked once in this many events. */
 
 enum { LOOP_OPS = 64 };
 
@@ -705,6 +710,31 @@ void cluster_sim_step_broker(struct cluster_sim_broker *broker, bool has_work)
     sim_turn_end();
 }
 
+/* A node without a limit has small buffers here, and is held to the bounds of CHECKED_BUDGET_BYTES.
+ * The part "other" has the simulator's own memory. */
+static void check_memory_parts(const struct cluster_sim_node *node)
+{
+    struct io *io = sim_io(node->sim);
+    struct budget_totals totals = budget_read(io);
+
+    if (totals.bytes_max == BUDGET_UNLIMITED) {
+        uint64_t for_cache = node->cluster->options.cache_bytes * FRACTION_WRITE_CACHE;
+        totals.bytes_max = MAX(CHECKED_BUDGET_BYTES, for_cache) * node->broker_count;
+    }
+    for (size_t part = 0; part < MEMORY_PART_OTHER; part++) {
+        uint64_t bytes = usage_measure_memory(io, part);
+        uint64_t allowed = memory_part_allowance(part, &totals);
+        if (bytes > allowed) {
+            (void)fprintf(stderr,
+                          "node %d: the part '%s' holds %" PRIu64 " bytes, but its bound and its "
+                          "charges allow %" PRIu64 "; charge the memory to an account, or see "
+                          "src/io/memory_parts.def\n",
+                          node->number + 1, memory_part_name(part), bytes, allowed);
+        }
+        ASSERT(bytes <= allowed); /* BGT-4 */
+    }
+}
+
 /* Run one event loop iteration on the next shard of @node. */
 static void node_step(struct cluster_sim_node *node)
 {
@@ -729,6 +759,9 @@ static void node_step(struct cluster_sim_node *node)
         node_abort(node);
         options->on_exit(options->ctx, node->number, &error);
         return;
+    }
+    if (node->cluster->event_count % MEMORY_CHECK_EVENTS == 0) {
+        check_memory_parts(node);
     }
     node->is_stale = true;
     node_end(node);

@@ -16,7 +16,7 @@ foreach implementation, sources : {'posix': ['test_timers.c'], 'uring': ['test_u
     dependencies: [base_dep, io_dep, sim_dep, case_dep, dep_threads, dep_uring]),
     protocol: 'tap', suite: implementation == 'sim' ? ['unit'] : ['unit', 'threads'])
 endforeach
-test('budget', executable('test_budget', 'test_account.c', 'test_budget.c', dependencies: [sim_dep, case_dep]),
+test('budget', executable('test_budget', 'test_account.c', 'test_budget.c', 'test_memory_parts.c', dependencies: [sim_dep, case_dep]),
   protocol: 'tap', suite: 'unit')
 test('region', executable('test_region', 'test_region.c', dependencies: [sim_dep, case_dep]), protocol: 'tap', suite: 'unit')
 test('usage', executable('test_usage', 'test_usage.c', dependencies: [io_dep, case_dep]), protocol: 'tap',

@@ -21,7 +21,7 @@ static struct io *create(void)
 static const struct usage_memory *memory_of(struct io *io, const char *name)
 {
     size_t index = 0;
-    while (strcmp(usage_subsystem_name(index), name) != 0) {
+    while (strcmp(memory_part_name(index), name) != 0) {
         index++;
     }
     usage_read(io, &usage);
@@ -63,7 +63,7 @@ TEST(usage, adds_up_the_counters_of_all_cores)
         if (sched_setaffinity(0, sizeof one, &one) == 0) {
             io_free(io, memory); /* Another core allocated it. */
             memory = io_alloc_for(io, 1 << 20, 8, false, "src/partition/cache/cache.c");
-            CHECK_INT(usage_local(io)->memory[USAGE_SUBSYSTEM_WRITE_CACHE].allocations, 1);
+            CHECK_INT(usage_local(io)->memory[MEMORY_PART_WRITE_CACHE].allocations, 1);
             count++;
         }
     }

@@ -313,8 +313,8 @@ static uint64_t allocated_bytes(int32_t node)
 {
     uint64_t bytes = 0;
 
-    for (size_t subsystem = 0; subsystem < USAGE_SUBSYSTEM_COUNT; subsystem++) {
-        const char *name = usage_subsystem_name(subsystem);
+    for (size_t subsystem = 0; subsystem < MEMORY_PART_COUNT; subsystem++) {
+        const char *name = memory_part_name(subsystem);
         if (strcmp(name, "table") == 0 || strcmp(name, "group") == 0) {
             bytes += usage_measure_memory(io_of(node), subsystem);
         }
