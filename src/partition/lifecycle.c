@@ -140,6 +140,8 @@ enum pyr_err shard_open(struct io_loop *loop,
     file_cache_init(&shard->files, io,
                     options->segment_handles_max > 0 ? options->segment_handles_max
                                                      : SHARD_SEGMENT_HANDLES_MAX);
+    shard->files.lent_max = budget_fraction(io, FRACTION_DIRECT_WRITES) /
+                            MAX(options->dir->shards, 1) / IO_LARGE_PAGE_BYTES;
     if (options->direct_batch_bytes > 0) {
         shard->files.direct_batch_bytes = options->direct_batch_bytes;
         shard->files.direct_buffer_bytes = options->direct_buffer_bytes;

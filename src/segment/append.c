@@ -43,6 +43,16 @@ static bool is_direct(const struct segment_log *log, const struct bytes *parts, 
            batch.bytes >= log->files->direct_batch_bytes;
 }
 
+static size_t bytes_of_parts(const struct bytes *parts, size_t part_count)
+{
+    size_t bytes = 0;
+
+    for (size_t index = 0; index < part_count; index++) {
+        bytes += parts[index].count;
+    }
+    return bytes;
+}
+
 enum pyr_err segment_append_plan(struct segment_log *log,
                                  struct segment_append *job,
                                  const struct bytes *parts,
@@ -96,8 +106,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
     ASSERT(job->info.end.offset == segment_log_end_entry(log).offset);
     if (is_direct(log, parts, part_count) || (job->expects_bypass && !log->use_mmap)) {
         /* If no direct I/O buffer is available (NULL), the append uses buffered I/O. */
-        job->buffer.data = file_cache_acquire_buffer(log->files);
-        job->buffer.count = log->files->direct_buffer_bytes;
+        job->buffer = file_cache_acquire_buffer(log->files, bytes_of_parts(parts, part_count));
     }
     log->bypass.is_append_compatible = job->expects_bypass && job->buffer.data && !job->new_segment;
     log->is_appending = true;
@@ -411,7 +420,7 @@ enum pyr_err segment_append_apply(struct segment_log *log,
     job->tails_next = NULL;
     io_close(log->io, job->direct);
     job->direct = NULL;
-    file_cache_release_buffer(log->files, job->buffer.data);
+    file_cache_release_buffer(log->files, job->buffer);
     job->buffer = (struct bytes_mut){.data = NULL};
     io_free(log->io, job->skips);
     job->skips = NULL;

@@ -111,6 +111,7 @@ void file_cache_init(struct file_cache *files, struct io *io, uint32_t handles_m
         .allocate_bytes_max = SEGMENT_ALLOCATE_BYTES_MAX,
         .direct_batch_bytes = SEGMENT_DIRECT_BATCH_BYTES,
         .direct_buffer_bytes = SEGMENT_DIRECT_BUFFER_BYTES,
+        .lent_max = UINT64_MAX,
     };
 }
 
@@ -129,7 +130,7 @@ void file_cache_free_buffers(struct file_cache *files)
     }
 }
 
-uint8_t *file_cache_acquire_buffer(struct file_cache *files)
+static uint8_t *acquire_full_buffer(struct file_cache *files)
 {
     if (files->buffer_count > 0) {
         return files->buffers[--files->buffer_count];
@@ -144,13 +145,39 @@ uint8_t *file_cache_acquire_buffer(struct file_cache *files)
                         IO_LARGE_PAGE_BYTES);
 }
 
-void file_cache_release_buffer(struct file_cache *files, uint8_t *buffer)
+struct bytes_mut file_cache_acquire_buffer(struct file_cache *files, size_t append_bytes)
 {
-    if (buffer && files->buffer_count < SEGMENT_DIRECT_BUFFERS_MAX) {
-        files->buffers[files->buffer_count++] = buffer;
-        return;
+    size_t bytes = files->direct_buffer_bytes;
+    uint8_t *data = NULL;
+
+    if (files->buffer_count > 0 || files->lent_count < files->lent_max) {
+        data = acquire_full_buffer(files);
+    } else {
+        /* Many logs may flush at once. Their records are in the write cache, which therefore also
+         * bounds these buffers. A write starts with the segment's last block. */
+        bytes = MIN(bytes, (size_t)align_up(append_bytes, BLOCK_BYTES) + (2 * (size_t)BLOCK_BYTES));
+        data = io_alloc_raw(files->io, bytes, BLOCK_BYTES);
     }
-    io_free(files->io, buffer);
+    if (!data) {
+        return (struct bytes_mut){0};
+    }
+    if (bytes == files->direct_buffer_bytes) {
+        files->lent_count++;
+    }
+    return (struct bytes_mut){data, bytes};
+}
+
+void file_cache_release_buffer(struct file_cache *files, struct bytes_mut buffer)
+{
+    if (buffer.count == files->direct_buffer_bytes) {
+        ASSERT(files->lent_count > 0);
+        files->lent_count--;
+        if (files->buffer_count < MIN(files->lent_max, SEGMENT_DIRECT_BUFFERS_MAX)) {
+            files->buffers[files->buffer_count++] = buffer.data;
+            return;
+        }
+    }
+    io_free(files->io, buffer.data);
 }
 
 struct segment_handle *file_cache_get(struct file_cache *files,

@@ -53,6 +53,8 @@ struct file_cache {
     int64_t allocate_bytes_max;   /* Maximum space that a segment preallocates at a time. */
     uint8_t *buffers[SEGMENT_DIRECT_BUFFERS_MAX]; /* Free direct I/O buffers. */
     uint32_t buffer_count;
+    uint64_t lent_count; /* The buffers of direct_buffer_bytes that are in use. */
+    uint64_t lent_max;   /* Further buffers are only as large as their appends. */
 };
 
 struct segment_handle_options {
@@ -75,12 +77,12 @@ MUST_CHECK enum pyr_err segment_handle_open(struct io *io,
                                             struct segment_handle **ret_handle,
                                             struct pyr_error *reterr);
 
-/** Return a direct I/O buffer, or NULL if out of memory. Release it with
- * file_cache_release_buffer. */
-uint8_t *file_cache_acquire_buffer(struct file_cache *files);
+/** Return a direct I/O buffer for an append of @append_bytes, which may take several writes. The
+ * buffer is empty if memory runs out. Release it with file_cache_release_buffer. */
+struct bytes_mut file_cache_acquire_buffer(struct file_cache *files, size_t append_bytes);
 
-/** Return @buffer (may be NULL) to the pool. */
-void file_cache_release_buffer(struct file_cache *files, uint8_t *buffer);
+/** Release @buffer, which may be empty. */
+void file_cache_release_buffer(struct file_cache *files, struct bytes_mut buffer);
 
 /** Free the direct I/O buffers that are not in use. */
 void file_cache_free_buffers(struct file_cache *files);
