@@ -250,8 +250,11 @@ static enum pyr_err apply_settings(struct client *client,
                                    struct pyr_error *reterr)
 {
     const struct log_id log = client_partition_log(client, client_topic_partition(client, open, 0));
-    struct wire_config_change configs[TOPIC_CONFIG_COUNT + CONFIGS_MAX];
     struct client_topic_change saved = {0};
+    struct wire_config_change *configs = calloc(TOPIC_CONFIG_COUNT + CONFIGS_MAX, sizeof *configs);
+    if (!configs) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the settings of a topic");
+    }
 
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         /* The topic was created with its quorums. */
@@ -265,7 +268,9 @@ static enum pyr_err apply_settings(struct client *client,
     struct wire_message message = {.kind = WIRE_TOPIC_ALTER,
                                    .as.topic_alter = {.configs = configs, .config_count = count}};
     memcpy(message.as.topic_alter.topic.value, log.value, LOG_ID_TOPIC_BYTES);
-    return client_run(client, NULL, &message, NULL, reterr);
+    enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
+    free(configs);
+    return err;
 }
 
 /* Turn tiered storage on if @topic had it, or warn that the cluster has none. */

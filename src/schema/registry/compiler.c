@@ -23,24 +23,30 @@ static enum pyr_err compile_wanted(struct registry_call *call, struct pyr_error 
 /* After a failure, readers get the old layout, and the next lookup asks again. */
 static void run_compiler_job(struct registry *registry)
 {
-    const struct reader_budget budget = {charge_node, registry->api->io};
-    struct http_request request = {.method = "COMPILE",
-                                   .ctx = registry,
-                                   .patient_budget = &budget,
-                                   .account = ACCOUNT_NODE,
-                                   .owner = {"(node)"},
-                                   .socket = -1};
+    struct io *io = registry->api->io;
+    const struct reader_budget budget = {charge_node, io};
     struct pyr_error error;
-
-    (void)snprintf(request.target, sizeof request.target, "/schemas/ids/%" PRId32,
+    struct http_request *request = io_alloc(io, sizeof *request, _Alignof(struct http_request));
+    if (!request) {
+        return;
+    }
+    *request = (struct http_request){.method = "COMPILE",
+                                     .ctx = registry,
+                                     .patient_budget = &budget,
+                                     .account = ACCOUNT_NODE,
+                                     .owner = {"(node)"},
+                                     .socket = -1};
+    (void)snprintf(request->target, sizeof request->target, "/schemas/ids/%" PRId32,
                    (int32_t)registry->compiler.id);
-    if (registry_prepare(&request, &error) != PYR_OK ||
-        registry_run_change(request.state, compile_wanted, &error) != PYR_OK) {
+
+    if (registry_prepare(request, &error) != PYR_OK ||
+        registry_run_change(request->state, compile_wanted, &error) != PYR_OK) {
         http_api_warn(registry->api, "schema_not_compiled", error.message);
     }
-    if (request.release) {
-        request.release(request.state);
+    if (request->release) {
+        request->release(request->state);
     }
+    io_free(io, request);
 }
 
 static void *run_compiler(void *ctx)
