@@ -23,10 +23,13 @@ class Owners(unittest.TestCase):
         self.ok("acl add * --operation=all --topic=* --group=* --transactional-id=*")
         self.ok("topic create orders")
 
-    def ok(self, words, login=None):
-        """Run a command as admin, or with the options @login, and return its output."""
+    def execute(self, words, login=None):
+        """Run a command as admin, or with the options @login."""
         command = [harness.program(), *words.split(), *(login or self.security.options()), f"--server={self.cluster.nodes[1].client}"]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=harness.READY_SECONDS_MAX, check=False)
+        return subprocess.run(command, capture_output=True, text=True, timeout=harness.READY_SECONDS_MAX, check=False)
+
+    def ok(self, words, login=None):
+        done = self.execute(words, login)
         self.assertEqual(done.returncode, 0, f"{words}: {done.stderr}")
         return done.stdout
 
@@ -80,3 +83,8 @@ class Owners(unittest.TestCase):
             self.assertEqual(self.items(f"user state CN={kind},O=test", other), [])
         for listing in "group list", "group config own", "txn list --all":
             self.assertNotRegex(self.ok(listing, other), "CN=|0x")
+        for topic in "__offsets", "__transaction_state":
+            self.assertIn("'describe' on the cluster", self.execute(f"consume {topic} --json", other).stderr)
+        self.ok("acl add CN=other,O=test --operation=describe --cluster")
+        harness.wait_for("the new ACL", lambda: self.group_owners(other) == ["CN=group,O=test"])
+        harness.wait_for("the records", lambda: '"owner"' in self.execute("consume __offsets --json", other).stdout)

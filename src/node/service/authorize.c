@@ -57,6 +57,20 @@ static struct acl_action client_action(const struct session *session, struct acl
     return action;
 }
 
+/* Return whether @action would show @session owners that it may not see. The records of
+ * the coordinators name their owners, except when they are translated for Kafka's clients. */
+static bool reveals_owners(const struct session *session,
+                           struct broker_shard *broker,
+                           struct acl_action action)
+{
+    if (!session->user || action.resource != ACL_TOPIC || action.operation != ACL_READ ||
+        !cluster_topic_has_coordinators(client_action(session, action).name)) {
+        return false;
+    }
+    return !access_allows(service_metadata(broker)->access, bytes_of_text(session->user),
+                          session->address, ON_CLUSTER(ACL_DESCRIBE), (struct bytes){0});
+}
+
 bool session_may(const struct session *session,
                  struct broker_shard *broker,
                  struct acl_action action)
@@ -74,6 +88,9 @@ bool session_may(const struct session *session,
     if (action.resource == ACL_TOPIC && is_registry && action.operation != ACL_READ &&
         action.operation != ACL_DESCRIBE && action.operation != ACL_DESCRIBE_CONFIGS) {
         action = ON_CLUSTER(ACL_ALTER);
+    }
+    if (reveals_owners(session, broker, action)) {
+        return false;
     }
     /* Switching protocols must not get around a denial. */
     struct bytes alias = {0};
@@ -164,6 +181,9 @@ enum status session_check(const struct session *session,
                   acl_resource_names[action.resource]);
     if (action.name.data) {
         strbuf_format(&needed, " '%.*s'", (int)action.name.count, (const char *)action.name.data);
+    }
+    if (reveals_owners(session, session->broker, action)) {
+        strbuf_put(&needed, ", and one that allows 'describe' on the cluster");
     }
     return deny(session, action.resource, data, reterr);
 }
