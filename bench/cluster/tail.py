@@ -57,7 +57,7 @@ def bare_latencies(directory, seconds):
 def node_latencies(directory, seconds):
     with harness.Cluster(1, with_proxy=False, keep=directory / "cluster") as cluster:
         cluster.start()
-        cluster.type("topic", "create", "tail", "--partitions=16", "--segment-size=16MiB", "--retention-size=32MiB").check_returncode()
+        cluster.type("topic", "create", "tail", "--partitions=16", "--segment-bytes=16MiB", "--retention-bytes=32MiB").check_returncode()
         load = [harness.program().with_name("pyralog-load"), f"--cluster={cluster.nodes[1].client}", "--topic=tail", "--size=1000B",
                 "--batch=20", "--async=64", "--quiet"]
         # This makes the WAL create its files, and fills the partitions up to their retention limit.

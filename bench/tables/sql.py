@@ -58,7 +58,7 @@ def run(program, server):
     plain = sqlite3.connect(":memory:")
     plain.executescript(PLAIN_SCHEMA)
     for table, rows in make_tables().items():
-        pyralog("topic", "create", table, "--table", "--partitions=3", *["--indexes=customer:text,day:number"] * (table == "sales"))
+        pyralog("topic", "create", table, "--table", "--partitions=3", *["--table-indexes=customer:text,day:number"] * (table == "sales"))
         pyralog("produce", "-K=", table, lines="".join(f"{key}={value}\n" for key, value in rows.items()))
         plain.executemany(f"INSERT INTO {table} VALUES (?, ?)", rows.items())
     paths = {field: f"{table}.value ->> '$.{field}'" for table, fields in FIELDS.items() for field in fields}

@@ -184,17 +184,18 @@ static bool are_siblings(const char *left, const char *right)
     return shared == shared_sections(left, left) && shared == shared_sections(right, right);
 }
 
-/* Describe the former names that are in the same section as the key @path. */
-static void put_former_keys(const struct config_table *table, const char *path, struct json *json)
+/* Describe the aliases that are in the same section as the key @path. */
+static void put_aliases(const struct config_table *table, const char *path, struct json *json)
 {
     for (size_t index = 0; index < table->count; index++) {
         const struct config_key *key = &table->keys[index];
-        if (key->former_path && are_siblings(key->former_path, path)) {
+        if (key->alias && are_siblings(key->alias, path)) {
             char help[CONFIG_TEXT_BYTES_MAX];
-            struct config_key former = config_former_key(key);
+            struct config_key alias = *key;
+            alias.path = key->alias;
             (void)snprintf(help, sizeof help, "Another name for %s.", key->path);
-            former.help = help;
-            put_key_schema(&former, path, json);
+            alias.help = help;
+            put_key_schema(&alias, path, json);
         }
     }
 }
@@ -210,7 +211,7 @@ void config_put_schema(const struct config_table *table, struct strbuf *text)
         const struct config_key *key = &table->keys[index];
         put_key_schema(key, index > 0 ? key[-1].path : "", &json);
         if (index + 1 == table->count || !are_siblings(key->path, key[1].path)) {
-            put_former_keys(table, key->path, &json);
+            put_aliases(table, key->path, &json);
         }
     }
     json_finish(&json);
@@ -254,9 +255,8 @@ void config_put_markdown(const struct config_table *table, struct strbuf *text)
         strbuf_put(text, "` | ");
         config_put_allowed(key, text);
         strbuf_format(text, " | %s", key->help);
-        if (key->former_path) {
-            strbuf_format(text, " The name `%s` works too%s.", key->former_path,
-                          key->type == CONFIG_TYPE_RATIO ? ", with a percentage" : "");
+        if (key->alias) {
+            strbuf_format(text, " The name `%s` works too.", key->alias);
         }
         strbuf_put(text, " |\n");
     }

@@ -64,30 +64,12 @@ void config_defaults(struct config_target *target)
     }
 }
 
-static bool is_former_path(const struct config_key *key, struct bytes path)
-{
-    return key->former_path && bytes_equal(bytes_of_text(key->former_path), path);
-}
-
-struct config_key config_former_key(const struct config_key *key)
-{
-    struct config_key former = *key;
-
-    former.path = key->former_path ? key->former_path : key->path;
-    former.type = key->type == CONFIG_TYPE_RATIO ? CONFIG_TYPE_NUMBER : key->type;
-    return former;
-}
-
-struct config_key config_key_named(const struct config_key *key, struct bytes path)
-{
-    return is_former_path(key, path) ? config_former_key(key) : *key;
-}
-
 bool config_find(const struct config_table *table, struct bytes path, size_t *ret_index)
 {
     for (size_t index = 0; index < table->count; index++) {
         const struct config_key *key = &table->keys[index];
-        if (bytes_equal(bytes_of_text(key->path), path) || is_former_path(key, path)) {
+        bool is_alias = key->alias && bytes_equal(bytes_of_text(key->alias), path);
+        if (is_alias || bytes_equal(bytes_of_text(key->path), path)) {
             *ret_index = index;
             return true;
         }
@@ -156,19 +138,6 @@ static void update_closest(struct bytes key, struct bytes path, struct candidate
             *best = (struct candidate){.name = name, .distance = distance};
         }
     }
-}
-
-const char *config_removal_advice(struct bytes path)
-{
-    static const char *const removed[] = {"limits.network_bytes", "limits.table_bytes",
-                                          "storage.remote.memory_bytes"};
-
-    for (size_t index = 0; index < COUNT_OF(removed); index++) {
-        if (bytes_equal(path, bytes_of_text(removed[index]))) {
-            return "remove it, because limits.memory now covers all of a node's memory";
-        }
-    }
-    return NULL;
 }
 
 bool config_suggest_key(const struct config_table *table, struct bytes path, struct bytes *ret_path)

@@ -93,8 +93,8 @@ struct config_range {
 
 /* The definition of one configuration key. */
 struct config_key {
-    const char *path;        /* Dotted name, such as "storage.wal.files_max". */
-    const char *former_path; /* Another name that is still accepted, or NULL. */
+    const char *path;  /* Dotted name, such as "storage.wal.files_max". */
+    const char *alias; /* Another name for the key, or NULL. */
     enum config_type type;
     enum config_scope scope;
     size_t offset; /* Offset of the field in the values struct. */
@@ -149,7 +149,7 @@ struct config_target {
 #define CONFIG_ANY                      .choices = NULL
 #define CONFIG_IS(number)               .default_number = (int64_t)(number)
 #define CONFIG_IS_TEXT(words)           .default_text = (words)
-#define CONFIG_WAS(path)                , .former_path = (path) /* Follows the default. */
+#define CONFIG_ALIAS(path)              , .alias = (path) /* Follows the default. */
 
 /* CONFIG_<A>_<B>(declaration) expands to the declaration if the scopes A and B are the same, and
  * otherwise to nothing. Each struct below thus gets only the keys of its own scope. */
@@ -228,12 +228,6 @@ void config_defaults(struct config_target *target);
  * if there is no such key. */
 bool config_find(const struct config_table *table, struct bytes path, size_t *ret_index);
 
-/** Return @key as its former name has it. That name gives a ratio in percent. */
-struct config_key config_former_key(const struct config_key *key);
-
-/** Return @key, or config_former_key if @path is its former name. */
-struct config_key config_key_named(const struct config_key *key, struct bytes path);
-
 /** Return the index of the key @path, which must exist, in config_table(). */
 size_t config_index(const char *path);
 
@@ -255,9 +249,6 @@ bool config_is_rejected(const struct config_target *target, const char *path);
 bool config_suggest_key(const struct config_table *table,
                         struct bytes path,
                         struct bytes *ret_path);
-
-/** If @path was a key in an earlier version, return what to do about it. Otherwise return NULL. */
-const char *config_removal_advice(struct bytes path);
 
 /** Append the origin of key @index: "default", "node.json:3:7", "environment" or "--set". */
 void config_put_origin(const struct config_target *target, size_t index, struct strbuf *text);

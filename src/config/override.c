@@ -36,9 +36,9 @@ void config_assign(struct config_target *target,
     size_t index = 0;
     bool is_known = config_find(target->table, assignment.path, &index);
     ASSERT(is_known);
-    const struct config_key key = config_key_named(&target->table->keys[index], assignment.path);
+    const struct config_key *key = &target->table->keys[index];
 
-    if (config_parse_value(&key, target->values, assignment.value)) {
+    if (config_parse_value(key, target->values, assignment.value)) {
         target->origins[index] = (struct config_origin){.source = assignment.source};
         return;
     }
@@ -46,7 +46,7 @@ void config_assign(struct config_target *target,
     strbuf_put(where, ": found '");
     config_put_sanitized(where, bytes_of_text(assignment.value));
     strbuf_put(where, "'; allowed: ");
-    config_put_allowed_cli(&key, where);
+    config_put_allowed_cli(key, where);
     config_problem_add(problems, where);
 }
 
@@ -97,10 +97,10 @@ static void apply_variable(struct config_target *target,
     size_t best_index = 0;
     for (size_t index = 0; index < target->table->count; index++) {
         const struct config_key *key = &target->table->keys[index];
-        const struct config_key former = config_former_key(key);
+        const struct config_key alias = {.path = key->alias};
         size_t distance = distance_to(key, name);
-        if (distance == 0 || (key->former_path && distance_to(&former, name) == 0)) {
-            const struct bytes path = bytes_of_text(distance == 0 ? key->path : former.path);
+        if (distance == 0 || (key->alias && distance_to(&alias, name) == 0)) {
+            const struct bytes path = bytes_of_text(key->path);
             config_assign(target,
                           (struct config_assignment){path, equals + 1, CONFIG_SOURCE_ENVIRONMENT},
                           &where, problems);
@@ -167,8 +167,6 @@ void config_override(struct config_target *target,
     struct bytes nearest;
     if (config_is_section(target->table, path)) {
         strbuf_put(&where, ": is a section, not a key; set one of its keys with section.key=value");
-    } else if (config_removal_advice(path)) {
-        strbuf_format(&where, ": unknown key; %s", config_removal_advice(path));
     } else if (config_suggest_key(target->table, path, &nearest)) {
         config_mark_rejected(target, nearest);
         strbuf_put(&where, ": unknown key; did you mean '");

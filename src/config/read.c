@@ -54,9 +54,7 @@ static void report_unknown_key(struct reader *reader, const struct config_token 
     struct bytes nearest;
 
     strbuf_put(&what, "unknown key");
-    if (config_removal_advice(path)) {
-        strbuf_format(&what, "; %s", config_removal_advice(path));
-    } else if (config_suggest_key(reader->target->table, path, &nearest)) {
+    if (config_suggest_key(reader->target->table, path, &nearest)) {
         config_mark_rejected(reader->target, nearest);
         bool is_same = bytes_equal(nearest, path);
         strbuf_put(&what, is_same ? "; key names cannot contain dots, use nested objects for '"
@@ -213,13 +211,13 @@ static void parse_member(struct reader *reader, const struct level *level, const
     if (check_duplicate(reader, level, item)) {
         config_mark_rejected(target, path);
     } else if (is_name && config_find(target->table, path, &index)) {
-        const struct config_key key = config_key_named(&target->table->keys[index], path);
-        if (set_value(&key, target->values, token, item)) {
+        const struct config_key *key = &target->table->keys[index];
+        if (set_value(key, target->values, token, item)) {
             target->origins[index] = (struct config_origin){.source = CONFIG_SOURCE_FILE,
                                                             .line = token->value.line,
                                                             .column = token->value.column};
         } else {
-            report_invalid_value(reader, token, &key); /* CFG-5 */
+            report_invalid_value(reader, token, key); /* CFG-5 */
         }
     } else if (is_name && config_is_section(target->table, path)) {
         if (token->kind == CONFIG_KIND_OBJECT) {

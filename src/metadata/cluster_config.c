@@ -118,7 +118,7 @@ static enum pyr_err find_key(struct bytes name,
     for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
         const struct setting_row row = row_of(key);
         if (is_named(name, row.node_name) || is_named(name, row.kafka_name) ||
-            (row.node_name && is_named(name, node_key(row.node_name)->former_path))) {
+            (row.node_name && is_named(name, node_key(row.node_name)->alias))) {
             *ret_key = key;
             return PYR_OK;
         }
@@ -162,8 +162,7 @@ static enum pyr_err parse_into(struct cluster_config *config,
     } else if (!row.node_name) {
         TRY(parse_number(setting->value, (struct parse_range){0, INT64_MAX}, &number, reterr));
     } else {
-        const struct config_key stored = config_former_key(node_key(row.node_name));
-        TRY(config_parse_scalar(&stored, setting->value, &number, reterr));
+        TRY(config_parse_scalar(node_key(row.node_name), setting->value, &number, reterr));
         number += first_choice(key);
     }
     if (setting->value[0] == '\0') {
@@ -434,10 +433,7 @@ static enum pyr_err apply_cluster_change(const struct metadata_image *meta,
                        topic_config_text(change->name).text, CLUSTER_SETTING_BYTES_MAX);
     }
     record.is_tombstone = false;
-    /* Stored in the node's syntax, a ratio is a percentage, as in release 0.2.0. */
-    setting->has_kafka_syntax = is_named(change->name, row_of(key).kafka_name) ||
-                                (is_named(change->name, row_of(key).node_name) &&
-                                 node_key(row_of(key).node_name)->type == CONFIG_TYPE_RATIO);
+    setting->has_kafka_syntax = is_named(change->name, row_of(key).kafka_name);
     struct strbuf text = strbuf_of(setting->value, sizeof setting->value);
     strbuf_put(&text, topic_config_text(change->value).text);
     if (key == CLUSTER_CONFIG_MIGRATION_POLICY) { /* Kafka ignores the case of this one. */

@@ -16,7 +16,7 @@ enum { VALUE_BYTES_MAX = 63 };
 #define ANY                    .choices = NULL
 #define ONLY_WITH(key, words)  .required_key = TOPIC_CONFIG_##key, .required_words = (words)
 #define NO_FLAG                NULL
-#define FLAG(name, former)     name
+#define FLAG(name)             name
 #define CHOICE_FLAG(name, ...) name
 
 static const struct topic_config_info infos[] = {

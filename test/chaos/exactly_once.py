@@ -68,7 +68,7 @@ class Run(contextlib.ExitStack):
         subprocess.run(["javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-cp", f"{apache_kafka.LIBS}/*", "-d", self.directory,
                         TESTS / "interop" / "java" / "WordCount.java"], check=True)
         self.cluster.start()
-        for topic in (*COPIERS, "copies --segment-size=1MiB", "lines --partitions=3", "totals --partitions=3 --table --segment-size=1GiB"):
+        for topic in (*COPIERS, "copies --segment-bytes=1MiB", "lines --partitions=3", "totals --partitions=3 --table --segment-bytes=1GiB"):
             command(self.cluster, f"topic create {topic}")
         bootstrap = self.cluster.kafka_bootstrap
         self.producer = self.enter_context(rdkafka.Producer(bootstrap, CLIENT | {"enable.idempotence": True, "message.timeout.ms": 0}))

@@ -228,21 +228,21 @@ TEST(topic, create_alter_delete_restore)
     check_failed(PROGRAM("pyralog", "topic", "create", "--replicas=2", "more", server), 2,
                  "pyralog: topic create: topic 'more': 2 replicas need as many nodes, but the "
                  "cluster has only 1; add nodes or lower the replication factor\n");
-    check_prints(PROGRAM("pyralog", "topic", "alter", "--segment-size=8MiB", "orders", server),
+    check_prints(PROGRAM("pyralog", "topic", "alter", "--segment-bytes=8MiB", "orders", server),
                  "segment size  8.0 MiB");
-    check_prints(PROGRAM("pyralog", "topic", "alter", "--retention=2h", "--retention-size=1GiB",
+    check_prints(PROGRAM("pyralog", "topic", "alter", "--retention-ms=2h", "--retention-bytes=1GiB",
                          "orders", server),
                  "retention     2 h or 1.0 GiB per partition\n");
     check_prints(PROGRAM("pyralog", "topic", "alter", "--compact", "orders", server),
                  "per partition, compacted\n");
     check_warns(PROGRAM("pyralog", "topic", "alter", "--cleanup-policy=compact",
-                        "--min-cleanable-dirty-ratio=0.2", "--min-compaction-lag=1s",
-                        "--max-compaction-lag=2h", "--tombstone-retention=3d", "orders", server),
+                        "--min-cleanable-dirty-ratio=0.2", "--min-compaction-lag-ms=1s",
+                        "--max-compaction-lag-ms=2h", "--delete-retention-ms=3d", "orders", server),
                 "retention     compacted (latest record per key)\n"
                 "  compaction    when 20% of a partition is uncompacted or after 2 h, "
                 "but not before 1 s\n"
                 "  tombstones    kept for 3 d\n");
-    check_failed(PROGRAM("pyralog", "topic", "alter", "--retention=1h", "orders", server), 2,
+    check_failed(PROGRAM("pyralog", "topic", "alter", "--retention-ms=1h", "orders", server), 2,
                  "pyralog: topic alter: topic 'orders': cleanup policy 'compact' allows no "
                  "retention limit; remove "
                  "the limit or use 'compact,delete'\n");
@@ -253,7 +253,7 @@ TEST(topic, create_alter_delete_restore)
     check_failed(PROGRAM("pyralog", "group", "reset", "billing", server), 2,
                  "pyralog: group reset: TOPIC is missing: pyralog group reset GROUP TOPIC\n");
     check_prints(PROGRAM("pyralog", "topic", "list", server), "\norders ");
-    check_prints(PROGRAM("pyralog", "topic", "alter", "--sync=batch", "--sync-interval=20ms",
+    check_prints(PROGRAM("pyralog", "topic", "alter", "--sync=batch", "--sync-interval-ms=20ms",
                          "--json", "orders", server),
                  "\"sync_interval_ms\":20");
     check_prints(PROGRAM("pyralog", "topic", "alter", "--partitions=4", "orders", server),
@@ -285,7 +285,7 @@ SLOW_TEST(topic, keeps_the_newest_of_each_key)
         used +=
             (size_t)snprintf(text + used, sizeof text - used, "%c=%d\n", "ab"[number % 2], number);
     }
-    check_prints(PROGRAM("pyralog", "topic", "create", "--compact", "--max-compaction-lag=1s",
+    check_prints(PROGRAM("pyralog", "topic", "create", "--compact", "--max-compaction-lag-ms=1s",
                          "states", test_node.server),
                  "retention     compacted (latest record per key)");
     set_stdin("no key\n");

@@ -137,7 +137,7 @@ class Options(NodeCase):
 
     def test_create(self):
         """topic create: -p, -r, --replication-factor, 7d, 1GB and --if-not-exists"""
-        topic = json.loads(self.ok("topic", "create", "-p", "3", "-r", "1", "--retention=7d", "--retention-size=1GB",
+        topic = json.loads(self.ok("topic", "create", "-p", "3", "-r", "1", "--retention-ms=7d", "--retention-bytes=1GB",
                                    "--if-not-exists", "--json", "new"))
         self.assertEqual((topic["partition_count"], topic["retention_ms"], topic["retention_bytes"]),
                          (3, 7 * 86400000, 10 ** 9))

@@ -36,7 +36,7 @@ def unrequested_leader_changes(cluster):
 
 def check_overload(case, cluster, partition_count=100):
     """Offer @cluster twice the load that it can take, from clients that do not slow down. @case makes the assertions."""
-    command(cluster, f"topic create overload --partitions={partition_count} --segment-size=1MiB --retention-size=1MiB")
+    command(cluster, f"topic create overload --partitions={partition_count} --segment-bytes=1MiB --retention-bytes=1MiB")
     _, normal_ms = append(cluster, "--rate=100", "--warmup=2s", "--duration=2s")
     append(cluster, "--threads=4", "--async=1000", f"--duration={FILL_S}s")
     changes = unrequested_leader_changes(cluster)  # The leaders have settled after the rolling restart.

@@ -123,7 +123,7 @@ class Compaction(Workload):
 
     def __init__(self, cluster):
         super().__init__(cluster, "states", 0.25)
-        command(cluster, "topic create states --partitions=3 --compact --segment-size=1MiB --tombstone-retention=10s")
+        command(cluster, "topic create states --partitions=3 --compact --segment-bytes=1MiB --delete-retention-ms=10s")
         self.producer = self.clients.enter_context(rdkafka.Producer(cluster.kafka_bootstrap, {"enable.idempotence": True}))
         self.values = {}
 
@@ -146,7 +146,7 @@ class Table(Workload):
 
     def __init__(self, cluster):
         super().__init__(cluster, "users", 1)
-        command(cluster, "kv create users --partitions=3 --indexes=step:number --segment-size=1MiB")
+        command(cluster, "kv create users --partitions=3 --table-indexes=step:number --segment-bytes=1MiB")
 
     def step(self):
         keys = sorted(f"user{number}" for number in random.sample(range(2000), 200))
@@ -162,7 +162,7 @@ class Transactions(Workload):
     def __init__(self, cluster):
         super().__init__(cluster, "transactions", 0.5)
         command(cluster, "topic create ledger --partitions=3")
-        command(cluster, "kv create balances --partitions=1 --segment-size=1MiB")
+        command(cluster, "kv create balances --partitions=1 --segment-bytes=1MiB")
         self.producer = self.clients.enter_context(rdkafka.TransactionalProducer(cluster.kafka_bootstrap, "ledger"))
         self.consumer = self.clients.enter_context(rdkafka.Consumer(cluster.kafka_bootstrap, {"group.id": "ledger"}))
         self.committed = []
@@ -433,7 +433,7 @@ class TopicChurn(Workload):
 
     def step(self):
         topic, lines = f"scratch{self.steps % 3}", [f"{number}:{self.steps}\n" for number in range(10, 50)]
-        command(self.cluster, f"topic create {topic} --partitions=4 {'--table --partitioner=crc32' if self.steps % 2 else ''}")
+        command(self.cluster, f"topic create {topic} --partitions=4 {'--table --table-partitioner=crc32' if self.steps % 2 else ''}")
         rdkafka.kcat(self.cluster.kafka_bootstrap, "-P", "-t", topic, "-K:", "-X", "enable.idempotence=true", lines="".join(lines))
         expect(sorted(rdkafka.kcat(self.cluster.kafka_bootstrap, "-C", "-e", "-t", topic, "-K:").splitlines(True)), lines, topic)
         command(self.cluster, f"topic delete {topic}")

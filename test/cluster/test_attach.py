@@ -48,7 +48,7 @@ class Attach(unittest.TestCase):
         run(old, "produce", "orders", lines="deleted\n")
         self.await_saved(new, {"orders-0": [0, 1]})
         run(old, "topic", "delete", "orders")
-        run(old, "topic", "create", TIERED, "--partitions=3", "--local-retention=1h", "orders")
+        run(old, "topic", "create", TIERED, "--partitions=3", "--local-retention-ms=1h", "orders")
         run(old, "produce", "-p0", "orders", lines=numbered(100))
         run(old, "topic", "trim", "--before=10", "orders-0")
         for batch, end in (sparse([], 2 ** 31 - 1), 0), (sparse([0], 0), 2 ** 31):

@@ -133,7 +133,7 @@ class Backup(unittest.TestCase):
     def test_whole_cluster(self):
         """backup: topics, compacted tables, settings and group offsets come back, also on another number of nodes"""
         source, target = self.source, self.target
-        run(source, "topic", "create", "--partitions=3", "--retention=48h", "--compression=lz4", "--sync=batch", "orders")
+        run(source, "topic", "create", "--partitions=3", "--retention-ms=48h", "--compression-type=lz4", "--sync=batch", "orders")
         run(source, "produce", "-p0", "orders", lines="".join(f"order {n}\n" for n in range(500)))
         for batch, end in [(sparse([], 2 ** 31 - 1), 0), (sparse([1, 5], 9, GZIP), 2 ** 31), (sparse([0, 3], 3, APPEND_TIME), 2 ** 31 + 10)]:
             self.assertEqual(produce(source, "orders", batch, 1, RESTORE, end), "PYR_OK")
@@ -519,7 +519,7 @@ class Backup(unittest.TestCase):
         store.mkdir()
         self.source = self.enterContext(harness.Cluster(1, {"storage.remote.url": str(store), "storage.remote.upload_interval_ms": 50}))
         self.source.start()
-        run(self.source, "topic", "create", "--config=remote.storage.enable=true", "--local-retention=1h", "tiered")
+        run(self.source, "topic", "create", "--config=remote.storage.enable=true", "--local-retention-ms=1h", "tiered")
         self.write("tiered", [b"a", b"b"])
         self.create("tiered")
         done = self.target.type("backup", "restore", self.directory)

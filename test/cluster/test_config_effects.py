@@ -275,7 +275,7 @@ def lowers_the_sampling_rate(cluster):
         with urllib.request.urlopen(f"http://{cluster.nodes[1].http}/metrics", timeout=SECONDS_MAX) as response:
             return int(re.search(rb"(?m)^pyralog_profiling_hertz (\d+)", response.read())[1])
     cluster.start()
-    typed(cluster, "topic", "create", "--compression=gzip", "t")  # This gives the node work to sample.
+    typed(cluster, "topic", "create", "--compression-type=gzip", "t")  # This gives the node work to sample.
     lines = os.urandom(256 * KIB).hex("\n", 500)
     return lambda: typed(cluster, "produce", "t", lines=lines) and 0 < rate() < 1000
 

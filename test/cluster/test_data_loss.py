@@ -34,7 +34,7 @@ class Loss(unittest.TestCase):
             "cluster", "elect", f"--without={nodes}", "--accept-loss").stdout, SECONDS_MAX)
 
     def create_relaxed_topic(self):
-        self.succeed("topic", "create", "--sync=batch", "--sync-interval=20ms", "orders")
+        self.succeed("topic", "create", "--sync=batch", "--sync-interval-ms=20ms", "orders")
         harness.wait_for("a receipt from memory", lambda: json.loads(self.succeed(
             "produce", "--json", "orders", lines="a\n").splitlines()[0])["replicas_durable"] < 2, SECONDS_MAX)
 

@@ -216,7 +216,7 @@ class Diagnostics(unittest.TestCase):
 
     def test_json(self):
         """diagnostics: concurrent topic changes succeed, and every JSON field is documented"""
-        said = subprocess.run(["bash", "-c", 'for hours in {1..24}; do "$0" topic alter --retention=${hours}h "$1" orders & done; wait',
+        said = subprocess.run(["bash", "-c", 'for hours in {1..24}; do "$0" topic alter --retention-ms=${hours}h "$1" orders & done; wait',
                                harness.program(), self.server], check=True, capture_output=True, timeout=SECONDS_MAX)
         self.assertEqual(said.stderr, b"")
         page = (pathlib.Path(__file__).parents[2] / "docs" / "guides" / "operations.md").read_text(encoding="utf-8")

@@ -147,7 +147,7 @@ class DiskErrors(unittest.TestCase):
         cluster = harness.Cluster(1, SMALL)
         node = cluster.nodes[1]
         self.start(cluster)
-        self.assertEqual(cluster.type("topic", "create", "--segment-size=32KiB", "sole").stderr, "")
+        self.assertEqual(cluster.type("topic", "create", "--segment-bytes=32KiB", "sole").stderr, "")
         for character in "xyz":
             self.assertEqual(cluster.type("produce", "sole", lines=character * 40000 + "\n").stderr, "")
         cluster.stop()  # Empties the write cache.
@@ -223,7 +223,7 @@ class DiskErrors(unittest.TestCase):
     def test_bad_sector_in_old_records(self):
         """disk errors: a bad sector in a leader's checkpointed files stops no client, and is repaired"""
         cluster, node, disk = self.start_with_failing_disk(SMALL)
-        cluster.type("topic", "create", "--segment-size=256KiB", "orders").check_returncode()
+        cluster.type("topic", "create", "--segment-bytes=256KiB", "orders").check_returncode()
         lines = [f"{number:0999}\n" for number in range(400)]
         for first in range(0, len(lines), 50):
             cluster.type("produce", "--compression=none", "orders", lines="".join(lines[first:first + 50])).check_returncode()

@@ -231,7 +231,7 @@ class Disk(unittest.TestCase):
 
     def test_damaged_segments(self):
         """disk: with different records corrupted on each node, repair from peers makes the whole log readable"""
-        self.assertEqual(self.run_one("topic", "create", "--segment-size=32KiB", "orders").returncode, 0)
+        self.assertEqual(self.run_one("topic", "create", "--segment-bytes=32KiB", "orders").returncode, 0)
         nodes = self.cluster.nodes
         for round_ in range(len(nodes) + 1):  # One segment per round. Startup verifies only the last one.
             self.produce(round_ * RECORDS, width=200)

@@ -228,7 +228,7 @@ class Doctor(unittest.TestCase):
                 self.assertIn(message, done.stderr)
 
     def test_alias(self):
-        """doctor: `pyralog doctor` runs a deep diagnosis, and keeps the JSON fields of version 0.2.0"""
+        """doctor: `pyralog doctor` runs a deep diagnosis, and prints its findings as JSON"""
         cluster = self.start({}, 3)
         cluster.start()
         cluster.kill(3)
@@ -244,7 +244,7 @@ class Doctor(unittest.TestCase):
         cluster = self.start({"storage.wal.file_bytes": "256KiB", "storage.cache_config.max_size": "1MiB",
                               "storage.cache_config.max_buffer_time_ms": 1, "storage.compaction.bytes_per_s": "1KiB"})
         cluster.start()
-        self.create(cluster, "--segment-size=4KiB", "--compact", "load")
+        self.create(cluster, "--segment-bytes=4KiB", "--compact", "load")
         with load(cluster, "--size=3KiB", "--keys=100", "--rate=1000", "--async=8"):
             self.expect(cluster, "wal_rotation", "small_writes", "small_segments", "compaction_backlog")
             with load(cluster, "--mode=read", "--order=random"):
@@ -256,7 +256,7 @@ class Doctor(unittest.TestCase):
         cluster = self.start({"storage.cache_config.enabled": False, "topics.defaults.retention_bytes": "16MiB",
                               "storage.segment_config.max_size": "16MiB"})
         cluster.start()
-        self.create(cluster, "--compression=gzip", "packed")
+        self.create(cluster, "--compression-type=gzip", "packed")
         with load(cluster, "--rate=500"):
             self.expect(cluster, "cache_disabled")
         with background(["basenc", "--base16", "--wrap=4000", "/dev/urandom"], stdout=subprocess.PIPE) as text, \

@@ -52,7 +52,7 @@ class Health(unittest.TestCase):
     def test_refused_writes(self):
         """health: writes that the node keeps refusing show everywhere, with the error, until the cause is gone"""
         self.start(1)
-        self.succeed("topic", "create", "--table", "--table-memory=1MiB", "users")
+        self.succeed("topic", "create", "--table", "--table-memory-bytes=1MiB", "users")
         self.succeed("topic", "create", "orders")
         stop = self.repeat('seq -f "$RANDOM%0200g:x" 2000 | "$@"; sleep 0.2', "produce", "--key-delimiter=:", "users")
 

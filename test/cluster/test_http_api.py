@@ -159,9 +159,8 @@ class HttpApi(unittest.TestCase):
         self.assertEqual(self.api("POST", "/topics", {"topic": "admin"}, 409)["error"]["code"], "exists")
         change = {"partition_count": 3, "retention_ms": 0, "sync": "always"}
         self.assertLessEqual({**settings, **change}.items(), self.api("PATCH", "/topics/admin", change, node=3).items())
-        former = self.api("PATCH", "/topics/admin", {"compression": "zstd", "tombstone_retention_ms": 8, "dirty_percent": 7, "retention_bytes": -1})
-        self.assertLessEqual({"compression_type": "zstd", "delete_retention_ms": 8, "min_cleanable_dirty_ratio": 0.07, "retention_bytes": 0}.items(),
-                             former.items())
+        change = {"compression_type": "zstd", "delete_retention_ms": 8, "min_cleanable_dirty_ratio": 0.07, "retention_bytes": -1}
+        self.assertLessEqual({**change, "retention_bytes": 0}.items(), self.api("PATCH", "/topics/admin", change).items())
         topic = self.api("GET", "/topics/admin")
         self.assertEqual((topic["online"], len(topic["partitions"])), (3, 3))
         self.assertEqual(topic.keys(), json.loads(self.cluster.type("topic", "describe", "--json", "admin").stdout).keys())
@@ -397,7 +396,7 @@ class HttpApi(unittest.TestCase):
         for body in (b" " * (5 << 20), b"[" + b"0," * 100000, {"records": [{}] * 1001}, {"headers": [{"key": ""}] * 4001}):
             self.api("POST", "/topics/hostile/records", body, 413)
         for body in ({}, {"topic": ""}, {"topic": "a/b"}, {"topic": "x" * 5000}, {"topic": "t", "replication_factor": 2**31 - 1},
-                     {"topic": "t", "write_quorum": 99}, {"topic": "t", "dirty_percent": 101}, {"topic": "t", "sync": "never"}):
+                     {"topic": "t", "write_quorum": 99}, {"topic": "t", "min_cleanable_dirty_ratio": 1.01}, {"topic": "t", "sync": "never"}):
             self.api("POST", "/topics", body, 400)
         long = "x" * 3000
         for path in (f"/topics/{long}", f"/topics/{long}/tail", "/topics/a%00b", "/topics?" + "a&" * 17, "/nodes/x/status",

@@ -86,7 +86,7 @@ class Admin(rdkafka.Producer):
 class KafkaAdmin(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        settings = {"kafka.auto_create_topics": False, "topics.defaults.dirty_percent": 40}
+        settings = {"kafka.auto_create_topics": False, "topics.defaults.min_cleanable_dirty_ratio": 0.4}
         cls.cluster = cls.enterClassContext(harness.Cluster(3, settings, with_proxy=False))
         cls.cluster.start()
         cls.bootstrap = cls.cluster.kafka_bootstrap
@@ -182,7 +182,7 @@ class KafkaAdmin(unittest.TestCase):
                                      "compression.type": "lz4", "preallocate": "true"})
         shown = json.loads(self.native("topic", "describe", "--json", "shared"))
         self.assertEqual([shown[key] for key in ("retention_ms", "write_quorum", "sync", "compression_type")], [60000, 2, "batch", "lz4"])
-        self.native("topic", "alter", "--retention=2h", "--write-quorum=3", "shared")
+        self.native("topic", "alter", "--retention-ms=2h", "--write-quorum=3", "shared")
         expected = {"retention.ms": ("7200000", OVERRIDE), "min.insync.replicas": ("3", OVERRIDE), "preallocate": ("true", OVERRIDE),
                     "pyralog.write.quorum": ("3", OVERRIDE),
                     "min.cleanable.dirty.ratio": ("0.4", NODE_DEFAULT), "cleanup.policy": ("delete", BUILT_IN)}

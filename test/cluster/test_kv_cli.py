@@ -67,9 +67,9 @@ class Tables(unittest.TestCase):
 
     def test_simultaneous_index_changes(self):
         """kv: simultaneous commands that add and drop indexes keep each other's changes"""
-        self.create("-p2", "--indexes=a:text")
+        self.create("-p2", "--table-indexes=a:text")
         self.assertIn("no indexes", self.kv("drop-index", "--index=a"))
-        self.ok("topic", "alter", "--indexes=a:text,ab:text,b:text", self.table)
+        self.ok("topic", "alter", "--table-indexes=a:text,ab:text,b:text", self.table)
         changes = [("drop-index", "a"), ("add-index", "c:text"), ("drop-index", "b"), ("add-index", "d:text"), ("add-index", "e:text")]
         with concurrent.futures.ThreadPoolExecutor(len(changes)) as pool:
             list(pool.map(lambda change: self.kv(change[0], f"--index={change[1]}"), changes))
@@ -78,7 +78,7 @@ class Tables(unittest.TestCase):
 
     def test_settings(self):
         """kv: a table keeps its settings through other changes, and refuses changes that would lose keys"""
-        self.create("-p2", "--indexes=age:number", "--table-memory=8MiB", "--partitioner=crc32")
+        self.create("-p2", "--table-indexes=age:number", "--table-memory-bytes=8MiB", "--table-partitioner=crc32")
         self.ok("topic", "create", "plain")
         self.ok("topic", "alter", "--min-cleanable-dirty-ratio=0.1", self.table)
         self.kv("put", "a", "1")
@@ -92,10 +92,10 @@ class Tables(unittest.TestCase):
         self.assertEqual((self.table in listed, "plain" in listed), (True, False))
 
         self.fails("partition count of a table", "topic", "alter", "-p3", self.table)
-        self.fails("partitioner of a table", "topic", "alter", "--partitioner=tagged", self.table)
-        self.fails("no retention limit", "topic", "alter", "--compact", "--retention=1h", self.table)
+        self.fails("partitioner of a table", "topic", "alter", "--table-partitioner=tagged", self.table)
+        self.fails("no retention limit", "topic", "alter", "--compact", "--retention-ms=1h", self.table)
         self.fails("cleanup policy 'compact'", "topic", "alter", "--table", "plain")
-        self.fails("index 'age'", "topic", "alter", "--indexes=age:float", self.table)
+        self.fails("index 'age'", "topic", "alter", "--table-indexes=age:float", self.table)
         self.fails("from the start of a table", "topic", "trim", "--before=1", f"{self.table}-{self.objects('get', 'a')[0]['partition']}")
         self.ok("topic", "alter", "--no-table", self.table)
         self.fails("not a table", "kv", "get", self.table, "a")
@@ -139,7 +139,7 @@ class Tables(unittest.TestCase):
 
     def test_scan(self):
         """kv: scans merge the partitions, by key or by index"""
-        self.create("-p3", "--indexes=age:number")
+        self.create("-p3", "--table-indexes=age:number")
         people = [{"id": number, "age": 200 - number} for number in range(100, 140)]
         self.kv("import", "--key-field=id", stdin="".join(json.dumps(row) + "\n" for row in people).encode())
         self.assertEqual(self.kv("scan"), "".join(f"{row['id']}\t{json.dumps(row)}\n" for row in people))
@@ -174,7 +174,7 @@ class Tables(unittest.TestCase):
 
     def test_full_table(self):
         """kv: a full table refuses new keys from producers, and still serves reads, overwrites and deletions"""
-        self.create("--table-memory=2MiB")
+        self.create("--table-memory-bytes=2MiB")
         keys = [f"{number:01000}" for number in range(5000)]
         rows = "".join(f'{{"key":"{key}","value":"v"}}\n' for key in keys).encode()
         self.kv("put", keys[0], "v")
@@ -192,7 +192,7 @@ class Tables(unittest.TestCase):
         self.assertEqual(len(self.kv("get", "large")), (3 << 20) + 1)
         with self.assertRaisesRegex(rdkafka.KafkaError, "validate record"):
             self.kcat("-P", "-K=", lines="k" * 65537 + "=v\n")
-        self.ok("topic", "alter", "--table-memory=64MiB", self.table)
+        self.ok("topic", "alter", "--table-memory-bytes=64MiB", self.table)
         harness.wait_for("the new limit", lambda: self.execute("kv", "import", self.table, stdin=rows).returncode == 0)
         self.assertEqual(self.kv("get", keys[-1]), "v\n")
 
@@ -217,7 +217,7 @@ class Tables(unittest.TestCase):
         self.table = "from_kafka"
         self.ok("topic", "create", "--compact", "-p4", self.table)
         self.kcat("-P", "-K=", lines="".join(f"k{number}={number}\n" for number in range(20)))
-        self.ok("topic", "alter", "--partitioner=crc32", self.table)
+        self.ok("topic", "alter", "--table-partitioner=crc32", self.table)
         self.kcat("-P", "-K=", "-Z", lines="k0=\nk1=new\n")
         keys = [f"k{number}" for number in range(1, 20)]
         self.assertEqual([row["value"] for row in self.objects("get", *keys)], ["new", *map(str, range(2, 20))])

@@ -237,7 +237,7 @@ class Memory(unittest.TestCase):
     def test_compaction(self):
         """memory: a full node of 64 MiB compacts the largest batches that it accepts"""
         self.start(64 * MIB)
-        workloads.command(self.cluster, "topic create states --partitions=2 --segment-size=6MiB")
+        workloads.command(self.cluster, "topic create states --partitions=2 --segment-bytes=6MiB")
         self.fill_with_offsets()
         with self.connect() as connection:
             for number in range(16):

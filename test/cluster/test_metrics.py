@@ -69,7 +69,7 @@ class Metrics(unittest.TestCase):
 
     def test_1_produce(self):
         """metrics: records, bytes, compression, I/O and topic sizes match what was produced"""
-        self.run_one("topic", "create", "--partitions=3", "--compression=lz4", "orders")
+        self.run_one("topic", "create", "--partitions=3", "--compression-type=lz4", "orders")
         self.expect([3, 3, 3], "isr_count", list, topic="orders")
 
         sent = sum(self.produce("orders", partition, 100) for partition in range(3))

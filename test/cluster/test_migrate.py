@@ -79,7 +79,7 @@ class Migrate(unittest.TestCase):
 
     def test_records(self):
         """migrate: committed records keep their offsets, timestamps, headers and null fields (IMP-1)"""
-        self.create("mixed", "--partitions=3", "--retention=48h", "--compression=lz4")
+        self.create("mixed", "--partitions=3", "--retention-ms=48h", "--compression-type=lz4")
         for batch, end in [(sparse([], 2 ** 31 - 1), 0), (sparse([1, 5], 9, GZIP), 2 ** 31), (sparse([0, 3], 5, APPEND_TIME), 2 ** 31 + 10)]:
             self.assertEqual(produce(self.source, "mixed", batch, 1, RESTORE, end), "PYR_OK")
         with rdkafka.TransactionalProducer(self.source.kafka_bootstrap, "writer", self.login | {"transaction.timeout.ms": 600000}) as producer:
@@ -120,7 +120,7 @@ class Migrate(unittest.TestCase):
             cluster.kill(1)
             cluster.launch()
             cluster.wait_ready()
-        run(source, "topic", "alter", "--partitions=2", "--retention=1h", "--reset=segment.ms", "standby")
+        run(source, "topic", "alter", "--partitions=2", "--retention-ms=1h", "--reset=segment.ms", "standby")
         run(source, "produce", "-p1", "standby", lines=numbered(4))
         run(source, "topic", "trim", "--before=5", "standby-0")
         run(source, *"acl remove alice --operation=write --prefix --topic=stand".split())
@@ -133,7 +133,7 @@ class Migrate(unittest.TestCase):
         self.check_same("standby")
         migration.await_no_lag()
         for words, text in [("topic alter -p3 standby", "add the partitions to the source"), ("topic trim --before=end standby", "trim the source"),
-                            ("topic alter --retention=1h standby", "restores the source's settings")]:
+                            ("topic alter --retention-ms=1h standby", "restores the source's settings")]:
             self.assertIn(text, target.type(*words.split()).stderr)
         with kafka_raw.Connection(target.kafka_bootstrap) as connection:
             response = connection.call("delete_records", timeout_ms=60000, topics=[{"name": "standby", "partitions": [{"offset": -1}]}])

@@ -416,7 +416,7 @@ class OpenFiles(Case):
         node.launch(limited)
         cluster.launch(2)
         cluster.wait_ready()
-        cluster.type("topic", "create", "--replicas=2", "--segment-size=64KiB", "orders").check_returncode()
+        cluster.type("topic", "create", "--replicas=2", "--segment-bytes=64KiB", "orders").check_returncode()
         producer = self.enterContext(subprocess.Popen(cluster.command("produce", "orders"), stdin=subprocess.PIPE,
                                                       stdout=subprocess.DEVNULL, text=True))
         print("first", file=producer.stdin, flush=True)
@@ -468,7 +468,7 @@ class OpenFiles(Case):
         cluster.start()
         pid = node.process.pid
         used = len(os.listdir(f"/proc/{pid}/fd"))
-        cluster.type("topic", "create", "--partitions=24", "--segment-size=64KiB", "orders").check_returncode()
+        cluster.type("topic", "create", "--partitions=24", "--segment-bytes=64KiB", "orders").check_returncode()
         producer = self.enterContext(subprocess.Popen(cluster.command("produce", "-K:", "orders"), stdin=subprocess.PIPE,
                                                       stdout=subprocess.DEVNULL, text=True))
         self.addCleanup(producer.kill)

@@ -15,7 +15,7 @@ class Offsets(unittest.TestCase):
     def setUp(self):
         self.cluster = self.enterContext(harness.Cluster(3, {"storage.shards": 2}, with_proxy=False))
         self.cluster.start()
-        self.run_one("topic", "create", "--partitions=1", "--retention=1h", "orders")
+        self.run_one("topic", "create", "--partitions=1", "--retention-ms=1h", "orders")
         with self.cluster.connect(1) as client:
             self.log = client.partition("orders", 0)["log"]
 

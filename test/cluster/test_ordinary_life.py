@@ -34,10 +34,10 @@ DISK_BYTES = 1024 * MIB
 # Only tiered storage is scaled down, so that objects are uploaded, evicted from the cache and deleted within a minute.
 SETTINGS = {"storage.remote.object_bytes": MIB // 4}
 STREAMS = (
-    ("clicks", "--partitions=12 --segment-size=1MiB --retention-size=4MiB", 4 * MIB, {}),
-    ("orders", "--partitions=6 --segment-size=1MiB --retention=20s", MIB, {"enable.idempotence": True, "compression.type": "lz4"}),
+    ("clicks", "--partitions=12 --segment-bytes=1MiB --retention-bytes=4MiB", 4 * MIB, {}),
+    ("orders", "--partitions=6 --segment-bytes=1MiB --retention-ms=20s", MIB, {"enable.idempotence": True, "compression.type": "lz4"}),
     # The local retention exceeds one step's records, so this stream's own consumers never need the store.
-    ("archive", "--partitions=2 --segment-size=512KiB --local-retention-size=1MiB --config=remote.storage.enable=true", MIB // 4,
+    ("archive", "--partitions=2 --segment-bytes=512KiB --local-retention-bytes=1MiB --config=remote.storage.enable=true", MIB // 4,
      {"enable.idempotence": True}))
 # How much the median of each resource may grow from the third quarter of the run to the last. Resident memory varies by
 # about 20 MiB with the load, and deleted topics keep their files for an hour.
@@ -153,7 +153,7 @@ class OrdinaryLife(unittest.TestCase):
             consumer.take(10)
             consumer.commit()
         workloads.command(cluster, "kv get --counter users visits")
-        workloads.command(cluster, "topic alter flood --retention=1d")
+        workloads.command(cluster, "topic alter flood --retention-ms=1d")
         workloads.command(cluster, "topic delete flood")
         rdkafka.kcat(cluster.kafka_bootstrap, "-P", "-t", "clicks", lines="writes resume\n")
         self.wait_until_healthy()

@@ -66,7 +66,7 @@ class Defaults(unittest.TestCase):
                                  "segment_bytes": 1 << 20})
             self.check(cluster, {"replication_factor": 3, "write_quorum": 2, "read_quorum": 2, "sync": "always",
                                  "retention_ms": 0, "retention_bytes": 0, "segment_bytes": 8192},
-                       "--replicas=3", "--sync=always", "--keep-all", "--segment-size=8192")
+                       "--replicas=3", "--sync=always", "--keep-all", "--segment-bytes=8192")
 
     def check(self, cluster, expected, *options):
         """Create a topic with @options and check that its settings match @expected."""

@@ -112,12 +112,12 @@ class Sql(unittest.TestCase):
         cls.plain = PLAIN_SCHEMA
         rng = random.Random(harness.seed(0))
         homes = [{"zip": number} for number in NUMBERS]
-        cls.fill("users", "--indexes=city:text,age:number,zip:number:home.zip",
+        cls.fill("users", "--table-indexes=city:text,age:number,zip:number:home.zip",
                  {key: random_object(rng, city=TEXTS, age=NUMBERS, home=homes, note=TEXTS) for key in KEYS})
-        cls.fill("orders", "--indexes=user:text", {f"u{number}": random_object(rng, user=KEYS, total=NUMBERS) for number in range(60)})
+        cls.fill("orders", "--table-indexes=user:text", {f"u{number}": random_object(rng, user=KEYS, total=NUMBERS) for number in range(60)})
         mixed = [*TEXTS[:8], *NUMBERS[:13], 12.0, -0.0, " 12", "1.2e1", 'a"\n', False]
         rare = {"coupon": mixed, "gift": [{"to": {"zip": value}} for value in mixed]}
-        cls.fill("sales", "--indexes=shop:number", {"u5": "{}", "u7": "[]"} | {
+        cls.fill("sales", "--table-indexes=shop:number", {"u5": "{}", "u7": "[]"} | {
             f"s{number:03}": json.dumps({"user": KEYS[number % 100], "shop": number % 40}) if number < 200 else random_object(rng, **rare)
             for number in range(300)})
         cls.ok("topic", "create", "--partitions=3", "events")
@@ -285,7 +285,7 @@ class Sql(unittest.TestCase):
 
     def test_index_spelled_differently(self):
         """sql: an index in another case, or on a name with a dot, does not change results"""
-        self.ok("kv", "create", "--indexes=N:number,p.q:number", "spelled")
+        self.ok("kv", "create", "--table-indexes=N:number,p.q:number", "spelled")
         self.ok("produce", "-K=", "spelled", lines="".join(f'{n}={{"n":{n},"p.q":{n}}}\n' for n in range(9)))
         for condition in "n = 5", "[p.q] = 5":
             self.assertEqual(self.ok("sql", f"SELECT count(n) c FROM spelled WHERE {condition}"), "c\n1\n")
@@ -404,7 +404,7 @@ for commands in [], {[list(map(str, command)) for command in changes]}, []:
         query = "SELECT count(*) FROM new_table WHERE n = 20;\n"
         ask(query)
         for field in "n", "other":  # An index that keeps its name must not be used for its old field.
-            self.ok("topic", "alter", f"--indexes=i:number:{field}", "new_table")
+            self.ok("topic", "alter", f"--table-indexes=i:number:{field}", "new_table")
             self.assertIn("its indexes changed", ask(query))
             self.assertRegex(ask(query), r"\n2\s")
         self.assertIn("table  new_table", ask(".tables\n"))

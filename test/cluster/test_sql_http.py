@@ -76,7 +76,7 @@ class SqlOverHttp(Statements):
         cls.cluster = cls.enterClassContext(harness.Cluster(2, {"limits.memory": "1GiB"}, with_proxy=False))
         cls.cluster.start()
         cls.node = cls.cluster.nodes[1]
-        cls.ok("kv", "create", "--indexes=id:number", "users")
+        cls.ok("kv", "create", "--table-indexes=id:number", "users")
         cls.ok("produce", "-K=", "users", lines="".join(f'u{n}={{"id":{n},"city":"secret{n % 50}"}}\n' for n in range(500)))
 
     def logged(self, part, runs=1):

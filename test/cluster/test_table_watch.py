@@ -127,7 +127,7 @@ class TableWatch(unittest.TestCase):
                 return False
             return any(b"k-last" in log for log in logs) and not any(b"pyr.txn" in log for log in logs)
 
-        command(self.cluster, "topic alter stock --segment-size=32KiB --tombstone-retention=1ms")
+        command(self.cluster, "topic alter stock --segment-bytes=32KiB --delete-retention-ms=1ms")
         kept = self.begin("kept", "k-kept")
         pin = self.view().split()[0]
         lost = self.begin("lost", "k-lost")

@@ -26,7 +26,7 @@ class TopicSettings(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        cls.cluster = cls.enterClassContext(harness.Cluster(1, {"topics.defaults.segment_max_age_ms": 60000}, with_proxy=False))
+        cls.cluster = cls.enterClassContext(harness.Cluster(1, {"topics.defaults.segment_ms": 60000}, with_proxy=False))
         cls.cluster.start()
         cls.kafka = cls.enterClassContext(Admin(cls.cluster.kafka_bootstrap))
 
@@ -85,17 +85,17 @@ class TopicSettings(unittest.TestCase):
         self.walk_cli("config", lambda row: f"--config={row.name}={row.value}")
         self.walk_cli("option", lambda row: row.option or f"--config={row.name}={row.value}")
         for word, problem in (("--config=retention.ms", "NAME=VALUE"), ("--reset=retention", "unknown topic setting"),
-                              ("--retention=0", "--retention"), ("--sync=never", "always|batch|os")):
+                              ("--retention-ms=0", "--retention-ms"), ("--sync=never", "always|batch|os")):
             self.assertIn(problem, self.cli("topic", "alter", word, "config", status=2).stderr)
 
     def test_contradictions(self):
         """topic settings: the CLI refuses an option that contradicts --config, and accepts one that agrees"""
         self.cli("topic", "create", "both")
-        for option, name, other, same in (("--retention=1s", "retention.ms", "1", "1000"),
+        for option, name, other, same in (("--retention-ms=1s", "retention.ms", "1", "1000"),
                                           ("--min-cleanable-dirty-ratio=0.5", "min.cleanable.dirty.ratio", "0.4", "0.5"),
                                           ("--compact", "cleanup.policy", "delete", "compact"),
                                           ("--table", "pyralog.table", "false", "true"),
-                                          ("--indexes=a:text", "pyralog.table.indexes", "b:text", "a:text")):
+                                          ("--table-indexes=a:text", "pyralog.table.indexes", "b:text", "a:text")):
             for verb in "create", "alter":
                 self.assertIn("different values", self.cli("topic", verb, option, f"--config={name}={other}", "both", status=2).stderr)
             self.cli("topic", "alter", option, f"--config={name}={same}", "both")

@@ -212,11 +212,11 @@ class Tuning(unittest.TestCase):
             batches = [batch for batch in segments.read_log(cluster.nodes[1].data / "t-0") if not batch.is_control]
             return [segments.HEADER.unpack_from(batch.data)[5] & segments.CODECS for batch in batches]
 
-        cluster = self.start(1, {"topics.defaults.compression": "lz4", "storage.cache_config.enabled": False})
+        cluster = self.start(1, {"topics.defaults.compression_type": "lz4", "storage.cache_config.enabled": False})
         self.assertIn("compression   lz4", self.succeed(cluster.type("topic", "create", "t")))
-        self.assertIn("compression   lz4", self.succeed(cluster.type("topic", "alter", "--retention=1d", "t")))
+        self.assertIn("compression   lz4", self.succeed(cluster.type("topic", "alter", "--retention-ms=1d", "t")))
         for number, name in ((3, "lz4"), (1, "gzip"), (2, "snappy"), (4, "zstd"), (0, "none")):
-            done = cluster.type("topic", "alter", f"--compression={name}", "t")
+            done = cluster.type("topic", "alter", f"--compression-type={name}", "t")
             if "not built into" not in done.stderr:
                 self.succeed(done)
                 harness.wait_for(f"a batch with codec {name}", lambda number=number: cluster.type(

@@ -474,7 +474,7 @@ def streams_table(kafka):
         return kafka.application(harness.ROOT / "examples" / "streams" / "Balances.java", f"bootstrap.servers={kafka.bootstrap}",
                                  f"state.dir={kafka.directory / 'bank'}", "session.timeout.ms=6000", "heartbeat.interval.ms=500", *settings)
     pyralog("topic", "create", "--partitions=3", "transfers")
-    pyralog("kv", "create", "--partitions=3", "--partitioner=murmur2", "--indexes=balance:number", "balances")
+    pyralog("kv", "create", "--partitions=3", "--table-partitioner=murmur2", "--table-indexes=balance:number", "balances")
     transfer(1000)
     # Without a cache and with rare commits, the job writes its output long before it commits.
     with job("commit.interval.ms=10000", "transaction.timeout.ms=60000", "statestore.cache.max.bytes=0"):

@@ -55,7 +55,6 @@ static const struct args_option *option_find(const struct args_command *command,
     for (size_t index = 0; index < command->option_count; index++) {
         const struct args_option *option = &command->options[index];
         bool has_name = name_equals(option->name, name, bytes) ||
-                        name_equals(option->former_name, name, bytes) ||
                         name_equals(option->aliases[0], name, bytes) ||
                         name_equals(option->aliases[1], name, bytes);
         if (word[1] == '-' ? has_name : option->short_name == word[1]) {

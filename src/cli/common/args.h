@@ -61,12 +61,11 @@ struct args_option {
     struct parse_range range; /* ARGS_NUMBER, ARGS_BYTES, ARGS_DURATION. */
     const char *const *names; /* ARGS_CHOICE, or the completions of an ARGS_TEXT. */
     size_t name_count;
-    const char *heading;     /* Optional section heading printed before this option. */
-    const char *variable;    /* Environment variable that overrides the default (ARGS_TEXT only). */
-    const char *aliases[2];  /* Other long names, as Kafka's tools and rpk spell the option. */
-    const char *former_name; /* A name that still works, but is not shown; or NULL. */
-    char short_name;         /* Short form, such as 'K' for -K; 0 if none. */
-    bool is_common;          /* `field` is an offset in struct common_options. */
+    const char *heading;    /* Optional section heading printed before this option. */
+    const char *variable;   /* Environment variable that overrides the default (ARGS_TEXT only). */
+    const char *aliases[2]; /* Other long names, as Kafka's tools and rpk spell the option. */
+    char short_name;        /* Short form, such as 'K' for -K; 0 if none. */
+    bool is_common;         /* `field` is an offset in struct common_options. */
 };
 
 /* In a table row: the allowed values of an ARGS_CHOICE. */

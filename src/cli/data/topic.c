@@ -249,9 +249,10 @@ static void warn_about_factor(const struct client_topic_change *change,
         int64_t number = 0;
         if (old.is_set && !topic_setting_of(&named, key).is_set &&
             topic_config_parse(key, old.value.text, &number, NULL) == PYR_OK && number > limit) {
-            (void)fprintf(stderr,
-                          "pyralog: warning: --replicas lowers the effective %s from %s to %u\n",
-                          topic_config_info(key)->name, old.value.text, limit);
+            (void)fprintf(
+                stderr,
+                "pyralog: warning: --replication-factor lowers the effective %s from %s to %u\n",
+                topic_config_info(key)->name, old.value.text, limit);
         }
     }
 }
@@ -334,9 +335,9 @@ static enum pyr_err restore_run(struct cli_session *session, struct pyr_error *r
 /* These turn a row of topic_config.def into an option row. For example, the column FLAG(names)
  * becomes ROW_FLAG(names)(KEY, unit, help), in which ROW_END takes the second argument list. */
 #define ROW_NO_FLAG(...)
-#define ROW_FLAG(flag, former) {.name = (flag), .former_name = (former), ROW_END
-#define ROW_CHOICE_FLAG(flag, former, ...) \
-    {.name = (flag), .former_name = (former), NAMES(((const char *const[]){__VA_ARGS__})), ROW_END
+#define ROW_FLAG(flag) {.name = (flag), ROW_END
+#define ROW_CHOICE_FLAG(flag, ...) \
+    {.name = (flag), NAMES(((const char *const[]){__VA_ARGS__})), ROW_END
 #define ROW_END(key, unit, text, ...) \
     .value = #unit, .help = (text), .kind = ARGS_TEXT, FIELD(flags[TOPIC_CONFIG_##key])},
 #define TOPIC_CONFIG(key, name, type, unit, allowed, standard, group, flag, ...) \
@@ -361,7 +362,7 @@ static const struct args_option change_table[] = {
      ARGS_NUMBER, FIELD(partitions), .range = {1, WIRE_PARTITIONS_MAX}, .short_name = 'p'},
     {"replication-factor", "N", NULL,
      "number of replicas of each partition; the quorums become majorities unless you give them too",
-     ARGS_NUMBER, FIELD(replicas), .range = {1, REPLICATION_FACTOR_MAX}, .former_name = "replicas",
+     ARGS_NUMBER, FIELD(replicas), .range = {1, REPLICATION_FACTOR_MAX}, .aliases = {"replicas"},
      .short_name = 'r'},
     {"config", "NAME=VALUE", NULL, "set any setting, with Kafka's name and syntax; may be repeated",
      ARGS_LIST, FIELD(configs), .short_name = 'c'},

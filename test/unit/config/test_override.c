@@ -128,11 +128,3 @@ TEST(config_override, rejects_invalid_and_unknown_keys)
         CHECK_INT(one.loaded.config.node.shards, 0);
     }
 }
-
-TEST(config_override, says_what_has_replaced_a_removed_key)
-{
-    config_case_init(&one);
-    config_override(&one.target, "limits.network_bytes=96MiB", &one.problems);
-    config_case_check(&one, "--set: limits.network_bytes: unknown key; remove it, because "
-                            "limits.memory now covers all of a node's memory");
-}

@@ -42,24 +42,23 @@ TEST(settings, follow_source_precedence)
     settings_free(settings);
 }
 
-TEST(settings, accept_former_names_from_every_source)
+TEST(settings, accept_an_alias_from_every_source)
 {
-    static const char *const environment[] = {"PYRALOG_TOPICS_DEFAULTS_DIRTY_PERCENT=1", NULL};
-    static const char *const assignments[] = {"topics.defaults.segment_max_age_ms=2s"};
+    static const char *const environment[] = {"PYRALOG_STORAGE_SEGMENT_CONFIG_MAX_SIZE=65536",
+                                              NULL};
+    static const char *const assignments[] = {"storage.segment_config.max_size=64KiB"};
     char name[512];
-    struct settings_sources sources = {
-        .file = file_with("{\"storage\": {\"segment_config\": {\"max_size\": 65536}}}", name),
-        .environment = environment,
-        .assignments = assignments,
-        .assignment_count = 1};
-    struct settings *settings = NULL;
+    const struct settings_sources sources[] = {
+        {.file = file_with("{\"storage\": {\"segment_config\": {\"max_size\": 65536}}}", name)},
+        {.environment = environment},
+        {.assignments = assignments, .assignment_count = 1}};
 
-    CHECK_INT(settings_load(&sources, &settings, NULL), PYR_OK);
-
-    CHECK_INT(settings->loaded.config.topic.segment_bytes, 65536);
-    CHECK_INT(settings->loaded.config.topic.dirty_percent, 1); /* A ratio of 1 would be 100. */
-    CHECK_INT(settings->loaded.config.topic.segment_ms, 2000);
-    settings_free(settings);
+    for (size_t index = 0; index < COUNT_OF(sources); index++) {
+        struct settings *settings = NULL;
+        CHECK_INT(settings_load(&sources[index], &settings, NULL), PYR_OK);
+        CHECK_INT(settings->loaded.config.topic.segment_bytes, 65536);
+        settings_free(settings);
+    }
 }
 
 /* One run reports the errors from all sources. */
