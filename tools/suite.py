@@ -43,6 +43,7 @@ MODES = {
         "full": Part("release", "full", "unit fault fuzz sim scale model", "all unit and simulator tests with all iterations"),
         "nodes": Part("release", "full", "random clients", "the randomized tests on real nodes, and some Kafka clients"),
         "margins": Part("release", "full", "margins", "the limits of time and memory on real nodes"),
+        "upgrade": Part("release", "full", "upgrade", "the move from a running version 0.3.0, and a rolling upgrade"),
         "soak": Part("release", "full", "soak", "all features together on three small nodes"),
         "asan": Part("asan", "sampled", "unit fault fuzz sim", "all unit and simulator tests under ASan and UBSan"),
         "mutants": Part("asan", "sampled", "mutants", "the check that the tests detect each deliberate bug"),

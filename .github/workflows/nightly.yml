@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [full, nodes, margins, soak, asan, mutants, tsan, fuzzers, debian, filesystems, foreign]
+        part: [full, nodes, margins, upgrade, soak, asan, mutants, tsan, fuzzers, debian, filesystems, foreign]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
@@ -26,6 +26,8 @@ jobs:
       - name: Install git, so that the checkout is a repository
         run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # The part `upgrade` builds an earlier version.
       - name: Let ThreadSanitizer and AddressSanitizer of Debian 12 run on this kernel
         run: echo 28 >/proc/sys/vm/mmap_rnd_bits
       - name: Build and test

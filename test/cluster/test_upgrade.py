@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Checks that the backup of an earlier release is restored, and that its data directory is refused.
+"""Checks that the backup of an earlier release is restored, that its object store is attached, and that its data directory is refused.
 
 See test/compat.
 """
@@ -17,6 +17,7 @@ import preload
 ARCHIVES = harness.ROOT / "test" / "compat"
 SETTINGS = {"storage.shards": 2, "storage.wal.file_bytes": 1 << 20, "storage.wal.files_max": 4}
 ONLY_IN_WAL = "this record is only in the WAL"
+TIERED_LINES = [f"{number:03000}\n" for number in range(10)]
 
 
 def run(cluster, *words, lines=""):
@@ -130,6 +131,27 @@ class UpgradeWithSchemas(Case):
     def test_backup(self):
         """upgrade: a backup of version 0.3.0 is restored"""
         self.check_backup()
+
+
+class ObjectStore(unittest.TestCase):
+    def check_attach(self, archive):
+        store = Path(self.enterContext(tempfile.TemporaryDirectory())) / "store"
+        subprocess.run(["tar", "--no-same-owner", "-xf", ARCHIVES / archive, "-C", store.parent], check=True)
+        with harness.Cluster(1, {**SETTINGS, "storage.remote.url": str(store), "storage.remote.upload_interval_ms": 100}) as cluster:
+            cluster.start()
+            run(cluster, "cluster", "attach", "--yes", store)
+            objects = set(store.glob("topics/*/*/d/0*"))
+            run(cluster, "produce", "archive", lines="new\n")
+            harness.wait_for("the new record is uploaded", lambda: set(store.glob("topics/*/*/d/0*")) - objects)
+            self.assertEqual(run(cluster, "consume", "archive"), "".join(["paid\n", *TIERED_LINES, "new\n"]))
+
+    def test_without_summaries(self):
+        """upgrade: a topic that version 0.2.0 has tiered is attached and continued"""
+        self.check_attach("tier-0.2.0.tar.gz")
+
+    def test_with_summaries(self):
+        """upgrade: a topic that version 0.3.0 has tiered is attached and continued"""
+        self.check_attach("tier-0.3.0.tar.gz")
 
 
 class SecondUpgrade(Case):

@@ -1,12 +1,15 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Write the archive with a node's data directory and a backup, which test/cluster/test_upgrade.py reads.
+"""Write an archive that test/cluster/test_upgrade.py reads, with the most recent build or PYRALOG_BUILD.
 
-    make_node.py ARCHIVE      uses the most recent build, or PYRALOG_BUILD
+    make_node.py ARCHIVE             a node's data directory, and a backup
+    make_node.py --tiered ARCHIVE    an object store with a tiered topic
 """
+import functools
 import json
 import sys
 import tarfile
+import tempfile
 from pathlib import Path
 
 sys.dont_write_bytecode = not sys.pycache_prefix
@@ -40,11 +43,11 @@ def fill(cluster, run):
         run("kv", *words)
 
 
-def transact(cluster):
+def transact(cluster, topic="payments"):
     with rdkafka.TransactionalProducer(cluster.kafka_bootstrap, "till") as producer:
         for value, end in (b"aborted", producer.abort), (b"paid", producer.commit):
             producer.begin()
-            producer.produce("payments", value)
+            producer.produce(topic, value)
             producer.flush()
             end()
 
@@ -57,7 +60,38 @@ def register_schema(cluster, run):
     run("produce", "--value-schema=latest", "refunds", lines='{"cents":250}\n')
 
 
-def main(archive):
+def tier_settings(store):
+    return {"storage.remote.url": str(store), "storage.remote.upload_interval_ms": 100}
+
+
+def fill_tiered(cluster, run, store):
+    """Create the topic `archive`, and wait until @store has all of its records and the node no longer has the first ones."""
+    run("topic", "create", "--config=remote.storage.enable=true", "--config=segment.bytes=4096", "--config=local.retention.bytes=1", "archive")
+    transact(cluster, "archive")
+    for line in test_upgrade.TIERED_LINES:
+        run("produce", "archive", lines=line)
+    end = json.loads(run("consume", "--json", "archive").splitlines()[-1])["offset"] + 1
+
+    def is_uploaded():
+        return any(store.glob(f"topics/*/*/d/{end:016x}-*")) and json.loads(run("cluster", "attach", "--json", store))["end"] == end
+
+    def is_first_segment_deleted():
+        return int(min((path.stem for path in cluster.nodes[1].data.glob("archive-0/*.log")), default=0)) > 0
+
+    harness.wait_for("the first segment is only in the store", is_first_segment_deleted)
+    harness.wait_for("all records are uploaded", is_uploaded)
+
+
+def archive_store(archive):
+    with tempfile.TemporaryDirectory() as store, harness.Cluster(1, test_upgrade.SETTINGS | tier_settings(store)) as cluster:
+        cluster.start()
+        fill_tiered(cluster, functools.partial(test_upgrade.run, cluster), Path(store))
+        cluster.stop()
+        with tarfile.open(archive, "x:gz") as file:
+            file.add(store, "store")
+
+
+def archive_node(archive):
     with harness.Cluster(1, test_upgrade.SETTINGS) as cluster:
         def run(*words, lines=""):
             return test_upgrade.run(cluster, *words, lines=lines)
@@ -84,4 +118,10 @@ def main(archive):
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1]) if len(sys.argv) == 2 else __doc__)
+    match sys.argv[1:]:
+        case ["--tiered", path]:
+            archive_store(path)
+        case [path]:
+            archive_node(path)
+        case _:
+            sys.exit(__doc__)

@@ -2,12 +2,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Upgrade a cluster under load, roll it back, and upgrade it again.
 
-The old program is pyralog 0.2.0, which is built from the git history unless it is given. PYRALOG_BUILD selects the new build.
+No release can be upgraded to this version in place yet. So this build (PYRALOG_BUILD) is the old program, and the new one is an
+imitation of the next version. If OLD is given, this build is the new program instead.
 """
 import argparse
 import concurrent.futures
 import json
-import shutil
+import re
 import subprocess
 import sys
 import threading
@@ -16,17 +17,18 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "harness"))
 import harness  # noqa: E402
+import programs  # noqa: E402
 import rdkafka  # noqa: E402
 import wire  # noqa: E402
 
 SETTINGS = {"storage.shards": 2, "storage.wal.file_bytes": 4 << 20, "storage.wal.files_max": 4, "kafka.auto_create_topics": True}
 PARTITIONS = 3
-OLD_COMMIT = "5af9034a"
 
 
 class Scenario:
-    def __init__(self, cluster, old):
-        self.cluster, self.old, self.is_over, self.step_count = cluster, old, threading.Event(), 0
+    def __init__(self, cluster, old, new):
+        self.cluster, self.old, self.new = cluster, old, new
+        self.is_over, self.step_count = threading.Event(), 0
 
     def run_old(self, *words, check=True):
         """Run a command with the old program as the client."""
@@ -96,11 +98,26 @@ class Scenario:
             consumer.commit({("orders", 0): self.step_count})
         print(f"node {number} runs {program}", flush=True)
 
+    def check_level_stays(self, levels):
+        """Check FLV-1. A new controller refuses to raise the level, and an old one knows only the old @levels."""
+        done = self.run_old("cluster", "upgrade", "--json", check=False)
+        assert re.search("runs an older version|is down", done.stderr) or json.loads(done.stdout) == levels, done
+
+    def check_no_rollback(self):
+        node = self.cluster.nodes[1]
+        self.cluster.stop(1)
+        node.launch(self.old)
+        assert node.process.wait(harness.STOP_SECONDS_MAX) != 0 and "written by a newer version" in node.log_tail()
+
     def change_versions(self):
-        for program in harness.program(), self.old, harness.program():
+        before = json.loads(self.run_old("cluster", "upgrade", "--json").stdout)
+        for program in self.new, self.old, self.new:
             for number in self.cluster.nodes:
                 self.replace(number, program)
-        assert json.loads(self.cluster.type("cluster", "upgrade", "--json").stdout) == {"level": 4, "level_max": 4}
+                if number < len(self.cluster.nodes):
+                    self.check_level_stays(before)
+        after = json.loads(self.run_old("cluster", "upgrade", "--json").stdout)
+        assert after["level"] == after["level_max"] > before["level"], after
 
     def read_numbers(self, topic, partition):
         return [int(word) for word in self.cluster.type("consume", f"-p{partition}", topic).stdout.split()]
@@ -125,36 +142,21 @@ class Scenario:
                              lambda: self.read_numbers("payments", number) == payments.result())
         rows = self.cluster.type("kv", "scan", "users", "--json").stdout.splitlines()
         assert [int(json.loads(row)["value"]) for row in rows] == list(range(keys.result()))
+        self.check_no_rollback()
         print(f"1..1\nok 1 - rolling upgrade with {records.result()} records, {keys.result()} keys and {len(payments.result())} commits")
-
-
-def build_old():
-    """Return the program of OLD_COMMIT, which is built on first use, or None if the git history lacks that commit."""
-    tree, target, git = harness.ROOT / "build" / f"pyralog-{OLD_COMMIT}", "src/cli/pyralog", ["git", "-C", harness.ROOT]
-    program = tree / "build" / target
-    if program.exists():
-        return program
-    if not shutil.which("git") or subprocess.run([*git, "cat-file", "-e", OLD_COMMIT], capture_output=True, check=False).returncode != 0:
-        return None
-    shutil.rmtree(tree, ignore_errors=True)
-    tree.mkdir(parents=True)
-    subprocess.run(["tar", "-x"], input=subprocess.check_output([*git, "archive", OLD_COMMIT]), cwd=tree, check=True)
-    subprocess.run(["meson", "setup", "--native-file=tools/meson/release.ini", "-Dtests=disabled", "-Ddebug=false", "build"], cwd=tree, check=True)
-    subprocess.run(["ninja", "-C", "build", target], cwd=tree, check=True)
-    return program
 
 
 def main(arguments):
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("old_program", nargs="?", type=Path)
-    parser.add_argument("--install", action="store_true", help="only build the old program")
+    parser.add_argument("old", nargs="?", metavar="OLD", help="a commit with a lower feature level that this version still supports")
     options = parser.parse_args(arguments)
-    old = options.old_program or build_old()
-    if not old:
-        print(f"1..1\nok 1 - rolling upgrade # SKIP commit {OLD_COMMIT} (version 0.2.0) is not in this clone; fetch the full git history")
-    elif not options.install:
-        with harness.Cluster(3, SETTINGS, with_proxy=False) as cluster:
-            Scenario(cluster, old.resolve()).run()
+    if options.old:
+        old, new = programs.build_commit(options.old), harness.program()
+        assert old, f"commit {options.old} is not in this clone; fetch the full git history"
+    else:
+        old, new = harness.program(), programs.build_next(wire.TABLES.version + 1)
+    with harness.Cluster(3, SETTINGS, with_proxy=False) as cluster:
+        Scenario(cluster, old, new).run()
 
 
 if __name__ == "__main__":

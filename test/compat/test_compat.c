@@ -3,9 +3,9 @@
  * On-disk format compatibility: opens, verifies and appends to stores written by earlier builds.
  *
  * Each NAME.tar.gz holds two data directories, created with `test_compat --make DIR`. `closed` was
- * shut down cleanly. `killed` was not, so its last records are only in the WAL. Each has one
- * compressed log and one compacted log. Record n of log k is computed from (k, n), so no expected
- * data is stored. When a format changes, add an archive and keep the old ones:
+ * shut down cleanly. `killed` was not, so its last records are only in the WAL. Each has a
+ * compressed log, a compacted log and a table. Record n of log k is computed from (k, n), so no
+ * expected data is stored. For each release, add an archive and keep the old ones:
  *
  *     build/test/compat/test_compat --make /tmp/made
  *     tar -C /tmp/made -czf test/compat/NAME.tar.gz closed killed
@@ -23,6 +23,9 @@ enum {
     RECORDS = 400,
     MORE = 50,
     KEYS = 10,
+    TABLE_LOG = 2,
+    TABLE_SNAPSHOT_END = 2 * KEYS,
+    TABLE_END = TABLE_SNAPSHOT_END + KEYS / 2, /* Half of the keys are newer than the snapshot. */
     VALUE_BYTES = 120,
     PATH_CAPACITY = 512,
 };
@@ -120,6 +123,54 @@ static void records_check(struct pyr_log *log, int index, int64_t end)
     pyr_reader_close(reader);
 }
 
+/* -- The table -- */
+
+static struct pyr_kv *table_open(struct pyr_store *store)
+{
+    struct pyr_kv *table = NULL;
+    assert_int_equal(pyr_kv_open(store, "users", NULL, &table, NULL), PYR_OK);
+    return table;
+}
+
+/* Put the records from number @first to @end. Each number becomes the version of its key. */
+static void table_put(struct pyr_kv *table, int64_t first, int64_t end)
+{
+    for (int64_t number = first; number < end; number++) {
+        struct made made;
+        struct pyr_record record;
+        make_record(TABLE_LOG, number, &made, &record);
+        assert_int_equal(
+            pyr_kv_put(table, record.key, record.key_bytes, record.value, record.value_bytes, NULL),
+            PYR_OK);
+    }
+}
+
+/* Verify the table, whose log ends at @end, and put one more record. */
+static void table_check_and_extend(struct pyr_store *store, int64_t end)
+{
+    struct pyr_kv *table = table_open(store);
+    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_stat stat;
+
+    pyr_kv_stat(table, &stat);
+    assert_true(stat.snapshot_version >= TABLE_SNAPSHOT_END);
+    assert_int_equal(pyr_kv_reader_open(table, &reader, NULL), PYR_OK);
+    for (int64_t number = end - KEYS; number < end; number++) {
+        struct made made;
+        struct pyr_record expected;
+        struct pyr_kv_entry entry;
+        make_record(TABLE_LOG, number, &made, &expected);
+        assert_int_equal(pyr_kv_get(reader, expected.key, expected.key_bytes, &entry, NULL),
+                         PYR_OK);
+        assert_int_equal(entry.version, number);
+        assert_int_equal(entry.value_bytes, expected.value_bytes);
+        assert_memory_equal(entry.value, expected.value, expected.value_bytes);
+    }
+    pyr_kv_reader_close(reader);
+    table_put(table, end, end + 1);
+    pyr_kv_close(table);
+}
+
 /* -- Creating an archive -- */
 
 /* Write half of the records and close cleanly, which leaves a checkpoint. Then reopen, wait for
@@ -133,9 +184,17 @@ static void dir_make(const char *dir, bool is_killed)
         for (int index = 0; index < 2; index++) {
             records_append(logs[index], index, half * RECORDS / 2, RECORDS / 2);
         }
+        struct pyr_kv *table = table_open(store);
+        if (half == 0) {
+            table_put(table, 0, TABLE_SNAPSHOT_END);
+            assert_int_equal(pyr_kv_snapshot(table, NULL), PYR_OK);
+        } else {
+            table_put(table, TABLE_SNAPSHOT_END, TABLE_END);
+        }
         if (is_killed && half == 1) {
             _exit(0);
         }
+        pyr_kv_close(table);
         pyr_log_close(logs[0]);
         pyr_log_close(logs[1]);
         pyr_store_close(store);
@@ -170,7 +229,7 @@ __attribute__((constructor)) static void make_if_asked(int argc, char **argv)
 
 /* Open the store at @path after @run_count earlier runs. Verify it, append to it, and verify it
  * again. */
-static void verify_and_extend(const char *path, int64_t run_count)
+static void verify_and_extend(const char *path, int64_t run_count, bool has_table)
 {
     struct pyr_store *store = store_open(path);
     for (int index = 0; index < 2; index++) {
@@ -180,11 +239,14 @@ static void verify_and_extend(const char *path, int64_t run_count)
         records_check(log, index, RECORDS + (run_count + 1) * MORE);
         pyr_log_close(log);
     }
+    if (has_table) {
+        table_check_and_extend(store, TABLE_END + run_count);
+    }
     pyr_store_close(store);
 }
 
 /* Extract @archive, then verify and extend both of its data directories. */
-static void archive_check(const char *archive)
+static void archive_check(const char *archive, bool has_table)
 {
     static const char *const names[] = {"closed", "killed"};
     const char *dir = case_dir();
@@ -195,12 +257,22 @@ static void archive_check(const char *archive)
         char path[PATH_CAPACITY];
         (void)snprintf(path, sizeof path, "%s/%s", dir, names[which]);
         for (int64_t run_count = 0; run_count < 3; run_count++) {
-            verify_and_extend(path, run_count);
+            verify_and_extend(path, run_count, has_table);
         }
     }
 }
 
 TEST(compat, reads_and_extends_format_2)
 {
-    archive_check("format-2.tar.gz");
+    archive_check("format-2.tar.gz", false);
+}
+
+TEST(compat, reads_and_extends_a_store_of_0_2_0)
+{
+    archive_check("store-0.2.0.tar.gz", true);
+}
+
+TEST(compat, reads_and_extends_a_store_of_0_3_0)
+{
+    archive_check("store-0.3.0.tar.gz", true);
 }

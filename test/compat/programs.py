@@ -1,0 +1,56 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Builds other versions of pyralog: an earlier one from the git history, and an imitation of the next one."""
+import re
+import shutil
+import subprocess
+
+import harness
+
+TARGET = "src/cli/pyralog"
+SOURCES = ("bench", "bindings", "configs", "docs", "examples", "include", "packaging", "src", "test", "tools")
+
+
+def build(tree):
+    """Build the source @tree without optimization, which is quicker, and return its program."""
+    subprocess.run(["meson", "setup", "-Dbuildtype=plain", "-Dtests=disabled", "build"], cwd=tree, stdout=2, check=True)
+    subprocess.run(["ninja", "--quiet", "-C", "build", TARGET], cwd=tree, stdout=2, check=True)
+    return tree / "build" / TARGET
+
+
+def empty_tree(name):
+    tree = harness.ROOT / "build" / f"pyralog-{name}"
+    shutil.rmtree(tree, ignore_errors=True)
+    tree.mkdir(parents=True)
+    return tree
+
+
+def build_commit(commit):
+    """Return the program of @commit, which is built on first use, or None if the git history lacks that commit."""
+    program, git = harness.ROOT / "build" / f"pyralog-{commit}" / "build" / TARGET, ["git", "-C", harness.ROOT]
+    if program.exists():
+        return program
+    if not shutil.which("git") or subprocess.run([*git, "cat-file", "-e", commit], capture_output=True, check=False).returncode != 0:
+        return None
+    tree = empty_tree(commit)
+    subprocess.run(["tar", "-x"], input=subprocess.check_output([*git, "archive", commit]), cwd=tree, check=True)
+    return build(tree)
+
+
+def edit(path, pattern, replacement):
+    text, count = re.subn(pattern, replacement, path.read_text())
+    assert count > 0, f"{path} no longer matches {pattern}"
+    path.write_text(text)
+
+
+def build_next(version):
+    """Return a program that has one more feature level, and the protocol @version, in which common messages have another field."""
+    tree = empty_tree("next")
+    files = [path for path in harness.ROOT.glob("[!.]*") if path.is_file()]
+    subprocess.run(["cp", "-R", *SOURCES, *files, tree], cwd=harness.ROOT, check=True)
+    edit(tree / "src/wire/messages.h", r"(#define WIRE_VERSION) +\d+", rf"\1 {version}")
+    edit(tree / "src/wire/messages.def", r"WIRE_END\((append|append_response|leaders|topic|txn_marker)\)",
+         rf'WIRE_FIELD(\1, {version}, U32, added, "") \g<0>')
+    edit(tree / "src/metadata/records.h", r"FEATURE_LEVEL_MAX = \w+", r"\g<0> + 1")
+    edit(tree / "src/node/shard/feature_level.c", r"feature_level_of_version\(uint32_t version\)\n\{",
+         rf"\g<0> if (version >= {version}) return FEATURE_LEVEL_MAX;")
+    return build(tree)
