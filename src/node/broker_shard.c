@@ -91,8 +91,6 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
     case WIRE_LEADERS:
         leaders_on_message(broker, &message);
         break;
-    case WIRE_ADMIN:
-    case WIRE_ADMIN_RESPONSE:
     case WIRE_LEADER_CALL:
     case WIRE_LEADER_CALL_RESPONSE:
         leader_calls_on_message(broker, &message);

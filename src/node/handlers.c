@@ -35,6 +35,7 @@ static const struct op_handler node_handlers[] = {
     {OP_LEADER_REQUEST, .start = leader_request_start},
     {OP_DECOMMISSION, .start = controller_enqueue, .evaluate = node_list_decommission},
     {OP_NODE_ADD, .start = controller_enqueue, .evaluate = node_list_add},
+    {OP_METADATA_CHANGE, .start = forwarder_serve},
     {OP_CLUSTER_UPGRADE, .start = controller_enqueue, .evaluate = feature_level_raise},
     {OP_METADATA, .start = metadata_start},
     {OP_CONFIG_ALTER, .start = forwarder_start, .evaluate = controller_change_config},

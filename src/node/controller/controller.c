@@ -78,14 +78,14 @@ static struct controller_ctx make_context(struct metadata_manager *manager)
     };
 }
 
-static struct request_id request_of(const struct wire_admin *args)
+static struct request_id request_of(const struct wire_metadata_change *args)
 {
     struct request_id id;
     memcpy(id.value, args->request.value, REQUEST_ID_BYTES);
     return id;
 }
 
-static struct cluster_owner requester_of(const struct wire_admin *args)
+static struct cluster_owner requester_of(const struct wire_metadata_change *args)
 {
     return (struct cluster_owner){args->account, account_name_of(args->account_name)};
 }
@@ -96,7 +96,7 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
                                      struct pyr_error *reterr)
 {
     const struct topic_op *topic = (struct topic_op *)op;
-    const struct wire_admin *args = &topic->args;
+    const struct wire_metadata_change *args = &topic->args;
     uint32_t width = args->assignment_width;
     char name[TOPIC_NAME_BYTES_MAX + 1];
     const struct cluster_topic_selector selector = {request_of(args), args->topic, name};
@@ -185,7 +185,7 @@ enum pyr_err controller_change_access(struct metadata_manager *manager,
                                       struct op *op,
                                       struct pyr_error *reterr)
 {
-    const struct wire_admin *args = &((struct topic_op *)op)->args;
+    const struct wire_metadata_change *args = &((struct topic_op *)op)->args;
     const struct request_id request = request_of(args);
     const struct access_table changes = {args->changes, args->change_count};
     return cluster_access_alter(ctx, &request, changes, &manager->change, reterr);
@@ -196,7 +196,7 @@ enum pyr_err controller_change_config(struct metadata_manager *manager,
                                       struct op *op,
                                       struct pyr_error *reterr)
 {
-    const struct wire_admin *args = &((struct topic_op *)op)->args;
+    const struct wire_metadata_change *args = &((struct topic_op *)op)->args;
     const struct request_id request = request_of(args);
     const struct topic_config_changes changes = {args->configs, args->config_count,
                                                  args->replaces_configs};

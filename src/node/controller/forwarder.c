@@ -3,7 +3,7 @@
 
 #include "base/time_units.h"
 #include "node/controller/metadata_manager.h"
-#include "node/service/admin_call.h"
+#include "node/service/admin_ops.h"
 
 enum {
     /* The most operations that a node forwards to the controller at a time, oldest first. The limit
@@ -13,13 +13,88 @@ enum {
 
 #define SWEEP_NS (100 * NS_PER_MS)
 
+/* The operations that can be forwarded, indexed by the field `action` of a METADATA_CHANGE. */
+static const enum op_kind forwarded_kinds[] = {
+    OP_TOPIC_CREATE, OP_TOPIC_ALTER,  OP_TOPIC_DELETE,      OP_REASSIGN,
+    OP_ACCESS_ALTER, OP_CONFIG_ALTER, OP_GROUP_CONFIG_ALTER};
+
+ASSERT_STATIC(sizeof(struct topic_op) <= OP_BLOCK_BYTES, "a copy fits into an operation's block");
+
+/* -- The controller's node -- */
+
+static void on_copy_done(struct op *op)
+{
+    const struct topic_op *copy = (const struct topic_op *)op;
+    struct broker_shard *broker = op->origin;
+    struct message_op *change = op->ctx;
+    struct region *results = &change->op.results;
+    struct wire_metadata_change_response *response = &change->result.metadata_change_response;
+
+    response->refusal = status_error(op->status);
+    response->reason = region_copy(results, bytes_of_text(op->message));
+    response->rejected = (uint8_t)copy->rejected;
+    response->metadata_end = broker->upcalls->controller_state(broker).applied_end;
+    if (copy->result) {
+        const struct metadata_record record = {.kind = METADATA_RECORD_TOPIC,
+                                               .as.topic = *copy->result};
+        struct metadata_encoded_record encoded;
+        metadata_record_encode(&record, &encoded);
+        response->key = region_copy(results, (struct bytes){encoded.key, encoded.key_bytes});
+        response->value = region_copy(results, (struct bytes){encoded.value, encoded.value_bytes});
+    }
+    /* The caller sends the change again unless the controller has decided on it. */
+    bool is_decided =
+        response->refusal != PYR_ERR_NOT_LEADER && response->refusal != PYR_ERR_TIMEOUT;
+    op_complete(broker, &change->op, is_decided ? STATUS_OK : op->status);
+    service_op_destroy(op);
+}
+
+void forwarder_serve(struct broker_shard *broker, struct op *op)
+{
+    const struct wire_metadata_change *args = &((struct message_op *)op)->args.metadata_change;
+
+    /* The copy runs without ACLs, and names its own account and author. */
+    if (!op->session->is_internal) {
+        op_fail_as(broker, op, STATUS_CLUSTER_DENIED, "only a node can forward a change");
+        return;
+    }
+    if (args->action >= COUNT_OF(forwarded_kinds)) {
+        op_complete(broker, op, STATUS_UNSUPPORTED);
+        return;
+    }
+    struct topic_op *copy = (struct topic_op *)service_op_create(broker);
+    if (!copy) {
+        op_complete(broker, op, STATUS_BUSY);
+        return;
+    }
+    copy->args = *args;
+    copy->is_direct = true;
+    copy->op.kind = forwarded_kinds[args->action];
+    copy->op.log = args->log;
+    copy->op.timeout_ms = op->timeout_ms;
+    copy->op.done = on_copy_done;
+    copy->op.ctx = op;
+    service_submit(&broker->calls.session, &copy->op);
+}
+
 /* -- Calls -- */
+
+static uint8_t forwarded_action(enum op_kind kind)
+{
+    uint8_t action = 0;
+
+    while (action < COUNT_OF(forwarded_kinds) && forwarded_kinds[action] != kind) {
+        action++;
+    }
+    ASSERT(action < COUNT_OF(forwarded_kinds));
+    return action;
+}
 
 static void on_call_done(struct op *call)
 {
     struct topic_op *topic = call->ctx;
-    const struct wire_admin_response *response =
-        &((struct message_op *)call)->result.admin_response;
+    const struct wire_metadata_change_response *response =
+        &((struct message_op *)call)->result.metadata_change_response;
     struct metadata_record record = {0};
 
     topic->call = NULL;
@@ -31,10 +106,12 @@ static void on_call_done(struct op *call)
         record.kind == METADATA_RECORD_TOPIC) {
         topic_op_set_result(topic, &record.as.topic);
     }
-    if (response->error != PYR_OK) {
-        op_set_message(&topic->op, call->message);
+    if (response->refusal != PYR_OK) {
+        char reason[WIRE_MESSAGE_BYTES_MAX + 1];
+        string_copy(response->reason, reason, sizeof reason);
+        op_set_message(&topic->op, reason);
     }
-    topic->op.status = call->status == STATUS_OK ? status_of(response->error) : call->status;
+    topic->op.status = call->status == STATUS_OK ? status_of(response->refusal) : call->status;
     topic->rejected = (enum request_part)response->rejected;
     topic->metadata_end = response->metadata_end;
     queue_remove(&topic->op);
@@ -43,10 +120,10 @@ static void on_call_done(struct op *call)
 
 static void start_call(struct broker_shard *broker, struct topic_op *topic)
 {
-    struct message_op *call = leader_call_create(broker, topic->op.kind, &topic->op.log);
+    struct message_op *call = leader_call_create(broker, OP_METADATA_CHANGE, &(struct log_id){0});
 
     if (call) {
-        call->args.admin = topic->args;
+        call->args.metadata_change = topic->args;
         call->op.timeout_ms =
             (uint32_t)((topic->op.deadline_ns - broker->now_ns + NS_PER_MS - 1) / NS_PER_MS);
         call->op.done = on_call_done;
@@ -156,16 +233,16 @@ void forwarder_start(struct broker_shard *broker, struct op *op)
         controller_enqueue(broker, op);
         return;
     }
-    const struct wire_message message = {.kind = WIRE_ADMIN,
+    const struct wire_message message = {.kind = WIRE_METADATA_CHANGE,
                                          .version = WIRE_VERSION,
-                                         .as.admin = topic->args};
+                                         .as.metadata_change = topic->args};
     op->deadline_ns = op_timeout_ns(op);
     if (wire_check_limits(&message, &error) != PYR_OK) {
         err_wrap(&error, "the change is too large for one request");
         op_fail(broker, op, &error, (struct node_id){0});
         return;
     }
-    topic->args.action = admin_action_of(op->kind);
+    topic->args.action = forwarded_action(op->kind);
     topic->args.log = op->log;
     prng_fill(&broker->prng, (struct bytes_mut){topic->args.request.value, REQUEST_ID_BYTES});
     queue_push(&broker->manager->forwarder.unanswered, op);

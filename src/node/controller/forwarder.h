@@ -2,9 +2,9 @@
 /*
  * Lets any node accept changes to topics and users, by forwarding them to the controller.
  *
- *     1. The node sends the client's operation to the controller in an ADMIN message, and resends
- *        it until the controller responds (service/leader_call.h).
- *     2. The controller runs the operation and then sends an ADMIN_RESPONSE.
+ *     1. The node sends the client's operation to the controller as an OP_METADATA_CHANGE, and
+ *        resends it until the controller responds (service/leader_call.h).
+ *     2. The controller runs a copy of the operation, and responds with its decision.
  *     3. The node waits until its own copy of the cluster metadata includes the change, and then
  *        responds to the client.
  *
@@ -12,7 +12,7 @@
  * often it is sent and whichever node is the controller by then (metadata/topics.h).
  *
  * Native clients find the controller themselves (`is_direct`). Their requests cannot be forwarded,
- * because ADMIN has no restore, topic version or quorum sizes.
+ * because METADATA_CHANGE has no restore, topic version or unclean elections.
  *
  * Invariants:
  *   FWD-1  when a forwarded operation reports the controller's answer, this node's copy of the
@@ -33,6 +33,9 @@ struct forwarder {
 /** Start @op, a struct topic_op, by forwarding it to the controller. If its `is_direct` flag is
  * set, handle it on this node instead. */
 void forwarder_start(struct broker_shard *broker, struct op *op);
+
+/** Start @op, an OP_METADATA_CHANGE. */
+void forwarder_serve(struct broker_shard *broker, struct op *op);
 
 /** Advance the topic operations that this node forwards to the controller: send new ones, complete
  * answered ones and fail those that timed out. This node's copy of the cluster metadata must

@@ -18,9 +18,9 @@ struct topic_op {
     struct op op;
 
     /* The arguments, as the message that forwards them. The forwarder sets `action`, `request`,
-     * `author`, `account`, `log` and `timeout_ms`. On the controller, `topic` becomes the id of the
-     * changed topic. */
-    struct wire_admin args;
+     * `author`, `log` and the account. On the controller, `topic` becomes the id of the changed
+     * topic. */
+    struct wire_metadata_change args;
 
     /* True if the client finds the controller and retries by itself, so the operation is never
      * forwarded. A node that is not the controller then fails it with STATUS_NOT_LEADER. The

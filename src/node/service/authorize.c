@@ -377,7 +377,7 @@ static enum status check_create(const struct op *op,
                                 struct acl_action action,
                                 struct pyr_error *reterr)
 {
-    const struct wire_admin *args = &((const struct topic_op *)op)->args;
+    const struct wire_metadata_change *args = &((const struct topic_op *)op)->args;
 
     /* The records of an attached topic may have had any name and ACLs. */
     for (uint32_t index = 0; index < args->config_count; index++) {
@@ -526,7 +526,7 @@ void access_list_start(struct broker_shard *broker, struct op *op)
 
 /* -- The audit of changes -- */
 
-static void put_setting_changes(const struct wire_admin *args, struct strbuf *text)
+static void put_setting_changes(const struct wire_metadata_change *args, struct strbuf *text)
 {
     strbuf_put(text, args->replaces_configs ? " (unsets all other settings)" : "");
     for (uint32_t index = 0; index < args->config_count; index++) {

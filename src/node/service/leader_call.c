@@ -3,7 +3,6 @@
 
 #include "base/time_units.h"
 #include "node/internal.h"
-#include "node/service/admin_call.h"
 #include "node/shard/metadata_view.h"
 
 #define RESEND_NS     (500 * NS_PER_MS) /* Without a response. */
@@ -54,7 +53,7 @@ static struct request_entry *find_request_entry(struct list *table, const struct
 
 static enum wire_kind request_kind(const struct op *op)
 {
-    return op_rules_of(op)->is_forwardable ? WIRE_ADMIN : wire_ops[op->kind].request;
+    return wire_ops[op->kind].request;
 }
 
 static enum wire_kind response_kind(const struct op *op)
@@ -89,7 +88,7 @@ static void end_call(struct call *call, enum status status)
     op->origin->service.needs_step = true;
 }
 
-/* Handle the @response to request @id. For an ADMIN_RESPONSE, @status is STATUS_OK. */
+/* Handle the @response to request @id. */
 static void on_call_response(struct broker_shard *broker,
                              const struct wire_uuid *id,
                              enum status status,
@@ -142,7 +141,7 @@ static struct wire_message response_of(const struct op *op, enum status status)
     const char *text = status == op->status ? op->message : status_text(status);
 
     memset(&response.as, 0, sizeof response.as); /* An initializer may skip most of a union. */
-    if (status == op->status && !op->results.has_failed && response.kind != WIRE_ADMIN_RESPONSE) {
+    if (status == op->status && !op->results.has_failed) {
         response.as = ((const struct message_op *)op)->result;
     }
     response.as.outcome.error = status_error(status);
@@ -154,14 +153,10 @@ static void respond_to_call(struct broker_shard *broker,
                             const struct request_entry *entry,
                             struct op *op)
 {
-    struct metadata_encoded_record memory;
     enum status status = op->status;
     struct wire_message response = response_of(op, status);
 
-    if (response.kind == WIRE_ADMIN_RESPONSE) {
-        admin_call_fill_response(op, &memory, &response.as.admin_response);
-        status = STATUS_OK;
-    } else if (wire_head_bytes(&response) > WIRE_CALL_BYTES_MAX) {
+    if (wire_head_bytes(&response) > WIRE_CALL_BYTES_MAX) {
         status = STATUS_TOO_LARGE;
         response = response_of(op, status);
     }
@@ -169,14 +164,12 @@ static void respond_to_call(struct broker_shard *broker,
         on_call_response(broker, &entry->id, status, response);
         return;
     }
-    if (response.kind != WIRE_ADMIN_RESPONSE) {
-        const struct bytes frame = encode_nested(
-            broker, entry->peer, &response, (struct bytes_mut){broker->rows, WIRE_CALL_BYTES_MAX});
-        response = (struct wire_message){
-            .kind = WIRE_LEADER_CALL_RESPONSE,
-            .shard = entry->caller_shard,
-            .as.leader_call_response = {entry->id, bytes_of_text(status_names[status]), frame}};
-    }
+    const struct bytes frame = encode_nested(broker, entry->peer, &response,
+                                             (struct bytes_mut){broker->rows, WIRE_CALL_BYTES_MAX});
+    response = (struct wire_message){
+        .kind = WIRE_LEADER_CALL_RESPONSE,
+        .shard = entry->caller_shard,
+        .as.leader_call_response = {entry->id, bytes_of_text(status_names[status]), frame}};
     broker_send(broker, entry->peer, BROKER_PRIORITY_DATA, &response);
 }
 
@@ -202,9 +195,6 @@ static bool copy_request(struct op *op, struct wire_message request)
     op_copy_message(op, &request, true);
     if (op->results.has_failed) {
         return false;
-    }
-    if (request.kind == WIRE_ADMIN) {
-        return admin_call_init_copy(op, &request.as.admin);
     }
     if (!row || !op_rules_of(&(struct op){.kind = row->kind})->is_called_by_peers) {
         return false;
@@ -253,14 +243,7 @@ void leader_calls_on_message(struct broker_shard *broker, const struct wire_mess
     const union wire_any *body = &message->as;
     struct wire_message request;
 
-    if (message->kind == WIRE_ADMIN) {
-        const struct wire_leader_call header = {.request = body->admin.request,
-                                                .log = body->admin.log,
-                                                .timeout_ms = body->admin.timeout_ms};
-        serve_call(broker, message->sender.node, &header, message);
-    } else if (message->kind == WIRE_ADMIN_RESPONSE) {
-        on_call_response(broker, &body->admin_response.request, STATUS_OK, *message);
-    } else if (message->kind == WIRE_LEADER_CALL_RESPONSE) {
+    if (message->kind == WIRE_LEADER_CALL_RESPONSE) {
         on_nested_response(broker, &body->leader_call_response);
     } else if (broker_decode(broker, &(struct broker_frame){.bytes = body->leader_call.frame},
                              &request)) {
@@ -289,9 +272,6 @@ static void send_call(struct broker_shard *broker, struct call *call, uint32_t s
         .timeout_ms = (uint32_t)((op->deadline_ns - broker->now_ns) / NS_PER_MS)};
 
     request.shard = shard_key;
-    if (request.kind == WIRE_ADMIN) {
-        request.as.admin.timeout_ms = header.timeout_ms;
-    }
     if (node_id_equal(to, broker->node->self.node)) {
         serve_call(broker, to, &header, &request);
         return;
@@ -305,11 +285,9 @@ static void send_call(struct broker_shard *broker, struct call *call, uint32_t s
     if (!out.data) {
         return;
     }
-    if (request.kind != WIRE_ADMIN) {
-        header.frame = encode_nested(broker, to, &request, out);
-        request.kind = WIRE_LEADER_CALL;
-        request.as.leader_call = header;
-    }
+    header.frame = encode_nested(broker, to, &request, out);
+    request.kind = WIRE_LEADER_CALL;
+    request.as.leader_call = header;
     broker_send(broker, to, BROKER_PRIORITY_DATA, &request);
     io_free(broker->io, large);
 }
@@ -324,8 +302,7 @@ static void advance_call(struct broker_shard *broker, struct call *call)
         return;
     }
     const struct metadata_view *view = service_metadata(broker);
-    const struct view_partition *partition =
-        request_kind(op) == WIRE_ADMIN ? NULL : view_partition_by_log(view, &op->log);
+    const struct view_partition *partition = view_partition_by_log(view, &op->log);
     struct node_id leader = partition ? view_leader(partition).node : view->controller;
     bool is_known =
         node_id_equal(leader, broker->node->self.node) || broker_find_peer(broker, leader);
@@ -350,7 +327,7 @@ struct message_op *leader_call_create(struct broker_shard *broker,
         op->log = *log;
         op->is_outgoing = true;
         broker->calls.call_count++;
-        ASSERT(op_rules_of(op)->is_called_by_peers || op_rules_of(op)->is_forwardable);
+        ASSERT(op_rules_of(op)->is_called_by_peers);
     }
     return (struct message_op *)op;
 }
@@ -362,11 +339,7 @@ void leader_call_start(struct message_op *op)
     struct leader_calls *calls = &broker->calls;
     struct wire_message request = call_request_of(op);
 
-    if (request.kind == WIRE_ADMIN) {
-        call->entry.id = op->args.admin.request;
-    } else {
-        prng_fill(&broker->prng, (struct bytes_mut){call->entry.id.value, REQUEST_ID_BYTES});
-    }
+    prng_fill(&broker->prng, (struct bytes_mut){call->entry.id.value, REQUEST_ID_BYTES});
     op_copy_message(&op->op, &request, true);
     op->args = request.as;
     op->op.deadline_ns = broker->now_ns + op->op.timeout_ms * NS_PER_MS;

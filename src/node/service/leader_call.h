@@ -9,8 +9,7 @@
  * The caller's shard finds the leader in its cluster metadata, and sends the operation's native
  * request in a LEADER_CALL message with a random request id. The leader's node submits a copy of
  * the operation, without checking ACLs, and returns the result. If that node is the caller's, the
- * messages are function calls. Changes for the controller travel in ADMIN messages instead, which
- * version 0.2.0 sends and expects (controller/forwarder.h).
+ * messages are function calls.
  *
  * Until its deadline, a call is sent again if it gets no response, if the leader changes, or if the
  * node responds that it is not the leader, is busy or has timed out. So an operation may run more
@@ -42,9 +41,8 @@ struct leader_calls {
 };
 
 /** Return a zeroed call of the operation @kind for the leader of @log, which must then be started
- * or canceled. @kind must be FORWARDABLE, in which case it goes to the controller, or be marked
- * BY_PEERS in wire/ops.def. Return NULL if memory is short, the shard has halted, or it has
- * LEADER_CALLS_MAX calls. */
+ * or canceled. @kind must be marked BY_PEERS in wire/ops.def. Return NULL if memory is short, the
+ * shard has halted, or it has LEADER_CALLS_MAX calls. */
 struct message_op *leader_call_create(struct broker_shard *broker,
                                       enum op_kind kind,
                                       const struct log_id *log);
@@ -67,7 +65,7 @@ void leader_call_relay(struct broker_shard *broker, struct message_op *op);
 /** Prepare @broker for calls. */
 void leader_calls_open(struct broker_shard *broker);
 
-/** Handle a LEADER_CALL or ADMIN @message, or the response to one. */
+/** Handle a LEADER_CALL @message, or the response to one. */
 void leader_calls_on_message(struct broker_shard *broker, const struct wire_message *message);
 
 /** Resend the calls that are due, and report those that have ended. Once @broker has halted, all

@@ -151,7 +151,7 @@ bool kafka_assign(struct kafka_call *call,
                   uint32_t count,
                   struct kafka_outcome outcome)
 {
-    struct wire_admin *args = &op->args;
+    struct wire_metadata_change *args = &op->args;
 
     if (count == 0 || count > REPLICATION_FACTOR_MAX ||
         (args->assigned_count > 0 && count != args->assignment_width)) {

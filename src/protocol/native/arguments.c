@@ -138,11 +138,13 @@ static void group_in(struct group_op *group, struct wire_message *message)
 /* -- Administration -- */
 
 /* Copy @field from the body @from to the field of @args that has the same name, if any. */
-static void copy_to_admin(const struct wire_field *field, const char *from, struct wire_admin *args)
+static void copy_to_change(const struct wire_field *field,
+                           const char *from,
+                           struct wire_metadata_change *args)
 {
-    const struct wire_body *admin = wire_kind_row(WIRE_ADMIN)->body;
+    const struct wire_body *change = wire_kind_row(WIRE_METADATA_CHANGE)->body;
 
-    for (const struct wire_field *to = admin->fields; to < admin->fields + admin->field_count;
+    for (const struct wire_field *to = change->fields; to < change->fields + change->field_count;
          to++) {
         if (strcmp(to->name, field->name) != 0) {
             continue;
@@ -166,7 +168,7 @@ static void topic_in(struct topic_op *topic, const struct wire_message *message)
     topic->is_direct = true;
     topic->is_native = true;
     for (uint32_t index = 0; index < body->field_count; index++) {
-        copy_to_admin(&body->fields[index], (const char *)&message->as, &topic->args);
+        copy_to_change(&body->fields[index], (const char *)&message->as, &topic->args);
     }
     if (message->kind == WIRE_PARTITION_MOVE) {
         topic->args.reassignments = move->moves;

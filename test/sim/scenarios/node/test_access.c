@@ -440,6 +440,16 @@ TEST(access, refuses_every_native_request)
 
 /* -- Permissions -- */
 
+TEST(access, lets_no_client_forward_a_change)
+{
+    const struct wire_message change = {.kind = WIRE_METADATA_CHANGE,
+                                        .as.metadata_change.name = bytes_of_text("forged")};
+    world_open();
+    alter(allow(ACL_ALL, ACL_CLUSTER, ACCESS_CLUSTER_NAME), 0);
+    CHECK_INT(call(connect_as(0, "ann"), change), PYR_ERR_DENIED);
+    cluster_sim_destroy(world.cluster);
+}
+
 TEST(access, shows_only_what_a_user_may_describe)
 {
     const struct wire_message list = {.kind = WIRE_METADATA};

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests that any node accepts changes to topics (node/service/admin_call.c,
- * node/controller/forwarder.c), and that the topic configurations for produced batches take effect.
- * The tests submit operations directly.
+ * Tests that any node accepts changes to topics (node/controller/forwarder.c), and that the topic
+ * configurations for produced batches take effect.
  */
 #include "base/time_units.h"
 #include "lib/case.h"
