@@ -16,7 +16,7 @@
 #include "group/internal.h"
 
 enum {
-    VERSION = 2,       /* Version 1 has no client hosts. */
+    VERSION = 2,       /* The record includes the members. */
     VERSION_SHORT = 3, /* The members have records of their own (member_record.h). */
     /* Size of the header: version, state, generation, member count and leader index. */
     HEAD_BYTES = GROUP_RECORD_HEAD_BYTES,
@@ -172,19 +172,18 @@ enum pyr_err group_record_head(struct bytes record,
             "group record has version %d, but this build supports only up to %d; upgrade this node",
             record.data[0], VERSION_SHORT);
     }
-    if (record.count < HEAD_BYTES || record.data[0] == 0) {
+    if (record.count < HEAD_BYTES || record.data[0] < VERSION) {
         return err_set(reterr, PYR_ERR_CORRUPT, "malformed group record of %zu bytes",
                        record.count);
     }
-    struct group_record_head head = {.version = record.data[0],
-                                     .state = record.data[AT_STATE],
+    struct group_record_head head = {.state = record.data[AT_STATE],
                                      .generation = (int32_t)get_le32(record.data + AT_GENERATION),
                                      .members = get_le32(record.data + AT_MEMBERS),
                                      .leader = get_le32(record.data + AT_LEADER)};
     bool is_empty = head.state == GROUP_STATE_EMPTY;
     struct bytes rest = {record.data + HEAD_BYTES, record.count - HEAD_BYTES};
     bool is_valid = get_string(&rest, GROUP_ID_BYTES_MAX, &head.type);
-    if (head.version == VERSION_SHORT) {
+    if (record.data[0] == VERSION_SHORT) {
         head.kind = head.leader == GROUP_KIND_SHARE ? GROUP_KIND_SHARE : GROUP_KIND_CONSUMER;
         is_valid &= head.leader == head.kind && rest.count == sizeof(uint32_t);
         head.target_epoch = is_valid ? (int32_t)get_le32(rest.data) : 0;
@@ -230,10 +229,7 @@ static bool protocols_get(struct bytes text,
 }
 
 /* Consume the next member from @rest and add it to @group. */
-static enum pyr_err member_get(struct group *group,
-                               uint8_t version,
-                               struct bytes *rest,
-                               uint64_t now_ns)
+static enum pyr_err member_get(struct group *group, struct bytes *rest, uint64_t now_ns)
 {
     struct wire_group_protocol rows[GROUP_PROTOCOLS_MAX];
     struct group_join_request request = {0};
@@ -249,7 +245,7 @@ static enum pyr_err member_get(struct group *group,
     bool is_read = get_string(rest, GROUP_ID_BYTES_MAX, &request.caller.member) &&
                    get_string(rest, GROUP_ID_BYTES_MAX, &request.caller.instance) &&
                    get_string(rest, GROUP_ID_BYTES_MAX, &request.client) &&
-                   (version < 2 || get_string(rest, GROUP_ID_BYTES_MAX, &request.host)) &&
+                   get_string(rest, GROUP_ID_BYTES_MAX, &request.host) &&
                    get_string(rest, GROUP_BYTES_MAX, &protocols) &&
                    get_string(rest, GROUP_BYTES_MAX, &assignment) &&
                    protocols_get(protocols, chosen, rows, &request);
@@ -281,7 +277,7 @@ static enum pyr_err body_get(struct group *group,
     group->type_bytes = head->type.count;
     group->protocol_bytes = protocol.count;
     for (uint32_t index = 0; index < head->members; index++) {
-        TRY(member_get(group, head->version, &rest, now_ns));
+        TRY(member_get(group, &rest, now_ns));
         if (index == head->leader) {
             group->leader = container_of(list_last(&group->members), struct group_member, node);
         }

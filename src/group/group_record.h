@@ -19,7 +19,6 @@
 #define GROUP_RECORD_SHORT_BYTES_MAX 32
 
 struct group_record_head {
-    uint8_t version;
     uint8_t state; /* An enum group_state. */
     int32_t generation;
     uint32_t members;

@@ -4,16 +4,8 @@
 #include "base/assert.h"
 #include "base/endian.h"
 
-/* The base format version. A record is written in a later version only if it uses that version's
- * fields. */
+/* The cluster's record adds the feature level to this, so that an older node cannot apply it. */
 #define RECORD_VERSION 1
-
-#define RECORD_VERSION_INITIAL_CONFIG  2 /* Adds the initial replicas and quorums. */
-#define RECORD_VERSION_DECOMMISSIONING 2 /* Marks a node as being decommissioned. */
-#define RECORD_VERSION_KAFKA_ADDRESS   3 /* Also adds a field for a node's decommissioning. */
-#define RECORD_VERSION_REASSIGNMENT    3
-#define RECORD_VERSION_OVERRIDES       3
-#define RECORD_VERSION_ROUND_FLOOR     4
 
 /* The bytes of a log id that precede the partition number. */
 #define LOG_ID_TOPIC_BYTES 12
@@ -114,7 +106,7 @@ static void code_text(struct codec *codec, char *text, size_t count_max)
 
 /* -- Values -- */
 
-static void code_node(struct codec *codec, uint8_t version, struct cluster_node *node)
+static void code_node(struct codec *codec, struct cluster_node *node)
 {
     code_bytes(codec, node->storage.value, STORAGE_ID_BYTES);
     require(codec, storage_id_is_set(&node->storage));
@@ -122,13 +114,8 @@ static void code_node(struct codec *codec, uint8_t version, struct cluster_node 
     code_text(codec, node->peer_address, ADDRESS_BYTES_MAX);
     code_text(codec, node->client_address, ADDRESS_BYTES_MAX);
     code_text(codec, node->rack, CLUSTER_NAME_BYTES_MAX);
-    if (version < RECORD_VERSION_KAFKA_ADDRESS) {
-        node->is_decommissioning = version == RECORD_VERSION_DECOMMISSIONING;
-        return;
-    }
     node->is_decommissioning = code_flag(codec, node->is_decommissioning);
     code_text(codec, node->kafka_address, ADDRESS_BYTES_MAX);
-    require(codec, node->kafka_address[0] != 0); /* FCT-1 */
 }
 
 /* The settings in a topic's `numbers`. The list is closed: newer settings are only overrides. */
@@ -207,7 +194,7 @@ static void code_group_config(struct codec *codec, struct cluster_group_config *
     }
 }
 
-static void code_topic(struct codec *codec, uint8_t version, struct cluster_topic *topic)
+static void code_topic(struct codec *codec, struct cluster_topic *topic)
 {
     code_text(codec, topic->name, TOPIC_NAME_BYTES_MAX);
     code_owner(codec, &topic->owner);
@@ -220,46 +207,35 @@ static void code_topic(struct codec *codec, uint8_t version, struct cluster_topi
     CODE_RANGE(codec, topic->state, 1, CLUSTER_TOPIC_ACTIVE, CLUSTER_TOPIC_PURGED);
     CODE(codec, topic->since_ms, 8);
     require(codec, topic->name[0] != 0 && topic->since_ms >= 0);
-    bool has_initial = version == RECORD_VERSION_INITIAL_CONFIG;
-    if (version >= RECORD_VERSION_OVERRIDES) {
-        code_overrides(codec, &topic->overrides);
-        require(codec, topic->overrides.bytes > 0 || version > RECORD_VERSION_OVERRIDES);
-        has_initial = code_flag(codec, topic->initial_rules.voter_count > 0);
-    }
-    if (has_initial) {
+    CODE_RANGE(codec, topic->round_floor, 4, 0, TOPIC_ROUND_FLOOR_MAX);
+    code_overrides(codec, &topic->overrides);
+    if (code_flag(codec, topic->initial_rules.voter_count > 0)) {
         code_rules(codec, &topic->initial_rules);
-    }
-    if (version >= RECORD_VERSION_ROUND_FLOOR) {
-        CODE_RANGE(codec, topic->round_floor, 4, 1, TOPIC_ROUND_FLOOR_MAX);
     }
 }
 
 static void code_replicas(struct codec *codec, struct replica_id *replicas, int32_t *count)
 {
-    CODE_RANGE(codec, *count, 1, 1, REPLICATION_FACTOR_MAX);
+    CODE_RANGE(codec, *count, 1, 0, REPLICATION_FACTOR_MAX);
     for (int32_t index = 0; index < *count && !codec->is_malformed; index++) {
         CODE_RANGE(codec, replicas[index].node.value, 4, 1, EPOCH_NODES - 1);
         code_bytes(codec, replicas[index].storage.value, STORAGE_ID_BYTES);
     }
 }
 
-static void code_partition(struct codec *codec,
-                           uint8_t version,
-                           struct cluster_partition *partition)
+static void code_partition(struct codec *codec, struct cluster_partition *partition)
 {
     CODE(codec, partition->rate_code, 1);
     code_replicas(codec, partition->replicas, &partition->replica_count);
-    if (version >= RECORD_VERSION_INITIAL_CONFIG) {
-        code_replicas(codec, partition->initial, &partition->initial_count);
-    }
-    if (version < RECORD_VERSION_REASSIGNMENT) {
-        return;
-    }
+    code_replicas(codec, partition->initial, &partition->initial_count);
     CODE(codec, partition->reassignments, 4);
-    require(codec, partition->reassignments > 0);
     partition->is_reassignment_done = code_flag(codec, partition->is_reassignment_done);
-    if (code_flag(codec, partition->removed_count > 0)) {
-        code_replicas(codec, partition->removed, &partition->removed_count);
+    code_replicas(codec, partition->removed, &partition->removed_count);
+    require(codec, partition->replica_count > 0);
+    if (partition->reassignments > 0) {
+        require(codec, partition->initial_count > 0);
+    } else {
+        require(codec, partition->removed_count == 0);
     }
 }
 
@@ -301,7 +277,7 @@ static void code_value(struct codec *codec, uint8_t version, struct metadata_rec
         record->as.self.feature_level = (enum feature_level)(version - RECORD_VERSION);
         break;
     case METADATA_RECORD_NODE:
-        code_node(codec, version, &record->as.node);
+        code_node(codec, &record->as.node);
         break;
     case METADATA_RECORD_PEER:
         CODE(codec, record->as.peer.version, 4);
@@ -311,10 +287,10 @@ static void code_value(struct codec *codec, uint8_t version, struct metadata_rec
         code_text(codec, record->as.listeners.text, LISTENERS_BYTES_MAX);
         break;
     case METADATA_RECORD_TOPIC:
-        code_topic(codec, version, &record->as.topic);
+        code_topic(codec, &record->as.topic);
         break;
     case METADATA_RECORD_PARTITION:
-        code_partition(codec, version, &record->as.partition);
+        code_partition(codec, &record->as.partition);
         break;
     case METADATA_RECORD_REQUEST:
         code_request(codec, &record->as.request);
@@ -337,42 +313,17 @@ static void code_value(struct codec *codec, uint8_t version, struct metadata_rec
     }
 }
 
-/* Return the lowest version that can represent @record. */
 static uint8_t version_of(const struct metadata_record *record)
 {
     if (record->kind == METADATA_RECORD_CLUSTER) {
         return (uint8_t)(RECORD_VERSION + record->as.self.feature_level);
     }
-    if (record->kind == METADATA_RECORD_PARTITION && record->as.partition.reassignments > 0) {
-        return RECORD_VERSION_REASSIGNMENT;
-    }
-    if (record->kind == METADATA_RECORD_NODE && record->as.node.kafka_address[0]) {
-        return RECORD_VERSION_KAFKA_ADDRESS;
-    }
-    if (record->kind == METADATA_RECORD_NODE && record->as.node.is_decommissioning) {
-        return RECORD_VERSION_DECOMMISSIONING;
-    }
-    if (record->kind == METADATA_RECORD_TOPIC && record->as.topic.round_floor > 0) {
-        return RECORD_VERSION_ROUND_FLOOR;
-    }
-    if (record->kind == METADATA_RECORD_TOPIC && record->as.topic.overrides.bytes > 0) {
-        return RECORD_VERSION_OVERRIDES;
-    }
-    bool is_moved =
-        (record->kind == METADATA_RECORD_PARTITION && record->as.partition.initial_count > 0) ||
-        (record->kind == METADATA_RECORD_TOPIC && record->as.topic.initial_rules.voter_count > 0);
-    return is_moved ? RECORD_VERSION_INITIAL_CONFIG : RECORD_VERSION;
+    return RECORD_VERSION;
 }
 
 static uint8_t newest_version(enum metadata_record_kind kind)
 {
-    static const uint8_t versions[] = {
-        [METADATA_RECORD_CLUSTER] = RECORD_VERSION + FEATURE_LEVEL_MAX,
-        [METADATA_RECORD_NODE] = RECORD_VERSION_KAFKA_ADDRESS,
-        [METADATA_RECORD_TOPIC] = RECORD_VERSION_ROUND_FLOOR,
-        [METADATA_RECORD_PARTITION] = RECORD_VERSION_REASSIGNMENT,
-    };
-    return kind < COUNT_OF(versions) ? versions[kind] : RECORD_VERSION;
+    return kind == METADATA_RECORD_CLUSTER ? RECORD_VERSION + FEATURE_LEVEL_MAX : RECORD_VERSION;
 }
 
 /* -- Keys -- */

@@ -84,7 +84,6 @@ enum metadata_record_kind {
 enum feature_level {
     FEATURE_LEVEL_NONE = 0, /* The cluster's record is not known yet. */
     FEATURE_LEVEL_MIN = 5,
-    FEATURE_LEVEL_ACCOUNTS = FEATURE_LEVEL_MIN,
     FEATURE_LEVEL_MAX = FEATURE_LEVEL_MIN
 };
 

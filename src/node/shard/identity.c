@@ -19,9 +19,6 @@ static const uint8_t magic[4] = {'P', 'N', 'O', 'D'};
 enum {
     IDENTITY_VERSION = 1,
     STATE_POSITION = 6,
-    /* Position of a one-byte flag in the node's identity file: 1 means that the cluster has other
-     * nodes. If the file lists several initial voters, the flag is redundant and is written as
-     * 0. */
     HAS_PEERS_POSITION = 7,
     INCARNATION_POSITION = 8,
     CLUSTER_POSITION = 16,
@@ -55,7 +52,7 @@ static bool identity_decode(struct bytes file, struct identity *ret_identity)
     struct identity identity = {.state = (enum identity_state)state,
                                 .incarnation = get_le64(file.data + INCARNATION_POSITION),
                                 .feature_level = (enum feature_level)level,
-                                .has_peers = has_peers == 1 || voters > 1,
+                                .has_peers = has_peers == 1,
                                 .node = {(int32_t)get_le32(file.data + NODE_POSITION)},
                                 .initial_voter_count = voters};
     memcpy(identity.cluster.value, file.data + CLUSTER_POSITION, CLUSTER_ID_BYTES);
@@ -77,7 +74,7 @@ static size_t identity_encode(const struct identity *identity, uint8_t *ret_file
     memcpy(ret_file, magic, sizeof magic);
     put_le16(ret_file + 4, (uint16_t)(IDENTITY_VERSION + identity->feature_level));
     ret_file[STATE_POSITION] = (uint8_t)identity->state;
-    ret_file[HAS_PEERS_POSITION] = identity->has_peers && identity->initial_voter_count <= 1;
+    ret_file[HAS_PEERS_POSITION] = identity->has_peers || identity->initial_voter_count > 1;
     put_le64(ret_file + INCARNATION_POSITION, identity->incarnation);
     memcpy(ret_file + CLUSTER_POSITION, identity->cluster.value, CLUSTER_ID_BYTES);
     memcpy(ret_file + PROPOSER_POSITION, identity->proposer.value, STORAGE_ID_BYTES);

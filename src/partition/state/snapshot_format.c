@@ -15,8 +15,6 @@ static const uint8_t magic[4] = {'P', 'F', 'L', 'D'};
 
 enum {
     SNAPSHOT_VERSION = 3,
-    SNAPSHOT_VERSION_TXNS = 4,
-    SNAPSHOT_VERSION_TIERED = 5,
     HEAD_BYTES = 80,
     CRC_BYTES = 4,
     MEMBERS_BYTES_MAX = 8 + CONTROL_CONFIG_BYTES_MAX,
@@ -55,8 +53,7 @@ static uint8_t *encode_state(const struct partition_state *state,
         return NULL;
     }
     memcpy(data, magic, sizeof magic);
-    put_le16(data + 4,
-             state->producers.header.txns.is_used ? SNAPSHOT_VERSION_TXNS : SNAPSHOT_VERSION);
+    put_le16(data + 4, SNAPSHOT_VERSION);
     put_le16(data + 6, (uint16_t)members_bytes);
     put_le64(data + 24, (uint64_t)conditions->offset_end);
     put_le32(data + 36, (uint32_t)bytes);
@@ -67,7 +64,6 @@ static uint8_t *encode_state(const struct partition_state *state,
     put_le64(data + 72, (uint64_t)conditions->internal_count);
     producers_encode(&state->producers, plan, data + HEAD_BYTES);
     if (is_tiered) {
-        put_le16(data + 4, SNAPSHOT_VERSION_TIERED);
         control_put_tier(data + HEAD_BYTES + bytes, &state->tier.committed);
     }
     if (members_bytes > 0) {
@@ -110,9 +106,12 @@ uint8_t *partition_state_encode(const struct partition_state *state,
     return data;
 }
 
+/* The tier mark is present if the other parts leave space for it. */
 static size_t tier_bytes(struct bytes data)
 {
-    return get_le16(data.data + 4) == SNAPSHOT_VERSION_TIERED ? CONTROL_TIER_BYTES : 0;
+    size_t other_bytes =
+        (size_t)HEAD_BYTES + get_le32(data.data + 36) + get_le16(data.data + 6) + CRC_BYTES;
+    return data.count > other_bytes ? CONTROL_TIER_BYTES : 0;
 }
 
 /* Check the framing, checksum and log id of @data. */
@@ -123,7 +122,7 @@ static enum pyr_err header_check(struct bytes data, const struct log_id *log)
         return PYR_ERR_CORRUPT;
     }
     uint16_t version = get_le16(data.data + 4);
-    if (version < SNAPSHOT_VERSION || version > SNAPSHOT_VERSION_TIERED) {
+    if (version != SNAPSHOT_VERSION) {
         return version > SNAPSHOT_VERSION ? PYR_ERR_VERSION : PYR_ERR_CORRUPT;
     }
     size_t checked = data.count - CRC_BYTES;

@@ -803,28 +803,6 @@ TEST(group_record, survives_bit_flips_and_truncation)
     fixture_destroy(&fixture);
 }
 
-TEST(group_record, of_version_1_has_no_hosts)
-{
-    static struct fixture fixture;
-    static const char record[] = "\1\3\7\0\0\0\1\0\0\0\0\0\0\0" /* The header. */
-                                 "\1\0\0\0t\1\0\0\0p"           /* Type and protocol. */
-                                 "\0\20\0\0\0\20\0\0"           /* Timeouts. */
-                                 "\1\0\0\0m\0\0\0\0\1\0\0\0c"   /* Ids. */
-                                 "\7\0\0\0\1\0p\0\0\0\0\1\0\0\0x";
-    struct group_member_view member;
-    fixture_init(&fixture);
-
-    CHECK_INT(coordinator_load(fixture.coordinator, GROUP,
-                               (struct bytes){(const uint8_t *)record, sizeof record - 1}, 0,
-                               fixture.now_ns, NULL),
-              PYR_OK);
-    const struct group *group = coordinator_find(fixture.coordinator, GROUP);
-    CHECK(group && group_member_find(group, bytes_of_text("m"), &member));
-    CHECK_INT(member.host.count, 0);
-    CHECK(bytes_equal(member.assignment, bytes_of_text("x")));
-    fixture_destroy(&fixture);
-}
-
 /* A failed allocation must not leave a partially loaded group. */
 TEST(group_record, is_loaded_whole_or_not_at_all)
 {

@@ -482,7 +482,7 @@ TEST(offsets_apply, fails_permanently_after_a_bad_record)
 /* Store a header-only membership record for @group with @members members. */
 static void store_members(struct fixture *fixture, const char *group, uint32_t members)
 {
-    uint8_t record[GROUP_RECORD_HEAD_BYTES + 8] = {1, members > 0 ? 3 : 0, 1, 0, 0,
+    uint8_t record[GROUP_RECORD_HEAD_BYTES + 8] = {2, members > 0 ? 3 : 0, 1, 0, 0,
                                                    0, (uint8_t)members};
     struct offsets_batch batch;
     const struct group_commit wanted = {.group = bytes_of_text(group), .now_ms = fixture->now_ms};

@@ -91,7 +91,9 @@ static const struct {
      "04000000"
      "0300613a31"
      "0300623a32"
-     "010072"},
+     "010072"
+     "00"
+     "0000"},
     {METADATA_RECORD_TOPIC,
      "03"
      "0102030405060708090a0b0c00000000",
@@ -108,7 +110,10 @@ static const struct {
      "0b000000000000000c000000000000000d00000000000000"
      "0e000000"
      "02"
-     "0a00000000000000"},
+     "0a00000000000000"
+     "00000000"
+     "00000000"
+     "00"},
     {METADATA_RECORD_PARTITION,
      "04"
      "0102030405060708090a0b0c00000000"
@@ -119,7 +124,11 @@ static const struct {
      "01000000"
      "01000000000000000000000000000000"
      "02000000"
-     "02000000000000000000000000000000"},
+     "02000000000000000000000000000000"
+     "00"
+     "00000000"
+     "00"
+     "00"},
     {METADATA_RECORD_GROUP_CONFIG, "0b67",
      "01"
      "0102030405060788"
@@ -170,7 +179,7 @@ TEST(metadata_records, encode_the_reassignment_state)
     char text[2 * CLUSTER_VALUE_BYTES_MAX + 1];
     metadata_record_encode(&decoded, &record);
 
-    CHECK_TEXT(hex_of(value_of(&record), text, sizeof text), "03"
+    CHECK_TEXT(hex_of(value_of(&record), text, sizeof text), "01"
                                                              "01"
                                                              "02"
                                                              "01000000"
@@ -181,7 +190,6 @@ TEST(metadata_records, encode_the_reassignment_state)
                                                              "03000000"
                                                              "03000000000000000000000000000000"
                                                              "02010000"
-                                                             "01"
                                                              "01"
                                                              "01"
                                                              "04000000"
@@ -202,7 +210,7 @@ TEST(metadata_records, encode_the_kafka_address)
     char text[2 * CLUSTER_VALUE_BYTES_MAX + 1];
     metadata_record_encode(&decoded, &record);
 
-    CHECK_TEXT(hex_of(value_of(&record), text, sizeof text), "03"
+    CHECK_TEXT(hex_of(value_of(&record), text, sizeof text), "01"
                                                              "09000000000000000000000000000000"
                                                              "04000000"
                                                              "0300613a31"
@@ -226,7 +234,6 @@ TEST(metadata_records, encode_the_overrides)
     char text[2 * CLUSTER_VALUE_BYTES_MAX + 1];
     metadata_record_encode(&decoded, &record);
 
-    CHECK_INT(record.value[0], 3);
     CHECK_TEXT(
         hex_of((struct bytes){record.value + record.value_bytes - 15, 15}, text, sizeof text),
         "06000000"
@@ -263,7 +270,7 @@ TEST(metadata_records, from_a_newer_version_are_rejected_or_ignored)
     struct metadata_record decoded = sample(METADATA_RECORD_NODE);
     struct metadata_encoded_record record;
     metadata_record_encode(&decoded, &record);
-    record.value[0] = 4;
+    record.value[0] = 2;
     struct pyr_error error = {0};
 
     enum pyr_err newer =
@@ -273,8 +280,8 @@ TEST(metadata_records, from_a_newer_version_are_rejected_or_ignored)
         metadata_record_decode(key_of(&record), value_of(&record), &decoded, NULL);
 
     CHECK_INT(newer, PYR_ERR_VERSION);
-    CHECK_TEXT(error.message, "metadata record of kind 2 has version 4, but this build supports "
-                              "only up to 3; upgrade this node");
+    CHECK_TEXT(error.message, "metadata record of kind 2 has version 2, but this build supports "
+                              "only up to 1; upgrade this node");
     CHECK_INT(unknown, PYR_OK);
     CHECK_INT(decoded.kind, METADATA_RECORD_UNKNOWN);
 }
