@@ -291,7 +291,6 @@ static enum pyr_err request_metadata(struct client *client,
     }
     TRY(err);
     view->response = &view->call.response.as.metadata_response;
-    /* Only older nodes send an empty node list. */
     if (view->response->node_count == 0) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "the node that responded has no cluster metadata yet; retry");

@@ -348,8 +348,6 @@ struct membership *membership_load(struct memberships *all,
                                  .needs_target = head.target_epoch != head.generation,
                                  /* The previous coordinator may have stored only a part. */
                                  .is_target_partial = head.target_epoch != head.generation,
-                                 .is_target_late =
-                                     head.members > 0 && head.target_epoch != head.generation,
                                  .bytes = OFFSETS_BATCH_HEAD_BYTES + name.count,
                                  .due_ns = UINT64_MAX};
     list_push_back(&all->groups, &group->node);

@@ -77,10 +77,7 @@ struct membership {
     uint64_t due_ns;       /* No member expires earlier. */
 
     bool needs_target;
-    bool is_target_partial; /* Memory ran out while the target was being stored. */
-    /* The previous coordinator left the target to do. Version 0.2.0 may have told a new member the
-     * group epoch all the same, so the target needs another epoch. */
-    bool is_target_late;
+    bool is_target_partial;  /* Memory ran out while the target was being stored. */
     bool has_new_partitions; /* The present heartbeat has found some for a share group. */
     uint64_t target_ns;      /* The earliest time for the next target. */
     /* Members notice a new or deleted topic one by one. To move partitions only once, the target

@@ -211,7 +211,7 @@ enum group_result mixed_finish_upgrade(struct membership *group,
         return GROUP_FULL;
     }
     group->target_epoch = group->epoch;
-    group->needs_target = group->is_target_partial = group->is_target_late = false;
+    group->needs_target = group->is_target_partial = false;
     if (state != GROUP_STATE_STABLE || !is_fully_assigned(group)) {
         membership_raise_epoch(group);
     }

@@ -306,10 +306,6 @@ void target_update(struct membership *group, uint64_t now_ns, int64_t pause_ms)
 
     if (is_done) {
         uint64_t work_pause_ns = (plan.assign.steps + plan.bytes) * TARGET_PAUSE_NS_PER_STEP;
-        if (group->is_target_late) {
-            membership_raise_epoch(group);
-            group->is_target_late = false;
-        }
         group->target_epoch = group->epoch;
         group->target_ns = now_ns + MAX(work_pause_ns, (uint64_t)(pause_ms * NS_PER_MS));
         group->awaited_ns = 0;

@@ -450,8 +450,7 @@ int32_t slow_disk_choose_successor(struct consensus *consensus,
 
 /** Return whether @response answers a request that @consensus has sent since it was opened. Each
  * request carries a nonce that is chosen when the log is opened, and the response must echo it.
- * Peers on an older release echo this process's boot id (which identifies one run of the process)
- * instead, so that is accepted too. */
+ */
 bool quorum_read_is_own_response(const struct consensus *consensus,
                                  const struct consensus_log_end *response);
 

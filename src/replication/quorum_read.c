@@ -45,8 +45,7 @@ struct consensus_message quorum_read_request(const struct quorum_read *read,
 bool quorum_read_is_own_response(const struct consensus *consensus,
                                  const struct consensus_log_end *response)
 {
-    return response->boot_id == consensus->request_nonce ||
-           response->boot_id == consensus->self.boot_id;
+    return response->boot_id == consensus->request_nonce || MUTANT(response_to_closed_replica);
 }
 
 void quorum_read_on_response(struct quorum_read *read,
@@ -133,9 +132,8 @@ void quorum_read_on_get_log_end(struct consensus *consensus,
     }
     struct consensus_message *response =
         effect_send(consensus, member, CONSENSUS_GET_LOG_END_RESPONSE, event->message->epoch);
-    uint64_t nonce = MUTANT(response_to_closed_replica) ? 0 : event->message->as.log_end.boot_id;
     response->as.log_end = (struct consensus_log_end){
-        .boot_id = nonce != 0 ? nonce : event->from->boot_id,
+        .boot_id = event->message->as.log_end.boot_id,
         .number = event->message->as.log_end.number,
         .log = log,
         .reported = reported,

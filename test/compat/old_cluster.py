@@ -44,8 +44,7 @@ def content_of(program, cluster):
     return content | {"states": dict(rows(("key", "value"), "consume", "states")),
                       "table": rows(("key", "value", "version"), "kv", "scan", "users"),
                       "group": group["partitions"][0]["offset"],
-                      "schema": output(program, cluster, "schema", "get", "refunds-value"),
-                      "acls": output(program, cluster, "acl", "list", "--json")}
+                      "schema": output(program, cluster, "schema", "get", "refunds-value")}
 
 
 class Scenario:
@@ -59,7 +58,6 @@ class Scenario:
         make_node.transact(self.old)
         make_node.register_schema(self.old, self.run_old)
         make_node.fill_tiered(self.old, self.run_old, self.directory / "old")
-        self.run_old("acl", "add", "alice", "--operation=read", "--topic=orders")
         self.content = content_of(old_program, self.old)
 
     def run_old(self, *words, lines=""):

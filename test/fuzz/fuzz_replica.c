@@ -257,8 +257,9 @@ static void deliver_message(struct world *world, const uint8_t *bytes)
                                                 .committed = pick_offset(world, bytes[6])};
     } else if (message->kind == CONSENSUS_GET_LOG_END ||
                message->kind == CONSENSUS_GET_LOG_END_RESPONSE) {
+        uint64_t nonce = replica_consensus(world->replica)->request_nonce;
         uint64_t number = bytes[6] % 4 == 0 ? bytes[6] : world->read.inner.number;
-        message->as.log_end = (struct consensus_log_end){.boot_id = 1,
+        message->as.log_end = (struct consensus_log_end){.boot_id = nonce,
                                                          .number = number,
                                                          .log = {place_epoch, place},
                                                          .reported = {place_epoch, place}};

@@ -522,12 +522,6 @@ static void rows_merge(struct description *description)
 
 /* -- The result -- */
 
-/* A node of release 0.2.0 sends no hosts. */
-static struct bytes host_of(const struct wire_group_describe_response *group, uint32_t index)
-{
-    return index < group->host_count ? group->hosts[index].address : bytes_of_text("");
-}
-
 static size_t group_bytes(const struct description *description)
 {
     const struct wire_group_describe_response *group = description->group;
@@ -536,7 +530,7 @@ static size_t group_bytes(const struct description *description)
     for (uint32_t index = 0; index < group->member_count; index++) {
         const struct wire_group_member *member = &group->members[index];
         bytes += sizeof(struct pyr_group_member) + member->member.count + member->instance.count +
-                 member->client.count + host_of(group, index).count + 4;
+                 member->client.count + member->host.count + 4;
     }
     for (uint32_t index = 0; index < description->row_count; index++) {
         const struct row *row = &description->rows[index];
@@ -567,11 +561,11 @@ static struct pyr_group *group_of(const struct description *description)
     memcpy(assignees, description->assignees, description->assignee_count * sizeof *assignees);
     for (uint32_t index = 0; index < response->member_count; index++) {
         const struct wire_group_member *member = &response->members[index];
-        members[index] = (struct pyr_group_member){
-            .id = result_arena_string(&arena, member->member),
-            .instance = result_arena_string(&arena, member->instance),
-            .client = result_arena_string(&arena, member->client),
-            .host = result_arena_string(&arena, host_of(response, index))};
+        members[index] =
+            (struct pyr_group_member){.id = result_arena_string(&arena, member->member),
+                                      .instance = result_arena_string(&arena, member->instance),
+                                      .client = result_arena_string(&arena, member->client),
+                                      .host = result_arena_string(&arena, member->host)};
     }
     for (uint32_t index = 0; index < description->row_count; index++) {
         const struct row *row = &description->rows[index];

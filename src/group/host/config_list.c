@@ -7,7 +7,7 @@
 #include "node/service/op.h"
 #include "node/service/settings.h"
 
-/* Clients of version 0.2.0 read only one page, and expect that it lists up to this many groups. */
+/* The maximum number of groups in one response. */
 #define PAGE_GROUPS_MAX 4096U
 
 /* Store the overrides of @stored in @rows, and return their number. */

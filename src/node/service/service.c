@@ -40,7 +40,7 @@ const char *status_text(enum status status)
 enum status status_of(enum pyr_err err)
 {
     if (err == PYR_ERR_NO_FILES) {
-        return STATUS_NO_MEMORY; /* Older clients do not know the code, and would not retry. */
+        return STATUS_NO_MEMORY; /* Clients retry this status, and descriptors free up too. */
     }
     for (int status = 0; status < STATUS_COUNT; status++) {
         if (status_rows[status].err == err) {

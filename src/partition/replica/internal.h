@@ -25,8 +25,8 @@ enum { REPLICA_DEFERRED_MAX = 8 };
 /* A REPAIR message for this offset asks only how far the receiver has compacted its log. */
 enum { REPAIR_PROGRESS_OFFSET = -1 };
 
-/* A REPAIR message for this offset only says that the sender's log is damaged. It has no response,
- * and older nodes ignore it. */
+/* A REPAIR message for this offset only says that the sender's log is damaged. It has no
+ * response. */
 enum { REPAIR_NOTICE_OFFSET = -2 };
 
 /* What a peer has said about itself is out of date after this many election timeouts. */

@@ -16,7 +16,7 @@
  *
  *   position  bytes  contents, little-endian
  *   0         4      "PFLD"
- *   4         2      version: 3, or 4 if the log has had transactions, or 5 if it has a tier mark
+ *   4         2      version: 3
  *   6         2      size of the membership configuration, or 0
  *   8         16     log id
  *   24        8      offset below which all batches are applied
@@ -28,7 +28,7 @@
  *   64        8      the same log start, as users see it (partition/log/offsets.h)
  *   72        8      number of entries hidden from consumers below the snapshot's offset
  *   80        ...    producer state (partition/state/producers.h)
- *   .         48     version 5: the tier mark, encoded as in its control batch
+ *   .         48     the tier mark, if there is one, encoded as in its control batch
  *   .         ...    newest configuration: its end offset (8), then its encoding
  *                    (partition/state/config_history.h)
  *   .         4      CRC32C of all the above

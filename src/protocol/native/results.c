@@ -97,26 +97,17 @@ static uint8_t verdict_of(enum status status)
 static const struct wire_group_member *members_out(const struct group_op *group)
 {
     struct wire_group_member *rows = (void *)group->op.origin->rows;
+    bool shows_hosts = group->op.kind == OP_GROUP_DESCRIBE;
 
     for (uint32_t index = 0; index < group->member_count; index++) {
         const struct group_member_view *member = &group->members[index];
-        rows[index] = (struct wire_group_member){.member = member->member,
-                                                 .instance = member->instance,
-                                                 .client = member->client,
-                                                 .metadata = member->metadata,
-                                                 .assignment = member->assignment};
-    }
-    return rows;
-}
-
-/* The rows follow those of members_out. */
-static const struct wire_member_host *hosts_out(const struct group_op *group)
-{
-    struct wire_group_member *members = (void *)group->op.origin->rows;
-    struct wire_member_host *rows = (void *)(members + group->member_count);
-
-    for (uint32_t index = 0; index < group->member_count; index++) {
-        rows[index].address = group->members[index].host;
+        rows[index] =
+            (struct wire_group_member){.member = member->member,
+                                       .instance = member->instance,
+                                       .client = member->client,
+                                       .host = shows_hosts ? member->host : (struct bytes){0},
+                                       .metadata = member->metadata,
+                                       .assignment = member->assignment};
     }
     return rows;
 }
@@ -155,9 +146,7 @@ static void success_out(const struct native_request *request, union wire_any *bo
                                                   .protocol = group->view.protocol,
                                                   .group_leader = group->view.leader,
                                                   .members = members_out(group),
-                                                  .member_count = group->member_count,
-                                                  .hosts = hosts_out(group),
-                                                  .host_count = group->member_count};
+                                                  .member_count = group->member_count};
         break;
     case OP_ACCESS_ALTER:
         body->access_response.metadata_end = request->as.topic.metadata_end;

@@ -196,7 +196,7 @@ static const char *permission_fault(const struct hosted_share *share, struct byt
     }
     if (!author_may(broker, author, (struct acl_action){ACL_WRITE, ACL_TOPIC, target})) {
         return author.count == 0
-                   ? "a restore or version 0.2.0 did not store who chose that topic; set the "
+                   ? "a restore did not store who chose that topic; set the "
                      "group's " GROUP_CONFIG_DEAD_LETTER_TOPIC " again"
                    : "the user who last set the group's dead-letter settings may not write to it";
     }

@@ -173,14 +173,14 @@ TEST(diagnose, warns_of_a_single_replica_in_a_larger_cluster)
     free(internal);
 }
 
-/* The pages have the keys of version 0.2.0, which a rolling upgrade depends on. */
-TEST(node_status, merges_the_shards_of_an_old_node)
+TEST(node_status, merges_the_shards_of_a_node)
 {
     static const char *const pages[] = {
-        "{\"shards\":2,\"quarantine\":1,\"cache_bytes\":9,\"wal\":{\"waiting_ms\":7},"
+        "{\"shards\":2,\"pyralog_quarantine_files\":1,\"pyralog_cache_unflushed_bytes\":9,"
+        "\"wal\":{\"waiting_ms\":7},"
         "\"requests\":{\"produce\":{\"records\":3,\"latency_ns\":{\"buckets\":[[15,2]]}}},"
         "\"peers\":[{\"node\":2,\"is_live\":false},{\"node\":3,\"is_live\":true}]}",
-        "{\"shards\":2,\"cache_bytes\":4,\"wal\":{\"waiting_ms\":0},"
+        "{\"shards\":2,\"pyralog_cache_unflushed_bytes\":4,\"wal\":{\"waiting_ms\":0},"
         "\"requests\":{\"produce\":{\"records\":4}},"
         "\"peers\":[{\"node\":2,\"is_live\":true},{\"node\":3,\"is_live\":true}]}"};
     struct view view = {.response = &(struct wire_metadata_response){0}};

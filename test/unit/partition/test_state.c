@@ -520,7 +520,6 @@ TEST(state, saves_only_the_committed_tier_mark)
     put_mark(&state, 20);
 
     uint8_t *data = encode(&state, &count);
-    CHECK_INT(get_le16(data + 4), 5);
     CHECK_BYTES(data + count - 4 - sizeof golden, golden, sizeof golden);
     CHECK_INT(
         partition_state_decode(&loaded, (struct bytes){data, count}, &log_id, &model.epochs, 1),

@@ -7,7 +7,8 @@
 #include "replication/quorum_read.h"
 #include "voter_case.h"
 
-enum { NUMBER = 7, RUN = 70 };
+/* The nonce of a request is the boot id plus the seed, which is 1. */
+enum { NUMBER = 7, RUN = 70, NONCE = RUN + 1 };
 
 static struct voter_case reader;
 
@@ -82,7 +83,7 @@ TEST(reads, wait_for_the_highest_response)
     for (size_t row = 0; row < sizeof table / sizeof table[0]; row++) {
         reader_init(table[row].committed);
         enum quorum_read_state reached =
-            state_after(reader.config.voters[0], response_of(RUN, NUMBER, table[row].response));
+            state_after(reader.config.voters[0], response_of(NONCE, NUMBER, table[row].response));
         CHECK_INT(reached, table[row].state);
     }
 }
@@ -96,12 +97,12 @@ TEST(reads, ignore_responses_to_other_requests)
         struct consensus_message response;
         enum quorum_read_state state;
     } table[] = {
-        {response_of(RUN, NUMBER, caught_up), QUORUM_READ_DONE},
-        {response_of(RUN, NUMBER - 1, caught_up),
+        {response_of(NONCE, NUMBER, caught_up), QUORUM_READ_DONE},
+        {response_of(NONCE, NUMBER - 1, caught_up),
          QUORUM_READ_ASKING}, /* QRD-1: for an earlier read. */
-        {response_of(RUN - 1, NUMBER, caught_up),
+        {response_of(NONCE - 1, NUMBER, caught_up),
          QUORUM_READ_ASKING}, /* For an earlier run of the process. */
-        {response_of(RUN, NUMBER, (struct quorum_position){EPOCH_NONE, -1}), QUORUM_READ_ASKING},
+        {response_of(NONCE, NUMBER, (struct quorum_position){EPOCH_NONE, -1}), QUORUM_READ_ASKING},
     };
 
     for (size_t row = 0; row < sizeof table / sizeof table[0]; row++) {
@@ -114,7 +115,7 @@ TEST(reads, count_voters_only_and_each_once)
 {
     reader_init(15);
     struct consensus_message response =
-        response_of(RUN, NUMBER, (struct quorum_position){epoch_at(2, 3), 15});
+        response_of(NONCE, NUMBER, (struct quorum_position){epoch_at(2, 3), 15});
     struct replica_id other_disk = reader.config.voters[0];
     other_disk.storage.value[0] = 99;
     struct replica_id non_member = {.node = {9}, .storage = {{9}}};
@@ -130,8 +131,9 @@ TEST(reads, count_voters_only_and_each_once)
 TEST(reads, get_the_log_end_as_response)
 {
     reader_init(12);
-    struct consensus_envelope envelope = {.from = reader.config.voters[2], .boot_id = 33};
-    struct consensus_message request = {.kind = CONSENSUS_GET_LOG_END, .as.log_end = {.number = 5}};
+    struct consensus_envelope envelope = {.from = reader.config.voters[2]};
+    struct consensus_message request = {.kind = CONSENSUS_GET_LOG_END,
+                                        .as.log_end = {.boot_id = 33, .number = 5}};
 
     voter_case_deliver(&reader.consensus, TIMEOUT_NS, &envelope, &request);
 
@@ -152,7 +154,7 @@ TEST(reads, wait_for_a_newer_configuration)
 {
     reader_init(15);
     struct consensus_message response =
-        response_of(RUN, NUMBER, (struct quorum_position){epoch_at(2, 3), 15});
+        response_of(NONCE, NUMBER, (struct quorum_position){epoch_at(2, 3), 15});
     response.config_end = 15;
 
     CHECK_INT(state_after(reader.config.voters[0], response), QUORUM_READ_ASKING); /* QRD-3 */

@@ -8,7 +8,8 @@
 #include "replication/internal.h"
 #include "voter_case.h"
 
-enum { RUN = 7, END = 10, LONGER = 20 };
+/* The nonce of a request is the boot id plus the seed, which is 1. */
+enum { RUN = 7, NONCE = RUN + 1, END = 10, LONGER = 20 };
 
 static int32_t epoch_at(int32_t round)
 {
@@ -54,7 +55,7 @@ static void deliver(struct voter_case *fixture,
 static void respond(struct voter_case *fixture, int32_t from, int32_t epoch, int64_t end)
 {
     struct consensus_message message = {.kind = CONSENSUS_GET_LOG_END_RESPONSE,
-                                        .as.log_end = {.boot_id = RUN, .reported = {epoch, end}}};
+                                        .as.log_end = {.boot_id = NONCE, .reported = {epoch, end}}};
     deliver(fixture, from, &message);
 }
 
@@ -143,7 +144,7 @@ TEST(rollback_check, detects_a_restored_truncated_tail)
         fixture.consensus.rollback.state_at_start.epoch = epoch_at(3);
         struct consensus_message message = {
             .kind = CONSENSUS_GET_LOG_END_RESPONSE,
-            .as.log_end = {.boot_id = RUN,
+            .as.log_end = {.boot_id = NONCE,
                            .reported = {epoch_at(3), END - 1},
                            .reported_batch_epoch = known == 0 ? EPOCH_NONE : epoch_at(3)}};
         deliver(&fixture, 0, &message);
@@ -226,7 +227,7 @@ TEST(rollback_check, waits_for_the_leader_if_its_config_is_stale)
     advance_time(&fixture, 0);
     struct consensus_message newer = {.kind = CONSENSUS_GET_LOG_END_RESPONSE,
                                       .config_end = END + 1,
-                                      .as.log_end = {.boot_id = RUN}};
+                                      .as.log_end = {.boot_id = NONCE}};
     deliver(&fixture, 0, &newer);
     deliver(&fixture, 2, &newer);
     CHECK(fixture.consensus.rollback.is_checking);
@@ -248,7 +249,7 @@ TEST(rollback_check, reserves_votes_for_the_longest_log)
     advance_time(&fixture, 0);
     struct consensus_message further = {
         .kind = CONSENSUS_GET_LOG_END_RESPONSE,
-        .as.log_end = {.boot_id = RUN, .log = {epoch_at(2), LONGER}}};
+        .as.log_end = {.boot_id = NONCE, .log = {epoch_at(2), LONGER}}};
     deliver(&fixture, 0, &further);
     respond(&fixture, 2, EPOCH_NONE, 0);
     CHECK(!fixture.consensus.rollback.is_checking);
@@ -288,7 +289,7 @@ TEST(rollback_check, does_not_count_the_wait_for_a_turn)
     time_out_on_a_crowded_shard(&fixture, 0);
     struct consensus_message further = {
         .kind = CONSENSUS_GET_LOG_END_RESPONSE,
-        .as.log_end = {.boot_id = RUN, .log = {epoch_at(2), LONGER}}};
+        .as.log_end = {.boot_id = NONCE, .log = {epoch_at(2), LONGER}}};
     deliver(&fixture, 0, &further);
 
     for (int round = 0; round < 4; round++) {

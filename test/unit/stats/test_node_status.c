@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests that a node writes its status in the form that clients of version 0.2.0 read.
+ * Tests the form in which a node writes its status, which clients of other versions read.
  */
 #include "lib/case.h"
 #include "stats/metrics.h"
