@@ -101,6 +101,18 @@ class Migrate(unittest.TestCase):
         self.assertEqual(rdkafka.kcat(self.target.kafka_bootstrap, "-CJe", "-tmixed", "-p1").count('"logappend"'), 2)
         self.assertLessEqual({"retention.ms=172800000", "compression.type=lz4"}, set(self.settings("mixed")))
 
+    def test_empty_batches(self):
+        """migrate: a partition is copied although many fetches in a row return only batches without records"""
+        self.create("hollow")
+        for offset in range(300):
+            self.assertEqual(produce(self.source, "hollow", sparse([], 0), 0, RESTORE, offset), "PYR_OK")
+        run(self.source, "produce", "hollow", lines="last\n")
+        properties = self.properties.with_name("small.properties")
+        properties.write_text(self.properties.read_text() + "message.max.bytes=1000\nfetch.max.bytes=1000\n")
+        done = self.target.type(*self.words[:2], f"--from-config={properties}", "--cutover", "-thollow")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.check_same("hollow")
+
     def test_standby(self):
         """migrate: a standby follows topics, settings, trims and ACLs across kills, and is promoted without the source (MIG-2)"""
         source, target = self.source, self.target

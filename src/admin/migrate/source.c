@@ -323,17 +323,28 @@ static void wake_fetchers(struct source *source)
     source->polled_bytes = 0;
 }
 
+/* Replace source->message with the next one, or NULL. If a fetch returns only batches that
+ * compaction has emptied, librdkafka assumes that a record did not fit. After ten such fetches it
+ * reports that as an error, but has moved on all the same. Starting over would repeat the error. */
+static void take_message(struct source *source, int wait_ms)
+{
+    do {
+        if (source->message) {
+            source->rd.message_destroy(source->message);
+        }
+        source->message = source->rd.consume_queue(source->records, wait_ms);
+    } while (source->message && source->message->err == RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE);
+}
+
 enum pyr_err source_poll(struct source *source,
                          int wait_ms,
                          struct source_item *ret_item,
                          struct pyr_error *reterr)
 {
     rd_kafka_timestamp_type_t type = RD_KAFKA_TIMESTAMP_NOT_AVAILABLE;
-    if (source->message) {
-        source->rd.message_destroy(source->message);
-    }
-    const rd_kafka_message_t *message = source->message =
-        source->rd.consume_queue(source->records, wait_ms);
+
+    take_message(source, wait_ms);
+    const rd_kafka_message_t *message = source->message;
     if (!message) {
         ret_item->topic = NULL;
         return PYR_OK;
