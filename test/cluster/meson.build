@@ -56,7 +56,7 @@ modules = {
   'tracing': [],
   'txn_tools': ['Transactions.test_outcomes'],
   'tuning': [],
-  'upgrade': ['Upgrade.test_data_directory'],
+  'upgrade': ['UpgradeWithSchemas.test_backup', 'UpgradeWithSchemas.test_data_directory'],
   'users_cli': [],
   'whole_transactions': [],
 }

@@ -96,6 +96,7 @@ class Case(unittest.TestCase):
         self.start()
         self.type("backup", "restore", self.directory / "backup")
         self.check_content()
+        self.assertEqual(self.objects("cluster", "upgrade"), [{"level": 5, "level_max": 5}])
 
 
 class Upgrade(Case):

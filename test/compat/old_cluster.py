@@ -81,6 +81,7 @@ class Scenario:
     def check_content(self, new):
         for name, found in content_of(harness.program(), new).items():
             assert found == self.content[name], f"{name} is {found}, but was {self.content[name]}"
+        assert "remote.storage.enable=true" in output(harness.program(), new, "topic", "describe", "--settings", "archive")
         output(harness.program(), new, "produce", "--value-schema=latest", "refunds", lines='{"cents":1}\n')
         new.stop()
 
