@@ -39,6 +39,10 @@ const char *connection_check_timeouts(struct connection *connection, uint64_t no
     if (connection->state == CONNECTION_OPEN) {
         connection->ending_ns = now_ns;
     }
+    /* A node that still sends keepalives to a client has paused its reading on purpose. */
+    if (reads != connection->reads_seen && connection->kind == TRANSPORT_SERVER) {
+        connection->write_progress_ns = now_ns;
+    }
     if (reads != connection->reads_seen || !connection->is_starved) {
         connection->fed_ns = now_ns;
     }

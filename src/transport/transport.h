@@ -29,7 +29,8 @@
  *
  * An idle end sends heartbeats: empty frames of four zero bytes, which are not delivered. A
  * connection is closed if reading or writing makes no progress for `idle_ms`, which detects
- * failures even if the network silently drops packets.
+ * failures even if the network silently drops packets. A client's write may wait for as long as its
+ * node still sends something.
  *
  * Addresses are "host:port", "192.0.2.7:9193" or "[::1]:9193", and for one machine
  * "ipc:///dir/name" or "inproc://name". If a name resolves to several addresses, they are tried in
