@@ -60,6 +60,7 @@ enum memory_use {
 enum memory_external {
     MEMORY_EXTERNAL_LIBRARIES, /* What libraries allocate, such as OpenSSL. */
     MEMORY_EXTERNAL_PROCESSES, /* What child processes may use. */
+    MEMORY_EXTERNAL_SOCKETS,   /* What the kernel may hold for sockets. */
     MEMORY_EXTERNAL_OVERHEAD,  /* Resident memory that nothing else explains, such as stacks. */
     MEMORY_EXTERNAL_COUNT,
 };

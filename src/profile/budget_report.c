@@ -13,6 +13,7 @@ enum { LISTED_ACCOUNTS_MAX = 16 };
 
 static const char *const external_names[] = {[MEMORY_EXTERNAL_LIBRARIES] = "libraries",
                                              [MEMORY_EXTERNAL_PROCESSES] = "processes",
+                                             [MEMORY_EXTERNAL_SOCKETS] = "sockets",
                                              [MEMORY_EXTERNAL_OVERHEAD] = "overhead"};
 
 ASSERT_STATIC(COUNT_OF(external_names) == MEMORY_EXTERNAL_COUNT, "every kind has a name");

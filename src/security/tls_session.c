@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "security/internal.h"
 #include "security/pacer.h"
+#include "security/tls_memory.h"
 
 enum {
     RECORD_BYTES = SSL3_RT_MAX_PLAIN_LENGTH,
@@ -35,7 +36,7 @@ struct tls_session {
     size_t output_start;
     size_t output_end;
     size_t uncounted_bytes; /* Encrypted, but not yet reported as written. */
-    size_t input_bytes;     /* The space in OpenSSL's buffer at the last read. */
+    int64_t memory_bytes; /* What the calls on this session have allocated, less what they freed. */
     uint64_t data_bytes;
     uint64_t key_updates;
     uint64_t handshake_ns; /* The CPU time that the pacer has counted. */
@@ -84,7 +85,6 @@ static int bio_read(BIO *bio, char *data, size_t bytes, size_t *ret_bytes)
     if (session->input_error == 0 && session->error[0] == '\0') {
         session->input_error = session->options.receive(
             session->options.ctx, (struct bytes_mut){(uint8_t *)data, bytes}, ret_bytes);
-        session->input_bytes = bytes;
     }
     if (*ret_bytes > 0 && !session->has_input) {
         session->has_input = true;
@@ -152,7 +152,7 @@ struct bytes tls_unsent(const struct tls_session *session)
                           session->output_end - session->output_start};
 }
 
-void tls_mark_sent(struct tls_session *session, size_t bytes)
+static void consume_output(struct tls_session *session, size_t bytes)
 {
     ASSERT(bytes <= session->output_end - session->output_start);
     session->output_start += bytes;
@@ -164,6 +164,13 @@ void tls_mark_sent(struct tls_session *session, size_t bytes)
     }
 }
 
+void tls_mark_sent(struct tls_session *session, size_t bytes)
+{
+    tls_memory_begin();
+    consume_output(session, bytes);
+    session->memory_bytes += tls_memory_end();
+}
+
 /* Send ciphertext until none is left or the socket is full. */
 static int flush(struct tls_session *session)
 {
@@ -171,7 +178,7 @@ static int flush(struct tls_session *session)
     for (size_t sent = 1; session->output_end > 0 && sent > 0 && error == 0;) {
         sent = 0;
         error = session->options.send(session->options.ctx, tls_unsent(session), &sent);
-        tls_mark_sent(session, sent);
+        consume_output(session, sent);
     }
     return error;
 }
@@ -243,7 +250,8 @@ static void list_cas(SSL *ssl)
     sk_X509_pop_free(cas, X509_free);
 }
 
-struct tls_session *tls_open(struct tls_context *context, const struct tls_session_options *options)
+static struct tls_session *create_session(struct tls_context *context,
+                                          const struct tls_session_options *options)
 {
     struct tls_session *session = OPENSSL_malloc(sizeof *session);
     if (!session) {
@@ -282,6 +290,17 @@ struct tls_session *tls_open(struct tls_context *context, const struct tls_sessi
         SSL_set_connect_state(session->ssl);
     } else {
         SSL_set_accept_state(session->ssl);
+    }
+    return session;
+}
+
+struct tls_session *tls_open(struct tls_context *context, const struct tls_session_options *options)
+{
+    tls_memory_begin();
+    struct tls_session *session = create_session(context, options);
+    int64_t bytes = tls_memory_end();
+    if (session) {
+        session->memory_bytes = bytes;
     }
     return session;
 }
@@ -371,6 +390,7 @@ int tls_read(struct tls_session *session, const struct iovec *parts, int count, 
     size_t filled = 0; /* The bytes used in parts[0]. */
     bool is_stuck = false;
     session->is_drained = false;
+    tls_memory_begin();
     ERR_clear_error();
     if (!session->is_established && session->error[0] == '\0') {
         continue_handshake(session);
@@ -390,6 +410,7 @@ int tls_read(struct tls_session *session, const struct iovec *parts, int count, 
         filled += bytes;
         total += bytes;
     }
+    session->memory_bytes += tls_memory_end();
     session->data_bytes += total;
     *ret_bytes = total;
     /* The next call reports an error that follows data. */
@@ -442,6 +463,7 @@ int tls_write(struct tls_session *session, const struct iovec *parts, int count,
     }
     left = !session->is_established ? 0 : MIN(left, WRITE_BYTES_MAX);
     *ret_bytes = 0;
+    tls_memory_begin();
     int error = session->error[0] != '\0' ? TLS_FAILED : flush(session);
     while (error == 0 && left > 0 && session->output_end == 0) {
         if (session->uncounted_bytes == 0) {
@@ -456,6 +478,7 @@ int tls_write(struct tls_session *session, const struct iovec *parts, int count,
             left -= bytes;
         }
     }
+    session->memory_bytes += tls_memory_end();
     return error;
 }
 
@@ -478,10 +501,10 @@ void tls_set_sparing(struct tls_session *session, bool is_sparing)
     }
 }
 
-size_t tls_buffered_bytes(const struct tls_session *session)
+size_t tls_session_bytes(const struct tls_session *session)
 {
-    return (SSL_has_pending(session->ssl) ? session->input_bytes : 0) +
-           (session->output ? session->output_capacity + RECORD_BYTES : 0);
+    /* A call may also free what OpenSSL has cached for other sessions. */
+    return (size_t)MAX(session->memory_bytes, 0);
 }
 
 bool tls_is_drained(const struct tls_session *session)

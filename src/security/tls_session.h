@@ -79,8 +79,8 @@ MUST_CHECK int tls_write(struct tls_session *session,
 /** Choose whether @session buffers as little as it can, at the cost of more system calls. */
 void tls_set_sparing(struct tls_session *session, bool is_sparing);
 
-/** Return about how much memory the buffered input and output of @session take. */
-size_t tls_buffered_bytes(const struct tls_session *session);
+/** Return how much memory @session has, or 0 if the process does not count it (tls_memory.h). */
+size_t tls_session_bytes(const struct tls_session *session);
 
 /** Return the ciphertext that `send` has not accepted yet. The caller may send it instead; it stays
  * valid until tls_mark_sent or tls_write. */

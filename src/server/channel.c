@@ -51,15 +51,13 @@ static void release_frame(struct channel *channel, struct request_buffer *buffer
     request_release(&channel->processor->pool, buffer);
 }
 
-static uint32_t tls_bytes(const struct channel *channel)
-{
-    return channel->stream.tls ? CHANNEL_TLS_BYTES : 0;
-}
-
 static void follow_account(struct channel *channel)
 {
     if (channel->service) {
         connection_memory_follow(&channel->memory, channel->service);
+    }
+    if (channel->socket.account != channel->memory.account) {
+        socket_memory_set_account(&channel->socket, channel->memory.account);
     }
 }
 
@@ -315,11 +313,17 @@ static void close_now(struct channel *channel)
     /* Closing is not enough if a forked process has a copy of the descriptor. */
     (void)epoll_ctl(processor->epoll, EPOLL_CTL_DEL, channel->stream.fd, NULL);
     channel_stream_end_tls(&channel->stream);
+    socket_memory_close(&channel->socket);
+    if (channel->is_reset) {
+        socket_reset_on_close(channel->stream.fd);
+    } else {
+        socket_set_linger(&processor->server->sockets, channel->stream.fd, channel->memory.account);
+    }
     (void)close(channel->stream.fd);
     (void)atomic_fetch_sub(&processor->socket_count, 1);
     processor->ending_count--;
     channel->state = CHANNEL_CLOSED;
-    reclaim_measure(channel);
+    reclaim_count(channel);
     dequeue(channel, channel->unsent_bytes);
     if (channel->session) {
         channel->protocol->close(channel->session);
@@ -390,8 +394,10 @@ static int write_once(struct channel *channel)
     }
     ASSERT(gather.bytes > 0 && gather.bytes <= channel->unsent_bytes);
     reclaim_limit_buffers(channel);
+    socket_memory_before_write(&channel->socket, gather.bytes);
     int error = channel_stream_write(&channel->stream, gather.parts, gather.count, &written);
-    reclaim_count_buffers(channel);
+    socket_memory_after_write(&channel->socket);
+    reclaim_count(channel);
     if (written > 0) {
         counter_add(&channel->processor->bytes_sent, written);
         progress_add(&channel->response, written);
@@ -410,8 +416,6 @@ void channel_flush(struct channel *channel)
     if (channel->state == CHANNEL_RELEASED) {
         list_remove(&channel->link);
         connection_memory_close(&channel->memory);
-        budget_count_external(io_of(channel), MEMORY_EXTERNAL_LIBRARIES,
-                              -(int64_t)tls_bytes(channel));
         tls_close(channel->stream.tls);
         io_free(io_of(channel), channel);
         return;
@@ -443,15 +447,14 @@ void channel_flush(struct channel *channel)
 void channel_drop(struct channel *channel, const struct pyr_error *error)
 {
     /* A client that is still sending gets time to read the error; its frame is freed either way. */
-    bool may_linger = channel->frame && !channel->first && channel->kernel_bytes == 0;
+    bool has_output = channel->first || socket_has_output(channel->stream.fd);
+    bool may_linger = channel->frame && !has_output && channel->login_bytes == 0;
 
-    if (channel->first || channel->kernel_bytes > 0) {
-        /* Otherwise the kernel would keep the unsent bytes after the close. */
-        const struct linger reset = {.l_onoff = 1};
-        (void)setsockopt(channel->stream.fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
-    }
     channel_reject(channel, error);
-    channel->ending_ms = may_linger ? channel->ending_ms : 0;
+    if (!may_linger) {
+        channel->is_reset = true;
+        channel->ending_ms = 0;
+    }
     channel_flush(channel);
 }
 
@@ -767,6 +770,7 @@ static void handshake_done(struct io_job *job)
     struct processor *processor = job->ctx;
     struct channel *channel = processor->handshake;
     processor->handshake = NULL;
+    reclaim_count(channel);
     channel->has_handshake_ended =
         processor->handshake_error != 0 || tls_is_established(channel->stream.tls);
     channel->stream.is_readable |= channel->has_handshake_ended;
@@ -778,6 +782,7 @@ void channel_start_handshake(struct channel *channel)
 {
     struct processor *processor = channel->processor;
     channel->stream.is_readable = false; /* The job reads until the socket is empty. */
+    tls_set_sparing(channel->stream.tls, true);
     processor->handshake = channel;
     processor->handshake_job = (struct io_job){.run = handshake_run,
                                                .done = handshake_done,
@@ -798,7 +803,8 @@ static size_t read_once(struct channel *channel)
     reclaim_limit_buffers(channel);
     int error =
         channel_stream_read(&channel->stream, frame ? parts : parts + 1, frame ? 2 : 1, &bytes);
-    reclaim_count_buffers(channel);
+    socket_memory_after_read(&channel->socket, bytes);
+    reclaim_count(channel);
     counter_add(&channel->processor->bytes_received, bytes);
     if (error == TLS_FAILED) {
         on_tls_failed(channel);
@@ -856,8 +862,9 @@ void channel_open(struct channel *channel, const struct pyr_error *refusal)
     list_push_back(&processor->channels, &channel->link);
     connection_memory_open(&channel->memory, io_of(channel),
                            (struct bytes){(const uint8_t *)channel->address, channel->host_bytes},
-                           CHANNEL_IDLE_BYTES + tls_bytes(channel));
-    budget_count_external(io_of(channel), MEMORY_EXTERNAL_LIBRARIES, tls_bytes(channel));
+                           CHANNEL_IDLE_BYTES);
+    socket_memory_open(&channel->socket, io_of(channel), channel->stream.fd,
+                       channel->memory.account);
     (void)atomic_fetch_add(&processor->server->host_counts[channel->host], 1);
     if (refusal) {
         channel_reject(channel, refusal);
@@ -956,7 +963,8 @@ void channel_tick(struct channel *channel)
     if (channel->state == CHANNEL_OPEN) {
         follow_account(channel);
     }
-    reclaim_measure(channel);
+    socket_memory_tick(&channel->socket);
+    reclaim_count(channel);
     connection_memory_settle(&channel->memory);
     if (channel->state != CHANNEL_OPEN) {
         channel->ending_ms -= channel->ending_ms > 0 ? CHANNEL_TICK_MS : 0;

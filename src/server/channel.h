@@ -25,6 +25,7 @@
 #include "server/channel_stream.h"
 #include "server/request_pool.h"
 #include "server/socket_server.h"
+#include "server/socket_set.h"
 
 #define CHANNEL_PREFIX_BYTES_MAX  PROTOCOL_HEAD_BYTES
 #define CHANNEL_ADDRESS_BYTES_MAX 56 /* An IPv6 address in brackets, and a port. */
@@ -68,8 +69,9 @@ struct channel {
     struct list_node flush_link; /* In `unflushed`, or in no list. */
 
     struct connection_memory memory;
-    uint32_t hidden_bytes; /* Owner: reclaim.c. The part of `memory` in OpenSSL and the kernel. */
-    uint32_t kernel_bytes; /* Owner: reclaim.c. Written, but not yet sent by the kernel. */
+    struct socket_memory socket;
+    uint64_t socket_bytes; /* Owner: reclaim.c. The charges of `socket` when last counted. */
+    uint64_t login_bytes;  /* Owner: reclaim.c. All that it holds, or 0 after the login. */
     uint8_t magnitude;     /* Owner: reclaim.c. */
 
     /* Input. */
@@ -98,6 +100,7 @@ struct channel {
     size_t first_sent;     /* Bytes of `first` that are written. */
     uint64_t unsent_bytes; /* The memory of the queued responses. */
     struct response keepalive;
+    bool is_reset; /* The close discards what the kernel has yet to send. */
 
     /* Timeouts. */
     uint32_t silent_ms;    /* Since the last read. */
@@ -133,6 +136,8 @@ struct processor {
     uint64_t request_count;
     uint64_t request_count_seen; /* `request_count` at the last tick. */
     uint64_t leftover_bytes;
+    uint64_t grown_bytes; /* Owner: reclaim.c. What sockets have gained since the last pass. */
+    uint64_t login_bytes; /* Owner: reclaim.c. What the channels that have not logged in hold. */
 
     /* Other threads read these. */
     _Atomic uint32_t socket_count; /* Shard 0 increments this for each socket that it adds. */
@@ -157,6 +162,7 @@ struct socket_server {
     uint32_t frame_bytes_max; /* This and the next two follow from the memory budget. */
     uint64_t pending_bytes_max;
     uint64_t unsent_bytes_max;
+    struct socket_set sockets;
     struct client_listener listeners[SOCKET_SERVER_LISTENERS];
     _Atomic uint32_t listener_count;
     _Atomic uint32_t open_count;  /* Channels in CHANNEL_OPEN. */

@@ -7,16 +7,9 @@
 
 #include "client/client_limits.h"
 
-/* The memory that is charged for an idle client connection with its session, and in addition for
- * its TLS session. */
+/* The memory that is charged for an idle client connection with its session, apart from its socket
+ * and TLS. */
 #define CHANNEL_IDLE_BYTES ((uint32_t)(1 * KIB))
-#define CHANNEL_TLS_BYTES  ((uint32_t)(40 * KIB))
-
-/* The kernel would let each socket hold several MiB, which count toward a control group's limit. On
- * a node whose budget is at most CHANNEL_SMALL_NODE_BYTES, a socket's receive buffer and its unsent
- * bytes are each limited to the budget divided by CHANNEL_SOCKET_DIVISOR. */
-#define CHANNEL_SMALL_NODE_BYTES ((uint64_t)(256 * MIB))
-#define CHANNEL_SOCKET_DIVISOR   1024
 
 /* Flow control adds this to the size of each response, for the protocol's state. */
 #define CHANNEL_CALL_BYTES ((size_t)(1 * KIB))
@@ -62,6 +55,11 @@
 #define CHANNEL_LOGIN_FRAMES      16
 #define CHANNEL_LOGIN_FRAME_BYTES 4096
 #define CHANNEL_LOGIN_MS          5000
+
+/* Why a client is dropped when the connections without a login exceed their share of the memory. */
+#define CHANNEL_LOGINS_REASON                                                                  \
+    "the node is short of memory, and too many connections have not logged in yet; retry, or " \
+    "raise limits.memory"
 
 /* A node pauses reading from a client while it lacks memory or a shard is busy. If a pause lasts
  * longer than CHANNEL_STALL_MS, the node reports it. If it lasts longer than

@@ -24,7 +24,7 @@
 #include "protocol/http/schemas.h"
 #include "protocol/protocol_limits.h"
 
-enum { TIMEOUT_S = 10, BODY_BYTES_MAX = 4 * MIB };
+enum { TIMEOUT_S = 10, BODY_BYTES_MAX = 4 * MIB, RESPONSE_HEADER_BYTES = KIB };
 
 /* A client that has held memory for SLOW_MS may be disconnected when others need it. */
 enum { SLOW_MS = 2000, MEMORY_WAIT_MS = 5000, MEMORY_POLL_MS = 20 };
@@ -72,6 +72,7 @@ struct body {
 /* One request and its response. */
 struct exchange {
     struct http *http;
+    struct socket_memory *socket;
     struct http_request request;
     const struct http_table *table;
     const struct http_route *route;
@@ -151,13 +152,40 @@ static enum MHD_Result on_accept_policy(void *ctx, const struct sockaddr *addres
     return MHD_YES;
 }
 
+static struct socket_address remote_address_of(struct MHD_Connection *connection)
+{
+    const struct sockaddr *from =
+        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
+    struct socket_address remote = {
+        .bytes = from->sa_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof *from};
+    memcpy(&remote.storage, from, remote.bytes);
+    return remote;
+}
+
+/* Put the socket of the new @connection on the budget. Return NULL, and end the connection, if out
+ * of memory. */
+static struct socket_memory *charge_socket(struct http *http, struct MHD_Connection *connection)
+{
+    int fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+    const struct socket_address remote = remote_address_of(connection);
+    struct socket_memory *memory = socket_set_add(http->options.sockets, fd, &remote);
+    if (!memory) {
+        (void)shutdown(fd, SHUT_RDWR);
+    }
+    return memory;
+}
+
 static void on_connection(void *ctx,
                           struct MHD_Connection *connection,
                           void **connection_ctx,
                           enum MHD_ConnectionNotificationCode code)
 {
     struct http *http = ctx;
-    (void)connection_ctx;
+    if (code == MHD_CONNECTION_NOTIFY_STARTED) {
+        *connection_ctx = charge_socket(http, connection);
+    } else {
+        socket_set_remove(http->options.sockets, *connection_ctx);
+    }
     (void)pthread_mutex_lock(&http->lock);
     if (code == MHD_CONNECTION_NOTIFY_STARTED) {
         connections_touch(http, connection);
@@ -458,12 +486,18 @@ static void upload_admit(struct exchange *exchange, const char *length)
 /* Allocate the exchange for a request line. libmicrohttpd shows the undecoded @target only here. */
 static void *on_target(void *ctx, const char *target, struct MHD_Connection *connection)
 {
+    struct socket_memory *socket =
+        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
+    if (!socket) {
+        return NULL;
+    }
     struct exchange *exchange = calloc(1, sizeof *exchange);
     if (!exchange) {
         return NULL;
     }
     struct http_request *request = &exchange->request;
     exchange->http = ctx;
+    exchange->socket = socket;
     exchange->upload.exchange = exchange->page.exchange = exchange;
     exchange->budget = (struct reader_budget){charge_batch, exchange};
     request->budget = &exchange->budget;
@@ -522,11 +556,7 @@ static const char *header_of(struct MHD_Connection *connection, const char *name
 
 static void store_remote_address(struct http_request *request, struct MHD_Connection *connection)
 {
-    const struct sockaddr *from =
-        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
-    struct socket_address remote = {
-        .bytes = from->sa_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof *from};
-    memcpy(&remote.storage, from, remote.bytes);
+    const struct socket_address remote = remote_address_of(connection);
     socket_address_text(&remote, request->address, sizeof request->address);
 }
 
@@ -702,6 +732,7 @@ static ssize_t on_read(void *ctx, uint64_t position, char *buffer, size_t bytes_
     size_t bytes = MIN(left, bytes_max);
     memcpy(buffer, exchange->page.data + exchange->sent_bytes, bytes);
     exchange->sent_bytes += bytes;
+    socket_memory_before_write(exchange->socket, bytes);
     return (ssize_t)bytes;
 }
 
@@ -747,6 +778,7 @@ static enum MHD_Result exchange_respond(struct exchange *exchange,
         }
     }
     if (result == MHD_YES) {
+        socket_memory_before_write(exchange->socket, RESPONSE_HEADER_BYTES);
         result = MHD_queue_response(connection, request->status, response);
     }
     MHD_destroy_response(response);
@@ -792,6 +824,7 @@ static enum MHD_Result on_request(void *ctx,
         exchange->is_running = false;
         return exchange_respond(exchange, connection);
     }
+    socket_memory_after_read(exchange->socket, *upload_bytes);
     /* The body of a rejected request is discarded, so that the client can read the error. */
     if (error->code == PYR_OK && exchange->upload.count + *upload_bytes > BODY_BYTES_MAX) {
         (void)err_set(error, PYR_ERR_TOO_LARGE, "the request body is too large (maximum %d bytes)",
@@ -851,6 +884,7 @@ enum pyr_err http_open(const struct http_options *options,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the HTTP server");
     }
     http->options = *options;
+    socket_memory_prepare_listener(options->io, file);
     const struct socket_address bound = socket_local_address(file);
     socket_address_text(&bound, http->address, sizeof http->address);
     (void)pthread_mutex_init(&http->lock, NULL);
@@ -869,6 +903,7 @@ enum pyr_err http_open(const struct http_options *options,
         http, MHD_OPTION_NOTIFY_COMPLETED, on_completed, NULL,
         options->tls ? MHD_OPTION_END : MHD_OPTION_LISTEN_SOCKET, file, MHD_OPTION_END);
     const struct tls_relay_options relay = {.io = options->io,
+                                            .sockets = options->sockets,
                                             .logger = options->logger,
                                             .tls = options->tls,
                                             .requires_cert = options->requires_cert,

@@ -26,6 +26,7 @@ struct http;
 /* Everything that the options point to must outlive the server. */
 struct http_options {
     struct io *io;
+    struct socket_set *sockets;
     const char *address;     /* "host:port"; port 0 picks a free port. */
     const char *hosts;       /* The node's host names; see route_check_access. */
     uint32_t files_reserved; /* See process_lacks_files(). */

@@ -8,6 +8,7 @@ server_lib = static_library('server', files(
   'reclaim.c',
   'request_pool.c',
   'socket_server.c',
+  'socket_set.c',
   'dev_cluster.c',
   'resources.c',
   'host_facts.c',

@@ -2,12 +2,14 @@
 #include "server/process_memory.h"
 
 #include <malloc.h>
+#include <stdatomic.h>
 #include <sys/prctl.h>
 
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "io/budget.h"
 #include "io/memory.h"
+#include "security/tls_memory.h"
 #include "server/resources.h"
 
 /* Memory that one heap of the C library has freed is of no use to the others. So a small node gets
@@ -15,7 +17,12 @@
 #define BYTES_PER_HEAP ((uint64_t)(256 * MIB))
 #define HEAPS_TUNED    8
 
-#define MEASURE_INTERVAL_NS (250 * NS_PER_MS)
+#define UPDATE_INTERVAL_NS (250 * NS_PER_MS)
+
+/* Freed memory leaves the budget at once but stays resident, and the kernel cannot reuse it for
+ * sockets or large blocks. The node must notice that before clients have filled the headroom, so it
+ * measures as often as they could at this rate: every 4 ms for each 128 MiB of its budget. */
+#define FILL_BYTES_PER_NS 4
 
 /* A sanitizer's memory is no part of the node. */
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
@@ -26,7 +33,7 @@
 #define HAS_SANITIZER false
 #endif
 
-void process_memory_configure(uint64_t bytes)
+static void configure_allocator(uint64_t bytes)
 {
     if (bytes < HEAPS_TUNED * BYTES_PER_HEAP) {
         (void)mallopt(M_ARENA_MAX, (int)MAX(bytes / BYTES_PER_HEAP, 1));
@@ -44,8 +51,9 @@ void process_memory_configure(uint64_t bytes)
 static uint64_t known_bytes(struct io *io)
 {
     const struct budget_totals totals = budget_read(io);
-    uint64_t others =
-        totals.external[MEMORY_EXTERNAL_OVERHEAD] + totals.external[MEMORY_EXTERNAL_PROCESSES];
+    uint64_t others = totals.external[MEMORY_EXTERNAL_OVERHEAD] +
+                      totals.external[MEMORY_EXTERNAL_PROCESSES] +
+                      totals.external[MEMORY_EXTERNAL_SOCKETS];
 
     return totals.bytes - MIN(others, totals.bytes);
 }
@@ -62,24 +70,43 @@ static uint64_t measure_overhead(struct io *io)
     return resident > known ? resident - known : 0;
 }
 
-void process_memory_begin(struct io *io)
+static void count_openssl(void *ctx, int64_t bytes)
 {
+    budget_count_external(ctx, MEMORY_EXTERNAL_LIBRARIES, bytes);
+}
+
+void process_memory_begin(struct io *io, struct logger *logger)
+{
+    configure_allocator(budget_limit(io));
+    if (!tls_memory_watch(count_openssl, io)) {
+        LOG(logger, LOGGER_WARNING, "tls_memory_not_counted",
+            LOGGER_STRING("text",
+                          "OpenSSL was in use before the node started, so TLS connections can "
+                          "exceed the memory budget; remove any preloaded library that uses it"));
+    }
     if (!HAS_SANITIZER) {
         budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD,
                               (int64_t)budget_fraction(io, FRACTION_OVERHEAD));
     }
 }
 
-void process_memory_step(struct process_memory *memory, struct io *io)
+void process_memory_end(void)
 {
-    uint64_t now_ns = io_now_mono_ns(io);
-    if (HAS_SANITIZER || now_ns < memory->due_ns) {
-        return;
-    }
-    memory->due_ns = now_ns + MEASURE_INTERVAL_NS;
+    tls_memory_unwatch();
+}
+
+static void update_overhead(struct process_memory *memory, struct io *io, uint64_t now_ns)
+{
     const struct budget_totals totals = budget_read(io);
     uint64_t before = totals.external[MEMORY_EXTERNAL_OVERHEAD];
     uint64_t overhead = measure_overhead(io);
+    uint64_t growth = overhead - MIN(before, overhead);
+    uint64_t available = budget_available(io, ACCOUNT_NODE, MEMORY_REQUESTS);
+    bool is_urgent = growth > (available / 2) + budget_margin_bytes(io);
+    if (!is_urgent && now_ns < memory->update_ns) {
+        return;
+    }
+    memory->update_ns = now_ns + UPDATE_INTERVAL_NS;
     bool is_scarce = totals.bytes - before + overhead > totals.bytes_max / 2;
 
     if (overhead > budget_fraction(io, FRACTION_OVERHEAD) / (is_scarce ? 2 : 1)) {
@@ -87,4 +114,17 @@ void process_memory_step(struct process_memory *memory, struct io *io)
         overhead = measure_overhead(io);
     }
     budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, (int64_t)(overhead - before));
+}
+
+void process_memory_step(struct process_memory *memory, struct io *io)
+{
+    uint64_t now_ns = io_now_mono_ns(io);
+    uint64_t due_ns = memory->due_ns;
+    if (HAS_SANITIZER || now_ns < due_ns ||
+        !atomic_compare_exchange_strong(&memory->due_ns, &due_ns, IO_TIME_NEVER)) {
+        return;
+    }
+    update_overhead(memory, io, now_ns);
+    uint64_t fill_ns = budget_fraction(io, FRACTION_HEADROOM) / FILL_BYTES_PER_NS;
+    memory->due_ns = now_ns + MIN(fill_ns, UPDATE_INTERVAL_NS);
 }

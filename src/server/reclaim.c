@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/reclaim.h"
 
-#include <linux/sockios.h>
-#include <sys/ioctl.h>
-
 #include "server/channel.h"
 
 /* Connections are ordered by the bit length of their size. */
@@ -17,34 +14,41 @@ struct reclaim {
     uint64_t leaving_idle_bytes;
 };
 
-/* Input that the kernel holds is not counted, because the node would need memory to free it. */
-static void measure_kernel(struct channel *channel)
+static uint64_t channel_bytes(const struct channel *channel)
 {
-    int bytes = 0;
-    bool may_have_output = channel->kernel_bytes > 0 || channel->unwritten_ms <= CHANNEL_TICK_MS;
-    bool is_measured = channel->state < CHANNEL_CLOSED && may_have_output &&
-                       budget_limit(channel->memory.io) <= CHANNEL_SMALL_NODE_BYTES &&
-                       ioctl(channel->stream.fd, SIOCOUTQNSD, &bytes) == 0;
-
-    channel->kernel_bytes = is_measured ? (uint32_t)bytes : 0;
+    /* Large fetch results are charged by the shard that has read them. */
+    return channel->memory.idle_bytes + channel->socket_bytes +
+           MAX(channel->memory.bytes, channel->unsent_bytes);
 }
 
-void reclaim_count_buffers(struct channel *channel)
+static bool awaits_login(const struct channel *channel)
 {
-    struct io *io = channel->memory.io;
-    uint32_t bytes = channel->kernel_bytes;
-
-    /* During a handshake, the session may belong to another thread. */
-    if (channel->stream.tls && !channel->stream.is_handshaking && channel->state < CHANNEL_CLOSED) {
-        bytes += (uint32_t)tls_buffered_bytes(channel->stream.tls);
+    if (channel->state >= CHANNEL_CLOSED) {
+        return false;
     }
-    int64_t change = (int64_t)bytes - channel->hidden_bytes;
+    bool is_refused = !channel->session;
+    bool lacks_tls = channel->stream.tls && !tls_is_established(channel->stream.tls);
+    bool lacks_user = channel->service && !channel->service->user && !channel->service->is_trusted;
 
-    if (change != 0) {
-        budget_count_external(io, MEMORY_EXTERNAL_LIBRARIES, change);
-        connection_memory_add(&channel->memory, change);
-        channel->hidden_bytes = bytes;
+    return is_refused || lacks_tls || lacks_user;
+}
+
+void reclaim_count(struct channel *channel)
+{
+    struct processor *processor = channel->processor;
+    if (processor->handshake == channel) {
+        return; /* The TLS session belongs to another thread. */
     }
+    if (channel->stream.tls) {
+        socket_memory_set_tls_bytes(&channel->socket, tls_session_bytes(channel->stream.tls));
+    }
+    uint64_t bytes = socket_memory_bytes(&channel->socket);
+    processor->grown_bytes += bytes - MIN(channel->socket_bytes, bytes);
+    channel->socket_bytes = bytes;
+
+    processor->login_bytes -= channel->login_bytes;
+    channel->login_bytes = awaits_login(channel) ? channel_bytes(channel) : 0;
+    processor->login_bytes += channel->login_bytes;
 }
 
 void reclaim_limit_buffers(struct channel *channel)
@@ -56,17 +60,51 @@ void reclaim_limit_buffers(struct channel *channel)
     }
 }
 
-void reclaim_measure(struct channel *channel)
+/* -- Connections that have not logged in -- */
+
+/* Return the channel with the highest product of `login_bytes` and age, or NULL. Size alone would
+ * let idle connections displace a handshake that is under way. */
+static struct channel *find_costliest_login(struct processor *processor)
 {
-    measure_kernel(channel);
-    reclaim_count_buffers(channel);
+    const struct list_node *end = &processor->channels.sentinel;
+    struct channel *costliest = NULL;
+    uint64_t cost_max = 0;
+    uint64_t age = 0; /* Counted in connections. */
+
+    for (struct list_node *node = end->previous; node != end; node = node->previous) {
+        struct channel *channel = container_of(node, struct channel, link);
+        if (channel->login_bytes == 0 || channel == processor->handshake) {
+            continue;
+        }
+        age++;
+        if (channel->login_bytes * age > cost_max) {
+            cost_max = channel->login_bytes * age;
+            costliest = channel;
+        }
+    }
+    return costliest;
 }
 
-static uint64_t channel_bytes(const struct channel *channel)
+static void reclaim_logins(struct processor *processor)
 {
-    /* Large fetch results are charged by the shard that has read them. */
-    return channel->memory.idle_bytes + MAX(channel->memory.bytes, channel->unsent_bytes);
+    const struct socket_server_options *options = &processor->server->options;
+    struct pyr_error error;
+
+    /* Connections are spread evenly over the shards. */
+    while (client_memory_exceeds_joint_share(options->io,
+                                             processor->login_bytes * options->shard_count)) {
+        struct channel *channel = find_costliest_login(processor);
+        if (!channel) {
+            return;
+        }
+        (void)err_set(&error, PYR_ERR_BUSY, CHANNEL_LOGINS_REASON);
+        options->on_refusal(processor->broker, "connection", error.message);
+        channel_drop(channel, &error);
+        ASSERT(channel->login_bytes == 0);
+    }
 }
+
+/* -- The connections of an account -- */
 
 /* Return what the client of @channel is too slow to do, or NULL. */
 static const char *stalled_action(const struct channel *channel)
@@ -121,6 +159,7 @@ static void reclaim_from(struct channel *channel, struct reclaim *reclaim)
         return;
     }
     reclaim->quiet_bytes -= was_quiet ? MIN(memory->bytes * shard_count, reclaim->quiet_bytes) : 0;
+    reclaim->leaving_idle_bytes += channel->socket.charges[SOCKET_CHARGE_TLS];
     channel_drop(channel, &error);
     reclaim->leaving_request_bytes += memory->bytes;
     reclaim->leaving_idle_bytes += memory->idle_bytes;
@@ -143,6 +182,8 @@ void reclaim_memory(struct processor *processor)
     struct reclaim reclaim = {0};
     uint64_t present = 0;
 
+    processor->grown_bytes = 0;
+    reclaim_logins(processor);
     if (client_memory_is_ample(options->io, processor->server->frame_bytes_max +
                                                 client_usual_bytes(options->io))) {
         return;
@@ -161,5 +202,19 @@ void reclaim_memory(struct processor *processor)
         if ((present >> magnitude & 1) != 0) {
             reclaim_magnitude(processor, magnitude, &reclaim);
         }
+    }
+}
+
+void reclaim_after_growth(struct processor *processor)
+{
+    const struct socket_server_options *options = &processor->server->options;
+    uint64_t step_bytes = client_usual_bytes(options->io) / 2;
+
+    /* A pass visits all connections, so it runs only once the node is about to use its headroom. */
+    if (processor->grown_bytes * options->shard_count > step_bytes &&
+        budget_available(options->io, ACCOUNT_NODE, MEMORY_SESSIONS) < step_bytes) {
+        reclaim_memory(processor);
+    } else {
+        reclaim_logins(processor);
     }
 }

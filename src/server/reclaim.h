@@ -12,6 +12,9 @@
  * A connection that is transferring data or waiting for a write is never closed. The largest
  * connections go first, because without logins an operator may share an attacker's address.
  *
+ * Connections that have not logged in also count as one holder, whatever their addresses. Beyond
+ * that holder's share, those that have held the most for the longest time are closed.
+ *
  * Threads: the processor's shard.
  */
 #pragma once
@@ -19,16 +22,16 @@
 struct channel;
 struct processor;
 
-/** Charge @channel for what OpenSSL and the kernel hold for it. Call this once per tick, and when
- * the channel has closed. */
-void reclaim_measure(struct channel *channel);
+/** Record what OpenSSL and the kernel hold for @channel. Call this whenever that may change. */
+void reclaim_count(struct channel *channel);
 
 /** Let the TLS session of @channel buffer little if memory is short. Call this before a read or a
  * write, because those cannot be refused. */
 void reclaim_limit_buffers(struct channel *channel);
 
-/** Like reclaim_measure(), but only for OpenSSL. Call this after a read or a write. */
-void reclaim_count_buffers(struct channel *channel);
+/** Apply these rules at once if the sockets of @processor have grown so much that they cannot wait
+ * for the next tick. This may close any channel, so none may be in the middle of a call. */
+void reclaim_after_growth(struct processor *processor);
 
 /** Apply these rules to the connections of @processor. Call this once per tick. */
 void reclaim_memory(struct processor *processor);

@@ -61,7 +61,7 @@
 struct server {
     struct server_options options;
     struct memory_plan plan;
-    struct process_memory memory; /* Belongs to shard 0. */
+    struct process_memory memory;
     struct io *io;
     struct io_loop *loop; /* Used only during startup. */
     struct dir dir;
@@ -596,7 +596,7 @@ static void on_loop_iteration(void *ctx, uint32_t index)
         health_on_job(worker->broker, NULL, "loading the OAuth keys",
                       oauth_lacks_keys(server->access.oauth) ? error : NULL);
     }
-    if (index == 0 && !server->options.shares_process) {
+    if (!server->options.shares_process) {
         process_memory_step(&server->memory, server->io);
     }
     if (index == 0 && server->http_refusal) {
@@ -718,6 +718,7 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
         .io = server->io,
         .address = server->http_port.address,
         .hosts = server->http_hosts,
+        .sockets = socket_server_sockets(server->clients),
         .files_reserved = file_reserves(server).from_http,
         .tls = server->tls,
         .requires_cert = config->tls_require_client_cert,
@@ -824,6 +825,7 @@ static bool server_teardown(struct server *server)
     }
     io_loop_destroy(server->loop);
     struct io *io = server->io;
+    process_memory_end();
     io_free(io, server);
     io_destroy(io);
     return true;
@@ -912,8 +914,7 @@ enum pyr_err server_start(const struct server_options *options,
     server->plan = memory_plan(options->config, &options->host);
     budget_configure(io, (struct budget_options){.bytes_max = server->plan.bytes_max});
     if (!options->shares_process) {
-        process_memory_configure(server->plan.bytes_max);
-        process_memory_begin(io);
+        process_memory_begin(io, options->logger);
     }
     server->client_port.held = -1;
     server->kafka_port.held = -1;

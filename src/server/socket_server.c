@@ -3,8 +3,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -185,7 +183,7 @@ static void admit(struct processor *processor, struct channel *channel)
     if (processor->is_stopping) {
         (void)err_set(&error, PYR_ERR_CLOSED, "the node is stopping");
         is_refused = true;
-    } else if (!budget_admits_reserve(processor->server->options.io, CHANNEL_TLS_BYTES)) {
+    } else if (!budget_admits_reserve(processor->server->options.io, SOCKET_MEMORY_BYTES_MIN)) {
         (void)err_set(
             &error, PYR_ERR_BUSY,
             "the node has no memory for another connection; retry, or raise limits.memory");
@@ -211,6 +209,8 @@ static void admit(struct processor *processor, struct channel *channel)
         }
     }
     channel_open(channel, is_refused ? &error : NULL);
+    reclaim_count(channel);
+    reclaim_after_growth(processor);
 }
 
 /* -- The event loop -- */
@@ -245,6 +245,7 @@ static void read_channels(struct processor *processor)
         uint64_t before = processor->request_count;
         work += channel_read(container_of(node, struct channel, read_link));
         work += WORK_BYTES_PER_READ + (processor->request_count - before) * WORK_BYTES_PER_REQUEST;
+        reclaim_after_growth(processor);
     }
 }
 
@@ -311,6 +312,9 @@ static void tick(struct processor *processor)
             channel->protocol->give_way(channel->session);
         }
     }
+    if (processor == server->processors[0]) {
+        socket_set_tick(&server->sockets);
+    }
     request_pool_resize(&processor->pool);
     reclaim_memory(processor);
     check_starved(processor);
@@ -348,6 +352,7 @@ void processor_flush(struct processor *processor)
         struct list_node *node = list_pop_front(&processor->unflushed);
         is_done = node == last;
         channel_flush(container_of(node, struct channel, flush_link));
+        reclaim_after_growth(processor);
     }
     if (!processor->handshake && !list_is_empty(&processor->handshaking)) {
         channel_start_handshake(
@@ -459,6 +464,7 @@ enum pyr_err socket_server_create(const struct socket_server_options *options,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for client connections");
     }
     server->options = *options;
+    socket_set_init(&server->sockets, options->io, options->files_reserved);
     uint64_t window_bytes = budget_fraction(options->io, FRACTION_CLIENT_WINDOW);
     server->frame_bytes_max = client_frame_bytes_max(options->io);
     server->pending_bytes_max = MIN(CHANNEL_PENDING_BYTES_MAX, window_bytes);
@@ -472,16 +478,6 @@ enum pyr_err socket_server_create(const struct socket_server_options *options,
     }
     *ret_server = server;
     return PYR_OK;
-}
-
-/* Accepted sockets inherit these options from the listener @fd. A Unix socket ignores them. */
-static void limit_socket_buffers(const struct io *io, int fd)
-{
-    if (budget_limit(io) <= CHANNEL_SMALL_NODE_BYTES) {
-        int bytes = (int)(budget_limit(io) / CHANNEL_SOCKET_DIVISOR);
-        (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &bytes, sizeof bytes);
-        (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof bytes);
-    }
 }
 
 enum pyr_err socket_server_listen(struct socket_server *server,
@@ -501,7 +497,7 @@ enum pyr_err socket_server_listen(struct socket_server *server,
         return err_set(reterr, error == EADDRINUSE ? PYR_ERR_EXISTS : PYR_ERR_IO,
                        "listen at '%s': %s", address, socket_error_text(error));
     }
-    limit_socket_buffers(server->options.io, fd);
+    socket_memory_prepare_listener(server->options.io, fd);
     const char *path = socket_path(parsed.urls[0]);
     struct client_listener *listener = &server->listeners[server->listener_count];
     struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = &listener->stream};
@@ -552,7 +548,13 @@ void socket_server_destroy(struct socket_server *server)
         }
         io_free(server->options.io, processor);
     }
+    socket_set_deinit(&server->sockets);
     io_free(server->options.io, server);
+}
+
+struct socket_set *socket_server_sockets(struct socket_server *server)
+{
+    return &server->sockets;
 }
 
 struct processor *socket_server_processor(struct socket_server *server, uint32_t index)

@@ -32,6 +32,7 @@
 #include "transport/transport.h"
 
 struct socket_server;
+struct socket_set;
 struct processor;
 struct listener_rules;
 
@@ -87,6 +88,9 @@ void socket_server_destroy(struct socket_server *server);
 
 /** Return the totals of all shards. Thread-safe. */
 struct socket_server_counters socket_server_read_counters(const struct socket_server *server);
+
+/** Return the set for the sockets that no shard serves. Shard 0 gives it its ticks. */
+struct socket_set *socket_server_sockets(struct socket_server *server);
 
 /** Return the processor of shard @index. */
 struct processor *socket_server_processor(struct socket_server *server, uint32_t index);

@@ -11,9 +11,11 @@
 #include "base/time_units.h"
 #include "io/process.h"
 #include "io/system.h"
+#include "node/service/client_memory.h"
 #include "protocol/protocol_limits.h"
 #include "security/pacer.h"
 #include "security/tls_session.h"
+#include "server/channel_limits.h"
 
 enum { RELAYED_MAX = 2 * HTTP_CONNECTIONS_MAX };
 
@@ -32,12 +34,15 @@ struct relayed {
     struct tls_session *session;
     int client_fd;
     int server_fd;
+    struct socket_memory *client_memory;
+    struct socket_memory *server_memory;
+    uint64_t opened_ns;
     /* The end of the socket pair that the HTTP server owns. It becomes -1 when the HTTP server has
      * closed it and a newer connection reuses its descriptor number. */
     int given_fd;
     bool is_identified;
     bool is_node;
-    bool is_refunded;
+    _Atomic bool is_refunded; /* The client has logged in. */
     char address[ADDRESS_BYTES];
     bool has_input_ended;
     uint64_t close_ns; /* IO_TIME_NEVER until the HTTP server has closed its end. */
@@ -67,6 +72,8 @@ static void connection_free(struct tls_relay *relay, size_t index)
     (void)pthread_mutex_unlock(&relay->lock);
     tls_end_output(connection->session);
     tls_close(connection->session);
+    socket_set_remove(relay->options.sockets, connection->client_memory);
+    socket_set_remove(relay->options.sockets, connection->server_memory);
     (void)close(connection->client_fd);
     (void)close(connection->server_fd);
     io_free(relay->options.io, connection);
@@ -97,6 +104,38 @@ static void evict_if_full(struct tls_relay *relay)
     connection_free(relay, first);
 }
 
+/* If the connections that have not logged in exceed their share, close the one that has held the
+ * most for the longest time, and return true. */
+static bool evict_login(struct tls_relay *relay)
+{
+    uint64_t now_ns = io_now_mono_ns(relay->options.io);
+    uint64_t total_bytes = 0;
+    uint64_t cost_max = 0;
+    size_t costliest = 0;
+
+    for (size_t index = 0; index < relay->count; index++) {
+        const struct relayed *connection = relay->connections[index];
+        if (connection->is_refunded) {
+            continue;
+        }
+        uint64_t bytes = sizeof *connection + socket_memory_bytes(connection->client_memory);
+        uint64_t cost = bytes * ((now_ns - connection->opened_ns) / NS_PER_US);
+        total_bytes += bytes;
+        if (cost >= cost_max) {
+            cost_max = cost;
+            costliest = index;
+        }
+    }
+    if (!client_memory_exceeds_joint_share(relay->options.io, total_bytes)) {
+        return false;
+    }
+    LOG(relay->options.logger, LOGGER_WARNING, "client_dropped",
+        LOGGER_STRING("address", relay->connections[costliest]->address),
+        LOGGER_STRING("protocol", "http"), LOGGER_STRING("reason", CHANNEL_LOGINS_REASON));
+    connection_free(relay, costliest);
+    return true;
+}
+
 /* Start relaying the connection @fd. Return false if that fails for lack of resources. */
 static bool connection_start(struct tls_relay *relay, int fd, const struct socket_address *remote)
 {
@@ -121,7 +160,11 @@ static bool connection_start(struct tls_relay *relay, int fd, const struct socke
         (void)close(fd);
         return false;
     }
+    tls_set_sparing(session, true); /* The relay moves one record at a time. */
     connection->session = session;
+    connection->client_memory = socket_set_add(options->sockets, fd, remote);
+    connection->server_memory = socket_set_add(options->sockets, pair[0], remote);
+    connection->opened_ns = io_now_mono_ns(options->io);
     connection->client_fd = fd;
     connection->server_fd = pair[0];
     connection->given_fd = pair[1];
@@ -135,6 +178,11 @@ static bool connection_start(struct tls_relay *relay, int fd, const struct socke
     }
     relay->connections[relay->count++] = connection;
     (void)pthread_mutex_unlock(&relay->lock);
+    if (!connection->client_memory || !connection->server_memory) {
+        connection_free(relay, relay->count - 1);
+        (void)close(pair[1]);
+        return false;
+    }
     options->on_accept(options->ctx, pair[1], remote);
     return true;
 }
@@ -176,6 +224,7 @@ static bool relay_request(struct tls_relay *relay, struct relayed *connection)
         buffer->start = 0;
         int error = tls_read(connection->session, &(struct iovec){buffer->data, BUFFER_BYTES}, 1,
                              &buffer->end);
+        socket_memory_after_read(connection->client_memory, buffer->end);
         if (error != 0) {
             connection->has_input_ended = true;
             (void)shutdown(connection->server_fd, SHUT_WR);
@@ -189,6 +238,7 @@ static bool relay_request(struct tls_relay *relay, struct relayed *connection)
         (void)pthread_mutex_unlock(&relay->lock);
     }
     if (!is_empty(buffer)) {
+        socket_memory_before_write(connection->server_memory, buffer->end - buffer->start);
         ssize_t bytes = send(connection->server_fd, buffer->data + buffer->start,
                              buffer->end - buffer->start, MSG_NOSIGNAL);
         /* If the server has closed its end, discard the request and still relay the response. */
@@ -213,6 +263,7 @@ static bool relay_response(struct relayed *connection)
         buffer->end = (size_t)bytes;
     }
     const struct iovec rest = {buffer->data + buffer->start, buffer->end - buffer->start};
+    socket_memory_before_write(connection->client_memory, rest.iov_len);
     int error = tls_write(connection->session, &rest, 1, &written);
     buffer->start += written;
     return error == 0 && tls_is_established(connection->session);
@@ -270,12 +321,22 @@ static bool serve(struct tls_relay *relay, size_t index, uint64_t now_ns)
            now_ns < connection->close_ns;
 }
 
+/* Serve the connections after a poll. Stop early if one of them was evicted, which invalidates the
+ * poll's results. */
 static void serve_all(struct tls_relay *relay, uint64_t now_ns)
 {
     /* Go backward, because closing a connection moves the last one into its place. */
     for (size_t index = relay->count; index-- > 0;) {
+        struct relayed *connection = relay->connections[index];
+        size_t before = tls_session_bytes(connection->session);
         if (!serve(relay, index, now_ns)) {
             connection_free(relay, index);
+            continue;
+        }
+        size_t bytes = tls_session_bytes(connection->session);
+        socket_memory_set_tls_bytes(connection->client_memory, bytes);
+        if (bytes > before && !connection->is_refunded && evict_login(relay)) {
+            return;
         }
     }
 }
@@ -285,6 +346,9 @@ static void *relay_run(void *ctx)
     struct tls_relay *relay = ctx;
     kernel_set_time_slice(false); /* Let the shards preempt a handshake. */
     while (!relay->is_stopping) {
+        if (evict_login(relay)) {
+            continue;
+        }
         wait_for_events(relay);
         uint64_t now_ns = io_now_mono_ns(relay->options.io);
         bool can_accept = relay->watched[2 * relay->count].revents != 0;

@@ -14,12 +14,14 @@
 #include "io/io.h"
 #include "security/tls_context.h"
 #include "server/logger.h"
+#include "server/socket_set.h"
 #include "transport/socket_address.h"
 
 struct tls_relay;
 
 struct tls_relay_options {
     struct io *io;
+    struct socket_set *sockets;
     struct logger *logger;
     struct tls_context *tls;
     bool requires_cert;

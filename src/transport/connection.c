@@ -11,6 +11,8 @@
 #include "transport/internal.h"
 #include "transport/tls_stream.h"
 
+#define MEMORY_TICK_NS (250 * NS_PER_MS)
+
 static struct transport_from connection_from(const struct connection *connection)
 {
     return (struct transport_from){
@@ -66,6 +68,10 @@ static void connection_finish(struct connection *connection)
         callbacks->on_closed(callbacks->ctx, &from, connection->reason);
     } else if (!connection->is_established && callbacks->on_connect_failed) {
         callbacks->on_connect_failed(callbacks->ctx, &from, connection->reason);
+    }
+    /* The kernel would keep the output for minutes, and anyone can open such a connection. */
+    if (!connection->is_established && socket_has_output(connection->stream.stream_socket.fd)) {
+        socket_reset_on_close(connection->stream.stream_socket.fd);
     }
     stream_end(&connection->stream);
     if (connection->link) {
@@ -603,6 +609,9 @@ void connection_open(struct connection *connection,
     options->socket.ops->address(&options->socket, connection->address, sizeof connection->address);
     frame_reader_init(&connection->reader, &connection->lane->pool);
     connection->opened_ns = 0;
+    socket_memory_open(&connection->stream.memory, transport->io,
+                       connection->stream.stream_socket.fd, ACCOUNT_NODE);
+    connection->stream.memory.is_for_peer = options->kind != TRANSPORT_SERVER;
 
     io_mutex_lock(&connection->lock);
     atomic_store(&connection->id, id);
@@ -642,6 +651,10 @@ uint64_t connection_check(struct connection *connection, uint64_t now_ns)
     if (connection->state == CONNECTION_FREE || connection->is_finishing) {
         io_mutex_unlock(&connection->lock);
         return 0;
+    }
+    if (now_ns >= connection->memory_tick_ns) {
+        connection->memory_tick_ns = now_ns + MEMORY_TICK_NS;
+        socket_memory_tick(&connection->stream.memory);
     }
     const char *reason = connection->state != CONNECTION_CLOSED
                              ? connection_check_timeouts(connection, now_ns)

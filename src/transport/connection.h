@@ -27,8 +27,8 @@
  *   CON-1  a connection is finalized exactly once, and only when no read or write is active
  *   CON-2  at most one read and one write are in progress
  *
- * Thread-safe. `lock` guards the fields after it. While it is held, only the pool's locks are taken
- * and no callback runs.
+ * Thread-safe. `lock` guards the fields after it. While it is held, only the locks of the pool
+ * and the budget are taken, and no callback runs.
  */
 #pragma once
 
@@ -106,6 +106,7 @@ struct connection {
     /* Used to measure how long the connection has waited for memory. Reset to the current time
      * whenever a read has completed or the connection is not waiting. */
     uint64_t fed_ns;
+    uint64_t memory_tick_ns; /* When socket_memory_tick is next due. */
     uint64_t ending_ns; /* Approximate time at which the connection entered CONNECTION_ENDING. */
 };
 

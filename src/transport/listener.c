@@ -8,6 +8,8 @@
  *
  * Each address may start only a few TLS handshakes that do not lead to an accepted peer, so that it
  * cannot fill the connection table. Further connections are refused, since peers retry anyway.
+ * The unfinished handshakes of all addresses share a part of the memory budget. If that is full, a
+ * new connection displaces the oldest, so that a peer only has to be faster than a flood.
  */
 #include "base/assert.h"
 #include "io/io.h"
@@ -15,6 +17,40 @@
 #include "transport/internal.h"
 
 enum { HANDSHAKES_PER_SECOND = 2, BURST_S = 30 };
+
+/* The most that an unfinished handshake holds: its socket, the TLS filter and a ClientHello. */
+#define HANDSHAKE_MEMORY_BYTES ((uint64_t)(512 * KIB))
+
+/* Return whether there is memory for another handshake. A closed connection is freed a little
+ * later, so the oldest one is displaced before the limit is reached. */
+static bool make_space_for_handshake(struct transport *transport)
+{
+    uint64_t count_max =
+        budget_fraction(transport->io, FRACTION_PEER_HANDSHAKES) / HANDSHAKE_MEMORY_BYTES;
+    uint64_t count = 0;
+    uint64_t open_count = 0;
+    uint64_t oldest_id = UINT64_MAX;
+
+    for (uint32_t index = 0; index < transport->slots_max && transport->slots[index]; index++) {
+        const struct connection *connection = transport->slots[index];
+        uint64_t id = connection->id;
+        if (id == 0 || connection->is_established) {
+            continue;
+        }
+        count++;
+        if (connection->state != CONNECTION_CLOSED) {
+            open_count++;
+            oldest_id = MIN(oldest_id, id);
+        }
+    }
+    if (open_count >= count_max / 4 * 3) {
+        connection_close(transport_find(transport, oldest_id), oldest_id,
+                         "too many unfinished handshakes for the memory budget; check what "
+                         "connects to the peer port, or raise limits.memory",
+                         true);
+    }
+    return count < count_max;
+}
 
 /* Return whether the address of the new @socket is within its limit. */
 static bool listener_admit(struct listener *listener, const struct stream_socket *socket)
@@ -46,7 +82,8 @@ static void listener_on_accept(void *ctx, int error, struct stream_socket socket
     listener->backend->accept(&listener->stream);
     (void)atomic_fetch_add(&transport->counters.accepted, 1);
     if (process_lacks_files(transport->limits.files_reserved) ||
-        (transport->tls && !listener_admit(listener, &socket))) {
+        (transport->tls && !listener_admit(listener, &socket)) ||
+        !make_space_for_handshake(transport)) {
         (void)atomic_fetch_add(&transport->counters.refused, 1);
         stream_socket_free(socket);
         return;
@@ -65,6 +102,7 @@ static enum pyr_err listener_start(struct listener *listener, struct pyr_error *
     listener->stream.watch.poller = listener->transport->lanes[TRANSPORT_LANE_CONTROL].poller;
     listener->stream.on_accept = listener_on_accept;
     listener->stream.ctx = listener;
+    listener->stream.io = listener->transport->io;
 
     for (uint32_t i = 0; i < listener->address.url_count && err == PYR_ERR_IO; i++) {
         err = backend->listen(&listener->stream, listener->address.urls[i], reterr);

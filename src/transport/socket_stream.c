@@ -98,6 +98,7 @@ static enum pyr_err listen_at(struct stream_listener *listener,
     int error = socket_listen_at(url, &fd);
 
     if (fd >= 0) {
+        socket_memory_prepare_listener(listener->io, fd);
         listener->watch.ready = listener_ready;
         listener->path = socket_path(url);
         error = watch_open(&listener->watch, fd);

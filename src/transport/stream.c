@@ -28,10 +28,16 @@ int stream_raw_write_now(struct stream *stream,
                          uint32_t span_count,
                          size_t *ret_count)
 {
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < span_count; i++) {
+        bytes += spans[i].count;
+    }
+    socket_memory_before_write(&stream->memory, bytes);
     uint32_t previous_state = watch_try(&stream->watch, WATCH_OUT);
     int error = stream->stream_socket.ops->write_now(stream, spans, span_count, ret_count);
 
     watch_tried(&stream->watch, WATCH_OUT, previous_state, *ret_count > 0);
+    socket_memory_after_write(&stream->memory);
     return error;
 }
 
@@ -56,6 +62,7 @@ static void stream_ready_in(struct stream *stream)
                                                     stream->read_span_count, &count);
     if (error == 0) {
         watch_tried(&stream->watch, WATCH_IN, previous_state, count == capacity);
+        socket_memory_after_read(&stream->memory, count);
     }
     if (error == 0 && count == 0) {
         watch_want(&stream->watch, WATCH_IN);
@@ -169,6 +176,7 @@ void stream_end(struct stream *stream)
         tls_stream_end(stream->tls);
     }
     watch_close(&stream->watch);
+    socket_memory_close(&stream->memory);
     stream_socket_free(stream->stream_socket);
     stream->stream_socket.ops = NULL;
 }

@@ -17,6 +17,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "transport/poller.h"
+#include "transport/socket_memory.h"
 
 #define STREAM_SPANS_MAX 8
 
@@ -46,6 +47,7 @@ typedef void stream_done(void *ctx, int error, size_t count);
 struct stream {
     /* The current socket; its `ops` field is NULL while the stream is closed. */
     struct stream_socket stream_socket;
+    struct socket_memory memory; /* The owner may open this, and stream_end closes it. */
     stream_done *on_read;
     stream_done *on_write;
     void *ctx;
@@ -67,6 +69,7 @@ struct stream {
 struct stream_listener {
     void (*on_accept)(void *ctx, int error, struct stream_socket stream_socket);
     void *ctx;
+    const struct io *io;
 
     struct nng_stream_listener *nng;
     struct nng_aio *accept;
@@ -106,8 +109,8 @@ struct stream_ops {
     const char *(*error_text)(int error);
     bool (*error_is_refusal)(int error);
 
-    /* Listen on @url, which must outlive @listener, without accepting yet. Set on_accept, ctx and
-     * watch.poller first. PYR_ERR_EXISTS: the address is in use. */
+    /* Listen on @url, which must outlive @listener, without accepting yet. Set on_accept, ctx, io
+     * and watch.poller first. PYR_ERR_EXISTS: the address is in use. */
     enum pyr_err (*listen)(struct stream_listener *listener,
                            const char *url,
                            struct pyr_error *reterr);

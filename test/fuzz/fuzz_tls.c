@@ -115,6 +115,7 @@ static struct run {
     bool is_pending[WATCH_OUT + 1];
     bool is_writing;
     struct tls_relay *relay;
+    struct socket_set sockets;
     struct socket_address address;
     int extras[2 * EXTRAS_MAX]; /* Both ends of further connections to the relay. */
     size_t extra_count;
@@ -399,6 +400,11 @@ void logger_write(struct logger *logger,
     }
 }
 
+bool client_memory_exceeds_joint_share(struct io *io, uint64_t bytes)
+{
+    return bytes > budget_limit(io);
+}
+
 static int poll_once(struct pollfd *watched, nfds_t count, int timeout_ms)
 {
     int ready = poll(watched, count, 0);
@@ -424,7 +430,9 @@ static int relay_connect(void)
 
 static void relay_start(void)
 {
+    socket_set_init(&run.sockets, shared.io, 0);
     const struct tls_relay_options options = {.io = shared.io,
+                                              .sockets = &run.sockets,
                                               .tls = shared.context,
                                               .requires_cert = (run.options & REQUIRES_CERT) != 0,
                                               .handshake_rate = 1,

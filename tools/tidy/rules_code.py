@@ -34,7 +34,8 @@ BOUND = [
      "library code does not print: return an error or a log event"),
     # embed makes its handles before there is an io to ask; a thread in the resolver may outlast io.
     # profile belongs to the process, not to an io, and must not count its own memory.
-    (HEAP, TOOLING | {*ENGINES, "profile", "io", "embed", "server", "cli", "load", "client", "src/transport/socket_dial.c"}, "R36",
+    (HEAP, TOOLING | {*ENGINES, "profile", "io", "embed", "server", "cli", "load", "client", "src/transport/socket_dial.c",
+                      "src/security/tls_memory.c"}, "R36",
      "memory comes from io_alloc, so that its n-th failure can be tested"),
     (CLOCKS, {"io", "cli", "load", "src/objstore/objstore.c"}, "R3", "only io/io.h reads a clock or sleeps"),
     # The sampler handles SIGPROF, but only after the application has asked for a profile.

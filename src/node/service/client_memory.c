@@ -76,6 +76,13 @@ size_t session_request_limit(struct io *io,
 
 /* -- Connections -- */
 
+bool client_memory_exceeds_joint_share(struct io *io, uint64_t bytes)
+{
+    /* Even on a full node, a few clients must be able to log in at once. */
+    return bytes > budget_fraction(io, FRACTION_LOGINS) &&
+           budget_allowance(bytes, newcomer_bytes(io)) == 0;
+}
+
 static void charge_connection(const struct connection_memory *memory, int64_t sign)
 {
     int64_t request_bytes = (int64_t)memory->charged_bytes;

@@ -61,6 +61,10 @@ size_t session_request_limit(struct io *io,
 
 /* -- Connections -- */
 
+/** Return whether connections that no user answers for, and that hold @bytes together, must give
+ * some up. They count as one holder, because a client can have any number of addresses. */
+bool client_memory_exceeds_joint_share(struct io *io, uint64_t bytes);
+
 /** Charge @idle_bytes for a new connection to the account of @host. */
 void connection_memory_open(struct connection_memory *memory,
                             struct io *io,

@@ -11,4 +11,5 @@ test('server', executable('test_server',
   'test_load_config.c',
   'test_signals.c',
   'test_socket_server.c',
+  'test_socket_set.c',
   dependencies: [server_dep, case_dep, dep_threads, dep_cjson]), protocol: 'tap', suite: ['unit', 'threads'])

@@ -22,6 +22,7 @@ enum { RESPONSE_BYTES = 1 << 20 };
 struct http_case {
     struct io *io;
     struct stats *stats;
+    struct socket_set sockets;
     struct http *http;
     struct pages *pages;
     bool is_stopping;
@@ -102,7 +103,9 @@ static void begin(struct http_case *c)
                                .get_info = get_info,
                                .health = get_health,
                                .lock = PTHREAD_MUTEX_INITIALIZER};
+    socket_set_init(&c->sockets, c->io, 0);
     struct http_options options = {.io = c->io,
+                                   .sockets = &c->sockets,
                                    .address = "127.0.0.1:0",
                                    .hosts = "a",
                                    .tables = {{.routes = pages_routes, .ctx = c->pages}}};
@@ -112,6 +115,7 @@ static void begin(struct http_case *c)
 static void end(struct http_case *c)
 {
     http_close(c->http);
+    socket_set_deinit(&c->sockets);
     stats_destroy(c->stats);
     io_destroy(c->io);
     free(c->pages);

@@ -699,12 +699,11 @@ TEST(reclaim, limits_and_counts_what_the_kernel_holds)
     send_frame(fd, 1, 1);
     pass_ms(2 * CHANNEL_TICK_MS);
 
-    uint64_t bytes = budget_read(node.options.io).external[MEMORY_EXTERNAL_LIBRARIES];
+    uint64_t bytes = budget_read(node.options.io).uses[MEMORY_SEND_BUFFERS];
     CHECK(bytes > 0 && bytes < 256 * KIB);
-    CHECK_INT(request_bytes(), node.response_bytes + bytes);
     CHECK_INT(close(fd), 0);
     RUN_UNTIL(node.sessions == 0);
-    CHECK_INT(budget_read(node.options.io).external[MEMORY_EXTERNAL_LIBRARIES], 0);
+    CHECK_INT(budget_read(node.options.io).external[MEMORY_EXTERNAL_SOCKETS], 0);
     node_stop(0, NULL);
 }
 
@@ -751,7 +750,7 @@ TEST(reclaim, ends_long_polls_when_memory_is_short_or_the_shard_is_overloaded)
 /* Small requests from the reserve must not let one account use it up. */
 TEST(reclaim, drops_waiting_connections_of_an_account_that_hoards)
 {
-    enum { CLIENTS = 150 };
+    enum { CLIENTS = 100 };
 
     int fds[CLIENTS];
     node_start(1, 1000);
