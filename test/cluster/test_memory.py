@@ -2,11 +2,13 @@
 """Tests nodes with default settings in small control groups: they serve, they are never killed, and their ledger is true.
 
 Where no control group can be created, limits.memory stands in for it, and only test_control_groups is skipped.
+The cases whose names start with test_weak_user also run under control groups v2, in test/guest/test_guest_memory.py.
 """
 import gzip
 import json
 import os
 import re
+import ssl
 import statistics
 import struct
 import subprocess
@@ -19,6 +21,7 @@ import kafka_raw
 import life_workloads as workloads
 import rdkafka
 import weak_http
+import weak_sockets
 import wire
 from control_group import ControlGroup
 
@@ -86,10 +89,16 @@ class Console(workloads.Workload):
 
 
 class Memory(unittest.TestCase):
-    def start(self, limit_bytes, is_secure=False):
+    def start(self, limit_bytes, is_secure=False, is_throttled=False):
+        """Start a node. If it @is_throttled, its limit is memory.high where that exists."""
         self.limit_bytes = limit_bytes
         self.cluster = self.enterContext(harness.Cluster(1, is_secure=is_secure, memory_bytes=limit_bytes))
         self.node = self.cluster.nodes[1]
+        group = self.node.control_group
+        self.assertTrue(group or "PYRALOG_NEEDS_CONTROL_GROUP" not in os.environ)
+        if is_throttled and group and not group.is_v1:
+            group.write("memory.high", limit_bytes)
+            group.write("memory.max", "max")
         self.cluster.start()
         self.ledger = self.run_workload(Ledger(self.cluster))
 
@@ -111,7 +120,8 @@ class Memory(unittest.TestCase):
         reports = self.ledger.reports
         peaks = {"resident": max(one["resident_bytes"] for one in reports), "used": max(one["used_bytes"] for one in reports),
                  "overhead": max(one["external"]["overhead"] for one in reports),
-                 "untouched": max(one["used_bytes"] - one["external"]["processes"] - one["resident_bytes"] for one in reports)}
+                 "untouched": max(one["used_bytes"] - one["external"]["processes"] - one["external"]["sockets"] - one["resident_bytes"]
+                                  for one in reports)}
         print("# the most MiB:", ", ".join(f"{name} {value / MIB:.1f}" for name, value in peaks.items()))
         self.assertEqual({one["budget_bytes"] for one in reports}, {self.limit_bytes})
         self.assertLess(max(peaks["resident"], peaks["used"]), self.limit_bytes)
@@ -258,7 +268,7 @@ class Memory(unittest.TestCase):
         harness.wait_for("both partitions are compacted", is_compacted)
         self.check_ledger()
 
-    def test_burst(self):
+    def test_weak_user_burst(self):
         """memory: a full node of 128 MiB survives 200 TLS connections that all fetch at once, and never read"""
         self.start(128 * MIB, is_secure=True)
         self.cluster.security.add_users(self.cluster)
@@ -283,6 +293,82 @@ class Memory(unittest.TestCase):
         self.assertLess(peak_bytes, 120 * MIB)  # The kernel needs the rest.
         workloads.command(self.cluster, "topic list")
         self.finish(self.ledger)
+
+    def check_under_attack(self, attack, attacker):
+        """Check that another user is served, and that the node and its socket buffers fit into the limit together."""
+        for _ in range(2):
+            attacker.push()
+            self.node.must_run()
+            status = Path(f"/proc/{self.node.process.pid}/status").read_text()
+            resident = int(re.search(r"RssAnon:\s*(\d+)", status)[1]) << 10
+            sockets = self.node.control_group.socket_bytes() if self.node.control_group else 0
+            self.assertLess(resident + sockets, self.limit_bytes, attack)
+            workloads.command(self.cluster, "produce orders", lines="x" * 200_000 + "\n")
+            get(self.node, "status")
+        print(f"# MiB with {attack}: resident {resident / MIB:.1f}, socket buffers {sockets / MIB:.1f}")
+
+    def attack_sockets(self, limit_bytes, **options):
+        self.start(limit_bytes, **options)
+        self.finish(self.ledger)  # A flood may displace any HTTP connection.
+        workloads.command(self.cluster, "topic create orders")
+        workloads.command(self.cluster, f"topic create {weak_sockets.TOPIC} --partitions=1")
+        rdkafka.kcat(self.cluster.kafka_bootstrap, "-P", "-t", weak_sockets.TOPIC, "-X", "batch.num.messages=1", lines=weak_sockets.topic_lines())
+
+        with weak_sockets.Attacker(self.node, weak_sockets.one_address()) as attacker:
+            attacker.leave_fetches_unread(400)
+            self.check_under_attack("unread fetches", attacker)
+        with weak_sockets.Attacker(self.node, weak_sockets.one_address()) as attacker:
+            attacker.open(self.node.kafka, 1500)
+            get(self.node, "status")
+            self.cluster.pause(1)  # The bound must not depend on how fast the node reacts.
+            attacker.leave_produces_unfinished()
+            self.cluster.resume(1)
+            self.check_under_attack("unfinished produces", attacker)
+        with weak_sockets.Attacker(self.node, weak_sockets.one_address()) as attacker:
+            attacker.abandon_fetches(1500)
+            self.check_under_attack("abandoned fetches", attacker)
+        with weak_sockets.Attacker(self.node, weak_sockets.one_address()) as attacker:
+            attacker.leave_pages_unread(200)
+            self.check_under_attack("unread pages", attacker)
+        self.wait_until_released()
+
+    def wait_until_released(self):
+        def is_released():
+            report = json.loads(get(self.node, "debug/memory"))
+            self.assertEqual(report["budget_bytes"], self.limit_bytes)
+            return report["external"]["sockets"] + report["external"]["libraries"] < 4 * MIB
+        harness.wait_for("the memory of the connections is released", is_released)
+
+    def test_weak_user_sockets_small(self):
+        """memory: a client that fills the kernel's socket buffers takes nothing from the others in 128 MiB"""
+        self.attack_sockets(128 * MIB)
+
+    def test_weak_user_sockets_large(self):
+        """memory: a client that fills the kernel's socket buffers takes nothing from the others in 1 GiB"""
+        self.attack_sockets(1024 * MIB)
+
+    def test_weak_user_sockets_throttled(self):
+        """memory: a client that fills the kernel's socket buffers takes nothing from the others below a memory.high of 300 MiB"""
+        self.attack_sockets(300 * MIB, is_throttled=True)
+
+    def test_weak_user_before_login(self):
+        """memory: unfinished TLS handshakes and logins on every port lock no user out of 128 MiB"""
+        self.start(128 * MIB, is_secure=True)
+        self.finish(self.ledger)
+        workloads.command(self.cluster, "topic create orders")
+
+        with weak_sockets.Attacker(self.node, weak_sockets.one_address("127.0.0.1")) as attacker:
+            attacker.leave_hellos_unfinished(self.node.kafka, 900)
+            self.check_under_attack("ClientHellos from the good user's address", attacker)
+        with weak_sockets.Attacker(self.node, weak_sockets.many_addresses()) as attacker:
+            for port in "client", "http", "peer":
+                attacker.leave_hellos_unfinished(getattr(self.node, port), 900)
+                self.check_under_attack(f"ClientHellos on the {port} port", attacker)
+        context = ssl.create_default_context(cafile=self.cluster.security.native.ca)
+        with weak_sockets.Attacker(self.node, weak_sockets.many_addresses(), context) as attacker:
+            attacker.leave_logins_unfinished(900)
+            self.check_under_attack("unfinished logins", attacker)
+        self.wait_until_released()
 
     def run_weak_user(self, case):
         program = harness.program().parents[2] / "test" / "weak_user" / "weak_user"

@@ -31,6 +31,13 @@ POLL_SECONDS = 2
 # the emulator can reuse the code that it has translated for an earlier process.
 KERNEL_OPTIONS = ("root=/dev/vda rw console=ttyS0 quiet panic=-1 net.ifnames=0 "
                   "mitigations=off norandmaps cryptomgr.notests nowatchdog no_timer_check tsc=reliable")
+# Temporary files go to the guest's own disk.
+MOUNT_HOST = """
+mount -t 9p -o ro,trans=virtio,msize=512000,cache=loose,X-mount.mkdir host /host
+for directory in dev proc sys var/tmp; do mount --rbind /$directory /host/$directory; done
+printf '#!/bin/sh\\nTMPDIR=/var/tmp exec chroot /host "$@"\\n' >/usr/local/bin/on-host-files
+chmod +x /usr/local/bin/on-host-files
+"""
 
 
 class Job:
@@ -84,8 +91,11 @@ class Guest:
         cleanup(self.close)
         run("qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", self.image / "disk.img", self.directory / "disk")
 
-    def boot(self, cores=1, memory_mib=1024, network=None):
-        """Start the guest. With a chroot.Network, the guest's eth0 is connected to that network's tap0."""
+    def boot(self, cores=1, memory_mib=1024, network=None, shares_host=False):
+        """Start the guest. With a chroot.Network, the guest's eth0 is connected to that network's tap0.
+
+        If it @shares_host, `on-host-files COMMAND` runs a command of the host, with the host's files read-only.
+        """
         ready = self.share / "jobs" / "ready"
         ready.unlink(missing_ok=True)
         prefix, card = [], "none"
@@ -98,6 +108,8 @@ class Guest:
             "-drive", "file=disk,format=qcow2,if=virtio,cache=unsafe",
             "-virtfs", "local,path=share,mount_tag=share,security_model=none",
             "-chardev", "file,id=console,path=console.log,append=on", "-serial", "chardev:console", "-serial", "stdio"]
+        if shares_host:
+            command += ["-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"]
         if cores == 1:
             command += ["-icount", "shift=0"]
         self.emulator = subprocess.Popen(command, cwd=self.directory, bufsize=0,
@@ -108,6 +120,8 @@ class Guest:
             return ready.exists()
 
         wait_for("the guest to boot", is_ready, SECONDS_MAX)
+        if shares_host:
+            self.run(MOUNT_HOST)
 
     def console(self):
         return (self.directory / "console.log").read_text(errors="replace")

@@ -36,6 +36,9 @@ class ControlGroup:
             raise
         with contextlib.suppress(OSError):  # Swap space would hide an excess. The kernel may lack it.
             self.write("memory.swappiness" if v1 else "memory.swap.max", 0)
+        if v1:
+            with contextlib.suppress(OSError):  # Version 1 counts socket buffers apart, and only if they have a limit.
+                self.write("memory.kmem.tcp.limit_in_bytes", 1 << 40)
 
     def write(self, name, value):
         with os.fdopen(os.open(self.path / name, os.O_WRONLY), "w") as file:
@@ -49,6 +52,12 @@ class ControlGroup:
         """Return how many processes of the group the kernel has killed for lack of memory."""
         events = (self.path / ("memory.oom_control" if self.is_v1 else "memory.events")).read_text()
         return int(re.search(r"(?m)^oom_kill (\d+)", events)[1])
+
+    def socket_bytes(self):
+        """Return what the buffers of the group's TCP sockets hold, including those of closed ones."""
+        if self.is_v1:
+            return int((self.path / "memory.kmem.tcp.usage_in_bytes").read_text())
+        return int(re.search(r"(?m)^sock (\d+)", (self.path / "memory.stat").read_text())[1])
 
     def close(self):
         """Remove the group. The children of a killed node take a moment to exit."""

@@ -91,6 +91,14 @@ class Codec(io.BytesIO):
         return None if count < 0 else [self.get(field.kind) for _ in range(count)]
 
 
+def encode_request(api, version, /, **fields):
+    """Return the frame of a request."""
+    codec = Codec(api, version)
+    header = struct.pack(">hhih4s", APIS[api][0], version, 0, 4, b"test") + b"\0" * codec.is_flexible
+    data = header + codec.put(f"{api}_request", fields)
+    return struct.pack(">i", len(data)) + data
+
+
 class Connection:
     def __init__(self, address):
         self.socket = socket.create_connection(tuple(address.rsplit(":", 1)), 120)
@@ -110,9 +118,7 @@ class Connection:
         """Send a request, by default in the highest version. Return a function that awaits the response, and can
         be told to decode only its first fields."""
         codec = Codec(api, APIS[api][1] if version is None else version)
-        header = struct.pack(">hhih4s", APIS[api][0], codec.version, 0, 4, b"test") + b"\0" * codec.is_flexible
-        data = header + codec.put(f"{api}_request", fields)
-        self.socket.sendall(struct.pack(">i", len(data)) + data)
+        self.socket.sendall(encode_request(api, codec.version, **fields))
 
         def receive(field_count=None):
             if not (response := self.input.read(int.from_bytes(self.input.read(4), "big"))):
