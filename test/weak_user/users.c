@@ -18,7 +18,7 @@ enum {
     LARGE_VALUE_BYTES = 64 << 10,
     LARGE_KEY_BYTES = 30000,
     FILLED_TABLES = 5,
-    FILLED_KEYS_MAX = 1000, /* A node of 64 MiB must refuse more. */
+    FILLED_KEYS_MAX = 4000, /* A node of 128 MiB must refuse more. */
     SET_UP_S = 60,
 };
 
