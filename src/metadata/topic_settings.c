@@ -22,17 +22,12 @@ static size_t find_override(const struct topic_overrides *overrides, uint32_t ke
     return at;
 }
 
-static const char *override_text(const struct cluster_topic *topic, uint32_t key)
+const char *topic_config_override(const struct cluster_topic *topic, enum topic_config key)
 {
     const struct topic_overrides *overrides = &topic->overrides;
     size_t at = find_override(overrides, key);
     bool is_set = at < overrides->bytes && (uint8_t)overrides->data[at] == key;
     return is_set ? overrides->data + at + 1 : NULL;
-}
-
-const char *topic_config_override(const struct cluster_topic *topic, enum topic_config key)
-{
-    return override_text(topic, key);
 }
 
 static void remove_override(struct cluster_topic *topic, uint32_t key)

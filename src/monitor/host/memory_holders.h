@@ -2,9 +2,9 @@
 /*
  * Tells operators who holds the node's memory (io/budget.h).
  *
- * Logs store only the number of an account, so a follower or a restarted node does not know its
- * name. Shard 0 finds it by hashing the names of the users in the cluster metadata. An address or a
- * deleted user cannot be found this way, and is shown as a number.
+ * Producers are stored with only the number of their account. If an account has nothing else, a
+ * follower or a restarted node does not know its name. Shard 0 finds it by hashing the names of the
+ * users in the cluster metadata. Any other such account is shown as a number.
  */
 #pragma once
 

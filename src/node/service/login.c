@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/service/login.h"
 
-#include <inttypes.h>
 #include <stdalign.h>
 #include <stdio.h>
 
