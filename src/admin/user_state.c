@@ -21,6 +21,26 @@ struct owner_search {
     struct user_state *state;
 };
 
+enum pyr_err user_state_add(struct user_state *state,
+                            enum owned_kind kind,
+                            struct bytes name,
+                            const char *activity,
+                            struct pyr_error *reterr)
+{
+    struct owned_item *item = calloc(1, sizeof *item + name.count + 1);
+    if (!item) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing the state of a user");
+    }
+    item->kind = kind;
+    item->state = activity;
+    item->name_bytes = name.count;
+    memcpy(item->name, name.data, name.count);
+    *(state->last ? &state->last->next : &state->first) = item;
+    state->last = item;
+    state->counts[kind]++;
+    return PYR_OK;
+}
+
 /* Add an item to the result of @search, if it has the right @account. */
 static enum pyr_err add_owned(const struct owner_search *search,
                               uint64_t account,
@@ -37,18 +57,7 @@ static enum pyr_err add_owned(const struct owner_search *search,
     if (account != search->account) {
         return PYR_OK;
     }
-    struct owned_item *item = calloc(1, sizeof *item + name.count + 1);
-    if (!item) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing the state of a user");
-    }
-    item->kind = kind;
-    item->state = activity;
-    item->name_bytes = name.count;
-    memcpy(item->name, name.data, name.count);
-    *(state->last ? &state->last->next : &state->first) = item;
-    state->last = item;
-    state->counts[kind]++;
-    return PYR_OK;
+    return user_state_add(state, kind, name, activity, reterr);
 }
 
 static enum pyr_err find_owned_ids(struct client *client,
@@ -122,7 +131,7 @@ enum pyr_err user_state_read(struct pyr_client *client,
 void user_state_print(FILE *out, struct json *json, const struct user_state *state)
 {
     static const char *const kinds[OWNED_KIND_COUNT] = {"transactional id", "group",
-                                                        "group settings", "topic"};
+                                                        "group settings", "topic", "schema"};
     static const struct listing_column columns[] = {
         {"kind", "KIND", -17, CELL_TEXT},
         {"name", "NAME", -40, CELL_TEXT},

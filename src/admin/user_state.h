@@ -17,7 +17,14 @@
 #include "base/macros.h"
 
 /* In the order of their deletion. An open transaction may hold offsets of a group. */
-enum owned_kind { OWNED_TXN_ID, OWNED_GROUP, OWNED_GROUP_CONFIG, OWNED_TOPIC, OWNED_KIND_COUNT };
+enum owned_kind {
+    OWNED_TXN_ID,
+    OWNED_GROUP,
+    OWNED_GROUP_CONFIG,
+    OWNED_TOPIC,
+    OWNED_SCHEMA, /* Only cli/access/user_schemas.h adds these, after any purge. */
+    OWNED_KIND_COUNT
+};
 
 struct owned_item {
     struct owned_item *next;
@@ -41,6 +48,13 @@ MUST_CHECK enum pyr_err user_state_read(struct pyr_client *client,
                                         uint64_t account,
                                         struct user_state *state,
                                         struct pyr_error *reterr);
+
+/** Append an item to @state. @activity must be a constant. */
+MUST_CHECK enum pyr_err user_state_add(struct user_state *state,
+                                       enum owned_kind kind,
+                                       struct bytes name,
+                                       const char *activity,
+                                       struct pyr_error *reterr);
 
 /** Delete the items of @state, and abort their transactions. Groups that have members are kept, and
  * so are the settings of groups that remain, and all topics. Stops at the first error. */

@@ -347,7 +347,9 @@ static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
         topic.partition_count = creation->partition_count;
     }
     memcpy(topic.name, creation->name, strlen(creation->name) + 1);
-    topic.owner = creation->owner; /* TOP-4 */
+    if (strcmp(topic.name, REGISTRY_TOPIC) != 0) { /* Each of its schemas has its own owner. */
+        topic.owner = creation->owner;             /* TOP-4 */
+    }
     TRY(check_new_topic(ctx, &topic, reterr));
     TRY(configure(ctx, &topic, edit, reterr));
     /* An attached topic keeps its id, which is part of its keys in the object store. */

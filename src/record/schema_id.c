@@ -32,6 +32,21 @@ static int compare_schema_ids(const void *left, const void *right)
     return ((const struct schema_id *)left)->number - ((const struct schema_id *)right)->number;
 }
 
+static int compare_schema_guids(const void *left, const void *right)
+{
+    return memcmp(((const struct schema_id *)left)->guid, ((const struct schema_id *)right)->guid,
+                  SCHEMA_GUID_BYTES);
+}
+
+void schema_set_sort(struct schema_set *set)
+{
+    if (set->count > 0) {
+        memcpy(set->by_guid, set->ids, set->count * sizeof *set->ids);
+        qsort(set->ids, set->count, sizeof *set->ids, compare_schema_ids);
+        qsort(set->by_guid, set->count, sizeof *set->ids, compare_schema_guids);
+    }
+}
+
 bool schema_set_allows(const struct schema_set *set, struct bytes field, struct bytes header)
 {
     struct schema_framing framing;
@@ -46,12 +61,8 @@ bool schema_set_allows(const struct schema_set *set, struct bytes field, struct 
         return bsearch(&framing.id, set->ids, set->count, sizeof *set->ids, compare_schema_ids) !=
                NULL;
     }
-    for (size_t index = set->count; index > 0; index--) { /* The newest is the most likely. */
-        if (schema_id_matches(&framing.id, &set->ids[index - 1])) {
-            return true;
-        }
-    }
-    return false;
+    return bsearch(&framing.id, set->by_guid, set->count, sizeof *set->ids, compare_schema_guids) !=
+           NULL;
 }
 
 bool schema_rule_allows(const struct schema_rule *rule,

@@ -28,9 +28,10 @@ struct schema_framing {
     struct bytes data;        /* The field without an id. */
 };
 
-/* The schemas that a key or a value may have, sorted by number. */
+/* The schemas that a key or a value may have. */
 struct schema_set {
-    struct schema_id *ids;
+    struct schema_id *ids;     /* Sorted by number. */
+    struct schema_id *by_guid; /* The same, sorted by GUID. */
     size_t count;
 };
 
@@ -51,6 +52,9 @@ static inline bool schema_id_matches(const struct schema_id *wanted, const struc
     return wanted->number != 0 ? wanted->number == known->number
                                : memcmp(wanted->guid, known->guid, SCHEMA_GUID_BYTES) == 0;
 }
+
+/** Sort the `ids` of @set, and fill `by_guid`, which must have space for them. */
+void schema_set_sort(struct schema_set *set);
 
 /** Return whether @set allows @field, whose header may be null. */
 bool schema_set_allows(const struct schema_set *set, struct bytes field, struct bytes header);

@@ -27,6 +27,6 @@ schema_parse_dep = declare_dependency(dependencies: [schema_codec_dep, is_static
   c_args: '-DPROTOBUF_INSTALL_DIR="@0@"'.format(protobuf_install_dir),
   implicit_include_directories: false, dependencies: [schema_codec_dep, dep_pcre2, dependency('dl')], kwargs: cold_module))
 
-schema_feature_lib = static_library('schema_feature', 'host/feature.c', 'host/lookup.c', 'host/scan.c', 'host/validation.c',
+schema_feature_lib = static_library('schema_feature', 'host/charges.c', 'host/feature.c', 'host/lookup.c', 'host/scan.c', 'host/validation.c',
   implicit_include_directories: false, dependencies: [schema_codec_dep, table_feature_dep], kwargs: module)
 schema_feature_dep = declare_dependency(link_with: schema_feature_lib, dependencies: [schema_codec_dep, table_feature_dep])

@@ -12,14 +12,14 @@ static uint64_t budget_bytes_max(const struct table_memory *memory)
     uint64_t available = budget_available(memory->io, memory->account, MEMORY_TABLES);
     uint64_t excess = available > 0 ? 0 : budget_excess(memory->io, memory->account, MEMORY_TABLES);
     /* The owner keeps some of its share, because a client that deletes keys is a new producer. */
-    uint64_t kept = MIN(2 * budget_margin_bytes(memory->io), memory->key_bytes / 4);
+    uint64_t kept = MIN(2 * budget_margin_bytes(memory->io), memory->charged_bytes / 4);
 
     /* A table that is beyond its share must not raise its limit by growing further. Deletions free
      * memory only for the same engine, which can always use half of what it has. */
-    uint64_t share =
-        memory->key_bytes + available - MIN(excess + kept, available + (memory->key_bytes / 2));
+    uint64_t share = memory->charged_bytes + available -
+                     MIN(excess + kept, available + (memory->charged_bytes / 2));
 
-    return share / 9 * 8; /* Overwrites may take an eighth more. */
+    return memory->prepaid_bytes + (share / 9 * 8); /* Overwrites may take an eighth more. */
 }
 
 /* Return how much more a replica may take for its log: up to an eighth of the budget beyond the
@@ -48,12 +48,14 @@ void table_memory_refresh(struct table_memory *memory, struct kv_table *keys)
 {
     const struct kv_table_stat stat = stat_of(keys);
     uint64_t key_bytes = stat.bytes - stat.cache_bytes;
+    uint64_t charged_bytes = key_bytes - MIN(memory->prepaid_bytes, key_bytes);
 
     budget_charge(memory->io, memory->account, MEMORY_TABLES,
-                  (int64_t)key_bytes - (int64_t)memory->key_bytes);
+                  (int64_t)charged_bytes - (int64_t)memory->charged_bytes);
     budget_charge(memory->io, ACCOUNT_NODE, MEMORY_CACHES,
                   (int64_t)stat.cache_bytes - (int64_t)memory->value_bytes);
     memory->key_bytes = key_bytes;
+    memory->charged_bytes = charged_bytes;
     memory->value_bytes = stat.cache_bytes;
 
     uint64_t share_bytes = budget_bytes_max(memory);

@@ -23,8 +23,13 @@ struct table_memory {
     uint64_t account;
     uint64_t topic_bytes_max; /* The topic's own limit, or 0. */
 
-    uint64_t key_bytes;   /* Charged as MEMORY_TABLES. Eviction cannot free them. */
-    uint64_t value_bytes; /* Charged as MEMORY_CACHES. */
+    /* What a feature that knows who wrote the keys has charged for them. The table may use that
+     * much, and `account` pays only for the rest. */
+    uint64_t prepaid_bytes;
+
+    uint64_t key_bytes;     /* Eviction cannot free them. */
+    uint64_t charged_bytes; /* The part of `key_bytes` that is charged as MEMORY_TABLES. */
+    uint64_t value_bytes;   /* Charged as MEMORY_CACHES. */
 
     uint64_t cache_bytes_max; /* Values are evicted above this size. */
     uint64_t bytes_max;       /* New keys are refused above this size. */

@@ -428,6 +428,36 @@ class Failures(WithRegistry):
             self.assertEqual(self.ok("POST", "/subjects/more/versions", {"schema": json.dumps(record())}, cluster=other)["id"], number + 1)
 
 
+class Owners(WithRegistry):
+    IS_SECURE, SETTINGS = True, {"limits.memory": "64MiB"}
+
+    def test_full_owner(self):
+        """registry: a user that fills its share is refused alone, also after a restart, until an administrator purges its schemas"""
+        self.cluster.security.add_users(self.cluster)
+        for user in "ann", "bob":
+            self.run_ok("user", "create", user, f"--new-password-file={self.cluster.security.password_file}")
+            self.run_ok("acl", "add", user, "--operation=all", "--subject=*")
+        references = [{"name": f"n{number}", "subject": f"{number:0250}", "version": 1} for number in range(60)]
+        for subject in "..", *(one["subject"] for one in references):
+            self.register(subject, record(), user="bob")
+        self.ok("PUT", "/mode/..", {"mode": "READONLY"}, user="bob")
+        for number in range(1000):
+            if self.send("POST", f"/subjects/s{number}/versions", {"schema": json.dumps(record()), "references": references}, user="bob")[0] != 200:
+                break
+        self.register("before", record(), user="ann", references=references[:1])
+        self.cluster.kill(1)
+        self.cluster.start()
+        self.assertIn("'bob' has used up its share", self.register("more", record(), 42205, user="bob", references=references))
+        last = self.register("after", record(), user="ann")
+
+        self.assertRegex(self.run_ok("user", "state", "bob"), r"schema +s0 \(version 1\) +exists")
+        self.assertNotIn("deleted", self.run_ok("user", "purge", "bob"))
+        self.assertEqual(self.run_ok("user", "purge", "--schemas", "bob").count("kept"), 1)
+        self.assertEqual(self.ok("GET", "/subjects?deleted=true"), [references[0]["subject"], "after", "before"])
+        self.assertLess(sum(one["uses"]["schemas"] for one in self.ok("GET", "/debug/memory")["accounts"]), 20_000)
+        self.assertEqual(self.register("more", record(), user="bob"), last + 1)  # REG-1
+
+
 class Access(WithRegistry):
     IS_SECURE = True
 

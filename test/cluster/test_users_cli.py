@@ -149,7 +149,7 @@ class Users(unittest.TestCase):
             self.assertRegex(self.ok(f"group config {group} --set=share.delivery.count.limit=3 {eve}"), r"3 +eve\n")
         self.assertRegex(self.ok("group list"), r"left-1 .* eve\nleft-2 .* admin\n")
         self.assertRegex(self.ok(f"group list {eve}"), r"left-1 .* eve\nleft-2 .* classic[ -]*\n")
-        self.assertIn("topics (1), groups (1), group settings (2) and transactional ids (0)", self.execute("user delete eve").stderr)
+        self.assertIn("topics (1), groups (1), group settings (2), transactional ids (0) and schemas (0)", self.execute("user delete eve").stderr)
         self.assertRegex(self.ok("group list"), r"left-1 .* eve\n")
         self.assertEqual([tuple(item.values()) for item in json.loads(self.ok("user purge eve --json"))["items"]],
                          [("group", "left-1", "deleted"), ("group settings", "left-1", "deleted"),

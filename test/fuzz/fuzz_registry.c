@@ -64,6 +64,18 @@ static void check_schema(const struct fake_row *row, struct region *region)
     }
 }
 
+static void check_total(struct owner_charge total)
+{
+    for (size_t index = 0; fake_table_row(index); index++) {
+        const struct fake_row *row = fake_table_row(index);
+        if (is_kind(row, OWNER_KEY_PREFIX) &&
+            owner_charge_get(row->value).account == total.account) {
+            total.bytes -= owner_charge_get(row->value).bytes;
+        }
+    }
+    ASSERT(total.bytes == 0);
+}
+
 static void check_row(const struct fake_row *row, struct region *region)
 {
     struct subject_version version;
@@ -74,12 +86,18 @@ static void check_row(const struct fake_row *row, struct region *region)
     } else if (is_kind(row, "version/")) {
         ASSERT(subject_version_get(row->key, row->value, &version));
         ASSERT(find_row(key_of_id("schema", version.id.number)));
+        ASSERT(find_row(key_of_owner(key_of_version(version.subject, version.number))));
         row = find_row(key_of_use(version.id.number, &version));
         ASSERT(row && key_parse_use(row->key, row->value, &use));
         ASSERT(use.is_deleted == version.is_deleted);
     } else if (is_kind(row, "use/")) {
         ASSERT(key_parse_use(row->key, row->value, &use));
         ASSERT(find_row(key_of_version(use.subject, use.number)));
+    } else if (is_kind(row, OWNER_KEY_PREFIX)) {
+        ASSERT(fake_table_find(bytes_after(row->key, strlen(OWNER_KEY_PREFIX))));
+        ASSERT(find_row(key_of_account(owner_charge_get(row->value).account)));
+    } else if (is_kind(row, ACCOUNT_KEY_PREFIX)) {
+        check_total(owner_charge_get(row->value));
     } else if (is_kind(row, "guid/")) {
         ASSERT(find_row(key_of_id("schema", key_number(row->value))));
     } else if (is_kind(row, "layout/")) {
@@ -159,6 +177,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
                                         .ctx = &registry,
                                         .patient_budget = &budget,
                                         .status = 200,
+                                        .account = (uint64_t)number % 3,
                                         .socket = -1};
         struct strbuf text = strbuf_of(request.target, sizeof request.target);
         strbuf_put_bytes(&text, target);

@@ -248,6 +248,7 @@ static void add_user(const char *user, bool has_acls)
         {ACL_ALL, ACL_TOPIC, user},
         {ACL_ALL, ACL_GROUP, user},
         {ACL_ALL, ACL_TRANSACTIONAL_ID, user},
+        {ACL_ALL, ACL_SUBJECT, user},
         {ACL_READ, ACL_TOPIC, SHARED_TOPIC},
         {ACL_WRITE, ACL_TOPIC, SHARED_TOPIC},
         {ACL_ALTER_CONFIGS, ACL_TOPIC, SHARED_TOPIC},

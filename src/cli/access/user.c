@@ -10,6 +10,7 @@
 #include "admin/user_state.h"
 #include "admin/users.h"
 #include "base/json.h"
+#include "cli/access/user_schemas.h"
 #include "cli/commands.h"
 #include "cli/common/terminal.h"
 #include "io/account.h"
@@ -19,6 +20,7 @@ struct user_options {
     const char *client_id;
     bool is_address;
     bool is_account;
+    bool deletes_schemas;
     int64_t quotas[QUOTA_TYPE_COUNT]; /* -1 if the option was not given. */
 };
 
@@ -197,7 +199,7 @@ static void print_empty_state(const struct cli_session *session,
     const char *name = options->is_account ? "" : session->args.operands[0];
     bool resembles_address = name[0] == '[' || strspn(name, "0123456789.") == strlen(name);
 
-    (void)printf("%s owns no topics, groups, group settings or transactional ids\n",
+    (void)printf("%s owns no topics, groups, group settings, transactional ids or schemas\n",
                  account_describe(account, name).text);
     (void)fflush(stdout);
     if (resembles_address && !options->is_address && !options->is_account) {
@@ -213,15 +215,21 @@ static void print_empty_state(const struct cli_session *session,
 
 static enum pyr_err run_user_state(struct cli_session *session, struct pyr_error *reterr)
 {
+    const struct user_options *options = session->options;
+    enum user_schemas_action action = USER_SCHEMAS_LIST;
     bool is_purge = session->command == &user_purge_command;
     struct user_state state = {0};
     uint64_t account = ACCOUNT_NODE;
 
-    TRY(parse_account(session->options, session->args.operands[0], &account, reterr));
+    TRY(parse_account(options, session->args.operands[0], &account, reterr));
     TRY(cli_connect(session, reterr));
     enum pyr_err err = user_state_read(session->api, account, &state, reterr);
     if (err == PYR_OK && is_purge) {
         err = user_state_purge(session->api, &state, reterr);
+        action = options->deletes_schemas ? USER_SCHEMAS_DELETE : USER_SCHEMAS_KEEP;
+    }
+    if (err == PYR_OK) {
+        err = user_schemas_add(session, account, action, &state, reterr);
     }
     if (err == PYR_OK && !state.first && !session->is_json) {
         print_empty_state(session, account, &state);
@@ -240,6 +248,12 @@ static enum pyr_err run_user_state(struct cli_session *session, struct pyr_error
                     "'pyralog topic delete NAME'\n",
                     stderr);
     }
+    if (err == PYR_OK && action == USER_SCHEMAS_KEEP && state.counts[OWNED_SCHEMA] > 0) {
+        (void)fflush(stdout);
+        (void)fputs("note: to delete the schemas too, add --schemas; records that use them can "
+                    "then no longer be decoded\n",
+                    stderr);
+    }
     user_state_release(&state);
     return err;
 }
@@ -251,14 +265,18 @@ static void note_remaining_state(struct cli_session *session, const char *user)
     struct pyr_error error;
     uint64_t account = account_of_user(bytes_of_text(user));
 
-    if (user_state_read(session->api, account, &state, &error) == PYR_OK && state.first) {
+    if (user_state_read(session->api, account, &state, &error) == PYR_OK &&
+        user_schemas_add(session, account, USER_SCHEMAS_LIST, &state, &error) == PYR_OK &&
+        state.first) {
         (void)fflush(stdout);
         (void)fprintf(stderr,
-                      "note: the user still owns topics (%zu), groups (%zu), group settings (%zu) "
-                      "and transactional ids (%zu); list them with 'pyralog user state %s', or "
-                      "delete all but the topics with 'pyralog user purge %s'\n",
+                      "note: the user still owns topics (%zu), groups (%zu), group settings (%zu), "
+                      "transactional ids (%zu) and schemas (%zu); list them with 'pyralog user "
+                      "state %s', or delete all but topics and schemas with 'pyralog user purge "
+                      "%s'\n",
                       state.counts[OWNED_TOPIC], state.counts[OWNED_GROUP],
-                      state.counts[OWNED_GROUP_CONFIG], state.counts[OWNED_TXN_ID], user, user);
+                      state.counts[OWNED_GROUP_CONFIG], state.counts[OWNED_TXN_ID],
+                      state.counts[OWNED_SCHEMA], user, user);
     }
     user_state_release(&state);
 }
@@ -370,6 +388,16 @@ static const struct args_option owner_table[] = {
     CONNECT_ROWS("print JSON"),
 };
 
+static const struct args_option purge_table[] = {
+    {"address", NULL, NULL, "USER is the IP address of clients that do not log in", ARGS_FLAG,
+     FIELD(is_address)},
+    {"account", NULL, NULL, "USER is an account number, such as 0x9c2f07a1d3b84e65", ARGS_FLAG,
+     FIELD(is_account)},
+    {"schemas", NULL, NULL, "also delete the schemas that the user registered, permanently",
+     ARGS_FLAG, FIELD(deletes_schemas)},
+    CONNECT_ROWS("print JSON"),
+};
+
 static const struct args_option password_table[] = {
     {"new-password-file", "FILE", NULL,
      "read the new password from this file, instead of prompting", ARGS_TEXT,
@@ -470,9 +498,8 @@ const struct args_command user_state_command = {
     .words = "pyralog user state",
     .summary = "list the topics, groups and transactional ids of a user",
     .usage = LINES("pyralog user state [--address | --account] USER"),
-    .about =
-        LINES("Lists the topics, groups, group settings and transactional ids that count toward",
-              "the memory of USER, who may have been deleted."),
+    .about = LINES("Lists the topics, groups, group settings, transactional ids and schemas that",
+                   "count toward the memory of USER, who may have been deleted."),
     .examples = LINES("pyralog user state alice", "pyralog user state --address 10.0.0.7"),
     USER_COMMAND(owner_table, "USER", run_user_state),
 };
@@ -480,14 +507,15 @@ const struct args_command user_state_command = {
 const struct args_command user_purge_command = {
     .words = "pyralog user purge",
     .summary = "delete the groups and transactional ids that a user owns",
-    .usage = LINES("pyralog user purge [--address | --account] USER"),
+    .usage = LINES("pyralog user purge [--schemas] [--address | --account] USER"),
     .about =
         LINES("Deletes what pyralog user state lists, including the groups' offsets, and aborts",
               "the user's open transactions. This cannot be undone. Groups that have members",
               "are kept, and so are the settings of groups that remain. Topics are never",
-              "deleted; use pyralog topic delete for them."),
+              "deleted; use pyralog topic delete for them. Schemas are kept without --schemas,",
+              "because the records that use them could no longer be decoded."),
     .examples = LINES("pyralog user purge alice"),
-    USER_COMMAND(owner_table, "USER", run_user_state),
+    USER_COMMAND(purge_table, "USER", run_user_state),
 };
 
 #undef FIELD

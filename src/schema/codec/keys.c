@@ -112,6 +112,38 @@ struct registry_key key_of_reference(struct bytes subject, int64_t version, int6
     return key;
 }
 
+struct registry_key key_of_owner(struct registry_key owned)
+{
+    struct registry_key key;
+    struct strbuf text = strbuf_of(key.text, sizeof key.text);
+
+    strbuf_format(&text, OWNER_KEY_PREFIX "%s", owned.text);
+    return key;
+}
+
+struct registry_key key_of_account(uint64_t account)
+{
+    struct registry_key key;
+    struct strbuf text = strbuf_of(key.text, sizeof key.text);
+
+    strbuf_format(&text, ACCOUNT_KEY_PREFIX "%016" PRIx64, account);
+    return key;
+}
+
+struct owner_charge owner_charge_get(struct bytes value)
+{
+    if (value.count != OWNER_CHARGE_BYTES) {
+        return (struct owner_charge){0};
+    }
+    return (struct owner_charge){get_be64(value.data), get_be64(value.data + 8)};
+}
+
+void owner_charge_put(struct owner_charge charge, uint8_t *ret_value)
+{
+    put_be64(ret_value, charge.account);
+    put_be64(ret_value + 8, charge.bytes);
+}
+
 int32_t key_number(struct bytes text)
 {
     uint64_t number = 0;

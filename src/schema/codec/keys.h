@@ -12,6 +12,8 @@
  *     use/ID/SUBJECT <tab> VERSION                 "live" or "deleted": the versions of a schema
  *     reference/SUBJECT <tab> VERSION/ID           "live" or "deleted": the referring schemas
  *     config/SUBJECT, mode/SUBJECT                 JSON; the global ones have an empty subject
+ *     owner/KEY                                    a struct owner_charge, for a version or setting
+ *     account/ACCOUNT                              a struct owner_charge: the sum of an account's
  */
 #pragma once
 
@@ -38,6 +40,17 @@ struct subject_version {
 
 enum { SUBJECT_VERSION_BYTES = 4 + (2 * SCHEMA_GUID_BYTES) + 1 };
 
+#define OWNER_KEY_PREFIX   "owner/"
+#define ACCOUNT_KEY_PREFIX "account/"
+
+/* The memory that an account pays for. */
+struct owner_charge {
+    uint64_t account;
+    uint64_t bytes;
+};
+
+enum { OWNER_CHARGE_BYTES = 16 };
+
 /** Return "@kind/ID". */
 struct registry_key key_of_id(const char *kind, int64_t id);
 
@@ -61,6 +74,18 @@ struct registry_key key_of_use(int32_t id, const struct subject_version *version
 
 /** Return the key that says that the schema @id refers to a version. */
 struct registry_key key_of_reference(struct bytes subject, int64_t version, int64_t id);
+
+/** Return the key that names the owner of @owned, the key of a version or a setting. */
+struct registry_key key_of_owner(struct registry_key owned);
+
+/** Return the key of the total of @account. These keys sort by their accounts. */
+struct registry_key key_of_account(uint64_t account);
+
+/** Parse a value of "owner/" or "account/". The result is zeroed if @value is null or malformed. */
+struct owner_charge owner_charge_get(struct bytes value);
+
+/** Store the OWNER_CHARGE_BYTES of the value for @charge in @ret_value. */
+void owner_charge_put(struct owner_charge charge, uint8_t *ret_value);
 
 /** Return the number with which the untrusted @text ends, or 0. */
 int32_t key_number(struct bytes text);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The part of the schema registry that runs on the shards. It only reads the registry's table, on
- * that table's leader, and never looks into a schema.
+ * The part of the schema registry that runs on the shards. It only reads the registry's table,
+ * and never looks into a schema.
  *
  * Invariants:
  *   REG-2  a topic that requires a schema refuses a record only after a read of the registry that
@@ -47,11 +47,18 @@ void schema_access_start(struct broker_shard *broker, struct op *op);
 
 enum { SUBJECT_OF_KEYS, SUBJECT_OF_VALUES, SUBJECT_COUNT };
 
-/* The feature's state for a partition whose topic requires a schema, or once did. */
+/* The schemas of a subject. One allocation holds both arrays of `set`. */
+struct subject_ids {
+    struct schema_set set;
+    size_t capacity; /* Of each array. */
+};
+
+/* The state of a partition whose topic requires a schema, or once did. */
 struct schema_validation {
     char topic[TOPIC_NAME_BYTES_MAX + 1];
     bool is_required[SUBJECT_COUNT];
-    struct schema_set sets[SUBJECT_COUNT]; /* As of the last read that succeeded. */
+    uint64_t account; /* That of the topic's owner, who pays for the sets. */
+    struct subject_ids subjects[SUBJECT_COUNT]; /* As of the last read that succeeded. */
 
     struct task *task;       /* Reads the registry, or NULL. */
     uint32_t started_count;  /* Reads are numbered from 1. */
@@ -60,11 +67,39 @@ struct schema_validation {
     struct pyr_error error; /* Its result. */
 };
 
-/** The hook `configure`. */
+/** Start or stop validating the writes to @hosted, as the settings of its @topic say. */
 MUST_CHECK enum pyr_err schema_validation_configure(struct hosted_partition *hosted,
                                                     const struct cluster_topic *topic,
-                                                    int32_t number,
                                                     struct pyr_error *reterr);
 
-/** The hook `close`. */
-void schema_validation_close(struct hosted_partition *hosted, void *state);
+/** Free what @validation points to. */
+void schema_validation_close(struct io *io, struct schema_validation *validation);
+
+/* -- charges.c -- */
+
+struct table_host;
+
+/* What a replica of the registry has charged. */
+struct registry_totals {
+    struct owner_charge *items; /* Sorted by account. */
+    size_t count;
+    int64_t version; /* The table's published version when they were read. */
+};
+
+/** Bring @charged up to date with the table of @hosted. Return false if memory runs out. */
+bool registry_totals_update(struct hosted_partition *hosted, struct registry_totals *charged);
+
+/** Release the charges of @totals, and zero it. */
+void registry_totals_release(struct io *io, struct registry_totals *totals);
+
+/** The `admit_change` of the registry's table. PYR_ERR_OUT_OF_RANGE: the account is full. */
+MUST_CHECK enum pyr_err registry_admit_change(struct table_host *table,
+                                              const struct wire_table_change *change,
+                                              struct pyr_error *reterr);
+
+/* The feature's state for a partition. */
+struct schema_partition {
+    struct schema_validation validation;
+    bool is_registry;
+    struct registry_totals totals;
+};

@@ -6,8 +6,8 @@
 #include "node/shard/metadata_view.h"
 #include "schema/host/host.h"
 
-/* A page must fit into the response to a call. */
-enum { SCAN_PAGE_BYTES = 128 << 10 };
+/* Pages are small, because every partition that requires a schema may read one at the same time. */
+enum { SCAN_PAGE_BYTES = 16 << 10 };
 
 static enum task_result ask_for_page(struct task *task,
                                      struct registry_scan *scan,
@@ -55,5 +55,6 @@ enum task_result registry_scan_step(struct task *task, struct registry_scan *sca
     for (uint32_t index = 0; index < page->row_count; index++) {
         scan->visit(task, page->rows[index].key, page->rows[index].value);
     }
-    return page->has_more ? ask_for_page(task, scan, page->resume) : TASK_NEXT;
+    bool continues = page->has_more && scan->error.code == PYR_OK;
+    return continues ? ask_for_page(task, scan, page->resume) : TASK_NEXT;
 }

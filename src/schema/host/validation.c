@@ -7,8 +7,6 @@
  * first in its queue while a task reads the subjects again. It is then validated once more, for
  * good.
  */
-#include <stdlib.h>
-
 #include "base/mutant.h"
 #include "base/time_units.h"
 #include "io/grow.h"
@@ -16,7 +14,7 @@
 #include "schema/host/host.h"
 #include "table/host/ops.h"
 
-enum { REFRESH_TIMEOUT_MS = 2000 };
+enum { REFRESH_TIMEOUT_MS = 2000, SMALL_SET_IDS = 64 };
 
 /* The age of the last read at which a write waits for a new one. A deleted version is accepted for
  * this long, or while the registry cannot be read. */
@@ -26,28 +24,66 @@ struct refresh_task {
     struct task task;
     struct schema_validation *validation;
     struct registry_scan scan;
-    size_t subject; /* The one that is being read. */
-    struct schema_set sets[SUBJECT_COUNT];
-    size_t capacities[SUBJECT_COUNT];
+    size_t subject;   /* The one that is being read. */
+    uint64_t account; /* That of `validation`, which `clear` cannot use. */
+    struct subject_ids subjects[SUBJECT_COUNT];
 };
+
+/* -- Memory -- */
+
+static int64_t ids_bytes(size_t capacity)
+{
+    return (int64_t)(2 * capacity * sizeof(struct schema_id));
+}
+
+static void free_ids(struct io *io, uint64_t account, struct subject_ids *ids)
+{
+    budget_charge(io, account, MEMORY_SCHEMAS, -ids_bytes(ids->capacity));
+    io_free(io, ids->set.ids);
+    *ids = (struct subject_ids){0};
+}
+
+/* Double the capacity for the subject that @refresh is reading. A partition of a full owner must
+ * keep working, so the budget is asked only about a large set that exceeds the previous one. */
+static bool grow_ids(struct refresh_task *refresh)
+{
+    struct io *io = refresh->task.broker->io;
+    struct subject_ids *ids = &refresh->subjects[refresh->subject];
+    size_t capacity = MAX(2 * ids->capacity, 4);
+    size_t granted = MAX(refresh->validation->subjects[refresh->subject].capacity, SMALL_SET_IDS);
+    int64_t bytes = ids_bytes(capacity - ids->capacity);
+
+    if (capacity > granted &&
+        !budget_admits(io, refresh->account, MEMORY_SCHEMAS, (uint64_t)bytes)) {
+        return false;
+    }
+    if (!IO_RESIZE(io, &ids->set.ids, ids->set.count, 2 * capacity)) {
+        return false;
+    }
+    budget_charge(io, refresh->account, MEMORY_SCHEMAS, bytes);
+    ids->capacity = capacity;
+    ids->set.by_guid = ids->set.ids + capacity;
+    return true;
+}
 
 /* -- Reading the subjects -- */
 
 static void visit_version(struct task *task, struct bytes key, struct bytes value)
 {
     struct refresh_task *refresh = (struct refresh_task *)task;
-    struct schema_set *set = &refresh->sets[refresh->subject];
+    struct subject_ids *ids = &refresh->subjects[refresh->subject];
     struct subject_version version;
 
     if (!subject_version_get(key, value, &version) || version.is_deleted) {
         return;
     }
-    if (IO_RESERVE(task->broker->io, &set->ids, &refresh->capacities[refresh->subject],
-                   set->count + 1)) {
-        set->ids[set->count++] = version.id;
+    if (ids->set.count < ids->capacity || grow_ids(refresh)) {
+        ids->set.ids[ids->set.count++] = version.id;
     } else {
         (void)err_set(&refresh->scan.error, PYR_ERR_NO_MEMORY,
-                      "out of memory for the ids of the topic's schemas");
+                      "the topic's owner has no memory for more than %zu versions of its subject "
+                      "in each partition; delete old versions, or raise limits.memory",
+                      ids->set.count);
     }
 }
 
@@ -86,11 +122,6 @@ static enum task_result read_value_subject(struct task *task)
     return read_subject((struct refresh_task *)task, SUBJECT_OF_VALUES);
 }
 
-static int compare_by_number(const void *left, const void *right)
-{
-    return ((const struct schema_id *)left)->number - ((const struct schema_id *)right)->number;
-}
-
 static enum task_result install_subjects(struct task *task)
 {
     struct refresh_task *refresh = (struct refresh_task *)task;
@@ -101,12 +132,10 @@ static enum task_result install_subjects(struct task *task)
     }
     for (size_t subject = 0; subject < SUBJECT_COUNT && refresh->scan.error.code == PYR_OK;
          subject++) {
-        const struct schema_set set = refresh->sets[subject];
-        if (set.count > 1) {
-            qsort(set.ids, set.count, sizeof *set.ids, compare_by_number);
-        }
-        refresh->sets[subject] = validation->sets[subject];
-        validation->sets[subject] = set;
+        const struct subject_ids old = validation->subjects[subject];
+        schema_set_sort(&refresh->subjects[subject].set);
+        validation->subjects[subject] = refresh->subjects[subject];
+        refresh->subjects[subject] = old;
     }
     validation->error = refresh->scan.error;
     validation->finished_count = validation->started_count;
@@ -125,9 +154,7 @@ static void clear_refresh(struct task *task)
     struct refresh_task *refresh = (struct refresh_task *)task;
 
     for (size_t subject = 0; subject < SUBJECT_COUNT; subject++) {
-        io_free(task->broker->io, refresh->sets[subject].ids);
-        refresh->sets[subject] = (struct schema_set){0};
-        refresh->capacities[subject] = 0;
+        free_ids(task->broker->io, refresh->account, &refresh->subjects[subject]);
     }
 }
 
@@ -147,6 +174,7 @@ static void start_refresh(struct hosted_partition *hosted, struct schema_validat
 
     if (refresh) {
         refresh->validation = validation;
+        refresh->account = validation->account;
         validation->task = &refresh->task;
     }
 }
@@ -195,10 +223,11 @@ static enum status check_batch_schemas(struct hosted_partition *hosted,
     bool is_new = !batch->schemas.keys && !batch->schemas.values;
 
     if (status == STATUS_OK && (is_new || batch->has_unknown_schema)) {
-        batch->schemas.keys =
-            validation->is_required[SUBJECT_OF_KEYS] ? &validation->sets[SUBJECT_OF_KEYS] : NULL;
+        batch->schemas.keys = validation->is_required[SUBJECT_OF_KEYS]
+                                  ? &validation->subjects[SUBJECT_OF_KEYS].set
+                                  : NULL;
         batch->schemas.values = validation->is_required[SUBJECT_OF_VALUES]
-                                    ? &validation->sets[SUBJECT_OF_VALUES]
+                                    ? &validation->subjects[SUBJECT_OF_VALUES].set
                                     : NULL;
         batch->refuses_unknown_schemas = batch->has_unknown_schema;
         batch->has_unknown_schema = false;
@@ -218,8 +247,8 @@ static bool allows_change(const struct schema_validation *validation,
     for (size_t subject = 0; subject < SUBJECT_COUNT; subject++) {
         is_allowed &=
             !validation->is_required[subject] || !has_field[subject] ||
-            (fields[subject].count > 0 &&
-             schema_set_allows(&validation->sets[subject], fields[subject], (struct bytes){0}));
+            (fields[subject].count > 0 && schema_set_allows(&validation->subjects[subject].set,
+                                                            fields[subject], (struct bytes){0}));
     }
     return is_allowed;
 }
@@ -250,7 +279,8 @@ static enum status check_schemas(struct hosted_partition *hosted,
                                  struct produce_op *produce,
                                  struct pyr_error *reterr)
 {
-    struct schema_validation *validation = feature_state(hosted, &schema_feature);
+    struct schema_partition *state = feature_state(hosted, &schema_feature);
+    struct schema_validation *validation = &state->validation;
 
     if (produce->is_restored || produce->is_dead_letter) {
         return STATUS_OK;
@@ -273,21 +303,23 @@ static enum status check_schemas(struct hosted_partition *hosted,
 
 enum pyr_err schema_validation_configure(struct hosted_partition *hosted,
                                          const struct cluster_topic *topic,
-                                         int32_t number,
                                          struct pyr_error *reterr)
 {
     const bool is_required[SUBJECT_COUNT] = {
         topic_config_number(topic, TOPIC_CONFIG_KEY_SCHEMA) != 0,
         topic_config_number(topic, TOPIC_CONFIG_VALUE_SCHEMA) != 0};
-    (void)number;
 
     if (!is_required[SUBJECT_OF_KEYS] && !is_required[SUBJECT_OF_VALUES]) {
         produce_set_checker(hosted, NULL);
         return PYR_OK;
     }
-    struct schema_validation *validation = feature_create_state(hosted, &schema_feature, reterr);
-    if (!validation) {
+    struct schema_partition *state = feature_create_state(hosted, &schema_feature, reterr);
+    if (!state) {
         return PYR_ERR_NO_MEMORY;
+    }
+    struct schema_validation *validation = &state->validation;
+    if (validation->account == ACCOUNT_NODE) { /* TOP-4 */
+        validation->account = topic_account(topic);
     }
     if (validation->task && memcmp(validation->is_required, is_required, sizeof is_required) != 0) {
         task_cancel(validation->task); /* It may have skipped a subject that is needed now. */
@@ -299,11 +331,9 @@ enum pyr_err schema_validation_configure(struct hosted_partition *hosted,
     return PYR_OK;
 }
 
-void schema_validation_close(struct hosted_partition *hosted, void *state)
+void schema_validation_close(struct io *io, struct schema_validation *validation)
 {
-    const struct schema_validation *validation = state;
-
     for (size_t subject = 0; subject < SUBJECT_COUNT; subject++) {
-        io_free(hosted->broker->io, validation->sets[subject].ids);
+        free_ids(io, validation->account, &validation->subjects[subject]);
     }
 }

@@ -93,6 +93,9 @@ static enum pyr_err delete_one(const struct deletion *deletion,
     TRY(check_referrers(deletion, &version, reterr));
     version.is_deleted = true;
     version_write(call, &version, deletion->is_permanent);
+    if (deletion->is_permanent) {
+        TRY(owners_remove(call, key_of_version(version.subject, version.number), reterr));
+    }
     TRY(find_other_use(deletion, id, &is_used, reterr));
     if (is_used) {
         return PYR_OK;
@@ -165,7 +168,6 @@ enum pyr_err registry_delete_subject(struct registry_call *call, struct pyr_erro
         }
     }
     outbuf_put_text(&call->response, "]");
-    storage_put(call, key_of_subject("config", call->subject), (struct bytes){0});
-    storage_put(call, key_of_subject("mode", call->subject), (struct bytes){0});
-    return PYR_OK;
+    TRY(settings_remove(call, "config", reterr));
+    return settings_remove(call, "mode", reterr);
 }

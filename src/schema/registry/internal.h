@@ -166,6 +166,11 @@ MUST_CHECK enum pyr_err storage_scan_error(struct registry_call *call, struct py
 /** Add to the change that @key gets @value, or is deleted if that is null. Reads do not see it. */
 void storage_put(struct registry_call *call, struct registry_key key, struct bytes value);
 
+/** If the change writes @key, remove that write, store its value, and return true. */
+bool storage_take_write(struct registry_call *call,
+                        struct registry_key key,
+                        struct bytes *ret_value);
+
 /** Run @attempt, write its changes atomically, and send its response. If another change comes
  * between, start again. */
 MUST_CHECK enum pyr_err storage_change(struct registry_call *call,
@@ -218,6 +223,24 @@ MUST_CHECK enum pyr_err version_put_object(struct registry_call *call,
                                            const struct subject_version *version,
                                            struct pyr_error *reterr);
 
+/* -- owners.c. Each function adds writes to the change. -- */
+
+/** Make the caller the owner of @version, which has the stored @schema, unless it has an owner. */
+MUST_CHECK enum pyr_err owners_add_version(struct registry_call *call,
+                                           const struct subject_version *version,
+                                           const struct json_node *schema,
+                                           struct pyr_error *reterr);
+
+/** Likewise for @key, a setting of the request's subject. */
+MUST_CHECK enum pyr_err owners_add_setting(struct registry_call *call,
+                                           struct registry_key key,
+                                           struct pyr_error *reterr);
+
+/** Release the owner of the version or setting @key, if it has one. */
+MUST_CHECK enum pyr_err owners_remove(struct registry_call *call,
+                                      struct registry_key key,
+                                      struct pyr_error *reterr);
+
 /* -- register.c -- */
 
 /** Add the writes that replace the layout of the schema @id, unless it is current. */
@@ -236,6 +259,11 @@ MUST_CHECK enum pyr_err settings_read(struct registry_call *call,
 MUST_CHECK enum pyr_err settings_require_writable(struct registry_call *call,
                                                   struct subject_settings *ret_settings,
                                                   struct pyr_error *reterr);
+
+/** Add the writes that remove the setting @kind, "config" or "mode", of the request's subject. */
+MUST_CHECK enum pyr_err settings_remove(struct registry_call *call,
+                                        const char *kind,
+                                        struct pyr_error *reterr);
 
 /* -- The handlers. Each appends to `response`. routes.c says which request it serves. -- */
 

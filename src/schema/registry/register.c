@@ -501,6 +501,7 @@ static enum pyr_err write_version(const struct candidate *candidate,
     memcpy(version->text_hash, candidate->text_hash, SCHEMA_GUID_BYTES);
     version_write(call, version, false);
     references_write(call, version->id.number, candidate->stored, "live");
+    TRY(owners_add_version(call, version, candidate->stored, reterr));
 
     /* The audit log shows the beginning of the response. */
     outbuf_format(&call->response, "{\"id\":%" PRId32 ",\"version\":%" PRId32, version->id.number,

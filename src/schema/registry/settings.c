@@ -88,6 +88,25 @@ enum pyr_err settings_require_writable(struct registry_call *call,
         TEXT_ARGS(call->subject));
 }
 
+/* Add the writes that store the response as the setting @kind of the request's subject. */
+static enum pyr_err setting_write(struct registry_call *call,
+                                  const char *kind,
+                                  struct pyr_error *reterr)
+{
+    const struct registry_key key = key_of_subject(kind, call->subject);
+
+    storage_put(call, key, outbuf_bytes(&call->response));
+    return owners_add_setting(call, key, reterr);
+}
+
+enum pyr_err settings_remove(struct registry_call *call, const char *kind, struct pyr_error *reterr)
+{
+    const struct registry_key key = key_of_subject(kind, call->subject);
+
+    storage_put(call, key, (struct bytes){0});
+    return owners_remove(call, key, reterr);
+}
+
 /* Begin a request for the setting @kind, of the subject in the path or else the global one. */
 static enum pyr_err begin_setting(struct registry_call *call,
                                   const char *kind,
@@ -189,7 +208,7 @@ enum pyr_err registry_set_config(struct registry_call *call, struct pyr_error *r
     TRY(settings_require_writable(call, &settings, reterr));
     put_config(&call->response, "compatibilityLevel", level,
                has_normalize ? normalize : json_get(config.own, "normalize"));
-    storage_put(call, key_of_subject("config", call->subject), outbuf_bytes(&call->response));
+    TRY(setting_write(call, "config", reterr));
     call->response.count = 0;
     put_config(&call->response, "compatibility", has_level ? level : NULL, normalize);
     return PYR_OK;
@@ -207,7 +226,7 @@ enum pyr_err registry_delete_config(struct registry_call *call, struct pyr_error
                                TEXT_ARGS(call->subject));
     }
     TRY(settings_require_writable(call, &settings, reterr));
-    storage_put(call, key_of_subject("config", call->subject), (struct bytes){0});
+    TRY(settings_remove(call, "config", reterr));
     put_config(&call->response, "compatibilityLevel", settings.level,
                setting_get(&config, "normalize"));
     return PYR_OK;
@@ -276,8 +295,7 @@ enum pyr_err registry_set_mode(struct registry_call *call, struct pyr_error *ret
         TRY(check_import(call, reterr));
     }
     outbuf_format(&call->response, "{\"mode\":\"%s\"}", mode_names[chosen]);
-    storage_put(call, key_of_subject("mode", call->subject), outbuf_bytes(&call->response));
-    return PYR_OK;
+    return setting_write(call, "mode", reterr);
 }
 
 enum pyr_err registry_delete_mode(struct registry_call *call, struct pyr_error *reterr)
@@ -289,6 +307,6 @@ enum pyr_err registry_delete_mode(struct registry_call *call, struct pyr_error *
         return registry_refuse(call, REFUSAL_NO_SUBJECT, reterr,
                                "Subject '%.*s' has no mode of its own.", TEXT_ARGS(call->subject));
     }
-    storage_put(call, key_of_subject("mode", call->subject), (struct bytes){0});
+    TRY(settings_remove(call, "mode", reterr));
     return put_mode(call, reterr);
 }

@@ -154,6 +154,25 @@ void storage_put(struct registry_call *call, struct registry_key key, struct byt
     add_write(call, key.text, value, (struct pyr_kv_write){.condition = PYR_KV_ALWAYS});
 }
 
+bool storage_take_write(struct registry_call *call,
+                        struct registry_key key,
+                        struct bytes *ret_value)
+{
+    struct pyr_kv_write *writes = (void *)call->writes.data;
+    size_t count = call->writes.count / sizeof *writes;
+
+    for (size_t end = count; end > 0; end--) {
+        struct pyr_kv_write *write = &writes[end - 1];
+        if (bytes_equal((struct bytes){write->key, write->key_bytes}, bytes_of_text(key.text))) {
+            *ret_value = (struct bytes){write->value, write->value_bytes};
+            memmove(write, write + 1, (count - end) * sizeof *write);
+            call->writes.count -= sizeof *write;
+            return true;
+        }
+    }
+    return false;
+}
+
 static void audit_change(const struct registry_call *call, enum pyr_err err)
 {
     const struct access_control *access = call->registry->access;
@@ -229,6 +248,13 @@ static enum pyr_err commit_writes(struct registry_call *call,
     enum pyr_err err = pyr_kv_write(call->kv, (const void *)call->writes.data,
                                     call->writes.count / sizeof guard, NULL, reterr);
     audit_change(call, err);
+    if (err == PYR_ERR_OUT_OF_RANGE) { /* From registry_admit_change. */
+        const char *owner = call->request->owner.text;
+        return registry_refuse(call, REFUSAL_NOT_PERMITTED, reterr,
+                               "'%s' has used up its share of the memory: %s; delete what 'pyralog "
+                               "user state' lists for it, or raise limits.memory",
+                               owner, reterr->message);
+    }
     if (err == PYR_ERR_TOO_LARGE) {
         return registry_refuse(
             call, REFUSAL_TOO_LARGE, reterr,

@@ -415,6 +415,7 @@ void table_snapshot_load(struct table_host *table)
     if (load) {
         load->memory = table->memory;
         table->memory.key_bytes = 0; /* The charge moves with the engine. */
+        table->memory.charged_bytes = 0;
         table->memory.value_bytes = 0;
         load->engine = table->engine;
         table->engine = (struct kv_engine){0};

@@ -90,6 +90,10 @@ struct table_host {
     struct kv_engine engine; /* Always exists in TABLE_RUNNING. Otherwise `table` may be NULL. */
     struct kv_reader_slot *slot; /* For scans. */
     struct table_memory memory;
+    /* If a feature sets this, the leader rejects a write that has a change for which it fails. */
+    enum pyr_err (*admit_change)(struct table_host *table,
+                                 const struct wire_table_change *change,
+                                 struct pyr_error *reterr);
     int64_t unadmitted_end; /* The raw offset at which `memory.is_unadmitted` ends. */
     bool is_marked;         /* The snapshot file says that the table is unadmitted. */
     uint64_t short_share;   /* A share of memory in which the unadmitted table did not fit, or 0. */

@@ -102,6 +102,9 @@ static enum pyr_err stage_change(struct table_host *table,
                        "a change has kind %u and condition %u, but both must be 0 to 3", row->kind,
                        row->condition);
     }
+    if (table->admit_change) {
+        TRY(table->admit_change(table, row, reterr));
+    }
     enum pyr_err err = table_memory_limit_change(&table->memory, table->engine.table, row->key,
                                                  !is_event && row->kind != WIRE_CHANGE_DELETE);
     if (err == PYR_OK) {

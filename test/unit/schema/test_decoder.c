@@ -72,6 +72,24 @@ TEST(decoder, keeps_recent_layouts_and_reads_headers)
     fixture_close(&source.fixture);
 }
 
+TEST(schema_set, finds_a_schema_by_its_number_or_its_guid)
+{
+    struct schema_id ids[] = {{2, {6}}, {6, {2}}, {4, {4}}};
+    struct schema_id by_guid[COUNT_OF(ids)];
+    struct schema_set set = {ids, by_guid, COUNT_OF(ids)};
+
+    schema_set_sort(&set);
+    for (uint8_t id = 1; id <= 7; id++) {
+        const uint8_t prefix[] = {0, 0, 0, 0, id};
+        const uint8_t header[1 + SCHEMA_GUID_BYTES] = {1, id};
+        CHECK_INT(schema_set_allows(&set, (struct bytes){prefix, sizeof prefix}, (struct bytes){0}),
+                  id % 2 == 0);
+        CHECK_INT(
+            schema_set_allows(&set, bytes_of_text("x"), (struct bytes){header, sizeof header}),
+            id % 2 == 0);
+    }
+}
+
 static bool is_always_canceled(void *ctx)
 {
     (void)ctx;

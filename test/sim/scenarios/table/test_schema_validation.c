@@ -2,13 +2,14 @@
 /*
  * Tests of a topic that requires a schema, and of lookups in the registry's table.
  *
- * Covers schema/host/feature.c, schema/host/lookup.c, schema/host/scan.c, schema/host/validation.c
- * and schema/codec/keys.c.
+ * Covers schema/host/charges.c, schema/host/feature.c, schema/host/lookup.c, schema/host/scan.c,
+ * schema/host/validation.c and schema/codec/keys.c.
  */
 #include "base/time_units.h"
+#include "io/budget.h"
 #include "lib/case.h"
 #include "metadata/topics.h"
-#include "node/shard/node.h"
+#include "node/internal.h"
 #include "schema/codec/keys.h"
 #include "sim/scenarios/table/table_fixture.h"
 
@@ -179,6 +180,33 @@ TEST(schemas, are_compiled_again_only_by_a_newer_version)
         CHECK(bytes_equal(look_up_schema(data, (struct wire_schema_lookup){.id = 1}).layout,
                           ask_text("layout")));
         CHECK_INT(fake.job_count, rounds[index].job_count);
+    }
+    cluster_sim_destroy(data->cluster);
+}
+
+TEST(schemas, are_charged_to_their_owner_on_every_replica)
+{
+    static const uint64_t totals[] = {5000, 300000, 7000, 0, 9000};
+    const uint64_t account = account_of_user(ask_text("ann"));
+    uint8_t value[OWNER_CHARGE_BYTES];
+    struct registry_world world;
+    struct world *data = &world.data;
+
+    create_data(data);
+    create_registry(&world);
+    for (size_t index = 0; index < COUNT_OF(totals); index++) {
+        owner_charge_put((struct owner_charge){account, totals[index]}, value);
+        set_key(&world, key_of_account(account), (struct bytes){value, sizeof value});
+        if (index == COUNT_OF(totals) - 1) {
+            cluster_sim_crash(data->cluster, world.registry.leader);
+            cluster_sim_start(data->cluster, world.registry.leader);
+            run_ms(data, 10000);
+        }
+        run_ms(data, 1000);
+        for (int node = 0; node < NODES; node++) {
+            struct io *io = cluster_sim_broker(data->cluster, node, 0)->io;
+            CHECK_INT(budget_held(io, account, MEMORY_SCHEMAS), totals[index]);
+        }
     }
     cluster_sim_destroy(data->cluster);
 }
