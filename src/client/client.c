@@ -232,6 +232,11 @@ enum pyr_err client_open(const struct client_options *options,
     return PYR_OK;
 }
 
+void client_set_account(struct client *client, uint64_t account)
+{
+    transport_set_account(client->transport, account);
+}
+
 struct tls_context *client_tls(const struct client *client)
 {
     return client->tls;

@@ -87,6 +87,9 @@ void client_close(struct client *client);
 /** Return the TLS context of @client, valid as long as @client, or NULL if it uses plaintext. */
 struct tls_context *client_tls(const struct client *client);
 
+/** Charge @account for the responses that @client holds. This is for a client inside a node. */
+void client_set_account(struct client *client, uint64_t account);
+
 /** Return how @client logs in. The strings are valid as long as @client. */
 struct client_login client_login_of(const struct client *client);
 

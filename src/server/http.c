@@ -29,6 +29,10 @@ enum { TIMEOUT_S = 10, BODY_BYTES_MAX = 4 * MIB, RESPONSE_HEADER_BYTES = KIB };
 /* A client that has held memory for SLOW_MS may be disconnected when others need it. */
 enum { SLOW_MS = 2000, MEMORY_WAIT_MS = 5000, MEMORY_POLL_MS = 20 };
 
+/* An estimate for each connection: libmicrohttpd's buffers, the thread's stack, the exchange, and
+ * small bodies. */
+enum { CONNECTION_BYTES = 80 * KIB };
+
 /* A request body is in memory as its text, and again as the strings that cJSON has parsed. */
 enum { UPLOAD_COPIES = 2 };
 
@@ -39,6 +43,11 @@ static const uint32_t requests_max[] =
     {[HTTP_ROUTE_NORMAL] = 48, [HTTP_ROUTE_LONG] = 16, [HTTP_ROUTE_SCRAPE] = 8};
 
 #define DEFAULT_POLICY "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
+
+struct listed_connection {
+    struct MHD_Connection *connection;
+    uint64_t account; /* That of the client's host. */
+};
 
 struct http {
     struct http_options options;
@@ -53,7 +62,7 @@ struct http {
     struct tls_relay *relay; /* NULL without TLS, and while the server stops. */
     /* The connections that may be closed to admit a new one, least recently active first. A
      * connection is not listed while its request counts against requests_max. */
-    struct MHD_Connection *connections[HTTP_CONNECTIONS_MAX];
+    struct listed_connection connections[HTTP_CONNECTIONS_MAX];
     size_t connection_count;
     size_t busy_count; /* The connections that are not listed for that reason. */
     struct list exchanges;
@@ -109,11 +118,44 @@ void http_log_warning(struct logger *logger, const char *event, const char *text
 
 /* -- Connections -- */
 
+static struct socket_address remote_address_of(struct MHD_Connection *connection)
+{
+    const struct sockaddr *from =
+        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
+    struct socket_address remote = {
+        .bytes = from->sa_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof *from};
+    memcpy(&remote.storage, from, remote.bytes);
+    return remote;
+}
+
+/* Return @address without its port. */
+static struct bytes host_of(const char *address)
+{
+    const char *colon = strrchr(address, ':');
+
+    return (struct bytes){(const uint8_t *)address, colon ? (size_t)(colon - address) : 0};
+}
+
+static uint64_t host_account_of(struct MHD_Connection *connection)
+{
+    const struct socket_address remote = remote_address_of(connection);
+    char address[HTTP_ADDRESS_BYTES];
+    socket_address_text(&remote, address, sizeof address);
+    return account_of_host(host_of(address));
+}
+
+/* Add @bytes, which may be negative, to what the client's host holds for @connection. */
+static void charge_host(struct http *http, struct MHD_Connection *connection, int64_t bytes)
+{
+    budget_charge(http->options.io, host_account_of(connection), MEMORY_SESSIONS, bytes);
+    budget_count_external(http->options.io, MEMORY_EXTERNAL_LIBRARIES, bytes);
+}
+
 static bool connections_remove(struct http *http, const struct MHD_Connection *connection)
 {
     size_t count = 0;
     for (size_t index = 0; index < http->connection_count; index++) {
-        if (http->connections[index] != connection) {
+        if (http->connections[index].connection != connection) {
             http->connections[count++] = http->connections[index];
         }
     }
@@ -122,21 +164,43 @@ static bool connections_remove(struct http *http, const struct MHD_Connection *c
     return was_listed;
 }
 
-/* Mark @connection as the most recently active. If the connection table is then full, close the
- * least recently active connection, so that slow clients cannot lock out health checks. */
+/* Return the least recently active connection of the host that has the most. */
+static struct MHD_Connection *connections_choose_victim(const struct http *http)
+{
+    struct MHD_Connection *victim = NULL;
+    size_t count_max = 0;
+    for (size_t first = 0; first + count_max < http->connection_count; first++) {
+        size_t count = 0;
+        for (size_t index = first; index < http->connection_count; index++) {
+            if (http->connections[index].account == http->connections[first].account) {
+                count++;
+            }
+        }
+        if (count > count_max) {
+            count_max = count;
+            victim = http->connections[first].connection;
+        }
+    }
+    return victim;
+}
+
+/* Mark @connection as the most recently active. If the connection table is then full, close another
+ * connection, so that slow clients cannot lock out health checks. */
 static void connections_touch(struct http *http, struct MHD_Connection *connection)
 {
     (void)connections_remove(http, connection);
-    http->connections[http->connection_count++] = connection;
+    http->connections[http->connection_count++] =
+        (struct listed_connection){connection, host_account_of(connection)};
     if (http->connection_count + http->busy_count < HTTP_CONNECTIONS_MAX) {
         return;
     }
+    struct MHD_Connection *victim = connections_choose_victim(http);
     const union MHD_ConnectionInfo *info =
-        MHD_get_connection_info(http->connections[0], MHD_CONNECTION_INFO_CONNECTION_FD);
+        MHD_get_connection_info(victim, MHD_CONNECTION_INFO_CONNECTION_FD);
     if (info) {
         (void)shutdown(info->connect_fd, SHUT_RDWR); /* libmicrohttpd sees the end and closes it. */
     }
-    (void)connections_remove(http, http->connections[0]);
+    (void)connections_remove(http, victim);
 }
 
 /* libmicrohttpd closes the new connection unless this returns MHD_YES. */
@@ -150,16 +214,6 @@ static enum MHD_Result on_accept_policy(void *ctx, const struct sockaddr *addres
         return MHD_NO;
     }
     return MHD_YES;
-}
-
-static struct socket_address remote_address_of(struct MHD_Connection *connection)
-{
-    const struct sockaddr *from =
-        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
-    struct socket_address remote = {
-        .bytes = from->sa_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof *from};
-    memcpy(&remote.storage, from, remote.bytes);
-    return remote;
 }
 
 /* Put the socket of the new @connection on the budget. Return NULL, and end the connection, if out
@@ -188,8 +242,10 @@ static void on_connection(void *ctx,
     }
     (void)pthread_mutex_lock(&http->lock);
     if (code == MHD_CONNECTION_NOTIFY_STARTED) {
+        charge_host(http, connection, CONNECTION_BYTES);
         connections_touch(http, connection);
     } else {
+        charge_host(http, connection, -CONNECTION_BYTES);
         (void)connections_remove(http, connection);
     }
     (void)pthread_mutex_unlock(&http->lock);
@@ -558,14 +614,6 @@ static void store_remote_address(struct http_request *request, struct MHD_Connec
 {
     const struct socket_address remote = remote_address_of(connection);
     socket_address_text(&remote, request->address, sizeof request->address);
-}
-
-/* Return @address without its port. */
-static struct bytes host_of(const char *address)
-{
-    const char *colon = strrchr(address, ':');
-
-    return (struct bytes){(const uint8_t *)address, colon ? (size_t)(colon - address) : 0};
 }
 
 static void store_account(struct http_request *request)

@@ -3,12 +3,14 @@
  * The node's HTTP server. It serves tables of routes (protocol/http/route.h).
  *
  * libmicrohttpd runs a thread for each connection, so handlers may block. Connections are limited
- * in number, memory and time. At the limit, a new connection replaces the least recently active one
- * that has no running handler. Running handlers have lower limits, beyond which requests wait their
- * turn, so neither slow clients nor slow handlers can lock out a health check. A body stays in
- * memory until the client has read it, so bodies and decompressed batches are charged to the
- * client's account (io/budget.h). When that is full, the server disconnects slow clients that hold
- * memory. One user gets only a share of the handlers, because a quota can make them wait long.
+ * in number, memory and time. At the limit, a new connection replaces one that has no running
+ * handler, from the host that has the most. Running handlers have lower limits, beyond which
+ * requests wait their turn, so neither slow clients nor slow handlers can lock out a health check.
+ * One user gets only a share of the handlers, because a quota can make them wait long.
+ *
+ * A body stays in memory until the client has read it, so bodies and decompressed batches are
+ * charged to the client's account (io/budget.h). When that is full, the server disconnects slow
+ * clients that hold memory.
  *
  * Threads: open and close from one thread.
  */

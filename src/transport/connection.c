@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/time_units.h"
+#include "io/budget.h"
 #include "io/io.h"
 #include "transport/internal.h"
 #include "transport/tls_stream.h"
@@ -447,14 +448,25 @@ static void connection_on_handshake(struct connection *connection, struct transp
     }
 }
 
+static void charge_window(const struct connection *connection, int64_t bytes)
+{
+    if (connection->window_account != ACCOUNT_NODE) {
+        budget_charge(connection->transport->io, connection->window_account, MEMORY_REQUESTS,
+                      bytes);
+    }
+}
+
 static void connection_deliver(struct connection *connection, struct transport_buffer *frame)
 {
     ASSERT(connection->is_reading); /* TRP-1 */
     ASSERT(!pool_buffer_of(frame)->origin);
 
     pool_buffer_of(frame)->origin = connection;
-    (void)atomic_fetch_add_explicit(&connection->window_used, pool_buffer_of(frame)->bytes,
-                                    memory_order_relaxed);
+    uint32_t bytes = pool_buffer_of(frame)->bytes;
+    if (atomic_fetch_add(&connection->window_used, bytes) == 0) {
+        connection->window_account = connection->transport->account;
+    }
+    charge_window(connection, bytes);
     (void)atomic_fetch_add_explicit(&connection->lane->frames_received, 1, memory_order_relaxed);
     if (!connection->is_established) {
         connection_on_handshake(connection, frame);
@@ -469,6 +481,7 @@ static void connection_deliver(struct connection *connection, struct transport_b
 void connection_on_buffer_released(struct connection *connection, uint32_t bytes)
 {
     uint64_t low = connection->transport->limits.window_bytes / 2;
+    charge_window(connection, -(int64_t)bytes);
     uint64_t before = atomic_fetch_sub(&connection->window_used, bytes);
     ASSERT(before >= bytes);
 

@@ -66,6 +66,7 @@ struct connection {
     struct stream stream;
 
     _Atomic uint64_t window_used; /* Bytes of received buffers not yet released. */
+    uint64_t window_account;      /* Pays for them, or ACCOUNT_NODE. Fixed while there are any. */
     _Atomic uint64_t bytes_read;
     _Atomic uint64_t bytes_written;
 

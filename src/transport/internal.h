@@ -120,7 +120,8 @@ struct transport {
     struct io *io;
     struct transport_limits limits;
     struct transport_callbacks callbacks;
-    struct tls_context *tls; /* NULL: plaintext. */
+    struct tls_context *tls;  /* NULL: plaintext. */
+    _Atomic uint64_t account; /* See transport_set_account. */
     uint32_t lane_count;
     struct transport_buffer *heartbeat;
     struct listener listener;

@@ -50,6 +50,11 @@ struct transport_buffer *transport_buffer_retain(struct transport_buffer *buffer
     return buffer;
 }
 
+void transport_set_account(struct transport *transport, uint64_t account)
+{
+    transport->account = account;
+}
+
 void transport_buffer_release(struct transport_buffer *buffer)
 {
     if (!buffer) {

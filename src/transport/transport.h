@@ -218,6 +218,9 @@ void transport_stop(struct transport *transport);
  * thread may be using it. Blocks; must not be called from a callback. */
 void transport_destroy(struct transport *transport);
 
+/** Charge @account (io/budget.h) for the frames that @transport receives, until their release. */
+void transport_set_account(struct transport *transport, uint64_t account);
+
 /**
  * Listen on @address for peers. @address is copied.
  *

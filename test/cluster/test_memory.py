@@ -4,6 +4,7 @@
 Where no control group can be created, limits.memory stands in for it, and only test_control_groups is skipped.
 The cases whose names start with test_weak_user also run under control groups v2, in test/guest/test_guest_memory.py.
 """
+import contextlib
 import gzip
 import json
 import os
@@ -422,6 +423,25 @@ class Memory(unittest.TestCase):
         weak_http.work(good)
         self.assertRegex(self.cluster.type("user", "state", "weak").stdout, r"topic +weak-http-")
         self.wait_for_account_name()
+        self.check_ledger()
+
+    def test_weak_user_with_schemas(self):
+        """memory: the same for a user that fills the schema registry, and for HTTP requests without a login or from many addresses"""
+        self.start(128 * MIB, is_secure=True)
+        self.run_weak_user("admin_sets_up")
+        weak, good = weak_http.User(self.node, "weak"), weak_http.User(self.node, "good")
+        self.assertIn("'weak' has used up its share", weak_http.fill_with_schemas(weak))
+        weak_http.send_wide_bodies(weak, 30)
+        with weak_http.before_login(weak, 200):
+            weak_http.work(good)
+        workloads.command(self.cluster, "topic create weak-large --partitions=8")
+        workloads.command(self.cluster, "produce -K= weak-large", lines="".join(f"{n}={os.urandom(400000).hex()}\n" for n in range(40)))
+        with contextlib.ExitStack() as stack:
+            for number in range(40):
+                reader = weak_http.User(self.node, "weak", f"127.0.1.{number + 1}")
+                stack.enter_context(weak_http.stalled(reader, [("GET", "/api/v1/topics/weak-large/tail?offset=0")], 1))
+            weak_http.work(good)
+            self.run_weak_user("afterwards")
         self.check_ledger()
 
     def test_weak_user_without_acls(self):

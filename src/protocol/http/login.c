@@ -262,6 +262,9 @@ static enum pyr_err login_try(struct http_logins *logins,
     if (err == PYR_OK) {
         err = ask_cluster(request, user, &login->error);
     }
+    if (err == PYR_OK) {
+        client_set_account(login->client->client, account_of_user(bytes_of_text(user)));
+    }
     (void)pthread_mutex_lock(&logins->lock);
     memcpy(login->user, user, sizeof user);
     return err;

@@ -40,11 +40,27 @@ static enum pyr_err topic_open(struct http_request *request,
 
 struct upload {
     struct decoder *decoder; /* NULL if the request names no schema. */
-    struct pyr_record records[RECORDS_MAX];
-    struct pyr_header headers[HEADERS_MAX];
+    struct pyr_record *records;
+    struct pyr_header *headers;
     size_t record_count;
     size_t header_count;
 };
+
+/* Allocate the arrays of @upload for the record @first and those after it. */
+static bool upload_reserve(struct upload *upload, const cJSON *first)
+{
+    size_t record_count = 0;
+    size_t header_count = 0;
+    for (const cJSON *record = first; record; record = record->next) {
+        record_count++;
+        header_count +=
+            (size_t)cJSON_GetArraySize(cJSON_GetObjectItemCaseSensitive(record, "headers"));
+    }
+    /* calloc may return NULL for no elements. */
+    upload->records = calloc(record_count + 1, sizeof *upload->records);
+    upload->headers = calloc(header_count + 1, sizeof *upload->headers);
+    return upload->records && upload->headers;
+}
 
 static void upload_add(struct upload *upload, cJSON *object, struct pyr_error *error)
 {
@@ -127,25 +143,29 @@ static enum pyr_err append_records(struct http_request *request,
 enum pyr_err records_produce(struct http_request *request, struct pyr_error *reterr)
 {
     cJSON *body = request->state;
-    struct upload *upload = calloc(1, sizeof *upload);
-    if (!upload) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY,
-                       "out of memory for the records of a produce request");
-    }
-    struct pyr_append append = {.records = upload->records};
+    struct upload upload = {.decoder = NULL};
+    struct pyr_append append = {.records = NULL};
     append.partition =
         (int32_t)body_take_int(body, "partition", (struct parse_range){0, INT32_MAX}, reterr);
     append.expected_end = body_take_int(body, "expected_end", BODY_NATURAL, reterr);
     const cJSON *records = body_take(body, "records", cJSON_Array, reterr);
-    upload->decoder = http_take_schemas(request, body, true, reterr);
-    for (cJSON *record = records ? records->child : body; record; record = record->next) {
-        upload_add(upload, record, reterr);
+    cJSON *first = records ? records->child : body;
+    upload.decoder = http_take_schemas(request, body, true, reterr);
+    if (upload_reserve(&upload, first)) {
+        for (cJSON *record = first; record; record = record->next) {
+            upload_add(&upload, record, reterr);
+        }
+    } else {
+        (void)err_set(reterr, PYR_ERR_NO_MEMORY,
+                      "out of memory for the records of a produce request");
     }
-    append.record_count = upload->record_count;
+    append.records = upload.records;
+    append.record_count = upload.record_count;
     struct client_topic *topic = NULL;
     enum pyr_err err = append_records(request, &append, &topic, reterr);
     client_topic_close(request->client->client, topic);
-    free(upload);
+    free(upload.headers);
+    free(upload.records);
     return err;
 }
 

@@ -182,7 +182,7 @@ struct decoder *http_take_schemas(struct http_request *request,
 bool http_serve_layout(struct http_request *request, int socket)
 {
     const struct timeval patience = {.tv_sec = 1}; /* A worker that was taken over may not read. */
-    struct outbuf layout = {.io = request->client->io, .bytes_max = DECODER_BYTES_MAX};
+    struct bytes layout = {0};
     struct schema_query query = {.subject = NULL};
     struct layout_response response;
 
@@ -192,17 +192,18 @@ bool http_serve_layout(struct http_request *request, int socket)
     }
     enum pyr_err err = create_decoder(request, &response.error);
     if (err == PYR_OK) {
-        const struct schema_source *source = &http_decoder(request)->source;
-        err = source->fetch(source->ctx, &query, &response.id, &layout, &response.error);
+        struct decoder *decoder = http_decoder(request);
+        struct outbuf *out = &decoder->scratch; /* The request is charged for this buffer. */
+        outbuf_clear(out);
+        err =
+            decoder->source.fetch(decoder->source.ctx, &query, &response.id, out, &response.error);
+        layout = outbuf_bytes(out);
     }
     response.error.code = err;
     response.layout_bytes = (uint32_t)layout.count;
-    bool is_sent =
-        setsockopt(socket, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience) == 0 &&
-        worker_send(socket, (struct bytes){(const uint8_t *)&response, sizeof response}) &&
-        worker_send(socket, outbuf_bytes(&layout));
-    outbuf_free(&layout);
-    return is_sent;
+    return setsockopt(socket, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience) == 0 &&
+           worker_send(socket, (struct bytes){(const uint8_t *)&response, sizeof response}) &&
+           worker_send(socket, layout);
 }
 
 enum pyr_err http_schemas_check(const struct http_request *request, struct pyr_error *reterr)

@@ -87,6 +87,25 @@ void remote_close(struct remote *remote)
 
 /* -- Requests -- */
 
+static bool admit_remote_bytes(void *ctx, size_t bytes)
+{
+    enum { COPIES = 3 }; /* A text is in its buffer, in the region, and there again as a tree. */
+
+    const struct remote *remote = ctx;
+    const struct outbuf *layout = remote->layout;
+
+    return !layout || !layout->admit ||
+           layout->admit(layout->ctx, remote->region.bytes + (COPIES * bytes));
+}
+
+static struct outbuf remote_buffer(struct remote *remote)
+{
+    return (struct outbuf){.io = remote->region.io,
+                           .bytes_max = remote->region.bytes_max,
+                           .admit = admit_remote_bytes,
+                           .ctx = remote};
+}
+
 static ssize_t keep_response(void *ctx, const char *data, size_t bytes)
 {
     struct outbuf *response = ctx;
@@ -157,7 +176,7 @@ enum pyr_err remote_call(struct remote *remote,
 {
     char url[REMOTE_URL_BYTES];
     size_t base_bytes = strlen(remote->url);
-    struct outbuf response = {.io = remote->region.io, .bytes_max = remote->region.bytes_max};
+    struct outbuf response = remote_buffer(remote);
     struct http_call call = {.tls = remote->tls,
                              .url = url,
                              .authorization = remote->authorization,
@@ -227,7 +246,7 @@ static enum pyr_err compile_remote(struct remote *remote,
                                    struct outbuf *out,
                                    struct pyr_error *reterr)
 {
-    struct outbuf job = {.io = remote->region.io, .bytes_max = remote->region.bytes_max};
+    struct outbuf job = remote_buffer(remote);
     struct outbuf result = job;
     struct json_node *parsed = NULL;
 
@@ -254,12 +273,14 @@ static enum pyr_err fetch_from_remote(void *ctx,
 {
     struct remote *remote = ctx;
     struct json_node *schema = NULL;
-    enum pyr_err err = remote_get(remote, path_of_query(query).text, &schema, reterr);
 
+    remote->layout = out;
+    enum pyr_err err = remote_get(remote, path_of_query(query).text, &schema, reterr);
     if (err == PYR_OK) {
         *ret_id = query->id.number != 0 ? query->id.number : (int32_t)json_get_int(schema, "id", 0);
         err = compile_remote(remote, schema, out, reterr);
     }
+    remote->layout = NULL;
     region_clear(&remote->region);
     return err;
 }

@@ -29,6 +29,7 @@ struct remote {
                             struct pyr_error *reterr);
 
     void *connection;
+    const struct outbuf *layout; /* While a layout is fetched: its buffer, whose owner pays. */
 };
 
 /* The path of a request. */
