@@ -10,33 +10,20 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "base/list.h"
-#include "client/consumer/fetcher.h"
-#include "config/config_limits.h"
 #include "io/budget.h"
-#include "io/memory.h"
 #include "io/process.h"
 #include "node/service/access_ops.h"
-#include "node/service/client_memory.h"
 #include "protocol/http/authorization.h"
 #include "protocol/http/body.h"
 #include "protocol/http/login.h"
 #include "protocol/http/schemas.h"
-#include "protocol/protocol_limits.h"
+#include "server/http_internal.h"
 
-enum { TIMEOUT_S = 10, BODY_BYTES_MAX = 4 * MIB, RESPONSE_HEADER_BYTES = KIB };
-
-/* A client that has held memory for SLOW_MS may be disconnected when others need it. */
-enum { SLOW_MS = 2000, MEMORY_WAIT_MS = 5000, MEMORY_POLL_MS = 20 };
+enum { TIMEOUT_S = 10, RESPONSE_HEADER_BYTES = KIB };
 
 /* An estimate for each connection: libmicrohttpd's buffers, the thread's stack, the exchange, and
  * small bodies. */
 enum { CONNECTION_BYTES = 80 * KIB };
-
-/* A request body is in memory as its text, and again as the strings that cJSON has parsed. */
-enum { UPLOAD_COPIES = 2 };
-
-enum grant { GRANT_OK, GRANT_LATER, GRANT_REFUSED };
 
 /* Concurrent requests of each kind. The remaining connections are left for probes. */
 static const uint32_t requests_max[] =
@@ -44,67 +31,7 @@ static const uint32_t requests_max[] =
 
 #define DEFAULT_POLICY "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
 
-struct listed_connection {
-    struct MHD_Connection *connection;
-    uint64_t account; /* That of the client's host. */
-};
-
-struct http {
-    struct http_options options;
-    struct MHD_Daemon *daemon;
-    char address[CONFIG_TEXT_BYTES_MAX];
-
-    /* The locks of the queues are taken before `lock`. */
-    struct http_queue handlers[HTTP_ROUTE_PROBE]; /* For each kind of route. */
-    struct http_queue uploads;
-
-    pthread_mutex_t lock;    /* Guards the fields below. */
-    struct tls_relay *relay; /* NULL without TLS, and while the server stops. */
-    /* The connections that may be closed to admit a new one, least recently active first. A
-     * connection is not listed while its request counts against requests_max. */
-    struct listed_connection connections[HTTP_CONNECTIONS_MAX];
-    size_t connection_count;
-    size_t busy_count; /* The connections that are not listed for that reason. */
-    struct list exchanges;
-};
-
-/* A request or response body. */
-struct body {
-    struct exchange *exchange;
-    char *data;
-    size_t count;
-    size_t capacity;
-    size_t charged_bytes;
-    bool is_truncated;
-};
-
-/* One request and its response. */
-struct exchange {
-    struct http *http;
-    struct socket_memory *socket;
-    struct http_request request;
-    const struct http_table *table;
-    const struct http_route *route;
-    struct pyr_error error;
-    struct body upload;
-    struct body page;
-    size_t sent_bytes; /* The part of @page that has been sent. */
-    struct reader_budget budget;
-    struct reader_budget patient_budget;
-    struct http_ticket handler_ticket;
-    struct http_ticket upload_ticket;
-    size_t announced_bytes; /* The request's Content-Length, or 0. */
-    bool is_over_share;     /* Why the request waits for a handler. */
-    bool is_started;
-    _Atomic bool is_running; /* The exchange is not waiting for its client. */
-
-    /* The server's lock guards the rest. */
-    struct list_node link;
-    size_t held_bytes; /* Of bodies and decompressed batches. */
-    uint64_t held_since_ns;
-};
-
-static void report_refusal(const struct http *http, const char *reason)
+void http_report_refusal(const struct http *http, const char *reason)
 {
     if (http->options.refusal) {
         *http->options.refusal = reason;
@@ -210,7 +137,8 @@ static enum MHD_Result on_accept_policy(void *ctx, const struct sockaddr *addres
     (void)address;
     (void)bytes;
     if (process_lacks_files(http->options.files_reserved)) {
-        report_refusal(http, "too many open files; close some connections, or raise ulimit -n");
+        http_report_refusal(http,
+                            "too many open files; close some connections, or raise ulimit -n");
         return MHD_NO;
     }
     return MHD_YES;
@@ -280,8 +208,8 @@ static enum pyr_err refuse_handler(struct exchange *exchange, struct pyr_error *
                        "user '%s' has too many concurrent HTTP requests; send fewer at a time",
                        exchange->request.user);
     }
-    report_refusal(exchange->http,
-                   "too many concurrent HTTP requests; spread them over more nodes");
+    http_report_refusal(exchange->http,
+                        "too many concurrent HTTP requests; spread them over more nodes");
     return err_set(reterr, PYR_ERR_BUSY, "too many concurrent HTTP requests; retry");
 }
 
@@ -335,208 +263,6 @@ static void exchange_dismiss(struct exchange *exchange, struct MHD_Connection *c
     http_queue_leave(&http->handlers[exchange->route->kind], &exchange->handler_ticket);
 }
 
-/* -- Memory -- */
-
-/* Try to free memory for @exchange, by disconnecting the slow client that holds the most in the
- * same account or in one that is over its share. Return whether waiting may help. The caller must
- * hold the lock. */
-static bool memory_reclaim(const struct exchange *exchange)
-{
-    struct io *io = exchange->http->options.io;
-    uint64_t now_ns = io_now_mono_ns(io);
-    const struct exchange *victim = NULL;
-    size_t running_bytes = 0;
-    size_t waiting_bytes = 0;
-    bool is_largest = true;
-    LIST_FOREACH (link, &exchange->http->exchanges) {
-        const struct exchange *other = container_of(link, struct exchange, link);
-        size_t bytes = other->held_bytes;
-        if (other == exchange || bytes == 0 ||
-            (other->request.account != exchange->request.account &&
-             budget_excess(io, other->request.account, MEMORY_REQUESTS) == 0)) {
-            continue;
-        }
-        is_largest = is_largest && bytes <= exchange->held_bytes;
-        *(other->is_running ? &running_bytes : &waiting_bytes) += bytes;
-        if (!other->is_running && bytes > (victim ? victim->held_bytes : 0) &&
-            now_ns > other->held_since_ns + SLOW_MS * NS_PER_MS) {
-            victim = other;
-        }
-    }
-    if (victim) {
-        (void)shutdown(victim->request.socket, SHUT_RDWR);
-    }
-    /* One running handler must give up, or they would all wait for each other. */
-    return waiting_bytes > 0 || running_bytes == 0 || !is_largest;
-}
-
-/* Charge @bytes to the account of @exchange, if it could then still take @spare_bytes. */
-static enum grant memory_take(struct exchange *exchange, size_t bytes, size_t spare_bytes)
-{
-    const struct http_request *request = &exchange->request;
-    struct http *http = exchange->http;
-    struct io *io = http->options.io;
-    enum grant grant = GRANT_OK;
-    (void)pthread_mutex_lock(&http->lock);
-    if (exchange->held_bytes == 0) {
-        exchange->held_since_ns = io_now_mono_ns(io);
-    }
-    /* Handlers also need memory for their calls to the cluster, without which none could finish. */
-    spare_bytes += client_usual_bytes(io) / 2;
-    if (budget_admits(io, request->account, MEMORY_REQUESTS, bytes + spare_bytes)) {
-        exchange->held_bytes += bytes;
-        budget_charge(io, request->account, MEMORY_REQUESTS, (int64_t)bytes);
-        budget_name_account(io, request->account, bytes_of_text(request->owner.text));
-    } else {
-        grant = memory_reclaim(exchange) ? GRANT_LATER : GRANT_REFUSED;
-    }
-    (void)pthread_mutex_unlock(&http->lock);
-    return grant;
-}
-
-/* Charge @bytes to the account of @exchange, and wait for them if that may help. */
-static bool memory_await(struct exchange *exchange, size_t bytes)
-{
-    for (int waited_ms = 0; waited_ms < MEMORY_WAIT_MS; waited_ms += MEMORY_POLL_MS) {
-        enum grant grant = memory_take(exchange, bytes, 0);
-        if (grant != GRANT_LATER || !http_sleep(&exchange->request, MEMORY_POLL_MS)) {
-            return grant == GRANT_OK;
-        }
-    }
-    return false;
-}
-
-static void memory_release(struct exchange *exchange, size_t bytes)
-{
-    (void)pthread_mutex_lock(&exchange->http->lock);
-    exchange->held_bytes -= bytes;
-    budget_charge(exchange->http->options.io, exchange->request.account, MEMORY_REQUESTS,
-                  -(int64_t)bytes);
-    (void)pthread_mutex_unlock(&exchange->http->lock);
-}
-
-static bool charge_batch(void *ctx, int64_t bytes)
-{
-    if (bytes < 0) {
-        memory_release(ctx, (size_t)-bytes);
-        return true;
-    }
-    return memory_take(ctx, (size_t)bytes, 0) == GRANT_OK;
-}
-
-static bool charge_patiently(void *ctx, int64_t bytes)
-{
-    if (bytes <= 0) {
-        memory_release(ctx, (size_t)-bytes);
-        return true;
-    }
-    return memory_await(ctx, (size_t)bytes);
-}
-
-/* -- Bodies -- */
-
-static size_t body_bytes_max(const struct http *http)
-{
-    return MIN(HTTP_PAGE_BYTES_MAX, client_request_bytes_max(http->options.io));
-}
-
-/* Note that @body has been charged @bytes in all. Bodies do not come from io_alloc(). */
-static void body_set_charge(struct body *body, size_t bytes)
-{
-    budget_count_external(body->exchange->http->options.io, MEMORY_EXTERNAL_LIBRARIES,
-                          (int64_t)bytes - (int64_t)body->charged_bytes);
-    body->charged_bytes = bytes;
-}
-
-/* Raise the charge for @body to @bytes. A small body is exempt, so that probes and errors can
- * always be sent. */
-static bool body_charge(struct body *body, size_t bytes)
-{
-    if (bytes <= MAX(HTTP_PAGE_BYTES_MIN, body->charged_bytes)) {
-        return true;
-    }
-    if (!memory_await(body->exchange, bytes - body->charged_bytes)) {
-        return false;
-    }
-    body_set_charge(body, bytes);
-    return true;
-}
-
-static void body_clear(struct body *body)
-{
-    if (body->count > BODY_BYTES_MAX) { /* malloc would keep this much for each thread. */
-        io_discard_pages((struct bytes_mut){(uint8_t *)body->data, body->count});
-    }
-    free(body->data);
-    memory_release(body->exchange, body->charged_bytes);
-    body_set_charge(body, 0);
-    *body = (struct body){.exchange = body->exchange};
-}
-
-/* Append to the body @ctx. Return @bytes, or discard the body and return 0 if memory runs out. */
-static ssize_t body_write(void *ctx, const char *data, size_t bytes)
-{
-    struct body *body = ctx;
-    size_t count = body->count + bytes;
-    body->is_truncated |= count > body_bytes_max(body->exchange->http);
-    if (!body->is_truncated && count >= body->capacity) {
-        char *larger = realloc(body->data, 2 * count + 1);
-        body->is_truncated = !larger;
-        if (larger) {
-            body->data = larger;
-            body->capacity = 2 * count + 1;
-        }
-    }
-    if (body->is_truncated || !body_charge(body, count)) {
-        if (!body->is_truncated) {
-            report_refusal(body->exchange->http,
-                           "there is no memory for HTTP bodies; spread the requests over more "
-                           "nodes, or raise limits.memory");
-        }
-        body_clear(body);
-        body->is_truncated = true;
-        return 0;
-    }
-    memcpy(body->data + body->count, data, bytes);
-    body->count = count;
-    return (ssize_t)bytes;
-}
-
-/* An account's uploads leave twice their memory free, for the handlers that will consume them. */
-static bool try_admit_upload(struct http_queue *queue, struct http_ticket *ticket)
-{
-    struct exchange *exchange = container_of(ticket, struct exchange, upload_ticket);
-    size_t bytes = UPLOAD_COPIES * exchange->announced_bytes;
-    size_t other_bytes = 0;
-    LIST_FOREACH (link, &queue->admitted) {
-        const struct exchange *other = container_of(link, struct exchange, upload_ticket.link);
-        if (other->request.account == exchange->request.account) {
-            other_bytes += UPLOAD_COPIES * other->announced_bytes;
-        }
-    }
-    if (memory_take(exchange, bytes, 2 * other_bytes) != GRANT_OK) {
-        return false;
-    }
-    body_set_charge(&exchange->upload, bytes);
-    return true;
-}
-
-/* Wait for all the memory of a large upload, whose Content-Length is @length or NULL. Uploads that
- * took theirs bit by bit could all run out halfway. */
-static void upload_admit(struct exchange *exchange, const char *length)
-{
-    struct http_ticket *ticket = &exchange->upload_ticket;
-    size_t bytes = length ? strtoul(length, NULL, 10) : 0;
-    if (bytes <= HTTP_PAGE_BYTES_MIN || bytes > BODY_BYTES_MAX ||
-        strcmp(exchange->request.method, "GET") == 0) {
-        return;
-    }
-    exchange->announced_bytes = bytes;
-    *ticket = (struct http_ticket){.request = &exchange->request, .try_admit = try_admit_upload};
-    exchange->upload.is_truncated =
-        !http_queue_enter(&exchange->http->uploads, ticket, HTTP_QUEUE_WAIT_MS);
-}
-
 /* -- Requests -- */
 
 /* Allocate the exchange for a request line. libmicrohttpd shows the undecoded @target only here. */
@@ -555,11 +281,12 @@ static void *on_target(void *ctx, const char *target, struct MHD_Connection *con
     exchange->http = ctx;
     exchange->socket = socket;
     exchange->upload.exchange = exchange->page.exchange = exchange;
-    exchange->budget = (struct reader_budget){charge_batch, exchange};
+    exchange->budget = (struct reader_budget){http_charge, exchange};
     request->budget = &exchange->budget;
-    exchange->patient_budget = (struct reader_budget){charge_patiently, exchange};
+    exchange->patient_budget = (struct reader_budget){http_charge_patiently, exchange};
     request->patient_budget = &exchange->patient_budget;
-    request->out = fopencookie(&exchange->page, "w", (cookie_io_functions_t){.write = body_write});
+    request->out =
+        fopencookie(&exchange->page, "w", (cookie_io_functions_t){.write = http_body_write});
     if (!request->out) {
         free(exchange);
         return NULL;
@@ -595,8 +322,8 @@ static void on_completed(void *ctx,
     exchange_dismiss(exchange, connection);
     http_login_end(exchange->http->options.logins, &exchange->request);
     (void)fclose(exchange->request.out);
-    body_clear(&exchange->upload);
-    body_clear(&exchange->page);
+    http_body_clear(&exchange->upload);
+    http_body_clear(&exchange->page);
     http_queue_leave(&exchange->http->uploads, &exchange->upload_ticket);
     (void)pthread_mutex_lock(&exchange->http->lock);
     list_remove(&exchange->link);
@@ -686,7 +413,7 @@ static enum pyr_err exchange_start(struct exchange *exchange,
     (void)pthread_mutex_unlock(&exchange->http->lock);
     store_account(request);
     if (err == PYR_OK) {
-        upload_admit(exchange, header_of(connection, "Content-Length"));
+        http_upload_admit(exchange, header_of(connection, "Content-Length"));
     }
     return err;
 }
@@ -730,8 +457,8 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
     struct body *upload = &exchange->upload;
     request->body = (struct bytes){(const uint8_t *)upload->data, upload->count};
     TRY(exchange_admit(exchange, connection, reterr));
-    if (upload->is_truncated ||
-        !body_charge(upload, (UPLOAD_COPIES * upload->count) + body_tree_bytes(request->body))) {
+    if (upload->is_truncated || !http_body_charge(upload, (UPLOAD_COPIES * upload->count) +
+                                                              body_tree_bytes(request->body))) {
         exchange_dismiss(exchange, connection);
         return err_set(reterr, PYR_ERR_BUSY,
                        "the request does not fit into the memory that is free for this user; "
@@ -750,7 +477,7 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
         return err_set(reterr, PYR_ERR_BUSY,
                        "the response exceeds %zu MiB, or the memory that is free for this user; "
                        "retry, ask for less data, or raise limits.memory",
-                       body_bytes_max(exchange->http) / MIB);
+                       http_body_bytes_max(exchange->http) / MIB);
     }
     return err;
 }
@@ -766,7 +493,7 @@ static ssize_t on_read(void *ctx, uint64_t position, char *buffer, size_t bytes_
         if (!request->next || !http_sleep(request, 0)) {
             return MHD_CONTENT_READER_END_OF_STREAM;
         }
-        body_clear(&exchange->page);
+        http_body_clear(&exchange->page);
         exchange->sent_bytes = 0;
         exchange->is_running = true;
         request->next = request->next(request) ? request->next : NULL;
@@ -789,7 +516,7 @@ static enum MHD_Result exchange_respond(struct exchange *exchange,
 {
     struct http_request *request = &exchange->request;
     if (exchange->error.code != PYR_OK) {
-        body_clear(&exchange->page);
+        http_body_clear(&exchange->page);
         clearerr(request->out);
         request->next = NULL;
         request->content_type = HTTP_JSON;
@@ -877,9 +604,9 @@ static enum MHD_Result on_request(void *ctx,
     if (error->code == PYR_OK && exchange->upload.count + *upload_bytes > BODY_BYTES_MAX) {
         (void)err_set(error, PYR_ERR_TOO_LARGE, "the request body is too large (maximum %d bytes)",
                       BODY_BYTES_MAX);
-        body_clear(&exchange->upload);
+        http_body_clear(&exchange->upload);
     } else if (error->code == PYR_OK && strcmp(exchange->request.method, "GET") != 0) {
-        (void)body_write(&exchange->upload, upload, *upload_bytes);
+        (void)http_body_write(&exchange->upload, upload, *upload_bytes);
     }
     exchange->is_running = false;
     *upload_bytes = 0;

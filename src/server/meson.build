@@ -13,6 +13,7 @@ server_lib = static_library('server', files(
   'resources.c',
   'host_facts.c',
   'http.c',
+  'http_memory.c',
   'kafka_variables.c',
   'named_listeners.c',
   'oauth.c',
