@@ -31,13 +31,6 @@ static const uint32_t requests_max[] =
 
 #define DEFAULT_POLICY "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
 
-void http_report_refusal(const struct http *http, const char *reason)
-{
-    if (http->options.refusal) {
-        *http->options.refusal = reason;
-    }
-}
-
 void http_log_warning(struct logger *logger, const char *event, const char *text)
 {
     LOG(logger, LOGGER_WARNING, event, LOGGER_STRING("text", text));
@@ -133,12 +126,11 @@ static void connections_touch(struct http *http, struct MHD_Connection *connecti
 /* libmicrohttpd closes the new connection unless this returns MHD_YES. */
 static enum MHD_Result on_accept_policy(void *ctx, const struct sockaddr *address, socklen_t bytes)
 {
-    const struct http *http = ctx;
+    struct http *http = ctx;
     (void)address;
     (void)bytes;
     if (process_lacks_files(http->options.files_reserved)) {
-        http_report_refusal(http,
-                            "too many open files; close some connections, or raise ulimit -n");
+        http->refusal = "too many open files; close some connections, or raise ulimit -n";
         return MHD_NO;
     }
     return MHD_YES;
@@ -208,8 +200,7 @@ static enum pyr_err refuse_handler(struct exchange *exchange, struct pyr_error *
                        "user '%s' has too many concurrent HTTP requests; send fewer at a time",
                        exchange->request.user);
     }
-    http_report_refusal(exchange->http,
-                        "too many concurrent HTTP requests; spread them over more nodes");
+    exchange->http->refusal = "too many concurrent HTTP requests; spread them over more nodes";
     return err_set(reterr, PYR_ERR_BUSY, "too many concurrent HTTP requests; retry");
 }
 
@@ -498,6 +489,7 @@ static ssize_t on_read(void *ctx, uint64_t position, char *buffer, size_t bytes_
         exchange->is_running = true;
         request->next = request->next(request) ? request->next : NULL;
         (void)fflush(request->out);
+        exchange->events_ns = io_now_mono_ns(exchange->http->options.io);
         exchange->is_running = false;
         if (exchange->page.is_truncated) {
             return MHD_CONTENT_READER_END_WITH_ERROR;

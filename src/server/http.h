@@ -38,8 +38,6 @@ struct http_options {
     struct logger *logger;
     struct http_logins *logins;          /* NULL: no request needs a login. */
     const struct access_control *access; /* Provides the audit log. May be NULL. */
-    /* Set to a string constant when a limit shared by all users refuses a request. May be NULL. */
-    const char *_Atomic *refusal;
 
     struct http_table tables[HTTP_TABLES_MAX];
 };
@@ -49,6 +47,11 @@ struct http_options {
 MUST_CHECK enum pyr_err http_open(const struct http_options *options,
                                   struct http **ret_http,
                                   struct pyr_error *reterr);
+
+/** Disconnect the slow clients of accounts that are over their share of the memory. Call this
+ * often, from one thread. Return why a limit that all users share has refused a request since the
+ * last call, or NULL. @http may be NULL. */
+const char *http_step(struct http *http);
 
 /** The `warn` of a struct http_api. */
 void http_log_warning(struct logger *logger, const char *event, const char *text);

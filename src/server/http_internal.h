@@ -25,6 +25,8 @@ struct http {
     struct http_options options;
     struct MHD_Daemon *daemon;
     char address[CONFIG_TEXT_BYTES_MAX];
+    const char *_Atomic refusal; /* A string constant for http_step to return, or NULL. */
+    uint64_t reclaim_ns;         /* When http_step next looks for slow clients. */
 
     /* The locks of the queues are taken before `lock`. */
     struct http_queue handlers[HTTP_ROUTE_PROBE]; /* For each kind of route. */
@@ -68,18 +70,14 @@ struct exchange {
     size_t announced_bytes; /* The request's Content-Length, or 0. */
     bool is_over_share;     /* Why the request waits for a handler. */
     bool is_started;
-    _Atomic bool is_running; /* The exchange is not waiting for its client. */
+    _Atomic bool is_running;    /* The exchange is not waiting for its client. */
+    _Atomic uint64_t events_ns; /* When a stream last filled `page`; 0 for other requests. */
 
     /* The server's lock guards the rest. */
     struct list_node link;
     size_t held_bytes; /* Of bodies and decompressed batches. */
     uint64_t held_since_ns;
 };
-
-/* -- http.c -- */
-
-/** Note that a limit that all users share has refused a request. @reason is a string constant. */
-void http_report_refusal(const struct http *http, const char *reason);
 
 /* -- http_memory.c -- */
 

@@ -13,11 +13,45 @@
 #include "server/http_internal.h"
 
 /* A client that has held memory for SLOW_MS may be disconnected when others need it. */
-enum { SLOW_MS = 2000, MEMORY_WAIT_MS = 5000, MEMORY_POLL_MS = 20 };
+enum { SLOW_MS = 2000, MEMORY_WAIT_MS = 5000, MEMORY_POLL_MS = 20, RECLAIM_INTERVAL_MS = 250 };
 
 enum grant { GRANT_OK, GRANT_LATER, GRANT_REFUSED };
 
 /* -- Memory -- */
+
+/* Return whether @exchange keeps memory because its client is slow. A stream also holds the frames
+ * that its consumer has fetched ahead. The caller must hold the lock. */
+static bool is_slow_holder(const struct exchange *exchange, uint64_t now_ns)
+{
+    uint64_t since_ns = exchange->held_bytes > 0 ? exchange->held_since_ns : exchange->events_ns;
+
+    return !exchange->is_running && since_ns > 0 && now_ns > since_ns + (SLOW_MS * NS_PER_MS);
+}
+
+const char *http_step(struct http *http)
+{
+    if (!http) {
+        return NULL;
+    }
+    struct io *io = http->options.io;
+    uint64_t now_ns = io_now_mono_ns(io);
+    if (now_ns < http->reclaim_ns) {
+        return NULL;
+    }
+    http->reclaim_ns = now_ns + (RECLAIM_INTERVAL_MS * NS_PER_MS);
+    (void)pthread_mutex_lock(&http->lock);
+    LIST_FOREACH (link, &http->exchanges) {
+        const struct exchange *exchange = container_of(link, struct exchange, link);
+        /* The margin spares small accounts, which are all over their share if nothing is free. */
+        if (is_slow_holder(exchange, now_ns) &&
+            budget_excess(io, exchange->request.account, MEMORY_REQUESTS) >
+                client_usual_bytes(io)) {
+            (void)shutdown(exchange->request.socket, SHUT_RDWR);
+        }
+    }
+    (void)pthread_mutex_unlock(&http->lock);
+    return atomic_exchange(&http->refusal, NULL);
+}
 
 /* Try to free memory for @exchange, by disconnecting the slow client that holds the most in the
  * same account or in one that is over its share. Return whether waiting may help. The caller must
@@ -40,8 +74,7 @@ static bool memory_reclaim(const struct exchange *exchange)
         }
         is_largest = is_largest && bytes <= exchange->held_bytes;
         *(other->is_running ? &running_bytes : &waiting_bytes) += bytes;
-        if (!other->is_running && bytes > (victim ? victim->held_bytes : 0) &&
-            now_ns > other->held_since_ns + SLOW_MS * NS_PER_MS) {
+        if (is_slow_holder(other, now_ns) && bytes > (victim ? victim->held_bytes : 0)) {
             victim = other;
         }
     }
@@ -168,9 +201,9 @@ ssize_t http_body_write(void *ctx, const char *data, size_t bytes)
     }
     if (body->is_truncated || !http_body_charge(body, count)) {
         if (!body->is_truncated) {
-            http_report_refusal(body->exchange->http,
-                                "there is no memory for HTTP bodies; spread the requests over more "
-                                "nodes, or raise limits.memory");
+            body->exchange->http->refusal =
+                "there is no memory for HTTP bodies; spread the requests over more "
+                "nodes, or raise limits.memory";
         }
         http_body_clear(body);
         body->is_truncated = true;

@@ -92,8 +92,7 @@ struct server {
     struct socket_server *clients;
     struct worker *workers;
     uint32_t worker_count;
-    struct http *http;
-    const char *_Atomic http_refusal; /* Set by the HTTP threads, and taken by shard 0. */
+    struct http *_Atomic http; /* Shard 0 reads it while the node starts. */
     struct http_api api;
     struct registry registry;
     struct http_logins *logins; /* NULL without authentication. */
@@ -599,9 +598,9 @@ static void on_loop_iteration(void *ctx, uint32_t index)
     if (!server->options.shares_process) {
         process_memory_step(&server->memory, server->io);
     }
-    if (index == 0 && server->http_refusal) {
-        health_on_refusal(server->workers[0].broker, "HTTP",
-                          atomic_exchange(&server->http_refusal, NULL));
+    const char *refusal = index == 0 ? http_step(server->http) : NULL;
+    if (refusal) {
+        health_on_refusal(worker->broker, "HTTP", refusal);
     }
 }
 
@@ -726,7 +725,6 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
         .logger = server->options.logger,
         .logins = server->logins,
         .access = &server->access.control,
-        .refusal = &server->http_refusal,
         .tables = {{.routes = pages_routes, .ctx = &server->pages},
                    {.routes = tracer_routes, .ctx = server->tracer},
                    {http_node_routes, &server->api, http_api_prepare, .is_for_any_user = false},
@@ -740,7 +738,9 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
                    {http_session_routes, server->logins, NULL, .is_for_any_user = true}}};
     log_sandbox(server);
     TRY(pages_start_history(&server->pages, reterr));
-    enum pyr_err err = http_open(&options, &server->http, reterr);
+    struct http *http = NULL;
+    enum pyr_err err = http_open(&options, &http, reterr);
+    server->http = http;
     port_release(&server->http_port);
     TRY_WRAP(err, reterr, "network.http_address");
     return PYR_OK;

@@ -10,6 +10,7 @@
 #include "base/time_units.h"
 #include "client/admin/access.h"
 #include "client/api.h"
+#include "io/budget.h"
 #include "io/system.h"
 #include "protocol/http/authorization.h"
 #include "protocol/protocol_limits.h"
@@ -18,8 +19,9 @@
 enum {
     READY_MAX = 32, /* Cached clients. More are kept only while they are in use. */
     CLIENTS_MAX = 64,
-    PENDING_MAX = 12,     /* Logins that are being verified. */
-    HOST_PENDING_MAX = 4, /* The same for one address. */
+    CLIENT_BYTES = 128 * KIB, /* An estimate for an idle client and its threads. */
+    PENDING_MAX = 12,         /* Logins that are being verified. */
+    HOST_PENDING_MAX = 4,     /* The same for one address. */
     LOGINS_MAX = CLIENTS_MAX + HTTP_CONNECTIONS_MAX,
     SESSIONS_MAX = 256,
     OWN_SESSIONS_MAX = 16, /* Sessions with the same credentials. */
@@ -134,6 +136,17 @@ static struct cookie_session *session_find(struct http_logins *logins,
 
 /* -- The cache. The caller holds the lock. -- */
 
+/* Add @bytes, which may be negative, to what the user of @login holds, if it has logged in. */
+static void charge_login(const struct http_logins *logins,
+                         const struct http_login *login,
+                         int64_t bytes)
+{
+    if (login->user[0]) {
+        budget_charge(logins->options.api->io, account_of_user(bytes_of_text(login->user)),
+                      MEMORY_SESSIONS, bytes);
+    }
+}
+
 static uint32_t count_of(const struct http_logins *logins, enum login_state state)
 {
     uint32_t count = 0;
@@ -212,6 +225,7 @@ static void *sweeper_run(void *ctx)
             continue;
         }
         struct pyr_client *client = victim->client;
+        charge_login(logins, victim, -CLIENT_BYTES);
         *victim = (struct http_login){.state = LOGIN_FREE};
         (void)pthread_mutex_unlock(&logins->lock);
         pyr_client_close(client);
@@ -267,6 +281,7 @@ static enum pyr_err login_try(struct http_logins *logins,
     }
     (void)pthread_mutex_lock(&logins->lock);
     memcpy(login->user, user, sizeof user);
+    charge_login(logins, login, CLIENT_BYTES);
     return err;
 }
 
@@ -639,6 +654,7 @@ void http_logins_close(struct http_logins *logins)
     http_logins_stop(logins);
     (void)pthread_join(logins->sweeper, NULL);
     for (size_t index = 0; index < LOGINS_MAX; index++) {
+        charge_login(logins, &logins->logins[index], -CLIENT_BYTES);
         pyr_client_close(logins->logins[index].client);
     }
     (void)pthread_cond_destroy(&logins->changed);

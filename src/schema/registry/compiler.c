@@ -12,7 +12,11 @@
 /* The node runs one job at a time, which SCHEMA_JOB_BYTES_MAX bounds. */
 static bool charge_node(void *io, int64_t bytes)
 {
-    return bytes < 0 || budget_admits(io, ACCOUNT_NODE, MEMORY_REQUESTS, (uint64_t)bytes);
+    if (bytes > 0 && !budget_admits(io, ACCOUNT_NODE, MEMORY_REQUESTS, (uint64_t)bytes)) {
+        return false;
+    }
+    budget_charge(io, ACCOUNT_NODE, MEMORY_REQUESTS, bytes);
+    return true;
 }
 
 static enum pyr_err compile_wanted(struct registry_call *call, struct pyr_error *reterr)
