@@ -18,7 +18,7 @@
 
 enum {
     DIR_MODE = 0700,
-    ROWS_FIRST = 32, /* Initial capacity of a listing. */
+    NAMES_BYTES_FIRST = 1024, /* Initial capacity of a listing. */
 };
 
 /* -- Names -- */
@@ -112,25 +112,59 @@ static bool belongs_to_file_system(const char *name)
     return strcmp(name, ".") == 0 || strcmp(name, "..") == 0 || strcmp(name, "lost+found") == 0;
 }
 
-/* Add the files in @dir to @entries. The caller must free entries->rows, even after a failure. */
-static int list_rows(struct io *io, DIR *dir, struct io_entries *entries)
-{
-    size_t space = 0;
+/* The files of a directory, each as a byte for its kind and then its NUL-terminated name. A log's
+ * directory can have a million files, so a name takes no more than its length. */
+struct packed_names {
+    char *data;
+    size_t bytes;
+    size_t capacity;
+    size_t count;
+};
 
+/* Add the files in @dir to @names. The caller must free names->data, even after a failure. */
+static int read_names(struct io *io, DIR *dir, struct packed_names *names)
+{
     errno = 0;
     for (const struct dirent *found = readdir(dir); found; found = readdir(dir)) {
         if (belongs_to_file_system(found->d_name)) {
             continue;
         }
-        if (!IO_RESERVE(io, &entries->rows, &space, MAX(entries->count + 1, ROWS_FIRST))) {
+        size_t name_bytes = strlen(found->d_name) + 1;
+        size_t end = names->bytes + 1 + name_bytes;
+        if (!IO_RESERVE(io, &names->data, &names->capacity, MAX(end, NAMES_BYTES_FIRST))) {
             return ENOMEM;
         }
-        struct io_entry *row = &entries->rows[entries->count++];
-        (void)snprintf(row->name, sizeof row->name, "%s", found->d_name);
-        row->kind = kind_of_entry(dirfd(dir), found);
+        names->data[names->bytes] = (char)kind_of_entry(dirfd(dir), found);
+        memcpy(names->data + names->bytes + 1, found->d_name, name_bytes);
+        names->bytes = end;
+        names->count++;
         errno = 0;
     }
     return errno;
+}
+
+/* Build the sorted entries of @names. The names follow the rows in the same allocation. */
+static int build_entries(struct io *io,
+                         const struct packed_names *names,
+                         struct io_entries *ret_entries)
+{
+    if (names->count == 0) {
+        *ret_entries = (struct io_entries){0};
+        return 0;
+    }
+    struct io_entry *rows =
+        io_alloc(io, (names->count * sizeof *rows) + names->bytes, _Alignof(struct io_entry));
+    if (!rows) {
+        return ENOMEM;
+    }
+    const char *next = memcpy(rows + names->count, names->data, names->bytes);
+    for (size_t index = 0; index < names->count; index++) {
+        rows[index] = (struct io_entry){.kind = (enum io_kind)next[0], .name = next + 1};
+        next = rows[index].name + strlen(rows[index].name) + 1;
+    }
+    qsort(rows, names->count, sizeof *rows, compare_rows);
+    *ret_entries = (struct io_entries){.rows = rows, .count = names->count};
+    return 0;
 }
 
 static int file_posix_list(struct io *io, const char *path, struct io_entries *ret_entries)
@@ -140,18 +174,14 @@ static int file_posix_list(struct io *io, const char *path, struct io_entries *r
         return errno;
     }
 
-    struct io_entries entries = {0};
-    int error = list_rows(io, dir, &entries);
+    struct packed_names names = {0};
+    int error = read_names(io, dir, &names);
     (void)closedir(dir); /* Read-only, so an error loses nothing. */
-    if (error != 0) {
-        io_free(io, entries.rows);
-        return error;
+    if (error == 0) {
+        error = build_entries(io, &names, ret_entries);
     }
-    if (entries.count > 0) {
-        qsort(entries.rows, entries.count, sizeof *entries.rows, compare_rows);
-    }
-    *ret_entries = entries;
-    return 0;
+    io_free(io, names.data);
+    return error;
 }
 
 /* -- Devices -- */

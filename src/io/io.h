@@ -151,7 +151,7 @@ struct io_stat {
 };
 
 struct io_entry {
-    char name[256];
+    const char *name; /* Valid until io_entries_free. */
     enum io_kind kind;
 };
 

@@ -477,20 +477,24 @@ int sim_file_list(struct io *io, const char *path, struct io_entries *ret_entrie
     }
 
     size_t count = 0;
-    while (disk_name(sim->disk, dir, count, &number)) {
-        count++;
+    size_t bytes = 0;
+    for (const char *name; (name = disk_name(sim->disk, dir, count, &number)); count++) {
+        bytes += sizeof(struct io_entry) + strlen(name) + 1;
     }
     struct io_entries entries = {.count = count};
+    char *names = NULL; /* They follow the rows. */
     if (count > 0) {
-        entries.rows = io_alloc(io, count * sizeof *entries.rows, _Alignof(struct io_entry));
+        entries.rows = io_alloc(io, bytes, _Alignof(struct io_entry));
         if (!entries.rows) {
             return ENOMEM;
         }
+        names = (char *)(entries.rows + count);
     }
     for (size_t index = 0; index < count; index++) {
         const char *name = disk_name(sim->disk, dir, index, &number);
         struct io_entry *row = &entries.rows[index];
-        (void)snprintf(row->name, sizeof row->name, "%s", name);
+        row->name = memcpy(names, name, strlen(name) + 1);
+        names += strlen(name) + 1;
         row->kind = disk_is_dir(sim->disk, number) ? IO_KIND_DIR : IO_KIND_FILE;
     }
     *ret_entries = entries;
