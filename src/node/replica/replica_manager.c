@@ -235,12 +235,16 @@ static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
 }
 
 /* Run queued operations in order. Deleting a large topic takes a long time, so once enough stops
- * are busy, skip the other stops and continue with the starts that are queued behind them. */
+ * are busy, skip the other stops and continue with the starts that are queued behind them. A
+ * replica reads its log while it opens, so the memory budget limits how many do that at once. */
 static void run_ops(struct broker_shard *broker)
 {
     struct shard_msg **place = &broker->replicas.first;
     struct shard_msg *before = NULL;
     uint64_t end_ns = io_now_mono_ns(broker->io) + STEP_BUDGET_NS;
+    uint64_t read_bytes_max =
+        budget_fraction(broker->io, FRACTION_BATCH) / broker->node->dir->shards;
+    uint64_t read_bytes = 0;
     int busy_starts = 0;
     int busy_stops = 0;
     for (int done = 0; *place && done < OPS_PER_STEP && busy_starts < BUSY_OPS_PER_STEP;) {
@@ -253,6 +257,10 @@ static void run_ops(struct broker_shard *broker)
         bool is_due = !is_skipped && msg->retry_ns <= broker->now_ns;
         if (!is_due || try_op(broker, msg) == PYR_ERR_BUSY) {
             bool has_job = msg->creation || msg->opening;
+            read_bytes += msg->opening ? replica_open_read_bytes(msg->opening->opening) : 0;
+            if (read_bytes >= read_bytes_max) {
+                return;
+            }
             done += has_job;
             busy_starts += is_due && is_start && !has_job;
             busy_stops += is_due && !is_start;

@@ -165,6 +165,9 @@ void replica_set_epoch_floor(struct replica *replica, int32_t epoch);
 /** Read the snapshot and the log of @replica. Call this until it returns true. */
 bool replica_open_poll(struct replica *replica);
 
+/** Return the most memory that @replica takes for reading its log while it opens. */
+uint64_t replica_open_read_bytes(const struct replica *replica);
+
 /** Start running @replica, after replica_open_poll() has returned true. */
 MUST_CHECK enum pyr_err replica_open_finish(struct replica *replica, struct pyr_error *reterr);
 

@@ -43,6 +43,7 @@ struct state_build {
     struct bytes_mut snapshot;    /* The snapshot file; NULL if it could not be read. */
     struct partition_state state; /* The incomplete state, while a segment is being read. */
     bool is_stale;                /* The snapshot file has been replaced. */
+    uint64_t log_bytes;           /* The size of the segments when the build started. */
     struct log_reader reader;
     struct segment_view view;
     struct segment_read want;
@@ -273,12 +274,23 @@ static enum pyr_err build_start(struct replica *replica)
         return PYR_ERR_NO_MEMORY;
     }
     build->replica = replica;
+    build->log_bytes = segment_log_bytes(replica->partition->segments);
     build->reader.buffer_bytes_min = STATE_READ_BYTES;
     replica->build = build;
     if (!replica->partition->is_inline) {
         read_start(replica, snapshot_read);
     }
     return PYR_OK;
+}
+
+uint64_t replica_open_read_bytes(const struct replica *replica)
+{
+    if (!replica->build || replica->build->log_bytes == 0) {
+        return 0;
+    }
+    /* The buffer grows to the log's largest batch. */
+    uint64_t batch_bytes = MIN(replica->build->log_bytes, BATCH_BYTES_MAX);
+    return MAX(batch_bytes, STATE_READ_BYTES);
 }
 
 bool replica_state_build(struct replica *replica)
