@@ -14,11 +14,15 @@
 #define TOPIC_OVERRIDES_BYTES_MAX 512
 
 /* Measured memory: of a topic, a partition and a user or ACL in the metadata of every node, and of
- * an open replica with its statistics. */
+ * a replica that is in use, with its statistics, its first segments and their last blocks. */
 #define TOPIC_MEMORY_BYTES     ((uint64_t)1152)
 #define PARTITION_MEMORY_BYTES ((uint64_t)512)
 #define ACCESS_MEMORY_BYTES    ((uint64_t)512)
-#define REPLICA_MEMORY_BYTES   ((uint64_t)(18 * KIB))
+#define REPLICA_MEMORY_BYTES   ((uint64_t)(32 * KIB))
+
+/* What an owner must keep free for the clients of each of its replicas: a few producers, and the
+ * offsets of a few groups. */
+#define REPLICA_CLIENTS_BYTES ((uint64_t)(4 * KIB))
 
 /* Most recent controller request results that are kept to deduplicate retries. */
 #define CLUSTER_REQUESTS_MAX 4096

@@ -200,6 +200,34 @@ static struct account_label describe_owner(const struct controller_ctx *ctx,
     return account_describe(owner->account, owner->name.text);
 }
 
+/* Return the memory for the coordinators' topics that do not exist yet. The first group and the
+ * first transaction create them. */
+static uint64_t missing_coordinator_bytes(const struct metadata_image *meta)
+{
+    struct cluster_topic topic;
+    uint64_t count = 0;
+
+    if (!metadata_image_topic_by_name(meta, OFFSETS_TOPIC, &topic)) {
+        count += OFFSETS_PARTITIONS;
+    }
+    if (!metadata_image_topic_by_name(meta, TXN_TOPIC, &topic)) {
+        count += TXN_PARTITIONS;
+    }
+    return count * (PARTITION_MEMORY_BYTES + REPLICA_MEMORY_BYTES);
+}
+
+/* Return how many more partitions @account may have, such that it can still use all of them. */
+static uint64_t count_fitting_partitions(const struct metadata_image *meta, uint64_t account)
+{
+    const uint64_t partition_bytes = PARTITION_MEMORY_BYTES + REPLICA_MEMORY_BYTES;
+    struct io *io = metadata_image_io(meta);
+    uint64_t replica_count = budget_held(io, account, MEMORY_PARTITIONS) / partition_bytes;
+    uint64_t reserved = (replica_count * REPLICA_CLIENTS_BYTES) + missing_coordinator_bytes(meta);
+    uint64_t available = budget_available(io, account, MEMORY_PARTITIONS);
+
+    return (available - MIN(reserved, available)) / (partition_bytes + REPLICA_CLIENTS_BYTES);
+}
+
 /* Check that the owner of @topic may have @count more partitions on every node, whichever user asks
  * for them. Internal topics are exempt, so that a node that is full still has its coordinators. */
 static enum pyr_err check_topic_memory(const struct controller_ctx *ctx,
@@ -208,8 +236,7 @@ static enum pyr_err check_topic_memory(const struct controller_ctx *ctx,
                                        struct pyr_error *reterr)
 {
     uint64_t account = topic_account(topic);
-    uint64_t fitting = budget_available(metadata_image_io(ctx->meta), account, MEMORY_PARTITIONS) /
-                       (PARTITION_MEMORY_BYTES + REPLICA_MEMORY_BYTES);
+    uint64_t fitting = count_fitting_partitions(ctx->meta, account);
 
     if ((uint64_t)count <= fitting || cluster_topic_is_internal(bytes_of_text(topic->name))) {
         return PYR_OK;

@@ -8,7 +8,8 @@
  *
  * A producer normally expires after PRODUCER_EXPIRY_MS. If its account is close to its share of the
  * budget, it expires after PRODUCER_RETRY_MS. The largest account reaches its share first. If that
- * does not free enough, the leader refuses the account's new producers (PRD-10).
+ * does not free enough, the leader refuses the account's new producers (PRD-10). The charge for a
+ * replica includes one producer, so a log's only producer is never refused.
  */
 #include "base/time_units.h"
 #include "io/budget.h"
@@ -42,8 +43,10 @@ enum pyr_err replica_set_producer_account(struct replica *replica,
 static bool admit_new_producer(struct replica *replica, uint64_t account, int32_t sequence)
 {
     uint64_t now_ns = replica_now_ns(replica);
+    bool is_first = replica->state.producers.table.producer_count == 0;
 
-    if (!budget_admits(replica->state.io, account, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX)) {
+    if (!is_first &&
+        !budget_admits(replica->state.io, account, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX)) {
         replica->refused_account = account;
         replica->refused_until_ns = now_ns + PRODUCER_PIPELINE_NS;
         return false;
@@ -63,7 +66,8 @@ bool replica_admit_batch(struct replica *replica, const struct batch_sequence *b
     if (index == 0) {
         return admit_new_producer(replica, account, batch->sequence_first);
     }
-    if (row.next_slot < producer_table_slot_count(&producers->table, index)) {
+    if (row.next_slot < producer_table_slot_count(&producers->table, index) ||
+        producers->table.producer_count == 1) {
         return true;
     }
     /* Growth needs a bound too, because a producer can reach 16 times its first size. */
