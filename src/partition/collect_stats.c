@@ -56,6 +56,7 @@ struct stats_partition *partition_collect_stats(const struct partition *partitio
     row->digest = written.digest;
     rows->summary.log_bytes += segment_log_bytes(partition->segments);
     rows->summary.segments += segment_log_segments(partition->segments);
+    rows->summary.deferred_rolls += partition->segment_memory.mode != ROLL_AS_CONFIGURED;
     return row;
 }
 

@@ -223,6 +223,18 @@ static enum pyr_err options_check(struct partition *partition,
     return PYR_OK;
 }
 
+static void apply_roll_options(struct partition *partition)
+{
+    const struct partition_options *options = &partition->options;
+    const struct roll_limits limits = {
+        .bytes = retention_limit(options->segment_bytes),
+        .age_ms = retention_limit(options->segment_age_ms),
+        .deferred_bytes = retention_limit(MAX(options->segment_bytes, SEGMENT_BYTES_DEFAULT))};
+
+    segment_memory_set_limits(partition, limits);
+    segment_memory_update(partition);
+}
+
 enum pyr_err shard_partition_open(struct shard *shard,
                                   const char *name,
                                   const struct partition_options *options,
@@ -253,8 +265,7 @@ enum pyr_err shard_partition_open(struct shard *shard,
         TRY(log_begin_epoch(partition, reterr));
     }
     partition->options = *options;
-    segment_log_configure(partition->segments, retention_limit(options->segment_bytes),
-                          retention_limit(options->segment_age_ms), options->use_mmap);
+    apply_roll_options(partition);
     clock_start(partition, shard->options.accepts_clock_step);
     partition->is_open = true;
     shard_check_soon(shard); /* The new options may make maintenance due. */
@@ -283,8 +294,8 @@ void partition_update_options(struct partition *partition, const struct partitio
     partition->options.is_tiered = options->is_tiered;
     partition->options.local_retention_ms = options->local_retention_ms;
     partition->options.local_retention_bytes = options->local_retention_bytes;
-    segment_log_configure(partition->segments, retention_limit(options->segment_bytes),
-                          retention_limit(options->segment_age_ms), partition->options.use_mmap);
+    partition->options.account = options->account;
+    apply_roll_options(partition);
     shard_check_soon(partition->shard);
 }
 

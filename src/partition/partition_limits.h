@@ -121,6 +121,15 @@ ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone i
  * parallel, it examines up to this many logs at a time, starting at the first unsynced one. */
 #define CHECKPOINT_LOOK_AHEAD 64
 
+/* The number of segments that a log may have however short of memory its owner is, and the memory
+ * for them and for a few epochs that the fixed charge for a replica includes. */
+#define SEGMENTS_GUARANTEED          4U
+#define SEGMENT_TABLES_PREPAID_BYTES ((uint64_t)(2 * KIB))
+
+/* A shard requests a checkpoint if the last blocks of its full segments take this much memory, even
+ * if its budget is large or unlimited. */
+#define FULL_TAILS_BYTES_MAX ((uint64_t)(4 * MIB))
+
 /* Maximum open segments per shard, at two file descriptors each. Others are opened on demand, so a
  * shard with 1,000 logs still works with a limit of 256 open files. */
 #define SHARD_SEGMENT_HANDLES_MAX 64

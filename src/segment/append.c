@@ -379,8 +379,7 @@ static void apply_result(struct segment_log *log, struct segment_append *job)
     ASSERT(open && open->state == SEGMENT_STATE_OPEN);
     ASSERT(job->info.end.offset >= open->info.end.offset);
     open->info = job->info;
-    io_free(log->io, open->tails);
-    open->tails = job->tails_next;
+    segment_log_set_tails(log, open, job->tails_next);
     log->indexes_dirty = true;
     log->was_buffered = !job->data.direct;
     segment_bypass_advance(log, open->info.end.position);

@@ -32,6 +32,7 @@ struct segment_log {
     struct segment **rows; /* Segments in offset order (SEG-7). */
     size_t count;
     size_t capacity;
+    uint64_t tail_bytes;  /* The sum of the segments' `tail_bytes`. */
     uint64_t serial_last; /* Last serial number given to a segment. */
     /* Where the log ends while it has no segments: the end offset, the leader epoch at that offset,
      * and the running hash of all batches before that offset. */
@@ -94,6 +95,10 @@ MUST_CHECK enum pyr_err segment_log_reserve_epochs(struct segment_log *log, size
 
 /** Append @segment to the list, which takes ownership. Capacity must be reserved. */
 void segment_log_push(struct segment_log *log, struct segment *segment);
+
+/** Replace the last blocks of @segment with @tails, which match its metadata or are NULL. The
+ * segment takes ownership. */
+void segment_log_set_tails(struct segment_log *log, struct segment *segment, uint8_t *tails);
 
 /** Remove the segments at indexes [@first, @end), mark them deleted and free those that no reader
  * holds. */

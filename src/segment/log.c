@@ -45,6 +45,11 @@ size_t segment_log_index_of(const struct segment_log *log, int64_t offset)
 
 enum pyr_err segment_log_reserve(struct segment_log *log, size_t count)
 {
+    /* Shrink the list if retention or compaction has removed most segments. */
+    size_t ample = 2 * (log->count + count);
+    if (log->capacity > 2 * ample && IO_RESIZE(log->io, &log->rows, log->count, ample)) {
+        log->capacity = ample;
+    }
     return IO_RESERVE(log->io, &log->rows, &log->capacity, log->count + count) ? PYR_OK
                                                                                : PYR_ERR_NO_MEMORY;
 }
@@ -79,6 +84,15 @@ void segment_log_push(struct segment_log *log, struct segment *segment)
     log->cleaned_end = segment->info.is_cleaned ? segment->info.end.offset : log->cleaned_end;
 }
 
+void segment_log_set_tails(struct segment_log *log, struct segment *segment, uint8_t *tails)
+{
+    io_free(log->io, segment->tails);
+    log->tail_bytes -= segment->tail_bytes;
+    segment->tails = tails;
+    segment->tail_bytes = tails ? (uint16_t)segment_tails_bytes(&segment->info) : 0;
+    log->tail_bytes += segment->tail_bytes;
+}
+
 /* Free the deleted @segment if no reader still holds it. */
 static void free_if_unused(struct segment_log *log, struct segment *segment)
 {
@@ -102,6 +116,7 @@ void segment_log_drop(struct segment_log *log, size_t first, size_t end)
         struct segment *segment = log->rows[index];
         ASSERT(!segment->is_claimed);
         file_cache_evict(log->files, segment);
+        segment_log_set_tails(log, segment, NULL);
         segment_state_set(segment, SEGMENT_STATE_DELETED);
         free_if_unused(log, segment);
     }
@@ -334,6 +349,28 @@ void segment_log_roll_soon(struct segment_log *log)
 size_t segment_log_segments(const struct segment_log *log)
 {
     return log->count;
+}
+
+size_t segment_log_segments_from(const struct segment_log *log, int64_t offset)
+{
+    return log->count - segment_log_index_of(log, offset);
+}
+
+struct segment_usage segment_log_usage(const struct segment_log *log)
+{
+    enum { ALLOCATION_OVERHEAD_BYTES = 32 };
+
+    const struct segment *last = segment_log_last(log);
+    uint64_t active_tail_bytes = last ? last->tail_bytes : 0;
+    uint64_t table_bytes = log->count * (sizeof(struct segment) + ALLOCATION_OVERHEAD_BYTES);
+
+    table_bytes += log->capacity * sizeof(struct segment *);
+    table_bytes += log->epoch_capacity * sizeof *log->epochs;
+    table_bytes += log->pre_reset_capacity * sizeof *log->pre_reset;
+    return (struct segment_usage){.table_bytes = table_bytes,
+                                  .active_tail_bytes = active_tail_bytes,
+                                  .full_tail_bytes = log->tail_bytes - active_tail_bytes,
+                                  .epoch_count = log->epoch_count};
 }
 
 uint64_t segment_log_bytes(const struct segment_log *log)

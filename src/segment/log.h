@@ -208,6 +208,20 @@ void segment_log_roll_soon(struct segment_log *log);
 /** Return the number of segments. */
 size_t segment_log_segments(const struct segment_log *log);
 
+/** Return the number of segments that end after @offset. */
+size_t segment_log_segments_from(const struct segment_log *log, int64_t offset);
+
+/* The memory of a log that grows with its segments and epochs. */
+struct segment_usage {
+    uint64_t table_bytes;       /* The list of segments and the epoch table. */
+    uint64_t active_tail_bytes; /* The last blocks of the newest segment (segment/tail.h). */
+    uint64_t full_tail_bytes;   /* Those of all other segments. A sync frees them. */
+    size_t epoch_count;
+};
+
+/** Return the memory of @log, in constant time. */
+struct segment_usage segment_log_usage(const struct segment_log *log);
+
 /** Return the total size of all segments. */
 uint64_t segment_log_bytes(const struct segment_log *log);
 

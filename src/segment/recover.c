@@ -415,8 +415,10 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
     recovery->report->indexes_rebuilt += rebuild.rebuilt;
     TRY(truncate_tail(recovery, &rebuild));
     TRY(add_segment(recovery, &rebuild.info, SEGMENT_STATE_OPEN));
-    return segment_tails_load(log->io, log->dir, &rebuild.info, &segment_log_last(log)->tails,
-                              recovery->reterr);
+    uint8_t *tails = NULL;
+    TRY(segment_tails_load(log->io, log->dir, &rebuild.info, &tails, recovery->reterr));
+    segment_log_set_tails(log, segment_log_last(log), tails);
+    return PYR_OK;
 }
 
 /* Return whether the segment is sealed and ends exactly at the recovery point. */

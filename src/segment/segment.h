@@ -72,6 +72,7 @@ struct segment {
     uint64_t serial;         /* Unique within the log; used to validate cursors. */
     uint32_t views;          /* Outstanding views. */
     uint32_t views_unopened; /* Readers that must still open the segment's files by name (SEG-3). */
+    uint16_t tail_bytes;     /* The size of `tails`. */
     bool is_claimed;         /* A job is compacting or removing the segment. */
     /* Keeps the segment's files open for new readers while a compaction or removal job may be
      * renaming them. */

@@ -206,8 +206,7 @@ static void mark_sealed(struct segment_log *log, struct segment_sync *job)
         if (index < job->full_count) {
             ASSERT(segment->state == SEGMENT_STATE_FULL);
             segment->info = job->infos[index];
-            io_free(log->io, segment->tails);
-            segment->tails = NULL;
+            segment_log_set_tails(log, segment, NULL);
             segment_state_set(segment, SEGMENT_STATE_SEALED);
         }
         ASSERT(job->handles[index]);

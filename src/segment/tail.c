@@ -32,6 +32,11 @@ static size_t tails_count_before(const struct segment_info *info, enum segment_k
     return count;
 }
 
+size_t segment_tails_bytes(const struct segment_info *info)
+{
+    return tails_count_before(info, SEGMENT_KIND_COUNT) + 1; /* An allocation is never empty. */
+}
+
 struct bytes segment_tail_of(const uint8_t *packed,
                              const struct segment_info *info,
                              enum segment_kind kind)
@@ -71,7 +76,7 @@ uint8_t *segment_tails_pack(struct io *io,
                             const struct segment_tails *tails,
                             const struct segment_info *info)
 {
-    uint8_t *packed = io_alloc_raw(io, tails_count_before(info, SEGMENT_KIND_COUNT) + 1, 1);
+    uint8_t *packed = io_alloc_raw(io, segment_tails_bytes(info), 1);
 
     for (enum segment_kind kind = 0; packed && kind < SEGMENT_KIND_COUNT; kind++) {
         memcpy(packed + tails_count_before(info, kind), tails->blocks[kind],
@@ -86,7 +91,7 @@ enum pyr_err segment_tails_load(struct io *io,
                                 uint8_t **ret_packed,
                                 struct pyr_error *reterr)
 {
-    uint8_t *packed = io_alloc(io, tails_count_before(info, SEGMENT_KIND_COUNT) + 1, 1);
+    uint8_t *packed = io_alloc(io, segment_tails_bytes(info), 1);
     if (!packed) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening '%s'", dir);
     }

@@ -63,6 +63,9 @@ uint8_t *segment_tails_pack(struct io *io,
                             const struct segment_tails *tails,
                             const struct segment_info *info);
 
+/** Return the size of the packed last blocks of the segment @info. */
+size_t segment_tails_bytes(const struct segment_info *info);
+
 /** Read the last blocks of the segment @info in @dir, in the form that segment_tails_pack returns.
  * Blocks. */
 MUST_CHECK enum pyr_err segment_tails_load(struct io *io,

@@ -14,12 +14,16 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
+#include "io/budget.h"
 #include "io/grow.h"
 
 #define VIEW_COUNT  3U
 #define VIEW_IS_NEW 4U
 #define VIEW_NUMBER 3U
 #define CACHE_LINE  64U
+
+/* The most text that the metrics of all groups may take: half of the largest HTTP response. */
+#define GROUP_TEXT_BYTES_MAX ((uint64_t)(16 * MIB))
 
 /* The roles of three buffers. */
 struct exchange {
@@ -32,6 +36,7 @@ struct exchange {
 struct stats_slot {
     struct exchange counters_exchange;
     struct exchange rows_exchange;
+    struct io *io;
     struct stats_counters live; /* Owned by the writer. */
     struct stats_counters counters[VIEW_COUNT];
     struct stats_rows rows[VIEW_COUNT];
@@ -56,9 +61,15 @@ enum pyr_err stats_create(struct io *io,
     }
     stats->io = io;
     stats->slot_count = slot_count;
-    for (size_t index = 0; index < slot_count; index++) {
-        stats->slots[index].counters_exchange = (struct exchange){.ready = 1, .shown = 2};
-        stats->slots[index].rows_exchange = (struct exchange){.ready = 1, .shown = 2};
+    uint64_t group_bytes = budget_fraction(io, FRACTION_GROUP_STATS);
+    uint64_t view_bytes = MIN(group_bytes / VIEW_COUNT, GROUP_TEXT_BYTES_MAX) / slot_count;
+    for (struct stats_slot *slot = stats->slots; slot < stats->slots + slot_count; slot++) {
+        slot->io = io;
+        slot->counters_exchange = (struct exchange){.ready = 1, .shown = 2};
+        slot->rows_exchange = (struct exchange){.ready = 1, .shown = 2};
+        for (size_t view = 0; view < VIEW_COUNT; view++) {
+            slot->rows[view].group_bytes_max = view_bytes;
+        }
     }
     *ret_stats = stats;
     return PYR_OK;
@@ -169,34 +180,127 @@ struct stats_rows *stats_draft_rows(struct stats_slot *slot, uint64_t now_ns)
     return now_ns >= slot->rows_exchange.due_ns ? &slot->rows[slot->rows_exchange.draft] : NULL;
 }
 
-void stats_publish_rows(struct stats_slot *slot, uint64_t now_ns)
+/* Return the capacity for an array of @count rows. Rows are large, so it has little to spare. */
+static size_t capacity_for(size_t count)
 {
-    struct stats_rows *rows = &slot->rows[slot->rows_exchange.draft];
-    slot->live.summary = rows->summary;
-    exchange_publish(&slot->rows_exchange, now_ns,
-                     1 + rows->partition_count / STATS_PARTITIONS_PER_INTERVAL);
-    rows = &slot->rows[slot->rows_exchange.draft];
+    return count + (count / 4) + 8;
+}
+
+/* Empty @rows for reuse. Free the arrays that are larger than the @latest rows need. */
+static void recycle_rows(struct io *io, struct stats_rows *rows, const struct stats_rows *latest)
+{
     rows->summary = (struct stats_summary){0};
     rows->partition_count = 0;
     rows->group_count = 0;
+    rows->group_bytes = 0;
+    if (rows->partition_capacity > capacity_for(latest->partition_count)) {
+        io_free(io, rows->partitions);
+        rows->partitions = NULL;
+        rows->partition_capacity = 0;
+    }
+    if (rows->group_capacity > capacity_for(latest->group_count)) {
+        io_free(io, rows->groups);
+        rows->groups = NULL;
+        rows->group_capacity = 0;
+    }
+}
+
+void stats_publish_rows(struct stats_slot *slot, uint64_t now_ns)
+{
+    const struct stats_rows *rows = &slot->rows[slot->rows_exchange.draft];
+    slot->live.summary = rows->summary;
+    exchange_publish(&slot->rows_exchange, now_ns,
+                     1 + rows->partition_count / STATS_PARTITIONS_PER_INTERVAL);
+    recycle_rows(slot->io, &slot->rows[slot->rows_exchange.draft], rows);
 }
 
 struct stats_partition *stats_add_partition(struct io *io, struct stats_rows *rows)
 {
-    if (!IO_RESERVE(io, &rows->partitions, &rows->partition_capacity, rows->partition_count + 1)) {
-        rows->summary.omitted++; /* BRD-2 */
-        return NULL;
+    if (rows->partition_count == rows->partition_capacity) {
+        size_t capacity = capacity_for(rows->partition_count);
+        if (!IO_RESIZE(io, &rows->partitions, rows->partition_count, capacity)) {
+            rows->summary.omitted++; /* BRD-2 */
+            return NULL;
+        }
+        rows->partition_capacity = capacity;
     }
     return memset(&rows->partitions[rows->partition_count++], 0, sizeof *rows->partitions);
 }
 
-struct stats_group *stats_add_group(struct io *io, struct stats_rows *rows)
+static bool ranks_below(const struct stats_group *left, const struct stats_group *right)
 {
-    if (!IO_RESERVE(io, &rows->groups, &rows->group_capacity, rows->group_count + 1)) {
-        rows->summary.omitted++; /* BRD-2 */
-        return NULL;
+    if (left->rank.has_members != right->rank.has_members) {
+        return right->rank.has_members;
     }
-    return memset(&rows->groups[rows->group_count++], 0, sizeof *rows->groups);
+    if (left->rank.owner_magnitude != right->rank.owner_magnitude) {
+        return left->rank.owner_magnitude > right->rank.owner_magnitude;
+    }
+    return left->rank.written_ms < right->rank.written_ms;
+}
+
+/* Return the size of the row @group or of its metrics, whichever is larger. Long names must not
+ * make /metrics too large to serve. */
+static uint64_t group_cost_bytes(const struct stats_group *group)
+{
+    enum { LINE_COUNT = 4, LINE_BYTES = 64, ESCAPE_BYTES = 3 };
+
+    size_t label_bytes = (ESCAPE_BYTES * (size_t)group->name_bytes) + strlen(group->topic);
+
+    return MAX(sizeof *group, LINE_COUNT * (LINE_BYTES + label_bytes));
+}
+
+static void push_group(struct stats_rows *rows, const struct stats_group *group)
+{
+    struct stats_group *heap = rows->groups;
+    size_t index = rows->group_count++;
+
+    while (index > 0 && ranks_below(group, &heap[(index - 1) / 2])) {
+        heap[index] = heap[(index - 1) / 2];
+        index = (index - 1) / 2;
+    }
+    heap[index] = *group;
+    rows->group_bytes += group_cost_bytes(group);
+}
+
+static void drop_lowest_group(struct stats_rows *rows)
+{
+    struct stats_group *heap = rows->groups;
+    const struct stats_group last = heap[--rows->group_count];
+    size_t index = 0;
+
+    rows->group_bytes -= group_cost_bytes(&heap[0]);
+    for (size_t child = 1; child < rows->group_count; child = (2 * index) + 1) {
+        if (child + 1 < rows->group_count && ranks_below(&heap[child + 1], &heap[child])) {
+            child++;
+        }
+        if (!ranks_below(&heap[child], &last)) {
+            break;
+        }
+        heap[index] = heap[child];
+        index = child;
+    }
+    heap[index] = last;
+}
+
+void stats_add_group(struct io *io, struct stats_rows *rows, const struct stats_group *group)
+{
+    while (rows->group_bytes + group_cost_bytes(group) > rows->group_bytes_max) {
+        rows->summary.omitted++; /* BRD-2 */
+        if (rows->group_count == 0 || !ranks_below(&rows->groups[0], group)) {
+            return;
+        }
+        drop_lowest_group(rows);
+    }
+    if (rows->group_count == rows->group_capacity) {
+        size_t capacity =
+            MIN(capacity_for(rows->group_count), (size_t)(rows->group_bytes_max / sizeof *group));
+        if (!IO_RESIZE(io, &rows->groups, rows->group_count, capacity)) {
+            rows->summary.omitted++; /* BRD-2 */
+            return;
+        }
+        rows->group_capacity = capacity;
+    }
+    push_group(rows, group);
 }
 
 void stats_rows_deinit(struct io *io, struct stats_rows *rows)

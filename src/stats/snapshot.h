@@ -8,6 +8,10 @@
  * has many. The counters and the rows each pass through a triple buffer: neither the shard nor the
  * reader ever waits, and the reader never sees a partial update.
  *
+ * The rows of partitions are included in the charge for a replica. The rows of groups share a fixed
+ * part of the memory budget. If there are more, those of the highest rank are kept, and the totals
+ * still cover all groups.
+ *
  * Invariants:
  *   BRD-1  A snapshot of the statistics does not change while it is being read, and a later read
  *          never returns an older snapshot.
@@ -155,6 +159,15 @@ struct stats_partition {
     struct stats_follower followers[QUORUM_MEMBERS_MAX]; /* Set only on the leader. */
 };
 
+/* Decides which groups keep their rows if not all fit. The first field that differs counts. */
+struct stats_rank {
+    bool has_members; /* A group with members ranks higher. */
+    /* The binary logarithm of the memory for the offsets of the group's owner. A smaller holder
+     * ranks higher, so that no user can displace the groups of others. */
+    uint8_t owner_magnitude;
+    int64_t written_ms; /* The time of the last commit. A later one ranks higher. */
+};
+
 /* The lag of one consumer group in one topic, as the group's coordinator sees it. */
 struct stats_group {
     uint8_t name[GROUP_ID_BYTES_MAX];
@@ -164,6 +177,7 @@ struct stats_group {
     uint32_t type; /* An enum group_kind. */
     uint64_t lag;
     uint64_t lag_max;
+    struct stats_rank rank;
 };
 
 /* The connection to another node. */
@@ -186,9 +200,11 @@ struct stats_rows {
     struct stats_partition *partitions;
     size_t partition_count;
     size_t partition_capacity;
-    struct stats_group *groups;
+    struct stats_group *groups; /* A binary heap, with the lowest rank first. */
     size_t group_count;
     size_t group_capacity;
+    uint64_t group_bytes; /* What the groups take, here or as text, whichever is more. */
+    uint64_t group_bytes_max;
 };
 
 /* What a shard has published last. */
@@ -247,8 +263,8 @@ void stats_publish_rows(struct stats_slot *slot, uint64_t now_ns);
  * memory (BRD-2). */
 struct stats_partition *stats_add_partition(struct io *io, struct stats_rows *rows);
 
-/** Add a zeroed consumer group to @rows, like stats_add_partition. */
-struct stats_group *stats_add_group(struct io *io, struct stats_rows *rows);
+/** Add a copy of @group to @rows. If they are full, omit the groups of the lowest rank (BRD-2). */
+void stats_add_group(struct io *io, struct stats_rows *rows, const struct stats_group *group);
 
 /** Free the memory of @rows, which must not belong to a slot. */
 void stats_rows_deinit(struct io *io, struct stats_rows *rows);

@@ -5,10 +5,29 @@
 #include <string.h>
 
 #include "group/host/coordinator.h"
+#include "io/budget.h"
 #include "node/shard/metadata_view.h"
 
 /* One call measures the lag of about this many committed offsets. The next call continues. */
 enum { LAG_OFFSETS_PER_CALL = 2048 };
+
+/* Return a row for the group @name, without a topic or a lag. */
+static struct stats_group start_group_row(const struct groups *groups, struct bytes name)
+{
+    const struct group_presence group = groups_presence(groups, name);
+    uint64_t owner_bytes = budget_held(groups->hosted->broker->io,
+                                       offsets_owner(groups->offsets, name), MEMORY_OFFSETS);
+    struct stats_group row = {
+        .name_bytes = (uint32_t)name.count,
+        .members = group.member_count,
+        .type = group.kind,
+        .rank = {.has_members = group.member_count > 0,
+                 .owner_magnitude = (uint8_t)(63 - __builtin_clzll(owner_bytes | 1)),
+                 .written_ms = offsets_written_ms(groups->offsets, name)}};
+
+    memcpy(row.name, name.data, name.count);
+    return row;
+}
 
 /* Add a row for each topic in which the group @name has offsets. Return the number of offsets. */
 static uint32_t collect_group(const struct groups *groups,
@@ -17,10 +36,9 @@ static uint32_t collect_group(const struct groups *groups,
 {
     struct broker_shard *broker = groups->hosted->broker;
     const struct metadata_view *view = service_metadata(broker);
-    const struct group_presence group = groups_presence(groups, name);
     const struct view_topic *previous = NULL;
     struct wire_group_offset offset = {.partition = -1};
-    struct stats_group *row = NULL;
+    struct stats_group row = start_group_row(groups, name);
     uint32_t count = 0;
 
     for (; offsets_next(groups->offsets, name, &offset); count++) {
@@ -29,24 +47,25 @@ static uint32_t collect_group(const struct groups *groups,
         if (!partition || offset.offset < 0) {
             continue;
         }
-        row = topic == previous ? row : stats_add_group(broker->io, rows);
-        if (row && topic != previous) {
-            memcpy(row->name, name.data, name.count);
-            row->name_bytes = (uint32_t)name.count;
-            string_copy(topic->name, row->topic, sizeof row->topic);
-            row->members = group.member_count;
-            row->type = group.kind;
+        if (topic != previous) {
+            if (previous) {
+                stats_add_group(broker->io, rows, &row);
+            }
+            string_copy(topic->name, row.topic, sizeof row.topic);
+            row.lag = 0;
+            row.lag_max = 0;
+            previous = topic;
         }
-        previous = topic;
         /* The committed offset may be newer than the high watermark that the leader reported. */
         int64_t end = atomic_load_explicit(&partition->high_watermark, memory_order_relaxed);
         end -= offset.finished;
         uint64_t lag = end > offset.offset ? (uint64_t)(end - offset.offset) : 0;
         rows->summary.group_lag += lag;
-        if (row) {
-            row->lag += lag;
-            row->lag_max = MAX(lag, row->lag_max);
-        }
+        row.lag += lag;
+        row.lag_max = MAX(lag, row.lag_max);
+    }
+    if (previous) {
+        stats_add_group(broker->io, rows, &row);
     }
     return count;
 }

@@ -230,9 +230,30 @@ void broker_collect_counters(struct broker_shard *broker)
     }
 }
 
+static void warn_of_shortages(struct broker_shard *broker, const struct stats_summary *summary)
+{
+    char text[160];
+
+    if (summary->omitted > 0) {
+        (void)snprintf(text, sizeof text,
+                       "Shard %" PRIu32 " has no memory for %" PRIu64
+                       " of its rows. It omits groups without members first.",
+                       broker->index, summary->omitted);
+        health_warn(broker, "metrics_incomplete", text, broker->now_ns);
+    }
+    if (summary->deferred_rolls > 0) {
+        (void)snprintf(text, sizeof text,
+                       "On shard %" PRIu32 ", the owners of %" PRIu64
+                       " replicas have no memory for more segments, so retention deletes later.",
+                       broker->index, summary->deferred_rolls);
+        health_warn(broker, "rolls_deferred", text, broker->now_ns);
+    }
+}
+
 void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
 {
     broker_collect_counters(broker);
+    warn_of_shortages(broker, &stats_counters(slot)->summary);
     struct stats_rows *rows = stats_draft_rows(slot, broker->now_ns);
     if (!rows || !features_report_shard(broker, rows)) {
         return;

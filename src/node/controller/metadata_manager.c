@@ -228,6 +228,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .is_compacted = cleanup >= PYR_CLEANUP_COMPACT || strcmp(topic->name, OFFSETS_TOPIC) == 0,
         .compaction = topic_config_compaction(topic),
         .id = partition->log,
+        .account = topic_account(topic),
         .segment_bytes = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SEGMENT_BYTES),
         .retention_ms = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_RETENTION_MS),
         .retention_bytes = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_RETENTION_BYTES)};

@@ -376,10 +376,6 @@ static void limit_active_segment(struct partition *partition, uint64_t clean_byt
 {
     const struct partition_options *options = &partition->options;
     uint64_t bytes = MAX(clean_bytes / COMPACT_SEGMENT_SHARE, segment_bytes_min(partition->shard));
-    if ((options->segment_bytes > 0 && options->segment_bytes < bytes) ||
-        MUTANT(compaction_never_rolls)) {
-        bytes = options->segment_bytes;
-    }
     uint64_t age_ms = options->compaction.max_compaction_lag_ms;
     if (age_ms == 0 || (options->segment_age_ms > 0 && options->segment_age_ms < age_ms)) {
         age_ms = options->segment_age_ms;
@@ -396,8 +392,14 @@ static void limit_active_segment(struct partition *partition, uint64_t clean_byt
         uint64_t roll_ms = CLOCK_RECORD_INTERVAL_MS + options->compaction.min_compaction_lag_ms / 4;
         age_ms = age_ms > 0 && age_ms < roll_ms ? age_ms : roll_ms;
     }
-    segment_log_configure(partition->segments, retention_limit(bytes), retention_limit(age_ms),
-                          options->use_mmap);
+    struct roll_limits limits = {.bytes = retention_limit(bytes),
+                                 .age_ms = retention_limit(age_ms),
+                                 .deferred_bytes = retention_limit(bytes)};
+    if ((options->segment_bytes > 0 && options->segment_bytes < bytes) ||
+        MUTANT(compaction_never_rolls)) {
+        limits.bytes = retention_limit(options->segment_bytes);
+    }
+    segment_memory_set_limits(partition, limits);
 }
 
 /* Return whether a compaction of @partition is due. If it needs a checkpoint first, request one. */

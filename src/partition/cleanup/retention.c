@@ -188,6 +188,7 @@ static void retention_apply(struct partition *partition)
     if (partition->is_deleting) {
         return;
     }
+    segment_memory_update(partition);
     if (partition->is_inline && inline_end_ms(partition) <= partition_now_ms(partition)) {
         inline_request_dir(partition);
     }

@@ -605,5 +605,6 @@ void log_unload(struct shard *shard, struct partition *partition)
 {
     compaction_stop(partition);
     cache_clear(&shard->cache, &partition->cached);
+    segment_memory_release(partition);
     partition_free(partition);
 }

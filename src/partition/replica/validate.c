@@ -215,6 +215,9 @@ enum pyr_err replica_append_if(struct replica *replica,
     TRY_WRAP(check_header(data, request->is_restored, &header, reterr), reterr, "log '%s'",
              replica->partition->name);
     header.base_offset = replica->partition->offset_end;
+    if (request->is_restored) {
+        TRY(segment_memory_admit_gaps(replica->partition, batch_offset_end(&header), reterr));
+    }
     (void)partition_state_parse_producer(&header, &batch);
     batch.is_strict = request->is_strict;
     batch.resume_position = request->resume_position;

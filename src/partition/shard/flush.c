@@ -545,6 +545,7 @@ void flush_apply(struct work *work)
     if (work->apply) {
         work->apply(partition->shard, work);
     }
+    segment_memory_update(partition);
 }
 
 /* -- Other changes to the segments -- */

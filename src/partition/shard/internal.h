@@ -10,6 +10,7 @@
 #include "partition/cache/prefault.h"
 #include "partition/shard/inline_log.h"
 #include "partition/shard/jobs.h"
+#include "partition/shard/segment_memory.h"
 #include "partition/shard/shard.h"
 #include "partition/shard/throttle.h"
 #include "record/batch.h"
@@ -173,6 +174,9 @@ struct shard {
     char disk_full_reason[256];
     uint64_t disk_full_ns; /* When the disk became full. */
     uint64_t disk_retry_ns;
+
+    /* Owner: shard/segment_memory.c. */
+    uint64_t full_tail_bytes; /* The memory that sealing all full segments would free. */
 
     /* Owner: shard/commit.c. */
     struct list commits; /* Logs whose commit offset is not in the WAL, oldest first. */

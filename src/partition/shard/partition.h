@@ -47,6 +47,7 @@ struct partition_options {
     /* Replicated logs only: distinguishes successive assignments of the partition to this node.
      * Used when creating the log. */
     uint32_t assignment_epoch;
+    uint64_t account;        /* The account that pays for the log's segments (io/budget.h). */
     uint64_t segment_bytes;  /* Roll a segment at this size. */
     uint64_t segment_age_ms; /* Roll at this age; 0: never. */
     /* Delete data older than this; 0: never. Age counts from the time of the append, not from the
@@ -131,6 +132,29 @@ struct partition_flush {
     int64_t clock_synced_ms;  /* The newest clock record below `offset_synced`. */
     uint8_t *tail;            /* A copy of the last, partly filled block of the synced data. */
     uint32_t tail_bytes;
+};
+
+/* The size and the age at which the active segment rolls. 0 means no limit. */
+struct roll_limits {
+    int64_t bytes;
+    int64_t age_ms;
+    int64_t deferred_bytes; /* Replaces `bytes` while the log's owner is short of memory. */
+};
+
+enum roll_mode {
+    ROLL_AS_CONFIGURED,
+    /* At `age_ms` or `deferred_bytes`. Compaction merges small segments up to that size. */
+    ROLL_BY_AGE,
+    ROLL_DEFERRED, /* Only at `deferred_bytes`. */
+};
+
+/* See shard/segment_memory.h. */
+struct segment_memory {
+    struct roll_limits limits;
+    enum roll_mode mode;
+    uint64_t account; /* The account that holds `charged_bytes`. */
+    uint64_t charged_bytes;
+    uint64_t full_tail_bytes; /* The log's part of the shard's field of the same name. */
 };
 
 /* The clock by which retention measures ages; log/clock.c explains it and its clock records. */
@@ -221,6 +245,9 @@ struct partition {
     int64_t offset_written; /* End of the batches in segment files. */
     int64_t offset_synced;
     struct partition_flush flush;
+
+    /* Owner: shard/segment_memory.c. */
+    struct segment_memory segment_memory;
 
     /* Owner: shard/shard.c. The shard's list and hash chains, and the log's WAL entries. */
     struct partition *next;

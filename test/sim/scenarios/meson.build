@@ -10,7 +10,7 @@ scenarios = {
   'admin': ['node/test_admin.c', 'node/test_feature_level.c', 'node/test_leader_call.c', 'kafka/test_kafka_admin.c'],
   'access': ['node/access_fixture.c', 'node/test_access.c', 'node/test_access_rights.c'],
   'service': ['node/test_service.c', 'node/test_isolation.c', 'node/test_background.c', 'node/test_features.c',
-    'node/test_producer_memory.c',
+    'node/test_producer_memory.c', 'node/test_segment_memory.c',
     'node/test_memory.c'],
 
   'kafka_metadata': ['kafka/test_kafka_metadata.c'],

@@ -133,10 +133,10 @@ TEST(report, escapes_group_names)
 {
     struct report_case *c = begin();
     static const char name[] = "a\"\\\n\0\xff";
-    struct stats_group *row = stats_add_group(c->report.io, &c->rows[1]);
-    assert_non_null(row);
-    *row = (struct stats_group){.topic = "t", .name_bytes = sizeof name - 1, .lag = 5};
-    memcpy(row->name, name, sizeof name);
+    struct stats_group row = {.topic = "t", .name_bytes = sizeof name - 1, .lag = 5};
+    memcpy(row.name, name, sizeof name);
+    c->rows[1].group_bytes_max = MIB;
+    stats_add_group(c->report.io, &c->rows[1], &row);
 
     CHECK(strstr(metrics_of(c), "lag_records{group=\"a\\\"\\\\%0A%00%FF\",topic=\"t\"} 5\n"));
 

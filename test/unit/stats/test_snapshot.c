@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "io/budget.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "stats/snapshot.h"
@@ -126,6 +127,55 @@ TEST(stats, counts_the_partitions_for_which_there_was_no_memory)
     struct stats_snapshot view = stats_read(stats, 0);
     CHECK_INT(view.rows->partition_count, 17);
     CHECK_INT(view.counters->summary.omitted, 1);
+    stats_end(io, stats);
+}
+
+enum { GROUP_COUNT = 10007, WITH_MEMBERS = 17, OF_SMALL_OWNER = 18 };
+
+/* Publish @count groups in a scattered order. A group's lag is the time of its last commit. */
+static const struct stats_rows *publish_groups(struct io *io, struct stats *stats, int64_t count)
+{
+    struct stats_slot *slot = stats_slot(stats, 0);
+
+    for (int64_t index = 0; index < count; index++) {
+        int64_t time_ms = index * 7919 % count;
+        const struct stats_group group = {
+            .lag = (uint64_t)time_ms,
+            .rank = {.has_members = time_ms == WITH_MEMBERS,
+                     .owner_magnitude = time_ms == OF_SMALL_OWNER ? 10 : 20,
+                     .written_ms = time_ms}};
+        stats_add_group(io, stats_draft_rows(slot, UINT64_MAX), &group);
+    }
+    stats_publish_rows(slot, MS);
+    return stats_read(stats, 0).rows;
+}
+
+/* BRD-2 */
+TEST(stats, keeps_the_groups_of_the_highest_rank_and_frees_unused_rows)
+{
+    struct io *io = NULL;
+    struct stats *stats = NULL;
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
+    budget_configure(io, (struct budget_options){.bytes_max = 64 * MIB, .is_exact = true});
+    CHECK_INT(stats_create(io, 1, &stats, NULL), PYR_OK);
+    uint64_t empty_bytes = budget_read(io).bytes;
+
+    for (int turn = 0; turn < 4; turn++) {
+        const struct stats_rows *rows = publish_groups(io, stats, GROUP_COUNT);
+        CHECK(rows->group_count > 500);
+        CHECK_INT(rows->group_count + rows->summary.omitted, GROUP_COUNT);
+        uint64_t oldest_ms = GROUP_COUNT - (rows->group_count - 2);
+        for (size_t index = 0; index < rows->group_count; index++) {
+            uint64_t time_ms = rows->groups[index].lag;
+            CHECK(time_ms >= oldest_ms || time_ms == WITH_MEMBERS || time_ms == OF_SMALL_OWNER);
+        }
+    }
+    CHECK(budget_read(io).bytes - empty_bytes <= MIB);
+
+    for (int turn = 0; turn < 4; turn++) {
+        CHECK_INT(publish_groups(io, stats, 1)->summary.omitted, 0);
+    }
+    CHECK(budget_read(io).bytes - empty_bytes < 16 * KIB);
     stats_end(io, stats);
 }
 
