@@ -215,7 +215,11 @@ struct group_setting group_config_describe(const struct group_config *config,
 {
     const struct group_setting_row *row = &rows[key];
     const char *given = find_group_override(overrides, key);
-    struct group_setting setting = {.name = row->name, .type = row->type, .is_set = given != NULL};
+    struct group_setting setting = {.name = row->name,
+                                    .type = row->type,
+                                    .range = allowed_range(bytes_unconst(config), row),
+                                    .words = {row->words[0], row->words[1]},
+                                    .is_set = given != NULL};
     struct strbuf text = strbuf_of(setting.value.text, sizeof setting.value.text);
 
     if (given) {

@@ -82,7 +82,9 @@ struct group_alteration {
 struct group_setting {
     const char *name;
     enum topic_config_type type;
-    bool is_set; /* The group overrides the default. */
+    struct parse_range range; /* The allowed values of a number. */
+    const char *words[2];     /* The allowed words, or NULL. */
+    bool is_set;              /* The group overrides the default. */
     struct topic_config_value value;
 };
 

@@ -183,6 +183,27 @@ class Memory(unittest.TestCase):
         response = connection.call("offset_commit", 7, group_id=f"group{number}", topics=[{"name": "orders", "partitions": rows}])
         return response["topics"][0]["partitions"][0]["error_code"]
 
+    def test_abandoned_groups(self):
+        """memory: abandoned groups leave the metrics small, and those say that they are incomplete"""
+        self.start(64 * MIB)
+        topics = [{"name": f"topic{number}", "partitions": [{"partition_index": 0, "committed_offset": 0}]} for number in range(30)]
+        for topic in topics:
+            workloads.command(self.cluster, f"topic create {topic['name']} --partitions=1")
+        with self.connect() as connection:
+            def commit(group):
+                response = connection.call("offset_commit", 7, group_id=group, topics=topics)
+                return response["topics"][0]["partitions"][0]["error_code"] == 0
+            connection.call("find_coordinator", 2, key="group0")
+            for number in range(300):
+                harness.wait_for("the offsets are stored", lambda: commit(f"group{number}"))
+            harness.wait_for("the group that still commits is listed",
+                             lambda: commit("newest") and b'group="newest",topic="topic29"' in get(self.node, "metrics"))
+        metrics = get(self.node, "metrics").decode()
+        self.assertRegex(metrics, r"\npyralog_stats_omitted\S* [1-9]")
+        self.assertLess(metrics.count("\npyralog_group_lag_records"), 700)
+        harness.wait_for("why reports it", lambda: "omits some groups" in " ".join(self.cluster.type("why").stdout.split()))
+        self.check_ledger()
+
     def fill_with_offsets(self):
         """Commit offsets until the node is full, and return the number of groups."""
         workloads.command(self.cluster, "topic create orders --partitions=100")
@@ -235,7 +256,7 @@ class Memory(unittest.TestCase):
         """memory: a node with too many partitions for its budget exits before it opens them all"""
         self.start(128 * MIB)
         for number in range(4):
-            workloads.command(self.cluster, f"topic create orders{number} --partitions=500")
+            workloads.command(self.cluster, f"topic create orders{number} --partitions=325")
         workloads.command(self.cluster, "produce orders3", lines="kept\n")
         self.finish(self.ledger)
 
@@ -442,6 +463,13 @@ class Memory(unittest.TestCase):
                 stack.enter_context(weak_http.stalled(reader, [("GET", "/api/v1/topics/weak-large/tail?offset=0")], 1))
             weak_http.work(good)
             self.run_weak_user("afterwards")
+        self.check_ledger()
+
+    def test_weak_user_with_settings(self):
+        """memory: the same for a user that writes and reads under the extreme values of every setting"""
+        self.attack("attack_with_settings")
+        self.crash_and_restart()
+        self.run_weak_user("afterwards")
         self.check_ledger()
 
     def test_weak_user_without_acls(self):

@@ -269,6 +269,34 @@ TEST(attack, without_acls)
     weak_user_disconnect();
 }
 
+TEST(attack, with_settings)
+{
+    const struct extreme tiny_segments = {.name = "segment.bytes", .value = {"4096"}};
+    struct extreme extreme;
+    struct kind kind;
+
+    admin_set_up(true);
+    for (uint32_t index = 0; extreme_at(index, &extreme); index++) {
+        if (weak_user_configure(&extreme, 1)) {
+            (void)weak_user_write_and_read(20);
+            weak_user_delete_topic();
+        }
+    }
+    check_good_user();
+
+    CHECK(weak_user_configure(&tiny_segments, 100));
+    for (int round = 0; round < 10; round++) {
+        CHECK_INT(weak_user_write_and_read(2000), 2000);
+        check_good_user();
+    }
+    for (uint32_t index = 0; kind_at(index, &kind); index++) {
+        weak_user_send_extremes(kind);
+    }
+    check_good_user();
+    good_user_create();
+    weak_user_disconnect();
+}
+
 /* test_memory.py makes requests over HTTP before and after the next case. */
 TEST(admin, sets_up)
 {

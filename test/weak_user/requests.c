@@ -95,6 +95,8 @@ bool kind_has_field(struct kind kind, const char *name)
 
 static int64_t number_for(const struct subject *subject, const char *name, int64_t otherwise)
 {
+    int64_t short_wait_ms = subject->never_waits ? 0 : 300;
+
     const struct {
         const char *names;
         int64_t number;
@@ -106,7 +108,7 @@ static int64_t number_for(const struct subject *subject, const char *name, int64
          subject->generation > 0 ? subject->generation : -1},
         {" session_timeout_ms session_ms transaction_timeout_ms ", LONG_MS},
         {" timeout_ms rebalance_timeout_ms rebalance_ms ", 30000},
-        {" max_wait_ms wait_ms follower_wait_ms ", subject->waits ? LONG_MS : 300},
+        {" max_wait_ms wait_ms follower_wait_ms ", subject->waits ? LONG_MS : short_wait_ms},
         {" min_bytes bytes_min version_min ", subject->waits ? INT32_MAX : 0},
         {" max_bytes partition_max_bytes bytes_max ", (int64_t)subject->value_bytes * 16},
         {" max_records batch_size rows_max response_partition_limit ", 10},
@@ -122,6 +124,32 @@ static int64_t number_for(const struct subject *subject, const char *name, int64
         }
     }
     return otherwise;
+}
+
+static void store_number(void *value, size_t bytes, int64_t number)
+{
+    if (bytes == sizeof(uint8_t)) {
+        *(uint8_t *)value = (uint8_t)number;
+    } else if (bytes == sizeof(uint16_t)) {
+        *(uint16_t *)value = (uint16_t)number;
+    } else if (bytes == sizeof(uint32_t)) {
+        *(uint32_t *)value = (uint32_t)number;
+    } else {
+        *(int64_t *)value = number;
+    }
+}
+
+/* If @subject selects the number @index of its request, replace @value, which has @bytes. */
+static void make_extreme(const struct subject *subject, uint32_t index, void *value, size_t bytes)
+{
+    int64_t largest = INT64_MAX >> (64 - (8 * bytes));
+    const int64_t extremes[EXTREMES_PER_NUMBER] = {-largest - 1, -1, 1, largest};
+    CHECK(index < REQUEST_NUMBERS_MAX);
+
+    if (subject->extreme_choice > 0 &&
+        (subject->extreme_choice - 1) / EXTREMES_PER_NUMBER == index) {
+        store_number(value, bytes, extremes[subject->extreme_choice % EXTREMES_PER_NUMBER]);
+    }
 }
 
 static struct bytes filler_for(struct link *link, uint32_t bytes)
@@ -147,9 +175,9 @@ static struct bytes batch_for(struct link *link, const struct subject *subject)
     struct builder builder;
 
     if (subject->producer >= 0) {
-        identity =
-            (struct batch_identity){subject->producer, (int16_t)subject->epoch,
-                                    .is_transactional = link->is_kafka && subject->is_variant};
+        identity = (struct batch_identity){
+            subject->producer, (int16_t)subject->epoch, .base_sequence = subject->sequence,
+            .is_transactional = link->is_kafka && subject->is_variant};
     }
     builder_init(&builder, (struct bytes_mut){link_alloc(link, 1, bytes), bytes});
     CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
@@ -246,6 +274,7 @@ static void send_kafka(struct link *link,
 {
     union kafka_request request;
     struct kafka_walk walk;
+    uint32_t number_count = 0;
 
     memset(&request, 0, sizeof request);
     kafka_set_defaults(kind.api->request, &request);
@@ -262,6 +291,9 @@ static void send_kafka(struct link *link,
         }
         if (field) {
             fill_kafka_value(link, kind, subject, field, value);
+        }
+        if (field && field->type <= KAFKA_TYPE_INT64 && field->type != KAFKA_TYPE_BOOL) {
+            make_extreme(subject, number_count++, value, field->bytes);
         }
     }
     link_send_kafka(link, kind.api->key, version, &request);
@@ -296,13 +328,7 @@ static void fill_native_number(const struct subject *subject,
 {
     int64_t number = number_for(subject, field->name, strcmp(field->name, "acks") == 0 ? 2 : 0);
 
-    if (field->bytes == sizeof(uint8_t)) {
-        *(uint8_t *)value = (uint8_t)number;
-    } else if (field->bytes == sizeof(uint32_t)) {
-        *(uint32_t *)value = (uint32_t)number;
-    } else {
-        *(int64_t *)value = number;
-    }
+    store_number(value, field->bytes, number);
 }
 
 static struct bytes native_text_for(struct link *link,
@@ -330,6 +356,7 @@ static void send_native(struct link *link, struct kind kind, const struct subjec
     struct wire_message request = {.kind = kind.op->request};
     struct wire_walk walk;
     const char *at = NULL;
+    uint32_t number_count = 0;
     char log_name[64];
 
     wire_walk_begin(&walk, row->body, &request.as, WIRE_VERSION);
@@ -338,6 +365,9 @@ static void send_native(struct link *link, struct kind kind, const struct subjec
         memcpy((void *)&value, (const void *)&at, sizeof value); /* The walk treats it as const. */
         if (field->type <= WIRE_TYPE_FLAG) {
             fill_native_number(subject, field, value);
+            if (field->type != WIRE_TYPE_FLAG) {
+                make_extreme(subject, number_count++, value, field->bytes);
+            }
         } else if (field->type == WIRE_TYPE_LOG) {
             *(struct log_id *)value = topic->logs[number];
         } else if (field->type == WIRE_TYPE_UUID && strcmp(field->name, "topic") == 0) {

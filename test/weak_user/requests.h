@@ -13,7 +13,10 @@
 /* It has one partition. The weak user creates it if it may, because a table's owner pays for it. */
 #define WEAK_TABLE "weak-table"
 
-enum { SHARED_PARTITIONS = 3, KNOWN_PARTITIONS_MAX = 64 };
+enum { SHARED_PARTITIONS = 3, KNOWN_PARTITIONS_MAX = 128 };
+
+/* The most numbers that a request has, and the extreme values of each. */
+enum { REQUEST_NUMBERS_MAX = 25, EXTREMES_PER_NUMBER = 4 };
 
 /* A row of Kafka's apis.def, or of ops.def. Exactly one of the pointers is set. */
 struct kind {
@@ -39,13 +42,17 @@ struct subject {
     char name[32]; /* Of the group, the transactional id, the key, and everything else. */
     const struct known_topic *topic;
     uint32_t partition;
+    int32_t sequence;     /* Of a batch that has a producer. */
     uint32_t key_bytes;   /* Unless this is 0, a record's key is padded to this size. */
     uint32_t value_bytes; /* The size of a record's value, and of a member's metadata. */
     bool names_new_topic; /* Where a request has a topic's name, it is `name`. */
     /* Selects the second form of a request: transactional, from a group's member, or about a group
      * instead of a topic. */
     bool is_variant;
-    bool waits; /* Ask for data that will never arrive. */
+    bool never_waits; /* A read returns at once, even without data. */
+    bool waits;       /* Ask for data that will never arrive. */
+    /* Unless this is 0, it selects one of the request's numbers, and an extreme value for it. */
+    uint32_t extreme_choice;
 
     /* From earlier responses. */
     int64_t producer;

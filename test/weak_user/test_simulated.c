@@ -14,6 +14,8 @@
 #include "lib/case.h"
 #include "node/service/access_ops.h"
 #include "sim/cluster/cluster.h"
+#include "sim/io/object_store.h"
+#include "tier/host/cache.h"
 #include "weak_user/users.h"
 
 enum {
@@ -94,7 +96,7 @@ uint64_t site_now_ns(void)
 struct ledger {
     int64_t held;       /* By all accounts, without the ballast. */
     int64_t state;      /* The part of that which is state. */
-    int64_t uncharged;  /* By no account, and not by the write cache. */
+    int64_t uncharged;  /* By no account, and not by a cache. */
     int64_t weak_state; /* The part of the state that is the weak user's. */
 };
 
@@ -148,6 +150,7 @@ static struct ledger read_ledger(int32_t node)
     const struct usage_memory *cache = &usage.memory[MEMORY_PART_WRITE_CACHE];
     ledger.uncharged -= ledger.held + world.state_ballast[node] +
                         (int64_t)(cache->allocated_bytes - cache->freed_bytes);
+    ledger.uncharged -= (int64_t)tier_cache_bytes(cluster_sim_broker(world.cluster, node, 0));
     ledger.weak_state = state_of_weak_user(node) - world.state_ballast[node];
     return ledger;
 }
@@ -408,6 +411,113 @@ SLOW_TEST(weak_user, leaves_no_state_without_acls)
     (void)good_user_work();
     close_cluster();
     CHECK(is_well);
+}
+
+SLOW_TEST(weak_user, can_use_all_partitions_that_it_gets)
+{
+    open_small_node(true);
+    const struct ledger before = settle_and_read(0);
+    uint32_t count = weak_user_use_all_partitions();
+    const struct ledger after = settle_and_read(0);
+
+    print_message("# %u partitions; %" PRId64 " bytes charged, %" PRId64 " not\n", count,
+                  after.held - before.held, after.uncharged - before.uncharged);
+    CHECK(count > 300);
+    CHECK(after.uncharged <= before.uncharged);
+    check_full_node();
+    close_cluster();
+}
+
+/* -- Settings -- */
+
+/* Return whether the node stops growing while the weak user, which is almost at its share, uses
+ * its topic. */
+static bool stays_bounded(const struct extreme *extreme)
+{
+    enum { SECONDS = 12, RECORDS_PER_S = 8, NOISE_BYTES = 16 << 10 };
+
+    bool is_bounded = false;
+
+    cluster_sim_run(world.cluster, NS_PER_S);
+    (void)weak_user_write_and_read(RECORDS_PER_S); /* A table needs memory for its first key. */
+    add_state_ballast(0);
+    struct ledger after = read_ledger(0);
+    for (int attempt = 0; attempt < 4 && !is_bounded; attempt++) {
+        const struct ledger before = after;
+        uint32_t count = 0;
+        for (int second = 0; second < SECONDS; second++) {
+            count += weak_user_write_and_read(RECORDS_PER_S);
+            cluster_sim_run(world.cluster, NS_PER_S);
+        }
+        after = settle_and_read(0);
+        int64_t growth = (after.held + after.uncharged) - (before.held + before.uncharged);
+        print_message("# %s=%.20s: %u writes, %" PRId64 " bytes more\n", extreme->name,
+                      extreme->value.text, count, growth);
+        is_bounded = growth < NOISE_BYTES;
+    }
+    (void)good_user_work();
+    drop_ballast(0);
+    return is_bounded;
+}
+
+SLOW_TEST(weak_user, cannot_take_all_memory_with_extreme_settings)
+{
+    struct sim_store *store = sim_store_create(1);
+    struct extreme extreme;
+
+    open_cluster((struct cluster_sim_options){.nodes = 1,
+                                              .memory_bytes = {SMALL_BUDGET},
+                                              .grace_ns = NS_PER_S,
+                                              .tier = {.store = &store->base,
+                                                       .object_bytes = 64 * KIB,
+                                                       .interval_ns = NS_PER_S,
+                                                       .fanout = 64}},
+                 true);
+    for (uint32_t index = 0; extreme_at(index, &extreme); index++) {
+        if (weak_user_configure(&extreme, 1)) {
+            CHECK(stays_bounded(&extreme));
+            weak_user_delete_topic();
+        }
+    }
+    close_cluster();
+    sim_store_destroy(store);
+}
+
+SLOW_TEST(weak_user, cannot_take_all_memory_with_tiny_segments)
+{
+    const struct extreme tiny_segments = {.name = "segment.bytes", .value = {"4096"}};
+
+    open_small_node(true);
+    CHECK(weak_user_configure(&tiny_segments, 100));
+    for (int round = 0; round < 10; round++) {
+        CHECK_INT(weak_user_write_and_read(2000), 2000);
+        cluster_sim_run(world.cluster, 20 * NS_PER_S);
+        (void)good_user_work();
+    }
+    uint64_t bytes = budget_held(io_of(0), weak_account(), MEMORY_SEGMENTS);
+    print_message("# the segments take %" PRIu64 " bytes\n", bytes);
+    CHECK(bytes > MIB && bytes < 6 * MIB);
+    check_full_node();
+    CHECK(budget_held(io_of(0), weak_account(), MEMORY_SEGMENTS) > bytes / 2);
+    close_cluster();
+}
+
+SLOW_TEST(weak_user, is_charged_for_requests_with_extreme_numbers)
+{
+    struct kind kind;
+
+    open_small_node(true);
+    for (uint32_t index = 0; next_kind(&index, &kind);) {
+        print_message("# %s\n", kind.name);
+        weak_user_send_extremes(kind);
+        const struct ledger before = settle_and_read(0);
+        weak_user_send_extremes(kind);
+        const struct ledger after = settle_and_read(0);
+        CHECK(!has_uncharged_growth(&before, &after, 256 * KIB));
+        (void)good_user_work();
+    }
+    check_full_node();
+    close_cluster();
 }
 
 /* -- Work -- */

@@ -355,6 +355,14 @@ static struct {
     uint32_t stalled_count;
 } weak;
 
+/* The weak user as the owner of a topic. */
+static struct {
+    struct client native;
+    struct client kafka;
+    struct subject subject; /* Its name is that of the topic and of the group. */
+    struct known_topic topic;
+} own;
+
 static struct subject any_subject(uint32_t value_bytes)
 {
     struct subject subject = new_subject(WEAK_USER, value_bytes);
@@ -418,7 +426,10 @@ static void count_outcomes(const struct link *links, struct flood *flood)
     }
 }
 
-struct flood weak_user_flood(struct kind kind, uint32_t count, uint32_t value_bytes)
+static struct flood flood_with(struct kind kind,
+                               uint32_t count,
+                               uint32_t value_bytes,
+                               bool is_extreme)
 {
     struct link *links = weak.links[kind.api != NULL];
     struct flood flood = {0};
@@ -438,10 +449,23 @@ struct flood weak_user_flood(struct kind kind, uint32_t count, uint32_t value_by
         for (uint32_t index = 0; index < step_count; index++) {
             send_on_all(links, kind_named(steps[index].kind), steps[index].version);
         }
+        for (uint32_t index = 0; index < FLOOD_LINKS && is_extreme; index++) {
+            weak.subjects[index].extreme_choice = 1 + sent + index;
+        }
         send_on_all(links, kind, any_version(kind));
         count_outcomes(links, &flood);
     }
     return flood;
+}
+
+struct flood weak_user_flood(struct kind kind, uint32_t count, uint32_t value_bytes)
+{
+    return flood_with(kind, count, value_bytes, false);
+}
+
+void weak_user_send_extremes(struct kind kind)
+{
+    (void)flood_with(kind, REQUEST_NUMBERS_MAX * EXTREMES_PER_NUMBER, 100, true);
 }
 
 /* Write new keys to @table until it is full, and add their number to @key_count. */
@@ -504,10 +528,150 @@ void weak_user_stall(struct kind kind, uint32_t link_count, uint32_t count)
 
 void weak_user_disconnect(void)
 {
+    client_close(&own.native);
+    client_close(&own.kafka);
     for (uint32_t index = 0; index < 2 * FLOOD_LINKS; index++) {
         link_close(&weak.links[index / FLOOD_LINKS][index % FLOOD_LINKS]);
     }
     while (weak.stalled_count > 0) {
         link_close(&weak.stalled[--weak.stalled_count]);
     }
+}
+
+/* -- The weak user's own topics -- */
+
+/* Send @message once, and return whether it has succeeded. */
+static bool try_natively(struct wire_message message)
+{
+    CHECK(link_open(own.native.links));
+    link_send_native(own.native.links, message);
+    return link_wait(own.native.links, site_now_ns() + own.native.patience_ns);
+}
+
+static bool try_step(struct step step, const struct subject *subject)
+{
+    CHECK(link_open(own.kafka.links));
+    request_send(own.kafka.links, kind_named(step.kind), step.version, subject);
+    return link_wait(own.kafka.links, site_now_ns() + own.kafka.patience_ns);
+}
+
+static void connect_owner(void)
+{
+    CHECK(site.nodes == 1);
+    if (!own.native.links->handle && !own.kafka.links->handle) {
+        client_init(&own.native, WEAK_USER, false);
+        client_init(&own.kafka, WEAK_USER, true);
+        own.native.patience_ns = own.kafka.patience_ns = SET_UP_S * NS_PER_S;
+    }
+}
+
+bool weak_user_configure(const struct extreme *extreme, uint32_t partition_count)
+{
+    struct wire_config_change changes[2] = {topic_config_pair(extreme->name, extreme->value.text)};
+    uint32_t change_count = 1;
+
+    connect_owner();
+    own.subject = new_subject(WEAK_USER, BLOCK_BYTES - 256);
+    own.subject.topic = &own.topic;
+    own.subject.never_waits = true;
+    own.topic.name = own.subject.name;
+    if (extreme->required_name) {
+        changes[change_count++] =
+            topic_config_pair(extreme->required_name, extreme->required_value.text);
+    }
+    const struct wire_message alteration = {
+        .kind = WIRE_GROUP_CONFIG_ALTER,
+        .as.group_config_alter = {.group = bytes_of_text(own.subject.name),
+                                  .timeout_ms = 30000,
+                                  .configs = changes,
+                                  .config_count = change_count}};
+    struct wire_message creation = creation_of(own.topic.name, partition_count, 0);
+    creation.as.topic_create.configs = changes;
+    creation.as.topic_create.config_count = extreme->is_of_group ? 0 : change_count;
+
+    if ((extreme->is_of_group && !try_natively(alteration)) || !try_natively(creation)) {
+        print_message("# rejected: %s\n", own.native.links->error);
+        CHECK(!strstr(own.native.links->error, "has memory for"));
+        return false;
+    }
+    find_topic(&own.native, &own.topic);
+    for (uint32_t number = 0; number < partition_count; number++) { /* Wait for the leaders. */
+        own.subject.partition = number;
+        run_steps(&own.kafka, own.subject, (const struct step[]){{"ListOffsets", 5}, {0}});
+    }
+    own.subject.is_variant = strncmp(extreme->name, "consumer.", strlen("consumer.")) == 0;
+    return true;
+}
+
+/* A group has one type. It is a share group, unless its setting is one of consumer groups. */
+static void read_own_topic(void)
+{
+    (void)try_step((struct step){"Fetch", 12}, &own.subject);
+    if (own.subject.is_variant) {
+        (void)try_step((struct step){"ConsumerGroupHeartbeat", 1}, &own.subject);
+    } else {
+        (void)try_step((struct step){"ShareGroupHeartbeat", 1}, &own.subject);
+        (void)try_step((struct step){"ShareFetch", 1}, &own.subject);
+    }
+}
+
+uint32_t weak_user_write_and_read(uint32_t count)
+{
+    uint32_t success_count = 0;
+
+    for (uint32_t index = 0; index < count; index++) {
+        struct subject subject = new_subject(WEAK_USER, own.subject.value_bytes);
+        subject.topic = &own.topic;
+        subject.partition = index % own.topic.partition_count;
+        success_count += try_step((struct step){"Produce", 9}, &subject);
+        if (index == count / 2 || index + 1 == count) {
+            read_own_topic();
+        }
+    }
+    return success_count;
+}
+
+void weak_user_delete_topic(void)
+{
+    (void)ask_natively(&own.native, deletion_of(own.topic.name));
+}
+
+/* Fill a producer's history in each partition of @topic, and commit an offset. */
+static void use_topic(struct subject subject, struct known_topic *topic)
+{
+    find_topic(&own.native, topic);
+    subject.topic = topic;
+    for (subject.partition = 0; subject.partition < topic->partition_count; subject.partition++) {
+        for (subject.sequence = 0; subject.sequence < 10; subject.sequence++) {
+            run_steps(&own.kafka, subject, (const struct step[]){{"Produce", 9}, {0}});
+        }
+        run_steps(&own.kafka, subject, (const struct step[]){{"OffsetCommit", 8}, {0}});
+    }
+}
+
+uint32_t weak_user_use_all_partitions(void)
+{
+    static struct subject names[32];
+    struct subject subject = new_subject(WEAK_USER, 400);
+    uint32_t topic_count = 0;
+    uint32_t partition_count = 0;
+
+    connect_owner();
+    for (uint32_t count = KNOWN_PARTITIONS_MAX; count > 0;) {
+        CHECK(topic_count < COUNT_OF(names));
+        names[topic_count] = new_subject(WEAK_USER, 0);
+        if (try_natively(creation_of(names[topic_count].name, count, 0))) {
+            topic_count++;
+            partition_count += count;
+        } else {
+            count /= 2;
+        }
+    }
+    subject_learn(&subject, insist(&own.kafka, NULL, (struct step){"InitProducerId", 4}, &subject));
+    for (uint32_t index = 0; index < topic_count; index++) {
+        own.topic.name = names[index].name;
+        use_topic(subject, &own.topic);
+    }
+    run_steps(&own.kafka, subject, (const struct step[]){{"JoinGroup", 3}, {"SyncGroup", 3}, {0}});
+    return partition_count;
 }

@@ -7,6 +7,7 @@
 #pragma once
 
 #include "weak_user/requests.h"
+#include "weak_user/settings.h"
 
 #define WEAK_USER "weak"
 #define GOOD_USER "good"
@@ -41,6 +42,24 @@ void good_user_create(void);
 /** Send about @count requests of @kind, each with a new name and with values of @value_bytes. The
  * user first gets the producer id or joins the group that a request needs, and never cleans up. */
 struct flood weak_user_flood(struct kind kind, uint32_t count, uint32_t value_bytes);
+
+/** Send requests of @kind in which one number after the other has each of its extreme values. */
+void weak_user_send_extremes(struct kind kind);
+
+/** Create a topic with @partition_count partitions on the only node, and apply @extreme to it or to
+ * a new group. Return false if the node rejects the value. */
+bool weak_user_configure(const struct extreme *extreme, uint32_t partition_count);
+
+/** Write @count records of almost a disk block to that topic, and read some of them, also as a
+ * member of that group. Return how many writes have succeeded. */
+uint32_t weak_user_write_and_read(uint32_t count);
+
+/** Delete that topic. */
+void weak_user_delete_topic(void);
+
+/** Create topics until the only node admits no more partitions. Then check that a producer and a
+ * group work on all of them, and return their number. */
+uint32_t weak_user_use_all_partitions(void);
 
 /** Create several tables on the only node, and write keys to each until it is full. */
 void weak_user_fill_tables(void);
