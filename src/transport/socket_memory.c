@@ -36,8 +36,8 @@ ASSERT_STATIC(STRUCTURE_BYTES + FIRST_SEND_BYTES + FIRST_RECEIVE_BYTES == SOCKET
 #define PEER_BUFFER_BYTES_MIN (6 * PACKET_BYTES)
 
 /* The window holds the data of this many round trips, so that it stays ahead of a sender that
- * doubles its rate in each. */
-enum { WINDOW_ROUND_TRIPS = 4 };
+ * doubles its rate in each. The measurement and the new window each take one to arrive. */
+enum { WINDOW_ROUND_TRIPS = 8 };
 
 /* One send buffer may take this part of what its account may take. */
 enum { SEND_SHARE = 8 };
