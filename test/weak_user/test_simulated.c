@@ -442,7 +442,7 @@ static bool stays_bounded(const struct extreme *extreme)
     (void)weak_user_write_and_read(RECORDS_PER_S); /* A table needs memory for its first key. */
     add_state_ballast(0);
     struct ledger after = read_ledger(0);
-    for (int attempt = 0; attempt < 4 && !is_bounded; attempt++) {
+    for (int attempt = 0; attempt < 3; attempt++) {
         const struct ledger before = after;
         uint32_t count = 0;
         for (int second = 0; second < SECONDS; second++) {
@@ -453,7 +453,8 @@ static bool stays_bounded(const struct extreme *extreme)
         int64_t growth = (after.held + after.uncharged) - (before.held + before.uncharged);
         print_message("# %s=%.20s: %u writes, %" PRId64 " bytes more\n", extreme->name,
                       extreme->value.text, count, growth);
-        is_bounded = growth < NOISE_BYTES;
+        is_bounded |= growth < NOISE_BYTES; /* A pool or a buffer may grow once. */
+        CHECK(budget_excess(io_of(0), weak_account(), MEMORY_SEGMENTS) < NOISE_BYTES);
     }
     (void)good_user_work();
     drop_ballast(0);

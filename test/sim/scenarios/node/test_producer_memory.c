@@ -262,3 +262,15 @@ TEST(producer_memory, keeps_its_account_over_a_restart)
     CHECK(agreed_bytes(ANN) > 0);
     cluster_sim_destroy(world.cluster);
 }
+
+TEST(producer_memory, never_refuses_the_only_producer_of_a_partition)
+{
+    begin(WIRE_VERSION);
+    cluster_sim_fill_state(world.cluster, world.leader, -8 * MIB);
+
+    for (int32_t sequence = 0; sequence < 2 * PRODUCER_BATCHES_REMEMBERED; sequence++) {
+        CHECK_INT(produce(ANN, FIRST_OF_ANN, sequence), STATUS_OK);
+    }
+    CHECK(produce(ANN, FIRST_OF_ANN + 1, 0) != STATUS_OK);
+    cluster_sim_destroy(world.cluster);
+}
