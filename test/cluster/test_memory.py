@@ -291,7 +291,7 @@ class Memory(unittest.TestCase):
         self.check_ledger()
 
     def test_weak_user_burst(self):
-        """memory: a full node of 128 MiB survives 200 TLS connections that all fetch at once, and never read"""
+        """memory: a full node of 128 MiB survives 200 TLS connections that all fetch at once and never read, and then unfinished handshakes"""
         self.start(128 * MIB, is_secure=True)
         self.cluster.security.add_users(self.cluster)
         workloads.command(self.cluster, "topic create orders")
@@ -315,6 +315,7 @@ class Memory(unittest.TestCase):
         self.assertLess(peak_bytes, 120 * MIB)  # The kernel needs the rest.
         workloads.command(self.cluster, "topic list")
         self.finish(self.ledger)
+        self.attack_handshakes(["client", "http", "peer"], 300)
 
     def check_under_attack(self, attack, attacker):
         """Check that another user is served, and that the node and its socket buffers fit into the limit together."""
@@ -373,6 +374,12 @@ class Memory(unittest.TestCase):
         """memory: a client that fills the kernel's socket buffers takes nothing from the others below a memory.high of 300 MiB"""
         self.attack_sockets(300 * MIB, is_throttled=True)
 
+    def attack_handshakes(self, ports, count):
+        with weak_sockets.Attacker(self.node, weak_sockets.many_addresses()) as attacker:
+            for port in ports:
+                attacker.leave_hellos_unfinished(getattr(self.node, port), count)
+                self.check_under_attack(f"ClientHellos on the {port} port", attacker)
+
     def test_weak_user_before_login(self):
         """memory: unfinished TLS handshakes and logins on every port lock no user out of 128 MiB"""
         self.start(128 * MIB, is_secure=True)
@@ -382,10 +389,7 @@ class Memory(unittest.TestCase):
         with weak_sockets.Attacker(self.node, weak_sockets.one_address("127.0.0.1")) as attacker:
             attacker.leave_hellos_unfinished(self.node.kafka, 900)
             self.check_under_attack("ClientHellos from the good user's address", attacker)
-        with weak_sockets.Attacker(self.node, weak_sockets.many_addresses()) as attacker:
-            for port in "client", "http", "peer":
-                attacker.leave_hellos_unfinished(getattr(self.node, port), 900)
-                self.check_under_attack(f"ClientHellos on the {port} port", attacker)
+        self.attack_handshakes(["client", "http", "peer"], 900)
         context = ssl.create_default_context(cafile=self.cluster.security.native.ca)
         with weak_sockets.Attacker(self.node, weak_sockets.many_addresses(), context) as attacker:
             attacker.leave_logins_unfinished(900)
@@ -426,6 +430,14 @@ class Memory(unittest.TestCase):
         self.run_weak_user("afterwards")
         self.wait_for_account_name()
         self.check_ledger()
+
+    def test_weak_user_large(self):
+        """memory: the same in 1 GiB, followed by unfinished TLS handshakes"""
+        self.start(1024 * MIB, is_secure=True)
+        self.run_weak_user("attack_with_acls")
+        self.check_ledger()
+        workloads.command(self.cluster, "topic create orders")
+        self.attack_handshakes(["kafka"], 6000)
 
     def test_weak_user_with_tables_and_http(self):
         """memory: the same for a user that fills tables, creates topics, and repeats every HTTP request and SQL"""
