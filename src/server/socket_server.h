@@ -19,7 +19,8 @@
  *   CHN-1  the frames that a protocol receives, with the keepalives between them, are exactly the
  *          bytes that the client sent
  *   CHN-2  a connection is closed only because of its own client's behavior, at the connection
- *          limit, or because its account hoards memory (reclaim.h); overload only pauses reading
+ *          limit, or because its account or the connections without a login hoard memory
+ *          (reclaim.h); overload only pauses reading
  *
  * Threads: a processor belongs to its shard's thread. Call the other functions from the server's
  * thread, unless noted.

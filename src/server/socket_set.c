@@ -13,10 +13,12 @@
 /* Closing sockets leave this many descriptors for new clients. */
 enum { SPARE_FILES = 64 };
 
+#define STALL_NS (CHANNEL_FRAME_MS * NS_PER_MS)
+
 struct kept_socket {
     struct socket_memory memory;
     struct list_node link;
-    uint64_t deadline_ns; /* When a closing socket is reset. */
+    uint64_t deadline_ns; /* When a closing socket is reset, unless its client reads more. */
 };
 
 void socket_set_init(struct socket_set *set, struct io *io, uint32_t files_reserved)
@@ -56,6 +58,21 @@ static void limit_closing(struct socket_set *set)
     }
 }
 
+static void tick_closing(struct socket_set *set, struct kept_socket *kept, uint64_t now_ns)
+{
+    uint64_t before = socket_memory_bytes(&kept->memory);
+    socket_memory_tick(&kept->memory);
+    uint64_t bytes = socket_memory_bytes(&kept->memory);
+
+    set->closing_bytes = set->closing_bytes - before + bytes;
+    if (bytes < before) {
+        kept->deadline_ns = now_ns + STALL_NS;
+    }
+    if (now_ns >= kept->deadline_ns || !socket_has_output(kept->memory.fd)) {
+        discard_kept(set, kept);
+    }
+}
+
 void socket_set_linger(struct socket_set *set, int fd, uint64_t account)
 {
     /* As after a close, further input resets the connection. */
@@ -70,7 +87,7 @@ void socket_set_linger(struct socket_set *set, int fd, uint64_t account)
         return;
     }
     socket_memory_open_ended(&kept->memory, set->io, copy, account);
-    kept->deadline_ns = io_now_mono_ns(set->io) + (CHANNEL_FRAME_MS * NS_PER_MS);
+    kept->deadline_ns = io_now_mono_ns(set->io) + STALL_NS;
 
     (void)pthread_mutex_lock(&set->lock);
     limit_closing(set);
@@ -139,10 +156,7 @@ void socket_set_tick(struct socket_set *set)
         socket_memory_tick(&container_of(link, struct kept_socket, link)->memory);
     }
     LIST_FOREACH (link, &set->closing) {
-        struct kept_socket *kept = container_of(link, struct kept_socket, link);
-        if (now_ns >= kept->deadline_ns || !socket_has_output(kept->memory.fd)) {
-            discard_kept(set, kept);
-        }
+        tick_closing(set, container_of(link, struct kept_socket, link), now_ns);
     }
     limit_closing(set);
     (void)pthread_mutex_unlock(&set->lock);

@@ -5,7 +5,7 @@
  *
  * After a close, the kernel would keep unacknowledged output for minutes, where the node could
  * neither measure nor free it. So such a socket is only shut down, and stays charged until the
- * client has acknowledged everything. It is reset if that takes too long, or if the closing sockets
+ * client has acknowledged everything. It is reset if the client stalls, or if the closing sockets
  * together hold too much memory or too many descriptors.
  *
  * Threads: any.

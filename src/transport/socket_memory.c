@@ -4,14 +4,8 @@
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
-#include <sys/socket.h>
 
 #include "base/assert.h"
-
-/* The headers of Linux 5.13 and earlier lack this option. */
-#ifndef SO_BUF_LOCK
-#define SO_BUF_LOCK 72
-#endif
 
 enum { SEND_LOCK = 1, RECEIVE_LOCK = 2 };
 

@@ -19,8 +19,14 @@
 #pragma once
 
 #include <pthread.h>
+#include <sys/socket.h>
 
 #include "io/budget.h"
+
+/* The headers of Linux 5.13 and earlier lack this option. */
+#ifndef SO_BUF_LOCK
+#define SO_BUF_LOCK 72
+#endif
 
 /* About what a new connection to a prepared listener is charged. */
 #define SOCKET_MEMORY_BYTES_MIN ((uint64_t)(24 * KIB))

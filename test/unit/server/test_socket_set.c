@@ -36,7 +36,7 @@ static uint32_t kernel_value(int fd, int index)
 static void begin(void)
 {
     CHECK_INT(socket_listen_at("tcp4://127.0.0.1:0", &listener), 0);
-    if (kernel_value(listener, SK_MEMINFO_RCVBUF) == 0) { /* An emulator lacks SO_MEMINFO. */
+    if (setsockopt(listener, SOL_SOCKET, SO_BUF_LOCK, &(int){0}, sizeof(int)) != 0) {
         CHECK_INT(close(listener), 0);
         skip();
     }
